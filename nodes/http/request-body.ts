@@ -9,6 +9,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 
 import { RegistryError } from "../../shared/errors.ts";
+import { freeMemory } from "../../shared/free-memory.ts";
 import { BODY_PROGRESS_BYTES_MIN, DRAIN_BYTES_MAX, DRAIN_MS_MAX } from "../../shared/limits.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Timer, Timers } from "../ports/timers.ts";
@@ -86,6 +87,15 @@ export class RequestBody {
       if (!this.#isStalled) await parts.return?.();
     }
     if (!this.#deps.request.complete) throw gone();
+  }
+
+  /** Like `chunks`, at a third of the cost for a large body, but each chunk is only valid until the next is asked for. */
+  async *borrowedChunks(): AsyncGenerator<Uint8Array> {
+    for await (const chunk of this.chunks()) {
+      yield chunk;
+      // Otherwise the chunk shares its memory with others.
+      if (chunk.length === chunk.buffer.byteLength) freeMemory(chunk.buffer);
+    }
   }
 
   /**

@@ -33,7 +33,13 @@ export async function patchUpload(call: Call, desk: HandlerDeps): Promise<Reply>
   return await inSession(call, desk, async ({ repo, id, range }) => {
     expectNoEncoding(call);
     const { uploads } = desk.operations;
-    const status = await uploads.append({ repo, id, body: call.body.chunks(), range: range(), signal: call.signal });
+    const status = await uploads.append({
+      repo,
+      id,
+      body: call.body.borrowedChunks(),
+      range: range(),
+      signal: call.signal,
+    });
     return emptyReply(202, headersOf(repo, status));
   });
 }
@@ -46,7 +52,7 @@ export async function putUpload(call: Call, desk: HandlerDeps): Promise<Reply> {
       repo,
       id,
       digest,
-      body: call.body.chunks(),
+      body: call.body.borrowedChunks(),
       range: range(),
       actor: call.actor,
       signal: call.signal,
@@ -124,7 +130,7 @@ async function mount(repo: RepositoryName, { target, actor, signal }: Call, { op
 async function pushWhole(repo: RepositoryName, call: Call, { operations }: HandlerDeps): Promise<Reply> {
   expectNoEncoding(call);
   const digest = digestParameter(call);
-  const request = { repo, digest, body: call.body.chunks(), actor: call.actor, client: call.client };
+  const request = { repo, digest, body: call.body.borrowedChunks(), actor: call.actor, client: call.client };
   return created(repo, await operations.pushBlob.run(request, call.signal));
 }
 

@@ -10,6 +10,7 @@
  */
 import { type ClientHttp2Stream, constants, type IncomingHttpHeaders } from "node:http2";
 import { Metadata, status } from "@grpc/grpc-js";
+import { freeMemory } from "../../shared/free-memory.ts";
 import { RPC_MESSAGE_BYTES_MAX } from "../../shared/limits.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { Method } from "./calls.ts";
@@ -112,17 +113,25 @@ export class LeanCalls {
     const message = requestSerialize(request);
     stream.end(Buffer.concat([messagePrefix(message.length), message]));
     this.#running.add(stream);
+    stream.once("close", () => this.#running.delete(stream));
     const cancel = (): void => stream.close(constants.NGHTTP2_CANCEL);
     signal.addEventListener("abort", cancel, { once: true });
     if (signal.aborted) cancel();
-    const reception = new MessageReception(stream, bytesMax);
+    const reception = new MessageReception(stream, bytesMax, (memory) => this.#free(memory, stream));
     try {
       yield* reception.messages();
     } finally {
       signal.removeEventListener("abort", cancel);
-      this.#running.delete(stream);
-      if (!stream.closed) cancel();
+      // A stream that the peer has ended would stay for as long as something of it is unread.
+      if (stream.closed) stream.destroy();
+      else cancel();
     }
+  }
+
+  /** Frees memory that `reader` is done with, unless another stream may have unread pieces in it. */
+  #free(memory: ArrayBufferLike, reader: ClientHttp2Stream): void {
+    for (const stream of this.#running) if (stream !== reader && stream.readableLength > 0) return;
+    freeMemory(memory);
   }
 }
 
@@ -135,10 +144,19 @@ class MessageReception {
   #failure: unknown;
   #wake: () => void = () => undefined;
 
-  constructor(stream: ClientHttp2Stream, bytesMax: number) {
+  /**
+   * Pieces are views of the memory into which the connection was read. `onPassed` is called with each such memory when a
+   * piece of a later one has come: neither this stream nor Node's parser needs it any more.
+   */
+  constructor(stream: ClientHttp2Stream, bytesMax: number, onPassed: (memory: ArrayBufferLike) => void) {
     this.#stream = stream;
     this.#gathered = new GatheredMessages(bytesMax);
-    stream.on("data", (piece: Buffer) => this.#take(piece));
+    let memory: ArrayBufferLike | undefined;
+    stream.on("data", (piece: Buffer) => {
+      if (memory !== undefined && memory !== piece.buffer) onPassed(memory);
+      memory = piece.buffer;
+      this.#take(piece);
+    });
     stream.once("trailers", (trailers) => {
       this.#end = trailers;
     });

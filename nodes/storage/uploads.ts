@@ -64,6 +64,7 @@ export type UploadStatus = { readonly id: string; readonly offset: number };
 export type AppendRequest = {
   readonly repo: RepositoryName;
   readonly id: string;
+  /** A chunk need only be valid until the next is asked for. */
   readonly body: AsyncIterable<Uint8Array>;
   /** Where the bytes belong. `undefined` when the request does not say: then they follow what is there. */
   readonly range: UploadRange | undefined;

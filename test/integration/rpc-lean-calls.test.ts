@@ -1,6 +1,8 @@
 import { once } from "node:events";
 import { createServer, type Http2Server, type ServerHttp2Stream } from "node:http2";
 import { expect, test } from "vitest";
+import { chunkHead } from "../../nodes/rpc/chunk-message.ts";
+import { digestOf } from "../../shared/digest.ts";
 import { framed } from "../support/raw-grpc.ts";
 import { collect, failureOf, LAYER, NEVER, Rpc } from "../support/rpc-fixture.ts";
 
@@ -97,6 +99,31 @@ test("messages before a malformed one are still delivered", async () => {
 
   expect(Buffer.from(first.value ?? []).toString()).toBe("hi");
   expect((await failureOf(reading.next())).kind).toBe("failed");
+});
+
+test("a read that waits loses nothing while another on its connection goes on", async () => {
+  const chunks = Array.from({ length: 200 }, (_, index) => Buffer.alloc(5_000, index));
+  const body = Buffer.concat(chunks.map((chunk) => framed(Buffer.concat([chunkHead(chunk.length), chunk]))));
+  const streams: ServerHttp2Stream[] = [];
+  // Both are answered at once, so that their pieces arrive in the same memory.
+  await using peer = new WrittenPeer((stream) => {
+    if (streams.push(stream) === 2) for (const one of streams) ends(body, { "grpc-status": "0" })(one);
+  });
+  await using rpc = new Rpc();
+  const link = rpc.dial(await peer.listen());
+  const read = async (after?: Promise<unknown>): Promise<string> => {
+    const copies: Buffer[] = [];
+    for await (const chunk of link.readBlob(LAYER, 0, NEVER)) {
+      copies.push(Buffer.from(chunk));
+      await after;
+    }
+    return digestOf(Buffer.concat(copies));
+  };
+
+  const overtaken = Promise.withResolvers<undefined>();
+  const digests = await Promise.all([read(overtaken.promise), read().finally(() => overtaken.resolve(undefined))]);
+
+  expect(digests).toEqual(Array(2).fill(digestOf(Buffer.concat(chunks))));
 });
 
 test("a malformed answer is logged", async () => {

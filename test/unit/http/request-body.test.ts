@@ -50,6 +50,22 @@ describe("a body", () => {
     expect((await world.run(read)).length).toBe(60 * BODY_PROGRESS_BYTES_MIN);
   });
 
+  test("that is borrowed frees each chunk when the next is asked for, unless its memory is shared", async () => {
+    const { request, body, ends } = clientIn(new World());
+    const [own, shared] = [Buffer.alloc(100), Buffer.alloc(100)];
+    const chunks = body.borrowedChunks();
+
+    request.push(own);
+    await chunks.next();
+    const whileBorrowed = own.length;
+    request.push(shared.subarray(1));
+    await chunks.next();
+    ends();
+    await chunks.next();
+
+    expect([whileBorrowed, own.length, shared.length]).toEqual([100, 0, 100]);
+  });
+
   test("that stops arriving times out", async () => {
     const world = new World();
     const client = clientIn(world);

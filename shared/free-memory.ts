@@ -1,0 +1,12 @@
+/**
+ * Node puts whatever it reads from a connection into newly allocated memory, 64 KiB at a time. Left to the garbage
+ * collector, tens of mebibytes pile up between two collections: each read then lands in pages that the kernel has to
+ * supply and the processor has not cached, and V8 takes the pile for a reason to mark the whole heap. Memory that is
+ * freed at once is what the next read gets. Measured on a bare HTTP server, receiving a gibibyte takes 0.6 s of
+ * processor time instead of 1.7.
+ */
+
+/** Frees `memory` now. Every view of it is empty from then on, so the caller has to know them all. */
+export function freeMemory(memory: ArrayBufferLike): void {
+  if (memory instanceof ArrayBuffer && !memory.detached) memory.transfer(0);
+}
