@@ -140,7 +140,7 @@ export const UPLOAD_SLOTS_MAX = 32;
  * Bytes after which an upload is synced while the rest is still coming in, so that its end does not wait for a sync of
  * everything.
  */
-export const UPLOAD_SYNC_BYTES = 32 * MIB;
+export const UPLOAD_SYNC_BYTES = 8 * MIB;
 export const RANGES_PER_REQUEST_MAX = 64;
 
 /**

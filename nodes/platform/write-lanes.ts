@@ -114,7 +114,7 @@ export type WriteLane = {
 };
 
 export class WriteLanes {
-  readonly #threadsMax = Math.min(THREADS_MAX, Math.max(1, Math.floor(availableParallelism() / 2)));
+  readonly #threadsMax = Math.min(THREADS_MAX, availableParallelism());
   #threads: readonly Thread[] = [];
   #lastLane = 0;
 
