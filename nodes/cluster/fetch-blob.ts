@@ -10,6 +10,7 @@ import type { Timers } from "../ports/timers.ts";
 import type { Blobs } from "../storage/blobs.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import { BlobTransfer } from "./blob-transfer.ts";
+import { type Bypass, readStored } from "./bypass.ts";
 import { findHolders } from "./find-holders.ts";
 import type { GrowingBlob } from "./growing-blob.ts";
 import { HolderSpeeds } from "./holder-speeds.ts";
@@ -38,12 +39,10 @@ export type FetchedBlob = {
   readonly bytes?: Uint8Array;
   /**
    * The bytes of `span`, each chunk valid until the next is asked for. Waits for bytes that are still on their way. The
-   * last chunk comes only when the whole blob is verified and durable.
+   * last chunk comes only when the whole blob is verified and durable. Bytes that take `bypass` are left out.
    * @throws {RegistryError} `UNAVAILABLE` when the transfer fails; never a clean end after a wrong byte.
    */
-  readonly read: (span: ByteSpan, signal: AbortSignal) => AsyncIterable<Uint8Array>;
-  /** Present when the bytes are here and the disk can send them itself. */
-  readonly sendTo?: NonNullable<StoredBlob["sendTo"]>;
+  readonly read: (span: ByteSpan, signal: AbortSignal, bypass?: Bypass) => AsyncIterable<Uint8Array>;
   readonly close: () => Promise<void>;
 };
 
@@ -160,7 +159,7 @@ function fetched(blob: GrowingBlob, source: FetchedFrom, onClosed: () => void): 
   return {
     size,
     source,
-    read: (span, signal) => blob.read(span, size, signal),
+    read: (span, signal, bypass) => blob.read(span, size, signal, bypass),
     close: async () => {
       if (!isClosed) onClosed();
       isClosed = true;
@@ -191,8 +190,7 @@ export function localBlob(telemetry: Telemetry, stored: StoredBlob): FetchedBlob
     size: stored.size,
     ...(stored.bytes === undefined ? {} : { bytes: stored.bytes }),
     source: "local",
-    read: (span) => stored.read(span),
-    ...(stored.sendTo === undefined ? {} : { sendTo: stored.sendTo }),
+    read: (span, _signal, bypass) => readStored(stored, span, bypass),
     close: async () => await stored.close(),
   };
 }

@@ -18,6 +18,7 @@ import { RegistryError } from "../../shared/errors.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { BLOB_READ_CHUNK_BYTES, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../shared/limits.ts";
 import type { Staging, StoredBlob } from "../ports/disk.ts";
+import { type Bypass, readStored } from "./bypass.ts";
 
 /** Bytes at the end of each reader's span that it gets only when the blob is durable. */
 const HELD_BACK_BYTES = BLOB_READ_CHUNK_BYTES;
@@ -91,13 +92,19 @@ export class GrowingBlob {
   }
 
   /**
-   * Yields the bytes of `span`, in chunks that are valid until the next is asked for.
+   * Yields the bytes of `span`, in chunks that are valid until the next is asked for. Bytes that take `bypass` are left
+   * out, and count as given.
    *
    * @param sizeTold size of the blob that the reader was told; `span` lies within it.
    * @throws {RegistryError} `UNAVAILABLE` when the transfer failed, or had to start over after this reader was given a
    * byte.
    */
-  async *read(span: ByteSpan, sizeTold: number, signal: AbortSignal): AsyncGenerator<Uint8Array, void, undefined> {
+  async *read(
+    span: ByteSpan,
+    sizeTold: number,
+    signal: AbortSignal,
+    bypass?: Bypass,
+  ): AsyncGenerator<Uint8Array, void, undefined> {
     invariant(0 <= span.start && span.start <= span.end && span.end <= sizeTold, "a span lies within its blob");
     let at = span.start;
     let copy = this.#copy;
@@ -112,13 +119,14 @@ export class GrowingBlob {
       copy = this.#copy;
       const end = this.#state.kind === "growing" ? Math.min(this.#readable, span.end - HELD_BACK_BYTES) : at;
       if (end <= at) await this.#news(signal);
+      else if (bypass !== undefined && at > span.start && (await bypass(this.#staging, { start: at, end }))) at = end;
       for await (const chunk of this.#landed({ start: at, end }, copy)) {
         at += chunk.length;
         yield chunk;
         signal.throwIfAborted();
       }
     }
-    yield* this.#stored({ start: at, end: span.end }, signal);
+    yield* this.#stored({ start: at, end: span.end }, signal, bypass);
   }
 
   /**
@@ -138,12 +146,12 @@ export class GrowingBlob {
     }
   }
 
-  async *#stored(span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array, void, undefined> {
+  async *#stored(span: ByteSpan, signal: AbortSignal, bypass?: Bypass): AsyncGenerator<Uint8Array, void, undefined> {
     if (span.start === span.end) return;
     const stored = await this.#openStored();
     if (stored === undefined) throw unavailable("the blob was removed while it was read");
     try {
-      for await (const chunk of stored.read(span)) {
+      for await (const chunk of readStored(stored, span, bypass)) {
         signal.throwIfAborted();
         yield chunk;
       }

@@ -3,7 +3,6 @@ import { randomUUID } from "node:crypto";
 import { type ByteSpan, formatContentRange, formatUnsatisfiedRange, parseRange } from "../../shared/byte-range.ts";
 import { type Digest, parseDigest } from "../../shared/digest.ts";
 import { RegistryError } from "../../shared/errors.ts";
-import { SENT_BY_HAND_BYTES, SENT_BY_SYSTEM_BYTES_MIN } from "../../shared/limits.ts";
 import { OCTET_STREAM } from "../../shared/media-types.ts";
 import { parseRepositoryName } from "../../shared/reference.ts";
 import type { BlobSeen } from "../registry/head-blob.ts";
@@ -116,21 +115,11 @@ function unsatisfiable(size: number): RegistryError {
 }
 
 function spanBody(blob: PulledBlob, span: ByteSpan): Body {
-  const { sendTo } = blob;
-  const length = span.end - span.start;
-  const body = { kind: "stream", length, close: async () => await blob.close() } as const;
-  if (sendTo === undefined || length < SENT_BY_SYSTEM_BYTES_MIN) {
-    return { ...body, chunks: (signal) => blob.read(span, signal) };
-  }
-  const second = span.start + SENT_BY_HAND_BYTES;
   return {
-    ...body,
-    async *chunks(signal) {
-      // Copied, so that no read buffer stays in use while the system sends the rest.
-      yield* await Array.fromAsync(blob.read({ start: span.start, end: second }, signal), (part) => Buffer.from(part));
-      yield* blob.read({ start: second, end: span.end }, signal);
-    },
-    sendRest: (from, outlet) => sendTo({ start: span.start + from, end: span.end }, outlet),
+    kind: "stream",
+    length: span.end - span.start,
+    chunks: (signal, bypass) => blob.read(span, signal, bypass),
+    close: async () => await blob.close(),
   };
 }
 

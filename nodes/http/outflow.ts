@@ -1,8 +1,9 @@
 import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 
+import { invariant } from "../../shared/invariant.ts";
+import type { Bypass } from "../cluster/bypass.ts";
 import type { Timers } from "../ports/timers.ts";
-import type { Body } from "./reply.ts";
 import { ClientGoneError } from "./request-body.ts";
 
 export type OutflowDeps = {
@@ -16,20 +17,29 @@ export type OutflowDeps = {
 /** Sends a body at the client's pace. */
 export class Outflow {
   readonly #deps: OutflowDeps;
+  #leftBytes: number;
   #giveUp: (cause: ClientGoneError) => void = () => undefined;
   /** The system could not send it: trying again with each chunk would cost more than it saves. */
   #isByHand = false;
   readonly #onAbort = (): void => this.#giveUp(new ClientGoneError(LEFT));
 
-  constructor(deps: OutflowDeps) {
+  /** `length` is that of the body, in bytes. */
+  constructor(deps: OutflowDeps, length: number) {
     this.#deps = deps;
+    this.#leftBytes = length;
     deps.signal.addEventListener("abort", this.#onAbort, { once: true });
+  }
+
+  get isComplete(): boolean {
+    return this.#leftBytes === 0;
   }
 
   /** Resolves when the system has taken the bytes: only then may their memory be used again. */
   async send(chunk: Uint8Array): Promise<void> {
     const { response, timers, idleMs, signal } = this.#deps;
     if (chunk.length === 0) return;
+    this.#expectLeft(chunk.length);
+    this.#leftBytes -= chunk.length;
     if (signal.aborted || response.destroyed) throw new ClientGoneError(LEFT);
     const taken = Promise.withResolvers<undefined>();
     this.#giveUp = taken.reject;
@@ -45,21 +55,23 @@ export class Outflow {
     }
   }
 
-  /**
-   * Lets the operating system send everything after the first `from` bytes, without copying it through this process.
-   * @returns `false` when it can't.
-   */
-  async sendRest(body: Body, from: number): Promise<boolean> {
+  readonly bypass: Bypass = async (file, span) => {
     const { response, idleMs, signal } = this.#deps;
-    if (body.kind !== "stream" || body.sendRest === undefined || signal.aborted || this.#isByHand) return false;
+    invariant(response.headersSent, "the head of a response goes out with its first chunk");
+    this.#expectLeft(span.end - span.start);
     const socket = descriptorOf(response.socket);
-    if (socket === undefined) return false;
-    const sending = body.sendRest(from, { socket, idleMs, signal });
+    if (socket === undefined || signal.aborted || this.#isByHand) return false;
+    const sending = file.sendTo?.(span, { socket, idleMs, signal });
     if (sending === undefined) return false;
     const isTaken = await sending;
     if (isTaken === false) throw new ClientGoneError(LEFT);
-    this.#isByHand = isTaken === undefined;
+    if (isTaken === true) this.#leftBytes -= span.end - span.start;
+    else this.#isByHand = true;
     return isTaken === true;
+  };
+
+  #expectLeft(bytes: number): void {
+    invariant(bytes <= this.#leftBytes, "a body is no longer than it said");
   }
 
   close(): void {

@@ -4,7 +4,7 @@
  * final.
  */
 import { unreachable } from "../../shared/invariant.ts";
-import type { Outlet } from "../ports/disk.ts";
+import type { Bypass } from "../cluster/bypass.ts";
 
 /** Values by header name, spelled as it is sent. */
 export type Headers = Readonly<Record<string, string>>;
@@ -16,12 +16,10 @@ export type Body =
   | { readonly kind: "described"; readonly length: number }
   | {
       readonly kind: "stream";
-      /** Bytes; `chunks` yields exactly this many, or throws. */
+      /** Bytes; `chunks` yields exactly this many, less those that take the bypass, or throws. */
       readonly length: number;
       /** Each chunk is only valid until the next is asked for. */
-      readonly chunks: (signal: AbortSignal) => AsyncIterable<Uint8Array>;
-      /** Like `StoredBlob.sendTo`, for everything after the first `from` bytes. */
-      readonly sendRest?: (from: number, outlet: Outlet) => Promise<boolean | undefined> | undefined;
+      readonly chunks: (signal: AbortSignal, bypass: Bypass) => AsyncIterable<Uint8Array>;
       /** Called once, whether or not `chunks` was. */
       readonly close: () => Promise<void>;
     };

@@ -9,10 +9,11 @@
  * for the whole. A request whose body nobody read is answered first, then drained for a moment, then closed; closing at
  * once would reset the connection, and the answer would be lost.
  */
-import { invariant, unreachable } from "../../shared/invariant.ts";
+import { invariant } from "../../shared/invariant.ts";
 import { BLOB_READ_CHUNK_BYTES } from "../../shared/limits.ts";
+import type { Bypass } from "../cluster/bypass.ts";
 import { Outflow, type OutflowDeps } from "./outflow.ts";
-import { lengthOf, type Reply } from "./reply.ts";
+import { type Body, lengthOf, type Reply } from "./reply.ts";
 import type { RequestBody } from "./request-body.ts";
 
 export type Wire = OutflowDeps & {
@@ -29,29 +30,21 @@ export type Wire = OutflowDeps & {
  */
 export async function sendReply(reply: Reply, wire: Wire): Promise<number> {
   const { response, body } = wire;
-  const chunks = chunksToSend(reply, wire);
-  const flow = chunks === undefined ? undefined : new Outflow(wire);
+  const flow = hasBody(reply, wire) ? new Outflow(wire, lengthOf(reply.body)) : undefined;
+  let chunks: AsyncIterator<Uint8Array> | undefined;
   try {
+    if (flow !== undefined) chunks = chunksOf(reply.body, wire.signal, flow.bypass);
     let chunk = await chunks?.next();
     const isUnread = !body.isComplete;
     response.writeHead(reply.status, headFields(reply, wire, isUnread || wire.isLast()));
-    let sentBytes = 0;
-    for (; chunk !== undefined && chunk.done !== true; chunk = await chunks?.next()) {
-      sentBytes += chunk.value.length;
-      invariant(sentBytes <= lengthOf(reply.body), "a body is no longer than it said");
-      await flow?.send(chunk.value);
-      if ((await flow?.sendRest(reply.body, sentBytes)) === true) {
-        sentBytes = lengthOf(reply.body);
-        break;
-      }
-    }
-    invariant(chunks === undefined || sentBytes === lengthOf(reply.body), "a body is as long as it said");
+    for (; chunk !== undefined && chunk.done !== true; chunk = await chunks?.next()) await flow?.send(chunk.value);
+    invariant(flow?.isComplete !== false, "a body is as long as it said");
     if (isUnread) {
       response.flushHeaders();
       await body.drain();
     }
     response.end();
-    return sentBytes;
+    return flow === undefined ? 0 : lengthOf(reply.body);
   } catch (cause) {
     if (response.headersSent) response.destroy();
     throw cause;
@@ -77,21 +70,14 @@ function lengthFor({ status, body }: Reply, method: string): number | undefined 
   return lengthOf(body);
 }
 
-/** `undefined` when no byte of a body is sent. */
-function chunksToSend({ status, body }: Reply, { method, signal }: Wire): AsyncIterator<Uint8Array> | undefined {
-  if (method === "HEAD" || status === 204 || status === 304) return undefined;
-  switch (body.kind) {
-    case "none":
-      return undefined;
-    case "bytes":
-      return inPieces(body.bytes);
-    case "described":
-      throw new TypeError("only a HEAD describes a body without sending it");
-    case "stream":
-      return body.chunks(signal)[Symbol.asyncIterator]();
-    default:
-      return unreachable(body);
-  }
+function hasBody({ status, body }: Reply, { method }: Wire): boolean {
+  return method !== "HEAD" && status !== 204 && status !== 304 && body.kind !== "none";
+}
+
+function chunksOf(body: Body, signal: AbortSignal, bypass: Bypass): AsyncIterator<Uint8Array> {
+  if (body.kind === "bytes") return inPieces(body.bytes);
+  invariant(body.kind === "stream", "only a HEAD describes a body without sending it");
+  return body.chunks(signal, bypass)[Symbol.asyncIterator]();
 }
 
 /** Splits bytes into pieces as large as disk reads, because the time limit for a reader applies to each piece. */

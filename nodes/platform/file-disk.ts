@@ -28,8 +28,7 @@ export class FileDisk implements Disk {
   readonly #pool = new BufferPool();
   readonly #slots = new SlotPool();
   readonly #lanes = new WriteLanes();
-  /** Created when something is sent for the first time. */
-  #sender: FileSender | undefined;
+  readonly #sender = new FileSender();
   /** Names that are being staged. Each has one writer, because two would each believe in a size of their own. */
   readonly #openNames = new Set<StagingName>();
 
@@ -72,7 +71,7 @@ export class FileDisk implements Disk {
     const handle = await openExisting(this.#folders.blobPath(digest), constants.O_RDONLY);
     if (handle === undefined) return undefined;
     const found = await handle.stat({ bigint: true });
-    const file = new SharedFile(handle, this.#pool);
+    const file = new SharedFile(handle, this.#pool, this.#sender);
     let isOpen = true;
     const close = async (): Promise<void> => {
       if (!isOpen) return;
@@ -83,10 +82,7 @@ export class FileDisk implements Disk {
       size: Number(found.size),
       stamp: stampOf(found),
       read: (span) => file.read(span),
-      sendTo: (span, outlet) => {
-        this.#sender ??= new FileSender();
-        return this.#sender.send(handle.fd, span, outlet);
-      },
+      sendTo: (span, outlet) => file.sendTo(span, outlet),
       close,
     };
   };
@@ -134,12 +130,12 @@ export class FileDisk implements Disk {
   /** Frees what is kept only to be faster the next time. Called when the node has been idle for a while. */
   dropSpareBuffers(): void {
     this.#pool.dropSpares();
-    this.#sender?.rest();
+    this.#sender.rest();
   }
 
   /** Ends the threads. Nothing may be staged any more. */
   async close(): Promise<void> {
-    await Promise.all([this.#lanes.stop(), this.#sender?.stop()]);
+    await Promise.all([this.#lanes.stop(), this.#sender.stop()]);
   }
 
   readonly freeBytes = async (): Promise<number> => {
@@ -151,7 +147,7 @@ export class FileDisk implements Disk {
     this.#openNames.add(name);
     const onEnd = (): void => void this.#openNames.delete(name);
     const deps = { folders: this.#folders, slots: this.#slots, lanes: this.#lanes, onEnd };
-    return new FileStaging(name, new SharedFile(handle, this.#pool), deps, size);
+    return new FileStaging(name, new SharedFile(handle, this.#pool, this.#sender), deps, size);
   }
 }
 

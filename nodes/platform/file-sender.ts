@@ -29,16 +29,27 @@ const BOTH_WAYS = 2;
 type Asked = { readonly order: SendOrder; readonly taken: PromiseWithResolvers<boolean | undefined> };
 
 export class FileSender {
-  readonly #functions = cFunctions(SIGNATURES);
+  /** Opened when something is sent for the first time, so that a start does not wait for it. */
+  #library: { readonly functions: ReturnType<typeof cFunctions<typeof SIGNATURES>> } | undefined;
   readonly #asked = new Map<number, Asked>();
   #thread: Worker | undefined;
   #isListening = false;
   #lastName = 0;
+  #underWay = 0;
 
-  /** Like `StoredBlob.sendTo`. The file must stay open until it resolves. */
-  send(file: number, span: ByteSpan, { socket, idleMs, signal }: Outlet): Promise<boolean | undefined> | undefined {
-    if (this.#functions === undefined || this.#asked.size >= SENT_BY_SYSTEM_MAX) return undefined;
-    const { dup, shutdown } = this.#functions;
+  /**
+   * Like `Sendable.sendTo`. The file must stay open until it resolves. Sending begins when `written` has resolved, which
+   * says that the span is in the file.
+   */
+  send(
+    file: number,
+    span: ByteSpan,
+    { socket, idleMs, signal }: Outlet,
+    written?: () => Promise<void>,
+  ): Promise<boolean | undefined> | undefined {
+    this.#library ??= { functions: cFunctions(SIGNATURES) };
+    if (this.#library.functions === undefined || this.#underWay >= SENT_BY_SYSTEM_MAX) return undefined;
+    const { dup, shutdown } = this.#library.functions;
     const [kept, connection] = [dup(socket), dup(socket)];
     if (kept < 0 || connection < 0) {
       // Too many open files.
@@ -47,9 +58,12 @@ export class FileSender {
     }
     this.#lastName += 1;
     const order = { name: this.#lastName, connection, file, span, idleMs };
-    return this.#watched(this.#ask(order), { end: () => void shutdown(kept, BOTH_WAYS), signal }).finally(() =>
-      closeSync(kept),
-    );
+    const end = (): void => void shutdown(kept, BOTH_WAYS);
+    this.#underWay += 1;
+    return this.#watched(this.#ask(order, written), { end, signal }).finally(() => {
+      this.#underWay -= 1;
+      closeSync(kept);
+    });
   }
 
   /** Ends a thread that has nothing to send, to give its memory back. */
@@ -84,7 +98,13 @@ export class FileSender {
     }
   }
 
-  async #ask(order: SendOrder): Promise<boolean | undefined> {
+  async #ask(order: SendOrder, written: (() => Promise<void>) | undefined): Promise<boolean | undefined> {
+    try {
+      if (written !== undefined) await written();
+    } catch (cause) {
+      closeSync(order.connection);
+      throw cause;
+    }
     const taken = Promise.withResolvers<boolean | undefined>();
     this.#asked.set(order.name, { order, taken });
     this.#thread ??= this.#start();

@@ -16,12 +16,12 @@ import { DurabilityError } from "../../shared/disk-errors.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { UPLOAD_SYNC_BYTES } from "../../shared/limits.ts";
 import { OneAtATime } from "../../shared/one-at-a-time.ts";
-import type { Staging, StagingName } from "../ports/disk.ts";
+import type { Outlet, Staging, StagingName } from "../ports/disk.ts";
 import type { BlobFolders } from "./blob-folders.ts";
 import { changingDisk } from "./disk-failure.ts";
 import { syncFolder } from "./folders.ts";
 import { ReceivedBytes, type ReceivedBytesDeps } from "./received-bytes.ts";
-import type { SharedFile } from "./shared-file.ts";
+import type { Incoming, SharedFile } from "./shared-file.ts";
 
 export type FileStagingDeps = ReceivedBytesDeps & { readonly folders: BlobFolders; readonly onEnd: () => void };
 
@@ -35,6 +35,10 @@ export class FileStaging implements Staging {
   readonly #onEnd: () => void;
   readonly #turns = new OneAtATime();
   readonly #received: ReceivedBytes;
+  readonly #incoming: Incoming = {
+    copyRecent: (target, at) => this.#received.copyRecent(target, at),
+    reach: async (end) => await changingDisk("a blob", async () => await this.#received.reach(end)),
+  };
   #size: number;
   #state: State = "open";
   /** Number of bytes written since the last sync was begun. */
@@ -60,7 +64,10 @@ export class FileStaging implements Staging {
   }
 
   async append(bytes: Uint8Array): Promise<void> {
-    await this.#onBytes(async () => await this.#received.add(bytes));
+    // Nearly every chunk of a large blob is only copied, and waiting for a turn would cost more than that.
+    const isFree = this.#state === "open" && this.#turns.pending === 0;
+    if (isFree && this.#received.addAtOnce(bytes)) this.#size = this.#received.size;
+    else await this.#onBytes(async () => await this.#received.add(bytes));
   }
 
   async settle(): Promise<void> {
@@ -87,10 +94,12 @@ export class FileStaging implements Staging {
   async *read(span: ByteSpan): AsyncGenerator<Uint8Array, void> {
     this.#expectOpen();
     invariant(span.end <= this.#size, "what is read has been written");
-    yield* this.#file.read(span, {
-      copyRecent: (target, at) => this.#received.copyRecent(target, at),
-      reach: async (end) => await changingDisk("a blob", async () => await this.#received.reach(end)),
-    });
+    yield* this.#file.read(span, this.#incoming);
+  }
+
+  sendTo(span: ByteSpan, outlet: Outlet): Promise<boolean | undefined> | undefined {
+    const isThere = this.#state === "open" && span.end <= this.#size;
+    return isThere ? this.#file.sendTo(span, outlet, this.#incoming) : undefined;
   }
 
   async commit(digest: Digest): Promise<void> {

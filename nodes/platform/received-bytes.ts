@@ -70,6 +70,14 @@ export class ReceivedBytes implements Filler {
     await this.#fill(bytes);
   }
 
+  /** Like `add`, if there is nothing to wait for and no error to report. @returns whether it took the bytes. */
+  addAtOnce(bytes: Uint8Array): boolean {
+    const fits = this.#filled + bytes.length <= UPLOAD_SLOT_BYTES;
+    if (this.#slot === undefined || !fits || this.#failure !== undefined) return false;
+    this.#copyTo(this.#slot, bytes);
+    return true;
+  }
+
   /** Resolves when all bytes are in the file. @throws the error of a write. */
   async settle(): Promise<void> {
     await this.#writeHead();
@@ -146,16 +154,19 @@ export class ReceivedBytes implements Filler {
   };
 
   async #fill(bytes: Uint8Array): Promise<void> {
-    const source = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     for (let done = 0; done < bytes.length; ) {
-      const slot = this.#slot ?? this.#begin(await this.#takeSlot());
-      // `set` copies shared memory byte by byte, because another thread might be reading it.
-      const copied = source.copy(slot.bytes, this.#filled, done, done + UPLOAD_SLOT_BYTES - this.#filled);
-      this.#filled += copied;
-      this.#size += copied;
-      done += copied;
-      if (this.#filled === UPLOAD_SLOT_BYTES) this.send();
+      done += this.#copyTo(this.#slot ?? this.#begin(await this.#takeSlot()), bytes.subarray(done));
     }
+  }
+
+  /** Copies as many bytes as fit into the slot that is being filled, and sends it when it is full. @returns how many. */
+  #copyTo(slot: Slot, { buffer, byteOffset, byteLength }: Uint8Array): number {
+    // `set` copies shared memory byte by byte, because another thread might be reading it.
+    const copied = Buffer.from(buffer, byteOffset, byteLength).copy(slot.bytes, this.#filled);
+    this.#filled += copied;
+    this.#size += copied;
+    if (this.#filled === UPLOAD_SLOT_BYTES) this.send();
+    return copied;
   }
 
   async #takeSlot(): Promise<Slot> {

@@ -12,7 +12,9 @@ import type { FileHandle } from "node:fs/promises";
 import type { ByteSpan } from "../../shared/byte-range.ts";
 
 import { invariant } from "../../shared/invariant.ts";
+import type { Outlet } from "../ports/disk.ts";
 import type { BufferPool } from "./buffer-pool.ts";
+import type { FileSender } from "./file-sender.ts";
 
 /** Bytes of a file that is still being received. */
 export type Incoming = {
@@ -25,12 +27,14 @@ export type Incoming = {
 export class SharedFile {
   readonly handle: FileHandle;
   readonly #pool: BufferPool;
+  readonly #sender: FileSender;
   #users = 1;
 
   /** The caller, which has opened `handle`, is the first user. */
-  constructor(handle: FileHandle, pool: BufferPool) {
+  constructor(handle: FileHandle, pool: BufferPool, sender: FileSender) {
     this.handle = handle;
     this.#pool = pool;
+    this.#sender = sender;
   }
 
   /** Must be called once by each user. */
@@ -67,6 +71,23 @@ export class SharedFile {
       await Promise.allSettled([ahead]);
       this.#pool.give(buffer);
       this.#pool.give(spare);
+      await this.release();
+    }
+  }
+
+  /** Like `Sendable.sendTo`. The system counts as a reader. */
+  sendTo(span: ByteSpan, outlet: Outlet, incoming?: Incoming): Promise<boolean | undefined> | undefined {
+    if (this.#users === 0) throw new Error("the file is closed");
+    const written = incoming === undefined ? undefined : async () => await incoming.reach(span.end);
+    const sending = this.#sender.send(this.handle.fd, span, outlet, written);
+    return sending === undefined ? undefined : this.#openDuring(sending);
+  }
+
+  async #openDuring<Result>(work: Promise<Result>): Promise<Result> {
+    this.#users += 1;
+    try {
+      return await work;
+    } finally {
       await this.release();
     }
   }

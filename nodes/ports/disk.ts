@@ -15,7 +15,7 @@ export type StagingName = string;
  * Bytes that are being received. One writer; any number of readers. They can't be read under their digest before
  * `commit`.
  */
-export type Staging = {
+export type Staging = Sendable & {
   readonly name: StagingName;
   /** Number of bytes appended so far, all of which `read` can give. */
   readonly size: () => number;
@@ -57,7 +57,18 @@ export type Outlet = {
   readonly signal: AbortSignal;
 };
 
-export type StoredBlob = {
+/** Bytes that may be in a file. */
+export type Sendable = {
+  /**
+   * Lets the operating system send `span` to a connection, without the bytes passing through this process. Nobody else
+   * may write to the connection until this resolves. Returns or resolves with `undefined` when that is not possible at
+   * the moment; nothing was sent then. Otherwise resolves with whether the connection has taken all; if it has not, or
+   * if the bytes can't be read, the connection is ended.
+   */
+  readonly sendTo?: (span: ByteSpan, outlet: Outlet) => Promise<boolean | undefined> | undefined;
+};
+
+export type StoredBlob = Sendable & {
   readonly size: number;
   /**
    * Changes when the bytes are written to, or replaced, through the file system. Bytes that were hashed need not be
@@ -68,13 +79,6 @@ export type StoredBlob = {
   readonly bytes?: Uint8Array;
   /** Reads `span`, in chunks as `Staging.read` gives them. */
   readonly read: (span: ByteSpan) => AsyncIterable<Uint8Array>;
-  /**
-   * Lets the operating system send `span` to a connection, without the bytes passing through this process. Nobody else
-   * may write to the connection until this resolves. Returns or resolves with `undefined` when that is not possible at
-   * the moment; nothing was sent then. Otherwise resolves with whether the connection has taken all; if it has not, or
-   * if the bytes can't be read, the connection is ended.
-   */
-  readonly sendTo?: (span: ByteSpan, outlet: Outlet) => Promise<boolean | undefined> | undefined;
   readonly close: () => Promise<void>;
 };
 

@@ -12,7 +12,7 @@ import type { ByteSpan } from "../../shared/byte-range.ts";
 import { type Digest, type DigestAlgorithm, digestFromHex } from "../../shared/digest.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { OneAtATime } from "../../shared/one-at-a-time.ts";
-import type { Disk, Staging, StagingName } from "../ports/disk.ts";
+import type { Disk, Outlet, Staging, StagingName } from "../ports/disk.ts";
 
 const NOTHING = new Uint8Array();
 
@@ -56,6 +56,9 @@ export class IncomingBytes implements Staging {
   }
 
   async append(bytes: Uint8Array): Promise<void> {
+    // Nothing is left to decide, and the file keeps its own order.
+    const isOnlyFile = this.#few === undefined && this.#turns.pending === 0;
+    if (isOnlyFile && this.#file !== undefined) return await this.#file.append(bytes);
     await this.#turn(async () => {
       const few = this.#few;
       const isFew = few !== undefined && few.length + bytes.length <= this.#fewBytesMax;
@@ -96,6 +99,10 @@ export class IncomingBytes implements Staging {
     const few = this.#few;
     if (few === undefined) yield* (await this.#toFile()).read(span);
     else if (span.start < span.end) yield few.subarray(span.start, span.end);
+  }
+
+  sendTo(span: ByteSpan, outlet: Outlet): Promise<boolean | undefined> | undefined {
+    return this.#file?.sendTo?.(span, outlet);
   }
 
   async commit(digest: Digest): Promise<void> {

@@ -8,6 +8,7 @@ import { World } from "../../cluster-sim/world.ts";
 import { BlobFolders } from "../../nodes/platform/blob-folders.ts";
 import { BufferPool } from "../../nodes/platform/buffer-pool.ts";
 import { FileDisk } from "../../nodes/platform/file-disk.ts";
+import { FileSender } from "../../nodes/platform/file-sender.ts";
 import { FileStaging } from "../../nodes/platform/file-staging.ts";
 import { SharedFile } from "../../nodes/platform/shared-file.ts";
 import { SlotPool } from "../../nodes/platform/slot-pool.ts";
@@ -55,7 +56,7 @@ async function unsyncable(
   root: string,
   name: string,
 ): Promise<{ readonly staging: FileStaging; readonly lanes: WriteLanes }> {
-  const device = new SharedFile(await openFile("/dev/null", "r+"), new BufferPool());
+  const device = new SharedFile(await openFile("/dev/null", "r+"), new BufferPool(), new FileSender());
   const lanes = new WriteLanes();
   const deps = { folders: await BlobFolders.open(root), slots: new SlotPool(), lanes, onEnd: () => undefined };
   return { staging: new FileStaging(name, device, deps, 0), lanes };

@@ -2,35 +2,52 @@ import { once } from "node:events";
 import { writeSync } from "node:fs";
 import { createServer } from "node:http";
 import { connect, Socket } from "node:net";
-import { setTimeout as delay } from "node:timers/promises";
+import { setTimeout as delay, setImmediate as nextTurn } from "node:timers/promises";
 import { TLSSocket } from "node:tls";
 import { describe, expect, test } from "vitest";
-
+import { readStored } from "../../../nodes/cluster/bypass.ts";
 import { descriptorOf } from "../../../nodes/http/outflow.ts";
 import type { Body } from "../../../nodes/http/reply.ts";
 import { RequestBody } from "../../../nodes/http/request-body.ts";
 import { sendReply } from "../../../nodes/http/send-reply.ts";
 import { systemClock } from "../../../nodes/platform/system-clock.ts";
+import { codeOf } from "../../../nodes/platform/system-error.ts";
 import { SystemTimers } from "../../../nodes/platform/system-timers.ts";
+import type { Outlet, Sendable } from "../../../nodes/ports/disk.ts";
+import type { ByteSpan } from "../../../shared/byte-range.ts";
+import { SENT_BY_HAND_BYTES, SENT_BY_SYSTEM_BYTES_MIN } from "../../../shared/limits.ts";
 import { narrow } from "../../support/narrow-socket.ts";
 import { RawConnection, requestHead } from "../../support/raw-http.ts";
 import { requirements } from "../../support/requirements.ts";
 
 type Stream = Body & { readonly kind: "stream" };
 
-const PARTS = ["one ", "two ", "three"];
-const TEXT = PARTS.join("");
+const TEXT = "meridian".repeat(SENT_BY_SYSTEM_BYTES_MIN / 4);
+const CHUNK_BYTES = TEXT.length / 4;
 
-function streamed(sendRest: Stream["sendRest"]): Stream {
-  return {
-    kind: "stream",
-    length: TEXT.length,
-    async *chunks() {
-      for (const part of PARTS) yield await Promise.resolve(Buffer.from(part));
-    },
-    ...(sendRest === undefined ? {} : { sendRest }),
-    close: async () => await Promise.resolve(),
-  };
+/** The body of a stored blob, for which the operating system does `sendTo`. */
+function streamed(sendTo: NonNullable<Sendable["sendTo"]>): Stream {
+  const close = async (): Promise<void> => await Promise.resolve();
+  async function* read({ start, end }: ByteSpan): AsyncGenerator<Uint8Array> {
+    for (let at = start; at < end; at += CHUNK_BYTES) {
+      yield await Promise.resolve(Buffer.from(TEXT.slice(at, Math.min(end, at + CHUNK_BYTES))));
+    }
+  }
+  const blob = { size: TEXT.length, stamp: "", read, sendTo, close };
+  const whole = { start: 0, end: blob.size };
+  return { kind: "stream", length: blob.size, chunks: (_signal, bypass) => readStored(blob, whole, bypass), close };
+}
+
+/** Sends the span in capitals, so that it shows who has sent what. */
+async function inCapitals({ start, end }: ByteSpan, { socket }: Outlet): Promise<boolean> {
+  for (let at = start; at < end; await nextTurn()) {
+    try {
+      at += writeSync(socket, TEXT.slice(at, end).toUpperCase());
+    } catch (cause) {
+      if (codeOf(cause) !== "EAGAIN") throw cause;
+    }
+  }
+  return true;
 }
 
 /** Sends two requests at once. Returns the answers, and how many bytes each is said to have sent. */
@@ -56,16 +73,14 @@ async function answers(body: Stream): Promise<{ readonly texts: readonly string[
 }
 
 describe("a body that the operating system can send", () => {
-  test("is handed to it after the first chunk, once everything before has been sent", async () => {
-    const body = streamed(async (from, { socket }) => {
-      writeSync(socket, TEXT.slice(from).toUpperCase());
-      return await Promise.resolve(true);
-    });
+  test.each([
+    ["after the first chunk", SENT_BY_HAND_BYTES],
+    ["as soon as it can", SENT_BY_HAND_BYTES + 2 * CHUNK_BYTES],
+  ])("is handed to it %s, once everything before has been sent", async (_when, from) => {
+    const body = streamed((span, outlet) => (span.start < from ? undefined : inCapitals(span, outlet)));
 
-    expect(await answers(body)).toEqual({
-      texts: ["one TWO THREE", "one TWO THREE"],
-      sent: [TEXT.length, TEXT.length],
-    });
+    const text = TEXT.slice(0, from) + TEXT.slice(from).toUpperCase();
+    expect(await answers(body)).toEqual({ texts: [text, text], sent: [TEXT.length, TEXT.length] });
   });
 
   test("is sent chunk by chunk when the system cannot send it at the moment", async () => {
@@ -76,13 +91,13 @@ describe("a body that the operating system can send", () => {
 
   test("is sent chunk by chunk to its end when the system has failed to send it", async () => {
     const asked: number[] = [];
-    const body = streamed(async (from) => {
-      asked.push(from);
+    const body = streamed(async ({ start }) => {
+      asked.push(start);
       return await Promise.resolve(undefined);
     });
 
     expect(await answers(body)).toEqual({ texts: [TEXT, TEXT], sent: [TEXT.length, TEXT.length] });
-    expect(asked).toEqual([4, 4]);
+    expect(asked).toEqual([SENT_BY_HAND_BYTES, SENT_BY_HAND_BYTES]);
   });
 });
 

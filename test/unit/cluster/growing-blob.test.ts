@@ -1,0 +1,50 @@
+import { describe, expect, test } from "vitest";
+
+import { Prng } from "../../../cluster-sim/prng.ts";
+import { SimDisk } from "../../../cluster-sim/sim-disk.ts";
+import { World } from "../../../cluster-sim/world.ts";
+import type { Bypass } from "../../../nodes/cluster/bypass.ts";
+import { GrowingBlob } from "../../../nodes/cluster/growing-blob.ts";
+import { digestOf } from "../../../shared/digest.ts";
+import { BLOB_READ_CHUNK_BYTES as CHUNK } from "../../../shared/limits.ts";
+
+const BYTES = Buffer.alloc(5 * CHUNK);
+
+/** A blob of which first one chunk has landed and then the rest, and what its reader has got, counted in chunks. */
+async function landed() {
+  const world = new World();
+  const disk = new SimDisk({ prng: new Prng(1) });
+  const staging = await disk.stage("growing");
+  const blob = new GrowingBlob(staging, BYTES.length, async () => await disk.open(digestOf(BYTES)));
+  const got: string[] = [];
+  const bypass: Bypass = async (_file, { start, end }) => {
+    got.push(`${start / CHUNK} to ${end / CHUNK} by the bypass`);
+    return await Promise.resolve(true);
+  };
+  const chunks = blob.read({ start: 0, end: blob.size }, blob.size, new AbortController().signal, bypass);
+  const reading = Array.fromAsync(chunks, ({ length }) => got.push(`${length / CHUNK} by hand`));
+  for (const part of [BYTES.subarray(0, CHUNK), BYTES.subarray(CHUNK)]) {
+    await blob.append(part);
+    await world.runUntilIdle();
+  }
+  return { blob, staging, got, reading };
+}
+
+describe("a reader of a growing blob that has a bypass", () => {
+  test("gets the first chunk by hand, and the last only when the blob is durable", async () => {
+    const { blob, staging, got, reading } = await landed();
+    const before = got.splice(0);
+
+    await staging.commit(digestOf(BYTES));
+    blob.complete();
+    await reading;
+
+    expect([before, got]).toEqual([["1 by hand", "1 to 4 by the bypass"], ["1 by hand"]]);
+  });
+
+  test("fails when the bytes turn out to be wrong", async () => {
+    const { blob, reading } = await landed();
+
+    await expect(Promise.all([reading, blob.restart()])).rejects.toMatchObject({ code: "UNAVAILABLE" });
+  });
+});
