@@ -15,7 +15,7 @@ import {
   UNAVAILABLE_RETRY_AFTER_SECONDS,
 } from "../../shared/limits.ts";
 import type { Clock } from "../ports/clock.ts";
-import type { Telemetry } from "../ports/telemetry.ts";
+import type { Labels, Telemetry } from "../ports/telemetry.ts";
 import type { Timers } from "../ports/timers.ts";
 import { AccessLog, CLIENT_GONE } from "./access-log.ts";
 import type { Call, HandlerDeps, Listener, Route } from "./call.ts";
@@ -84,6 +84,7 @@ export class Reception {
   readonly #awaited = new WeakSet<ServerResponse>();
   /** Answers of the fast path that the system has not taken in full; each promise resolves when it has. */
   readonly #held = new Set<Promise<undefined>>();
+  readonly #labels: Labels;
   readonly #accessLog: AccessLog;
   readonly #fastPath: FastPath;
   /** Headers of every answer, and those of answers of the registry API. */
@@ -96,6 +97,7 @@ export class Reception {
   constructor(deps: ReceptionDeps) {
     this.#deps = deps;
     const { listener, table, desk, clock, telemetry } = deps;
+    this.#labels = Object.freeze({ listener });
     this.#accessLog = new AccessLog(listener, telemetry);
     const { node, region } = desk.self;
     this.#commonHeaders = {
@@ -357,8 +359,7 @@ export class Reception {
   }
 
   #showInFlight(): void {
-    const { listener, telemetry } = this.#deps;
-    telemetry.set("meridian_http_in_flight_requests", { listener }, this.#underWay.size);
+    this.#deps.telemetry.set("meridian_http_in_flight_requests", this.#labels, this.#underWay.size);
   }
 }
 

@@ -25,12 +25,16 @@ export type RouteFound =
   | { readonly kind: "other-methods"; readonly path: string; readonly methods: readonly string[] }
   | { readonly kind: "unknown" };
 
+/** One segment of a pattern. A negative index counts from the end of the path. */
+type Part = { readonly word: string; readonly at: number };
+
 type Pattern = {
   readonly path: string;
-  /** Segments before the name, or all of them when there is no name. */
-  readonly head: readonly string[];
-  readonly hasName: boolean;
-  readonly tail: readonly string[];
+  /** Index of the name's first segment; -1 when there is no name. */
+  readonly nameAt: number;
+  readonly literals: readonly Part[];
+  /** Without the name. */
+  readonly placeholders: readonly Part[];
   readonly mayEndInSlash: boolean;
   readonly routes: readonly Route[];
 };
@@ -65,42 +69,31 @@ function patternOf(path: string, routes: readonly Route[]): Pattern {
   const segments = path.split("/").filter((segment) => segment !== "");
   const nameAt = segments.indexOf(NAME);
   invariant(nameAt === segments.lastIndexOf(NAME), "a path holds one name at most");
+  const parts = segments
+    .map((word, index) => ({ word, at: index < nameAt ? index : index - segments.length }))
+    .filter(({ word }) => word !== NAME);
   return {
     path,
-    head: nameAt < 0 ? segments : segments.slice(0, nameAt),
-    hasName: nameAt >= 0,
-    tail: nameAt < 0 ? [] : segments.slice(nameAt + 1),
+    nameAt,
+    literals: parts.filter(({ word }) => !word.startsWith("<")),
+    placeholders: parts
+      .filter(({ word }) => word.startsWith("<"))
+      .map(({ word, at }) => ({ word: word.slice(1, -1), at })),
     mayEndInSlash: path.endsWith("/"),
     routes,
   };
 }
 
 function match(pattern: Pattern, { segments, endsInSlash }: Target): ReadonlyMap<string, string> | undefined {
-  const { head, hasName, tail, mayEndInSlash } = pattern;
+  const { nameAt, mayEndInSlash } = pattern;
   if (endsInSlash && !mayEndInSlash) return undefined;
-  const nameLength = segments.length - head.length - tail.length;
-  if (hasName ? nameLength < 1 : nameLength !== 0) return undefined;
-  if (hasName && segments[head.length]?.startsWith("_") === true) return undefined;
+  const nameLength = segments.length - pattern.literals.length - pattern.placeholders.length;
+  if (nameAt >= 0 ? nameLength < 1 : nameLength !== 0) return undefined;
+  if (nameAt >= 0 && segments[nameAt]?.startsWith("_") === true) return undefined;
+  for (const { at, word } of pattern.literals) if (segments.at(at) !== word) return undefined;
 
   const placeholders = new Map<string, string>();
-  const isMatch =
-    matchPart(head, segments, 0, placeholders) &&
-    matchPart(tail, segments, segments.length - tail.length, placeholders);
-  if (!isMatch) return undefined;
-  if (hasName) placeholders.set("name", segments.slice(head.length, head.length + nameLength).join("/"));
+  for (const { at, word } of pattern.placeholders) placeholders.set(word, segments.at(at) ?? "");
+  if (nameAt >= 0) placeholders.set("name", segments.slice(nameAt, nameAt + nameLength).join("/"));
   return placeholders;
-}
-
-function matchPart(
-  part: readonly string[],
-  segments: readonly string[],
-  start: number,
-  placeholders: Map<string, string>,
-): boolean {
-  return part.every((word, index) => {
-    const segment = segments[start + index] ?? "";
-    if (!word.startsWith("<")) return word === segment;
-    placeholders.set(word.slice(1, -1), segment);
-    return true;
-  });
 }

@@ -25,6 +25,8 @@ export type Target = {
 const PERCENT = 0x25;
 const SPACE = 0x20;
 const DELETE = 0x7f;
+/** Control characters, spaces, non-ASCII characters, backslashes, and `#`, which no client should send. */
+const FORBIDDEN = /[^!-~]|[#\\]/;
 const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** @throws {RegistryError} `NAME_INVALID`: 414 when too long, else 400. */
@@ -37,11 +39,11 @@ export function parseTarget(raw: string): Target {
     );
   }
   if (!raw.startsWith("/")) throw refused("is not a path");
-  if (hasForbiddenCharacter(raw)) throw refused("contains a forbidden character");
+  if (FORBIDDEN.test(raw)) throw refused("contains a forbidden character");
 
   const queryAt = raw.indexOf("?");
   const path = queryAt < 0 ? raw : raw.slice(0, queryAt);
-  const query = new Query(queryAt < 0 ? "" : raw.slice(queryAt + 1));
+  const query = queryAt < 0 ? NO_QUERY : new Query(raw.slice(queryAt + 1));
   if (path === "/") return { raw, segments: [], endsInSlash: true, path, query };
 
   const endsInSlash = path.endsWith("/");
@@ -53,21 +55,12 @@ function refused(problem: string): RegistryError {
   return new RegistryError("NAME_INVALID", undefined, { message: `the request target ${problem}` });
 }
 
-/** Finds control characters, spaces, non-ASCII characters, backslashes, and `#`, which no client should send. */
-function hasForbiddenCharacter(text: string): boolean {
-  for (let at = 0; at < text.length; at += 1) {
-    const code = text.charCodeAt(at);
-    if (code <= SPACE || code >= DELETE) return true;
-  }
-  return text.includes("#") || text.includes("\\");
-}
-
 function decodeSegment(raw: string): string {
   if (raw === "") throw refused("contains an empty segment");
   const segment = raw.includes("%") ? decodePercent(raw) : raw;
   if (segment === undefined) throw refused("contains an invalid percent-encoding");
   if (segment === "." || segment === "..") throw refused("contains a dot segment");
-  if (holdsSeparator(segment)) throw refused("contains an encoded separator or control character");
+  if (segment !== raw && holdsSeparator(segment)) throw refused("contains an encoded separator or control character");
   return segment;
 }
 
@@ -130,6 +123,8 @@ export class Query {
     return this.#values.get(name)?.[0];
   }
 }
+
+const NO_QUERY = new Query("");
 
 function decodeLeniently(text: string): string {
   return text.includes("%") ? (decodePercent(text) ?? text) : text;
