@@ -57,8 +57,13 @@ export class BoundedCache<Value> {
    */
   set(name: string, value: Value, weight: number): boolean {
     invariant(weight >= 0, "nothing weighs less than nothing");
-    this.delete(name);
-    if (weight > this.#weightMax) return false;
+    if (weight > this.#weightMax) {
+      this.delete(name);
+      return false;
+    }
+    // The name stays in the map: each deletion would leave a gap there that later searches for it have to pass.
+    const former = this.#entries.get(name);
+    if (former !== undefined) this.#drop(former);
     const entry: Entry<Value> = { name, value, weight, older: undefined, younger: undefined };
     this.#entries.set(name, entry);
     this.#chain(entry);
@@ -72,9 +77,13 @@ export class BoundedCache<Value> {
     const entry = this.#entries.get(name);
     if (entry === undefined) return;
     this.#entries.delete(name);
+    this.#drop(entry);
+  }
+
+  #drop(entry: Entry<Value>): void {
     this.#unchain(entry);
     this.#weight -= entry.weight;
-    this.#onDropped(name, entry.value);
+    this.#onDropped(entry.name, entry.value);
   }
 
   /** Adds the entry as the youngest. */

@@ -8,7 +8,8 @@ import { invariant } from "./invariant.ts";
 
 // Keeps a byte order mark as a character like any other, so that a string is read as it was written.
 const UTF8_DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-const CAPACITY_START = 128;
+/** Enough for a register of one version, and for a move of a tag. */
+const CAPACITY_START = 256;
 const NOTHING = Buffer.alloc(0);
 /**
  * Length up to which a string is copied by a loop, which is faster than a native call, and has a length prefix of one
@@ -19,6 +20,11 @@ const SHORT_TEXT_MAX = 127;
 /** Bytes that do not decode to what they should be: damage on disk, or a peer that is broken or lies. */
 export class MalformedBytesError extends Error {
   override readonly name: string = "MalformedBytesError";
+}
+
+/** Returns the same memory, with the methods that only `Buffer` has. */
+export function bufferOf(bytes: Uint8Array): Buffer {
+  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
 export class ByteWriter {
@@ -97,7 +103,7 @@ export class ByteWriter {
   #reserve(count: number): void {
     const needed = this.#length + count;
     if (needed <= this.#buffer.length) return;
-    const grown = Buffer.allocUnsafe(Math.max(needed, this.#buffer.length * 2));
+    const grown = Buffer.allocUnsafe(Math.max(needed + CAPACITY_START, this.#buffer.length * 2));
     this.#buffer.copy(grown, 0, 0, this.#length);
     this.#buffer = grown;
   }
@@ -106,13 +112,12 @@ export class ByteWriter {
 /** Every method throws {@link MalformedBytesError} when the bytes end early or are not what was asked for. */
 export class ByteReader {
   readonly #bytes: Uint8Array;
-  /** The same memory, for the methods that only `Buffer` has. */
   readonly #buffer: Buffer;
   #at = 0;
 
   constructor(bytes: Uint8Array) {
     this.#bytes = bytes;
-    this.#buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    this.#buffer = bufferOf(bytes);
   }
 
   get isAtEnd(): boolean {

@@ -17,6 +17,7 @@ import { isRepositoryName, isTag } from "./reference.ts";
 import {
   type Author,
   type Context,
+  EMPTY_REGISTER,
   isCovered,
   joinContexts,
   type Register,
@@ -39,7 +40,7 @@ export type Op = Change;
 /** Returns the op by which an origin writes `version` over everything that `seen` covers. */
 export function opOf(key: RegisterKey, version: Version, seen: Context, content?: Uint8Array): Op {
   const context = joinContexts(seen, new Map([[version.dot.origin, version.dot.seq]]));
-  return { key, register: { versions: [version], context }, content };
+  return { key, register: new EncodedRegister({ versions: [version], context }), content };
 }
 
 export function dotOf(op: Op): Dot {
@@ -101,20 +102,33 @@ export function asOp(op: Change): Op {
 }
 
 /**
- * Keeps the encoded form of each register while the register is in memory. A register that changes is encoded for its
- * row, for the sum over the state and for the audit, and the one that it replaces has just been decoded from its bytes.
+ * A register that keeps its encoded form. One that changes is encoded for its row, for the sum over the state and for
+ * the audit, and the one that it replaces has just been decoded from its bytes.
  */
-const ENCODED = new WeakMap<Register, Uint8Array>();
+class EncodedRegister implements Register {
+  readonly versions: Register["versions"];
+  readonly context: Context;
+  #bytes: Uint8Array | undefined;
+
+  constructor({ versions, context }: Register, bytes?: Uint8Array) {
+    this.versions = versions;
+    this.context = context;
+    this.#bytes = bytes;
+  }
+
+  bytes(): Uint8Array {
+    this.#bytes ??= bytesOfRegister(this);
+    return this.#bytes;
+  }
+}
+
+/** No versions and no context. */
+const EMPTY_REGISTER_BYTES = Uint8Array.of(0, 0);
 
 /** Returns shared bytes, which the caller must not modify. */
 export function encodeRegister(register: Register): Uint8Array {
-  const known = ENCODED.get(register);
-  if (known !== undefined) return known;
-  const writer = new ByteWriter();
-  writeRegister(writer, register);
-  const bytes = writer.finish();
-  ENCODED.set(register, bytes);
-  return bytes;
+  if (register === EMPTY_REGISTER) return EMPTY_REGISTER_BYTES;
+  return register instanceof EncodedRegister ? register.bytes() : bytesOfRegister(register);
 }
 
 /** @throws {MalformedBytesError} when `bytes` are not a register. */
@@ -168,21 +182,21 @@ function readKey(reader: ByteReader): RegisterKey {
   return { kind, repo, digest: name };
 }
 
-function writeRegister(writer: ByteWriter, { versions, context }: Register): void {
-  writer.writeVarint(versions.length);
+function bytesOfRegister({ versions, context }: Register): Uint8Array {
+  const writer = new ByteWriter().writeVarint(versions.length);
   for (const { dot, hlc, author, value } of versions) {
     writer.writeString(dot.origin).writeVarint(dot.seq).writeUint64(hlc);
     writer.writeString(author.node).writeString(author.region).writeString(author.actor);
     writeValue(writer, value);
   }
   writeContext(writer, context);
+  return writer.finish();
 }
 
 export function writeContext(writer: ByteWriter, context: Context): void {
   writer.writeVarint(context.size);
-  for (const [origin, seq] of [...context].toSorted(([left], [right]) => (left < right ? -1 : 1))) {
-    writer.writeString(origin).writeVarint(seq);
-  }
+  const inOrder = context.size < 2 ? context : [...context].toSorted(([left], [right]) => (left < right ? -1 : 1));
+  for (const [origin, seq] of inOrder) writer.writeString(origin).writeVarint(seq);
 }
 
 function readRegister(reader: ByteReader): Register {
@@ -192,10 +206,8 @@ function readRegister(reader: ByteReader): Register {
   if (!versions.every(({ dot }) => isCovered(dot, context))) {
     throw new MalformedBytesError("a register's context knows every version in it");
   }
-  const register = { versions, context };
   // The encoding is canonical: these bytes are what encoding the register would give.
-  ENCODED.set(register, reader.since(start));
-  return register;
+  return new EncodedRegister({ versions, context }, reader.since(start));
 }
 
 /**

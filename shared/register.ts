@@ -81,6 +81,7 @@ export function joinContexts(left: Context, right: Context): Context {
  * unknown < either < overwritten.
  */
 export function mergeRegisters(left: Register, right: Register): Register {
+  if (left === EMPTY_REGISTER) return right;
   const kept = [
     ...left.versions.filter((version) => survives(version, right)).map((version) => greaterTwin(version, right)),
     ...right.versions.filter((version) => survives(version, left) && !holds(left, version.dot)),

@@ -1,11 +1,14 @@
-import { hash } from "node:crypto";
+import { createHash, hash } from "node:crypto";
+
+/** Size up to which joining the parts costs less than a hash object does. */
+const JOINED_BYTES_MAX = 4_096;
 
 /**
- * Returns the 32 bytes of SHA-256 over `parts`, one after the other. It hashes them at once, so it is meant for a few
- * hundred bytes. The hash is read as a string first: a buffer made by the hash function lies outside V8's heap, and
- * allocating and freeing it costs as much as the hash itself.
+ * Returns the 32 bytes of SHA-256 over `parts`, one after the other. The hash of a few bytes is read as a string first: a buffer
+ * made by the hash function lies outside V8's heap, and allocating and freeing it costs as much as the hash itself.
  */
 export function sha256(...parts: readonly Uint8Array[]): Buffer {
-  const [first = new Uint8Array()] = parts;
-  return Buffer.from(hash("sha256", parts.length === 1 ? first : Buffer.concat(parts), "latin1"), "latin1");
+  const length = parts.reduce((sum, part) => sum + part.length, 0);
+  if (length <= JOINED_BYTES_MAX) return Buffer.from(hash("sha256", Buffer.concat(parts, length), "latin1"), "latin1");
+  return parts.reduce((state, part) => state.update(part), createHash("sha256")).digest();
 }

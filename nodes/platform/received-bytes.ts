@@ -9,6 +9,7 @@
 import { hash } from "node:crypto";
 import type { FileHandle } from "node:fs/promises";
 
+import { bufferOf } from "../../shared/bytes.ts";
 import { type Digest, type DigestAlgorithm, digestFromHex } from "../../shared/digest.ts";
 import { SMALL_BLOB_BYTES_MAX, UPLOAD_SLOT_BYTES, UPLOAD_SLOTS_EACH_MAX } from "../../shared/limits.ts";
 import { copyOf, RecentSlots } from "./recent-slots.ts";
@@ -160,9 +161,9 @@ export class ReceivedBytes implements Filler {
   }
 
   /** Copies as many bytes as fit into the slot that is being filled, and sends it when it is full. @returns how many. */
-  #copyTo(slot: Slot, { buffer, byteOffset, byteLength }: Uint8Array): number {
+  #copyTo(slot: Slot, bytes: Uint8Array): number {
     // `set` copies shared memory byte by byte, because another thread might be reading it.
-    const copied = Buffer.from(buffer, byteOffset, byteLength).copy(slot.bytes, this.#filled);
+    const copied = bufferOf(bytes).copy(slot.bytes, this.#filled);
     this.#filled += copied;
     this.#size += copied;
     if (this.#filled === UPLOAD_SLOT_BYTES) this.send();

@@ -7,6 +7,7 @@
  * behind, but only while somebody reads at all and the pool has plenty: slots are for everybody, and a kept one helps
  * only one file.
  */
+import { bufferOf } from "../../shared/bytes.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { UPLOAD_SLOTS_MAX } from "../../shared/limits.ts";
 import type { Slot, SlotPool } from "./slot-pool.ts";
@@ -74,5 +75,5 @@ export class RecentSlots {
 
 /** Copies the bytes of a slot from `start` to `end`, as many as fit. @returns how many. */
 export function copyOf({ bytes }: Slot, target: Buffer, start: number, end: number): number {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).copy(target, 0, start, end);
+  return bufferOf(bytes).copy(target, 0, start, end);
 }

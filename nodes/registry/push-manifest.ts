@@ -107,6 +107,8 @@ export class PushManifest {
     for (const { digest } of manifest.external.filter(isSupported)) {
       if (!(await metadata.reader.holdsBlob(repo, digest))) external.push(digest);
     }
+    if (missing.length + external.length === 0) return new Map();
+
     const near = await askPeers.near(repo, [...missing, ...external], signal);
     const lacking = missing.filter((digest) => near.get(digest)?.isLinked !== true);
     const elsewhere = new Map([...near, ...(await askPeers.everybody(repo, lacking, signal))]);

@@ -17,8 +17,7 @@
  * much. It guards single records against accidents. The links, which are SHA-256, guard the sequence.
  */
 import { crc32 } from "node:zlib";
-
-import { ByteReader, ByteWriter, MalformedBytesError } from "../../shared/bytes.ts";
+import { ByteReader, ByteWriter, bufferOf, MalformedBytesError } from "../../shared/bytes.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { sha256 } from "../../shared/sha256.ts";
 import type { KvWrite } from "../ports/kv.ts";
@@ -135,7 +134,7 @@ export function encodeBatch({ seq, writes }: Batch): Uint8Array {
 
 /** @throws {MalformedBytesError} when `payload` is no batch. */
 export function decodeBatch(payload: Uint8Array): Batch {
-  const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength);
+  const bytes = bufferOf(payload);
   if (bytes.length < SEQ_BYTES) throw new MalformedBytesError("a batch has a number");
   const writes: KvWrite[] = [];
   for (let at = SEQ_BYTES; at < bytes.length; ) {

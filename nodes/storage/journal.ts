@@ -156,7 +156,7 @@ export class Journal {
    * Writes a checkpoint of `rows`, which are those after the batch at `end`. Batches may be appended meanwhile. Leaves
    * nothing behind when it rejects.
    */
-  async checkpoint(end: JournalEnd, rows: AsyncIterable<KvWrite>): Promise<void> {
+  async checkpoint(end: JournalEnd, rows: AsyncIterable<readonly KvWrite[]>): Promise<void> {
     await this.#files.remove(CHECKPOINT_DRAFT);
     let size = 0;
     try {
@@ -222,7 +222,7 @@ export class Journal {
   }
 
   /** Returns the size of the draft in bytes. */
-  async #writeDraft(end: JournalEnd, rows: AsyncIterable<KvWrite>): Promise<number> {
+  async #writeDraft(end: JournalEnd, rows: AsyncIterable<readonly KvWrite[]>): Promise<number> {
     const file = await this.#files.open(CHECKPOINT_DRAFT);
     try {
       return await this.#writeRows(file, end, rows);
@@ -231,7 +231,7 @@ export class Journal {
     }
   }
 
-  async #writeRows(file: JournalFile, end: JournalEnd, rows: AsyncIterable<KvWrite>): Promise<number> {
+  async #writeRows(file: JournalFile, end: JournalEnd, rows: AsyncIterable<readonly KvWrite[]>): Promise<number> {
     let link = end.link;
     let size = 0;
     const put = async (kind: RecordKind, payload: Uint8Array): Promise<void> => {
@@ -267,20 +267,22 @@ function startOf({ id, seq, link }: JournalEnd): {
   return { kind: "start", previous: link, payload: encodeStart({ id, next: seq + 1 }) };
 }
 
-/** Splits `writes` into groups of about `bytesMax` bytes, in order. */
+/** Rearranges `writes` into groups of about `bytesMax` bytes, in order. */
 export async function* inGroups(
-  writes: AsyncIterable<KvWrite>,
+  writes: AsyncIterable<readonly KvWrite[]>,
   bytesMax: number,
 ): AsyncGenerator<readonly KvWrite[], void> {
   let group: KvWrite[] = [];
   let bytes = 0;
-  for await (const write of writes) {
-    group.push(write);
-    bytes += write.key.length + (write.kind === "put" ? write.value.length : 0);
-    if (bytes < bytesMax) continue;
-    yield group;
-    group = [];
-    bytes = 0;
+  for await (const some of writes) {
+    for (const write of some) {
+      group.push(write);
+      bytes += write.key.length + (write.kind === "put" ? write.value.length : 0);
+      if (bytes < bytesMax) continue;
+      yield group;
+      group = [];
+      bytes = 0;
+    }
   }
   if (group.length > 0) yield group;
 }

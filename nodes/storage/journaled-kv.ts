@@ -16,6 +16,7 @@
 import { BoundedCache } from "../../shared/bounded-cache.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../shared/disk-errors.ts";
 import { JOURNAL_CHECKPOINT_BYTES_MIN, JOURNAL_SEGMENT_BYTES, MANIFEST_BYTES_MAX } from "../../shared/limits.ts";
+import { mapped } from "../../shared/mapped.ts";
 import { OneAtATime } from "../../shared/one-at-a-time.ts";
 import type { JournalFiles } from "../ports/journal-files.ts";
 import type { Kv, KvEntries, KvEntry, KvRange, KvWrite } from "../ports/kv.ts";
@@ -136,12 +137,12 @@ export class JournaledKv implements Kv {
       // One row that can't be read fails them all, so each is read alone.
       return await Promise.all(keys.map(async (key) => await this.get(key)));
     }
-    return await Promise.all(
-      values.map(async (value, index) => {
-        const key = keys[index] ?? new Uint8Array();
-        return value === undefined || this.#isSound(key, value) ? value : await this.#recovered(key, value);
-      }),
-    );
+    const mended = [...values];
+    for (const [index, key] of keys.entries()) {
+      const value = values[index];
+      if (value !== undefined && !this.#isSound(key, value)) mended[index] = await this.#recovered(key, value);
+    }
+    return mended;
   };
 
   readonly entries = (range: KvRange): KvEntries => this.#mended(this.#rowsIn(range));
@@ -287,7 +288,8 @@ export class JournaledKv implements Kv {
     if (remains === undefined) return;
     let rows = 0;
     try {
-      for await (const writes of inGroups(salvaged(remains, this.#store), SALVAGE_COMMIT_BYTES)) {
+      const found = mapped(salvaged(remains, this.#store), (write) => [write]);
+      for await (const writes of inGroups(found, SALVAGE_COMMIT_BYTES)) {
         await this.commit(writes);
         rows += writes.length;
       }
@@ -432,17 +434,19 @@ async function* sound(entries: KvEntries): KvEntries {
   }
 }
 
-async function* putsOf(entries: KvEntries): AsyncGenerator<KvWrite, void> {
+async function* putsOf(entries: KvEntries): AsyncGenerator<readonly KvWrite[], void> {
   // The mark says how much of the journal is in one store, and is not part of what the store holds.
   for await (const group of withoutMark(entries, Number.POSITIVE_INFINITY)) {
-    for (const { key, value } of group) yield { kind: "put", key, value };
+    yield group.map(({ key, value }) => ({ kind: "put", key, value }));
   }
 }
 
 async function* withoutMark(entries: KvEntries, limit: number): KvEntries {
   let left = limit;
   for await (const group of entries) {
-    const rows = group.filter(({ key }) => Buffer.compare(key, JOURNAL_MARK) !== 0).slice(0, left);
+    const rows = group
+      .filter(({ key }) => key.length > JOURNAL_MARK.length || Buffer.compare(key, JOURNAL_MARK) !== 0)
+      .slice(0, left);
     left -= rows.length;
     if (rows.length > 0) yield rows;
     if (left <= 0) return;

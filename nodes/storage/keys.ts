@@ -26,6 +26,7 @@
  *   J                     how much of the journal is in this store        S  acknowledged rows may be missing
  *   Z                     where the scrubber is                           U  secret that signs the names of uploads
  */
+import { bufferOf } from "../../shared/bytes.ts";
 import { type Digest, isDigest } from "../../shared/digest.ts";
 import type { Hlc } from "../../shared/hlc.ts";
 import { isOrigin, type NodeId, type Origin } from "../../shared/identity.ts";
@@ -77,7 +78,7 @@ export function bytesOf(key: Key): Buffer {
 }
 
 export function keyOf(bytes: Uint8Array): Key {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
+  return bufferOf(bytes).toString("latin1");
 }
 
 /** Spans every key that begins with `prefix`, up to the prefix with its last byte (a letter or a zero) plus one. */
@@ -88,14 +89,14 @@ function under(prefix: Key): KeySpan {
 
 /** Returns the parts of text that follow the letter. */
 export function partsOf(key: Uint8Array): readonly string[] {
-  return Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString("utf8", 1).split("\0").slice(0, -1);
+  return bufferOf(key).toString("utf8", 1).split("\0").slice(0, -1);
 }
 
 /** Returns one part, which must be a name or a digest and is therefore ASCII. */
 function partAt(key: Uint8Array, index: number): string {
   let from = 1;
   for (let passed = 0; passed < index; passed += 1) from = key.indexOf(0, from) + 1;
-  return Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString("latin1", from, key.indexOf(0, from));
+  return bufferOf(key).toString("latin1", from, key.indexOf(0, from));
 }
 
 /** The repository among the parts of a key that this file made. */
@@ -359,7 +360,7 @@ export function liveFrom(origin: Origin, seq: number): KeySpan {
 
 /** The number at the end of a log or live key. */
 export function seqOf(key: Uint8Array): number {
-  return Number(Buffer.from(key.buffer, key.byteOffset, key.byteLength).readBigUInt64BE(key.byteLength - 8));
+  return Number(bufferOf(key).readBigUInt64BE(key.byteLength - 8));
 }
 
 export function blobRow(digest: Digest): Key {

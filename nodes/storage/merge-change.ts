@@ -27,7 +27,7 @@ import {
 } from "../../shared/register.ts";
 import { sha256 } from "../../shared/sha256.ts";
 import * as keys from "./keys.ts";
-import { RowReader } from "./row-reader.ts";
+import { mediaTypeOf, RowReader } from "./row-reader.ts";
 import {
   type CountersRow,
   decodeCounters,
@@ -62,6 +62,8 @@ export class MergeChange {
   readonly #reader: RowReader;
   /** The counters after all merges so far; `undefined` until they are needed. Undone together with the writes. */
   #counters: CountersRow | undefined;
+  /** The manifest that was parsed last: a new one is needed for its children, and right after that for its blobs. */
+  #parsed: { readonly digest: Digest; readonly mediaType: string; readonly manifest: Manifest | undefined } | undefined;
 
   constructor(rows: Overlay) {
     this.#rows = rows;
@@ -98,8 +100,9 @@ export class MergeChange {
         return { isChanged, isNewConflict: this.#tagWritten(change.key, row, written) };
       }
       case "manifest":
+        // The bytes first, so that the link need not wait for them.
+        if (change.content !== undefined) this.storeContent(change.key.digest, change.content, mediaTypeOf(after));
         if (isChanged) this.#linkWritten(change.key.repo, change.key.digest, before, after);
-        if (change.content !== undefined) this.storeContent(change.key.digest, change.content);
         return { isChanged, isNewConflict: false };
       case "blob":
         if (isChanged) this.#blobMarked(change.key.repo, change.key.digest, after);
@@ -115,14 +118,15 @@ export class MergeChange {
   }
 
   /**
-   * Keeps a manifest's bytes, and shows what has waited for them. Does nothing if they are here already.
+   * Keeps a manifest's bytes, and shows what has waited for them. Does nothing if they are here already. `linkedAs` is
+   * the media type of a link that is about to be written.
    * @throws {MalformedBytesError} when `bytes` do not hash to `digest`.
    */
-  storeContent(digest: Digest, bytes: Uint8Array): void {
+  storeContent(digest: Digest, bytes: Uint8Array, linkedAs?: string): void {
     if (this.#reader.contentRow(digest) !== undefined) return;
     if (!hasDigest(bytes, digest)) throw new MalformedBytesError(`content is not ${digest}`);
 
-    const mediaType = this.#mediaTypeOf(digest) ?? mediaTypeByShape(bytes) ?? "";
+    const mediaType = this.#mediaTypeOf(digest) ?? linkedAs ?? mediaTypeByShape(bytes) ?? "";
     this.#rows.put(keys.contentRow(digest), encodeContent({ bytes, mediaType, isComplete: false }));
     this.#completeWhatCan(digest);
   }
@@ -261,14 +265,14 @@ export class MergeChange {
   #indexTag(repo: RepositoryName, tag: Tag, before: TagRow, after: TagRow): void {
     const [old, present] = [digestsOf(before), digestsOf(after)];
     for (const digest of old) {
-      if (present.has(digest)) continue;
+      if (present.includes(digest)) continue;
       this.#rows.delete(keys.tagAtRow(repo, digest, tag));
       const waiting = keys.waitRow(digest, { kind: "tags", repo });
       const isAwaited = this.#rows.at(waiting) !== undefined;
       if (isAwaited && this.#reader.tagsNaming(repo, digest).length === 0) this.#rows.delete(waiting);
     }
     for (const digest of present) {
-      if (!old.has(digest)) this.#rows.put(keys.tagAtRow(repo, digest, tag), new Uint8Array());
+      if (!old.includes(digest)) this.#rows.put(keys.tagAtRow(repo, digest, tag), new Uint8Array());
     }
   }
 
@@ -353,7 +357,12 @@ export class MergeChange {
   /** Returns `undefined` also for a manifest that can't be read here: it names nothing. */
   #manifest(digest: Digest): Manifest | undefined {
     const content = this.#reader.contentRow(digest);
-    return content === undefined ? undefined : readManifest(content.bytes, content.mediaType);
+    if (content === undefined) return undefined;
+    const { bytes, mediaType } = content;
+    if (this.#parsed?.digest !== digest || this.#parsed.mediaType !== mediaType) {
+      this.#parsed = { digest, mediaType, manifest: readManifest(bytes, mediaType) };
+    }
+    return this.#parsed.manifest;
   }
 }
 
@@ -363,8 +372,13 @@ function namesOf(manifest: Manifest | undefined): ReadonlySet<string> {
   return new Set(named.map(({ digest }) => digest));
 }
 
-function digestsOf({ register, visible }: TagRow): ReadonlySet<Digest> {
-  return new Set([visible, ...register.versions].flatMap((version) => targetOf(version) ?? []));
+function digestsOf({ register, visible }: TagRow): readonly Digest[] {
+  const digests: Digest[] = [];
+  for (const version of [visible, ...register.versions]) {
+    const digest = targetOf(version);
+    if (digest !== undefined && !digests.includes(digest)) digests.push(digest);
+  }
+  return digests;
 }
 
 /** Returns what the writers of a register, which may have arrived whole, had seen: siblings had not seen each other. */
@@ -399,12 +413,13 @@ export function rowsReadFor({ key, register }: Change): readonly keys.Key[] {
   const repository = keys.repositoryRow(key.repo);
   switch (key.kind) {
     case "tag": {
-      const targets = register.versions.flatMap(({ value }) => (value.kind === "tag" ? [value.digest] : []));
-      const behind = targets.flatMap((digest) => [
-        keys.registerRow({ kind: "manifest", repo: key.repo, digest }),
-        keys.contentRow(digest),
-      ]);
-      return [own, repository, ...behind];
+      const rows = [own, repository];
+      for (const version of register.versions) {
+        const digest = targetOf(version);
+        if (digest === undefined) continue;
+        rows.push(keys.registerRow({ kind: "manifest", repo: key.repo, digest }), keys.contentRow(digest));
+      }
+      return rows;
     }
     case "manifest":
       return [own, repository, keys.contentRow(key.digest)];

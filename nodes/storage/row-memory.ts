@@ -78,10 +78,9 @@ export class RowMemory implements Store {
     const known = wanted.map((key) => this.known(key));
     const unknown = wanted.filter((_, index) => known[index] === undefined);
     const rows = unknown.length === 0 ? [] : await this.#below.getMany(unknown);
-    const read = new Map(unknown.map((key, index) => [key, rows[index]]));
-    return wanted.map((key, index) => {
-      const row = known[index];
-      if (row === undefined) return read.get(key);
+    const read = rows.values();
+    return known.map((row) => {
+      if (row === undefined) return read.next().value;
       return row === ABSENT ? undefined : row;
     });
   }

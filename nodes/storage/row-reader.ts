@@ -59,8 +59,7 @@ export class RowReader {
 
   /** Returns the media type of a manifest that is linked in `repo`, even without its bytes; otherwise `undefined`. */
   mediaTypeIn(repo: RepositoryName, digest: Digest): string | undefined {
-    const value = winnerOf(this.register({ kind: "manifest", repo, digest }))?.value;
-    return value?.kind === "manifest" ? value.mediaType : undefined;
+    return mediaTypeOf(this.register({ kind: "manifest", repo, digest }));
   }
 
   /** Reports whether the manifest is linked in `repo` and complete. */
@@ -72,6 +71,12 @@ export class RowReader {
   tagsNaming(repo: RepositoryName, digest: Digest): readonly Tag[] {
     return this.#rows.in(keys.tagsAt(repo, digest)).map(({ key }) => keys.tagPart(key, 2));
   }
+}
+
+/** Returns the media type under which the register links its manifest; `undefined` when it does not. */
+export function mediaTypeOf(link: Register): string | undefined {
+  const value = winnerOf(link)?.value;
+  return value?.kind === "manifest" ? value.mediaType : undefined;
 }
 
 class Meanings<Meaning> {

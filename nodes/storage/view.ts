@@ -431,9 +431,10 @@ const UNGROUPED = ["o", "q"];
 /** Returns the letter and the first part of a key. */
 export function groupOf(name: Key): string | undefined {
   if (UNGROUPED.includes(name.charAt(0))) return undefined;
-  // A span over a whole group ends in a 1 where its keys have the zero. Runs for every write, so it makes no array.
-  for (let end = 0; end < name.length; end += 1) if (name.charCodeAt(end) <= 1) return name.slice(0, end);
-  return undefined;
+  // A span over a whole group ends in a 1 where its keys have the zero.
+  const zero = name.indexOf("\0");
+  if (zero >= 0) return name.slice(0, zero);
+  return name.endsWith("\u0001") ? name.slice(0, -1) : undefined;
 }
 
 function addTo(groups: Map<string, Set<Key>>, name: Key): void {
