@@ -1,5 +1,5 @@
 /** Draws for each cell how many times faster our node is than each of the others, on a logarithmic axis. */
-import { OWN_AGAIN } from "./contestants.ts";
+import { isRival } from "./contestants.ts";
 import type { CellResult } from "./results.ts";
 
 const WIDTH = 860;
@@ -27,11 +27,9 @@ const STYLE = `
 
 /** `subtitle` names the date, the machine and the number of rounds. */
 export function chartOf(results: readonly CellResult[], subtitle: string): string {
-  const names = [...new Set(results.flatMap(({ against }) => against.map(({ name }) => name)))];
-  const others = names.filter((name) => name !== OWN_AGAIN);
-  const ratios = results
-    .flatMap(({ against }) => against.filter(({ name }) => name !== OWN_AGAIN))
-    .map(({ ratio }) => ratio);
+  const rivals = results.flatMap(({ against }) => against.filter(isRival));
+  const others = [...new Set(rivals.map(({ name }) => name))];
+  const ratios = rivals.map(({ ratio }) => ratio);
   const low = Math.min(0.5, ...ratios.map(({ min }) => min));
   const high = Math.max(2, ...ratios.map(({ max }) => max)) * HEADROOM;
   const x = (ratio: number): number =>
@@ -40,7 +38,7 @@ export function chartOf(results: readonly CellResult[], subtitle: string): strin
   const rows: string[] = [];
   let y = TOP;
   for (const { cell, against } of results) {
-    const bars = against.filter(({ name }) => name !== OWN_AGAIN);
+    const bars = against.filter(isRival);
     rows.push(text({ x: LABELS - 10, y: y + (bars.length * BAR) / 2 + 4, anchor: "end" }, cell));
     for (const { name, ratio } of bars) {
       const colour = COLOURS[others.indexOf(name) % COLOURS.length] ?? COLOURS[0];

@@ -26,11 +26,18 @@ export type StartedNode = Contestant & {
 export const OWN = "meridian";
 export const OWN_AGAIN = "meridian-again";
 export const DOCKER_REGISTRY = "docker-registry";
+export const BARE = "bare-node-http";
+
+/** Reports whether targets apply to the comparison with a contestant. The others show the noise and the ceiling. */
+export function isRival({ name }: { readonly name: string }): boolean {
+  return name !== OWN_AGAIN && name !== BARE;
+}
 
 const HOST = "127.0.0.1";
 const START_TIMEOUT_MS = 30_000;
 const PROBE_PAUSE_MS = 5;
 const MERIDIAN = fileURLToPath(new URL("../../nodes/cli/meridian", import.meta.url));
+const BARE_SERVER = fileURLToPath(new URL("./bare-server.ts", import.meta.url));
 
 /** Starts servers with their data below `folder`, and stops one or all of them. */
 export class Paddock {
@@ -89,7 +96,16 @@ export class Paddock {
     };
     const file = join(folder, "config.yml");
     await writeFile(file, JSON.stringify(config));
-    const child = this.#spawn("docker-registry", ["serve", file], process.env);
+    return await this.#startServer(name, port, "docker-registry", ["serve", file]);
+  }
+
+  async startBareServer(): Promise<Contestant> {
+    const { control: port } = await anyPorts(1);
+    return await this.#startServer(BARE, port, process.execPath, [BARE_SERVER, String(port)]);
+  }
+
+  async #startServer(name: string, port: number, command: string, words: readonly string[]): Promise<Contestant> {
+    const child = this.#spawn(command, words, process.env);
     const address = { host: HOST, port };
     await answering(address, "/v2/", child);
     return { name, address, pid: pidOf(child) };

@@ -99,11 +99,18 @@ async function runWarm(
   ];
   const stocks = new Map<string, Stock>();
   for (const { name, address } of contestants) stocks.set(name, await stockUp(address, cells));
+  const bare = await paddock.startBareServer();
+  stocks.set(bare.name, await stockUp(bare.address, cells.filter(isFromMemory)));
 
   for (const cell of cells) {
     const warmUp = measuring(withManyConnections(cell), stocks, Math.max(SECONDS, WARMING_SECONDS));
-    await keep(await compare(cell, contestants, measuring(cell, stocks), warmUp));
+    const compared = isFromMemory(cell) ? [...contestants, bare] : contestants;
+    await keep(await compare(cell, compared, measuring(cell, stocks), warmUp));
   }
+}
+
+function isFromMemory(cell: WarmCell): boolean {
+  return cell.kind === "manifest" || (cell.kind === "blob" && cell.size <= MIB);
 }
 
 /** Warms up with many connections: a single one is too slow for caches and compilers to settle. */
