@@ -166,7 +166,7 @@ export const BLOB_READ_CHUNK_BYTES = 256 * KIB;
  * Memory for the buffers of all blob readers. The more of it is in use, the smaller new buffers are, down to
  * `READ_BUFFER_BYTES_MIN`.
  */
-export const READ_BUFFERS_BYTES_MAX = 32 * MIB;
+export const READ_BUFFERS_BYTES_MAX = 16 * MIB;
 export const READ_BUFFER_BYTES_MIN = 8 * KIB;
 /**
  * Files from this size on are sent by the operating system where it can (`sendfile`); for smaller ones that does not
@@ -177,7 +177,7 @@ export const SENT_BY_SYSTEM_BYTES_MIN = MIB;
  * First bytes of a file that the operating system sends. The node sends them itself, together with the response head,
  * to see that the file can be read.
  */
-export const SENT_BY_HAND_BYTES = 16 * KIB;
+export const SENT_BY_HAND_BYTES = 4 * KIB;
 /**
  * Files that the operating system may send at once. Each takes four file descriptors instead of two; beyond this the
  * node sends the bytes itself.
