@@ -456,6 +456,8 @@ export const UNAVAILABLE_RETRY_AFTER_SECONDS = 5;
 
 /** Blobs that are streamed from other nodes at once; each takes a stream, a file and one chunk of memory. */
 export const BLOB_FETCHES_MAX = 16;
+/** Manifests that are read to learn who has pushed a blob that they name. */
+export const AUTHORS_SAMPLED_MAX = 32;
 /** Peers asked at once who holds a blob; the next nearest are asked only when none of these does. */
 export const HOLDERS_ASKED_MAX = 16;
 export const HOLDER_SEARCH_TIMEOUT_MS = 2_000;

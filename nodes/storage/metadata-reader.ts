@@ -5,7 +5,7 @@
 import type { Digest } from "../../shared/digest.ts";
 import type { Hlc } from "../../shared/hlc.ts";
 import { invariant } from "../../shared/invariant.ts";
-import { TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
+import { AUTHORS_SAMPLED_MAX, TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
 import { parseManifest } from "../../shared/manifest.ts";
 import type { MemberNews } from "../../shared/member.ts";
 import { decodeMemberNews } from "../../shared/member-news.ts";
@@ -48,7 +48,7 @@ import {
   type TagRow,
   type UploadRow,
 } from "./rows.ts";
-import type { Row, View } from "./view.ts";
+import type { Row, RowsOptions, View } from "./view.ts";
 
 export type { UploadRow } from "./rows.ts";
 
@@ -245,16 +245,20 @@ export class MetadataReader {
     return false;
   }
 
-  /** Returns who pushed what names the blob in `repo`, one entry per node: these nodes are likely to hold it. */
+  /**
+   * Returns who pushed what names the blob in `repo`, one entry per node: these nodes are likely to hold it. Only a
+   * sample of the manifests is read, because a base layer is named by all of them, and a client is waiting.
+   */
   async blobAuthors(repo: RepositoryName, digest: Digest): Promise<readonly Author[]> {
     const authors = new Map<string, Author>();
-    for await (const { author } of this.#namings(repo, digest)) authors.set(author.node, author);
+    const sample = { limit: AUTHORS_SAMPLED_MAX };
+    for await (const { author } of this.#namings(repo, digest, sample)) authors.set(author.node, author);
     return [...authors.values()];
   }
 
   /** Yields the writes of all manifests of `repo` that name the blob, and the one that links the blob by itself. */
-  async *#namings(repo: RepositoryName, digest: Digest): AsyncGenerator<Version, void, void> {
-    for await (const { key } of this.view.rows(keys.namedBy(digest, repo))) {
+  async *#namings(repo: RepositoryName, digest: Digest, options?: RowsOptions): AsyncGenerator<Version, void, void> {
+    for await (const { key } of this.view.rows(keys.namedBy(digest, repo), options)) {
       const by = keys.digestPart(key, 2);
       yield* (await this.register({ kind: by === digest ? "blob" : "manifest", repo, digest: by })).versions;
     }

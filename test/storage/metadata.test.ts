@@ -851,6 +851,27 @@ test("a manifest without a media type keeps its links even if its bytes arrive b
   expect(await us.reader.linksBlob(REPO, layer.digest)).toBe(true);
 });
 
+test("finding who has pushed a base layer takes no more reads for a thousand images than for a hundred", async () => {
+  const kv = new SimKv();
+  const eu = await openMetadata(kv, "eu");
+  const layer = { mediaType: "application/octet-stream", digest: digestOf(Buffer.from("base")), size: 4 };
+  const stored = new StoredView(kv);
+  const readsAfter = async (images: number): Promise<number> => {
+    const made = Array.from({ length: images }, (_, at) => imageNamed(`${at} of ${images}`, { layers: [layer] }));
+    await Promise.all(made.map(async (image) => await push(eu, image, [])));
+    let reads = 0;
+    const get = async (key: keys.Key): Promise<Uint8Array | undefined> => {
+      reads += 1;
+      return await stored.get(key);
+    };
+    const reader = new MetadataReader({ get, rows: (span, options) => stored.rows(span, options) });
+    expect(await reader.blobAuthors(REPO, layer.digest)).toEqual([{ node: "eu-1", region: "eu", actor: "tester" }]);
+    return reads;
+  };
+
+  expect(await readsAfter(100)).toBe(await readsAfter(900));
+});
+
 test.each(["uploads", "members"] as const)(
   "%s whose table cannot be read end there, and the error is reported once",
   async (kind) => {
