@@ -127,14 +127,14 @@ class LinkConnection {
 
   reset(): void {
     this.#over.abort();
-    this.#near.resetAndDestroy();
-    this.#far?.resetAndDestroy();
+    resetSocket(this.#near);
+    resetSocket(this.#far);
   }
 
   /** Resets the far end. The near end is not told, and what it sends is lost. */
   forgetFarEnd(): void {
     this.#over.abort();
-    this.#far?.resetAndDestroy();
+    resetSocket(this.#far);
     this.#near.once("end", () => this.#near.destroy());
     this.#near.resume();
   }
@@ -185,4 +185,13 @@ class LinkConnection {
   async #carry(pipe: Pipe, target: Socket): Promise<void> {
     if ((await pipe.deliverTo(target)) === "reset") this.reset();
   }
+}
+
+/**
+ * Breaks a connection, if there is one. Node can't reset a socket while it is sending its FIN: it would never close it,
+ * and the process would spin for ever at its exit. Such a socket is only closed.
+ */
+export function resetSocket(socket: Socket | undefined): void {
+  if (socket?.writableEnded === true && !socket.writableFinished) socket.destroy();
+  else socket?.resetAndDestroy();
 }

@@ -6,7 +6,7 @@ import { setImmediate as turnOfLoop } from "node:timers/promises";
 import { afterEach, expect, test } from "vitest";
 
 import { LinkDirection } from "../../cluster-sim/lab/link-direction.ts";
-import { LinkProxy } from "../../cluster-sim/lab/link-proxy.ts";
+import { LinkProxy, resetSocket } from "../../cluster-sim/lab/link-proxy.ts";
 
 /** Functions that close what a test has opened, called in reverse order after it. */
 const opened: (() => Promise<void> | void)[] = [];
@@ -429,4 +429,14 @@ test("a cut can hold back any number of connections without a warning from Node"
 
   process.off("warning", note);
   expect(remarks).toEqual([]);
+});
+
+test("a socket that is reset while it sends its FIN is closed", async () => {
+  const socket = connect({ host: "127.0.0.1", port: (await listen(idle)).port });
+  await once(socket, "connect");
+
+  socket.end();
+  process.nextTick(resetSocket, socket);
+
+  expect(await once(socket, "close")).toEqual([false]);
 });
