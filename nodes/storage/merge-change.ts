@@ -99,11 +99,15 @@ export class MergeChange {
         const written = { ...row, register: after, moves: row.moves + added };
         return { isChanged, isNewConflict: this.#tagWritten(change.key, row, written) };
       }
-      case "manifest":
-        // The bytes first, so that the link need not wait for them.
-        if (change.content !== undefined) this.storeContent(change.key.digest, change.content, mediaTypeOf(after));
-        if (isChanged) this.#linkWritten(change.key.repo, change.key.digest, before, after);
+      case "manifest": {
+        const { key, content } = change;
+        // A first link would only wait for the bytes. A later one decides what they mean, so it comes before them.
+        const isFirst = before.versions.length === 0;
+        if (content !== undefined && isFirst) this.storeContent(key.digest, content, mediaTypeOf(after));
+        if (isChanged) this.#linkWritten(key.repo, key.digest, before, after);
+        if (content !== undefined && !isFirst) this.storeContent(key.digest, content);
         return { isChanged, isNewConflict: false };
+      }
       case "blob":
         if (isChanged) this.#blobMarked(change.key.repo, change.key.digest, after);
         return { isChanged, isNewConflict: false };

@@ -851,6 +851,20 @@ test("a manifest without a media type keeps its links even if its bytes arrive b
   expect(await us.reader.linksBlob(REPO, layer.digest)).toBe(true);
 });
 
+test("bytes that come with a later link are read as that link says, not as the one that it replaces", async () => {
+  const eu = await openMetadata(new SimKv(), "eu");
+  const image = imageNamed("retyped");
+  const mistyped = { kind: "manifest", mediaType: indexOf([]).mediaType, size: image.bytes.length } as const;
+  await eu.record(
+    "tester",
+    async (turn) => await turn.set({ kind: "manifest", repo: REPO, digest: image.digest }, mistyped),
+  );
+
+  await push(eu, image);
+
+  expect((await eu.reader.contentRow(image.digest))?.mediaType).toBe(image.mediaType);
+});
+
 test("finding who has pushed a base layer takes no more reads for a thousand images than for a hundred", async () => {
   const kv = new SimKv();
   const eu = await openMetadata(kv, "eu");
