@@ -16,12 +16,20 @@
 import type { ByteSpan } from "../../shared/byte-range.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import { invariant } from "../../shared/invariant.ts";
-import { BLOB_READ_CHUNK_BYTES, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../shared/limits.ts";
+import {
+  BLOB_READ_CHUNK_BYTES,
+  SENT_BY_SYSTEM_BYTES_MIN,
+  UNAVAILABLE_RETRY_AFTER_SECONDS,
+} from "../../shared/limits.ts";
 import type { Staging, StoredBlob } from "../ports/disk.ts";
 import { type Bypass, readStored } from "./bypass.ts";
 
 /** Bytes at the end of each reader's span that it gets only when the blob is durable. */
 const HELD_BACK_BYTES = BLOB_READ_CHUNK_BYTES;
+/** Bytes after which a reader looks at the transfer again: the bypass does not stop when the transfer fails. */
+const STEP_BYTES_MAX = 32 * BLOB_READ_CHUNK_BYTES;
+
+const STARTED_OVER = "another node sent wrong bytes; the transfer started over";
 
 type State =
   | { readonly kind: "growing" }
@@ -108,25 +116,42 @@ export class GrowingBlob {
     invariant(0 <= span.start && span.start <= span.end && span.end <= sizeTold, "a span lies within its blob");
     let at = span.start;
     let copy = this.#copy;
+    const isLarge = span.end - span.start >= SENT_BY_SYSTEM_BYTES_MIN;
     while (true) {
       signal.throwIfAborted();
       if (this.#state.kind === "failed") throw this.#state.error;
-      if (this.#size !== sizeTold || (this.#copy !== copy && at > span.start)) {
-        throw unavailable("another node sent wrong bytes; the transfer started over");
-      }
+      const hasBegun = at > span.start;
+      if (this.#size !== sizeTold || (this.#copy !== copy && hasBegun)) throw unavailable(STARTED_OVER);
       if (this.#state.kind === "durable") break;
 
       copy = this.#copy;
       const end = this.#state.kind === "growing" ? Math.min(this.#readable, span.end - HELD_BACK_BYTES) : at;
-      if (end <= at) await this.#news(signal);
-      else if (bypass !== undefined && at > span.start && (await bypass(this.#staging, { start: at, end }))) at = end;
-      for await (const chunk of this.#landed({ start: at, end }, copy)) {
-        at += chunk.length;
-        yield chunk;
-        signal.throwIfAborted();
+      const step = { start: at, end: Math.min(end, at + (hasBegun ? STEP_BYTES_MAX : BLOB_READ_CHUNK_BYTES)) };
+      if (end <= at) {
+        await this.#news(signal);
+      } else if (isLarge && hasBegun && (await this.#isBypassed(step, bypass))) {
+        at = step.end;
+      } else {
+        for await (const chunk of this.#landed(step, copy)) {
+          at += chunk.length;
+          yield chunk;
+          signal.throwIfAborted();
+        }
       }
     }
     yield* this.#stored({ start: at, end: span.end }, signal, bypass);
+  }
+
+  /** Offers `span` to the bypass, unless it is too short to be worth that. @returns whether it was sent. */
+  async #isBypassed(span: ByteSpan, bypass: Bypass | undefined): Promise<boolean> {
+    if (bypass === undefined || span.end - span.start < BLOB_READ_CHUNK_BYTES) return false;
+    const copy = this.#copy;
+    try {
+      return await bypass(this.#staging, span);
+    } catch (cause) {
+      // A restart truncates the file, which is no fault of the disk.
+      throw this.#copy === copy ? cause : unavailable(STARTED_OVER);
+    }
   }
 
   /**
@@ -134,7 +159,7 @@ export class GrowingBlob {
    * fetched.
    */
   async *#landed(span: ByteSpan, copy: number): AsyncGenerator<Uint8Array, void, undefined> {
-    if (span.end <= span.start) return;
+    if (!this.#isGrowing(copy)) return;
     try {
       for await (const chunk of this.#staging.read(span)) {
         if (this.#copy !== copy || this.#state.kind === "failed") return;
@@ -142,8 +167,12 @@ export class GrowingBlob {
       }
     } catch (cause) {
       // The staging file may have been truncated or closed during this read, which must then fail.
-      if (this.#copy === copy && this.#state.kind === "growing") throw cause;
+      if (this.#isGrowing(copy)) throw cause;
     }
+  }
+
+  #isGrowing(copy: number): boolean {
+    return this.#copy === copy && this.#state.kind === "growing";
   }
 
   async *#stored(span: ByteSpan, signal: AbortSignal, bypass?: Bypass): AsyncGenerator<Uint8Array, void, undefined> {

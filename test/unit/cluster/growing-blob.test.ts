@@ -8,25 +8,22 @@ import { GrowingBlob } from "../../../nodes/cluster/growing-blob.ts";
 import { digestOf } from "../../../shared/digest.ts";
 import { BLOB_READ_CHUNK_BYTES as CHUNK } from "../../../shared/limits.ts";
 
-const BYTES = Buffer.alloc(5 * CHUNK);
+const BYTES = Buffer.alloc(40 * CHUNK);
 
-/** A blob of which first one chunk has landed and then the rest, and what its reader has got, counted in chunks. */
-async function landed() {
-  const world = new World();
+/** A blob that has landed, and what its reader has got, counted in chunks. `sent` is the outcome of each bypass. */
+async function landed(sent = Promise.resolve(true)) {
   const disk = new SimDisk({ prng: new Prng(1) });
   const staging = await disk.stage("growing");
   const blob = new GrowingBlob(staging, BYTES.length, async () => await disk.open(digestOf(BYTES)));
   const got: string[] = [];
   const bypass: Bypass = async (_file, { start, end }) => {
     got.push(`${start / CHUNK} to ${end / CHUNK} by the bypass`);
-    return await Promise.resolve(true);
+    return await sent;
   };
+  await blob.append(BYTES);
   const chunks = blob.read({ start: 0, end: blob.size }, blob.size, new AbortController().signal, bypass);
   const reading = Array.fromAsync(chunks, ({ length }) => got.push(`${length / CHUNK} by hand`));
-  for (const part of [BYTES.subarray(0, CHUNK), BYTES.subarray(CHUNK)]) {
-    await blob.append(part);
-    await world.runUntilIdle();
-  }
+  await new World().runUntilIdle();
   return { blob, staging, got, reading };
 }
 
@@ -39,7 +36,17 @@ describe("a reader of a growing blob that has a bypass", () => {
     blob.complete();
     await reading;
 
-    expect([before, got]).toEqual([["1 by hand", "1 to 4 by the bypass"], ["1 by hand"]]);
+    expect([before, got]).toEqual([["1 by hand", "1 to 33 by the bypass", "33 to 39 by the bypass"], ["1 by hand"]]);
+  });
+
+  test("does not blame the disk when wrong bytes are dropped while they are sent", async () => {
+    const sent = Promise.withResolvers<boolean>();
+    const { blob, reading } = await landed(sent.promise);
+
+    await blob.restart();
+    sent.reject(new Error("the file ends"));
+
+    await expect(reading).rejects.toMatchObject({ code: "UNAVAILABLE" });
   });
 
   test("fails when the bytes turn out to be wrong", async () => {
