@@ -28,7 +28,7 @@ const TAGS = Number(process.env["TAGS"] ?? 1_000_000);
 const ROUND_TRIP_MS = Number(process.env["ROUND_TRIP"] ?? 100);
 const SECONDS_MAX = 40;
 /** Share of the ops of `tagMoves` that create a tag. The others move a tag or link a manifest. */
-const NEW_TAGS_SHARE = 0.8;
+const NEW_TAGS_SHARE = 0.769;
 const GIVEN_UP_AFTER_MS = Number(process.env["PATIENCE"] ?? 10 * SECONDS_MAX) * 1000;
 const POLL_MS = 100;
 const UNDER_WAY = 4;
