@@ -130,6 +130,8 @@ export const RESERVE_START_MS = 10_000;
 export const DISK_ROOM_BELIEVED_MS_MAX = 100;
 /** Bytes after which an upload checks again whether there is still enough free space. */
 export const UPLOAD_ROOM_CHECK_BYTES = 16 * MIB;
+/** Unread bytes of a body at which its socket is paused. One more than a read brings, or each read would pause it. */
+export const BODY_BUFFERED_BYTES_MAX = 64 * KIB + 1;
 /** Size of a slot, the buffer in which a writing thread is given the bytes of an upload. */
 export const UPLOAD_SLOT_BYTES = MIB;
 /** Slots of one upload that may wait for its writing thread; when all do, the client has to wait. */

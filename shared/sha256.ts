@@ -4,8 +4,8 @@ import { createHash, hash } from "node:crypto";
 const JOINED_BYTES_MAX = 4_096;
 
 /**
- * Returns the 32 bytes of SHA-256 over `parts`, one after the other. The hash of a few bytes is read as a string first: a buffer
- * made by the hash function lies outside V8's heap, and allocating and freeing it costs as much as the hash itself.
+ * Returns the 32 bytes of SHA-256 over `parts`, one after the other. The hash of a few bytes is read as a string first:
+ * a buffer made by the hash function lies outside V8's heap, and allocating and freeing it costs as much as the hash.
  */
 export function sha256(...parts: readonly Uint8Array[]): Buffer {
   const length = parts.reduce((sum, part) => sum + part.length, 0);

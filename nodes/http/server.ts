@@ -15,6 +15,7 @@ import type { HostPort } from "../../shared/host-port.ts";
 import type { NodeIdentity } from "../../shared/identity.ts";
 import { invariant } from "../../shared/invariant.ts";
 import {
+  BODY_BUFFERED_BYTES_MAX,
   CONNECTIONS_MAX,
   CONNECTIONS_PER_CLIENT_MAX,
   HEADER_BYTES_MAX,
@@ -66,9 +67,6 @@ export type Http = {
 
 /** How often Node looks for heads that are late. */
 const HEADS_CHECKED_MS = 1_000;
-
-/** Bytes of a body at which its socket is paused. One more than a read brings, or it would be paused after each. */
-const BUFFERED_BYTES_MAX = 64 * 1024 + 1;
 
 type Opened = { readonly app: FastifyInstance; readonly reception: Reception; readonly address: HostPort };
 
@@ -148,7 +146,7 @@ function createApp(
       maxHeaderSize: HEADER_BYTES_MAX,
       headersTimeout: headsMs,
       connectionsCheckingInterval: HEADS_CHECKED_MS,
-      highWaterMark: BUFFERED_BYTES_MAX,
+      highWaterMark: BODY_BUFFERED_BYTES_MAX,
       insecureHTTPParser: false,
       // `Reception` checks this itself, and answers in the format of this API.
       requireHostHeader: false,

@@ -5,6 +5,7 @@ import type { Uploads } from "../storage/uploads.ts";
 export type PushBlobRequest = {
   readonly repo: RepositoryName;
   readonly digest: Digest;
+  /** A chunk need only be valid until the next is asked for. */
   readonly body: AsyncIterable<Uint8Array>;
   readonly actor: string;
   readonly client?: string;

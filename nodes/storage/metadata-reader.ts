@@ -256,7 +256,7 @@ export class MetadataReader {
     return [...authors.values()];
   }
 
-  /** Yields the writes of all manifests of `repo` that name the blob, and the one that links the blob by itself. */
+  /** Yields the writes of the manifests of `repo` that name the blob, and the one that links the blob by itself. */
   async *#namings(repo: RepositoryName, digest: Digest, options?: RowsOptions): AsyncGenerator<Version, void, void> {
     for await (const { key } of this.view.rows(keys.namedBy(digest, repo), options)) {
       const by = keys.digestPart(key, 2);
