@@ -31,8 +31,10 @@ export type Member<Said extends Introduction> = {
   readonly isSeed: boolean;
   reachability: Reachability;
   sinceMs: number;
+  /** Changed by the address book only. */
   said: Said | undefined;
   roundTrips: number[];
+  shortestMs: number | undefined;
   smoothedMs: number | undefined;
   greetingNumber: number;
   /** Highest number of a greeting that was answered. Failures of greetings up to this number are ignored. */
@@ -55,6 +57,7 @@ export function newMember<Said extends Introduction>(address: Address, isSeed: b
     sinceMs: nowMs,
     said: undefined,
     roundTrips: [],
+    shortestMs: undefined,
     smoothedMs: undefined,
     greetingNumber: 0,
     answeredNumber: 0,
@@ -68,12 +71,11 @@ export function newMember<Said extends Introduction>(address: Address, isSeed: b
   };
 }
 
-export function greetWhenDue<Said extends Introduction>(
+export function greet<Said extends Introduction>(
   member: Member<Said>,
   { nowMs, jitter }: { readonly nowMs: number; readonly jitter: number },
   rarity: number,
 ): readonly MembershipEffect[] {
-  if (nowMs < member.nextGreetingMs) return [];
   member.jitter = jitter;
   member.greetedAtMs = nowMs;
   member.nextGreetingMs = nowMs + rarity * (RETRY_MS_MIN + jitter * (RETRY_MS_MAX - RETRY_MS_MIN));
@@ -134,7 +136,7 @@ export function viewOf<Said extends Introduction>(member: Member<Said>): Address
     reachability: member.reachability,
     sinceMs: member.sinceMs,
     said: member.said,
-    roundTripMs: member.roundTrips.length === 0 ? undefined : Math.min(...member.roundTrips),
+    roundTripMs: member.shortestMs,
     smoothedRoundTripMs: member.smoothedMs,
   };
 }

@@ -28,9 +28,10 @@
  * Source: SWIM (Das et al., 2002) for the second chance; consul's serf for the conflict of names.
  */
 import { unreachable } from "../../shared/invariant.ts";
+import { AddressBook } from "./address-book.ts";
 import {
   GREET_PERIOD_MS,
-  greetWhenDue,
+  greet,
   lose,
   type Member,
   newMember,
@@ -81,7 +82,7 @@ type Contest<Said> = {
 
 export class Membership<Said extends Introduction> implements Machine<MembershipInput<Said>, MembershipEffect> {
   #self: Introduction;
-  readonly #members: Map<Address, Member<Said>>;
+  readonly #members = new AddressBook<Said>();
   /** Addresses at which this node has found itself. */
   readonly #own: Set<Address>;
   /** Contests by the name that a second node has claimed. */
@@ -91,7 +92,7 @@ export class Membership<Said extends Introduction> implements Machine<Membership
 
   constructor(self: Introduction, join: readonly Address[], nowMs: number) {
     this.#self = self;
-    this.#members = new Map(join.map((address) => [address, newMember(address, true, nowMs)]));
+    for (const address of join) this.#members.add(newMember(address, true, nowMs));
     this.#own = new Set([self.advertise.peer]);
   }
 
@@ -99,24 +100,19 @@ export class Membership<Said extends Introduction> implements Machine<Membership
    * Returns the addresses in the order of the list, without this node's own and those that a node has moved away from.
    */
   members(): readonly AddressView<Said>[] {
-    const lastMs = new Map<string, number>();
-    for (const member of this.#members.values()) {
-      if (member.said === undefined) continue;
-      const { node } = member.said;
-      lastMs.set(node, Math.max(lastMs.get(node) ?? Number.NEGATIVE_INFINITY, reachedMs(member)));
-    }
-    return [...this.#members.values()]
-      .filter((member) => member.said === undefined || reachedMs(member) === lastMs.get(member.said.node))
+    return this.#members
+      .all()
+      .filter((member) => !this.#isFormer(member))
       .map((member) => viewOf(member));
   }
 
   /** Returns every address at which the node called `node` has answered. */
   membersCalled(node: string): readonly AddressView<Said>[] {
-    return [...this.#members.values()].filter(({ said }) => said?.node === node).map((member) => viewOf(member));
+    return this.#members.called(node).map((member) => viewOf(member));
   }
 
   memberAt(address: Address): AddressView<Said> | undefined {
-    const member = this.#members.get(address);
+    const member = this.#members.at(address);
     return member === undefined ? undefined : viewOf(member);
   }
 
@@ -129,8 +125,8 @@ export class Membership<Said extends Introduction> implements Machine<Membership
     const last = this.#contested.get(node);
     const contest = last !== undefined && nowMs - last.seenMs < NAME_KEPT_MS ? last : undefined;
     const present = this.#members
-      .values()
-      .filter((one) => one.said?.node === node && one.reachability === "reachable")
+      .called(node)
+      .filter((one) => one.reachability === "reachable")
       .find((one) => one.address !== where || (one.said !== undefined && isSameAddress(one.said, said)));
     const holder = contest?.areTwo === true ? contest.holder : present?.said;
     if (holder === undefined) this.#contested.delete(node);
@@ -148,7 +144,7 @@ export class Membership<Said extends Introduction> implements Machine<Membership
   step(input: MembershipInput<Said>): readonly MembershipEffect[] {
     const effects = this.#judge(input);
     let wakeAtMs = Number.POSITIVE_INFINITY;
-    for (const { nextGreetingMs } of this.#members.values()) wakeAtMs = Math.min(wakeAtMs, nextGreetingMs);
+    for (const { nextGreetingMs } of this.#members.all()) wakeAtMs = Math.min(wakeAtMs, nextGreetingMs);
     if (wakeAtMs === this.#wakeAtMs || !Number.isFinite(wakeAtMs)) return effects;
     this.#wakeAtMs = wakeAtMs;
     return [...effects, { kind: "wake", atMs: wakeAtMs }];
@@ -158,7 +154,10 @@ export class Membership<Said extends Introduction> implements Machine<Membership
     switch (input.kind) {
       case "woke":
         this.#wakeAtMs = undefined;
-        return [...this.#members.values()].flatMap((member) => greetWhenDue(member, input, this.#rarity()));
+        return this.#members
+          .all()
+          .filter(({ nextGreetingMs }) => nextGreetingMs <= input.nowMs)
+          .flatMap((member) => greet(member, input, this.#rarity()));
       case "answered":
         return this.#answered(input);
       case "failed":
@@ -171,7 +170,7 @@ export class Membership<Said extends Introduction> implements Machine<Membership
         return this.#heard(input);
       case "renamed":
         this.#self = input.self;
-        return [...this.#members.values()].flatMap((member) => redial(member, input.nowMs));
+        return this.#members.all().flatMap((member) => redial(member, input.nowMs));
       default:
         return unreachable(input);
     }
@@ -179,7 +178,7 @@ export class Membership<Said extends Introduction> implements Machine<Membership
 
   #answered(input: MembershipInput<Said> & { readonly kind: "answered" }): readonly MembershipEffect[] {
     const { address, said, nowMs } = input;
-    const member = this.#members.get(address);
+    const member = this.#members.at(address);
     if (member === undefined) return [];
     member.inFlight -= 1;
     if (input.greetingNumber < member.answeredNumber) return [];
@@ -187,7 +186,7 @@ export class Membership<Said extends Introduction> implements Machine<Membership
 
     if (isSameLife(said, this.#self)) {
       this.#own.add(address);
-      this.#members.delete(address);
+      this.#members.remove(member);
       return [{ kind: "drop", address }];
     }
     const trouble =
@@ -212,11 +211,12 @@ export class Membership<Said extends Introduction> implements Machine<Membership
 
     if (!isSameNode) member.roundTrips = [];
     member.roundTrips = [...member.roundTrips, roundTripMs].slice(-ROUND_TRIPS_KEPT);
+    member.shortestMs = Math.min(...member.roundTrips);
     member.smoothedMs =
       isSameNode && member.smoothedMs !== undefined
         ? member.smoothedMs + SMOOTHING * (roundTripMs - member.smoothedMs)
         : roundTripMs;
-    member.said = said;
+    this.#members.identify(member, said);
     member.failures = 0;
     member.nextGreetingMs = nowMs + GREET_PERIOD_MS * this.#rarity() * (1 - member.jitter / 4);
 
@@ -233,7 +233,7 @@ export class Membership<Said extends Introduction> implements Machine<Membership
     greetingNumber,
     nowMs,
   }: MembershipInput<Said> & { readonly kind: "failed" }): readonly MembershipEffect[] {
-    const member = this.#members.get(address);
+    const member = this.#members.at(address);
     if (member === undefined) return [];
     member.inFlight -= 1;
     if (greetingNumber <= member.answeredNumber) return [];
@@ -247,7 +247,7 @@ export class Membership<Said extends Introduction> implements Machine<Membership
   }
 
   #broken({ address, nowMs }: MembershipInput<Said> & { readonly kind: "broken" }): readonly MembershipEffect[] {
-    const member = this.#members.get(address);
+    const member = this.#members.at(address);
     if (member?.reachability !== "reachable") return [];
     member.nextGreetingMs = Math.max(nowMs, member.greetedAtMs + HEARD_PAUSE_MS);
     return lose(member, nowMs);
@@ -255,20 +255,27 @@ export class Membership<Said extends Introduction> implements Machine<Membership
 
   /** Seeds are always dialled. A node that was met at a seed's address is not dialled again at its own. */
   #known(addresses: readonly Address[], nowMs: number): readonly MembershipEffect[] {
+    const seeds = this.#members.all().filter(({ isSeed }) => isSeed);
     const aliases = new Set(
-      [...this.#members.values()].flatMap(({ address, said, isSeed }) =>
-        isSeed && said !== undefined && said.advertise.peer !== address ? said.advertise.peer : [],
+      seeds.flatMap(({ address, said }) =>
+        said !== undefined && said.advertise.peer !== address ? said.advertise.peer : [],
       ),
     );
     const wanted = new Set(addresses.filter((address) => !this.#own.has(address) && !aliases.has(address)));
-    const dropped = [...this.#members.values()].filter(({ address, isSeed }) => !isSeed && !wanted.has(address));
-    for (const { address } of dropped) this.#members.delete(address);
-    const added = [...wanted].filter((address) => !this.#members.has(address));
-    for (const address of added) this.#members.set(address, newMember(address, false, nowMs));
+    const dropped = this.#members.all().filter(({ address, isSeed }) => !isSeed && !wanted.has(address));
+    for (const member of dropped) this.#members.remove(member);
+    const added = [...wanted].filter((address) => this.#members.at(address) === undefined);
+    for (const address of added) this.#members.add(newMember(address, false, nowMs));
     return [
       ...dropped.map(({ address }) => ({ kind: "drop" as const, address })),
       ...added.map((address) => ({ kind: "dial" as const, address })),
     ];
+  }
+
+  /** Reports whether the node that answered at this address was reached later at another. */
+  #isFormer(member: Member<Said>): boolean {
+    if (member.said === undefined || member.reachability === "reachable") return false;
+    return this.#members.called(member.said.node).some((other) => reachedMs(other) > member.sinceMs);
   }
 
   /** Returns the factor by which each address is greeted more rarely than in a small cluster. */
@@ -278,9 +285,9 @@ export class Membership<Said extends Introduction> implements Machine<Membership
 
   #heard({ said, nowMs }: MembershipInput<Said> & { readonly kind: "heard" }): readonly MembershipEffect[] {
     if (said.origin === this.#self.origin) return this.#heardOwnOrigin(said, nowMs);
-    const member = this.#members
-      .values()
-      .find(({ address, said: known }) => known?.origin === said.origin || address === said.advertise.peer);
+    const member =
+      this.#members.called(said.node).find((one) => one.said?.origin === said.origin) ??
+      this.#members.at(said.advertise.peer);
     if (member === undefined || member.reachability === "reachable") return [];
     member.nextGreetingMs = Math.min(member.nextGreetingMs, Math.max(nowMs, member.greetedAtMs + HEARD_PAUSE_MS));
     return [];
