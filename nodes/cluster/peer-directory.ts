@@ -1,5 +1,5 @@
 import type { NodeId } from "../../shared/identity.ts";
-import { unreachable } from "../../shared/invariant.ts";
+import { invariant, unreachable } from "../../shared/invariant.ts";
 import { PeerError } from "../../shared/peer-error.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Greeting, PeerAddress, PeerLink, Peers } from "../ports/peers.ts";
@@ -74,7 +74,7 @@ export class PeerDirectory {
   readonly #alarm: Alarm;
   readonly #tasks = new Tasks();
   readonly #links: Map<PeerAddress, PeerLink>;
-  readonly #listeners = new Set<() => void>();
+  readonly #listeners = new Set<(peers: readonly Peer[]) => void>();
   readonly #stopping = new AbortController();
   #self: Greeting;
   #peers: Peers;
@@ -150,8 +150,8 @@ export class PeerDirectory {
     this.#give({ kind: "known", addresses, nowMs: this.#nowMs() });
   }
 
-  /** Calls `listener` after each change of a peer's reachability or identity. Returns a function that ends this. */
-  onChanged(listener: () => void): () => void {
+  /** Calls `listener` with all peers when one's reachability or identity changes. Returns a function that ends this. */
+  onChanged(listener: (peers: readonly Peer[]) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
@@ -174,9 +174,10 @@ export class PeerDirectory {
   }
 
   #linked(views: readonly AddressView<Greeting>[]): readonly Peer[] {
-    return views.flatMap((view) => {
+    return views.map((view) => {
       const link = this.#links.get(view.address);
-      return link === undefined ? [] : [memberOf(view, link)];
+      invariant(link !== undefined, "every address is dialled");
+      return memberOf(view, link);
     });
   }
 
@@ -298,8 +299,9 @@ export class PeerDirectory {
       const count = members.filter((member) => member.reachability === reachability).length;
       this.#deps.telemetry.set("meridian_peers", { reachability }, count);
     }
-    this.#roundTrips.keepOnly(new Set(this.reachable().map(({ greeting }) => greeting.node)));
-    for (const listener of this.#listeners) listener();
+    const reachable = members.filter((member) => isReachable(member));
+    this.#roundTrips.keepOnly(new Set(reachable.map(({ greeting }) => greeting.node)));
+    for (const listener of this.#listeners) listener(members);
   }
 }
 

@@ -215,7 +215,7 @@ export class Replicate {
   #lookAround(): void {
     const nowMs = this.#nowMs();
     const reachable = new Map(this.#deps.directory.reachable().map((member) => [member.address, member]));
-    this.#planAnew(nowMs);
+    this.#planAnew([...reachable.values()], nowMs);
     for (const peer of this.#told.keys()) {
       if (reachable.has(peer)) continue;
       this.#told.delete(peer);
@@ -250,11 +250,9 @@ export class Replicate {
   }
 
   /** Makes a new plan only if the members have changed, which is far rarer than these calls. */
-  #planAnew(nowMs: number): void {
-    const { directory, roster, metadata } = this.#deps;
-    const addresses = new Map<string, string>(
-      directory.reachable().map(({ greeting, address }) => [greeting.node, address]),
-    );
+  #planAnew(reachable: readonly ReachablePeer[], nowMs: number): void {
+    const { roster, metadata } = this.#deps;
+    const addresses = new Map<string, string>(reachable.map(({ greeting, address }) => [greeting.node, address]));
     const peers = roster
       .members()
       .filter(({ isSelf, status }) => !isSelf && isBelievedAlive(status))
@@ -407,7 +405,7 @@ export class Replicate {
   }
 
   #regionOf(origin: Origin): Region | undefined {
-    return [...this.#peers.values()].find(({ greeting }) => greeting.origin === origin)?.greeting.region;
+    return this.#peers.values().find(({ greeting }) => greeting.origin === origin)?.greeting.region;
   }
 
   #countStreams(): void {

@@ -131,9 +131,9 @@ export class Roster {
 
   start(): void {
     const { directory } = this.#deps;
-    this.#stopListening = directory.onChanged(() => this.#lookAtLinks());
+    this.#stopListening = directory.onChanged((peers) => this.#lookAtLinks(peers));
     this.#dialMembers();
-    this.#lookAtLinks();
+    this.#lookAtLinks(directory.peers());
     this.#give({ kind: "woke", nowMs: this.#nowMs() });
     this.#tellMetrics();
   }
@@ -368,7 +368,8 @@ export class Roster {
     if (status === undefined) this.#links.delete(node);
     // A suspicion is refuted or confirmed within a minute, so it is not stored for the next start.
     if (status !== "suspect") this.#rows.save(node);
-    this.#dialMembers();
+    // The first change of a step dials for all of them: the table already holds the others.
+    if (!this.#hasNews) this.#dialMembers();
     this.#hasNews = true;
   }
 
@@ -385,8 +386,8 @@ export class Roster {
 
   /** Returns that this node is evicted, and what to do about it; `undefined` when it is not. */
   #eviction(): string | undefined {
-    const [own] = this.#swim.members();
-    if (own?.status !== "evicted") return undefined;
+    const own = this.#swim.newsOf(this.#deps.self().node);
+    if (own === undefined || !isEvicted(own)) return undefined;
     return `it was evicted from the cluster; \`meridian members admit ${own.node}\`, asked of another node, takes it back`;
   }
 
@@ -404,9 +405,9 @@ export class Roster {
   }
 
   /** Tells the machine what the directory sees of links: a node was met, was met after a restart, or was lost. */
-  #lookAtLinks(): void {
+  #lookAtLinks(peers: readonly Peer[]): void {
     const nowMs = this.#nowMs();
-    for (const member of this.#deps.directory.peers()) {
+    for (const member of peers) {
       const { greeting, reachability } = member;
       if (greeting === undefined) continue;
       const { node, origin, boot } = greeting;
@@ -440,10 +441,23 @@ export class Roster {
   #memberOf({ node, description, status, incarnation, sinceMs }: MemberView): ClusterMember {
     const { cluster, node: own } = this.#deps.self();
     const { region, origin, boot, nonce, advertise, labels, protocol, features } = description;
-    const identity = { cluster, node, region, origin, boot, nonce };
-    const isSelf = node === own;
-    const said = { address: advertise.peer, incarnation, labels, protocol, features };
-    return { ...identity, ...said, isSelf, status, sinceMs };
+    const [address, isSelf] = [advertise.peer, node === own];
+    return {
+      cluster,
+      node,
+      region,
+      origin,
+      boot,
+      nonce,
+      address,
+      incarnation,
+      labels,
+      protocol,
+      features,
+      isSelf,
+      status,
+      sinceMs,
+    };
   }
 
   #give(input: SwimInput): void {
