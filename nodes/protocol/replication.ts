@@ -194,6 +194,10 @@ type Gap = { readonly upto: number; readonly sinceMs: number };
 export class Replication implements Machine<ReplicationInput, ReplicationEffect> {
   #self: Origin;
   readonly #peers = new Map<PeerKey, Peer>();
+  /** Peers that are asked for some origin. In a large cluster most are not, and a step does not look at those. */
+  readonly #sources = new Set<Peer>();
+  /** Peers that hold ops which are missing here; usually none. */
+  readonly #ahead = new Set<Peer>();
   /** Ops that are durable here. */
   readonly #held: VersionVector;
   /** Highest number of each origin that is being applied. */
@@ -237,7 +241,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   isHeldElsewhere(peer: PeerKey): boolean {
     const missing = this.#peers.get(peer)?.missing;
     if (missing === undefined) return false;
-    const others = this.#peers.values().filter(({ key, isReachable }) => key !== peer && isReachable);
+    const others = this.#ahead.values().filter(({ key, isReachable }) => key !== peer && isReachable);
     return others.some((other) => other.promised === undefined && !other.missing.isDisjointFrom(missing));
   }
 
@@ -252,7 +256,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     const behind = new Set([
       ...this.#applying.keys(),
       ...this.#parked,
-      ...peers.flatMap(({ missing }) => [...missing]),
+      ...this.#ahead.values().flatMap(({ missing }) => missing),
     ]);
     return peers.map(({ key, origin, isReachable, appearedAtMs }) => {
       const newest = behind.has(origin) ? Math.max(...peers.map(({ known }) => known.upto(origin))) : 0;
@@ -270,8 +274,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
       case "vanished":
         return this.#vanished(input);
       case "forgotten":
-        this.#peers.delete(input.peer);
-        return [];
+        return this.#forgotten(input);
       case "planned":
         return this.#planned(input.plan);
       case "received":
@@ -305,9 +308,11 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   #appeared({ peer: key, origin, boot, roundTripMs, nowMs }: InputOf<"appeared">): readonly ReplicationEffect[] {
     const known = this.#peers.get(key);
     if (known === undefined || known.origin !== origin) {
-      const effects = known === undefined ? [] : leave(known);
+      const effects = known === undefined ? [] : this.#retire(known);
       const wanted = this.#plan === undefined ? [origin] : (this.#plan.get(key) ?? []);
-      this.#peers.set(key, newPeer({ key, origin, boot, roundTripMs, wanted, nowMs }));
+      const peer = newPeer({ key, origin, boot, roundTripMs, wanted, nowMs });
+      this.#peers.set(key, peer);
+      if (wanted.length > 0) this.#sources.add(peer);
       return effects;
     }
     const isNewLife = known.boot !== boot;
@@ -330,11 +335,26 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     return leave(peer);
   }
 
+  #forgotten({ peer: key }: InputOf<"forgotten">): readonly ReplicationEffect[] {
+    const peer = this.#peers.get(key);
+    this.#peers.delete(key);
+    return peer === undefined ? [] : this.#retire(peer);
+  }
+
+  /** Ends all dealings with a peer that is forgotten or replaced. */
+  #retire(peer: Peer): readonly ReplicationEffect[] {
+    this.#sources.delete(peer);
+    this.#ahead.delete(peer);
+    return leave(peer);
+  }
+
   #planned(plan: SpreadPlan): readonly ReplicationEffect[] {
     this.#plan = plan;
+    this.#sources.clear();
     const effects: ReplicationEffect[] = [];
     for (const peer of this.#peers.values()) {
       const wanted = plan.get(peer.key) ?? [];
+      if (wanted.length > 0) this.#sources.add(peer);
       const isMore = wanted.some((origin) => !peer.wanted.includes(origin));
       if (!isMore && wanted.length === peer.wanted.length) continue;
       peer.wanted = wanted;
@@ -417,7 +437,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
       this.#forgetMissing(origin);
       this.#closed.held(origin, this.#held.upto(origin));
       if (!isProgress) continue;
-      for (const peer of this.#peers.values()) {
+      for (const peer of this.#sources) {
         if (!peer.wanted.includes(origin)) continue;
         peer.refusals = 0;
         if (peer.isFollowed) told.add(peer);
@@ -458,9 +478,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     peer.pullFailures = isDone ? 0 : peer.pullFailures + 1;
     // A stream does not vouch for an origin that it has lost, so it is opened anew once the ops have come another way.
     // Clearing the mark would not be enough: a pulse under way may have been sent before later ops of that origin.
-    return [...this.#peers.values()].flatMap((other) =>
-      this.#hasMadeUp(other) ? retryFollowing(other, nowMs, 0) : [],
-    );
+    return [...this.#sources].flatMap((other) => (this.#hasMadeUp(other) ? retryFollowing(other, nowMs, 0) : []));
   }
 
   /** Reports whether ops that the peer's stream had lost have come another way. */
@@ -490,7 +508,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   #parkedNow({ origins, nowMs }: InputOf<"parked">): readonly ReplicationEffect[] {
     const released = [...this.#parked].filter((origin) => !origins.includes(origin));
     this.#parked = new Set(origins);
-    for (const origin of origins) for (const peer of this.#peers.values()) peer.missing.delete(origin);
+    for (const origin of origins) for (const peer of this.#ahead) this.#stopMissing(peer, origin);
     if (released.length === 0) return [];
     for (const origin of released) this.#applying.delete(origin);
     // Sessions that failed because of a parked origin may succeed after its release.
@@ -526,7 +544,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
 
   #followWhenDue(nowMs: number): readonly ReplicationEffect[] {
     const effects: ReplicationEffect[] = [];
-    for (const peer of this.#peers.values()) {
+    for (const peer of this.#sources) {
       if (!canBeFollowed(peer) || nowMs < peer.followAtMs) continue;
       peer.isFollowed = true;
       peer.lost.clear();
@@ -538,21 +556,29 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   #noteMissing(peer: Peer, entries: readonly VectorEntry[]): void {
     for (const entry of entries) {
       if (entry.origin === this.#self || this.#parked.has(entry.origin)) continue;
-      if (!this.#have.coversEntry(entry)) peer.missing.add(entry.origin);
+      if (this.#have.coversEntry(entry)) continue;
+      peer.missing.add(entry.origin);
+      this.#ahead.add(peer);
     }
   }
 
   /** Updates what is missing after more of `origin` has come. */
   #forgetMissing(origin: Origin): void {
-    for (const peer of this.#peers.values()) {
-      if (peer.missing.has(origin) && this.#have.coversEntry(peer.known.entry(origin))) peer.missing.delete(origin);
+    for (const peer of this.#ahead) {
+      if (peer.missing.has(origin) && this.#have.coversEntry(peer.known.entry(origin))) this.#stopMissing(peer, origin);
     }
+  }
+
+  #stopMissing(peer: Peer, origin: Origin): void {
+    peer.missing.delete(origin);
+    if (peer.missing.size === 0) this.#ahead.delete(peer);
   }
 
   /** Forgets what a restarted peer said it holds: its data directory may be in another state. */
   #forgetKnown(peer: Peer): void {
     peer.known = new VersionVector();
     peer.missing.clear();
+    this.#ahead.delete(peer);
   }
 
   #pullWhatIsMissing(nowMs: number): readonly ReplicationEffect[] {
@@ -575,7 +601,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
 
   #holdersOfMissing(): ReadonlyMap<Origin, readonly Peer[]> {
     const holders = new Map<Origin, Peer[]>();
-    for (const peer of this.#peers.values()) {
+    for (const peer of this.#ahead) {
       if (!peer.isReachable) continue;
       for (const origin of peer.missing) {
         const known = holders.get(origin);
@@ -597,7 +623,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   }
 
   #isPromised(origin: Origin): boolean {
-    return this.#peers.values().some(({ promised }) => {
+    return this.#ahead.values().some(({ promised }) => {
       const entry = promised?.get(origin);
       return entry !== undefined && !this.#have.coversEntry(entry);
     });
@@ -613,7 +639,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     // After a refusal, ops that the peer's stream should bring are not pulled from that peer either.
     const isStreamed = peer.wanted.includes(origin) && !peer.lost.has(origin);
     if (peer.refusals > 0 && isStreamed) return Number.POSITIVE_INFINITY;
-    const source = this.#peers.values().find((other) => other.isFollowed && other.wanted.includes(origin));
+    const source = this.#sources.values().find((other) => other.isFollowed && other.wanted.includes(origin));
     if (source === undefined || source.lost.has(origin)) return Math.max(peer.pullAtMs, gap.sinceMs);
     // Ops of an origin that is slowed down are not late, and pulling them would go around the limit.
     const slowedUntilMs = this.#rates.slowedUntilMs(origin) + STREAM_STALLED_MS;
@@ -627,10 +653,10 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   /** Returns when the next stream or pull is due. Ops that a pull under way will bring need no other. */
   #nextWakeMs(nowMs: number): number | undefined {
     const times: number[] = [];
-    for (const peer of this.#peers.values()) {
+    for (const peer of this.#sources) {
       if (canBeFollowed(peer)) times.push(peer.followAtMs);
     }
-    if (this.#pullsUnderWay() < PULLS_MAX) {
+    if (this.#ahead.size > 0 && this.#pullsUnderWay() < PULLS_MAX) {
       for (const [origin, peers] of this.#holdersOfMissing()) {
         if (this.#isPromised(origin)) continue;
         const gap = this.#gapOf(origin, nowMs);
@@ -673,8 +699,8 @@ function newPeer({
   };
 }
 
-function canBeFollowed({ isReachable, isFollowed, wanted }: Peer): boolean {
-  return isReachable && !isFollowed && wanted.length > 0;
+function canBeFollowed({ isReachable, isFollowed }: Peer): boolean {
+  return isReachable && !isFollowed;
 }
 
 /** Ends the stream and the pull with the peer. The time at which it is followed next stays the same. */
