@@ -1,3 +1,4 @@
+import { getEventListeners } from "node:events";
 import { describe, expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/sim-clock.ts";
 import { SimTimers } from "../../../cluster-sim/sim-timers.ts";
@@ -187,5 +188,15 @@ describe("a deadline", () => {
     await expect(world.run(within(timers, 100, endless, caller.signal))).rejects.toThrow("given up");
 
     expect(world.nowMs).toBe(150);
+  });
+
+  test("passes on an abort that came before the call, and leaves no listener on the caller's signal", async () => {
+    const { timers } = parts();
+    const signal = AbortSignal.abort("given up");
+
+    const limit = await within(timers, 100, async (given) => await Promise.resolve(given), signal);
+
+    expect(limit.reason).toBe("given up");
+    expect(getEventListeners(signal, "abort")).toEqual([]);
   });
 });
