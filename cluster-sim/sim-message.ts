@@ -67,7 +67,7 @@ export function bytesOf(message: unknown): number {
 }
 
 function copyBytes(bytes: Uint8Array): Uint8Array {
-  return Uint8Array.from(bytes);
+  return new Uint8Array(bytes);
 }
 
 function copySubscribed(frame: SubscriberFrame): SubscriberFrame {

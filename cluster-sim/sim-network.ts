@@ -52,7 +52,8 @@ export class SimNetwork {
   readonly #world: World;
   readonly #wire: Wire;
   readonly #listeners = new Map<PeerAddress, Listener>();
-  readonly #lines = new Map<string, SimLine>();
+  /** By source, then by target. */
+  readonly #lines = new Map<NodeId, Map<NodeId, Partial<Record<Plane, SimLine>>>>();
   readonly #running = new Set<Connection>();
   readonly #links = new Set<Link>();
   /** Greetings of killed processes, which can't make calls any more. */
@@ -331,11 +332,8 @@ export class SimNetwork {
   }
 
   #line(source: NodeId, target: NodeId, plane: Plane): SimLine {
-    const name = `${source} to ${target} ${plane}`;
-    const known = this.#lines.get(name);
-    if (known !== undefined) return known;
-    const line = new SimLine(this.#world, this.#world.chanceFor(`line ${name}`));
-    this.#lines.set(name, line);
-    return line;
+    const lines = this.#lines.getOrInsertComputed(source, () => new Map()).getOrInsertComputed(target, () => ({}));
+    lines[plane] ??= new SimLine(this.#world, this.#world.chanceFor(`line ${source} to ${target} ${plane}`));
+    return lines[plane];
   }
 }

@@ -3,7 +3,7 @@
  * fail over a metric, it insists on exactly the labels of the table.
  */
 import type { Labels, LogFields, LogLevel, Telemetry } from "../nodes/ports/telemetry.ts";
-import { invariant } from "../shared/invariant.ts";
+import { InvariantError, invariant } from "../shared/invariant.ts";
 import { type CounterName, type GaugeName, type HistogramName, METRICS, type MetricName } from "../shared/metrics.ts";
 
 export type Told = { readonly level: LogLevel; readonly event: string; readonly fields: LogFields };
@@ -70,6 +70,8 @@ function seriesOf(metric: MetricName, labels: Labels): string {
   const { labels: named }: { readonly labels: readonly string[] } = METRICS[metric];
   const given = Object.keys(labels);
   const isComplete = given.length === named.length && named.every((label) => Object.hasOwn(labels, label));
-  invariant(isComplete, `${metric} has the labels [${named.join(", ")}], and not [${given.join(", ")}]`);
+  if (!isComplete) {
+    throw new InvariantError(`${metric} has the labels [${named.join(", ")}], and not [${given.join(", ")}]`);
+  }
   return `${metric} ${named.map((label) => labels[label]).join("\0")}`;
 }
