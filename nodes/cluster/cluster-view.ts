@@ -34,7 +34,7 @@ export type ClusterViewDeps = {
   readonly self: () => Greeting;
   readonly metadata: Metadata;
   readonly directory: PeerDirectory;
-  readonly roster: Pick<Roster, "members" | "memberAt">;
+  readonly roster: Pick<Roster, "members" | "membersByAddress">;
   readonly replicate: Replicate;
   readonly clock: Clock;
   readonly timers: Timers;
@@ -120,8 +120,9 @@ export class ClusterView {
       roundTripMs: 0,
       forMs: nowMs - this.#startedMs,
     };
+    const byAddress = roster.membersByAddress();
     const others = directory.peers().map(({ greeting, address, reachability, roundTripMs, sinceMs }) => {
-      const member = greeting === undefined ? roster.memberAt(address) : known.get(greeting.node);
+      const member = greeting === undefined ? byAddress.get(address) : known.get(greeting.node);
       return {
         ...said(greeting, member),
         address,
@@ -169,9 +170,10 @@ export class ClusterView {
   async replication(repo: RepositoryName, reference: Reference, signal?: AbortSignal): Promise<ImageReplication> {
     const accounts = await this.#accounts({ repo, reference }, signal);
     const { directory, roster } = this.#deps;
+    const byAddress = roster.membersByAddress();
     const unheard = directory
       .peers()
-      .filter(({ greeting, address }) => greeting === undefined && roster.memberAt(address) === undefined);
+      .filter(({ greeting, address }) => greeting === undefined && !byAddress.has(address));
     return { ...replicationOf(accounts), unheard: unheard.map(({ address }) => address) };
   }
 

@@ -23,7 +23,7 @@ const REASON =
 export type RecollectDeps = {
   readonly metadata: Metadata;
   readonly directory: Pick<PeerDirectory, "peers" | "onChanged">;
-  readonly roster: Pick<Roster, "members" | "memberAt" | "onChanged">;
+  readonly roster: Pick<Roster, "members" | "membersByAddress" | "onChanged">;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly telemetry: Telemetry;
@@ -101,8 +101,9 @@ export class Recollect {
     const others = roster.members().filter(({ isSelf }) => !isSelf);
     // Nobody knows which of the others an address meant that is not theirs any more, or only leads to theirs.
     const areAllGone = others.length > 0 && others.every(({ node }) => gone.has(node));
+    const byAddress = roster.membersByAddress();
     const members = directory.peers().map(({ address, reachability, greeting }) => {
-      const node = greeting?.node ?? roster.memberAt(address)?.node;
+      const node = greeting?.node ?? byAddress.get(address)?.node;
       return { peer: address, reachability, isGone: node === undefined ? areAllGone : gone.has(node) };
     });
     this.#give({ kind: "looked", members, nowMs: this.#nowMs() });

@@ -157,12 +157,15 @@ export class Roster {
     return reason === undefined || this.#hasCompany() ? undefined : `pushes reach nobody else: ${reason}`;
   }
 
-  /** Returns the other node that lives at `address`, as it says itself or as `routes` has it. */
-  memberAt(address: PeerAddress): ClusterMember | undefined {
-    const { routes } = this.#deps;
-    return this.members().find(
-      ({ node, isSelf, address: said }) => !isSelf && (said === address || routes.get(node) === address),
-    );
+  /** Returns the other node that lives at each address, as it says itself or as `routes` has it; of two, the first. */
+  membersByAddress(): ReadonlyMap<PeerAddress, ClusterMember> {
+    const [, ...others] = this.members();
+    const members = new Map<PeerAddress, ClusterMember>();
+    for (const member of others) {
+      members.getOrInsert(member.address, member);
+      members.getOrInsert(this.#deps.routes.get(member.node) ?? member.address, member);
+    }
+    return members;
   }
 
   /**

@@ -13,7 +13,7 @@ import { countingRandom, imageNamed, openMetadata, push, SILENT } from "../suppo
 const NOBODY = {
   members: () => [],
   peers: () => [],
-  memberAt: () => undefined,
+  membersByAddress: () => new Map(),
   reachable: () => [],
   onChanged: () => () => undefined,
 };
