@@ -16,6 +16,9 @@
  * seen to be missing. So are those that a stream can't bring because the publisher's log does not reach back so far,
  * which it says.
  *
+ * One lost packet holds up a pull for 200 ms, and two for 600 ms. So when a pull that stands in for a late stream is
+ * overdue itself, the next holder is asked as well. That is done only for a few ops, which are cheap to get twice.
+ *
  * The alternative was hinted handoff (queues kept for absent nodes). It ends when the sender's disk is full, and then
  * needs exactly this as its fallback.
  *
@@ -154,6 +157,9 @@ export const STREAM_PATIENCE_MS_MIN = 150;
 const STREAM_PATIENCE_ROUND_TRIPS = 0.75;
 /** Time without progress after which ops that a stream should bring are pulled from the same peer. */
 export const STREAM_STALLED_MS = 2_000;
+/** Time beyond a round trip after which a pull of at most `HEDGED_OPS_MAX` ops is overdue. */
+export const PULL_PATIENCE_MS = 100;
+export const HEDGED_OPS_MAX = 32;
 export const FOLLOW_RETRY_MS_MIN = 100;
 export const FOLLOW_RETRY_MS_MAX = 500;
 export const PULL_RETRY_MS_MIN = 250;
@@ -183,6 +189,8 @@ type Peer = {
   readonly missing: Set<Origin>;
   /** What the pull under way will bring; `undefined` when there is none. */
   promised: ReadonlyMap<Origin, VectorEntry> | undefined;
+  /** When the pull under way no longer keeps others from being asked for the same; may be infinite. */
+  overdueAtMs: number;
   pullAtMs: number;
   pullFailures: number;
   /** When it was first heard of here. */
@@ -588,12 +596,13 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     const effects: ReplicationEffect[] = [];
     for (const [origin, peers] of holders) {
       const gap = this.#gapOf(origin, nowMs);
-      if (this.#isPromised(origin) || this.#pullsUnderWay() >= PULLS_MAX) continue;
+      if (nowMs < this.#promisedUntilMs(origin) || this.#pullsUnderWay() >= PULLS_MAX) continue;
       const nearest = peers
         .filter((peer) => this.#pullableAtMs(peer, origin, gap) <= nowMs)
         .toSorted((left, right) => left.roundTripMs - right.roundTripMs)[0];
       if (nearest === undefined) continue;
       nearest.promised = new Map([...nearest.missing].map((missing) => [missing, nearest.known.entry(missing)]));
+      nearest.overdueAtMs = nowMs + this.#pullPatienceMs(nearest);
       effects.push({ kind: "pull", peer: nearest.key });
     }
     return effects;
@@ -622,11 +631,27 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     return gap;
   }
 
-  #isPromised(origin: Origin): boolean {
-    return this.#ahead.values().some(({ promised }) => {
+  /** Returns how long a pull from `peer` is relied on alone: for ever, unless it is for a few ops of late streams. */
+  #pullPatienceMs({ missing, known, roundTripMs }: Peer): number {
+    const ops = missing.values().reduce((sum, origin) => sum + known.highest(origin) - this.#have.upto(origin), 0);
+    const isHedged = ops <= HEDGED_OPS_MAX && missing.values().every((origin) => this.#sourceOf(origin) !== undefined);
+    return isHedged ? roundTripMs + PULL_PATIENCE_MS : Number.POSITIVE_INFINITY;
+  }
+
+  /** Returns until when pulls under way are relied on for ops of `origin`; minus infinity when there are none. */
+  #promisedUntilMs(origin: Origin): number {
+    const pulled = [...this.#ahead].filter(({ promised }) => {
       const entry = promised?.get(origin);
       return entry !== undefined && !this.#have.coversEntry(entry);
     });
+    return Math.max(...pulled.map(({ overdueAtMs }) => overdueAtMs));
+  }
+
+  /** Returns the peer whose stream should bring the ops of `origin`. */
+  #sourceOf(origin: Origin): Peer | undefined {
+    return this.#sources
+      .values()
+      .find(({ isFollowed, wanted, lost }) => isFollowed && wanted.includes(origin) && !lost.has(origin));
   }
 
   #pullsUnderWay(): number {
@@ -639,8 +664,8 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     // After a refusal, ops that the peer's stream should bring are not pulled from that peer either.
     const isStreamed = peer.wanted.includes(origin) && !peer.lost.has(origin);
     if (peer.refusals > 0 && isStreamed) return Number.POSITIVE_INFINITY;
-    const source = this.#sources.values().find((other) => other.isFollowed && other.wanted.includes(origin));
-    if (source === undefined || source.lost.has(origin)) return Math.max(peer.pullAtMs, gap.sinceMs);
+    const source = this.#sourceOf(origin);
+    if (source === undefined) return Math.max(peer.pullAtMs, gap.sinceMs);
     // Ops of an origin that is slowed down are not late, and pulling them would go around the limit.
     const slowedUntilMs = this.#rates.slowedUntilMs(origin) + STREAM_STALLED_MS;
     const patienceMs =
@@ -650,7 +675,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     return Math.max(peer.pullAtMs, gap.sinceMs + patienceMs, slowedUntilMs);
   }
 
-  /** Returns when the next stream or pull is due. Ops that a pull under way will bring need no other. */
+  /** Returns when the next stream or pull is due. */
   #nextWakeMs(nowMs: number): number | undefined {
     const times: number[] = [];
     for (const peer of this.#sources) {
@@ -658,9 +683,9 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     }
     if (this.#ahead.size > 0 && this.#pullsUnderWay() < PULLS_MAX) {
       for (const [origin, peers] of this.#holdersOfMissing()) {
-        if (this.#isPromised(origin)) continue;
+        const promisedUntilMs = this.#promisedUntilMs(origin);
         const gap = this.#gapOf(origin, nowMs);
-        for (const peer of peers) times.push(this.#pullableAtMs(peer, origin, gap));
+        for (const peer of peers) times.push(Math.max(promisedUntilMs, this.#pullableAtMs(peer, origin, gap)));
       }
     }
     const next = Math.min(...times);
@@ -693,6 +718,7 @@ function newPeer({
     known: new VersionVector(),
     missing: new Set(),
     promised: undefined,
+    overdueAtMs: nowMs,
     pullAtMs: nowMs,
     pullFailures: 0,
     appearedAtMs: nowMs,

@@ -3,6 +3,8 @@ import {
   type Batch,
   FOLLOW_RETRY_MS_MAX,
   FOLLOW_RETRY_MS_MIN,
+  HEDGED_OPS_MAX,
+  PULL_PATIENCE_MS,
   PULL_RETRY_MS_MIN,
   PULLS_MAX,
   REFUSED_RETRY_MS_MIN,
@@ -259,6 +261,31 @@ describe("pulling", () => {
     expect(fra.step({ kind: "heads", peer: "iad", held: held([SIN, 1]), closedAgoMs: 0, nowMs: 10 })).toEqual([
       { kind: "wake", atMs: 10 + STREAM_PATIENCE_MS_MIN },
     ]);
+  });
+
+  /** A node that began at 1000 ms to pull from iad what gru's stream has not brought, and what sin holds as well. */
+  function fraThatPulls(count: number): Replication {
+    const fra = fraThatFollowsBoth();
+    fra.step({ kind: "appeared", peer: "gru", origin: GRU, boot: 1, roundTripMs: 200, nowMs: 0 });
+    for (const peer of ["iad", "sin"]) {
+      fra.step({ kind: "heads", peer, held: held([GRU, count]), closedAgoMs: 0, nowMs: 0 });
+    }
+    fra.step({ kind: "woke", nowMs: 1_000 });
+    return fra;
+  }
+
+  test("asks the next holder as well when a pull of a few ops is overdue", () => {
+    const fra = fraThatPulls(HEDGED_OPS_MAX);
+    const overdueAtMs = 1_000 + 80 + PULL_PATIENCE_MS;
+
+    expect(fra.step({ kind: "woke", nowMs: overdueAtMs - 1 })).toEqual([{ kind: "wake", atMs: overdueAtMs }]);
+    expect(fra.step({ kind: "woke", nowMs: overdueAtMs })).toEqual([{ kind: "pull", peer: "sin" }]);
+  });
+
+  test("asks one holder for many ops, however long it takes", () => {
+    const fra = fraThatPulls(HEDGED_OPS_MAX + 1);
+
+    expect(fra.step({ kind: "woke", nowMs: 60_000 })).toEqual([]);
   });
 
   test("does not pull while the stream makes progress", () => {
