@@ -11,7 +11,7 @@ import { creditOf } from "../protocol/credit.ts";
 import { REFUSED_RETRY_MS_MAX } from "../protocol/replication.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import { Bell } from "./bell.ts";
-import { HashTurns } from "./hash-turns.ts";
+import { type HashDue, HashTurns } from "./hash-turns.ts";
 import { Tasks } from "./tasks.ts";
 
 /** Time between two pulses to a follower, unless there are many followers. */
@@ -66,7 +66,7 @@ type Stream = {
   sent: number;
   /** Whether the follower is to be told the heads. */
   isAsked: boolean;
-  isHashDue: boolean;
+  hashDue: HashDue | undefined;
   /** What the follower knows to be held here. */
   readonly told: VersionVector;
 };
@@ -92,9 +92,9 @@ export class Publish {
 
   constructor(deps: PublishDeps) {
     this.#deps = deps;
-    this.#turns = new HashTurns(deps.timers, deps.clock, this.#streams, (stream) => {
-      stream.isHashDue = true;
-      stream.bell.ring();
+    this.#turns = new HashTurns(deps.timers, deps.clock, this.#streams, (stream, due) => {
+      stream.hashDue = due;
+      if (due === "at-once") stream.bell.ring();
     });
   }
 
@@ -114,7 +114,7 @@ export class Publish {
       granted: OP_CREDIT_BYTES,
       sent: 0,
       isAsked: true,
-      isHashDue: false,
+      hashDue: undefined,
       told: new VersionVector(),
     };
     const ended = AbortSignal.any([signal, stream.ending.signal, this.#stopping.signal]);
@@ -182,8 +182,9 @@ export class Publish {
   #heard(news: VersionVector): void {
     this.#hash = undefined;
     this.#committedAtMs = this.#deps.clock.monotonicMs();
-    this.#turns.hurry();
     const origins = news.entries().map(({ origin }) => origin);
+    // A commit without ops, such as news of a member, changes nothing that a follower could miss.
+    if (origins.length > 0) this.#turns.hurry();
     for (const stream of this.#streams) if (origins.some((origin) => stream.next.has(origin))) stream.bell.ring();
   }
 
@@ -206,7 +207,7 @@ export class Publish {
         yield frame;
         continue;
       }
-      const pulseInMs = stream.isHashDue ? 0 : pulseAtMs - clock.monotonicMs();
+      const pulseInMs = stream.hashDue === "at-once" ? 0 : pulseAtMs - clock.monotonicMs();
       if (pulseInMs > 0) {
         await stream.bell.rungWithin(timers, pulseInMs, ended);
         continue;
@@ -291,16 +292,16 @@ export class Publish {
    * it would ask for them anyway.
    */
   #sign(stream: Stream): PublisherFrame {
-    const untold = stream.isHashDue ? this.#untold(stream).length : 0;
+    const untold = stream.hashDue === undefined ? 0 : this.#untold(stream).length;
     if (untold === 0 || untold > UNTOLD_ENTRIES_MAX) return this.#pulse(stream);
-    stream.isHashDue = false;
+    stream.hashDue = undefined;
     return this.#heads(stream);
   }
 
   #pulse(stream: Stream): PublisherFrame {
     const closedAgoMs = this.#closedAgoMs(stream);
-    const isHashDue = stream.isHashDue;
-    stream.isHashDue = false;
+    const isHashDue = stream.hashDue !== undefined;
+    stream.hashDue = undefined;
     if (isHashDue) this.#hash ??= vectorHash(this.#deps.metadata.held());
     const sentMs = this.#deps.clock.monotonicMs();
     return { kind: "pulse", hash: isHashDue ? this.#hash : undefined, closedAgoMs, sentMs };

@@ -106,6 +106,21 @@ class Stream {
     this.ended = read();
   }
 
+  /** Adds other followers, who hold nothing. Resolves when their streams have ended. */
+  async crowd(count: number): Promise<void> {
+    const others = Array.from({ length: count }, async () => {
+      const acks = new Latest<SubscriberFrame>();
+      acks.put({ kind: "ack", held: new VersionVector() });
+      await Array.fromAsync(this.publish.frames(FOLLOWER, acks, new AbortController().signal));
+    });
+    await Promise.all(others);
+  }
+
+  /** The time between each frame and the next. */
+  get pausesMs(): readonly number[] {
+    return this.told.slice(1).map(({ atMs }, index) => atMs - (this.told[index]?.atMs ?? 0));
+  }
+
   acknowledge(upto: number): void {
     const held = new VersionVector();
     held.advance(this.metadata.self.origin, upto);
@@ -252,7 +267,7 @@ describe("a publisher", () => {
     stream.say({ kind: "want", wanted });
     stream.acknowledge(0);
     stream.follow();
-    await stream.world.runFor(50);
+    await stream.world.runFor(1_050);
     stream.closedAgoMs.set(us.self.origin, 700);
     await stream.world.runFor(1_000);
 
@@ -312,20 +327,42 @@ describe("a publisher", () => {
 
   test("sends a heartbeat to each of three hundred followers before any of them times out", async () => {
     const stream = await Stream.open(0);
-    const others = Array.from({ length: PEERS_MAX - 1 }, async () => {
-      const acks = new Latest<SubscriberFrame>();
-      acks.put({ kind: "ack", held: new VersionVector() });
-      await Array.fromAsync(stream.publish.frames(FOLLOWER, acks, new AbortController().signal));
-    });
+    const others = stream.crowd(PEERS_MAX - 1);
     stream.acknowledge(0);
     stream.follow();
     await stream.world.runFor(30_000);
     stream.publish.stop();
-    await stream.world.run(Promise.all(others));
+    await stream.world.run(others);
 
-    const times = stream.told.map(({ atMs }) => atMs);
-    const pauses = times.slice(1).map((atMs, index) => atMs - (times[index] ?? 0));
-    expect(Math.max(...pauses)).toBe(PULSE_PERIOD_MS_MAX);
+    expect(Math.max(...stream.pausesMs)).toBe(PULSE_PERIOD_MS_MAX);
+  });
+
+  test("tells each of forty followers its hash within a second of a change", async () => {
+    const stream = await Stream.open(0);
+    const others = stream.crowd(39);
+    await stream.world.runFor(1);
+    stream.acknowledge(0);
+    stream.follow();
+    await stream.push("one");
+    await stream.world.runFor(1_000);
+    stream.publish.stop();
+    await stream.world.run(others);
+
+    expect(stream.told.map(({ frame }) => frame).join()).toContain("with hash");
+  });
+
+  test("sends its hash only with heartbeats that are due anyway while no op comes", async () => {
+    const stream = await Stream.open(0);
+    const others = stream.crowd(39);
+    stream.acknowledge(0);
+    stream.follow();
+    await stream.world.run(stream.metadata.record(FOLLOWER.node, async (turn) => turn.forgetMember(FOLLOWER.node)));
+    await stream.world.runFor(30_000);
+    stream.publish.stop();
+    await stream.world.run(others);
+
+    expect(stream.told.map(({ frame }) => frame)).toContain("pulse of 1 ms with hash");
+    expect(new Set(stream.pausesMs.slice(1))).toEqual(new Set([2_400]));
   });
 
   test.each<{ readonly what: string; readonly change: (stream: Stream) => void; readonly pending: number }>([
