@@ -43,7 +43,9 @@ const PULLS_SERVED_MAX = 8;
 const GAUGES_PERIOD_MS = 1_000;
 /** How long a computed staleness is used. */
 const STALENESS_KEPT_MS = 10;
-const CROWD_LOOK_MS = 100;
+/** Time for which a large cluster's changes are gathered: at least, and for each peer. */
+const LOOK_MS_MIN = 100;
+const LOOK_MS_EACH = 2;
 /** Share by which a distance must change to count as another. */
 const DISTANCE_CHANGE_SHARE = 0.1;
 /** Values of the label `result`. */
@@ -201,11 +203,12 @@ export class Replicate {
 
   /**
    * Looks around at once in a small cluster. In a large one it waits a little, because while nodes start, changes come
-   * for every pair of them.
+   * for every pair of them. The wait grows with the peers, as does the cost of a new plan and of the streams it opens.
    */
   #lookSoon(): void {
     if (this.#peers.size + 1 <= MESH_NODES_MAX) return this.#lookAround();
-    this.#lookTimer ??= this.#deps.timers.after(CROWD_LOOK_MS, () => {
+    const waitMs = Math.max(LOOK_MS_MIN, this.#peers.size * LOOK_MS_EACH);
+    this.#lookTimer ??= this.#deps.timers.after(waitMs, () => {
       this.#lookTimer = undefined;
       this.#lookAround();
     });
