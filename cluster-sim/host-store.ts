@@ -62,10 +62,8 @@ export function plainStore(): HostStore {
 export function journaledStore(prng: Prng, pause: Pause): HostStore {
   const files = new SimJournalFiles({ pause, prng: prng.branch("files") });
   const place = new SimRowStore({ prng: prng.branch("rows") });
-  let ending: Promise<void> = Promise.resolve();
   return {
     open: async ({ random, telemetry, onRecovered }) => {
-      await ending;
       if (prng.chance(DAMAGED_SHARE)) place.damage();
       const sizes = { segmentBytes: SEGMENT_BYTES, checkpointBytesMin: CHECKPOINT_BYTES_MIN };
       const reserve = plentyOfRoom();
@@ -80,7 +78,7 @@ export function journaledStore(prng: Prng, pause: Pause): HostStore {
         return;
       }
       files.cutPower();
-      ending = place.cutPower();
+      place.cutPower();
     },
     peek: (key) => place.peek(key),
     image: () => ({ rows: place.image(), journal: files.image() }),

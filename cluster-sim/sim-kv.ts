@@ -79,18 +79,23 @@ export class SimKv implements Kv {
   readonly commit = async (writes: readonly KvWrite[]): Promise<void> => {
     await this.#call(() => {
       if (!this.#hasRoom()) throw new DiskFullError("no space left for the metadata");
-      const entries = [...this.#entries];
-      for (const write of writes) {
-        const name = nameOf(write.key);
-        const value = write.kind === "put" ? Buffer.from(write.value) : undefined;
-        if (value === undefined) this.#values.delete(name);
-        else this.#values.set(name, value);
-        replace(entries, name, value);
-      }
-      this.#entries = entries;
-      this.#commits += 1;
+      this.apply(writes);
     });
   };
+
+  /** Makes a batch durable at once, from outside the process. */
+  apply(writes: readonly KvWrite[]): void {
+    const entries = [...this.#entries];
+    for (const write of writes) {
+      const name = nameOf(write.key);
+      const value = write.kind === "put" ? Buffer.from(write.value) : undefined;
+      if (value === undefined) this.#values.delete(name);
+      else this.#values.set(name, value);
+      replace(entries, name, value);
+    }
+    this.#entries = entries;
+    this.#commits += 1;
+  }
 
   readonly close = async (): Promise<void> => {
     await this.#pause?.();

@@ -77,11 +77,11 @@ export class SimRowStore implements RowStorePlace {
   }
 
   /** Cuts the power: any of the batches that were not flushed may be lost. */
-  async cutPower(): Promise<void> {
+  cutPower(): void {
     this.crash();
     const batches = this.#unflushed.filter(() => this.#prng.chance(1 / 2));
     this.#unflushed = [];
-    for (const batch of batches) await this.#flushed.commit(batch);
+    for (const batch of batches) this.#flushed.apply(batch);
     this.#rows = this.#flushed.copy(this.#pause);
   }
 

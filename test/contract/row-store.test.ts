@@ -1,6 +1,7 @@
 /** Tests when a write to a row store is safe. `kv.test.ts` runs the key-value contract on one behind a journal. */
 import { mkdir, readdir, symlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 import { afterEach, describe, expect, test } from "vitest";
 
 import { SimRowStore } from "../../cluster-sim/sim-row-store.ts";
@@ -126,6 +127,18 @@ test("a LevelDB store can be replaced even if the power failed during an earlier
   await fresh.write([put("a", "1")]);
   expect(await textAt(fresh, "a")).toBe("1");
   await fresh.close();
+});
+
+test("a simulated store that is emptied right after a power cut gets none of its unflushed batches back", async () => {
+  const place = new SimRowStore();
+  const store = await openedAt(place);
+  for (const key of "abcdefghijklmnop") await store.write([put(key, "1")]);
+
+  place.cutPower();
+  place.restore([]);
+  await setImmediate();
+
+  expect(place.image()).toEqual([]);
 });
 
 test("a LevelDB store that is replaced repeatedly leaves only one copy beside it until that is forgotten", async () => {

@@ -12,6 +12,9 @@ const SEEDS = 500;
 const SEEDS_MS_MAX = 900_000;
 /** Number of seeds, counted from the first, within which a bug must be found. */
 const SEEDS_OF_BUG = 200;
+/** Seeds beyond the fixed list that once failed. Each has a test of its own too, since a seed changes with the code. */
+const ONCE_FAILED = [{ seed: 120_207, what: "a machine is lost with batches that were not flushed" }] as const;
+
 describe("whole nodes under faults", () => {
   test(`keep every promise over ${SEEDS} seeds, agree once everything is healed, and reach every situation that matters`, {
     timeout: SEEDS_MS_MAX,
@@ -26,6 +29,12 @@ describe("whole nodes under faults", () => {
     const never = [...told.matchAll(/^ +0 {2}(.*)$/gm)].map(([, probe]) => probe);
     expect(never).toEqual([]);
     expect(code).toBe(0);
+  });
+
+  test.for(ONCE_FAILED)("keep every promise when $what (seed $seed)", async ({ seed }) => {
+    const { told } = await simulate(["--seed", `${seed}`, "--ticks", "8"]);
+
+    expect(told).toContain("1 seeds, 0 failed");
   });
 
   test("replay one seed to the same history every time", async () => {

@@ -39,7 +39,7 @@ describe("a metadata store on a disk that is full", () => {
     await store.put({ after: "it was full" });
 
     expect(await store.contents()).toEqual({ before: "it was full", after: "it was full" });
-    await store.end("crash");
+    store.end("crash");
     await store.open();
     expect(await store.contents()).toEqual({ before: "it was full", after: "it was full" });
   });
@@ -52,7 +52,7 @@ describe("a metadata store on a disk that is full", () => {
     await store.put({ second: "try" });
 
     expect(await store.contents()).toEqual({ before: "it was full", second: "try" });
-    await store.end("crash");
+    store.end("crash");
     await store.open();
     expect(await store.contents()).toEqual({ before: "it was full", second: "try" });
   });
@@ -118,7 +118,7 @@ describe("a metadata store on a disk that is full", () => {
 
   test("can be opened in the space of a checkpoint that an earlier process did not finish", async () => {
     const store = await storeWithReserve();
-    await store.end("crash");
+    store.end("crash");
     const draft = await store.files.open("checkpoint.new");
     await draft.append(Buffer.alloc(1_000));
     store.rows.needRoom(() => store.filesOf("checkpoint").length === 0);

@@ -42,7 +42,7 @@ test("every acknowledged batch survives every crash and every power cut as a who
     for (let life = 0; life < LIVES; life += 1) {
       await store.open();
       const underWay = await liveOnce(store, acknowledged);
-      await store.end(store.prng.chance(1 / 2) ? "crash" : "power");
+      store.end(store.prng.chance(1 / 2) ? "crash" : "power");
       await store.world.runUntilIdle();
       // Before its first batch, a store has nothing that damage could destroy.
       const hasJournal = [...store.files.contents.values()].some(({ length }) => length > 0);
@@ -62,7 +62,8 @@ test("every acknowledged batch survives every crash and every power cut as a who
       Object.assign(acknowledged, found);
       replays += store.kv.report.replayed;
       checkpoints += store.filesOf("checkpoint").length;
-      await (store.prng.chance(1 / 2) ? store.close() : store.end("crash"));
+      if (store.prng.chance(1 / 2)) await store.close();
+      else store.end("crash");
       await store.world.runUntilIdle();
     }
   }
@@ -89,7 +90,7 @@ test("rows that a damaged store has and its journal lacks survive a crash during
       () => "within it",
     );
     await store.world.runFor(seed / 2);
-    await store.end(store.prng.chance(1 / 2) ? "crash" : "power");
+    store.end(store.prng.chance(1 / 2) ? "crash" : "power");
     await store.world.runUntilIdle();
     ends.add(await opening);
     await store.open();

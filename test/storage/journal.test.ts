@@ -42,7 +42,7 @@ describe("a store behind its journal", () => {
   test("that was killed replays the batches since its last flush", async () => {
     const store = await storeOf(3);
 
-    await store.end("crash");
+    store.end("crash");
     await store.open();
 
     expect(store.kv.report).toEqual({ ...WHOLE, replayed: 3 });
@@ -85,7 +85,7 @@ describe("a store behind its journal", () => {
     expect(store.filesOf("checkpoint")).toHaveLength(1);
     expect(store.filesOf("segment")[0]).not.toBe(SEGMENT);
 
-    await store.end("crash");
+    store.end("crash");
     store.rows.damage();
     await store.open();
 
@@ -126,7 +126,7 @@ describe("a store behind its journal", () => {
 
     await store.open();
     expect(store.kv.report).toEqual({ ...WHOLE, journalDamage: "it is gone" });
-    await store.end("crash");
+    store.end("crash");
     store.rows.damage();
     await store.open();
 
@@ -137,14 +137,14 @@ describe("a store behind its journal", () => {
 describe("damage in the journal", () => {
   test("that tore its last record marks the end of the acknowledged batches, and is cut off", async () => {
     const store = await storeOf(3);
-    await store.end("crash");
+    store.end("crash");
     store.files.damage(SEGMENT, (bytes) => bytes.fill(0, placeOf(store, SEGMENT, "value 3")));
     store.rows.damage();
 
     await store.open();
     expect(store.kv.report).toMatchObject({ replayed: 2, lost: undefined });
     await store.put({ "key 4": "value 4" });
-    await store.end("crash");
+    store.end("crash");
     await store.open();
 
     expect(store.kv.report).toMatchObject({ lost: undefined, journalDamage: undefined });
@@ -153,7 +153,7 @@ describe("damage in the journal", () => {
 
   test("that took its last record is reported as a loss when the store cannot supply what was there", async () => {
     const store = await storeOf(3);
-    await store.end("crash");
+    store.end("crash");
     store.files.lose(SEGMENT, placeOf(store, SEGMENT, "value 3"));
     store.rows.damage();
 
@@ -174,7 +174,7 @@ describe("damage in the journal", () => {
 
     expect(store.kv.report).toMatchObject({ lost: undefined, journalDamage: expect.stringContaining("is damaged") });
     expect(await store.contents()).toEqual(pairs(1, 2, 3));
-    await store.end("crash");
+    store.end("crash");
     store.rows.damage();
     await store.open();
     expect(await store.contents()).toEqual(pairs(1, 2, 3));
@@ -198,7 +198,7 @@ describe("damage in the journal", () => {
       lost: undefined,
       journalDamage: `${checkpoint} is damaged at its beginning`,
     });
-    await store.end("crash");
+    store.end("crash");
     store.rows.damage();
     await store.open();
     expect([store.kv.report.lost, await store.contents()]).toEqual([undefined, contents]);
@@ -220,7 +220,7 @@ describe("damage in the journal", () => {
 
   test("in batches that the store may lack marks the store as suspect, and keeps everything else", async () => {
     const store = await storeOf(4);
-    await store.end("crash");
+    store.end("crash");
     flipBit(store, SEGMENT, placeOf(store, SEGMENT, "value 2"));
     store.rows.damage();
 
@@ -234,7 +234,7 @@ describe("damage in the journal", () => {
     const suspicion = Buffer.from("S");
     expect(await store.kv.get(suspicion)).toBeDefined();
     // It stays suspect until somebody has looked into it.
-    await store.end("crash");
+    store.end("crash");
     await store.open();
     expect(store.kv.report.lost).toBeUndefined();
     const sealed = await store.kv.get(suspicion);
@@ -250,7 +250,7 @@ describe("damage in the journal", () => {
     expect(store.kv.report.lost).toBe("the store is damaged, and there is no journal to rebuild it from");
     await store.put({ "key 2": "value 2" });
 
-    await store.end("crash");
+    store.end("crash");
     store.rows.damage();
     await store.open();
 
@@ -263,7 +263,7 @@ describe("damage in the journal", () => {
       const store = await storeOf(2);
       await store.put({ tag: "old" });
       await store.put({ tag: "new" });
-      await store.end("crash");
+      store.end("crash");
       const at = placeOf(store, SEGMENT, "new");
       if (spoil === "flip") flipBit(store, SEGMENT, at);
       else await store.files.truncate(SEGMENT, at);
@@ -273,7 +273,7 @@ describe("damage in the journal", () => {
       expect(store.kv.report.lost).toBeDefined();
       expect(await store.contents()).toEqual({ ...pairs(1, 2), tag: "new" });
       await store.put({ tag: "newest" });
-      await store.end("crash");
+      store.end("crash");
       await store.open();
       expect(await store.contents()).toEqual({ ...pairs(1, 2), tag: "newest" });
     }
@@ -283,7 +283,7 @@ describe("damage in the journal", () => {
     const [store, other] = [await storeOf(3), new JournaledStore({ segmentBytes: 1_000_000 })];
     await other.open();
     for (const value of ["VALUE 1", "VALUE 2", "VALUE 3"]) await other.put({ [`key ${value.at(-1)}`]: value });
-    await store.end("crash");
+    store.end("crash");
     const strange = other.files.contents.get(SEGMENT) ?? new Uint8Array();
     const from = placeOf(store, SEGMENT, "value 1") + "value 1".length;
     const to = placeOf(store, SEGMENT, "value 2") + "value 2".length;
@@ -303,7 +303,7 @@ describe("damage in the journal", () => {
       await store.open();
       expect(store.kv.report).toMatchObject({ lost: undefined, journalDamage: undefined });
       await store.put({ "key 1": "value 1" });
-      await store.end("crash");
+      store.end("crash");
     }
 
     expect(store.filesOf("segment")).toEqual([SEGMENT]);
@@ -313,7 +313,7 @@ describe("damage in the journal", () => {
     const store = new JournaledStore({ segmentBytes: 100, checkpointBytesMin: 1_000_000 });
     await store.open();
     for (let seq = 1; seq <= 6; seq += 1) await store.put({ [`key ${seq}`]: `value ${seq}` });
-    await store.end("crash");
+    store.end("crash");
     await store.files.remove(store.filesOf("segment")[1] ?? "");
     store.rows.damage();
 
@@ -330,7 +330,7 @@ describe("damage in the journal", () => {
         const store = await storeOf(3);
         if (isStoreWhole) await store.close();
         else {
-          await store.end("crash");
+          store.end("crash");
           store.rows.damage();
         }
         flipBit(store, SEGMENT, at);

@@ -80,14 +80,14 @@ export class JournaledStore {
   }
 
   /** Ends the process, or cuts the power of the whole machine. Operations in progress fail. */
-  async end(how: "crash" | "power"): Promise<void> {
+  end(how: "crash" | "power"): void {
     this.#kv = undefined;
     if (how === "crash") {
       this.files.crash();
       this.rows.crash();
     } else {
       this.files.cutPower();
-      await this.rows.cutPower();
+      this.rows.cutPower();
     }
   }
 
