@@ -10,8 +10,10 @@
  * better, it can't notice, and may use sequence numbers twice. That is a known limit, which has a test of its own. So
  * such a fault gets a quiet time in which nothing else goes wrong (see `withQuietTimes`).
  */
+import { RegistryError } from "../shared/errors.ts";
 import type { NodeId } from "../shared/identity.ts";
 import { unreachable } from "../shared/invariant.ts";
+import { OriginInUseError } from "../shared/peer-error.ts";
 import type { Span } from "./lines.ts";
 import type { HostImage, NodeHost } from "./node-host.ts";
 import type { Prng } from "./prng.ts";
@@ -190,7 +192,7 @@ export class ProcessFaults {
         this.#replaceDisk(host, this.#images.get(fault), fault.forMs);
         return;
       case "clone":
-        this.#copy(host, fault.forMs);
+        this.#copy(host, fault.forMs).catch((cause: unknown) => this.#deps.onFailure(tellProcessFault(fault), cause));
         return;
       case "die":
         host.die();
@@ -220,22 +222,31 @@ export class ProcessFaults {
     this.#startIn(host, forMs);
   }
 
-  #copy(host: NodeHost, forMs: number): void {
-    const { world, copyOf, onUnnoticed, onRepeated } = this.#deps;
+  async #copy(host: NodeHost, forMs: number): Promise<void> {
+    const { world, hosts, copyOf, onUnnoticed, onRepeated } = this.#deps;
     if (host.node === undefined) return;
     const copy = copyOf(host, host.image());
     host.isCopied = true;
     this.#startIn(copy, 0);
-    world.after(forMs, () => {
-      const areBothUp = host.node !== undefined && copy.node !== undefined;
-      if (areBothUp && !(isFenced(host) && isFenced(copy))) onUnnoticed(host);
-      copy.kill("exit");
-      copy.die();
-      host.kill("exit");
-      onRepeated(host);
-      host.isCopied = false;
-      this.#startIn(host, RESTORE_MS_MIN);
-    });
+    const strangers: NodeHost[] = [];
+    for (const peer of hosts.values()) if (peer !== host && !(await reaches(peer, host))) strangers.push(peer);
+    await world.delay(forMs);
+
+    const areBothUp = [host, copy].every(({ node }) => node !== undefined);
+    if (areBothUp && !(isFenced(host) && isFenced(copy))) onUnnoticed(host);
+    // A peer that met the copy first rightly keeps the name for it, for longer than a run lasts, unless it is restarted.
+    // One that reached the original must not have given the name away, and gets no such help.
+    const misled = strangers.filter((peer) => refuses(peer, host));
+    copy.kill("exit");
+    copy.die();
+    host.kill("exit");
+    onRepeated(host);
+    host.isCopied = false;
+    this.#startIn(host, RESTORE_MS_MIN);
+    for (const peer of misled) {
+      peer.kill("exit");
+      this.#startIn(peer, 0);
+    }
   }
 
   #pause(host: NodeHost, forMs: number): void {
@@ -252,6 +263,22 @@ export class ProcessFaults {
     this.#deps.world.after(delayMs, () => {
       host.start().catch((cause: unknown) => this.#deps.onFailure(`${host.name} could not start`, cause));
     });
+  }
+}
+
+async function reaches({ node }: NodeHost, { name }: NodeHost): Promise<boolean> {
+  const report = await node?.peerService(node.self).report(new AbortController().signal);
+  return report?.lag.some(({ source, isReachable }) => source === name && isReachable) === true;
+}
+
+/** Whether `peer` has given the name of the caller to a copy of it. */
+function refuses(peer: NodeHost, { node: caller }: NodeHost): boolean {
+  try {
+    if (caller !== undefined) peer.node?.peerService(caller.self);
+    return false;
+  } catch (cause) {
+    if (!(cause instanceof RegistryError)) throw cause;
+    return cause instanceof OriginInUseError;
   }
 }
 

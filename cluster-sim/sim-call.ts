@@ -2,7 +2,7 @@
 import type { Greeting, PeerCalls, PeerService } from "../nodes/ports/peers.ts";
 import { MalformedBytesError } from "../shared/bytes.ts";
 import { RegistryError } from "../shared/errors.ts";
-import { PeerError } from "../shared/peer-error.ts";
+import { OriginInUseError, PeerError } from "../shared/peer-error.ts";
 import type { Carry } from "./sim-line.ts";
 import { bytesOf } from "./sim-message.ts";
 import { SimPipe } from "./sim-pipe.ts";
@@ -204,7 +204,8 @@ function expectNoStranger(caller: Greeting, self: Greeting): void {
 
 /** Returns the error that the caller gets: a refusal keeps its code, any other failure only says that it happened. */
 function answerFor(cause: unknown): PeerError {
-  if (cause instanceof RegistryError) return new PeerError("refused", cause.message, { code: cause.code });
+  const copyAddress = cause instanceof OriginInUseError ? cause.copyAddress : undefined;
+  if (cause instanceof RegistryError) return new PeerError("refused", cause.message, { code: cause.code, copyAddress });
   if (cause instanceof MalformedBytesError) return new PeerError("refused", cause.message);
   if (cause instanceof PeerError && cause.kind === "refused") return cause;
   return new PeerError("failed", "the call failed", { cause });

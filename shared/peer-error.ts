@@ -2,7 +2,7 @@
  * How a call to another node can fail. The four kinds are those to which a caller can react differently; each transport
  * maps its own errors to them.
  */
-import type { RegistryErrorCode } from "./errors.ts";
+import { RegistryError, type RegistryErrorCode } from "./errors.ts";
 
 export type PeerErrorKind =
   /** No connection, or it broke: another node may answer, and this one later. */
@@ -17,6 +17,8 @@ export type PeerErrorKind =
 export type PeerErrorOptions = {
   /** Registry code of a `refused` call, if there is one. */
   readonly code?: RegistryErrorCode | undefined;
+  /** Set when the peer refused with an `OriginInUseError`. */
+  readonly copyAddress?: string | undefined;
   readonly cause?: unknown;
 };
 
@@ -24,10 +26,22 @@ export class PeerError extends Error {
   override readonly name = "PeerError";
   readonly kind: PeerErrorKind;
   readonly code: RegistryErrorCode | undefined;
+  readonly copyAddress: string | undefined;
 
-  constructor(kind: PeerErrorKind, message: string, { code, cause }: PeerErrorOptions = {}) {
+  constructor(kind: PeerErrorKind, message: string, { code, copyAddress, cause }: PeerErrorOptions = {}) {
     super(message, cause === undefined ? {} : { cause });
     this.kind = kind;
     this.code = code;
+    this.copyAddress = copyAddress;
+  }
+}
+
+/** Refuses a caller whose name and origin are known at another address: it has just moved, or there is a copy. */
+export class OriginInUseError extends RegistryError {
+  readonly copyAddress: string;
+
+  constructor(copyAddress: string, message: string) {
+    super("DENIED", { address: copyAddress }, { message });
+    this.copyAddress = copyAddress;
   }
 }

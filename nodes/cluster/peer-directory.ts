@@ -203,6 +203,9 @@ export class PeerDirectory {
       case "greet":
         this.#tasks.begin(async () => await this.#greet(effect));
         return;
+      case "seek":
+        this.#tasks.begin(async () => await this.#seek(effect));
+        return;
       case "wake":
         this.#alarm.setTo(effect.atMs);
         return;
@@ -248,6 +251,9 @@ export class PeerDirectory {
     } catch (cause) {
       // To the machine all reasons are the same: the peer did not answer.
       this.#tellRefusal(address, cause);
+      if (cause instanceof PeerError && cause.copyAddress !== undefined) {
+        this.#give({ kind: "warned", address: cause.copyAddress, nowMs: this.#nowMs() });
+      }
     }
 
     const nowMs = this.#nowMs();
@@ -256,6 +262,18 @@ export class PeerDirectory {
     this.#refusals.delete(address);
     this.#give({ kind: "answered", address, greetingNumber, said, roundTripMs: nowMs - startedMs, nowMs });
     this.#tellRoundTrip(address);
+  }
+
+  async #seek({ address, timeoutMs }: MembershipEffect & { readonly kind: "seek" }): Promise<void> {
+    const link = this.#peers.dial(address);
+    const greet = async (signal: AbortSignal): Promise<Greeting> => await link.greet(this.#self, signal);
+    try {
+      this.#give({ kind: "found", said: await within(this.#deps.timers, timeoutMs, greet, this.#stopping.signal) });
+    } catch (cause) {
+      if (!(cause instanceof PeerError)) throw cause;
+    } finally {
+      link.close();
+    }
   }
 
   /** Logs each refusal once: a configuration mistake does not go away by asking again. */

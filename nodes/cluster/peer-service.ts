@@ -1,6 +1,7 @@
 import type { Digest } from "../../shared/digest.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import { BLOB_FIRST_BYTES, DIGESTS_ASKED_MAX, MANIFEST_PIECE_BYTES } from "../../shared/limits.ts";
+import { OriginInUseError } from "../../shared/peer-error.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
 import type { BlobFound, Greeting, NodeReport, PeerCalls, PeerService } from "../ports/peers.ts";
 import { NAME_KEPT_MS } from "../protocol/membership.ts";
@@ -46,6 +47,7 @@ function expectNameOfItsOwn({ directory }: PeerServiceDeps, caller: Greeting): v
   const address = holder.advertise.peer;
   const way = `rename the node at ${advertise.peer}, or stop the first one: the second can join ${NAME_KEPT_MS / 60_000} minutes later`;
   const message = `the node at ${address} is already called ${node}; ${way}`;
+  if (holder.origin === caller.origin) throw new OriginInUseError(address, message);
   throw new RegistryError("DENIED", { node, address }, { message });
 }
 

@@ -44,6 +44,10 @@ export type MembershipInput<Said extends Introduction> =
   | { readonly kind: "renamed"; readonly self: Introduction; readonly nowMs: number }
   /** Addresses of the cluster's members, by their own account. This node's own may be among them. */
   | { readonly kind: "known"; readonly addresses: readonly Address[]; readonly nowMs: number }
+  /** A peer refused this node, because it knows this node's origin at another address. */
+  | { readonly kind: "warned"; readonly address: Address; readonly nowMs: number }
+  /** The answer to a `seek`. */
+  | { readonly kind: "found"; readonly said: Said }
   /** The peer called this node. */
   | { readonly kind: "heard"; readonly said: Said; readonly nowMs: number };
 
@@ -76,6 +80,8 @@ export type MembershipEffect =
   | { readonly kind: "dial"; readonly address: Address }
   /** Forget the address: it is this node's own, or that of no member. */
   | { readonly kind: "drop"; readonly address: Address }
+  /** Greet once, on a link of its own, where a copy of this node may run. `found` follows if anybody answers. */
+  | { readonly kind: "seek"; readonly address: Address; readonly timeoutMs: number }
   /** End this node's right to write. */
   | { readonly kind: "fence"; readonly trouble: MembershipTrouble; readonly said: Introduction }
   /** Log a problem for the operator. Nothing else follows from it. */

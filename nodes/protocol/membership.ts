@@ -18,7 +18,8 @@
  * A node may find itself in its list, because operators give every node the same one. If an answer shows this node's
  * own origin and start, its address is dropped for good. If it shows another start of the own origin, the data
  * directory was copied. Both copies would give different ops the same numbers, which nothing later can repair, so this
- * node must stop writing.
+ * node must stop writing. Two copies whose addresses are no seeds would never greet each other, so a peer that refuses
+ * one says where it knows the other. That may be the address from before a move, so only an answer from there counts.
  *
  * If two nodes had one name, the others would follow only one of them, and nobody would hear of what is pushed to the
  * other. A name belongs to the node that answered to it first, also after its restarts. A second node gets it only when
@@ -31,6 +32,7 @@ import { unreachable } from "../../shared/invariant.ts";
 import { AddressBook } from "./address-book.ts";
 import {
   GREET_PERIOD_MS,
+  GREET_TIMEOUT_MS_MAX,
   greet,
   lose,
   type Member,
@@ -89,6 +91,7 @@ export class Membership<Said extends Introduction> implements Machine<Membership
   readonly #contested = new Map<string, Contest<Said>>();
   #wakeAtMs: number | undefined;
   #echoFirstMs: number | undefined;
+  #soughtAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(self: Introduction, join: readonly Address[], nowMs: number) {
     this.#self = self;
@@ -168,6 +171,10 @@ export class Membership<Said extends Introduction> implements Machine<Membership
         return this.#known(input.addresses, input.nowMs);
       case "heard":
         return this.#heard(input);
+      case "warned":
+        return this.#seekCopy(input.address, input.nowMs);
+      case "found":
+        return this.#found(input.said);
       case "renamed":
         this.#self = input.self;
         return this.#members.all().flatMap((member) => redial(member, input.nowMs));
@@ -295,13 +302,25 @@ export class Membership<Said extends Introduction> implements Machine<Membership
 
   /**
    * Judges a call under this node's own origin. It may come late from this node's previous start, but if such calls go
-   * on, they come from a copy.
+   * on, or the caller answers at its address, they come from a copy.
    */
   #heardOwnOrigin(said: Said, nowMs: number): readonly MembershipEffect[] {
     if (isSameLife(said, this.#self)) return [];
     this.#echoFirstMs ??= nowMs;
     const isEcho = said.boot < this.#self.boot && nowMs - this.#echoFirstMs < ECHO_MS_MAX;
-    return isEcho ? [] : [{ kind: "fence", trouble: "own-origin-elsewhere", said }];
+    return isEcho ? this.#seekCopy(said.advertise.peer, nowMs) : this.#found(said);
+  }
+
+  #seekCopy(address: Address, nowMs: number): readonly MembershipEffect[] {
+    if (this.#own.has(address) || nowMs - this.#soughtAtMs < GREET_PERIOD_MS) return [];
+    this.#soughtAtMs = nowMs;
+    return [{ kind: "seek", address, timeoutMs: GREET_TIMEOUT_MS_MAX }];
+  }
+
+  /** Judges a node that is known to run now. */
+  #found(said: Said): readonly MembershipEffect[] {
+    const isCopy = said.origin === this.#self.origin && !isSameLife(said, this.#self);
+    return isCopy ? [{ kind: "fence", trouble: "own-origin-elsewhere", said }] : [];
   }
 
   #troubleWith(said: Said): MembershipTrouble | undefined {

@@ -2,12 +2,15 @@
 import { Metadata, status } from "@grpc/grpc-js";
 import { MalformedBytesError } from "../../shared/bytes.ts";
 import { REGISTRY_ERRORS, RegistryError, type RegistryErrorCode } from "../../shared/errors.ts";
+import { parseHostPort } from "../../shared/host-port.ts";
 import { unreachable } from "../../shared/invariant.ts";
-import { PeerError, type PeerErrorKind } from "../../shared/peer-error.ts";
+import { OriginInUseError, PeerError, type PeerErrorKind } from "../../shared/peer-error.ts";
 import { MalformedMessageError } from "./convert.ts";
 
 /** Trailer with the registry's error code of a refusal. */
 const ERROR_TRAILER = "meridian-error";
+/** Trailer with the address of an `OriginInUseError`. */
+const COPY_TRAILER = "meridian-copy-address";
 
 const STATUS_OF_REFUSAL = {
   BLOB_UNKNOWN: status.NOT_FOUND,
@@ -62,6 +65,9 @@ export function failureOf(error: unknown): Failure | undefined {
   }
   if (error instanceof RegistryError) {
     metadata.set(ERROR_TRAILER, error.code);
+    if (error instanceof OriginInUseError && isAddress(error.copyAddress)) {
+      metadata.set(COPY_TRAILER, error.copyAddress);
+    }
     return { code: STATUS_OF_REFUSAL[error.code], details: error.message, metadata };
   }
   return undefined;
@@ -75,7 +81,13 @@ export function peerErrorOf(error: unknown, signal: AbortSignal): PeerError {
   const failure = statusIn(error);
   if (failure === undefined) return new PeerError("failed", "the call could not be made", { cause: error });
   const code = registryCodeIn(failure.metadata);
-  return new PeerError(code === undefined ? kindOf(failure.code) : "refused", failure.message, { code, cause: error });
+  const copyAddress = failure.metadata.get(COPY_TRAILER).find((said) => isAddress(said));
+  const kind = code === undefined ? kindOf(failure.code) : "refused";
+  return new PeerError(kind, failure.message, { code, copyAddress, cause: error });
+}
+
+function isAddress(said: unknown): said is string {
+  return typeof said === "string" && parseHostPort(said) !== undefined;
 }
 
 export function isMalformed(error: unknown): error is MalformedMessageError | MalformedBytesError {

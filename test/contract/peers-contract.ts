@@ -7,7 +7,7 @@ import { hlcOf } from "../../shared/hlc.ts";
 import { parseClusterId, parseNodeId } from "../../shared/identity.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../shared/limits.ts";
 import { digestOfMembers } from "../../shared/member-news.ts";
-import type { PeerError } from "../../shared/peer-error.ts";
+import { OriginInUseError, type PeerError } from "../../shared/peer-error.ts";
 import { parseReference, parseRepositoryName } from "../../shared/reference.ts";
 import { newsOf } from "../support/members.ts";
 import {
@@ -323,6 +323,16 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         const read = Array.fromAsync(link.readBlob(LAYER, 0, NEVER));
         expect(await failureOf(read)).toMatchObject({ kind: "refused", code: "BLOB_UNKNOWN" });
       });
+    });
+
+    test("tells a refused caller where its origin is in use", async () => {
+      const link = await linkTo({
+        greet: async () => await Promise.reject(new OriginInUseError("[::1]:7001", "taken")),
+      });
+
+      const failure = await pair.run(async () => await failureOf(link.greet(US, NEVER)));
+
+      expect(failure).toMatchObject({ kind: "refused", code: "DENIED", copyAddress: "[::1]:7001" });
     });
 
     test("reports a failure at the peer without its details", async () => {

@@ -100,6 +100,25 @@ describe("a node whose data directory", () => {
 
     expect(findings).toEqual([]);
   });
+
+  test.for([
+    { when: "before", atMs: 2_520 },
+    { when: "after", atMs: 15_000 },
+  ])("is copied $when its peers have found it at an address that is no seed stops writing too", async ({ atMs }) => {
+    const findings = await told(
+      [
+        { kind: "move", node: US, atMs: 2_000, forMs: 500 },
+        { kind: "clone", node: US, atMs, forMs: 4_000 },
+      ],
+      [
+        step(1_000, US, PUSH, ["v1", 1]),
+        step(atMs + 3_000, US, PUSH, ["v1", 2, "UNAVAILABLE"]),
+        step(35_000, US, PUSH, ["v1", 3]),
+      ],
+    );
+
+    expect(findings).toEqual([]);
+  });
 });
 
 describe("a node that has restarted", () => {

@@ -13,7 +13,10 @@ const SEEDS_MS_MAX = 900_000;
 /** Number of seeds, counted from the first, within which a bug must be found. */
 const SEEDS_OF_BUG = 200;
 /** Seeds beyond the fixed list that once failed. Each has a test of its own too, since a seed changes with the code. */
-const ONCE_FAILED = [{ seed: 120_207, what: "a machine is lost with batches that were not flushed" }] as const;
+const ONCE_FAILED = [
+  { seed: 120_134, what: "a node is copied just after it has moved" },
+  { seed: 120_207, what: "a machine is lost with batches that were not flushed" },
+] as const;
 
 describe("whole nodes under faults", () => {
   test(`keep every promise over ${SEEDS} seeds, agree once everything is healed, and reach every situation that matters`, {

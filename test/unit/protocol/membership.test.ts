@@ -264,6 +264,25 @@ describe("membership", () => {
     expect(copy[0]).toEqual({ kind: "fence", trouble: "own-origin-elsewhere", said: { ...FRA, boot: 2 } });
   });
 
+  test("seeks a copy where a peer knows this node's origin, at most once a period", () => {
+    const machine = fraThatReachesIad();
+    const seek = { kind: "seek", address: "copy:7000", timeoutMs: GREET_TIMEOUT_MS_MAX };
+
+    const effects = [200, 300, 200 + GREET_PERIOD_MS].map((nowMs) =>
+      machine.step({ kind: "warned", address: "copy:7000", nowMs }),
+    );
+
+    expect(effects).toEqual([[seek], [], [seek]]);
+  });
+
+  test("is fenced by a copy that it finds, but not when its old address leads to itself or to another node", () => {
+    const machine = fraThatReachesIad();
+
+    const effects = [FRA, SIN, { ...FRA, boot: 2 }].map((said) => kinds(machine.step({ kind: "found", said })));
+
+    expect(effects).toEqual([[], [], ["fence"]]);
+  });
+
   test("a call from a later start of its own origin can only come from a copy", () => {
     const machine = fra();
 
