@@ -79,6 +79,8 @@ type Life = {
   stopListening: () => void;
   isDead: boolean;
   isStopping: boolean;
+  /** Whether the batch that is under way began while the disk was faulty. */
+  hasIllBatch: boolean;
 };
 
 const STOP_GRACE_MS = 2_000;
@@ -195,6 +197,7 @@ export class NodeHost {
       stopListening: () => undefined,
       isDead: false,
       isStopping: false,
+      hasIllBatch: false,
     };
     // Callers that wait for it get the rejection. When there are none, it must not count as unhandled.
     life.gone.promise.catch(() => undefined);
@@ -282,8 +285,9 @@ export class NodeHost {
     const { world, settings } = this.#deps;
     const syncMs = this.#ailment?.syncMs ?? 0;
     this.#ailment = undefined;
-    // A batch that met the fault may take this long to fail.
     await world.delay(settings.commitMsMax + syncMs + 1);
+    // A batch that met the fault may fail later still: its answer takes time, and the process may be suspended.
+    while (this.#life?.hasIllBatch === true) await world.delay(1);
     const isFenced = this.node?.health().checks.some(({ name, isPassing }) => name === "writes" && !isPassing) === true;
     if (isFenced) this.kill("exit");
     this.#hasBeenIll = false;
@@ -426,6 +430,7 @@ export class NodeHost {
     };
     return hostKv(deps, (more) => {
       this.#commits += more;
+      life.hasIllBatch = more === 1 && this.#ailment !== undefined;
     });
   }
 

@@ -172,3 +172,22 @@ describe("a node that has restarted", () => {
     expect(findings).toEqual([]);
   });
 });
+
+test("a node whose batch fails long after its disk has recovered is restarted all the same", async () => {
+  const findings = await told(
+    [
+      {
+        kind: "ailment",
+        name: "read-only",
+        node: EU,
+        atMs: 1_000,
+        forMs: 1_000,
+        ailment: { isReadOnly: true, syncMs: 10_000 },
+      },
+      { kind: "pause", node: EU, atMs: 1_500, forMs: 15_000 },
+    ],
+    [step(1_000, US, PUSH, ["v1", 1]), step(30_000, EU, PUSH, ["v1", 2])],
+  );
+
+  expect(findings).toEqual([]);
+});
