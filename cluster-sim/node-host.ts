@@ -398,6 +398,14 @@ export class NodeHost {
     }
   }
 
+  /**
+   * Code of a dead process may run on from memory when its links break, but its answers reach no client.
+   * @throws {ProcessGoneError} when the process of `node` has ended.
+   */
+  expectAlive(node: Node): void {
+    if (this.#life?.node !== node) throw new ProcessGoneError(`${this.name} is gone`);
+  }
+
   #end(life: Life, how: "exit" | "power"): void {
     life.isDead = true;
     this.resume();

@@ -244,6 +244,7 @@ export class Workload {
     const before = sessions.before(host.name, key);
     staleness.check(host);
     const { digest, bytes, token } = await node.operations.pullManifest.run(repo, { kind: "tag", tag });
+    host.expectAlive(node);
     findings.expect(
       digestOf(bytes) === digest,
       "I12 blob integrity",
@@ -266,6 +267,7 @@ export class Workload {
     const { awaitVersion, pullManifest } = request.node.operations;
     if (seen !== undefined) await awaitVersion.run({ token: seen, tag: { repo, tag } }, request.signal);
     const { token } = await pullManifest.run(repo, { kind: "tag", tag });
+    target.host.expectAlive(request.node);
     if (token !== undefined) sessions.read(client, key, token, before);
   }
 

@@ -191,3 +191,21 @@ test("a node whose batch fails long after its disk has recovered is restarted al
 
   expect(findings).toEqual([]);
 });
+
+test("a read that waits for peers when its machine is lost shows nothing, not even a tag that came meanwhile", async () => {
+  const lines = [US, AP].map((other) => [EU, other] as const);
+  const findings = await told(
+    [
+      { kind: "cut", shape: "isolated", atMs: 2_000, forMs: 20_000, lines },
+      { kind: "die", node: EU, atMs: 2_200 },
+    ],
+    [
+      step(1_000, EU, PUSH, ["v1", 1]),
+      { ...step(2_010, EU, READ, ["v2", 1, "gone"]), client: "waiting" },
+      step(2_020, EU, PUSH, ["v2", 1]),
+      step(2_100, EU, READ, ["v2", 1]),
+    ],
+  );
+
+  expect(findings).toEqual([]);
+});
