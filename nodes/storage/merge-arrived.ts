@@ -271,8 +271,7 @@ export class MergeArrived {
       return false;
     }
     const { versions } = change.register;
-    // Like any other op that is stamped too far ahead, it has to wait.
-    if (dot !== undefined && versions.some((version) => this.#isTooEarly(version))) return false;
+    // Even if it is stamped too far ahead: the version vector counts it already, so it is too late to park it.
     await this.#mergeAll([{ change, dot, bytes }]);
     if (dot === undefined) await this.#addDots(versions.map((version) => version.dot));
     deleteUnapplied(this.#deps.rows, held);

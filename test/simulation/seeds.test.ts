@@ -18,6 +18,7 @@ const ONCE_FAILED = [
   { seed: 120_207, what: "a machine is lost with batches that were not flushed" },
   { seed: 201_682, what: "a batch fails after its disk has recovered" },
   { seed: 201_729, what: "a machine is lost while a read waits for its peers" },
+  { seed: 202_336, what: "an older version holds an op from a wrong clock" },
 ] as const;
 
 describe("whole nodes under faults", () => {
