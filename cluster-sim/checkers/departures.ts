@@ -34,7 +34,7 @@ export class Departures {
     const isAlone = (digest: Digest): boolean => host.holdsBlob(digest) && !others.some((one) => one.holdsBlob(digest));
     for (const repo of (await node.operations.listRepositories.run(EVERYTHING)).entries) {
       for (const { tag, digest } of (await node.operations.listTagStates.run(repo, EVERYTHING)).entries) {
-        for (const blob of await blobsBelow(node, digest)) {
+        for (const blob of await blobsBelow(node, digest, (child) => oracle.isLinked(repo, child))) {
           if (oracle.isBlobRemoved(repo, blob) !== false) continue;
           const what = (): string => `${host.name} has left, and with it ${blob} of ${repo}:${tag}`;
           findings.expect(!isAlone(blob), "I14 durability", what);

@@ -15,11 +15,17 @@ export async function manifestAt(node: Node, digest: Digest): Promise<Manifest |
   return parseManifest(Buffer.concat(chunks), undefined);
 }
 
-/** Blobs that the manifest and those below it name; none for a manifest whose bytes are not on the node. */
-export async function blobsBelow(node: Node, digest: Digest): Promise<readonly Digest[]> {
+/** Blobs that the manifest and the linked ones below it name; none for one whose bytes are not on the node. */
+export async function blobsBelow(
+  node: Node,
+  digest: Digest,
+  isLinked: (child: Digest) => boolean,
+): Promise<readonly Digest[]> {
   const manifest = await manifestAt(node, digest);
   if (manifest === undefined) return [];
   const below: Digest[] = manifest.blobs.map((blob) => blob.digest);
-  for (const child of manifest.children) below.push(...(await blobsBelow(node, child.digest)));
+  for (const child of manifest.children) {
+    if (isLinked(child.digest)) below.push(...(await blobsBelow(node, child.digest, isLinked)));
+  }
   return below;
 }

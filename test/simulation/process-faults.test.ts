@@ -209,3 +209,12 @@ test("a read that waits for peers when its machine is lost shows nothing, not ev
 
   expect(findings).toEqual([]);
 });
+
+test("a node may leave with the blobs of a deleted manifest that an index still lists", async () => {
+  const findings = await told(
+    [{ kind: "leave", node: US, atMs: 4_000, forMs: 300, isForGood: true }],
+    [step(1_000, US, "push-index", ["v1", 2]), step(2_000, US, "delete-manifest", ["v1", 3])],
+  );
+
+  expect(findings).toEqual([]);
+});

@@ -19,6 +19,7 @@ const ONCE_FAILED = [
   { seed: 201_682, what: "a batch fails after its disk has recovered" },
   { seed: 201_729, what: "a machine is lost while a read waits for its peers" },
   { seed: 202_336, what: "an older version holds an op from a wrong clock" },
+  { seed: 202_992, what: "a node leaves after a child of an index was deleted" },
 ] as const;
 
 describe("whole nodes under faults", () => {
