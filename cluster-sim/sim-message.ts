@@ -135,7 +135,8 @@ function copyCompared({ digest, news }: MembersCompared): MembersCompared {
 }
 
 function copyReport(report: NodeReport): NodeReport {
-  return { ...report, held: report.held.clone(), lag: report.lag.map((lag) => ({ ...lag })) };
+  const { held, parked, lag } = report;
+  return { ...report, held: held.clone(), parked: parked.clone(), lag: lag.map((from) => ({ ...from })) };
 }
 
 function copyAudit(answer: AuditAnswer): AuditAnswer {

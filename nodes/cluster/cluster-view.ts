@@ -6,6 +6,7 @@
 import type { NodeId, Region } from "../../shared/identity.ts";
 import type { ClusterMember, MemberLabels, MemberStatus } from "../../shared/member.ts";
 import type { Reference, RepositoryName } from "../../shared/reference.ts";
+import { VersionVector } from "../../shared/version-vector.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Greeting, NodeReport, PeerCalls } from "../ports/peers.ts";
 import type { Timers } from "../ports/timers.ts";
@@ -98,6 +99,7 @@ export class ClusterView {
     return {
       greeting: self(),
       held: metadata.held(),
+      parked: VersionVector.from(metadata.parked().map(({ origin, upto }) => ({ origin, upto, beyond: [] }))),
       uptimeMs: clock.monotonicMs() - this.#startedMs,
       ...metadata.counts(),
       stateHash: metadata.stateHash(),

@@ -132,7 +132,7 @@ export class Recollect {
     try {
       const ask = async (signal: AbortSignal): Promise<NodeReport | undefined> => await link?.report(signal);
       const report = await within(timers, ASK_TIMEOUT_MS, ask, this.#stopping.signal);
-      head = report?.held.highest(this.#origin);
+      if (report !== undefined) head = Math.max(report.held.highest(this.#origin), report.parked.upto(this.#origin));
     } catch (cause) {
       // To the machine all reasons are the same: the peer did not answer.
       if (cause instanceof InvariantError) throw cause;

@@ -139,6 +139,8 @@ export type ImageState = {
 export type NodeReport = {
   readonly greeting: Greeting;
   readonly held: VersionVector;
+  /** For each parked origin, the ops up to the last that is kept aside. Their numbers are taken, like those of `held`. */
+  readonly parked: VersionVector;
   readonly uptimeMs: number;
   readonly repositories: number;
   readonly tags: number;

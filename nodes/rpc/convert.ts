@@ -44,7 +44,7 @@ import {
   decodeVersionVector,
   encodeVersionVector,
   VECTOR_HASH_BYTES,
-  type VersionVector,
+  VersionVector,
 } from "../../shared/version-vector.ts";
 import type {
   AuditAnswer,
@@ -113,10 +113,11 @@ export function greetingFromMessage(message: Greeting__Output): Greeting {
 }
 
 export function reportToMessage(report: NodeReport): NodeReportMessage {
-  const { greeting, held, uptimeMs, repositories, tags, stateHash, lag } = report;
+  const { greeting, held, parked, uptimeMs, repositories, tags, stateHash, lag } = report;
   return {
     greeting: greetingToMessage(greeting),
     held: encodeVersionVector(held),
+    parked: encodeVersionVector(parked),
     uptimeMs,
     repositories,
     tags,
@@ -131,6 +132,7 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
   return {
     greeting: greetingFromMessage(present(message.greeting, "a report has no greeting")),
     held: decodeVersionVector(message.held),
+    parked: message.parked.length === 0 ? new VersionVector() : decodeVersionVector(message.parked),
     uptimeMs: milliseconds(message.uptimeMs),
     repositories: integer(message.repositories),
     tags: integer(message.tags),

@@ -13,6 +13,7 @@ import {
   pullFrameFromMessage,
   pullFrameToMessage,
   reportFromMessage,
+  reportToMessage,
   subscriberFrameFromMessage,
   subscriberFrameToMessage,
 } from "../../nodes/rpc/convert.ts";
@@ -21,7 +22,7 @@ import { hlcOf } from "../../shared/hlc.ts";
 import { type Origin, parseOrigin } from "../../shared/identity.ts";
 import { VECTOR_ORIGINS_MAX } from "../../shared/limits.ts";
 import { encodeVersionVector, VersionVector } from "../../shared/version-vector.ts";
-import { LAYER } from "../support/rpc-fixture.ts";
+import { calls, LAYER, NEVER } from "../support/rpc-fixture.ts";
 
 const { control, metadata, blobs }: Proto = loadProto();
 const HELD = Buffer.from(encodeVersionVector(new VersionVector()));
@@ -233,4 +234,23 @@ describe("a message is refused", () => {
   ])("that holds %s", (_what, read, complaint) => {
     expect(read).toThrow(complaint);
   });
+});
+
+test("the report of an earlier version, which does not say what is parked, is read as if nothing were", async () => {
+  const report = await calls().report(NEVER);
+  const { parked: _, ...earlier } = reportToMessage(report);
+
+  const read = reportFromMessage(control.Report.responseDeserialize(control.Report.responseSerialize(earlier)));
+
+  expect([read.held.entries(), read.parked.entries()]).toEqual([report.held.entries(), []]);
+});
+
+test("a report says what is parked", async () => {
+  const report = await calls().report(NEVER);
+
+  const read = reportFromMessage(
+    control.Report.responseDeserialize(control.Report.responseSerialize(reportToMessage(report))),
+  );
+
+  expect(read.parked.entries()).toEqual([{ origin: ORIGIN, upto: 1, beyond: [] }]);
 });

@@ -20,6 +20,8 @@ const ONCE_FAILED = [
   { seed: 201_729, what: "a machine is lost while a read waits for its peers" },
   { seed: 202_336, what: "an older version holds an op from a wrong clock" },
   { seed: 202_992, what: "a node leaves after a child of an index was deleted" },
+  { seed: 211_598, what: "a node is restored whose later ops are parked" },
+  { seed: 211_696, what: "a node is restored whose ops are all parked" },
 ] as const;
 
 describe("whole nodes under faults", () => {

@@ -96,6 +96,7 @@ export function calls(changes: Partial<PeerCalls> = {}): PeerCalls {
     report: async () => ({
       greeting: greeting("eu-1"),
       held: held({ origin: EU_ORIGIN, seq: 4 }),
+      parked: held({ origin: EU_ORIGIN, seq: 1 }),
       uptimeMs: 12.25,
       repositories: 2,
       tags: 3,

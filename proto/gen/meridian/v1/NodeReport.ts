@@ -12,6 +12,7 @@ export interface NodeReport {
   'tags'?: (number | string | Long);
   'stateHash'?: (string);
   'lag'?: (_meridian_v1_LagFrom)[];
+  'parked'?: (Buffer | Uint8Array | string);
 }
 
 export interface NodeReport__Output {
@@ -22,4 +23,5 @@ export interface NodeReport__Output {
   'tags': (string);
   'stateHash': (string);
   'lag': (_meridian_v1_LagFrom__Output)[];
+  'parked': (Buffer);
 }
