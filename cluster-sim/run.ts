@@ -10,6 +10,7 @@
  * Sources: FoundationDB's simulator; TigerBeetle's VOPR, for swarms and the two phases.
  */
 import process from "node:process";
+import { PROBE_PERIOD_MS } from "../nodes/protocol/suspicion.ts";
 import type { Digest } from "../shared/digest.ts";
 import type { NodeId } from "../shared/identity.ts";
 import { AuditSilence } from "./checkers/audit-silence.ts";
@@ -47,7 +48,7 @@ const LOOK_EVERY_MS = 1_600;
 const LOOK_MS_MAX = 10_000;
 /** A run ends this soon after something was found. */
 const SLICE_MS = 500;
-/** How long to wait for healed nodes to accept writes again. A node that takes longer never will. */
+/** How long to wait for healed nodes of a small cluster to accept writes again. */
 const HOLD_MS_MAX = 30_000;
 /** Requests and checks that have not ended after this time hang. */
 const END_MS_MAX = 300_000;
@@ -312,7 +313,9 @@ class Run {
     const hosts = [...this.#hosts.values()];
     const isRecalling = ({ node }: NodeHost): boolean =>
       node?.health().checks.some(({ name, isPassing }) => name === "identity" && !isPassing) === true;
-    for (let waitedMs = 0; waitedMs < HOLD_MS_MAX; waitedMs += SLICE_MS) {
+    // A node compares its clock with one peer for each probe. Their order is shuffled, so one may wait for two rounds.
+    const waitedMsMax = Math.max(HOLD_MS_MAX, 2 * hosts.length * PROBE_PERIOD_MS);
+    for (let waitedMs = 0; waitedMs < waitedMsMax; waitedMs += SLICE_MS) {
       if (!hosts.some(isRecalling) && clocksMisjudged(hosts).length === 0) return;
       await this.#world.delay(SLICE_MS);
     }

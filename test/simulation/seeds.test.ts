@@ -12,7 +12,7 @@ const SEEDS = 500;
 const SEEDS_MS_MAX = 900_000;
 /** Number of seeds, counted from the first, within which a bug must be found. */
 const SEEDS_OF_BUG = 200;
-/** Seeds beyond the fixed list that once failed. Each has a test of its own too, since a seed changes with the code. */
+/** Seeds beyond the fixed list that once failed. Most have a test of their own too, since a seed changes with the code. */
 const ONCE_FAILED = [
   { seed: 120_134, what: "a node is copied just after it has moved" },
   { seed: 120_207, what: "a machine is lost with batches that were not flushed" },
@@ -22,6 +22,7 @@ const ONCE_FAILED = [
   { seed: 202_992, what: "a node leaves after a child of an index was deleted" },
   { seed: 211_598, what: "a node is restored whose later ops are parked" },
   { seed: 211_696, what: "a node is restored whose ops are all parked" },
+  { seed: 212_169, what: "sixteen nodes need two rounds of probes to compare their clocks" },
 ] as const;
 
 describe("whole nodes under faults", () => {
