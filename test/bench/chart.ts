@@ -3,7 +3,7 @@ import { isRival } from "./contestants.ts";
 import type { CellResult } from "./results.ts";
 
 const WIDTH = 860;
-const LABELS = 190;
+const LABELS = 220;
 const RIGHT = 56;
 const TOP = 74;
 const BAR = 9;
