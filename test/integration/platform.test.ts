@@ -52,9 +52,10 @@ test("a write whose thread cannot start for lack of file descriptors fails with 
     import { openSync } from "node:fs";
     import { SlotPool } from ${moduleOf("slot-pool.ts")};
     import { WriteLanes } from ${moduleOf("write-lanes.ts")};
-    const lane = new WriteLanes().open(openSync("/dev/null", "w"));
+    const file = openSync("/dev/null", "w");
     const slot = await new SlotPool().take();
     try { for (;;) openSync("/dev/null"); } catch {}
+    const lane = new WriteLanes().open(file);
     process.send(await lane.write(slot, 1, 0).catch((failure) => failure.name));
   `,
     "ulimit -n 64",
