@@ -6,6 +6,7 @@
  * can't know.
  */
 import type { Kv, KvEntries, KvEntry, KvRange, KvWrite } from "../nodes/ports/kv.ts";
+import { bufferOf } from "../shared/bytes.ts";
 import { DiskFullError } from "../shared/disk-errors.ts";
 
 /** Awaited twice in every call: on its way to the store and on its way back. */
@@ -162,7 +163,7 @@ export class SimKv implements Kv {
 }
 
 function nameOf(key: Uint8Array): string {
-  return Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString("latin1");
+  return bufferOf(key).toString("latin1");
 }
 
 /** Index of the first entry that is called `name` or comes after it. */
