@@ -11,6 +11,7 @@ import type { OpBatch, PublisherFrame, SubscriberFrame } from "../ports/peers.ts
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { Timers } from "../ports/timers.ts";
 import { Credit, creditOf } from "../protocol/credit.ts";
+import { FrameAges } from "../protocol/frame-ages.ts";
 import type { ReplicationInput } from "../protocol/replication.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import { Bell } from "./bell.ts";
@@ -24,8 +25,6 @@ import { Silence } from "./silence.ts";
 
 /** Maximum number of batches on their way to the disk. At this number the stream is not read. */
 const APPLYING_MAX = 4;
-/** How long a measured offset between two monotonic clocks is used. It changes when a machine is suspended. */
-const APART_KEPT_MS = 5 * 60_000;
 /**
  * Maximum time without a frame. A publisher sends one every few seconds (`PULSE_PERIOD_MS_MAX`), but a batch counts
  * only when it is complete: one of `OP_BATCH_BYTES_MAX` comes in time at 5 KiB/s. Greetings find a dead line sooner.
@@ -56,18 +55,16 @@ export class FollowedStream {
   readonly #frames = new Latest<SubscriberFrame>();
   readonly #credit = new Credit();
   readonly #applied = new Bell();
+  readonly #ages: FrameAges;
   #applying = 0;
   /** Credit of the received batches that were passed on to the disk. */
   #taken = 0;
   #readAtMs = Number.NEGATIVE_INFINITY;
-  /**
-   * This node's monotonic clock minus the publisher's: the minimum seen since `sinceMs`, and that of the period before.
-   */
-  #apart = { sinceMs: 0, ms: Number.POSITIVE_INFINITY, beforeMs: Number.POSITIVE_INFINITY };
 
   constructor(deps: FollowedStreamDeps, member: ReachablePeer) {
     this.#deps = deps;
     this.#member = member;
+    this.#ages = new FrameAges(this.#nowMs());
   }
 
   /** Sends a frame to the publisher. Of each kind only the newest matters. */
@@ -148,23 +145,11 @@ export class FollowedStream {
     }
   }
 
-  /**
-   * Returns how long ago a frame was sent: half of the current round trip, because a stream may last for weeks, and the
-   * time for which the frame has waited behind others. The frame that has waited least in the last minutes shows the
-   * offset between the two monotonic clocks.
-   */
+  /** Returns how long ago a frame was sent. Goes by the current round trip, because a stream may last for weeks. */
   #travelledMs(sentMs: number | undefined): number {
     const { greeting, roundTripMs } = this.#member;
     const wayMs = (this.#deps.directory.peer(greeting.node)?.roundTripMs ?? roundTripMs) / 2;
-    if (sentMs === undefined) return wayMs;
-    const nowMs = this.#nowMs();
-    const { sinceMs, ms, beforeMs } = this.#apart;
-    const apartMs = nowMs - sentMs - wayMs;
-    this.#apart =
-      nowMs - sinceMs > APART_KEPT_MS
-        ? { sinceMs: nowMs, ms: apartMs, beforeMs: ms }
-        : { sinceMs, ms: Math.min(ms, apartMs), beforeMs };
-    return nowMs - sentMs - Math.min(this.#apart.ms, this.#apart.beforeMs);
+    return sentMs === undefined ? wayMs : this.#ages.arrived(sentMs, wayMs, this.#nowMs());
   }
 
   #receive(batch: OpBatch): void {

@@ -1,0 +1,38 @@
+/**
+ * Tells how long ago the frames of one stream were sent. Each carries the time of its sender's monotonic clock, which
+ * means nothing here until the offset between the two clocks is known. The frame that has waited least shows it, as in
+ * NTP's clock filter (RFC 5905, section 10).
+ *
+ * At the beginning there is nothing to compare with: a stall may have held up all frames so far. They count as being as
+ * old as they can be, until one comes that was sent after the first had arrived.
+ */
+
+/** How long a measured offset is used. It changes when a machine is suspended. */
+const OFFSET_KEPT_MS = 5 * 60_000;
+
+export class FrameAges {
+  readonly #openedMs: number;
+  #first: { readonly sentMs: number; readonly arrivedMs: number } | undefined;
+  /** This node's clock minus the sender's: the minimum seen since `sinceMs`, and that of the period before. */
+  #offset = { sinceMs: 0, ms: Number.POSITIVE_INFINITY, beforeMs: Number.POSITIVE_INFINITY };
+
+  /** `openedMs` is when this node asked for the stream. */
+  constructor(openedMs: number) {
+    this.#openedMs = openedMs;
+  }
+
+  /** Returns the age in ms of a frame that arrives now. `wayMs` is what the way takes when nothing waits. */
+  arrived(sentMs: number, wayMs: number, nowMs: number): number {
+    const { sinceMs, ms, beforeMs } = this.#offset;
+    const offsetMs = nowMs - sentMs - wayMs;
+    this.#offset =
+      nowMs - sinceMs > OFFSET_KEPT_MS
+        ? { sinceMs: nowMs, ms: offsetMs, beforeMs: ms }
+        : { sinceMs, ms: Math.min(ms, offsetMs), beforeMs };
+
+    this.#first ??= { sentMs, arrivedMs: nowMs };
+    const earliestMs = this.#openedMs + sentMs - this.#first.sentMs;
+    if (earliestMs < this.#first.arrivedMs) return nowMs - earliestMs;
+    return nowMs - sentMs - Math.min(this.#offset.ms, this.#offset.beforeMs);
+  }
+}
