@@ -207,7 +207,7 @@ export class NodeHost {
       clock: this.clock,
       timers: life.timers,
       random: world.chanceFor(`${this.#address} life ${this.#lives}`),
-      disk: this.#disk,
+      disk: this.#disk.ofProcess(),
       peers: network.peers,
       telemetry: life.telemetry,
     };

@@ -130,6 +130,28 @@ export class SimDisk implements Disk {
 
   readonly freeBytes = async (): Promise<number> => await this.#platter.call("open", () => this.reserve.freeBytes());
 
+  /** The disk for the process that runs now. Its code may run on after its death, but then changes nothing here. */
+  ofProcess(): Disk {
+    const life = this.#life;
+    const whileAlive =
+      <Name, Result>(change: (name: Name) => Promise<Result>) =>
+      async (name: Name): Promise<Result> => {
+        this.#expectAlive(life);
+        return await change(name);
+      };
+    const { reserve, staged, open, stat, stamp, blobs, freeBytes } = this;
+    const reads = { staged, open, stat, stamp, blobs, freeBytes };
+    return {
+      ...reads,
+      reserve,
+      stage: whileAlive(this.stage),
+      resume: whileAlive(this.resume),
+      quarantine: whileAlive(this.quarantine),
+      release: whileAlive(this.release),
+      remove: whileAlive(this.remove),
+    };
+  }
+
   /** Ends the process. Nothing that it had open works any more; what it had written stays. */
   exit(): void {
     this.#life += 1;
@@ -194,22 +216,23 @@ export class SimDisk implements Disk {
 
   #platterOf(life: number): Platter {
     const { pause, fault } = this.#options;
-    const expectAlive = (): void => {
-      if (life !== this.#life) throw new Error("the process that made this call has died");
-    };
     const call = async <T>(operation: DiskOperation, task: () => T): Promise<T> => {
       // A read may as well happen at once: only its answer takes time.
       if (!READING.has(operation)) await pause();
-      expectAlive();
+      this.#expectAlive(life);
       const error = fault(operation);
       if (error !== undefined) throw error;
       const result = task();
       await pause();
-      expectAlive();
+      this.#expectAlive(life);
       return result;
     };
     const freeBytes = (): number => this.reserve.freeBytes();
     return { blobs: this.#blobs, staged: this.#staged, written: new Set(), call, freeBytes };
+  }
+
+  #expectAlive(life: number): void {
+    if (life !== this.#life) throw new Error("the process that made this call has died");
   }
 
   async *#eachBlob(): AsyncGenerator<Digest, void> {

@@ -38,9 +38,14 @@ export class Sessions {
       const left = shown.filter(({ version }) => this.#oracle.at(version.dot) !== undefined);
       this.#shown.set(name, left);
     }
-    for (const [who, seen] of this.#seen) {
-      const left = [...seen].filter(([origin, seq]) => this.#oracle.at({ origin, seq }) !== undefined);
-      this.#seen.set(who, new Map(left));
+    // A token keeps the earlier ops of an origin whose latest are lost: its client is still owed those.
+    for (const seen of this.#seen.values()) {
+      for (const [origin, latest] of seen) {
+        let seq = latest;
+        while (seq > 0 && this.#oracle.at({ origin, seq }) === undefined) seq -= 1;
+        if (seq > 0) seen.set(origin, seq);
+        else seen.delete(origin);
+      }
     }
   }
 

@@ -23,6 +23,9 @@ const ONCE_FAILED = [
   { seed: 211_598, what: "a node is restored whose later ops are parked" },
   { seed: 211_696, what: "a node is restored whose ops are all parked" },
   { seed: 212_169, what: "sixteen nodes need two rounds of probes to compare their clocks" },
+  { seed: 220_473, what: "the latest ops that a client has seen are lost, and earlier ones are not" },
+  { seed: 220_571, what: "a machine is lost just before it stages a blob" },
+  { seed: 221_777, what: "a cut holds up the first frames of a stream" },
 ] as const;
 
 describe("whole nodes under faults", () => {
