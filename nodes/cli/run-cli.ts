@@ -3,6 +3,7 @@ import { Command, CommanderError } from "commander";
 
 import { nearestTo } from "../../shared/nearest.ts";
 import { COMMANDS, type CommandEntry } from "./commands.ts";
+import { importQuickly } from "./import-quickly.ts";
 import { CliError, EXIT, type ExitCode } from "./terminal/cli-error.ts";
 import { isColourful, type Session, variable } from "./terminal/session.ts";
 import { safeText } from "./terminal/table.ts";
@@ -42,7 +43,7 @@ async function programFor(entry: CommandEntry | undefined, session: Session): Pr
     for (const { name, summary } of COMMANDS) program.command(name).summary(summary).description(summary);
     return program;
   }
-  const { define } = await entry.load();
+  const { define } = await importQuickly(entry.load);
   define(program, session);
   return program;
 }

@@ -89,8 +89,6 @@ async function start(config: NodeConfig, log: Log, undo: (() => Promise<void>)[]
   const telemetry = telemetryOf(log, metrics);
   const data = await openData(config.data, telemetry);
   undo.push(data.close);
-  const watchdog = startWatchdog({ blockedMsMax: EVENT_LOOP_BLOCKED_MS_MAX });
-  undo.push(watchdog.stop);
   const timers = new SystemTimers();
   const grpc = new GrpcAtFirstUse(telemetry);
   // Nodes that the configuration names are dialled at once; those of an earlier run only when the node starts.
@@ -125,6 +123,8 @@ async function start(config: NodeConfig, log: Log, undo: (() => Promise<void>)[]
   if (!node.isAlone) await grpc.load();
   node.start();
   await data.started();
+  // Last, because its thread takes a processor from the start for as long as the rest of this function needs.
+  const watchdog = startWatchdog({ blockedMsMax: EVENT_LOOP_BLOCKED_MS_MAX });
   const watching = new AbortController();
   const hasToBeginAnew = tablesRotted({ ...data.tables, timers, telemetry }, watching.signal);
   const leaveMemory = tendMemory({ clock: systemClock, timers, telemetry, onIdle: () => data.disk.dropSpareBuffers() });

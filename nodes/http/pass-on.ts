@@ -6,7 +6,6 @@
  * ready.
  */
 import type { ClientRequest, IncomingMessage } from "node:http";
-import process from "node:process";
 
 import type { Call } from "./call.ts";
 import type { Headers } from "./reply.ts";

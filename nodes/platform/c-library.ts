@@ -3,7 +3,6 @@
  * without that module, or with another library, everything still works.
  */
 import type { DynamicLibraryResult, FunctionDefinitions } from "node:ffi";
-import process from "node:process";
 
 const LIBRARY = "libc.so.6";
 
