@@ -182,9 +182,9 @@ export const SENT_BY_SYSTEM_BYTES_MIN = MIB;
 export const SENT_BY_HAND_BYTES = 4 * KIB;
 /**
  * Files that the operating system may send at once. Each takes four file descriptors instead of two; beyond this the
- * node sends the bytes itself.
+ * node sends the bytes itself, and then holds buffers for every client that stops reading.
  */
-export const SENT_BY_SYSTEM_MAX = 256;
+export const SENT_BY_SYSTEM_MAX = 1_024;
 
 /** Cache of rows of the metadata store that were read or written lately. */
 export const ROW_MEMORY_BYTES_MAX = 16 * MIB;
