@@ -31,6 +31,11 @@ export class ByteWriter {
   #buffer = Buffer.allocUnsafe(CAPACITY_START);
   #length = 0;
 
+  /** Number of bytes that were written. */
+  get length(): number {
+    return this.#length;
+  }
+
   /** A non-negative integer up to 2^53 - 1. */
   writeVarint(value: number): this {
     invariant(Number.isSafeInteger(value) && value >= 0, "a varint is a non-negative safe integer");

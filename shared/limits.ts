@@ -64,6 +64,9 @@ export const REFERRERS_PAGE_BYTES_MAX = 4 * MIB;
  */
 export const ANSWERS_HELD_BYTES_MAX = 256 * MIB;
 export const ANSWER_SMALL_BYTES = 64 * KIB;
+/** Memory for manifests of more than `BODY_SMALL_BYTES` that are still arriving: sixteen of the largest. */
+export const BODIES_HELD_BYTES_MAX = 16 * MANIFEST_BYTES_MAX;
+export const BODY_SMALL_BYTES = 16 * KIB;
 
 /** How long one request may wait for an image to be replicated. */
 export const WAIT_MS_MAX = 60 * 60 * 1000;

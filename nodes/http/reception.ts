@@ -18,6 +18,7 @@ import type { Clock } from "../ports/clock.ts";
 import type { Labels, Telemetry } from "../ports/telemetry.ts";
 import type { Timers } from "../ports/timers.ts";
 import { AccessLog, CLIENT_GONE } from "./access-log.ts";
+import { BodyBudget } from "./body-budget.ts";
 import type { Call, HandlerDeps, Listener, Route } from "./call.ts";
 import { clientOf } from "./client-connections.ts";
 import { FastPath } from "./fast-path.ts";
@@ -84,6 +85,7 @@ export class Reception {
   readonly #awaited = new WeakSet<ServerResponse>();
   /** Answers of the fast path that the system has not taken in full; each promise resolves when it has. */
   readonly #held = new Set<Promise<undefined>>();
+  readonly #bodies = new BodyBudget();
   readonly #labels: Labels;
   readonly #accessLog: AccessLog;
   readonly #fastPath: FastPath;
@@ -279,7 +281,15 @@ export class Reception {
 
   #wireOf({ request, response, isContinueExpected }: Arrival, signal: AbortSignal): Wire {
     const { clock, timers, idleMs = BODY_IDLE_MS_MAX } = this.#deps;
-    const body = new RequestBody({ request, response, clock, timers, idleMs, isContinueExpected });
+    const body = new RequestBody({
+      request,
+      response,
+      clock,
+      timers,
+      idleMs,
+      isContinueExpected,
+      budget: this.#bodies,
+    });
     return { method: request.method ?? "", response, body, timers, idleMs, isLast: () => this.#isClosing, signal };
   }
 

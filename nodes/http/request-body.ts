@@ -8,11 +8,18 @@
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 
+import { ByteWriter } from "../../shared/bytes.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import { freeMemory } from "../../shared/free-memory.ts";
-import { BODY_PROGRESS_BYTES_MIN, DRAIN_BYTES_MAX, DRAIN_MS_MAX } from "../../shared/limits.ts";
+import {
+  BODY_PROGRESS_BYTES_MIN,
+  DRAIN_BYTES_MAX,
+  DRAIN_MS_MAX,
+  UNAVAILABLE_RETRY_AFTER_SECONDS,
+} from "../../shared/limits.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Timer, Timers } from "../ports/timers.ts";
+import type { BodyBudget } from "./body-budget.ts";
 
 /** The client went away in the middle: there is nobody left to answer. */
 export class ClientGoneError extends Error {
@@ -27,13 +34,14 @@ export type RequestBodyDeps = {
   /** Milliseconds of waiting for `BODY_PROGRESS_BYTES_MIN` more bytes, or the end. */
   readonly idleMs: number;
   readonly isContinueExpected: boolean;
+  readonly budget: BodyBudget;
 };
 
 export class RequestBody {
   readonly #deps: RequestBodyDeps;
   #receivedBytes = 0;
   #hasBegun = false;
-  #isStalled = false;
+  #patience: Patience | undefined;
 
   constructor(deps: RequestBodyDeps) {
     this.#deps = deps;
@@ -68,9 +76,8 @@ export class RequestBody {
     }
 
     const parts = this.#parts();
-    const patience = new Patience(this.#deps, () => {
-      this.#isStalled = true;
-    });
+    const patience = new Patience(this.#deps);
+    this.#patience = patience;
     try {
       while (true) {
         const next = await patience.during(parts.next());
@@ -84,7 +91,7 @@ export class RequestBody {
     } finally {
       patience.end();
       // On a stalled request `next` never settles, and `return` would wait behind it.
-      if (!this.#isStalled) await parts.return?.();
+      if (!patience.isOver) await parts.return?.();
     }
     if (!this.#deps.request.complete) throw gone();
   }
@@ -100,23 +107,28 @@ export class RequestBody {
 
   /**
    * The whole body.
-   * @throws {RegistryError} `SIZE_INVALID` (413) as soon as it is known to exceed `bytesMax`; else as `chunks`.
+   * @throws {RegistryError} `SIZE_INVALID` (413) as soon as it is known to exceed `bytesMax`; `TOOMANYREQUESTS` when it
+   * has to make room for others; else as `chunks`.
    */
   async read(bytesMax: number): Promise<Uint8Array> {
     if ((this.declaredBytes ?? 0) > bytesMax) throw tooLarge(bytesMax);
-    const parts: Uint8Array[] = [];
-    let bytes = 0;
-    for await (const chunk of this.chunks()) {
-      bytes += chunk.length;
-      if (bytes > bytesMax) throw tooLarge(bytesMax);
-      parts.push(chunk);
+    const { budget } = this.#deps;
+    const evict = (): void => this.#patience?.giveUp(evicted());
+    const whole = new ByteWriter();
+    try {
+      for await (const chunk of this.borrowedChunks()) {
+        if (whole.length + chunk.length > bytesMax) throw tooLarge(bytesMax);
+        budget.hold(evict, whole.append(chunk).length);
+      }
+    } finally {
+      budget.release(evict);
     }
-    return Buffer.concat(parts, bytes);
+    return whole.finish();
   }
 
   /** Discards the rest of the body, up to a bound of bytes and time. */
   async drain(): Promise<void> {
-    if (this.isComplete || this.#isStalled) return;
+    if (this.isComplete || this.#patience?.isOver === true) return;
     const enough = new AbortController();
     const discarding = this.#discard().finally(() => enough.abort());
     await this.#deps.timers.sleep(DRAIN_MS_MAX, enough.signal).catch(ignore);
@@ -167,24 +179,29 @@ export class RequestBody {
  */
 class Patience {
   readonly #deps: Pick<RequestBodyDeps, "clock" | "timers" | "idleMs">;
-  readonly #onStalled: () => void;
   #timer: Timer;
   /** Time waited since the last progress, without the wait that is under way. */
   #waitedMs = 0;
   #bytesOfStep = 0;
   #waitingSinceMs: number | undefined;
-  #giveUp: (error: RegistryError) => void = () => undefined;
+  #reject: (error: RegistryError) => void = () => undefined;
+  #refusal: RegistryError | undefined;
 
-  constructor(deps: Pick<RequestBodyDeps, "clock" | "timers" | "idleMs">, onStalled: () => void) {
+  constructor(deps: Pick<RequestBodyDeps, "clock" | "timers" | "idleMs">) {
     this.#deps = deps;
-    this.#onStalled = onStalled;
     this.#timer = deps.timers.after(deps.idleMs, () => this.#look());
   }
 
-  /** Waits for `answer`. @throws {RegistryError} `BLOB_UPLOAD_INVALID` (408) when the client is given up first. */
+  /** Whether the client was given up. */
+  get isOver(): boolean {
+    return this.#refusal !== undefined;
+  }
+
+  /** Waits for `answer`. @throws {RegistryError} when the client is given up first. */
   async during<T>(answer: Promise<T>): Promise<T> {
     const { promise, resolve, reject } = Promise.withResolvers<T>();
-    this.#giveUp = reject;
+    this.#reject = reject;
+    if (this.#refusal !== undefined) reject(this.#refusal);
     this.#waitingSinceMs = this.#deps.clock.monotonicMs();
     answer.then(resolve, reject);
     const result = await promise;
@@ -198,6 +215,12 @@ class Patience {
     if (this.#bytesOfStep >= BODY_PROGRESS_BYTES_MIN) this.#waitedMs = this.#bytesOfStep = 0;
   }
 
+  /** Makes the wait that is under way fail, or else the next. */
+  giveUp(refusal: RegistryError): void {
+    this.#refusal = refusal;
+    this.#reject(refusal);
+  }
+
   end(): void {
     this.#timer.cancel();
   }
@@ -208,9 +231,8 @@ class Patience {
       this.#timer = this.#deps.timers.after(Math.max(1, leftMs), () => this.#look());
       return;
     }
-    this.#onStalled();
     const told = { status: 408, message: "the request body stopped arriving" };
-    this.#giveUp(new RegistryError("BLOB_UPLOAD_INVALID", undefined, told));
+    this.giveUp(new RegistryError("BLOB_UPLOAD_INVALID", undefined, told));
   }
 
   #waitingNowMs(): number {
@@ -224,6 +246,14 @@ function gone(cause?: unknown): ClientGoneError {
 
 function tooLarge(bytesMax: number): RegistryError {
   return new RegistryError("SIZE_INVALID", { bytesMax }, { status: 413, message: `more than ${bytesMax} bytes` });
+}
+
+function evicted(): RegistryError {
+  const message = "too many large manifests are arriving at once, and this one has taken longest";
+  return new RegistryError("TOOMANYREQUESTS", undefined, {
+    message,
+    retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
+  });
 }
 
 function ignore(): void {}

@@ -30,6 +30,7 @@ import type { Timers } from "../ports/timers.ts";
 import type { Operations } from "../registry/operations.ts";
 import type { HandlerDeps, Listener, RenderedMetrics } from "./call.ts";
 import { ClientConnections, type ConnectionLimits } from "./client-connections.ts";
+import { CoalescingRequest } from "./coalescing-request.ts";
 import { answerMalformed, refuseConnect, refuseConnection } from "./malformed-request.ts";
 import { Reception } from "./reception.ts";
 import { RouteTable } from "./route-table.ts";
@@ -143,6 +144,7 @@ function createApp(
     return503OnClosing: false,
     trustProxy: false,
     http: {
+      IncomingMessage: CoalescingRequest,
       maxHeaderSize: HEADER_BYTES_MAX,
       headersTimeout: headsMs,
       connectionsCheckingInterval: HEADS_CHECKED_MS,

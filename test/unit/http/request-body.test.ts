@@ -5,14 +5,20 @@ import { describe, expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/sim-clock.ts";
 import { SimTimers } from "../../../cluster-sim/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
+import { BodyBudget } from "../../../nodes/http/body-budget.ts";
 import { ClientGoneError, RequestBody } from "../../../nodes/http/request-body.ts";
 import { RegistryError } from "../../../shared/errors.ts";
-import { BODY_PROGRESS_BYTES_MIN, DRAIN_BYTES_MAX } from "../../../shared/limits.ts";
+import {
+  BODIES_HELD_BYTES_MAX,
+  BODY_PROGRESS_BYTES_MIN,
+  BODY_SMALL_BYTES,
+  DRAIN_BYTES_MAX,
+} from "../../../shared/limits.ts";
 
 const IDLE_MS = 60_000;
 
 /** A client whose every byte comes when the test says so, in a world where nothing else takes time. */
-function clientIn(world: World, headers: Readonly<Record<string, string>> = {}) {
+function clientIn(world: World, headers: Readonly<Record<string, string>> = {}, budget = new BodyBudget()) {
   const request = new IncomingMessage(new Socket());
   Object.assign(request.headers, headers);
   const body = new RequestBody({
@@ -22,6 +28,7 @@ function clientIn(world: World, headers: Readonly<Record<string, string>> = {}) 
     timers: new SimTimers(world),
     idleMs: IDLE_MS,
     isContinueExpected: false,
+    budget,
   });
   return {
     request,
@@ -136,6 +143,33 @@ describe("a body", () => {
     found.sends(1025);
     await expect(world.run(found.body.read(1024))).rejects.toMatchObject(tooLarge);
     expect(told.body.receivedBytes).toBe(0);
+  });
+
+  test("that has taken longest gives way when too many large ones are held, unless it is small", async () => {
+    const [world, budget, half] = [new World(), new BodyBudget(), BODIES_HELD_BYTES_MAX / 2];
+    const begun = async (bytes: number) => {
+      const client = clientIn(world, {}, budget);
+      const outcome = client.body.read(half).then(({ length }) => length, String);
+      client.sends(bytes);
+      await world.runFor(1);
+      return { ...client, outcome };
+    };
+
+    const [small, oldest, older, newest] = [
+      await begun(BODY_SMALL_BYTES),
+      await begun(half),
+      await begun(half),
+      await begun(half),
+    ];
+    newest.ends();
+    await world.runFor(1);
+    const successor = await begun(half);
+    for (const { ends } of [small, older, successor]) ends();
+
+    const outcomes = await world.run(
+      Promise.all([small, oldest, older, newest, successor].map(async ({ outcome }) => await outcome)),
+    );
+    expect(outcomes).toEqual([BODY_SMALL_BYTES, expect.stringContaining("too many large manifests"), half, half, half]);
   });
 
   test("whose client disconnects in the middle ends in an error that needs no response", async () => {

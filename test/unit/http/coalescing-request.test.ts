@@ -1,0 +1,36 @@
+import { Socket } from "node:net";
+import { describe, expect, test } from "vitest";
+
+import { CoalescingRequest } from "../../../nodes/http/coalescing-request.ts";
+import { noise } from "../../support/oci-fixtures.ts";
+
+describe("a body that comes byte by byte", () => {
+  test("waits in a few buffers, and is read whole and in order even before its end", () => {
+    const request = new CoalescingRequest(new Socket());
+    const sent = noise(20_000, "crumbs");
+
+    for (const byte of sent) request.push(Uint8Array.of(byte));
+    const parts: Uint8Array[] = [];
+    for (let part = request.read(); part instanceof Uint8Array; part = request.read()) parts.push(part);
+
+    expect(parts.length).toBeLessThan(12);
+    expect(Buffer.concat(parts).equals(sent)).toBe(true);
+  });
+
+  test("ends after its last byte", async () => {
+    const request = new CoalescingRequest(new Socket());
+
+    for (const letter of "abc") request.push(Buffer.from(letter));
+    request.push(null);
+
+    expect((await request.toArray()).join("")).toBe("abc");
+  });
+
+  test("still makes its sender wait when nobody reads it", () => {
+    const request = new CoalescingRequest(new Socket());
+
+    const answers = Array.from({ length: 2 * request.readableHighWaterMark }, () => request.push(Uint8Array.of(0)));
+
+    expect(answers).toContain(false);
+  });
+});
