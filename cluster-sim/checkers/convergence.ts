@@ -86,7 +86,7 @@ export class Convergence {
   async #releaseParked(): Promise<void> {
     for (const { node } of this.#deps.hosts) {
       for (const { origin, reason } of node?.operations.releaseOrigin.list() ?? []) {
-        if (reason === "clock") await node?.operations.releaseOrigin.run(origin).catch(unlessReleased);
+        if (reason === "clock") await node?.operations.releaseOrigin.run(origin).catch(unlessGone);
       }
     }
   }
@@ -112,7 +112,10 @@ export class Convergence {
     const { oracle } = this.#deps;
     const shown = new Map<string, string>();
     for (const repo of (await node.operations.listRepositories.run(EVERYTHING)).entries) {
-      for (const { tag, version } of (await node.operations.listTagStates.run(repo, EVERYTHING)).entries) {
+      // A delete may empty the repository between the two lists. If the failure lasts, the nodes never agree.
+      const tags = await node.operations.listTagStates.run(repo, EVERYTHING).catch(unlessGone);
+      if (tags === undefined) return [`${name} lists ${repo}, and does not know it`];
+      for (const { tag, version } of tags.entries) {
         shown.set(keyNameOf({ kind: "tag", repo, tag }), nameOf(version.dot));
       }
     }
@@ -250,8 +253,8 @@ export class Convergence {
   }
 }
 
-/** Ignores that the origin has been released by itself since it was listed. */
-function unlessReleased(cause: unknown): void {
+/** Ignores that a parked origin or a repository has gone since it was listed. */
+function unlessGone(cause: unknown): undefined {
   if (!(cause instanceof RegistryError) || cause.code !== "NAME_UNKNOWN") throw cause;
 }
 

@@ -26,6 +26,7 @@ const ONCE_FAILED = [
   { seed: 220_473, what: "the latest ops that a client has seen are lost, and earlier ones are not" },
   { seed: 220_571, what: "a machine is lost just before it stages a blob" },
   { seed: 221_777, what: "a cut holds up the first frames of a stream" },
+  { seed: 301_507, what: "a delete empties a repository while it is being listed" },
 ] as const;
 
 describe("whole nodes under faults", () => {
