@@ -438,11 +438,11 @@ export const AUDIT_RECHECKS_MAX = 12;
 /** How often the sums are computed anew from the store, whose contents may have changed without a write. */
 export const AUDIT_REBUILD_MS = 6 * 60 * 60 * 1000;
 /**
- * Registers read between two pauses while the sums are computed. A million take about half a minute at a tenth of one
- * core.
+ * Registers read between two pauses while the sums are computed. A million take about half a minute. A request
+ * may wait for one step, about a millisecond, each time that it asks the store.
  */
-export const AUDIT_SCAN_STEP = 500;
-export const AUDIT_SCAN_PAUSE_MS = 5;
+export const AUDIT_SCAN_STEP = 100;
+export const AUDIT_SCAN_PAUSE_MS = 2;
 /** Timeout of one comparison, which takes two round trips. */
 export const AUDIT_TIMEOUT_MS = 5_000;
 /** Registers of one lane whose fingerprints one request may name: 16 bytes each, in one message. */

@@ -21,10 +21,11 @@ import { copyFile, link, readdir, rename, rm, stat, writeFile } from "node:fs/pr
 import { basename, dirname, join } from "node:path";
 import { Level } from "level";
 
+import { bufferOf } from "../../shared/bytes.ts";
 import { DiskFullError } from "../../shared/disk-errors.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { TABLES_CHECKED_BYTES_MAX } from "../../shared/limits.ts";
-import type { KvEntries, KvRange, KvWrite } from "../ports/kv.ts";
+import type { KvEntries, KvEntry, KvRange, KvWrite } from "../ports/kv.ts";
 import type { Remains, RowStore, RowStorePlace } from "../ports/row-store.ts";
 import { DamagedRowError } from "../storage/envelope.ts";
 import { changingDisk } from "./disk-failure.ts";
@@ -36,6 +37,7 @@ import { codeOf } from "./system-error.ts";
 type Store = Level<Uint8Array, Uint8Array>;
 type RowIterator = {
   readonly nextv: (size: number) => Promise<readonly (readonly [Uint8Array, Uint8Array])[]>;
+  readonly seek: (key: Uint8Array) => void;
   readonly close: () => Promise<void>;
 };
 
@@ -48,15 +50,19 @@ const OPTIONS = {
   /** Up to two such buffers are in memory. Larger ones mean fewer compactions, but a longer replay after a crash. */
   writeBufferSize: 16 * MIB,
 } as const;
+/** Takes keys from LevelDB as strings: a buffer made by native code has memory of its own, and is half of a scan's cost. */
+const AS_TEXT = {
+  name: "bytes as text",
+  format: "utf8",
+  encode: (key: Uint8Array): string => bufferOf(key).toString(),
+  decode: (key: string): Uint8Array => Buffer.from(key),
+} as const;
 /** Number of rows that a scan without a limit reads first. Most scans end within them. */
 const FIRST_ROWS = 16;
 const ROWS_GROWTH = 8;
-/**
- * Maximum rows per read, which together take `READ_BYTES_MAX` at most unless one row is longer: an iterator keeps what
- * it has read last until it is garbage-collected.
- */
+/** Maximum rows per read, which together take `READ_BYTES_MAX` at most unless one row is longer. */
 const ROWS_MAX = 256;
-const READ_BYTES_MAX = 64 * 1024;
+const READ_BYTES_MAX = 256 * 1024;
 const NEW_SUFFIX = ".new";
 /** Name of the file that marks a store whose rows are still wanted. LevelDB ignores it. */
 const WANTED = "WANTED";
@@ -233,11 +239,13 @@ export class LevelStore implements RowStore {
     await this.#reading(keys[0], async () => await this.#store.getMany([...keys]));
 
   // The iterator is the snapshot: it is made here, and not when the first entry is asked for.
-  readonly entries = ({ from, to, reverse = false, limit = -1 }: KvRange): KvEntries => {
-    const iterator = this.#store.iterator({ gte: from, lt: to, reverse, limit, highWaterMarkBytes: READ_BYTES_MAX });
+  readonly entries = ({ from, to, reverse = false, limit = -1, hasTextKeys = false }: KvRange): KvEntries => {
+    const reading = { keyEncoding: hasTextKeys ? AS_TEXT : OPTIONS.keyEncoding, highWaterMarkBytes: READ_BYTES_MAX };
+    const iterator = this.#store.iterator<Uint8Array, Uint8Array>({ gte: from, lt: to, reverse, limit, ...reading });
     const nextv: RowIterator["nextv"] = async (size) =>
       await this.#reading(from, async () => await iterator.nextv(size));
-    return entriesOf({ nextv, close: async () => await iterator.close() }, limit < 0 ? FIRST_ROWS : limit);
+    const seek: RowIterator["seek"] = (key) => iterator.seek(key);
+    return entriesOf({ nextv, seek, close: async () => await iterator.close() }, limit < 0 ? FIRST_ROWS : limit);
   };
 
   /** @throws {DamagedRowError} when the files can't be read at `key`, or near it. */
@@ -310,12 +318,31 @@ async function compactNothing(store: Store): Promise<void> {
  * under load grew by mebibytes a second.
  */
 async function* entriesOf(iterator: RowIterator, rows: number): KvEntries {
+  let last: readonly KvEntry[] = [];
   try {
     for (let size = Math.min(rows, ROWS_MAX); ; size = Math.min(ROWS_GROWTH * size, ROWS_MAX)) {
       const entries = await iterator.nextv(size);
       if (entries.length === 0) return;
-      yield entries.map(([key, value]) => ({ key, value }));
+      last = entries.map(([key, value]) => ({ key, value }));
+      yield last;
     }
+  } finally {
+    await release(iterator, last);
+  }
+}
+
+/**
+ * Closes the iterator. Even then it keeps a copy of what it has read `last`, of which V8 knows nothing, until the next
+ * full collection: 150 MiB gathered while a client paged through tags. Reading one row again replaces that copy.
+ */
+async function release(iterator: RowIterator, last: readonly KvEntry[]): Promise<void> {
+  const known = last[FIRST_ROWS];
+  try {
+    if (known === undefined) return;
+    iterator.seek(known.key);
+    await iterator.nextv(1);
+  } catch {
+    // The store was closed meanwhile, or has failed. The scan has all that it wanted.
   } finally {
     await iterator.close();
   }

@@ -12,6 +12,8 @@ export type KvRange = {
   readonly to: Uint8Array;
   readonly reverse?: boolean;
   readonly limit?: number;
+  /** Promises that both ends and all keys between them are UTF-8, which a store may read faster. */
+  readonly hasTextKeys?: boolean;
 };
 
 export type KvEntry = { readonly key: Uint8Array; readonly value: Uint8Array };

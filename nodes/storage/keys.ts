@@ -87,6 +87,14 @@ function under(prefix: Key): KeySpan {
   return { from: prefix, to: prefix.slice(0, last) + String.fromCharCode(prefix.charCodeAt(last) + 1) };
 }
 
+/** Letters of rows that are scanned by the thousand, and whose keys have no numbers. */
+const TEXT_LETTERS: ReadonlySet<string> = new Set(["t", "m", "x", "R", "f"]);
+
+/** Like `KvRange.hasTextKeys`, for a span that this file made. */
+export function hasTextKeys({ from }: KeySpan): boolean {
+  return TEXT_LETTERS.has(from.charAt(0));
+}
+
 /** Returns the parts of text that follow the letter. */
 export function partsOf(key: Uint8Array): readonly string[] {
   return bufferOf(key).toString("utf8", 1).split("\0").slice(0, -1);

@@ -305,7 +305,8 @@ export class MetadataReader {
   async *referrers(repo: RepositoryName, subject: string, after: string | undefined): AsyncIterable<Referrer> {
     for await (const { key, value } of this.view.rows(keys.referrersOf(repo, subject, after))) {
       const digest = keys.digestPart(key, 2);
-      yield { digest, ...(decodeReferrer(value) ?? (await this.#referrer(digest))) };
+      const { artifactType, descriptor } = decodeReferrer(value) ?? (await this.#referrer(digest));
+      yield { digest, artifactType, descriptor };
     }
   }
 

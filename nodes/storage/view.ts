@@ -12,7 +12,7 @@ import { invariant } from "../../shared/invariant.ts";
 import type { Kv, KvEntries, KvWrite } from "../ports/kv.ts";
 import type { Replacement } from "./audit-lanes.ts";
 import { seal, unseal } from "./envelope.ts";
-import { bytesOf, type Key, type KeySpan, keyOf } from "./keys.ts";
+import { bytesOf, hasTextKeys, type Key, type KeySpan, keyOf } from "./keys.ts";
 
 export type Row = { readonly key: Uint8Array; readonly value: Uint8Array };
 export type RowsOptions = { readonly reverse?: boolean; readonly limit?: number };
@@ -85,8 +85,9 @@ export class StoredView implements Store {
   }
 
   /** Reads the rows as they were when the call was made. */
-  rows({ from, to }: KeySpan, options: RowsOptions = {}): AsyncIterable<Row> {
-    return unsealed(this.#kv.entries({ from: bytesOf(from), to: bytesOf(to), ...options }));
+  rows(span: KeySpan, options: RowsOptions = {}): AsyncIterable<Row> {
+    const range = { from: bytesOf(span.from), to: bytesOf(span.to), hasTextKeys: hasTextKeys(span) };
+    return unsealed(this.#kv.entries({ ...range, ...options }));
   }
 }
 

@@ -83,6 +83,15 @@ export function kvContract(name: string, open: () => Promise<KvUnderTest>): void
       expect(await keysOf(kv, { from: bytes("e"), to: bytes("b") })).toEqual([]);
     });
 
+    test("returns the same bytes when the keys are known to be text", async () => {
+      const { kv } = await opened();
+      const names = Array.from({ length: 600 }, (_, index) => `ü\0${1_000 + index}`);
+      await kv.commit(names.map((key) => put(key, "")));
+      const range = { from: bytes("ü\0"), to: bytes("ü\u0001"), hasTextKeys: true };
+
+      expect(await keysOf(kv, range)).toEqual(names);
+    });
+
     test("iterates over the state at the time of the call, whenever the first entry is requested", async () => {
       const { kv } = await opened();
       await kv.commit([put("a", "old"), put("b", "old")]);
