@@ -14,11 +14,16 @@ LABEL org.opencontainers.image.title="Meridian" \
 COPY app /app
 COPY config.yaml /etc/meridian/config.yaml
 COPY --chown=65532:65532 data /data
+COPY --chown=65532:65532 data /var/cache/meridian
 
 ENV MERIDIAN_CONFIG=/etc/meridian/config.yaml \
+    NODE_COMPILE_CACHE=/var/cache/meridian \
     NODE_ENV=production
 
 USER 65532:65532
+# Every container is new, and would strip and compile all sources again. Those of threads fail here, but only afterwards.
+RUN ["node", "--no-warnings", "-e", \
+  "for (const file of fs.globSync('/app/nodes/{cli,platform,rpc}/*.ts')) await import(file).catch(() => {})"]
 VOLUME /data
 EXPOSE 5000 7000 9000
 STOPSIGNAL SIGTERM
