@@ -1,5 +1,5 @@
 /**
- * Parses untrusted JSON. The nesting depth is checked before anything is built, and the result is `unknown` until a
+ * Parses untrusted JSON. Its depth and breadth are checked before anything is built, and the result is `unknown` until a
  * caller has checked its shape.
  */
 
@@ -15,6 +15,7 @@ export function isJsonArray(value: unknown): value is readonly unknown[] {
 
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
 const QUOTE = 0x22;
+const COMMA = 0x2c;
 const BACKSLASH = 0x5c;
 const OPENING_ARRAY = 0x5b;
 const CLOSING_ARRAY = 0x5d;
@@ -24,10 +25,11 @@ const SHORT_STRING_BYTES = 100;
 
 /**
  * Skips a byte order mark. Of two equal keys the last counts, as in every client.
- * @throws {SyntaxError} when `bytes` are not UTF-8, not JSON, or nested deeper than `depthMax`.
+ * @throws {SyntaxError} when `bytes` are not UTF-8, not JSON, nested deeper than `depthMax`, or have more than about
+ * `valuesMax` values.
  */
-export function parseJson(bytes: Uint8Array, depthMax: number): unknown {
-  if (isDeeperThan(bytes, depthMax)) throw new SyntaxError(`nested deeper than ${depthMax}`);
+export function parseJson(bytes: Uint8Array, depthMax: number, valuesMax = Number.POSITIVE_INFINITY): unknown {
+  expectWithin(bytes, depthMax, valuesMax);
   return JSON.parse(decodeUtf8(bytes));
 }
 
@@ -39,17 +41,20 @@ function decodeUtf8(bytes: Uint8Array): string {
   }
 }
 
-/** Counts brackets outside strings, in one pass and without recursion; exact up to the first byte that is not JSON. */
-function isDeeperThan(bytes: Uint8Array, depthMax: number): boolean {
+/** Counts brackets and commas outside strings, without recursion; exact up to the first byte that is not JSON. */
+function expectWithin(bytes: Uint8Array, depthMax: number, valuesMax: number): void {
   let depth = 0;
+  let values = 0;
   for (let at = 0; at < bytes.length; at += 1) {
     const byte = bytes[at];
+    const isOpening = byte === OPENING_ARRAY || byte === OPENING_OBJECT;
     if (byte === QUOTE) at = endOfString(bytes, at + 1);
-    else if (byte === OPENING_ARRAY || byte === OPENING_OBJECT) depth += 1;
+    else if (isOpening) depth += 1;
     else if (byte === CLOSING_ARRAY || byte === CLOSING_OBJECT) depth -= 1;
-    if (depth > depthMax) return true;
+    if (isOpening || byte === COMMA) values += 1;
+    if (depth > depthMax) throw new SyntaxError(`nested deeper than ${depthMax}`);
+    if (values > valuesMax) throw new SyntaxError(`more than ${valuesMax} values`);
   }
-  return false;
 }
 
 /** Returns the index of the quote that ends the string around `start`. */

@@ -16,6 +16,10 @@ export const MANIFEST_INLINE_BYTES_MAX = 32 * KIB;
  */
 export const MANIFEST_DESCRIPTORS_MAX = 10_000;
 export const MANIFEST_JSON_DEPTH_MAX = 32;
+/** Maximum number of values in a manifest. Four mebibytes of `{},` would take 250 MiB and most of a second to parse. */
+export const MANIFEST_JSON_VALUES_MAX = 20 * MANIFEST_DESCRIPTORS_MAX;
+/** Maximum size of the manifests that one index names, together: the single writer has to read them. */
+export const INDEX_CHILDREN_BYTES_MAX = 64 * MIB;
 export const INDEX_DEPTH_MAX = 8;
 /**
  * Maximum length of a media type. By RFC 6838, section 4.2, it consists of two names of at most 127 characters and a
@@ -47,26 +51,31 @@ export const HEADERS_MAX = 100;
 export const CONNECTIONS_MAX = 16_384;
 /** Connections from one address. A proxy in front of the node is one address, and so is a cluster behind a gateway. */
 export const CONNECTIONS_PER_CLIENT_MAX = 8_192;
+/** The ops listener has limits of its own, because monitoring must get in however many clients are connected. */
+export const OPS_CONNECTIONS_MAX = 1_024;
+export const OPS_CONNECTIONS_PER_CLIENT_MAX = 256;
 /**
  * Requests that may wait on one connection for the answers of those before them. Clients that pipeline at all send a
  * few.
  */
 export const PIPELINED_REQUESTS_MAX = 100;
+/** The same for all connections together. Each takes some kibibytes, and up to 128 with a body. */
+export const PIPELINED_IN_ALL_MAX = 512;
 
 export const PAGE_ENTRIES_DEFAULT = 100;
 export const PAGE_ENTRIES_MAX = 1_000;
 /** Maximum size of a page of referrers; oras and containerd read no more. */
 export const REFERRERS_PAGE_BYTES_MAX = 4 * MIB;
 
-/**
- * Memory for responses of more than `ANSWER_SMALL_BYTES` that were made for one client each and wait for it to read
- * them: some dozens of full pages.
- */
-export const ANSWERS_HELD_BYTES_MAX = 256 * MIB;
-export const ANSWER_SMALL_BYTES = 64 * KIB;
-/** Memory for manifests of more than `BODY_SMALL_BYTES` that are still arriving: sixteen of the largest. */
-export const BODIES_HELD_BYTES_MAX = 16 * MANIFEST_BYTES_MAX;
-export const BODY_SMALL_BYTES = 16 * KIB;
+/** Memory for manifests that are still arriving and answers that wait for their readers: sixteen of the largest. */
+export const HELD_BYTES_MAX = 16 * MANIFEST_BYTES_MAX;
+/** Up to this size they do not count, and never have to give way. */
+export const HELD_SMALL_BYTES = 16 * KIB;
+/** Answers of the fast path that may wait for their readers. Beyond that, it leaves all but small ones to the slow path. */
+export const FAST_ANSWERS_HELD_MAX = 16;
+/** Chunks of a few bytes that all clients together may send: each costs as much as some kibibytes would. */
+export const CRUMBS_PER_SECOND = 8_192;
+export const CRUMBS_BURST = 4 * CRUMBS_PER_SECOND;
 
 /** How long one request may wait for an image to be replicated. */
 export const WAIT_MS_MAX = 60 * 60 * 1000;
@@ -121,7 +130,7 @@ export const FREE_FILES_MIN = 4;
 export const IDLE_LOOK_MS = 1_000;
 /** A node that was busy for at most this share of the time since its last check counts as idle. */
 export const IDLE_BUSY_PERCENT_MAX = 10;
-/** Growth of a node's memory, since it last gave some back, after which it tries again. */
+/** Growth of a node's memory, since its last full collection, from which on it gives some back. */
 export const MEMORY_GROWTH_BYTES = 8 * MIB;
 /** How long a node must have been idle before a full garbage collection, and the minimum time between two of them. */
 export const QUIET_BEFORE_COLLECTION_MS = 10_000;
@@ -135,6 +144,8 @@ export const DISK_ROOM_BELIEVED_MS_MAX = 100;
 export const UPLOAD_ROOM_CHECK_BYTES = 16 * MIB;
 /** Unread bytes of a body at which its socket is paused. One more than a read brings, or each read would pause it. */
 export const BODY_BUFFERED_BYTES_MAX = 64 * KIB + 1;
+/** Size up to which a file is hashed without a thread. Less than one read brings, so large ones are not gathered first. */
+export const UPLOAD_HEAD_BYTES_MAX = 32 * KIB;
 /** Size of a slot, the buffer in which a writing thread is given the bytes of an upload. */
 export const UPLOAD_SLOT_BYTES = MIB;
 /** Slots of one upload that may wait for its writing thread; when all do, the client has to wait. */

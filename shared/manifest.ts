@@ -26,7 +26,12 @@ import type { Digest } from "./digest.ts";
 import { RegistryError } from "./errors.ts";
 import { isJsonArray, isJsonObject, type JsonObject, parseJson } from "./json.ts";
 import { FieldNames, MalformedFieldError } from "./json-fields.ts";
-import { MANIFEST_BYTES_MAX, MANIFEST_DESCRIPTORS_MAX, MANIFEST_JSON_DEPTH_MAX } from "./limits.ts";
+import {
+  MANIFEST_BYTES_MAX,
+  MANIFEST_DESCRIPTORS_MAX,
+  MANIFEST_JSON_DEPTH_MAX,
+  MANIFEST_JSON_VALUES_MAX,
+} from "./limits.ts";
 import {
   canonicalMediaType,
   isDockerManifestMediaType,
@@ -186,7 +191,7 @@ function parseDocument(bytes: Uint8Array): JsonObject {
 
 function parseWhole(bytes: Uint8Array): unknown {
   try {
-    return parseJson(bytes, MANIFEST_JSON_DEPTH_MAX);
+    return parseJson(bytes, MANIFEST_JSON_DEPTH_MAX, MANIFEST_JSON_VALUES_MAX);
   } catch (cause) {
     if (!(cause instanceof SyntaxError)) throw cause;
     throw new MalformedFieldError("the document", `is not JSON: ${cause.message.slice(0, 120)}`);

@@ -76,7 +76,7 @@ export const METRICS = {
   meridian_http_sent_bytes_total: { type: "counter", help: "Bytes of response bodies.", labels: ["route"] },
   meridian_http_rejected_total: {
     type: "counter",
-    help: "Requests refused before they reached a route.",
+    help: "Requests refused before they reached a route, or cut off to protect the node.",
     labels: ["reason"],
   },
 

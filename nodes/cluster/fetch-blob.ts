@@ -35,8 +35,6 @@ export type FetchedBlob = {
   readonly size: number;
   /** `local` when the bytes are here already, and other nodes were only asked whether the repository has the blob. */
   readonly source: FetchedFrom;
-  /** The whole blob, when it is in memory. */
-  readonly bytes?: Uint8Array;
   /**
    * The bytes of `span`, each chunk valid until the next is asked for. Waits for bytes that are still on their way. The
    * last chunk comes only when the whole blob is verified and durable. Bytes that take `bypass` are left out.
@@ -188,7 +186,6 @@ export function localBlob(telemetry: Telemetry, stored: StoredBlob): FetchedBlob
   telemetry.count("meridian_blob_source_total", { source: "local" });
   return {
     size: stored.size,
-    ...(stored.bytes === undefined ? {} : { bytes: stored.bytes }),
     source: "local",
     read: (span, _signal, bypass) => readStored(stored, span, bypass),
     close: async () => await stored.close(),

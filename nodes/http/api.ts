@@ -10,6 +10,7 @@ import { parseJson } from "../../shared/json.ts";
 import {
   API_BODY_BYTES_MAX,
   MANIFEST_JSON_DEPTH_MAX,
+  MANIFEST_JSON_VALUES_MAX,
   PAGE_ENTRIES_DEFAULT,
   VERIFY_TIMEOUT_MS_DEFAULT,
 } from "../../shared/limits.ts";
@@ -263,7 +264,7 @@ async function readJson(call: Call): Promise<unknown> {
   expectNoEncoding(call);
   const bytes = await call.body.read(API_BODY_BYTES_MAX);
   try {
-    return parseJson(bytes, MANIFEST_JSON_DEPTH_MAX);
+    return parseJson(bytes, MANIFEST_JSON_DEPTH_MAX, MANIFEST_JSON_VALUES_MAX);
   } catch (cause) {
     if (!(cause instanceof SyntaxError)) throw cause;
     throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message: "the body is not JSON", cause });

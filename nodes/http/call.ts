@@ -1,6 +1,7 @@
 import type { IncomingHttpHeaders } from "node:http";
 
 import type { AccessKind } from "../../shared/access.ts";
+import type { FairQueue } from "../../shared/fair-queue.ts";
 import type { HostPort } from "../../shared/host-port.ts";
 import type { NodeIdentity } from "../../shared/identity.ts";
 import { invariant } from "../../shared/invariant.ts";
@@ -35,6 +36,8 @@ export type HandlerDeps = {
   readonly registryAddress: () => HostPort;
   /** Returns the page that Prometheus reads. */
   readonly renderMetrics: () => Promise<RenderedMetrics>;
+  /** See `scanning`. */
+  readonly scans: FairQueue;
 };
 
 export type RenderedMetrics = { readonly contentType: string; readonly text: string };
@@ -57,6 +60,18 @@ export type Route = {
   /** Returns what `answer` would, when that takes no waiting. After `undefined` or an error `answer` is called. */
   readonly atHand?: (read: PlainRead, desk: HandlerDeps) => Reply | undefined;
 };
+
+/**
+ * Makes a handler take turns with others that scan the same repository. A page is built in memory and may have some
+ * mebibytes, so thousands must not be built at once, nor any for a client that has left.
+ */
+export function scanning(answer: Route["answer"]): Route["answer"] {
+  return async (call, desk) =>
+    await desk.scans.run(call.placeholders.get("name") ?? "", async () => {
+      call.signal.throwIfAborted();
+      return await answer(call, desk);
+    });
+}
 
 /** Returns the value of the placeholder `<word>`. */
 export function placeholder(call: Pick<Call, "placeholders">, word: string): string {

@@ -10,7 +10,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 
-import { MEDIUM_BLOB_BYTES_MAX } from "../../shared/limits.ts";
+import { HELD_SMALL_BYTES, MEDIUM_BLOB_BYTES_MAX } from "../../shared/limits.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { AccessLog } from "./access-log.ts";
 import type { HandlerDeps, Route } from "./call.ts";
@@ -25,6 +25,8 @@ export type FastPathDeps = {
   readonly desk: HandlerDeps;
   readonly clock: Clock;
   readonly accessLog: AccessLog;
+  /** Whether many answers wait for their readers. Each keeps its bytes in memory, even when the cache drops them. */
+  readonly isCrowded: () => boolean;
   /** Headers of every answer below `/v2/`, names and values alternating. */
   readonly commonFields: readonly string[];
 };
@@ -61,7 +63,8 @@ export class FastPath {
     const { reply, route, placeholders } = found;
     const bytes = bodyOf(reply);
     // Written at once, because it is in memory anyhow; `Reception` waits for a reader that takes less.
-    if (bytes === undefined || bytes.length > MEDIUM_BLOB_BYTES_MAX) return "not";
+    const bytesMax = this.#deps.isCrowded() ? HELD_SMALL_BYTES : MEDIUM_BLOB_BYTES_MAX;
+    if (bytes === undefined || bytes.length > bytesMax) return "not";
 
     const isHead = request.method === "HEAD";
     response.writeHead(reply.status, this.#fieldsOf(reply));

@@ -85,11 +85,12 @@ export function refuseConnection(
   telemetry.count("meridian_http_rejected_total", { reason: "connections" });
   socket.pause();
   const message = "too many connections";
-  writeRefusal(socket, { status: 503, phrase: "Service Unavailable", reason: "connections", message }, timers);
+  writeRefusal(socket, { status: 429, phrase: "Too Many Requests", reason: "connections", message }, timers);
 }
 
 function writeRefusal(socket: Socket, { status, phrase, message }: ParseFailure, timers: Timers): void {
-  const body = JSON.stringify(errorDocument(new RegistryError("UNSUPPORTED", undefined, { message })));
+  const code = status === 429 ? "TOOMANYREQUESTS" : "UNSUPPORTED";
+  const body = JSON.stringify(errorDocument(new RegistryError(code, undefined, { message })));
   const head = [
     `HTTP/1.1 ${status} ${phrase}`,
     "Content-Type: application/json",

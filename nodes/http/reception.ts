@@ -8,22 +8,26 @@ import type { Socket } from "node:net";
 
 import { RegistryError } from "../../shared/errors.ts";
 import {
-  ANSWER_SMALL_BYTES,
-  ANSWERS_HELD_BYTES_MAX,
   BODY_IDLE_MS_MAX,
-  PIPELINED_REQUESTS_MAX,
-  UNAVAILABLE_RETRY_AFTER_SECONDS,
+  CRUMBS_BURST,
+  CRUMBS_PER_SECOND,
+  FAST_ANSWERS_HELD_MAX,
+  HELD_BYTES_MAX,
 } from "../../shared/limits.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Labels, Telemetry } from "../ports/telemetry.ts";
 import type { Timers } from "../ports/timers.ts";
+import { TokenBucket } from "../protocol/token-bucket.ts";
 import { AccessLog, CLIENT_GONE } from "./access-log.ts";
-import { BodyBudget } from "./body-budget.ts";
 import type { Call, HandlerDeps, Listener, Route } from "./call.ts";
 import { clientOf } from "./client-connections.ts";
+import { CoalescingRequest } from "./coalescing-request.ts";
+import { cutOff } from "./cut-off.ts";
 import { FastPath } from "./fast-path.ts";
 import { answeredElsewhere } from "./forward-read.ts";
 import { problemWithHead } from "./judge-head.ts";
+import { MemoryBudget } from "./memory-budget.ts";
+import { Pipelines } from "./pipelines.ts";
 import { emptyReply, type Headers, type Reply, withHeaders } from "./reply.ts";
 import { isFault, replyToError } from "./reply-error.ts";
 import { ClientGoneError, RequestBody } from "./request-body.ts";
@@ -40,8 +44,8 @@ export type ReceptionDeps = {
   readonly telemetry: Telemetry;
   /** How long a body or a reader may be idle; `BODY_IDLE_MS_MAX` unless a test shortens it. */
   readonly idleMs: number | undefined;
-  /** Bytes of large answers that may wait for their readers; `ANSWERS_HELD_BYTES_MAX` unless a test lowers it. */
-  readonly answersBytesMax: number | undefined;
+  /** Memory that may wait for clients; `HELD_BYTES_MAX` unless a test lowers it. */
+  readonly heldBytesMax: number | undefined;
 };
 
 /** A host, perhaps with a port. Nothing else is sent back in a header. */
@@ -69,9 +73,6 @@ type Answered = {
   readonly error: unknown;
 };
 
-/** The requests of one connection that are not answered yet. */
-type Line = { tail: Promise<void>; length: number };
-
 type Delivered = { readonly status: number; readonly code: string | undefined; readonly sentBytes: number };
 
 export class Reception {
@@ -80,12 +81,13 @@ export class Reception {
   /** The answer to the latest request on each connection. */
   readonly #answering = new WeakMap<Socket, ServerResponse>();
   #ended: PromiseWithResolvers<undefined> | undefined;
-  readonly #lines = new WeakMap<Socket, Line>();
+  readonly #pipelines = new Pipelines();
   /** Answers after which a refusal is sent on their connection. */
   readonly #awaited = new WeakSet<ServerResponse>();
   /** Answers of the fast path that the system has not taken in full; each promise resolves when it has. */
   readonly #held = new Set<Promise<undefined>>();
-  readonly #bodies = new BodyBudget();
+  readonly #budget: MemoryBudget;
+  readonly #crumbs: TokenBucket;
   readonly #labels: Labels;
   readonly #accessLog: AccessLog;
   readonly #fastPath: FastPath;
@@ -93,12 +95,12 @@ export class Reception {
   readonly #commonHeaders: Headers;
   readonly #registryHeaders: Headers;
   #isClosing = false;
-  /** Bytes of answers that were made for one reader each and wait for it to read them. */
-  #answersBytes = 0;
 
   constructor(deps: ReceptionDeps) {
     this.#deps = deps;
     const { listener, table, desk, clock, telemetry } = deps;
+    this.#budget = new MemoryBudget(deps.heldBytesMax ?? HELD_BYTES_MAX);
+    this.#crumbs = new TokenBucket({ perSecond: CRUMBS_PER_SECOND, burst: CRUMBS_BURST }, clock.monotonicMs());
     this.#labels = Object.freeze({ listener });
     this.#accessLog = new AccessLog(listener, telemetry);
     const { node, region } = desk.self;
@@ -114,6 +116,7 @@ export class Reception {
       desk,
       clock,
       accessLog: this.#accessLog,
+      isCrowded: () => this.#held.size >= FAST_ANSWERS_HELD_MAX,
       commonFields: Object.entries(this.#registryHeaders).flat(),
     });
   }
@@ -132,7 +135,7 @@ export class Reception {
   hasBegunToAnswer(socket: Socket): boolean {
     const response = this.#answering.get(socket);
     if (response === undefined || response.writableFinished) return false;
-    return response.headersSent || (this.#lines.get(socket)?.length ?? 0) > 1;
+    return response.headersSent || this.#pipelines.lengthOf(socket) > 1;
   }
 
   /** Resolves when the system has taken all fast-path answers; before that Node takes their connections for idle. */
@@ -159,35 +162,34 @@ export class Reception {
     return true;
   }
 
-  /**
-   * Answers pipelined requests one after another: if all began at once, a few connections would hold thousands of files
-   * and buffers for a client that reads nothing.
-   */
   receive(arrival: Arrival): void {
-    const { socket } = arrival.request;
-    const line = this.#lines.get(socket) ?? { tail: Promise.resolve(), length: 0 };
-    if (line.length === 0 && !this.#isClosing && this.#answerAtOnce(arrival, line)) return;
-    if (line.length >= PIPELINED_REQUESTS_MAX) {
-      this.#deps.telemetry.count("meridian_http_rejected_total", { reason: "pipeline" });
-      socket.destroy();
-      return;
-    }
+    const { request, response } = arrival;
+    const { socket } = request;
+    if (this.#pipelines.lengthOf(socket) === 0 && !this.#isClosing && this.#answerAtOnce(arrival)) return;
+    if (this.#pipelines.isFull(socket)) return this.#cutOff(socket, "pipeline");
 
-    this.#answering.set(socket, arrival.response);
-    this.#lines.set(socket, line);
-    line.length += 1;
-    line.tail = line.tail.then(async () => {
-      if (socket.writable) await this.#attend(arrival);
-      line.length -= 1;
-    });
+    if (request instanceof CoalescingRequest) request.onCrumb = this.#onCrumb;
+    this.#answering.set(socket, response);
+    this.#pipelines.add(socket, async () => await this.#attend(arrival));
   }
 
-  #answerAtOnce({ request, response, rawTarget, isContinueExpected }: Arrival, line: Line): boolean {
+  readonly #onCrumb = (socket: Socket): void => {
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (this.#crumbs.readyInMs(1, nowMs) > 0) this.#cutOff(socket, "chunks");
+    else this.#crumbs.spend(1, nowMs);
+  };
+
+  #cutOff(socket: Socket, reason: "pipeline" | "chunks" | "memory"): void {
+    this.#deps.telemetry.count("meridian_http_rejected_total", { reason });
+    cutOff(socket);
+  }
+
+  #answerAtOnce({ request, response, rawTarget, isContinueExpected }: Arrival): boolean {
     if (isContinueExpected) return false;
     const sent = this.#fastPath.answer(request, response, rawTarget);
     if (sent === "not") return false;
     this.#answering.set(request.socket, response);
-    if (sent === "in-part") this.#hold(request.socket, response, line);
+    if (sent === "in-part") this.#hold(request.socket, response);
     return true;
   }
 
@@ -195,7 +197,7 @@ export class Reception {
    * Delays the next request on the connection until the system has taken the answer, and gives up a reader that has
    * stopped. Only the socket's own timer can tell: it begins anew whenever the system has taken some more.
    */
-  #hold(socket: Socket, response: ServerResponse, line: Line): void {
+  #hold(socket: Socket, response: ServerResponse): void {
     const { telemetry, idleMs = BODY_IDLE_MS_MAX } = this.#deps;
     const taken = Promise.withResolvers<undefined>();
     this.#held.add(taken.promise);
@@ -208,13 +210,10 @@ export class Reception {
       socket.off("timeout", giveUp);
       // Unless the server has set its own timeout for the connection, which is idle by then.
       if (socket.timeout === idleMs) socket.setTimeout(0);
-      line.length -= 1;
       this.#held.delete(taken.promise);
       taken.resolve(undefined);
     });
-    this.#lines.set(socket, line);
-    line.length += 1;
-    line.tail = line.tail.then(async () => await taken.promise);
+    this.#pipelines.add(socket, async () => await taken.promise);
   }
 
   async #attend(arrival: Arrival): Promise<void> {
@@ -241,10 +240,8 @@ export class Reception {
     const startedMs = clock.monotonicMs();
     const wire = this.#wireOf(arrival, signal);
 
-    const answered = this.#expectRoomFor(await this.#answer(arrival, wire));
-    const heldBytes = heldBytesOf(answered.reply);
-    this.#answersBytes += heldBytes;
-    const delivered = await this.#deliver(answered, arrival, wire).finally(() => (this.#answersBytes -= heldBytes));
+    const answered = await this.#answer(arrival, wire);
+    const delivered = await this.#deliverWithinBudget(answered, arrival, wire);
 
     const { route, placeholders } = answered;
     const { receivedBytes } = wire.body;
@@ -252,18 +249,16 @@ export class Reception {
     this.#accessLog.record({ request, rawTarget, route, placeholders, receivedBytes, durationMs, ...delivered });
   }
 
-  /**
-   * Refuses a large answer when too many bytes wait for slow readers already: a page may have some mebibytes, and there
-   * may be thousands of readers.
-   */
-  #expectRoomFor(answered: Answered): Answered {
-    const { answersBytesMax = ANSWERS_HELD_BYTES_MAX } = this.#deps;
-    const heldBytes = heldBytesOf(answered.reply);
-    if (heldBytes === 0 || this.#answersBytes + heldBytes <= answersBytesMax) return answered;
-    const message = "too many large responses are waiting for slow clients";
-    const retryAfterSeconds = UNAVAILABLE_RETRY_AFTER_SECONDS;
-    const error = new RegistryError("TOOMANYREQUESTS", undefined, { message, retryAfterSeconds });
-    return { ...answered, reply: replyToError(error), error };
+  async #deliverWithinBudget(answered: Answered, arrival: Arrival, wire: Wire): Promise<Delivered> {
+    const { body } = answered.reply;
+    if (body.kind !== "bytes") return await this.#deliver(answered, arrival, wire);
+    const evict = (): void => this.#cutOff(arrival.request.socket, "memory");
+    this.#budget.hold(body.bytes.buffer, body.bytes.length, evict);
+    try {
+      return await this.#deliver(answered, arrival, wire);
+    } finally {
+      this.#budget.release(body.bytes.buffer, evict);
+    }
   }
 
   #begin(leaving: AbortController): void {
@@ -288,7 +283,7 @@ export class Reception {
       timers,
       idleMs,
       isContinueExpected,
-      budget: this.#bodies,
+      budget: this.#budget,
     });
     return { method: request.method ?? "", response, body, timers, idleMs, isLast: () => this.#isClosing, signal };
   }
@@ -371,10 +366,6 @@ export class Reception {
   #showInFlight(): void {
     this.#deps.telemetry.set("meridian_http_in_flight_requests", this.#labels, this.#underWay.size);
   }
-}
-
-function heldBytesOf({ body }: Reply): number {
-  return body.kind === "bytes" && body.bytes.length > ANSWER_SMALL_BYTES ? body.bytes.length : 0;
 }
 
 function unknownEndpoint(): RegistryError {

@@ -19,7 +19,7 @@ import {
 } from "../../shared/limits.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Timer, Timers } from "../ports/timers.ts";
-import type { BodyBudget } from "./body-budget.ts";
+import type { MemoryBudget } from "./memory-budget.ts";
 
 /** The client went away in the middle: there is nobody left to answer. */
 export class ClientGoneError extends Error {
@@ -34,7 +34,7 @@ export type RequestBodyDeps = {
   /** Milliseconds of waiting for `BODY_PROGRESS_BYTES_MIN` more bytes, or the end. */
   readonly idleMs: number;
   readonly isContinueExpected: boolean;
-  readonly budget: BodyBudget;
+  readonly budget: MemoryBudget;
 };
 
 export class RequestBody {
@@ -118,10 +118,10 @@ export class RequestBody {
     try {
       for await (const chunk of this.borrowedChunks()) {
         if (whole.length + chunk.length > bytesMax) throw tooLarge(bytesMax);
-        budget.hold(evict, whole.append(chunk).length);
+        budget.hold(whole, whole.append(chunk).length, evict);
       }
     } finally {
-      budget.release(evict);
+      budget.release(whole, evict);
     }
     return whole.finish();
   }
@@ -249,7 +249,7 @@ function tooLarge(bytesMax: number): RegistryError {
 }
 
 function evicted(): RegistryError {
-  const message = "too many large manifests are arriving at once, and this one has taken longest";
+  const message = "too many large requests are under way, and this one has taken longest";
   return new RegistryError("TOOMANYREQUESTS", undefined, {
     message,
     retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,

@@ -18,7 +18,7 @@ import {
   postWait,
 } from "./api.ts";
 import { blobAtHand, blobHeadAtHand, deleteBlob, getBlob, headBlob } from "./blobs.ts";
-import type { Listener, Route } from "./call.ts";
+import { type Listener, type Route, scanning } from "./call.ts";
 import { livez, metricsPage, readyz, regionHealth, startupz } from "./health.ts";
 import { discover, getCatalog, getReferrers, getTags, ping } from "./listings.ts";
 import { deleteManifest, getManifest, headManifest, manifestAtHand, putManifest } from "./manifests.ts";
@@ -59,14 +59,14 @@ export const ROUTES: readonly Route[] = [
   /*    */ { method: "HEAD",   path: MANIFEST,         access: "pull",    listeners: REGISTRY, answer: headManifest,   atHand: manifestAtHand },
   /*  7 */ { method: "PUT",    path: MANIFEST,         access: "push",    listeners: REGISTRY, answer: putManifest },
   /*  9 */ { method: "DELETE", path: MANIFEST,         access: "delete",  listeners: REGISTRY, answer: deleteManifest },
-  /*  8 */ { method: "GET",    path: TAGS,             access: "pull",    listeners: REGISTRY, answer: getTags },
-  /*    */ { method: "HEAD",   path: TAGS,             access: "pull",    listeners: REGISTRY, answer: getTags },
-  /* 12 */ { method: "GET",    path: REFERRERS,        access: "pull",    listeners: REGISTRY, answer: getReferrers },
-  /*    */ { method: "HEAD",   path: REFERRERS,        access: "pull",    listeners: REGISTRY, answer: getReferrers },
+  /*  8 */ { method: "GET",    path: TAGS,             access: "pull",    listeners: REGISTRY, answer: scanning(getTags) },
+  /*    */ { method: "HEAD",   path: TAGS,             access: "pull",    listeners: REGISTRY, answer: scanning(getTags) },
+  /* 12 */ { method: "GET",    path: REFERRERS,        access: "pull",    listeners: REGISTRY, answer: scanning(getReferrers) },
+  /*    */ { method: "HEAD",   path: REFERRERS,        access: "pull",    listeners: REGISTRY, answer: scanning(getReferrers) },
 
   // not in the specification's table, but expected by clients
-  { method: "GET",  path: "/v2/_catalog",              access: "catalog", listeners: REGISTRY, answer: getCatalog },
-  { method: "HEAD", path: "/v2/_catalog",              access: "catalog", listeners: REGISTRY, answer: getCatalog },
+  { method: "GET",  path: "/v2/_catalog",              access: "catalog", listeners: REGISTRY, answer: scanning(getCatalog) },
+  { method: "HEAD", path: "/v2/_catalog",              access: "catalog", listeners: REGISTRY, answer: scanning(getCatalog) },
   { method: "GET",  path: DISCOVER,                    access: "login",   listeners: REGISTRY, answer: discover },
   { method: "GET",  path: DISCOVER_IN,                 access: "pull",    listeners: REGISTRY, answer: discover },
 
@@ -79,10 +79,10 @@ export const ROUTES: readonly Route[] = [
   { method: "POST", path: `${API}/members`,            access: "manage",  listeners: REGISTRY, answer: postMember },
   { method: "POST", path: `${API}/verify`,             access: "observe", listeners: REGISTRY, answer: postVerify },
   { method: "POST", path: `${API}/release`,            access: "manage",  listeners: REGISTRY, answer: postRelease },
-  { method: "GET",  path: `${API}/conflicts`,          access: "observe", listeners: REGISTRY, answer: getConflicts },
-  { method: "GET",  path: `${API}/repositories`,       access: "observe", listeners: REGISTRY, answer: getRepositories },
+  { method: "GET",  path: `${API}/conflicts`,          access: "observe", listeners: REGISTRY, answer: scanning(getConflicts) },
+  { method: "GET",  path: `${API}/repositories`,       access: "observe", listeners: REGISTRY, answer: scanning(getRepositories) },
   { method: "GET",  path: `${API}/repositories/<name>/tags`,
-                                                       access: "observe", listeners: REGISTRY, answer: getTagStates },
+                                                       access: "observe", listeners: REGISTRY, answer: scanning(getTagStates) },
   { method: "GET",  path: `${API}/repositories/<name>/tags/<tag>/history`,
                                                        access: "observe", listeners: REGISTRY, answer: getHistory },
 

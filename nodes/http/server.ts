@@ -11,6 +11,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { type FastifyInstance, fastify } from "fastify";
 
+import { FairQueue } from "../../shared/fair-queue.ts";
 import type { HostPort } from "../../shared/host-port.ts";
 import type { NodeIdentity } from "../../shared/identity.ts";
 import { invariant } from "../../shared/invariant.ts";
@@ -21,6 +22,8 @@ import {
   HEADER_BYTES_MAX,
   HEADERS_TIMEOUT_MS,
   KEEP_ALIVE_MS,
+  OPS_CONNECTIONS_MAX,
+  OPS_CONNECTIONS_PER_CLIENT_MAX,
   STOP_GRACE_MS_MAX,
 } from "../../shared/limits.ts";
 import type { Health } from "../node.ts";
@@ -51,8 +54,8 @@ export type HttpDeps = {
   readonly limits?: ConnectionLimits;
   /** Milliseconds after which a silent body or reader is given up; `BODY_IDLE_MS_MAX` unless a test shortens it. */
   readonly idleMs?: number;
-  /** Bytes; `ANSWERS_HELD_BYTES_MAX` unless a test lowers it. */
-  readonly answersBytesMax?: number;
+  /** Bytes; `HELD_BYTES_MAX` unless a test lowers it. */
+  readonly heldBytesMax?: number;
   /** Milliseconds in which a request's head must arrive; `HEADERS_TIMEOUT_MS` unless a test shortens it. */
   readonly headsMs?: number;
   /** Milliseconds that requests under way get when the node stops; `STOP_GRACE_MS_MAX` unless a test shortens it. */
@@ -81,6 +84,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     health: () => (isStopping ? stoppingHealth(deps.health()) : deps.health()),
     registryAddress: () => registryAddress,
     renderMetrics: deps.renderMetrics,
+    scans: new FairQueue(),
   };
 
   const ops = await open("ops", deps.listen.ops, desk, deps);
@@ -106,8 +110,8 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
 
 async function open(listener: Listener, { host, port }: HostPort, desk: HandlerDeps, deps: HttpDeps): Promise<Opened> {
   const table = new RouteTable(ROUTES.filter(({ listeners }) => listeners.includes(listener)));
-  const { clock, timers, telemetry, idleMs, answersBytesMax } = deps;
-  const reception = new Reception({ listener, table, desk, clock, timers, telemetry, idleMs, answersBytesMax });
+  const { clock, timers, telemetry, idleMs, heldBytesMax } = deps;
+  const reception = new Reception({ listener, table, desk, clock, timers, telemetry, idleMs, heldBytesMax });
   const app = createApp(deps, (error, socket) => answerMalformed(error, socket, { reception, timers, telemetry }));
   const take = (request: IncomingMessage, response: ServerResponse, isContinueExpected: boolean): void =>
     reception.receive({ request, response, rawTarget: request.url ?? "", isContinueExpected });
@@ -185,10 +189,9 @@ function stoppingHealth(health: Health): Health {
   return { ...health, checks: [...health.checks, { name: "stopping", isPassing: false, reason: "shutting down" }] };
 }
 
-/** Monitoring must get in however many clients are connected. */
-const NO_LIMITS: ConnectionLimits = {
-  connections: Number.POSITIVE_INFINITY,
-  connectionsPerClient: Number.POSITIVE_INFINITY,
+const OPS_LIMITS: ConnectionLimits = {
+  connections: OPS_CONNECTIONS_MAX,
+  connectionsPerClient: OPS_CONNECTIONS_PER_CLIENT_MAX,
 };
 const LIMITS_DEFAULT: ConnectionLimits = {
   connections: CONNECTIONS_MAX,
@@ -197,7 +200,7 @@ const LIMITS_DEFAULT: ConnectionLimits = {
 
 function watchConnections(app: FastifyInstance, listener: Listener, deps: HttpDeps): void {
   const { telemetry, timers, limits = LIMITS_DEFAULT } = deps;
-  const connections = new ClientConnections(listener === "registry" ? limits : NO_LIMITS);
+  const connections = new ClientConnections(listener === "registry" ? limits : OPS_LIMITS);
   const show = (): void => telemetry.set("meridian_http_connections", { listener }, connections.open);
   // Runs before Node's own listener, so that nothing is read from a refused connection.
   app.server.prependListener("connection", (socket: Socket) => {

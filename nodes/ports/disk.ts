@@ -75,8 +75,6 @@ export type StoredBlob = Sendable & {
    * hashed again while their stamp is the same. It does not reveal bytes that rot on the disk.
    */
   readonly stamp: string;
-  /** All bytes, when they are in memory already. */
-  readonly bytes?: Uint8Array;
   /** Reads `span`, in chunks as `Staging.read` gives them. */
   readonly read: (span: ByteSpan) => AsyncIterable<Uint8Array>;
   readonly close: () => Promise<void>;

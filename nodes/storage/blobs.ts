@@ -28,7 +28,7 @@ import type { Clock } from "../ports/clock.ts";
 import type { Disk, StagingName, StoredBlob } from "../ports/disk.ts";
 import type { Random } from "../ports/random.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
-import { BlobMemory, inMemory, readWhole } from "./blob-memory.ts";
+import { BlobMemory, inMemory } from "./blob-memory.ts";
 import { diskFull } from "./disk-full.ts";
 import { DamagedRowError } from "./envelope.ts";
 import { IncomingBytes } from "./incoming-bytes.ts";
@@ -131,21 +131,24 @@ export class Blobs {
     return this.#memory.get(digest);
   }
 
-  /** Opens the blob if its bytes are here and as many as the metadata says. The caller closes it. */
+  /**
+   * Opens the blob if its bytes are here and as many as the metadata says. The caller closes it. Only small ones are read
+   * from the cache: a stalled reader keeps its blob in memory after the cache has dropped it.
+   */
   async open(digest: Digest): Promise<StoredBlob | undefined> {
     if (this.#unnamed.has(digest)) await this.adopt(digest);
     const named = await this.#deps.metadata.reader.blob(digest);
     if (named === undefined) return undefined;
-    const known = this.#memory.get(digest);
-    if (known !== undefined) return inMemory(known);
     const { size, isInline } = named;
+    const known = size <= SMALL_BLOB_BYTES_MAX ? this.#memory.get(digest) : undefined;
+    if (known !== undefined) return inMemory(known);
     if (isInline) return await this.#openRow(digest, size);
     const blob = await this.#openOnDisk(digest);
     if (blob?.size !== size) {
       await blob?.close();
       return await this.#lose(digest, fileOf(blob), { size, found: blob?.size ?? "nothing" });
     }
-    if (this.#memory.wants(digest, size)) return await this.#openInMemory(digest, blob);
+    if (this.#memory.wants(digest, size)) return await this.#load(digest, blob);
     return this.#verified.isTrusted(digest, blob.stamp) || (await this.#isSound(digest, blob)) ? blob : undefined;
   }
 
@@ -367,13 +370,16 @@ export class Blobs {
     return check;
   }
 
-  async #openInMemory(digest: Digest, blob: StoredBlob): Promise<StoredBlob | undefined> {
+  /** Loads `blob` into the cache, and returns what to read it from. Closes it unless that is `blob` itself. */
+  async #load(digest: Digest, blob: StoredBlob): Promise<StoredBlob | undefined> {
+    let opened: StoredBlob | undefined;
     try {
-      const bytes = await readWhole(blob);
-      if (this.#memory.keep(digest, bytes)) return inMemory(bytes);
+      const bytes = await this.#memory.load(digest, blob);
+      if (bytes !== undefined) opened = blob.size <= SMALL_BLOB_BYTES_MAX ? inMemory(bytes) : blob;
     } finally {
-      await blob.close();
+      if (opened !== blob) await blob.close();
     }
+    if (opened !== undefined) return opened;
     return await this.#lose(digest, fileOf(blob), { size: blob.size, found: "other bytes" });
   }
 

@@ -7,6 +7,7 @@
  * goes to its caller but is not cached.
  */
 import { BoundedCache } from "../../shared/bounded-cache.ts";
+import { FairQueue } from "../../shared/fair-queue.ts";
 import { ROW_MEMORY_BYTES_MAX, WAITERS_REMEMBERED_MAX } from "../../shared/limits.ts";
 import { DamagedRowError } from "./envelope.ts";
 import type { Key, KeySpan } from "./keys.ts";
@@ -28,10 +29,13 @@ const ROWS_KEPT_MAX = 1_000;
 
 /** Letter of the rows that say what waits for a manifest. Every push asks for several, and hardly ever is there one. */
 const WAITER = "w";
+/** Letter of the bytes of manifests, which may be mebibytes. */
+const CONTENT = "M";
 
 export class RowMemory implements Store {
   readonly #below: Store;
   readonly #rows = new BoundedCache<Uint8Array | typeof ABSENT>(ROW_MEMORY_BYTES_MAX);
+  readonly #contents = new FairQueue();
   /** Keys that are being read. A write removes them, so that the old row is not cached. */
   readonly #reading = new Map<string, symbol>();
   /** All rows of the letter `WAITER`, by the digest that they wait for; `undefined` when there are too many. */
@@ -59,6 +63,12 @@ export class RowMemory implements Store {
   }
 
   async get(key: Key): Promise<Uint8Array | undefined> {
+    // In a rollout everybody asks at the same moment. In turns, all but the first find the manifest in memory.
+    const isCostly = key.startsWith(CONTENT) && !this.#rows.has(key);
+    return await (isCostly ? this.#contents.run(key, async () => await this.#get(key)) : this.#get(key));
+  }
+
+  async #get(key: Key): Promise<Uint8Array | undefined> {
     const known = this.known(key);
     if (known !== undefined) return known === ABSENT ? undefined : known;
 

@@ -23,7 +23,7 @@ test("a connection beyond a client's limit is refused with a reason and closed, 
   using refused = await RawConnection.open(node.port);
   const reply = await refused.reply();
 
-  expect([reply.status, field(reply, "connection")]).toEqual([503, "close"]);
+  expect([reply.status, field(reply, "connection")]).toEqual([429, "close"]);
   expect(reply.body.toString()).toContain("too many connections");
   expect(await refused.isAtEnd()).toBe(true);
   for (const connection of held) {

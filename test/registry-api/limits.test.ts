@@ -2,8 +2,10 @@ import { describe, expect } from "vitest";
 
 import {
   ERRORS_TOLD_MAX,
+  INDEX_CHILDREN_BYTES_MAX,
   MANIFEST_BYTES_MAX,
   MANIFEST_DESCRIPTORS_MAX,
+  MANIFEST_JSON_VALUES_MAX,
   REQUEST_TARGET_LENGTH_MAX,
 } from "../../shared/limits.ts";
 import { OCI_IMAGE_MANIFEST } from "../../shared/media-types.ts";
@@ -145,6 +147,30 @@ describe("a manifest", () => {
     expect(tally(await pushing)).toEqual({ 400: 2 });
 
     expect(longestMs).toBeLessThan(OTHERS_WAIT_MS_MAX);
+  });
+
+  test("with too many values is refused, even in a field that nobody reads", async ({ client, repo }) => {
+    await client.pushBlob(repo, EMPTY.bytes);
+    const bomb = image({ fields: { unknown: Array.from({ length: MANIFEST_JSON_VALUES_MAX / 2 }, () => ({})) } });
+
+    expect(refusalOf(await client.putManifest(repo, "v1", bomb))).toEqual({ status: 400, codes: ["MANIFEST_INVALID"] });
+  });
+
+  test("whose children are too large together is refused, whatever sizes it claims (reliability 5.1.7)", async ({
+    client,
+    repo,
+  }) => {
+    const claimed: DescriptorFields[] = [];
+    for (let count = 0; count <= INDEX_CHILDREN_BYTES_MAX / MANIFEST_BYTES_MAX; count += 1) {
+      const child = manifestOfSize(MANIFEST_BYTES_MAX - count);
+      await client.pushManifest(repo, child.digest, child, [EMPTY]);
+      claimed.push({ ...descriptorOf(child), size: 1 });
+    }
+
+    const refused = await client.putManifest(repo, "v1", index(claimed));
+
+    expect(refusalOf(refused)).toEqual({ status: 400, codes: ["MANIFEST_INVALID"] });
+    expect((await client.putManifest(repo, "v1", index(claimed.slice(1)))).status).toBe(201);
   });
 
   test("may be an index of indexes, at least as deep as clients can read", async ({ client, repo }) => {

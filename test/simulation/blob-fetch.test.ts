@@ -847,7 +847,7 @@ describe("any mixture of faults", () => {
       const stored = await node.world.run(node.blobs.open(digest));
       if (stored === undefined) return;
       // A blob in memory needs no open file.
-      expect(node.openBlobs()).toBe(stored.bytes === undefined ? 1 : 0);
+      expect(node.openBlobs()).toBe(stored.stamp === "memory" ? 0 : 1);
       const kept = await node.world.run(bytesIn({ ...stored, source: "local" }, { start: 0, end: stored.size }));
       expect(kept.equals(blob)).toBe(true);
     },

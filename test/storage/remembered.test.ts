@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { SimKv } from "../../cluster-sim/sim-kv.ts";
 import type { KvEntries, KvRange } from "../../nodes/ports/kv.ts";
-import { CLOCK } from "../../nodes/storage/keys.ts";
+import { CLOCK, contentRow } from "../../nodes/storage/keys.ts";
 import type { Metadata } from "../../nodes/storage/metadata.ts";
 import type { MetadataReader } from "../../nodes/storage/metadata-reader.ts";
 import { Remembered } from "../../nodes/storage/remembered.ts";
@@ -199,6 +199,15 @@ describe("a cached row", () => {
     await fetchContents(eu, us);
 
     expect((await us.reader.tag(REPO, LATEST))?.digest).toBe(large.digest);
+  });
+
+  test("with the bytes of a manifest is read once, however many ask at the same moment", async () => {
+    const kv = new CountedKv();
+    const memory = await RowMemory.open(new StoredView(kv));
+
+    await Promise.all(Array.from({ length: 100 }, async () => await memory.get(contentRow(OLD.digest))));
+
+    expect(kv.asked).toBe(1);
   });
 
   test("is copied, and does not keep alive the buffer that it was sliced from", async () => {

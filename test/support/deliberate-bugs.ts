@@ -452,7 +452,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "show a blob that has rotted on the disk",
     breaks: "I12 blob integrity",
     file: "nodes/storage/blob-memory.ts",
-    correct: "    if (!hasDigest(bytes, digest)) return false;\n",
+    correct: "    if (!hasDigest(bytes, digest)) return undefined;\n",
     wrong: "",
     scenario: "story-35",
   },

@@ -4,6 +4,7 @@ import { connect, type Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import { digestOf } from "../../../shared/digest.ts";
+import { FAST_ANSWERS_HELD_MAX } from "../../../shared/limits.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/media-types.ts";
 import { eventually } from "../../support/eventually.ts";
 import { narrow } from "../../support/narrow-socket.ts";
@@ -242,24 +243,46 @@ describe("pipelined reads", () => {
 });
 
 test.skipIf(!requirements.linux().available)(
-  "large pages are buffered for stalled clients up to a limit, and the next client is told to retry later",
+  "large pages are buffered for stalled clients up to a limit, beyond which the one that has waited longest is disconnected",
   async () => {
-    await using node = await listen({ answersBytesMax: 1_500_000, idleMs: 20_000 });
+    await using node = await listen({ heldBytesMax: 1_500_000, idleMs: 20_000 });
     const subject = { mediaType: OCI_IMAGE_MANIFEST, digest: digestOf(SMALL), size: SMALL.length };
     await pushImage(node, "x".repeat(1_000_000), { subject });
     const page = `/v2/team/app/referrers/${subject.digest}`;
     const sockets = new AnsweringSockets((socket) => narrow(socket, 32 * KIB));
-    const still = await RawConnection.open(node.port);
+    using still = await RawConnection.open(node.port);
     await still.write(requestHead("GET", page));
     await eventually(async () => await Promise.resolve(sockets.isAnyHeldBack()), 10_000);
     sockets[Symbol.dispose]();
 
-    const refused = await ask(node.port, "GET", page);
-    still[Symbol.dispose]();
+    const served = await ask(node.port, "GET", page);
 
-    expect([refused.status, field(refused, "retry-after")]).toEqual([429, "5"]);
-    expect((await ask(node.port, "GET", "/v2/")).status).toBe(200);
-    await expect.poll(async () => (await ask(node.port, "GET", page)).status).toBe(200);
+    expect(served.status).toBe(200);
+    await expect(still.reply()).rejects.toThrow();
+    expect(node.telemetry.read("meridian_http_rejected_total", { reason: "memory" })).toBe(1);
+  },
+);
+
+test.skipIf(!requirements.linux().available)(
+  "only a few stalled clients are served a medium blob from memory",
+  async () => {
+    let opened = 0;
+    const fault = (operation: string): undefined => void (opened += operation === "open" ? 1 : 0);
+    await using node = await listen({ disk: { fault } });
+    const blob = await node.push("team/app", Buffer.alloc(1_000_000));
+    for (let read = 0; read < 2; read += 1) await ask(node.port, "GET", blob);
+    using stack = new DisposableStack();
+    stack.use(new AnsweringSockets((socket) => narrow(socket, 32 * KIB)));
+    opened = 0;
+
+    for (let count = 0; count < FAST_ANSWERS_HELD_MAX + 3; count += 1) {
+      const still = stack.use(await RawConnection.open(node.port));
+      await still.write(requestHead("GET", blob));
+      // The head alone.
+      await still.reply("HEAD");
+    }
+
+    expect(opened).toBe(3);
   },
 );
 

@@ -28,7 +28,7 @@ export type ListeningNode = AsyncDisposable & {
 export type ListeningOptions = {
   readonly idleMs?: number;
   readonly stopGraceMs?: number;
-  readonly answersBytesMax?: number;
+  readonly heldBytesMax?: number;
   readonly disk?: SimDiskOptions;
   /** As in the configuration. */
   readonly limits?: Readonly<Record<string, number>>;

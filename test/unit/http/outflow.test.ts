@@ -6,7 +6,7 @@ import { setTimeout as delay, setImmediate as nextTurn } from "node:timers/promi
 import { TLSSocket } from "node:tls";
 import { describe, expect, test } from "vitest";
 import { readStored } from "../../../nodes/cluster/bypass.ts";
-import { BodyBudget } from "../../../nodes/http/body-budget.ts";
+import { MemoryBudget } from "../../../nodes/http/memory-budget.ts";
 import { descriptorOf } from "../../../nodes/http/outflow.ts";
 import type { Body } from "../../../nodes/http/reply.ts";
 import { RequestBody } from "../../../nodes/http/request-body.ts";
@@ -63,7 +63,7 @@ async function answers(body: Stream): Promise<{ readonly texts: readonly string[
       timers,
       idleMs: 1_000,
       isContinueExpected: false,
-      budget: new BodyBudget(),
+      budget: new MemoryBudget(1024 * 1024),
     };
     const { signal } = new AbortController();
     const wire = { ...deps, method: "GET", body: new RequestBody(deps), isLast: () => false, signal };
@@ -115,7 +115,15 @@ test.skipIf(!requirements.linux().available)("bytes in memory reach a slow clien
   const bytes = Buffer.alloc(4 * 1024 * 1024, "x");
   const server = createServer((request, response) => {
     narrow(request.socket, 32 * 1024);
-    const deps = { request, response, clock, timers, idleMs, isContinueExpected: false, budget: new BodyBudget() };
+    const deps = {
+      request,
+      response,
+      clock,
+      timers,
+      idleMs,
+      isContinueExpected: false,
+      budget: new MemoryBudget(1024 * 1024),
+    };
     const { signal } = new AbortController();
     const wire = { ...deps, method: "GET", body: new RequestBody(deps), isLast: () => true, signal };
     // If the reader is given up, the test notices by what has arrived.

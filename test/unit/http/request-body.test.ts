@@ -5,20 +5,19 @@ import { describe, expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/sim-clock.ts";
 import { SimTimers } from "../../../cluster-sim/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
-import { BodyBudget } from "../../../nodes/http/body-budget.ts";
+import { MemoryBudget } from "../../../nodes/http/memory-budget.ts";
 import { ClientGoneError, RequestBody } from "../../../nodes/http/request-body.ts";
 import { RegistryError } from "../../../shared/errors.ts";
-import {
-  BODIES_HELD_BYTES_MAX,
-  BODY_PROGRESS_BYTES_MIN,
-  BODY_SMALL_BYTES,
-  DRAIN_BYTES_MAX,
-} from "../../../shared/limits.ts";
+import { BODY_PROGRESS_BYTES_MIN, DRAIN_BYTES_MAX, HELD_SMALL_BYTES } from "../../../shared/limits.ts";
 
 const IDLE_MS = 60_000;
 
 /** A client whose every byte comes when the test says so, in a world where nothing else takes time. */
-function clientIn(world: World, headers: Readonly<Record<string, string>> = {}, budget = new BodyBudget()) {
+function clientIn(
+  world: World,
+  headers: Readonly<Record<string, string>> = {},
+  budget = new MemoryBudget(1024 * 1024),
+) {
   const request = new IncomingMessage(new Socket());
   Object.assign(request.headers, headers);
   const body = new RequestBody({
@@ -146,7 +145,7 @@ describe("a body", () => {
   });
 
   test("that has taken longest gives way when too many large ones are held, unless it is small", async () => {
-    const [world, budget, half] = [new World(), new BodyBudget(), BODIES_HELD_BYTES_MAX / 2];
+    const [world, budget, half] = [new World(), new MemoryBudget(1024 * 1024), 512 * 1024];
     const begun = async (bytes: number) => {
       const client = clientIn(world, {}, budget);
       const outcome = client.body.read(half).then(({ length }) => length, String);
@@ -156,7 +155,7 @@ describe("a body", () => {
     };
 
     const [small, oldest, older, newest] = [
-      await begun(BODY_SMALL_BYTES),
+      await begun(HELD_SMALL_BYTES),
       await begun(half),
       await begun(half),
       await begun(half),
@@ -169,7 +168,7 @@ describe("a body", () => {
     const outcomes = await world.run(
       Promise.all([small, oldest, older, newest, successor].map(async ({ outcome }) => await outcome)),
     );
-    expect(outcomes).toEqual([BODY_SMALL_BYTES, expect.stringContaining("too many large manifests"), half, half, half]);
+    expect(outcomes).toEqual([HELD_SMALL_BYTES, expect.stringContaining("too many large requests"), half, half, half]);
   });
 
   test("whose client disconnects in the middle ends in an error that needs no response", async () => {

@@ -1,0 +1,106 @@
+/** Clients that send little and make the node do much. What is counted here would be gibibytes with thousands of them. */
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { describe, expect, onTestFinished, test } from "vitest";
+
+import {
+  CRUMBS_BURST,
+  OPS_CONNECTIONS_PER_CLIENT_MAX,
+  PIPELINED_IN_ALL_MAX,
+  PIPELINED_REQUESTS_MAX,
+} from "../../../shared/limits.ts";
+import { digestOf } from "../../support/oci-fixtures.ts";
+import { RawConnection, requestHead } from "../../support/raw-http.ts";
+import { type ListeningNode, listen } from "./listening-node.ts";
+
+const WELCOME = requestHead("GET", "/");
+
+/** Returns a function that tells how many requests Node has parsed since. */
+function countParsed(): () => number {
+  let parsed = 0;
+  const count = (): void => void (parsed += 1);
+  subscribe("http.server.request.start", count);
+  onTestFinished(() => void unsubscribe("http.server.request.start", count));
+  return () => parsed;
+}
+
+function rejected({ telemetry }: ListeningNode, reason: string): number | undefined {
+  return telemetry.read("meridian_http_rejected_total", { reason });
+}
+
+async function sent(port: number, text: string): Promise<RawConnection> {
+  const connection = await RawConnection.open(port);
+  // The node may hang up in the middle.
+  await connection.write(text).catch(() => undefined);
+  return connection;
+}
+
+function uploadIn(chunks: number, chunk: string): string {
+  const head = requestHead("POST", `/v2/a/blobs/uploads/?digest=${digestOf(chunk.repeat(chunks))}`, [
+    "Transfer-Encoding: chunked",
+  ]);
+  return `${head}${`${chunk.length.toString(16)}\r\n${chunk}\r\n`.repeat(chunks)}0\r\n\r\n`;
+}
+
+describe("pipelined requests", () => {
+  test("beyond the limit are not even parsed, and the parser serves the next client", async () => {
+    await using node = await listen();
+    const parsed = countParsed();
+
+    using flood = await sent(node.port, WELCOME.repeat(10 * PIPELINED_REQUESTS_MAX));
+    await flood.rest().catch(() => undefined);
+
+    expect(parsed()).toBe(PIPELINED_REQUESTS_MAX + 1);
+    using next = await sent(node.port, uploadIn(1, "whole"));
+    expect((await next.reply()).status).toBe(201);
+  });
+
+  test("are limited for all connections together, which an ordinary client does not notice", async () => {
+    await using node = await listen();
+    const wait = JSON.stringify({ image: "a:never", regions: "all", level: "known", timeoutMs: 60_000 });
+    const waiting = requestHead("POST", "/api/v1/wait", [`Content-Length: ${wait.length}`]) + wait;
+    using crowd = new DisposableStack();
+
+    for (let count = 0; count < PIPELINED_IN_ALL_MAX / 64 + 1; count += 1) {
+      crowd.use(await sent(node.port, waiting + WELCOME.repeat(65)));
+    }
+
+    await expect.poll(() => rejected(node, "pipeline")).toBe(1);
+    using ordinary = await sent(node.port, WELCOME + WELCOME);
+    expect([(await ordinary.reply()).status, (await ordinary.reply()).status]).toEqual([200, 200]);
+  });
+
+  test("leave others their turn", async () => {
+    await using node = await listen();
+    using other = await sent(node.port, WELCOME);
+    await other.reply();
+    using greedy = await sent(node.port, WELCOME.repeat(PIPELINED_REQUESTS_MAX));
+
+    await greedy.reply();
+    await other.write(WELCOME);
+    await other.reply();
+
+    expect(node.telemetry.told.filter(({ event }) => event === "request").length).toBeLessThan(PIPELINED_REQUESTS_MAX);
+  });
+});
+
+test("a flood of one-byte chunks is cut off, while chunks as short as a compressor writes them are not", async () => {
+  await using node = await listen();
+
+  using _ = await sent(node.port, uploadIn(10 * CRUMBS_BURST, "x"));
+  await expect.poll(() => rejected(node, "chunks"), { timeout: 8_000 }).toBe(1);
+  using honest = await sent(node.port, uploadIn(CRUMBS_BURST / 4, "x".repeat(240)));
+
+  expect((await honest.reply()).status).toBe(201);
+});
+
+test("the ops listener limits the connections of a client too", async () => {
+  await using node = await listen();
+  using crowd = new DisposableStack();
+  for (let count = 0; count < OPS_CONNECTIONS_PER_CLIENT_MAX; count += 1) {
+    crowd.use(await RawConnection.open(node.opsPort));
+  }
+
+  using refused = await RawConnection.open(node.opsPort);
+
+  expect((await refused.reply()).status).toBe(429);
+});
