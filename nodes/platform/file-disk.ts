@@ -131,6 +131,7 @@ export class FileDisk implements Disk {
   dropSpareBuffers(): void {
     this.#pool.dropSpares();
     this.#sender.rest();
+    if (this.#lanes.rest()) this.#slots.dropSpares();
   }
 
   /** Ends the threads. Nothing may be staged any more. */

@@ -10,7 +10,7 @@
  *
  * *Holes*: the C library keeps freed memory, separately for each thread, and a node has a dozen. After some minutes of
  * pushes, four of them held 33 MiB each, of which 30 were free. Giving holes back takes less than a millisecond if it
- * is done often, so it is also done under load, whenever the process has grown.
+ * is done often, so it is also done under load, for as long as the process is larger than it was at rest.
  *
  * The alternatives to the first were the flag `--optimize-for-size` and smaller heaps, which slow down nodes that work.
  * The alternatives to the second were fewer arenas and other thresholds of the C library, which leave the same holes in
@@ -31,8 +31,6 @@ export type Remedy = "collect" | "trim";
 export class MemoryUpkeep {
   /** Memory that the last collection has left; 0 before the first, which finds what the start has left. */
   #collectedBytes = 0;
-  /** Memory that was left when holes were last given back. */
-  #trimmedBytes = 0;
   /** When the node was last busy, or garbage was last collected. */
   #disturbedMs = Number.NEGATIVE_INFINITY;
 
@@ -40,15 +38,12 @@ export class MemoryUpkeep {
   due({ nowMs, residentBytes, busyShare }: MemoryLook): Remedy | undefined {
     // Others may have given memory back, so no more is in use than the process has.
     this.#collectedBytes = Math.min(this.#collectedBytes, residentBytes);
-    this.#trimmedBytes = Math.min(this.#trimmedBytes, residentBytes);
     if (100 * busyShare > IDLE_BUSY_PERCENT_MAX) this.#disturbedMs = nowMs;
-    const isQuiet = nowMs - this.#disturbedMs >= QUIET_BEFORE_COLLECTION_MS;
-    if (isQuiet && residentBytes - this.#collectedBytes >= MEMORY_GROWTH_BYTES) return "collect";
-    return residentBytes - this.#trimmedBytes >= MEMORY_GROWTH_BYTES ? "trim" : undefined;
+    if (residentBytes - this.#collectedBytes < MEMORY_GROWTH_BYTES) return undefined;
+    return nowMs - this.#disturbedMs >= QUIET_BEFORE_COLLECTION_MS ? "collect" : "trim";
   }
 
   done(remedy: Remedy, nowMs: number, residentBytes: number): void {
-    this.#trimmedBytes = residentBytes;
     if (remedy === "trim") return;
     this.#collectedBytes = residentBytes;
     this.#disturbedMs = nowMs;

@@ -11,7 +11,7 @@ import type { FileHandle } from "node:fs/promises";
 
 import { bufferOf } from "../../shared/bytes.ts";
 import { type Digest, type DigestAlgorithm, digestFromHex } from "../../shared/digest.ts";
-import { SMALL_BLOB_BYTES_MAX, UPLOAD_SLOT_BYTES, UPLOAD_SLOTS_EACH_MAX } from "../../shared/limits.ts";
+import { UPLOAD_HEAD_BYTES_MAX, UPLOAD_SLOT_BYTES, UPLOAD_SLOTS_EACH_MAX } from "../../shared/limits.ts";
 import { copyOf, RecentSlots } from "./recent-slots.ts";
 import type { Filler, Slot, SlotPool } from "./slot-pool.ts";
 import type { WriteLane, WriteLanes } from "./write-lanes.ts";
@@ -62,7 +62,7 @@ export class ReceivedBytes implements Filler {
   /** Copies `bytes`. Waits while too many are on their way. @throws the error of an earlier write. */
   async add(bytes: Uint8Array): Promise<void> {
     await this.#expectSound();
-    if (this.#head !== undefined && this.#size + bytes.length <= SMALL_BLOB_BYTES_MAX) {
+    if (this.#head !== undefined && this.#size + bytes.length <= UPLOAD_HEAD_BYTES_MAX) {
       this.#head = Buffer.concat([this.#head, bytes]);
       this.#size += bytes.length;
       return;

@@ -1,8 +1,8 @@
 /**
  * Shared memory that the node's own thread fills and a writing thread empties, a mebibyte at a time. So no byte is
  * copied between them, and a message costs next to nothing for what it moves. The number of slots is limited: an upload
- * that finds none waits, and so does its client. Slots are reused and never freed: every thread that has seen one holds
- * on to it, so replacing it would leak its memory.
+ * that finds none waits, and so does its client. Slots are reused, and freed only together with the threads: each that
+ * has seen one holds on to it.
  *
  * A slow client could hold a partly filled slot for as long as it likes. So whoever fills one registers here, and is
  * told to send it on when nothing was added for a moment.
@@ -57,6 +57,11 @@ export class SlotPool {
     if (next !== undefined) return next(slot);
     this.#inUse -= 1;
     this.#spare.push(slot);
+  }
+
+  /** Forgets the slots that are not in use. The threads that have seen them must end too. */
+  dropSpares(): void {
+    this.#spare.length = 0;
   }
 
   /** From now on `filler` is told to send what it has when it adds nothing for a moment. */

@@ -140,6 +140,13 @@ export class WriteLanes {
     };
   }
 
+  /** Ends the threads to give their memory back, unless a lane is open. @returns whether it did. */
+  rest(): boolean {
+    if (this.#threads.some(({ lanes }) => lanes > 0)) return false;
+    this.stop().catch(() => undefined);
+    return true;
+  }
+
   /** Ends the threads. Nothing may be under way. */
   async stop(): Promise<void> {
     const threads = this.#threads;

@@ -216,6 +216,19 @@ describe.skipIf(!requirements.linux().available)("a file that is sent by the ope
     await blob.close();
   });
 
+  test("is written intact when the disk frees its spare buffers before and during the upload", async () => {
+    await (await stored(LARGE)).close();
+    disk.dropSpareBuffers();
+    const staging = await disk.stage("between-rests");
+
+    await staging.append(OTHER.subarray(0, 2 * MIB));
+    disk.dropSpareBuffers();
+    await staging.append(OTHER.subarray(2 * MIB));
+
+    expect(await staging.digest("sha256")).toBe(digestOf(OTHER));
+    await staging.discard();
+  });
+
   test("still arrives intact when the disk frees its spare buffers", async () => {
     const blob = await stored(LARGE);
     const [first, second] = [await connected(), await connected()];

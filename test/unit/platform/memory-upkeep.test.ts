@@ -65,14 +65,13 @@ describe("a garbage collection", () => {
 describe("while the process is busy", () => {
   const BUSY = { nowMs: 60_000, busyShare: (IDLE_BUSY_PERCENT_MAX + 1) / 100 } as const;
 
-  test("only free pages are returned to the system, whenever the process has grown by enough since the last time", () => {
+  test("only free pages are returned to the system, also those that a burst leaves after the process has stopped growing", () => {
     const upkeep = new MemoryUpkeep();
     expect(upkeep.due({ ...BUSY, residentBytes: 120 * MIB })).toBe("trim");
 
     upkeep.done("trim", 60_000, 110 * MIB);
 
-    expect(upkeep.due({ ...BUSY, residentBytes: 110 * MIB + MEMORY_GROWTH_BYTES - 1 })).toBeUndefined();
-    expect(upkeep.due({ ...BUSY, residentBytes: 110 * MIB + MEMORY_GROWTH_BYTES })).toBe("trim");
+    expect(upkeep.due({ ...BUSY, residentBytes: 110 * MIB })).toBe("trim");
   });
 
   test("garbage waits for a quiet moment, however often free pages were returned", () => {
@@ -112,7 +111,7 @@ describe("the memory upkeep of a process", () => {
     expect(telemetry.read("meridian_memory_returned_bytes_total")).toBe(30 * MIB);
 
     busyShare = 1;
-    resident = 200 * MIB;
+    resident = 100 * MIB;
     await world.runFor(QUIET_BEFORE_COLLECTION_MS * 3);
     expect({ given, dropped }).toEqual({ given: ["collect", "trim"], dropped: 1 });
 

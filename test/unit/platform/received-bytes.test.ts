@@ -9,7 +9,7 @@ import { type Slot, SlotPool } from "../../../nodes/platform/slot-pool.ts";
 import { WriteLanes } from "../../../nodes/platform/write-lanes.ts";
 import { digestOf } from "../../../shared/digest.ts";
 import {
-  SMALL_BLOB_BYTES_MAX,
+  UPLOAD_HEAD_BYTES_MAX,
   UPLOAD_SLOT_BYTES,
   UPLOAD_SLOTS_EACH_MAX,
   UPLOAD_SLOTS_MAX,
@@ -44,7 +44,7 @@ function receivedIn(target: FileHandle): ReceivedBytes {
 describe("received bytes", () => {
   test("stay in memory while they are few, and are in the file once they have settled", async () => {
     const received = receivedIn(handle);
-    const bytes = Buffer.alloc(SMALL_BLOB_BYTES_MAX, "a");
+    const bytes = Buffer.alloc(UPLOAD_HEAD_BYTES_MAX, "a");
 
     await received.add(bytes);
     expect([await received.digest("sha256"), (await readFile(join(folder.path, "file"))).length, slots.inUse]).toEqual([
@@ -99,10 +99,10 @@ describe("received bytes", () => {
   test("are written when no more arrive for a moment, so that a slow client occupies no buffer", async () => {
     const received = receivedIn(handle);
 
-    await received.add(Buffer.alloc(SMALL_BLOB_BYTES_MAX + 1));
+    await received.add(Buffer.alloc(UPLOAD_HEAD_BYTES_MAX + 1));
     await expect.poll(() => slots.inUse).toBe(0);
 
-    expect((await readFile(join(folder.path, "file"))).length).toBe(SMALL_BLOB_BYTES_MAX + 1);
+    expect((await readFile(join(folder.path, "file"))).length).toBe(UPLOAD_HEAD_BYTES_MAX + 1);
     await received.close();
   });
 
@@ -234,7 +234,7 @@ describe("a reader that follows an upload in progress", () => {
     return Buffer.from(Uint8Array.from({ length }, (_, index) => (index * 7 + (index >> 13)) % 256));
   }
 
-  test.each([10, SMALL_BLOB_BYTES_MAX, 3 * MIB + 17])(
+  test.each([10, UPLOAD_HEAD_BYTES_MAX, 3 * MIB + 17])(
     "gets the bytes from memory as they arrive, %i of them",
     async (size) => {
       const received = receivedIn(handle);
@@ -250,29 +250,29 @@ describe("a reader that follows an upload in progress", () => {
 
   test("gets the first bytes while the next wait for a buffer", async () => {
     const received = receivedIn(handle);
-    const whole = patterned(2 * SMALL_BLOB_BYTES_MAX);
+    const whole = patterned(2 * UPLOAD_HEAD_BYTES_MAX);
     const taken = await Promise.all(Array.from({ length: UPLOAD_SLOTS_MAX }, async () => await slots.take()));
-    await received.add(whole.subarray(0, SMALL_BLOB_BYTES_MAX));
+    await received.add(whole.subarray(0, UPLOAD_HEAD_BYTES_MAX));
 
-    const adding = received.add(whole.subarray(SMALL_BLOB_BYTES_MAX));
+    const adding = received.add(whole.subarray(UPLOAD_HEAD_BYTES_MAX));
     await setImmediate();
-    const { bytes } = await followed(received, SMALL_BLOB_BYTES_MAX);
+    const { bytes } = await followed(received, UPLOAD_HEAD_BYTES_MAX);
     for (const slot of taken) slots.give(slot);
     await adding;
 
-    expect(bytes).toEqual(whole.subarray(0, SMALL_BLOB_BYTES_MAX));
+    expect(bytes).toEqual(whole.subarray(0, UPLOAD_HEAD_BYTES_MAX));
     expect((await followed(received, whole.length)).bytes).toEqual(whole);
     await received.close();
   });
 
   test("loses no bytes when it requests them at the moment a buffer becomes free", async () => {
-    const whole = patterned(2 * SMALL_BLOB_BYTES_MAX);
+    const whole = patterned(2 * UPLOAD_HEAD_BYTES_MAX);
     const found = new Set<string>();
     for (let turns = 0; turns < 12; turns += 1) {
       const received = receivedIn(handle);
       const taken = await Promise.all(Array.from({ length: UPLOAD_SLOTS_MAX }, async () => await slots.take()));
-      await received.add(whole.subarray(0, SMALL_BLOB_BYTES_MAX));
-      const adding = received.add(whole.subarray(SMALL_BLOB_BYTES_MAX));
+      await received.add(whole.subarray(0, UPLOAD_HEAD_BYTES_MAX));
+      const adding = received.add(whole.subarray(UPLOAD_HEAD_BYTES_MAX));
       await setImmediate();
 
       for (const slot of taken) slots.give(slot);
