@@ -1,28 +1,32 @@
 /**
  * Node makes a buffer of every chunk of a body, which costs some 400 bytes however short it is, and limits only the
- * bytes that wait to be read. So a client that sends one byte per chunk fills 25 MiB with each connection. Here short
- * chunks that would have to wait anyway are joined. Each still costs time, so a body that consists of them is reported.
+ * bytes that wait to be read. So a client that sends one byte per chunk fills 25 MiB with each connection, or has an
+ * upload take a slot and wake a thread for every byte. Here short chunks are joined. Each still costs time, so a body
+ * that consists of them is reported.
  */
 import { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 
 import { ByteWriter } from "../../shared/bytes.ts";
 
+/** Fewer bytes than this are not worth waking a reader, unless they are the last. */
+const CHUNK_BYTES_MIN = 128;
+/** Size up to which chunks are joined that would have to wait anyway. */
 const JOINED_BYTES_MAX = 4 * 1024;
 /** A body may have one chunk for each `CHUNK_BYTES_MIN`, and this many more in a row. Those beyond are *crumbs*. */
 const CHUNKS_FREE = 16;
-const CHUNK_BYTES_MIN = 128;
 
 export class CoalescingRequest extends IncomingMessage {
   /** Called with the connection for each crumb. */
   onCrumb: ((socket: Socket) => void) | undefined;
   #chunksLeft = CHUNKS_FREE;
-  /** Bytes behind those that wait in the stream. There are none while that is empty, so no reader waits for them. */
+  /** Bytes behind those that wait in the stream. */
   #joined: ByteWriter | undefined;
 
   override push(chunk: Uint8Array | null): boolean {
     if (chunk !== null) this.#count(chunk);
-    if (chunk !== null && this.readableLength > 0 && (this.#joined?.length ?? 0) + chunk.length <= JOINED_BYTES_MAX) {
+    const bytesMax = this.readableLength > 0 ? JOINED_BYTES_MAX : CHUNK_BYTES_MIN;
+    if (chunk !== null && (this.#joined?.length ?? 0) + chunk.length < bytesMax) {
       this.#joined ??= new ByteWriter();
       this.#joined.append(chunk);
       return true;
@@ -38,10 +42,9 @@ export class CoalescingRequest extends IncomingMessage {
   }
 
   #count({ length }: Uint8Array): void {
-    this.#chunksLeft = Math.min(CHUNKS_FREE, this.#chunksLeft + length / CHUNK_BYTES_MIN) - 1;
-    if (this.#chunksLeft >= 0) return;
-    this.#chunksLeft = 0;
-    this.onCrumb?.(this.socket);
+    this.#chunksLeft = Math.min(CHUNKS_FREE, this.#chunksLeft + length / CHUNK_BYTES_MIN);
+    if (this.#chunksLeft >= 1) this.#chunksLeft -= 1;
+    else this.onCrumb?.(this.socket);
   }
 
   #flush(): void {

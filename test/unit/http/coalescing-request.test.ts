@@ -13,8 +13,16 @@ describe("a body that comes byte by byte", () => {
     const parts: Uint8Array[] = [];
     for (let part = request.read(); part instanceof Uint8Array; part = request.read()) parts.push(part);
 
-    expect(parts.length).toBeLessThan(12);
+    expect(parts.length).toBeLessThan(16);
     expect(Buffer.concat(parts).equals(sent)).toBe(true);
+  });
+
+  test("wakes its reader only now and then", () => {
+    const request = new CoalescingRequest(new Socket());
+
+    const readable = Array.from({ length: 128 }, () => request.push(Uint8Array.of(0)) && request.readableLength);
+
+    expect(readable.slice(-2)).toEqual([0, 128]);
   });
 
   test("ends after its last byte", async () => {

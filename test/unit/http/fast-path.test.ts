@@ -258,8 +258,8 @@ test.skipIf(!requirements.linux().available)(
     const served = await ask(node.port, "GET", page);
 
     expect(served.status).toBe(200);
-    await expect(still.reply()).rejects.toThrow();
     expect(node.telemetry.read("meridian_http_rejected_total", { reason: "memory" })).toBe(1);
+    await expect(still.reply()).rejects.toThrow();
   },
 );
 
