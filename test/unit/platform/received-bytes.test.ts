@@ -174,15 +174,16 @@ describe("a file that is resumed", () => {
       ended.push("hashed");
       return digest;
     });
-    const other = receivedIn(handle);
-    await other.add(Buffer.alloc(MIB));
-    await other.settle();
+    // One for each thread: a thread may have hashed its files before another has even started.
+    const others = files.map(() => receivedIn(handle));
+    for (const other of others) await other.add(Buffer.alloc(MIB));
+    for (const other of others) await other.settle();
     ended.push("written");
 
     expect(new Set(await Promise.all(digests))).toEqual(new Set([digestOf(Buffer.alloc(SIZE))]));
-    expect(ended[0]).toBe("written");
+    expect(ended.at(-1)).toBe("hashed");
     await Promise.all(
-      [other, ...files.map(({ received }) => received)].map(async (received) => await received.close()),
+      [...others, ...files.map(({ received }) => received)].map(async (received) => await received.close()),
     );
     await Promise.all(files.map(async ({ file }) => await file.close()));
   });
