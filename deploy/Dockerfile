@@ -21,7 +21,7 @@ ENV MERIDIAN_CONFIG=/etc/meridian/config.yaml \
     NODE_ENV=production
 
 USER 65532:65532
-# Every container is new, and would strip and compile all sources again. Those of threads fail here, but only afterwards.
+# Every container is new, and would strip and compile all sources again. The watchdog's fails here, but only after that.
 RUN ["node", "--no-warnings", "-e", \
   "for (const file of fs.globSync('/app/nodes/{cli,platform,rpc}/*.ts')) await import(file).catch(() => {})"]
 VOLUME /data

@@ -17,6 +17,7 @@ import { SENT_BY_SYSTEM_MAX } from "../../shared/limits.ts";
 import type { Outlet } from "../ports/disk.ts";
 import { cFunctions } from "./c-library.ts";
 import { isSendAnswer, LISTENING, type SendAnswer, type SendOrder } from "./send-protocol.ts";
+import { SEND_THREAD } from "./send-thread.ts";
 
 const SIGNATURES = {
   dup: { arguments: ["i32"], return: "i32" },
@@ -114,7 +115,7 @@ export class FileSender {
   }
 
   #start(): Worker {
-    const thread = new Worker(new URL("./send-thread.ts", import.meta.url));
+    const thread = new Worker(SEND_THREAD);
     this.#isListening = false;
     // Only the listeners of the node keep the process alive.
     thread.unref();

@@ -14,25 +14,27 @@ import { invariant } from "../../shared/invariant.ts";
 import { cFunctions } from "./c-library.ts";
 import { isSendOrder, LISTENING, type SendAnswer, type SendOrder } from "./send-protocol.ts";
 
+/** What to start; imported for the same reason as `WRITE_THREAD`. */
+export const SEND_THREAD: URL = new URL(import.meta.url);
+
 /** Maximum bytes per turn, so that a client that reads as fast as the kernel sends does not block the others. */
 const TURN_BYTES = 1024 * 1024;
 const PROBE_BYTES = 4 * 1024;
 
-const functions = cFunctions({ sendfile64: { arguments: ["i32", "i32", "pointer", "u64"], return: "i64" } });
-invariant(functions !== undefined, "a thread that sends is started where that can be done");
-const { sendfile64 } = functions;
-/** Offset in the file at which to continue. `sendfile` reads and updates it. */
-const position = new BigInt64Array(1);
+/** Sends up to `bytes` of the file from offset `at` on. Returns how many, or -1. */
+type SendFile = (order: SendOrder, at: number, bytes: number) => number;
 
 class Sending {
   readonly #order: SendOrder;
+  readonly #sendFile: SendFile;
   readonly #socket: Socket;
   readonly #probe = Buffer.allocUnsafeSlow(PROBE_BYTES);
   #at: number;
   #failure: unknown;
 
-  constructor(order: SendOrder) {
+  constructor(order: SendOrder, sendFile: SendFile) {
     this.#order = order;
+    this.#sendFile = sendFile;
     this.#at = order.span.start;
     this.#socket = new Socket({ fd: order.connection, readable: false, writable: true });
     this.#socket.on("timeout", () => this.#socket.destroy());
@@ -42,10 +44,9 @@ class Sending {
   }
 
   readonly go = (): void => {
-    const { connection, file, span } = this.#order;
+    const { span } = this.#order;
     if (this.#socket.destroyed) return;
-    position[0] = BigInt(this.#at);
-    const moved = Number(sendfile64(connection, file, position, BigInt(Math.min(TURN_BYTES, span.end - this.#at))));
+    const moved = this.#sendFile(this.#order, this.#at, Math.min(TURN_BYTES, span.end - this.#at));
     this.#at += Math.max(0, moved);
     if (this.#at === span.end) this.#socket.destroy();
     else if (moved > 0) setImmediate(this.go);
@@ -80,8 +81,19 @@ class Sending {
   }
 }
 
-parentPort?.on("message", (order: unknown) => {
-  if (isSendOrder(order)) new Sending(order).go();
-});
-// oxlint-disable-next-line unicorn/require-post-message-target-origin -- Node's message ports know no origin
-parentPort?.postMessage(LISTENING);
+function takeOrders(): void {
+  const functions = cFunctions({ sendfile64: { arguments: ["i32", "i32", "pointer", "u64"], return: "i64" } });
+  invariant(functions !== undefined, "a thread that sends is started where that can be done");
+  const position = new BigInt64Array(1);
+  const sendFile: SendFile = ({ connection, file }, at, bytes) => {
+    position[0] = BigInt(at);
+    return Number(functions.sendfile64(connection, file, position, BigInt(bytes)));
+  };
+  parentPort?.on("message", (order: unknown) => {
+    if (isSendOrder(order)) new Sending(order, sendFile).go();
+  });
+  // oxlint-disable-next-line unicorn/require-post-message-target-origin -- Node's message ports know no origin
+  parentPort?.postMessage(LISTENING);
+}
+
+if (import.meta.main) takeOrders();

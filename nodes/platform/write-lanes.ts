@@ -13,6 +13,7 @@ import type { DigestAlgorithm } from "../../shared/digest.ts";
 import { TooManyFilesError } from "../../shared/disk-errors.ts";
 import type { Slot } from "./slot-pool.ts";
 import { type Answer, isAnswer, type Order } from "./write-protocol.ts";
+import { WRITE_THREAD } from "./write-thread.ts";
 
 const THREADS_MAX = 4;
 
@@ -30,7 +31,7 @@ export class WriteError extends Error {
 type Asked = PromiseWithResolvers<string>;
 
 class Thread {
-  readonly #worker = new Worker(new URL("./write-thread.ts", import.meta.url));
+  readonly #worker = new Worker(WRITE_THREAD);
   readonly #knownSlots = new Set<number>();
   /** Requests without an answer, by lane and in order. */
   readonly #asked = new Map<number, Asked[]>();

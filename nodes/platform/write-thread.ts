@@ -18,6 +18,12 @@ import { CheckpointedHash } from "./checkpointed-hash.ts";
 import { codeOf } from "./system-error.ts";
 import { type Answer, isOrder, type Order } from "./write-protocol.ts";
 
+/**
+ * What to start. Importing it puts this file into the compile cache; a thread that does not find it there loads the type
+ * stripper, which takes 20 MiB.
+ */
+export const WRITE_THREAD: URL = new URL(import.meta.url);
+
 type Lane = {
   readonly fd: number;
   readonly hashes: Map<DigestAlgorithm, CheckpointedHash>;
@@ -126,15 +132,16 @@ function answering(lane: number, work: () => Answer | undefined): Answer | undef
   }
 }
 
-const thread = new WriteThread();
-
-function take(order: Order): void {
-  const answer = thread.obey(order);
-  // oxlint-disable-next-line unicorn/require-post-message-target-origin -- Node's message ports know no origin
-  if (answer !== undefined) parentPort?.postMessage(answer);
-  else if (order.kind === "digest") setImmediate(take, order);
+function takeOrders(): void {
+  const thread = new WriteThread();
+  const take = (order: unknown): void => {
+    if (!isOrder(order)) return;
+    const answer = thread.obey(order);
+    // oxlint-disable-next-line unicorn/require-post-message-target-origin -- Node's message ports know no origin
+    if (answer !== undefined) parentPort?.postMessage(answer);
+    else if (order.kind === "digest") setImmediate(take, order);
+  };
+  parentPort?.on("message", take);
 }
 
-parentPort?.on("message", (order: unknown) => {
-  if (isOrder(order)) take(order);
-});
+if (import.meta.main) takeOrders();
