@@ -1,8 +1,9 @@
 /**
  * Measures what two thousand slow clients cost everybody else: `node test/bench/slow-clients.ts`. A third of them never
- * finishes a head, a third never a body, and a third asks for a large blob and does not read it. This process times an
- * ordinary client before, during and after that. A second process runs the slow clients, so that their work does not
- * disturb the timing. PEERS="name=http://127.0.0.1:port" adds a registry that runs already.
+ * finishes a head, a third never a body (of a manifest, or of a blob that began quickly), and a third asks for a large
+ * blob and does not read it. This process times an ordinary client before, during and after that. A second process runs
+ * the slow clients, so that their work does not disturb the timing. Exits with 1 when the node misses a target.
+ * PEERS="name=http://127.0.0.1:port" adds a registry that runs already.
  *
  *   CLIENTS=2000     SECONDS=10 of each measurement
  */
@@ -16,7 +17,7 @@ import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { EMPTY, image, noise } from "../support/oci-fixtures.ts";
 import { RegistryClient } from "../support/registry-client.ts";
-import { type Contestant, Paddock, pause, peersOf } from "./contestants.ts";
+import { type Contestant, OWN, Paddock, pause, peersOf } from "./contestants.ts";
 import { type Address, Exchange, requestHead } from "./exchange.ts";
 import { residentMiB } from "./processes.ts";
 
@@ -24,11 +25,12 @@ const CLIENTS = Number(process.env["CLIENTS"] ?? 2_000);
 const SECONDS = Number(process.env["SECONDS"] ?? 10);
 const REPO = "bench/slow";
 const LARGE_BYTES = 64 * 1024 * 1024;
+const BEGUN_BYTES = 300_000;
 const DRIBBLE_MS = 1_000;
 const GIVEN_BACK_MS = 30_000;
 const SLOWDOWN_MAX = 1.3;
 const COST_MIB_MAX = 100;
-const KEPT_MIB_MAX = 16;
+const KEPT_MIB_MAX = 0;
 const SLOW = "--slow";
 
 /** Message to the second process. */
@@ -39,7 +41,7 @@ async function main(): Promise<void> {
   const paddock = new Paddock(folder);
   try {
     for (const peer of await peersOf(process.env["PEERS"] ?? "")) await judge(peer);
-    await judge(await paddock.startNode("meridian"));
+    await judge(await paddock.startNode(OWN));
   } finally {
     await paddock.stop();
     await rm(folder, { recursive: true, force: true });
@@ -76,6 +78,7 @@ async function judge({ name, address, pid }: Contestant): Promise<void> {
 
 function told(name: string, what: string, value: number, max: number): void {
   console.log(`${name}: ${what}\t${value.toFixed(2)}\t<= ${max}\t${value <= max ? "pass" : "FAIL"}`);
+  if (name === OWN && value > max) process.exitCode = 1;
 }
 
 /** Times a client that asks for a manifest, one request at a time, on one connection. */
@@ -105,7 +108,7 @@ async function holdOn(): Promise<void> {
     socket.on("error", () => undefined);
     await once(socket, "connect");
     socket.pause();
-    socket.write(beginningOf(at % 3, large));
+    socket.write(beginningOf(at, large));
     opened.push(socket);
   }
   setInterval(() => {
@@ -116,9 +119,16 @@ async function holdOn(): Promise<void> {
   process.send?.("all are open");
 }
 
-function beginningOf(kind: number, large: string): string | Uint8Array {
-  if (kind === 0) return "GET /v2/ HTTP/1.1\r\nHost: a\r\n";
-  if (kind === 2) return requestHead("GET", large);
+function beginningOf(at: number, large: string): string | Uint8Array {
+  if (at % 3 === 0) return "GET /v2/ HTTP/1.1\r\nHost: a\r\n";
+  if (at % 3 === 2) return requestHead("GET", large);
+  if (at % 2 === 0) {
+    const target = `/v2/${REPO}/blobs/uploads/?digest=${EMPTY.digest}`;
+    return Buffer.concat([
+      requestHead("POST", target, { "Content-Length": `${LARGE_BYTES}` }),
+      Buffer.alloc(BEGUN_BYTES),
+    ]);
+  }
   const headers = { "Content-Type": "application/vnd.oci.image.manifest.v1+json", "Content-Length": "999999" };
   return requestHead("PUT", `/v2/${REPO}/manifests/slow`, headers);
 }
