@@ -121,7 +121,6 @@ export async function createNode(
   const keepBlobs = new KeepBlobs({ metadata, fetchBlob, telemetry });
   const scrubBlobs = new ScrubBlobs({ metadata, blobs, clock, timers, telemetry, ...config.storage });
   const clusterView = new ClusterView({ self, metadata, directory, roster, replicate, clock, timers });
-  const report = (): ReturnType<ClusterView["report"]> => clusterView.report();
 
   const held = { metadata, blobs };
   const served = { ...held, uploads, fetchBlob, scrubBlobs, probeMiss };
@@ -133,7 +132,7 @@ export async function createNode(
       return self();
     },
     operations: createOperations({ ...served, ...told, directory }),
-    peerService: createPeerService({ self, ...held, directory, roster, replicate, audit, keepBlobs, report }),
+    peerService: createPeerService({ self, ...held, directory, roster, replicate, audit, keepBlobs, clusterView }),
     health: () => ({ isStarted, checks: [writeCheck(metadata), ...holdChecks(metadata, watchDisk, roster)] }),
     isAlone,
     start: () => {

@@ -19,7 +19,7 @@ export const MANIFEST_JSON_DEPTH_MAX = 32;
 /** Maximum number of values in a manifest. Four mebibytes of `{},` would take 250 MiB and most of a second to parse. */
 export const MANIFEST_JSON_VALUES_MAX = 20 * MANIFEST_DESCRIPTORS_MAX;
 /** Maximum size of the manifests that one index names, together: the single writer has to read them. */
-export const INDEX_CHILDREN_BYTES_MAX = 64 * MIB;
+export const INDEX_CHILDREN_BYTES_MAX = 16 * MIB;
 export const INDEX_DEPTH_MAX = 8;
 /**
  * Maximum length of a media type. By RFC 6838, section 4.2, it consists of two names of at most 127 characters and a
@@ -66,6 +66,8 @@ export const PAGE_ENTRIES_DEFAULT = 100;
 export const PAGE_ENTRIES_MAX = 1_000;
 /** Maximum size of a page of referrers; oras and containerd read no more. */
 export const REFERRERS_PAGE_BYTES_MAX = 4 * MIB;
+/** Referrers of other types that one page passes over. Beyond that it ends, even if it is empty. */
+export const REFERRERS_SKIPPED_BYTES_MAX = 4 * REFERRERS_PAGE_BYTES_MAX;
 
 /** Memory for manifests that are still arriving and answers that wait for their readers: sixteen of the largest. */
 export const HELD_BYTES_MAX = 16 * MANIFEST_BYTES_MAX;
@@ -73,14 +75,16 @@ export const HELD_BYTES_MAX = 16 * MANIFEST_BYTES_MAX;
 export const HELD_SMALL_BYTES = 16 * KIB;
 /** Answers of the fast path that may wait for their readers. Beyond that, it leaves all but small ones to the slow path. */
 export const FAST_ANSWERS_HELD_MAX = 16;
-/** Chunks of a few bytes that all clients together may send: each costs as much as some kibibytes would. */
-export const CRUMBS_PER_SECOND = 8_192;
-export const CRUMBS_BURST = 4 * CRUMBS_PER_SECOND;
+/** Time after which a turn of the event loop leaves the parsing of further bodies to the next. */
+export const TURN_MS_MAX = 50;
+/** Chunks of a few bytes that one turn takes from all clients together. One that sends lines of text stays below it. */
+export const TURN_CRUMBS_MAX = 65_536;
 
 /** How long one request may wait for an image to be replicated. */
 export const WAIT_MS_MAX = 60 * 60 * 1000;
 /** Maximum size of a request body of the management API. */
 export const API_BODY_BYTES_MAX = MIB;
+export const API_BODY_VALUES_MAX = 10_000;
 
 export const UPLOAD_SESSIONS_MAX = 10_000;
 /** Upload sessions of one address: a client that opens them and never comes back leaves room for the others. */

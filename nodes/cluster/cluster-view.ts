@@ -3,12 +3,13 @@
  * and an answer is as old as the question. A node that does not answer within `ASK_TIMEOUT_MS` is shown as one that
  * could not be asked.
  */
+import { FairQueue } from "../../shared/fair-queue.ts";
 import type { NodeId, Region } from "../../shared/identity.ts";
 import type { ClusterMember, MemberLabels, MemberStatus } from "../../shared/member.ts";
 import type { Reference, RepositoryName } from "../../shared/reference.ts";
 import { VersionVector } from "../../shared/version-vector.ts";
 import type { Clock } from "../ports/clock.ts";
-import type { Greeting, NodeReport, PeerCalls } from "../ports/peers.ts";
+import type { Greeting, ImageState, NodeReport, PeerCalls } from "../ports/peers.ts";
 import type { Timers } from "../ports/timers.ts";
 import type { Reachability } from "../protocol/membership-io.ts";
 import type { Metadata } from "../storage/metadata.ts";
@@ -87,6 +88,7 @@ export type WaitOutcome = ImageReplication & { readonly isReached: boolean };
 export class ClusterView {
   readonly #deps: ClusterViewDeps;
   readonly #startedMs: number;
+  readonly #descriptions = new FairQueue();
 
   constructor(deps: ClusterViewDeps) {
     this.#deps = deps;
@@ -105,6 +107,12 @@ export class ClusterView {
       stateHash: metadata.stateHash(),
       lag: replicate.lag(),
     };
+  }
+
+  /** Returns how much of an image is on this node. Callers take turns, because an image may have thousands of parts. */
+  async describeImage(repo: RepositoryName, reference: Reference): Promise<ImageState> {
+    const deps = { reader: this.#deps.metadata.reader, timers: this.#deps.timers };
+    return await this.#descriptions.run(repo, async () => await describeImage(deps, repo, reference));
   }
 
   /** Returns this node first, then the others in the order of the configuration, then members that are not dialled. */
@@ -197,7 +205,7 @@ export class ClusterView {
     image: { readonly repo: RepositoryName; readonly reference: Reference } | undefined,
     signal: AbortSignal | undefined,
   ): Promise<readonly Account[]> {
-    const { metadata, directory, roster } = this.#deps;
+    const { directory, roster } = this.#deps;
     const self = this.#deps.self();
     const own: Account = {
       node: self.node,
@@ -205,7 +213,7 @@ export class ClusterView {
       origin: self.origin,
       isDead: false,
       report: this.report(),
-      image: image === undefined ? undefined : await describeImage(metadata, image.repo, image.reference),
+      image: image === undefined ? undefined : await this.describeImage(image.repo, image.reference),
     };
     const reachable = new Map(directory.reachable().map((member) => [member.greeting.node, member]));
     const dead = new Set(roster.members().flatMap(({ node, status }) => (status === "dead" ? [node] : [])));

@@ -3,7 +3,7 @@ import type { Digest } from "../../shared/digest.ts";
 import { readManifest } from "../../shared/manifest.ts";
 import type { Reference, RepositoryName } from "../../shared/reference.ts";
 import type { ImageState } from "../ports/peers.ts";
-import type { Metadata } from "../storage/metadata.ts";
+import type { Timers } from "../ports/timers.ts";
 import type { MetadataReader } from "../storage/metadata-reader.ts";
 
 /** Maximum number of missing parts that are listed; the counts include the others. */
@@ -11,21 +11,23 @@ const MISSING_TOLD_MAX = 1_000;
 /** Maximum number of manifests read below one index, at any depth. A document may name more than anybody could read. */
 const MANIFESTS_WALKED_MAX = 10_000;
 
+export type DescribeImageDeps = { readonly reader: MetadataReader; readonly timers: Timers };
+
 type Part = { readonly digest: Digest; readonly size: number };
 
 /** Returns how much of an image is on this node: its parts, and those of them that are durable here. */
 export async function describeImage(
-  metadata: Pick<Metadata, "reader">,
+  deps: DescribeImageDeps,
   repo: RepositoryName,
   reference: Reference,
 ): Promise<ImageState> {
-  const { reader } = metadata;
+  const { reader } = deps;
   const digest = reference.kind === "digest" ? reference.digest : (await reader.tag(repo, reference.tag))?.digest;
   const record = digest === undefined ? undefined : await reader.manifest(repo, digest);
   if (record === undefined) return { ...NOTHING, digest };
 
   const parts = new Map<Digest, Part & { readonly isHeld: boolean }>();
-  await walk(reader, repo, { digest: record.digest, mediaType: record.mediaType, size: record.bytes.length }, parts);
+  await walk(deps, repo, { digest: record.digest, mediaType: record.mediaType, size: record.bytes.length }, parts);
   const all = [...parts.values()];
   const held = all.filter(({ isHeld }) => isHeld);
   const missing = all.filter(({ isHeld }) => !isHeld).map(({ digest: part, size }) => ({ digest: part, size }));
@@ -52,7 +54,7 @@ const NOTHING: ImageState = {
 
 /** Puts into `parts` the manifest, all manifests below it and all their blobs, each once. */
 async function walk(
-  reader: MetadataReader,
+  { reader, timers }: DescribeImageDeps,
   repo: RepositoryName,
   root: Part & { readonly mediaType: string },
   parts: Map<Digest, Part & { readonly isHeld: boolean }>,
@@ -61,6 +63,8 @@ async function walk(
   let walked = 0;
   for (let next = open.pop(); next !== undefined; next = open.pop()) {
     if (parts.has(next.digest)) continue;
+    // Manifests that are in memory would be parsed one after the other, without a turn for anybody else.
+    await timers.sleep(0);
     // A manifest that was deleted from this repository can't be pulled, even while its bytes are kept for another one.
     const record = await reader.manifest(repo, next.digest);
     parts.set(next.digest, { digest: next.digest, size: next.size, isHeld: record !== undefined });

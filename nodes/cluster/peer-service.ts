@@ -3,12 +3,12 @@ import { RegistryError } from "../../shared/errors.ts";
 import { BLOB_FIRST_BYTES, DIGESTS_ASKED_MAX, MANIFEST_PIECE_BYTES } from "../../shared/limits.ts";
 import { OriginInUseError } from "../../shared/peer-error.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
-import type { BlobFound, Greeting, NodeReport, PeerCalls, PeerService } from "../ports/peers.ts";
+import type { BlobFound, Greeting, PeerCalls, PeerService } from "../ports/peers.ts";
 import { NAME_KEPT_MS } from "../protocol/membership.ts";
 import type { Blobs } from "../storage/blobs.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import type { AuditState } from "./audit-state.ts";
-import { describeImage } from "./describe-image.ts";
+import type { ClusterView } from "./cluster-view.ts";
 import type { KeepBlobs } from "./keep-blobs.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
 import type { Replicate } from "./replicate.ts";
@@ -24,8 +24,7 @@ export type PeerServiceDeps = {
   readonly replicate: Replicate;
   readonly keepBlobs: Pick<KeepBlobs, "begin" | "isStaying">;
   readonly audit: Pick<AuditState, "answer" | "answerLane">;
-  /** This node's account of itself. */
-  readonly report: () => NodeReport;
+  readonly clusterView: Pick<ClusterView, "report" | "describeImage">;
 };
 
 /**
@@ -65,8 +64,8 @@ function callsFor(deps: PeerServiceDeps, caller: Greeting): PeerCalls {
     replicate: (acks, signal) => replicate.publish(caller, acks, signal),
     pull: (have, signal) => replicate.missing(have, signal),
     lookup: async (repo, reference) => await metadata.lookup(repo, reference),
-    describeImage: async (repo, reference) => await describeImage(metadata, repo, reference),
-    report: async () => await Promise.resolve(deps.report()),
+    describeImage: async (repo, reference) => await deps.clusterView.describeImage(repo, reference),
+    report: async () => await Promise.resolve(deps.clusterView.report()),
     audit: async (question) => await Promise.resolve(deps.audit.answer(question)),
     auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),
     // While leaving, this node serves blobs but confirms none for a repository: others would name what is soon gone.

@@ -9,8 +9,8 @@ import { ImageNameError, parseImageName, referenceOf } from "../../shared/image-
 import { parseJson } from "../../shared/json.ts";
 import {
   API_BODY_BYTES_MAX,
+  API_BODY_VALUES_MAX,
   MANIFEST_JSON_DEPTH_MAX,
-  MANIFEST_JSON_VALUES_MAX,
   PAGE_ENTRIES_DEFAULT,
   VERIFY_TIMEOUT_MS_DEFAULT,
 } from "../../shared/limits.ts";
@@ -264,7 +264,7 @@ async function readJson(call: Call): Promise<unknown> {
   expectNoEncoding(call);
   const bytes = await call.body.read(API_BODY_BYTES_MAX);
   try {
-    return parseJson(bytes, MANIFEST_JSON_DEPTH_MAX, MANIFEST_JSON_VALUES_MAX);
+    return parseJson(bytes, MANIFEST_JSON_DEPTH_MAX, API_BODY_VALUES_MAX);
   } catch (cause) {
     if (!(cause instanceof SyntaxError)) throw cause;
     throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message: "the body is not JSON", cause });

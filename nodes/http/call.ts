@@ -36,8 +36,9 @@ export type HandlerDeps = {
   readonly registryAddress: () => HostPort;
   /** Returns the page that Prometheus reads. */
   readonly renderMetrics: () => Promise<RenderedMetrics>;
-  /** See `scanning`. */
+  /** Costly work takes turns by repository: the handlers that are `scanning`, and pushes of large manifests. */
   readonly scans: FairQueue;
+  readonly largePushes: FairQueue;
 };
 
 export type RenderedMetrics = { readonly contentType: string; readonly text: string };

@@ -2,7 +2,8 @@
  * The fast path: a read whose answer is in memory is answered synchronously, while the parser waits. Most requests of a
  * registry are such reads, and a promise, an abort signal and a timer for each would cost more than the answer. All
  * others take the slow path through `Reception`: those with a query, a body, a range or a version to wait for, those
- * behind an answer that is still being sent on their connection, and those that come while the node stops.
+ * behind an answer that is still being sent on their connection, large ones while many readers stall, and those that
+ * come while the node stops.
  *
  * Both paths judge head, target and route by the same functions, and a handler's `atHand` answers what its `answer`
  * would.

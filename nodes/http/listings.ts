@@ -41,13 +41,18 @@ export async function getReferrers(call: Call, { operations }: HandlerDeps): Pro
   const { query } = call.target;
   const artifactTypes = query.all("artifactType").filter((type) => type !== "");
   const { limit, after } = parsePage(query, undefined);
-  const { entries, hasMore } = await operations.listReferrers.run({ repo, subject, artifactTypes, after, limit });
+  const { entries, continuesAfter } = await operations.listReferrers.run({
+    repo,
+    subject,
+    artifactTypes,
+    after,
+    limit,
+  });
 
-  const last = hasMore ? entries.at(-1)?.digest : undefined;
   const filters = artifactTypes.map((type) => ["artifactType", type] as const);
   const headers = {
     ...(artifactTypes.length > 0 ? { "OCI-Filters-Applied": "artifactType" } : {}),
-    ...linkAfter(`/v2/${repo}/referrers/${subject}`, limit, last, filters),
+    ...linkAfter(`/v2/${repo}/referrers/${subject}`, limit, continuesAfter, filters),
   };
   // The descriptors are JSON already.
   const manifests = entries.map(({ descriptor }) => descriptor).join(",");

@@ -1,6 +1,6 @@
 import { isDigest, parseDigest } from "../../shared/digest.ts";
 import { RegistryError } from "../../shared/errors.ts";
-import { MANIFEST_BYTES_MAX, TAG_PARAMETERS_MAX } from "../../shared/limits.ts";
+import { HELD_SMALL_BYTES, MANIFEST_BYTES_MAX, TAG_PARAMETERS_MAX } from "../../shared/limits.ts";
 import {
   isTag,
   parseReference,
@@ -12,6 +12,7 @@ import {
 } from "../../shared/reference.ts";
 import type { Precondition } from "../registry/precondition.ts";
 import type { PulledManifest } from "../registry/pull-manifest.ts";
+import type { PushedManifest } from "../registry/push-manifest.ts";
 import { type Call, type HandlerDeps, headerOf, type PlainRead, placeholder } from "./call.ts";
 import { expectNoEncoding } from "./content-encoding.ts";
 import {
@@ -69,25 +70,20 @@ function replyWith(
   }
 }
 
-export async function putManifest(call: Call, { operations }: HandlerDeps): Promise<Reply> {
+export async function putManifest(call: Call, { operations, largePushes }: HandlerDeps): Promise<Reply> {
   const repo = parseRepositoryName(placeholder(call, "name"));
   const reference = parseReference(placeholder(call, "reference"));
   const tags = reference.kind === "digest" ? tagParameters(call) : [];
   const precondition = preconditionOf(call);
   expectNoEncoding(call);
 
-  const { digest, subject, token } = await operations.pushManifest.run(
-    {
-      repo,
-      reference,
-      tags,
-      contentType: call.headers["content-type"],
-      bytes: await call.body.read(MANIFEST_BYTES_MAX),
-      precondition,
-      actor: call.actor,
-    },
-    call.signal,
-  );
+  const body = await call.body.gather(MANIFEST_BYTES_MAX);
+  const request = { repo, reference, tags, contentType: call.headers["content-type"], precondition, actor: call.actor };
+  const push = async (): Promise<PushedManifest> =>
+    await operations.pushManifest.run({ ...request, bytes: await body.take() }, call.signal);
+  // Once it is parsed, a manifest can't give way any more. So only a few large ones get that far at a time.
+  const isLarge = call.body.receivedBytes > HELD_SMALL_BYTES;
+  const { digest, subject, token } = await (isLarge ? largePushes.run(repo, push) : push());
   return emptyReply(201, {
     Location: manifestLocation(repo, digest),
     "Docker-Content-Digest": digest,

@@ -12,7 +12,7 @@ type Held = { bytes: number; readonly holders: Set<Evict> };
 
 export class MemoryBudget {
   readonly #bytesMax: number;
-  /** In the order in which each got its latest holder. */
+  /** In the order in which each last grew, or got another holder. */
   readonly #held = new Map<object, Held>();
   #bytes = 0;
 
@@ -27,7 +27,7 @@ export class MemoryBudget {
   hold(memory: object, bytes: number, evict: Evict): void {
     if (bytes <= HELD_SMALL_BYTES) return;
     const held = this.#held.get(memory) ?? { bytes: 0, holders: new Set() };
-    if (!held.holders.has(evict)) this.#held.delete(memory);
+    this.#held.delete(memory);
     this.#held.set(memory, held);
     held.holders.add(evict);
     this.#bytes += bytes - held.bytes;

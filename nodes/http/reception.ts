@@ -7,17 +7,10 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 
 import { RegistryError } from "../../shared/errors.ts";
-import {
-  BODY_IDLE_MS_MAX,
-  CRUMBS_BURST,
-  CRUMBS_PER_SECOND,
-  FAST_ANSWERS_HELD_MAX,
-  HELD_BYTES_MAX,
-} from "../../shared/limits.ts";
+import { BODY_IDLE_MS_MAX, FAST_ANSWERS_HELD_MAX, HELD_BYTES_MAX } from "../../shared/limits.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Labels, Telemetry } from "../ports/telemetry.ts";
 import type { Timers } from "../ports/timers.ts";
-import { TokenBucket } from "../protocol/token-bucket.ts";
 import { AccessLog, CLIENT_GONE } from "./access-log.ts";
 import type { Call, HandlerDeps, Listener, Route } from "./call.ts";
 import { clientOf } from "./client-connections.ts";
@@ -26,6 +19,7 @@ import { cutOff } from "./cut-off.ts";
 import { FastPath } from "./fast-path.ts";
 import { answeredElsewhere } from "./forward-read.ts";
 import { problemWithHead } from "./judge-head.ts";
+import { LoopTurn } from "./loop-turn.ts";
 import { MemoryBudget } from "./memory-budget.ts";
 import { Pipelines } from "./pipelines.ts";
 import { emptyReply, type Headers, type Reply, withHeaders } from "./reply.ts";
@@ -85,9 +79,9 @@ export class Reception {
   /** Answers after which a refusal is sent on their connection. */
   readonly #awaited = new WeakSet<ServerResponse>();
   /** Answers of the fast path that the system has not taken in full; each promise resolves when it has. */
-  readonly #held = new Set<Promise<undefined>>();
+  readonly #unsent = new Set<Promise<undefined>>();
   readonly #budget: MemoryBudget;
-  readonly #crumbs: TokenBucket;
+  readonly #turn: LoopTurn;
   readonly #labels: Labels;
   readonly #accessLog: AccessLog;
   readonly #fastPath: FastPath;
@@ -100,7 +94,7 @@ export class Reception {
     this.#deps = deps;
     const { listener, table, desk, clock, telemetry } = deps;
     this.#budget = new MemoryBudget(deps.heldBytesMax ?? HELD_BYTES_MAX);
-    this.#crumbs = new TokenBucket({ perSecond: CRUMBS_PER_SECOND, burst: CRUMBS_BURST }, clock.monotonicMs());
+    this.#turn = new LoopTurn(clock);
     this.#labels = Object.freeze({ listener });
     this.#accessLog = new AccessLog(listener, telemetry);
     const { node, region } = desk.self;
@@ -116,7 +110,7 @@ export class Reception {
       desk,
       clock,
       accessLog: this.#accessLog,
-      isCrowded: () => this.#held.size >= FAST_ANSWERS_HELD_MAX,
+      isCrowded: () => this.#unsent.size >= FAST_ANSWERS_HELD_MAX,
       commonFields: Object.entries(this.#registryHeaders).flat(),
     });
   }
@@ -140,7 +134,7 @@ export class Reception {
 
   /** Resolves when the system has taken all fast-path answers; before that Node takes their connections for idle. */
   async taken(): Promise<void> {
-    await Promise.all(this.#held);
+    await Promise.all(this.#unsent);
   }
 
   /** Resolves when nothing is being answered. */
@@ -174,9 +168,7 @@ export class Reception {
   }
 
   readonly #onCrumb = (socket: Socket): void => {
-    const nowMs = this.#deps.clock.monotonicMs();
-    if (this.#crumbs.readyInMs(1, nowMs) > 0) this.#cutOff(socket, "chunks");
-    else this.#crumbs.spend(1, nowMs);
+    if (!this.#turn.admitCrumb()) this.#cutOff(socket, "chunks");
   };
 
   #cutOff(socket: Socket, reason: "pipeline" | "chunks" | "memory"): void {
@@ -200,7 +192,7 @@ export class Reception {
   #hold(socket: Socket, response: ServerResponse): void {
     const { telemetry, idleMs = BODY_IDLE_MS_MAX } = this.#deps;
     const taken = Promise.withResolvers<undefined>();
-    this.#held.add(taken.promise);
+    this.#unsent.add(taken.promise);
     const giveUp = (): void => {
       telemetry.log("debug", "a client stopped reading");
       socket.destroy();
@@ -210,7 +202,7 @@ export class Reception {
       socket.off("timeout", giveUp);
       // Unless the server has set its own timeout for the connection, which is idle by then.
       if (socket.timeout === idleMs) socket.setTimeout(0);
-      this.#held.delete(taken.promise);
+      this.#unsent.delete(taken.promise);
       taken.resolve(undefined);
     });
     this.#pipelines.add(socket, async () => await taken.promise);
@@ -276,15 +268,8 @@ export class Reception {
 
   #wireOf({ request, response, isContinueExpected }: Arrival, signal: AbortSignal): Wire {
     const { clock, timers, idleMs = BODY_IDLE_MS_MAX } = this.#deps;
-    const body = new RequestBody({
-      request,
-      response,
-      clock,
-      timers,
-      idleMs,
-      isContinueExpected,
-      budget: this.#budget,
-    });
+    const shared = { clock, timers, idleMs, budget: this.#budget, turn: this.#turn };
+    const body = new RequestBody({ request, response, isContinueExpected, ...shared });
     return { method: request.method ?? "", response, body, timers, idleMs, isLast: () => this.#isClosing, signal };
   }
 

@@ -19,6 +19,7 @@ import {
 } from "../../shared/limits.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Timer, Timers } from "../ports/timers.ts";
+import type { LoopTurn } from "./loop-turn.ts";
 import type { MemoryBudget } from "./memory-budget.ts";
 
 /** The client went away in the middle: there is nobody left to answer. */
@@ -35,6 +36,13 @@ export type RequestBodyDeps = {
   readonly idleMs: number;
   readonly isContinueExpected: boolean;
   readonly budget: MemoryBudget;
+  readonly turn: LoopTurn;
+};
+
+/** A body that has arrived, and counts towards the budget until it is taken. */
+export type Gathered = {
+  /** Resolves when there is time to parse it. @throws {RegistryError} `TOOMANYREQUESTS` if it has had to make room. */
+  readonly take: () => Promise<Uint8Array>;
 };
 
 export class RequestBody {
@@ -105,25 +113,40 @@ export class RequestBody {
     }
   }
 
+  /** Returns the whole body. @throws {RegistryError} as `gather` and `Gathered.take` do. */
+  async read(bytesMax: number): Promise<Uint8Array> {
+    return await (await this.gather(bytesMax)).take();
+  }
+
   /**
-   * The whole body.
+   * Receives the whole body. The caller has to take it, but may wait for something first.
    * @throws {RegistryError} `SIZE_INVALID` (413) as soon as it is known to exceed `bytesMax`; `TOOMANYREQUESTS` when it
    * has to make room for others; else as `chunks`.
    */
-  async read(bytesMax: number): Promise<Uint8Array> {
+  async gather(bytesMax: number): Promise<Gathered> {
     if ((this.declaredBytes ?? 0) > bytesMax) throw tooLarge(bytesMax);
-    const { budget } = this.#deps;
-    const evict = (): void => this.#patience?.giveUp(evicted());
-    const whole = new ByteWriter();
+    const { budget, turn } = this.#deps;
+    const held: { whole: ByteWriter | undefined } = { whole: new ByteWriter() };
+    const evict = (): void => {
+      held.whole = undefined;
+      this.#patience?.giveUp(evicted());
+    };
     try {
       for await (const chunk of this.borrowedChunks()) {
-        if (whole.length + chunk.length > bytesMax) throw tooLarge(bytesMax);
-        budget.hold(whole, whole.append(chunk).length, evict);
+        if (this.#receivedBytes > bytesMax) throw tooLarge(bytesMax);
+        if (held.whole !== undefined) budget.hold(held, held.whole.append(chunk).length, evict);
       }
-    } finally {
-      budget.release(whole, evict);
+    } catch (cause) {
+      budget.release(held, evict);
+      throw cause;
     }
-    return whole.finish();
+    const take = async (): Promise<Uint8Array> => {
+      await turn.enter();
+      budget.release(held, evict);
+      if (held.whole === undefined) throw evicted();
+      return held.whole.finish();
+    };
+    return { take };
   }
 
   /** Discards the rest of the body, up to a bound of bytes and time. */
@@ -249,7 +272,7 @@ function tooLarge(bytesMax: number): RegistryError {
 }
 
 function evicted(): RegistryError {
-  const message = "too many large requests are under way, and this one has taken longest";
+  const message = "too many large requests are under way, and this one has waited longest";
   return new RegistryError("TOOMANYREQUESTS", undefined, {
     message,
     retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,

@@ -85,6 +85,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     registryAddress: () => registryAddress,
     renderMetrics: deps.renderMetrics,
     scans: new FairQueue(),
+    largePushes: new FairQueue(),
   };
 
   const ops = await open("ops", deps.listen.ops, desk, deps);

@@ -1,8 +1,7 @@
 import type { Digest } from "../../shared/digest.ts";
-import { REFERRERS_PAGE_BYTES_MAX } from "../../shared/limits.ts";
+import { REFERRERS_PAGE_BYTES_MAX, REFERRERS_SKIPPED_BYTES_MAX } from "../../shared/limits.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
 import type { MetadataReader, Referrer } from "../storage/metadata-reader.ts";
-import type { ListPage } from "./list-page.ts";
 
 export type ListReferrersRequest = {
   readonly repo: RepositoryName;
@@ -12,6 +11,12 @@ export type ListReferrersRequest = {
   readonly after: string | undefined;
   /** At most this many; `undefined` lets the size of the page alone decide. */
   readonly limit: number | undefined;
+};
+
+export type ReferrersPage = {
+  readonly entries: readonly Referrer[];
+  /** The `after` of the next page; `undefined` when this is the last. */
+  readonly continuesAfter: Digest | undefined;
 };
 
 /** Room for the JSON around the descriptors. */
@@ -30,17 +35,22 @@ export class ListReferrers {
   }
 
   /** Neither the repository nor the subject need exist: then the list is empty. */
-  async run({ repo, subject, artifactTypes, after, limit }: ListReferrersRequest): Promise<ListPage<Referrer>> {
+  async run({ repo, subject, artifactTypes, after, limit }: ListReferrersRequest): Promise<ReferrersPage> {
     const entries: Referrer[] = [];
-    if (limit === 0) return { entries, hasMore: false };
+    if (limit === 0) return { entries, continuesAfter: undefined };
     let bytes = ENVELOPE_BYTES;
+    let skippedBytes = 0;
     for await (const referrer of this.#reader.referrers(repo, subject, after)) {
-      if (artifactTypes.length > 0 && !artifactTypes.includes(referrer.artifactType)) continue;
+      if (artifactTypes.length > 0 && !artifactTypes.includes(referrer.artifactType)) {
+        skippedBytes += referrer.descriptor.length;
+        if (skippedBytes > REFERRERS_SKIPPED_BYTES_MAX) return { entries, continuesAfter: referrer.digest };
+        continue;
+      }
       bytes += Buffer.byteLength(referrer.descriptor) + 1;
       const isFull = entries.length === limit || (entries.length > 0 && bytes > REFERRERS_PAGE_BYTES_MAX);
-      if (isFull) return { entries, hasMore: true };
+      if (isFull) return { entries, continuesAfter: entries.at(-1)?.digest };
       entries.push(referrer);
     }
-    return { entries, hasMore: false };
+    return { entries, continuesAfter: undefined };
   }
 }

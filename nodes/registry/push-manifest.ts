@@ -9,7 +9,7 @@ import { type Descriptor, isSupported, type SupportedDescriptor } from "../../sh
 import { algorithmOf, type Digest, digestOf } from "../../shared/digest.ts";
 import { type Refusal, RegistryError } from "../../shared/errors.ts";
 import { hlcOf, wallMsOf } from "../../shared/hlc.ts";
-import { ERRORS_TOLD_MAX, INDEX_CHILDREN_BYTES_MAX, MANIFEST_BYTES_MAX } from "../../shared/limits.ts";
+import { ERRORS_TOLD_MAX, INDEX_CHILDREN_BYTES_MAX } from "../../shared/limits.ts";
 import { type Manifest, parseManifest, readManifest } from "../../shared/manifest.ts";
 import type { Reference, RepositoryName, Tag } from "../../shared/reference.ts";
 import type { ProbeMiss } from "../cluster/probe-miss.ts";
@@ -49,8 +49,6 @@ export type PushManifestDeps = {
 /** Children of one index that are asked for at the same time. */
 const PROBES_AT_ONCE = 8;
 const CHILD_FRESH_MS = 60_000;
-/** Size of the children that one index renews, together: a thousand images or more. Each is parsed in the writer's turn. */
-const RENEWED_BYTES_MAX = MANIFEST_BYTES_MAX;
 
 type Elsewhere = ReadonlyMap<Digest, HeldElsewhere>;
 
@@ -73,7 +71,6 @@ export class PushManifest {
     const digest = digestFor(reference, bytes);
 
     const elsewhere = await this.#askForMissing(repo, manifest, signal);
-    await expectModestChildren(this.#deps.metadata.reader, { repo, manifest });
     const tags = reference.kind === "tag" ? [reference.tag, ...request.tags] : request.tags;
     const push = async (turn: Turn): Promise<void> => {
       await expectPrecondition(turn, request, request.precondition, digest);
@@ -100,6 +97,7 @@ export class PushManifest {
    */
   async #askForMissing(repo: RepositoryName, manifest: Manifest, signal: AbortSignal): Promise<Elsewhere> {
     const { metadata, askPeers, probeMiss } = this.#deps;
+    await expectModestChildren(metadata.reader, { repo, manifest });
     const missing: Digest[] = [];
     for (const { digest } of manifest.blobs) {
       if (!(await metadata.reader.holdsBlob(repo, digest))) missing.push(digest);
@@ -123,6 +121,7 @@ export class PushManifest {
       const probes = wanted.slice(at, at + PROBES_AT_ONCE);
       await Promise.all(probes.map(async (digest) => await probeMiss.manifest(repo, { kind: "digest", digest })));
     }
+    if (wanted.length > 0) await expectModestChildren(metadata.reader, { repo, manifest });
     return elsewhere;
   }
 }
@@ -140,7 +139,9 @@ type Pushed = { readonly repo: RepositoryName; readonly digest: Digest; readonly
 /** Goes by the real sizes, not by those in the index. @throws {RegistryError} `MANIFEST_INVALID` */
 async function expectModestChildren(reader: MetadataReader, { repo, manifest }: Omit<Pushed, "digest">): Promise<void> {
   let bytes = 0;
-  for (const { digest } of manifest.children) bytes += (await reader.manifestLink(repo, digest))?.size ?? 0;
+  for (const { digest } of [...manifest.children, ...manifest.others]) {
+    bytes += (await reader.manifestLink(repo, digest))?.size ?? 0;
+  }
   if (bytes <= INDEX_CHILDREN_BYTES_MAX) return;
   const message = "manifest invalid: the manifests that this index names are too large together";
   throw new RegistryError("MANIFEST_INVALID", { bytes, bytesMax: INDEX_CHILDREN_BYTES_MAX }, { message });
@@ -200,12 +201,9 @@ async function expectChildrenAtHand(
  */
 async function renewChildren(turn: Turn, { repo, digest, manifest }: Pushed): Promise<void> {
   const writtenMs = wallMsOf((await turn.manifestLink(repo, digest))?.version.hlc ?? hlcOf(0n));
-  let bytesLeft = RENEWED_BYTES_MAX;
   for (const child of manifest.children) {
     const link = await turn.manifestLink(repo, child.digest);
     if (link === undefined || writtenMs - wallMsOf(link.version.hlc) < CHILD_FRESH_MS) continue;
-    if (link.size > bytesLeft) continue;
-    bytesLeft -= link.size;
     const bytes = await turn.content(child.digest);
     // Writing it again would bring back the layers that were deleted from it.
     if (await lacksBlob(turn, repo, bytes === undefined ? undefined : readManifest(bytes, link.mediaType))) continue;

@@ -1,12 +1,14 @@
 /** Clients that send little and make the node do much. What is counted here would be gibibytes with thousands of them. */
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
-
+import { LoopTurn } from "../../../nodes/http/loop-turn.ts";
 import {
-  CRUMBS_BURST,
   OPS_CONNECTIONS_PER_CLIENT_MAX,
   PIPELINED_IN_ALL_MAX,
   PIPELINED_REQUESTS_MAX,
+  TURN_CRUMBS_MAX,
+  TURN_MS_MAX,
 } from "../../../shared/limits.ts";
 import { digestOf } from "../../support/oci-fixtures.ts";
 import { RawConnection, requestHead } from "../../support/raw-http.ts";
@@ -83,14 +85,39 @@ describe("pipelined requests", () => {
   });
 });
 
-test("a flood of one-byte chunks is cut off, while chunks as short as a compressor writes them are not", async () => {
+test("a flood of one-byte chunks is cut off, while an upload line by line is not", async () => {
   await using node = await listen();
+  using stack = new DisposableStack();
+  const crowd: RawConnection[] = [];
+  for (let count = 0; count < 32; count += 1) crowd.push(stack.use(await sent(node.port, WELCOME)));
+  for (const connection of crowd) await connection.reply();
 
-  using _ = await sent(node.port, uploadIn(10 * CRUMBS_BURST, "x"));
-  await expect.poll(() => rejected(node, "chunks"), { timeout: 8_000 }).toBe(1);
-  using honest = await sent(node.port, uploadIn(CRUMBS_BURST / 4, "x".repeat(240)));
+  // The node runs in this process, so it finds all of this in one turn.
+  await Promise.allSettled(
+    crowd.map(async (connection) => await connection.write(uploadIn(TURN_CRUMBS_MAX / 16, "x"))),
+  );
+  await expect.poll(() => rejected(node, "chunks"), { timeout: 8_000 }).toBeGreaterThan(0);
+  using honest = await sent(node.port, uploadIn(2 * TURN_CRUMBS_MAX, "x".repeat(40)));
 
   expect((await honest.reply()).status).toBe(201);
+});
+
+test("work that does not fit into a turn of the event loop goes on in the next, in order", async () => {
+  let nowMs = 0;
+  const turn = new LoopTurn({ monotonicMs: () => nowMs });
+  const events: string[] = [];
+  // Like the callbacks of connections that are ready at once.
+  const arrive = async (name: string): Promise<void> => {
+    await nextTurn();
+    await turn.enter();
+    nowMs += 0.6 * TURN_MS_MAX;
+    events.push(name);
+  };
+  setImmediate(() => setImmediate(() => events.push("others")));
+
+  await Promise.all(["a", "b", "c", "d"].map(arrive));
+
+  expect(events).toEqual(["a", "b", "others", "c", "d"]);
 });
 
 test("the ops listener limits the connections of a client too", async () => {

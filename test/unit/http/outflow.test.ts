@@ -6,6 +6,7 @@ import { setTimeout as delay, setImmediate as nextTurn } from "node:timers/promi
 import { TLSSocket } from "node:tls";
 import { describe, expect, test } from "vitest";
 import { readStored } from "../../../nodes/cluster/bypass.ts";
+import { LoopTurn } from "../../../nodes/http/loop-turn.ts";
 import { MemoryBudget } from "../../../nodes/http/memory-budget.ts";
 import { descriptorOf } from "../../../nodes/http/outflow.ts";
 import type { Body } from "../../../nodes/http/reply.ts";
@@ -64,6 +65,7 @@ async function answers(body: Stream): Promise<{ readonly texts: readonly string[
       idleMs: 1_000,
       isContinueExpected: false,
       budget: new MemoryBudget(1024 * 1024),
+      turn: new LoopTurn(clock),
     };
     const { signal } = new AbortController();
     const wire = { ...deps, method: "GET", body: new RequestBody(deps), isLast: () => false, signal };
@@ -123,6 +125,7 @@ test.skipIf(!requirements.linux().available)("bytes in memory reach a slow clien
       idleMs,
       isContinueExpected: false,
       budget: new MemoryBudget(1024 * 1024),
+      turn: new LoopTurn(clock),
     };
     const { signal } = new AbortController();
     const wire = { ...deps, method: "GET", body: new RequestBody(deps), isLast: () => true, signal };

@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/sim-clock.ts";
 import { SimTimers } from "../../../cluster-sim/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
+import { LoopTurn } from "../../../nodes/http/loop-turn.ts";
 import { MemoryBudget } from "../../../nodes/http/memory-budget.ts";
 import { ClientGoneError, RequestBody } from "../../../nodes/http/request-body.ts";
 import { RegistryError } from "../../../shared/errors.ts";
@@ -28,6 +29,7 @@ function clientIn(
     idleMs: IDLE_MS,
     isContinueExpected: false,
     budget,
+    turn: new LoopTurn(new SimClock(world)),
   });
   return {
     request,
@@ -144,7 +146,7 @@ describe("a body", () => {
     expect(told.body.receivedBytes).toBe(0);
   });
 
-  test("that has taken longest gives way when too many large ones are held, unless it is small", async () => {
+  test("that has waited longest gives way when too many large ones are held, unless it is small", async () => {
     const [world, budget, half] = [new World(), new MemoryBudget(1024 * 1024), 512 * 1024];
     const begun = async (bytes: number) => {
       const client = clientIn(world, {}, budget);
@@ -169,6 +171,21 @@ describe("a body", () => {
       Promise.all([small, oldest, older, newest, successor].map(async ({ outcome }) => await outcome)),
     );
     expect(outcomes).toEqual([HELD_SMALL_BYTES, expect.stringContaining("too many large requests"), half, half, half]);
+  });
+
+  test("that is complete gives way too, until it is taken", async () => {
+    const [world, budget] = [new World(), new MemoryBudget(100_000)];
+    const gathered = async () => {
+      const { body, sends, ends } = clientIn(world, {}, budget);
+      sends(60_000);
+      ends();
+      return await body.gather(60_000);
+    };
+
+    const [first, second] = [await gathered(), await gathered()];
+
+    await expect(first.take()).rejects.toMatchObject({ code: "TOOMANYREQUESTS" });
+    expect(await second.take()).toHaveLength(60_000);
   });
 
   test("whose client disconnects in the middle ends in an error that needs no response", async () => {

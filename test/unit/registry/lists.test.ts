@@ -51,9 +51,9 @@ describe("referrers", () => {
     const pages: (readonly Referrer[])[] = [];
     let after: string | undefined;
     do {
-      const { entries, hasMore } = await list.run({ repo: REPO, subject, artifactTypes, after, limit });
+      const { entries, continuesAfter } = await list.run({ repo: REPO, subject, artifactTypes, after, limit });
       pages.push(entries);
-      after = hasMore ? entries.at(-1)?.digest : undefined;
+      after = continuesAfter;
     } while (after !== undefined);
     return pages;
   }
@@ -76,6 +76,10 @@ describe("referrers", () => {
     const pages = await readAll(listOf(3, REFERRERS_PAGE_BYTES_MAX), undefined);
 
     expect(pages.map((page) => page.length)).toEqual([1, 1, 1]);
+  });
+
+  test("of other types end a page when they are very many bytes, so that no request scans for long", async () => {
+    expect(await readAll(listOf(9, REFERRERS_PAGE_BYTES_MAX), undefined, ["no/such"])).toEqual([[], [], []]);
   });
 
   test("are filtered before the page is filled", async () => {
