@@ -130,7 +130,7 @@ async function openStore(root: string, { unreadable, ...deps }: StoreDeps): Prom
     const files = await FileJournal.open(join(root, "journal"), join(root, "blobs", "journal"));
     const today = (): string => new Date().toISOString().slice(0, 10);
     const onDamaged = (): void => unreadable.ring();
-    const place = levelStoreAt(join(root, STORE), today, onDamaged);
+    const place = levelStoreAt(join(root, STORE), today, onDamaged, (logs) => tellTorn(logs, telemetry));
     const startedMs = performance.now();
     const kv = await JournaledKv.open({ files, place, random: systemRandom, onDamaged, ...deps });
     tellFound(files, telemetry);
@@ -146,6 +146,11 @@ async function openStore(root: string, { unreadable, ...deps }: StoreDeps): Prom
       { cause },
     );
   }
+}
+
+function tellTorn(files: readonly string[], telemetry: Telemetry): void {
+  const event = "a log of the metadata store was torn by a crash, or damaged; the journal is used instead";
+  telemetry.log("warn", event, { files });
 }
 
 function tellFound({ found }: FileJournal, telemetry: Telemetry): void {

@@ -31,6 +31,7 @@ import { DamagedRowError } from "../storage/envelope.ts";
 import { changingDisk } from "./disk-failure.ts";
 import { stampAt } from "./file-stamp.ts";
 import { makeFolder, syncFolder } from "./folders.ts";
+import { checkLogs } from "./level-logs.ts";
 import { damagedTables, hasStarted, notedDamaged } from "./level-tables.ts";
 import { codeOf } from "./system-error.ts";
 
@@ -75,14 +76,15 @@ const UNREADABLE: ReadonlySet<string> = new Set(["LEVEL_CORRUPTION", "LEVEL_IO_E
 const WANT_OF_ROOM = /No space left on device|Disk quota exceeded/;
 
 type OnUnreadable = () => void;
+type OnTorn = (logs: readonly string[]) => void;
 const NOBODY: OnUnreadable = () => undefined;
 
 /** Returns the place of the store in the folder `path`. A damaged store is put aside next to it, under a dated name. */
-export function levelStoreAt(path: string, today: () => string, onUnreadable = NOBODY): RowStorePlace {
+export function levelStoreAt(path: string, today: () => string, onUnreadable = NOBODY, onTorn?: OnTorn): RowStorePlace {
   let current: LevelStore | undefined;
   return {
     open: async () => {
-      current = await LevelStore.openIfWhole(path, onUnreadable);
+      current = await LevelStore.openIfWhole(path, onUnreadable, onTorn);
       return current;
     },
     replace: async () => {
@@ -204,7 +206,7 @@ export class LevelStore implements RowStore {
    */
   static async open(place: string, onUnreadable = NOBODY): Promise<LevelStore> {
     if (!(await exists(place))) await create(place);
-    const opened = new LevelStore(await openStore(place, false), onUnreadable);
+    const opened = new LevelStore(await openStore(place, { createIfMissing: false }), onUnreadable);
     // Opening has just replaced LevelDB's list of its files.
     await syncFolder(place);
     // Nobody else can be creating this store any more: any draft beside it is dead, or about to fail.
@@ -213,12 +215,16 @@ export class LevelStore implements RowStore {
   }
 
   /** Returns `undefined` if the store is damaged, as far as a limited check shows. @throws {StoreInUseError} */
-  static async openIfWhole(place: string, onUnreadable = NOBODY): Promise<LevelStore | undefined> {
+  static async openIfWhole(place: string, onUnreadable = NOBODY, onTorn?: OnTorn): Promise<LevelStore | undefined> {
     try {
+      const { torn, isListBehind } = (await exists(place)) ? await checkLogs(place) : { torn: [], isListBehind: false };
+      // To open it would delete the tables that are not listed, and every sign that there were any.
+      if (isListBehind) return await expectUnused(place);
       const noted = await notedDamaged(place);
       const damaged = await damagedTablesAt(place);
       const found = await stampsAt(place, damaged);
       const opened = await LevelStore.open(place, onUnreadable);
+      if (torn.length > 0) onTorn?.(torn);
       // LevelDB removes what an earlier process has left half written, and may give the name to a new table at once.
       const left = await stampsAt(place, damaged);
       const isKept = found.some((stamp, index) => stamp !== undefined && stamp === left[index]);
@@ -350,7 +356,7 @@ async function release(iterator: RowIterator, last: readonly KvEntry[]): Promise
 
 async function create(place: string): Promise<void> {
   const draft = draftOf(place);
-  const store = await openStore(draft, true);
+  const store = await openStore(draft, { createIfMissing: true });
   const key = Buffer.from("a first synced write");
   await store.batch(
     [
@@ -375,16 +381,28 @@ async function create(place: string): Promise<void> {
 /** Opens a store that holds nothing but its lock. If a power cut has left it half made, it is made again. */
 async function openGuard(place: string): Promise<Store> {
   try {
-    return await openStore(place, true);
+    return await openStore(place, { createIfMissing: true });
   } catch (cause) {
     if (!(cause instanceof StoreDamagedError)) throw cause;
     await rm(place, { recursive: true, force: true });
-    return await openStore(place, true);
+    return await openStore(place, { createIfMissing: true });
   }
 }
 
-async function openStore(place: string, createIfMissing: boolean): Promise<Store> {
-  const store: Store = new Level(place, { ...OPTIONS, createIfMissing });
+/** Tries the lock, which LevelDB takes before it refuses a store for being there. @throws {StoreInUseError} */
+async function expectUnused(place: string): Promise<undefined> {
+  try {
+    await openStore(place, { createIfMissing: false, errorIfExists: true });
+  } catch (cause) {
+    if (!(cause instanceof StoreDamagedError)) throw cause;
+  }
+}
+
+async function openStore(
+  place: string,
+  opening: { readonly createIfMissing: boolean; readonly errorIfExists?: true },
+): Promise<Store> {
+  const store: Store = new Level(place, { ...OPTIONS, ...opening });
   try {
     await store.open();
   } catch (error) {

@@ -7,9 +7,8 @@
  *   block · compression (1) · masked CRC-32C of both (4)      any number of times, the index of them last
  *   footer (48): offsets and sizes of the metaindex and of the index, and eight bytes that never change
  *
- * An index names the blocks of its table; a file whose index can't be read is damaged as well. Logs and the list of
- * files need no check: LevelDB compares their checksums, and what it drops from them is in the journal. Source:
- * LevelDB, doc/table_format.md.
+ * An index names the blocks of its table; a file whose index can't be read is damaged as well. `level-logs.ts` checks
+ * the other files. Source: LevelDB, doc/table_format.md.
  */
 import { access, type FileHandle, open, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -174,7 +173,7 @@ function handleOf(numbers: Numbers): Handle {
 }
 
 /** Reads numbers with seven bits in each byte, the lowest first (varints). */
-class Numbers {
+export class Numbers {
   readonly #bytes: Uint8Array;
   #at = 0;
 

@@ -1,5 +1,4 @@
 /** Bytes that rot on the disk of a real node. */
-import { extname } from "node:path";
 import { describe, expect, test } from "vitest";
 
 import { requirements } from "../support/requirements.ts";
@@ -18,6 +17,11 @@ function dishonest(injections: readonly Injection[]): readonly Injection[] {
   return injections.filter(({ outcome }) => outcome === "lied" || outcome === "silent");
 }
 
+/** A log of LevelDB that is cut between two records is a sound log, like one whose end was never synced. */
+function mayLeaveNoTrace({ file, damage }: Injection): boolean {
+  return file.endsWith(".log") && damage.startsWith("cut short");
+}
+
 describe.skipIf(!isPossible)("a node whose disk rots", () => {
   test(`serves no byte of ${BLOBS} damaged blobs, and reports each of them`, async () => {
     const { injections } = await inArena.rot({ seed: SEED, blobInjections: BLOBS });
@@ -34,14 +38,17 @@ describe.skipIf(!isPossible)("a node whose disk rots", () => {
     expect(injected).toBeGreaterThan(BESIDE_PEER / 2);
   });
 
-  test(`has everything it acknowledged after each of ${METADATA} injections into its store and its journal, or reports what is lost`, async () => {
+  test(`has everything it acknowledged after each of ${METADATA} injections into its store and its journal, and reports the damage`, async () => {
     const { injections } = await inArena.rot({ seed: SEED, metadataInjections: METADATA });
 
     expect(dishonest(injections), `seed ${SEED}`).toEqual([]);
     expect(injections).toHaveLength(METADATA);
-    // Damage to the store's own logs may go unnoticed, because their contents are written again from the journal.
-    const checked = injections.filter(({ file }) => file.startsWith("data/journal/") || file.endsWith(".ldb"));
-    expect(checked.filter(({ outcome, isTold }) => outcome !== "served" || !isTold)).toEqual([]);
-    expect(new Set(checked.map(({ file }) => extname(file)))).toEqual(new Set(["", ".ldb"]));
+    // The JSON files hold no data, and in a copied directory blobs/journal is replaced without being read.
+    const stored = injections.filter(({ file }) => file.startsWith("data/journal/") || file.startsWith("data/meta/"));
+    expect(stored.filter(({ outcome }) => outcome !== "served")).toEqual([]);
+    expect(stored.filter((injection) => !injection.isTold && !mayLeaveNoTrace(injection))).toEqual([]);
+    for (const kind of ["journal/", ".ldb", ".log", "MANIFEST", "CURRENT"]) {
+      expect(stored.map(({ file }) => file)).toContainEqual(expect.stringContaining(kind));
+    }
   });
 });
