@@ -31,6 +31,7 @@ import {
   PAGE_ENTRIES_MAX,
 } from "../../shared/limits.ts";
 import { parseManifest } from "../../shared/manifest.ts";
+import { decodeMemberNews, encodeMemberNews } from "../../shared/member-news.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../shared/reference.ts";
 import { formatDuration, formatSize, parseDuration, parseSize } from "../../shared/units.ts";
 import { decodeVersionVector, encodeVersionVector } from "../../shared/version-vector.ts";
@@ -258,6 +259,11 @@ export const FUZZ_TARGETS: readonly FuzzTarget[] = [
   ofBytes("version-vector", (input) => {
     const vector = refusedOr(() => decodeVersionVector(input));
     if (vector !== undefined) expectBytes("a vector", encodeVersionVector(vector), input);
+  }),
+  ofBytes("member-news", (input) => {
+    const news = refusedOr(() => decodeMemberNews(input));
+    // The bytes may differ, because the fields of a later version are skipped.
+    if (news !== undefined) expectSame("news of members", decodeMemberNews(encodeMemberNews(news)), news);
   }),
   ...WIRE_TARGETS,
 ];

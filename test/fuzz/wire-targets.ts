@@ -17,6 +17,14 @@ import {
   reportFromMessage,
   subscriberFrameFromMessage,
 } from "../../nodes/rpc/convert.ts";
+import {
+  compareAnswerFromMessage,
+  comparedFromMessage,
+  membersToldFromMessage,
+  probeAnswerFromMessage,
+  probeForFromMessage,
+  probeFromMessage,
+} from "../../nodes/rpc/convert-members.ts";
 import { GatheredMessages } from "../../nodes/rpc/gathered-messages.ts";
 import { loadProto } from "../../nodes/rpc/load-proto.ts";
 import { isMalformed } from "../../nodes/rpc/status.ts";
@@ -63,6 +71,12 @@ function wire<Message>(
 export const WIRE_TARGETS: readonly FuzzTarget[] = [
   wire("greeting", control.Greet.requestDeserialize, greetingFromMessage),
   wire("report", control.Report.responseDeserialize, reportFromMessage),
+  wire("probe", control.Probe.requestDeserialize, probeFromMessage),
+  wire("probe-answer", control.Probe.responseDeserialize, probeAnswerFromMessage),
+  wire("probe-for", control.ProbeFor.requestDeserialize, probeForFromMessage),
+  wire("members-told", control.TellMembers.requestDeserialize, membersToldFromMessage),
+  wire("compare-request", control.CompareMembers.requestDeserialize, comparedFromMessage),
+  wire("compare-answer", control.CompareMembers.responseDeserialize, compareAnswerFromMessage),
   wire("subscriber-frame", metadata.Replicate.requestDeserialize, subscriberFrameFromMessage),
   wire("publisher-frame", metadata.Replicate.responseDeserialize, publisherFrameFromMessage),
   wire("pull-request", metadata.Pull.requestDeserialize, pullRequestFromMessage),
