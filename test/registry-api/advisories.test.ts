@@ -3,6 +3,9 @@
  * be tested for them. Each title begins with the advisory's identifier. Advisories about accounts, tokens, upstreams,
  * webhooks and the console will follow with those features. Tests for others are beside the code that they concern:
  * search `test/` for the identifier.
+ *
+ * CVE-2026-41888 has no test: there, deleting a tag ignored the setting that turns deletes off, and we have no such
+ * setting. Whoever adds one must test it on every route that deletes, and on deletes that come from peers.
  */
 import { describe, expect } from "vitest";
 import { ROUTES } from "../../nodes/http/routes.ts";
@@ -224,6 +227,37 @@ describe("Harbor", () => {
       "/V2/_catalog",
     ]) {
       expect([path, (await client.get(path)).status >= 400]).toEqual([path, true]);
+    }
+  });
+
+  test("CVE-2024-22278, CVE-2022-31666: no endpoint that changes anything asks only for the right to read", () => {
+    const writes = ROUTES.filter(({ method }) => method !== "GET" && method !== "HEAD");
+
+    const open = writes.filter(({ access }) => !["push", "delete", "manage"].includes(access));
+
+    // These two are questions with a body.
+    expect(open.map(({ path }) => path)).toEqual(["/api/v1/wait", "/api/v1/verify"]);
+  });
+
+  test("CVE-2025-30086: a list cannot be filtered or sorted by a field that the client names", async ({
+    client,
+    repo,
+  }) => {
+    for (const name of [repo, `${repo}/other`]) {
+      for (const tag of ["a", "b"]) await client.pushManifest(name, tag, index([]));
+    }
+
+    for (const list of [
+      "/v2/_catalog",
+      `/v2/${repo}/tags/list`,
+      "/api/v1/repositories",
+      `/api/v1/repositories/${repo}/tags`,
+    ]) {
+      const whole = jsonOf(await client.get(list));
+      for (const query of ["q=actor%3D~x", "actor=x", "author__startswith=x", "sort=-name"]) {
+        const reply = await client.get(`${list}?${query}`);
+        expect([reply.status, jsonOf(reply)], `${list}?${query}`).toEqual([200, whole]);
+      }
     }
   });
 

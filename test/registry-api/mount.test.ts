@@ -102,7 +102,7 @@ describe("a mount that is not possible", () => {
     expect(locationOf(reply)).toMatch(new RegExp(`^/v2/${repo}/blobs/uploads/.`));
   });
 
-  test("gives no access to a blob through a repository that has only been asked for it (reliability 5.1.2)", async ({
+  test("gives no access to a blob through a repository that has only been asked for it (reliability 5.1.2, Harbor 8b8223313)", async ({
     client,
     repo,
   }) => {

@@ -422,7 +422,7 @@ describe("a holder that sends wrong bytes", () => {
     expect(node.holder("us").reads).toEqual([{ offset: 0, sent: CHUNK }]);
   });
 
-  test("never reaches a client with a complete wrong blob, whenever the reader arrives (distribution CVE-2026-85747, Kraken CVE-2026-75625, Dragonfly CVE-2025-59354)", async () => {
+  test("never reaches a client with a complete wrong blob, whenever the reader arrives (Kraken CVE-2026-75625, Dragonfly CVE-2025-59354)", async () => {
     const node = await PullingNode.start({ diskMs: 10 });
     const digest = await node.know(BLOB, ["us"]);
     node.holder("eu").put(BLOB, flipped(BLOB, 0));

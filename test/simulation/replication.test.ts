@@ -532,7 +532,7 @@ describe("a manifest that is too large for its op", () => {
   }
 
   test.each([
-    { what: "sends wrong bytes", change: flipped, isMismatch: true },
+    { what: "sends wrong bytes (CVE-2026-85747)", change: flipped, isMismatch: true },
     { what: "never ends", change: endless, isMismatch: false },
     { what: "breaks off", change: broken, isMismatch: false },
   ])("comes from another holder when its origin $what", async ({ change, isMismatch }) => {

@@ -568,7 +568,7 @@ describe("data that arrives out of order", () => {
     expect((await us.reader.tag(REPO, LATEST))?.digest).toBe(index.digest);
   });
 
-  test("is refused when it does not match its digest, and nothing of it is kept", async () => {
+  test("is refused when it does not match its digest, and nothing of it is kept (distribution CVE-2026-85747)", async () => {
     const eu = await openMetadata(new SimKv(), "eu");
     const us = await openMetadata(new SimKv(), "us");
     const large = imageNamed("large", { annotations: { padding: "x".repeat(40_000) } });

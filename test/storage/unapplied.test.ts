@@ -5,7 +5,7 @@ import type { OpBatch } from "../../nodes/ports/peers.ts";
 import { chainAfter, genesis } from "../../nodes/storage/hash-chain.ts";
 import type { Metadata } from "../../nodes/storage/metadata.ts";
 import { MalformedBytesError } from "../../shared/bytes.ts";
-import { type Change, decodeChange } from "../../shared/change.ts";
+import { type Change, decodeChange, encodeChange } from "../../shared/change.ts";
 import { OP_BATCH_OPS_MAX, UNAPPLIED_MAX } from "../../shared/limits.ts";
 import { parseTag, type Tag } from "../../shared/reference.ts";
 import { VersionVector } from "../../shared/version-vector.ts";
@@ -222,4 +222,18 @@ test("more unapplied ops than a node may keep are refused, and their origin wait
 
   expect(refused).toBeInstanceOf(MalformedBytesError);
   expect(us.held()).toEqual(VersionVector.from([{ origin, upto: UNAPPLIED_MAX, beyond: [] }]));
+});
+
+test("an op that carries another manifest than its digest names is never shown (distribution CVE-2026-85747)", async () => {
+  const eu = await twoImages();
+  const us = await openMetadata(new SimKv(), "us");
+  const batch = await writtenLater(eu, []);
+  const content = imageNamed("eno").bytes;
+  const ops = batch.ops.map((op, index) => (index === 0 ? encodeChange({ ...decodeChange(op), content }) : op));
+
+  await us.commit({ kind: "ops", batch: { ...batch, ops, chain: ops.reduce(chainAfter, genesis(eu.self.origin)) } });
+
+  expect(await us.reader.content(ONE)).toBeUndefined();
+  expect(await tagsOf(us)).toEqual([undefined, TWO]);
+  expect(us.unapplied.size).toBe(1);
 });
