@@ -3,7 +3,7 @@ import { closeSync, openSync } from "node:fs";
 import { truncate } from "node:fs/promises";
 import { createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 
 import { descriptorOf } from "../../nodes/http/outflow.ts";
 import { FileDisk } from "../../nodes/platform/file-disk.ts";
@@ -15,6 +15,7 @@ import { noise } from "../support/oci-fixtures.ts";
 import { RawConnection } from "../support/raw-http.ts";
 import { requirements } from "../support/requirements.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
+import { meridian } from "../support/torture/store-process.ts";
 
 const MIB = 1024 * 1024;
 /** More than the buffers of a connection hold. */
@@ -245,4 +246,20 @@ describe.skipIf(!requirements.linux().available)("a file that is sent by the ope
     expect((await Promise.all(received)).map((bytes) => digestOf(bytes))).toEqual([digestOf(LARGE), digestOf(LARGE)]);
     await blob.close();
   });
+});
+
+test("a node without node:ffi serves a large blob all the same, whole and in part", async () => {
+  const folder = await temporaryFolder();
+  const node = await meridian({ environment: { NODE_OPTIONS: "--no-experimental-ffi" } })(folder.path);
+  onTestFinished(async () => {
+    await node.kill();
+    await folder.remove();
+  });
+  const digest = await node.client.pushBlob("plain", LARGE);
+
+  const whole = await node.client.getBlob("plain", digest);
+  const part = await node.client.getBlob("plain", digest, { Range: "bytes=12345-" });
+
+  expect([whole.status, digestOf(whole.body)]).toEqual([200, digest]);
+  expect([part.status, digestOf(part.body)]).toEqual([206, digestOf(LARGE.subarray(12_345))]);
 });
