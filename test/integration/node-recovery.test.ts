@@ -81,7 +81,22 @@ test("a node that has lost those copies as well recovers from another node the i
   }
 });
 
-test("a node exits on an uncaught exception, logs it, and has lost nothing after a restart", {
+test("a node that has lost those copies and has no peer says so, and no longer has its manifests", {
+  timeout: TIMEOUT_MS,
+}, async () => {
+  const before = await start("eu");
+  await before.client.pushManifest(REPO, "v1", IMAGE, [PARTS.config, ...PARTS.layers]);
+  await before.kill();
+  await lose("eu", ["meta", "journal", "blobs/journal"]);
+
+  const after = await start("eu");
+
+  expect(told(after, "acknowledged changes may be missing")).toBe(true);
+  // Manifests are rows of the store, not files among the blobs.
+  expect((await after.client.getManifest(REPO, IMAGE.digest)).status).toBe(404);
+});
+
+test("a node exits on an uncaught exception, logs its stack, and has lost nothing after a restart", {
   timeout: TIMEOUT_MS,
 }, async () => {
   const before = await start("eu", "", UNCAUGHT.name);
@@ -89,6 +104,7 @@ test("a node exits on an uncaught exception, logs it, and has lost nothing after
   await before.ended();
 
   expect(told(before, UNCAUGHT.fault)).toBe(true);
+  expect(before.log.join("\n")).toMatch(/"stack":"Error: left to nobody.*run-node\.ts:\d+/);
   const after = await start("eu");
   expect((await after.client.getManifest(REPO, "v1")).body).toEqual(IMAGE.bytes);
 });

@@ -9,6 +9,8 @@ import { DataDirectoryError, openDataDirectory } from "../../nodes/platform/data
 import { SILENT } from "../support/metadata-fixture.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 
+const ULIMIT_BLOCK_BYTES = 512;
+
 test("no timer keeps a process alive that has nothing else to do", async () => {
   const child = runScript(`
     import { SystemTimers } from ${moduleOf("system-timers.ts")};
@@ -67,13 +69,39 @@ test("a write whose thread cannot start for lack of file descriptors fails with 
   await once(child, "exit");
 });
 
+test.each([
+  ["a small blob", 10_000, "staging"],
+  ["a large blob", 100_000, "staging"],
+  ["the journal", 10_000, "journal"],
+])("a short write to %s is not taken for a whole one", async (_, bytes, target) => {
+  const folder = await temporaryFolder();
+  // The limit lies within the last write. The system cuts that one short, and refuses only the next.
+  const child = runScript(
+    `
+    import { FileDisk } from ${moduleOf("file-disk.ts")};
+    import { FileJournal } from ${moduleOf("file-journal.ts")};
+    process.chdir(${JSON.stringify(folder.path)});
+    const staging = await (await FileDisk.open(".")).stage("a");
+    const journal = await (await FileJournal.open("journal")).open("a");
+    const written = ${target}.append(Buffer.alloc(${bytes})).then(() => staging.settle());
+    process.send(await written.then(() => "written", (failure) => failure.code), () => process.exit());
+  `,
+    `ulimit -f ${Math.floor(bytes / ULIMIT_BLOCK_BYTES)}`,
+  );
+
+  const [[outcome]] = await Promise.all([once(child, "message"), once(child, "exit")]);
+
+  expect(outcome).toBe("EFBIG");
+  await folder.remove();
+});
+
 function moduleOf(name: string): string {
   return JSON.stringify(fileURLToPath(new URL(`../../nodes/platform/${name}`, import.meta.url)));
 }
 
 /** Runs `script` in a process of its own. The shell that starts it runs `before` first. */
 function runScript(script: string, before = "true"): ChildProcess {
-  const node = [process.execPath, "--input-type=module-typescript", "--eval", script];
+  const node = [process.execPath, "--eval", script];
   return spawn("sh", ["-c", `${before} && exec "$@"`, "sh", ...node], {
     stdio: ["ignore", "inherit", "inherit", "ipc"],
   });

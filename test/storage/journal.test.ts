@@ -151,6 +151,19 @@ describe("damage in the journal", () => {
     expect(await store.contents()).toEqual(pairs(1, 2, 4));
   });
 
+  test("at the end of an earlier segment is not taken for a torn write", async () => {
+    const store = new JournaledStore({ segmentBytes: 300, checkpointBytesMin: 1_000_000 });
+    await store.open();
+    for (let seq = 1; store.filesOf("segment").length < 2; seq += 1) await store.put(pairs(seq));
+    store.end("crash");
+    store.files.damage(SEGMENT, (bytes) => bytes.fill(0xff, bytes.length - 10));
+    store.rows.damage();
+
+    await store.open();
+
+    expect(store.kv.report.lost).toContain(`${SEGMENT} is damaged at byte`);
+  });
+
   test("that took its last record is reported as a loss when the store cannot supply what was there", async () => {
     const store = await storeOf(3);
     store.end("crash");

@@ -94,6 +94,13 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     fault: "the store was written before its name was synced",
   },
   {
+    name: "name a format file whose bytes are not synced",
+    file: "nodes/platform/data-directory.ts",
+    correct: "    await file.sync();\n",
+    wrong: "",
+    fault: "format.json got its name before its bytes were synced",
+  },
+  {
     name: "acknowledge what is in the journal and not synced",
     file: FILE_JOURNAL,
     correct: "    await sync(this.#handle);\n    this.#size += bytes.length;",
