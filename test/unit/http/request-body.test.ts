@@ -184,7 +184,7 @@ describe("a body", () => {
 
     const [first, second] = [await gathered(), await gathered()];
 
-    await expect(first.take()).rejects.toMatchObject({ code: "TOOMANYREQUESTS" });
+    await expect(first.take().then(({ length }) => length)).rejects.toMatchObject({ code: "TOOMANYREQUESTS" });
     expect(await second.take()).toHaveLength(60_000);
   });
 
