@@ -96,9 +96,13 @@ export class SimLine {
   /** Returns a carrier that delivers messages in the order in which they were sent. */
   carrier(): Carry {
     let lastMs = 0;
+    // Each arrival delivers the oldest message: a cut and a stall may release them in another order.
+    const underWay: (() => void)[] = [];
+    const deliverOldest = (): void => underWay.shift()?.();
     return (deliver, bytes = 0) => {
       lastMs = Math.max(lastMs, this.#arrivalMs(bytes));
-      this.#carryUntil(lastMs, deliver);
+      underWay.push(deliver);
+      this.#carryUntil(lastMs, deliverOldest);
     };
   }
 
