@@ -114,6 +114,11 @@ export class PeerDirectory {
     return this.#linked(this.#membership.members());
   }
 
+  /** Returns the peers whose addresses the configuration names. */
+  seeds(): readonly Peer[] {
+    return this.peers().filter(({ address }) => this.#deps.join.includes(address));
+  }
+
   /** Returns each reachable node once: those of the own region first, then the nearest. */
   reachable(): readonly ReachablePeer[] {
     const { region } = this.#self;

@@ -175,9 +175,11 @@ export class Replicate {
       const members = this.#deps.roster.members();
       const others = members.filter(({ isSelf, status }) => !isSelf && isOfCluster(status));
       const ages = others.map(({ origin }) => this.#machine.closedAgoMs(origin, nowMs) ?? Number.POSITIVE_INFINITY);
-      // The first node that is met tells of all the others.
-      const hasMetNobody = members.length <= 1 && this.#deps.directory.peers().length > 0;
-      this.#staleness = { atMs: nowMs, ageMs: hasMetNobody ? Number.POSITIVE_INFINITY : Math.max(...ages) };
+      // The first node that is met tells of all the others, unless it is new itself. Each seed stands for a member.
+      const seeds = this.#deps.directory.seeds();
+      const isAnyUnknown =
+        members.length <= seeds.length && (members.length <= 1 || seeds.some(({ greeting }) => greeting === undefined));
+      this.#staleness = { atMs: nowMs, ageMs: isAnyUnknown ? Number.POSITIVE_INFINITY : Math.max(...ages) };
     }
     return Math.max(0, this.#staleness.ageMs + nowMs - this.#staleness.atMs);
   }

@@ -27,6 +27,8 @@ const ONCE_FAILED = [
   { seed: 220_571, what: "a machine is lost just before it stages a blob" },
   { seed: 221_777, what: "a cut holds up the first frames of a stream" },
   { seed: 301_507, what: "a delete empties a repository while it is being listed" },
+  { seed: 321_246, what: "a cut heals while its line is stalled" },
+  { seed: 330_352, what: "two wiped nodes meet only each other" },
 ] as const;
 
 describe("whole nodes under faults", () => {
