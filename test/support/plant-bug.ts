@@ -14,19 +14,12 @@ import { CHANGES } from "./torture/planted-bugs.ts";
 /** Differs from every exit code of the simulator. */
 const EXIT_DOES_NOT_FIT = 70;
 
-/** The command line reads its sources by itself, which would bypass the hook below. The simulator does not load it. */
-const NO_SHORTCUT: SourceChange = {
-  file: "nodes/cli/import-quickly.ts",
-  correct: "registerHooks({ resolve, load })",
-  wrong: "registerHooks({ resolve })",
-};
-
 const name = process.env["MERIDIAN_BUG"];
 const bug = [...DELIBERATE_BUGS, ...CHANGES].find((one) => one.name === name);
 if (bug === undefined) fail(`there is no deliberate bug called ${name}`);
 
 const changes = Map.groupBy(
-  [bug, ...(bug.also ?? []), NO_SHORTCUT],
+  [bug, ...(bug.also ?? [])],
   ({ file }) => pathToFileURL(path.join(import.meta.dirname, "../..", file)).href,
 );
 const loadedUrls = new Set<string>();
@@ -45,9 +38,7 @@ registerHooks({
 
 process.on("exit", () => {
   if (!isMainThread) return;
-  for (const [url, [change]] of changes) {
-    if (change !== NO_SHORTCUT && !loadedUrls.has(url)) fail(`${change?.file} was never loaded`);
-  }
+  for (const [url, [change]] of changes) if (!loadedUrls.has(url)) fail(`${change?.file} was never loaded`);
 });
 
 function planted(text: string, change: SourceChange): string {
