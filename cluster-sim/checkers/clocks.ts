@@ -23,12 +23,16 @@ export function clocksMisjudged(hosts: readonly NodeHost[]): readonly string[] {
 /** `undefined` when either answer is acceptable: near the limit, or when it depends on whether lost nodes count. */
 function isClockWrong(host: NodeHost, hosts: readonly NodeHost[]): boolean | undefined {
   if (host.clock.wallMs() < CLOCK_EARLIEST_MS) return true;
-  const verdicts = [hosts, hosts.filter(({ isGone }) => !isGone)].map((counted) => {
-    const aheadMs = Math.abs(medianOf(counted.map(({ clock }) => host.clock.aheadMs() - clock.aheadMs())));
+  const all = hosts.map(({ clock }) => clock.aheadMs());
+  const present = hosts.flatMap(({ clock, isGone }) => (isGone ? [] : [clock.aheadMs()]));
+  // The clock of a lost node may have been right when it was last compared, and set afterwards.
+  const remembered = hosts.map(({ clock, isGone }) => (isGone ? 0 : clock.aheadMs()));
+  const verdicts = [all, present, remembered].map((counted) => {
+    const aheadMs = Math.abs(medianOf(counted.map((otherMs) => host.clock.aheadMs() - otherMs)));
     if (counted.length < 3) return false;
     return Math.abs(aheadMs - CLOCK_OFFSET_REFUSED_MS) < UNSURE_MS ? undefined : aheadMs > CLOCK_OFFSET_REFUSED_MS;
   });
-  return verdicts[0] === verdicts[1] ? verdicts[0] : undefined;
+  return new Set(verdicts).size === 1 ? verdicts[0] : undefined;
 }
 
 /** The median; of an even number of values, the one of the middle two that is nearer to 0, as nodes compute it. */

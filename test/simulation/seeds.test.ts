@@ -28,6 +28,7 @@ const ONCE_FAILED = [
   { seed: 221_777, what: "a cut holds up the first frames of a stream" },
   { seed: 301_507, what: "a delete empties a repository while it is being listed" },
   { seed: 321_246, what: "a cut heals while its line is stalled" },
+  { seed: 324_821, what: "the clock of a node is set just before it leaves" },
   { seed: 330_352, what: "two wiped nodes meet only each other" },
 ] as const;
 
