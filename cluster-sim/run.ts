@@ -27,6 +27,7 @@ import { Staleness } from "./checkers/staleness.ts";
 import type { Chronicle } from "./chronicle.ts";
 import { Faults } from "./faults.ts";
 import type { Line } from "./lines.ts";
+import { decided } from "./member-faults.ts";
 import { type HostDeps, type HostImage, NodeHost, ProcessGoneError, type Started } from "./node-host.ts";
 import { Oracle } from "./oracle.ts";
 import { type ProbeCounts, Probes } from "./probes.ts";
@@ -313,6 +314,11 @@ class Run {
     const hosts = [...this.#hosts.values()];
     const isRecalling = ({ node }: NodeHost): boolean =>
       node?.health().checks.some(({ name, isPassing }) => name === "identity" && !isPassing) === true;
+    // The last node has nobody to ask after a restart. Its operator does what its refusal says.
+    const [last, ...others] = hosts.filter(({ isGone }) => !isGone);
+    if (last !== undefined && others.length === 0 && isRecalling(last)) {
+      for (const { name } of hosts.filter(({ isGone }) => isGone)) await decided(last, name, "evict");
+    }
     // A node compares its clock with one peer for each probe. Their order is shuffled, so one may wait for two rounds.
     const waitedMsMax = Math.max(HOLD_MS_MAX, 2 * hosts.length * PROBE_PERIOD_MS);
     for (let waitedMs = 0; waitedMs < waitedMsMax; waitedMs += SLICE_MS) {
