@@ -4,10 +4,12 @@
  * upload take a slot and wake a thread for every byte. Here short chunks are joined. Each still costs time, so a body
  * that consists of them is reported.
  */
-import { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 
 import { ByteWriter } from "../../shared/bytes.ts";
+
+// An `import` would also load the client behind `fetch`, which takes 20 ms of the start.
+const { IncomingMessage } = process.getBuiltinModule("node:http");
 
 /** Fewer bytes than this are not worth waking a reader, unless they are the last. */
 const CHUNK_BYTES_MIN = 128;
