@@ -30,6 +30,7 @@ const ONCE_FAILED = [
   { seed: 321_246, what: "a cut heals while its line is stalled" },
   { seed: 324_821, what: "the clock of a node is set just before it leaves" },
   { seed: 330_352, what: "two wiped nodes meet only each other" },
+  { seed: 343_439, what: "a tag moves to an index whose large child is lost with its only disk" },
   { seed: 350_230, what: "the last node that is left restarts" },
 ] as const;
 
