@@ -78,7 +78,20 @@ describe("the possible staleness of an answer", () => {
     await cluster.stopAll();
   });
 
-  test("is unknown to a node that has reached none of its seeds, or only one that is as new", async () => {
+  test("is unknown to a node that has reached none of its seeds", async () => {
+    const cluster = new ReplicatingCluster({ nodes: 2 });
+    const { view } = await cluster.start(cluster.name(0));
+    await cluster.world.runFor(3_000);
+    const alone = view.stalenessMs();
+    await cluster.start(cluster.name(1));
+    await cluster.world.runFor(3_000);
+
+    expect(alone).toBe(Number.POSITIVE_INFINITY);
+    expect(view.stalenessMs()).toBeLessThan(1_500);
+    await cluster.stopAll();
+  });
+
+  test("stays unknown to a node that has reached only a seed that is as new", async () => {
     const cluster = new ReplicatingCluster({ nodes: 3 });
     const { view } = await cluster.start(cluster.name(0));
     await cluster.world.runFor(3_000);
