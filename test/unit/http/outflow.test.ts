@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { writeSync } from "node:fs";
-import { createServer } from "node:http";
+import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import { connect, Socket } from "node:net";
 import { setTimeout as delay, setImmediate as nextTurn } from "node:timers/promises";
 import { TLSSocket } from "node:tls";
@@ -11,7 +11,7 @@ import { MemoryBudget } from "../../../nodes/http/memory-budget.ts";
 import { descriptorOf } from "../../../nodes/http/outflow.ts";
 import type { Body } from "../../../nodes/http/reply.ts";
 import { RequestBody } from "../../../nodes/http/request-body.ts";
-import { sendReply } from "../../../nodes/http/send-reply.ts";
+import { sendReply, type Wire } from "../../../nodes/http/send-reply.ts";
 import { systemClock } from "../../../nodes/platform/system-clock.ts";
 import { codeOf } from "../../../nodes/platform/system-error.ts";
 import { SystemTimers } from "../../../nodes/platform/system-timers.ts";
@@ -26,6 +26,7 @@ type Stream = Body & { readonly kind: "stream" };
 
 const TEXT = "meridian".repeat(SENT_BY_SYSTEM_BYTES_MIN / 4);
 const CHUNK_BYTES = TEXT.length / 4;
+const IDLE_MS = 1_000;
 
 /** The body of a stored blob, for which the operating system does `sendTo`. */
 function streamed(sendTo: NonNullable<Sendable["sendTo"]>): Stream {
@@ -52,23 +53,26 @@ async function inCapitals({ start, end }: ByteSpan, { socket }: Outlet): Promise
   return true;
 }
 
+function wireOf(request: IncomingMessage, response: ServerResponse): Wire {
+  const deps = {
+    request,
+    response,
+    clock: systemClock,
+    timers: new SystemTimers(),
+    idleMs: IDLE_MS,
+    isContinueExpected: false,
+    budget: new MemoryBudget(1024 * 1024),
+    turn: new LoopTurn(systemClock),
+  };
+  const { signal } = new AbortController();
+  return { ...deps, method: "GET", body: new RequestBody(deps), isLast: () => false, signal };
+}
+
 /** Sends two requests at once. Returns the answers, and how many bytes each is said to have sent. */
 async function answers(body: Stream): Promise<{ readonly texts: readonly string[]; readonly sent: readonly number[] }> {
-  const [clock, timers] = [systemClock, new SystemTimers()];
   const sending: Promise<number>[] = [];
   const server = createServer((request, response) => {
-    const deps = {
-      request,
-      response,
-      clock,
-      timers,
-      idleMs: 1_000,
-      isContinueExpected: false,
-      budget: new MemoryBudget(1024 * 1024),
-      turn: new LoopTurn(clock),
-    };
-    const { signal } = new AbortController();
-    const wire = { ...deps, method: "GET", body: new RequestBody(deps), isLast: () => false, signal };
+    const wire = wireOf(request, response);
     sending.push(sendReply({ status: 200, headers: {}, body }, wire));
   }).listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -113,22 +117,10 @@ describe("a body that the operating system can send", () => {
 });
 
 test.skipIf(!requirements.linux().available)("bytes in memory reach a slow client complete", async () => {
-  const [clock, timers, idleMs] = [systemClock, new SystemTimers(), 1_000];
   const bytes = Buffer.alloc(4 * 1024 * 1024, "x");
   const server = createServer((request, response) => {
     narrow(request.socket, 32 * 1024);
-    const deps = {
-      request,
-      response,
-      clock,
-      timers,
-      idleMs,
-      isContinueExpected: false,
-      budget: new MemoryBudget(1024 * 1024),
-      turn: new LoopTurn(clock),
-    };
-    const { signal } = new AbortController();
-    const wire = { ...deps, method: "GET", body: new RequestBody(deps), isLast: () => true, signal };
+    const wire = { ...wireOf(request, response), isLast: () => true };
     // If the reader is given up, the test notices by what has arrived.
     sendReply({ status: 200, headers: {}, body: { kind: "bytes", bytes } }, wire).catch(() => undefined);
   }).listen(0, "127.0.0.1");
@@ -140,12 +132,12 @@ test.skipIf(!requirements.linux().available)("bytes in memory reach a slow clien
   let received = 0;
   for await (const chunk of reader) {
     received += String(chunk).length;
-    await delay(idleMs / 20);
+    await delay(IDLE_MS / 20);
   }
   server.close();
 
   expect(received).toBeGreaterThan(bytes.length);
-  expect(performance.now() - startedMs).toBeGreaterThan(2 * idleMs);
+  expect(performance.now() - startedMs).toBeGreaterThan(2 * IDLE_MS);
 });
 
 test("an encrypted connection exposes no file descriptor, because writing to it would bypass the encryption", () => {
