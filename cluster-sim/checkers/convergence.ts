@@ -123,12 +123,13 @@ export class Convergence {
       const version = oracle.shown(key);
       const expected = version === undefined ? "nothing" : nameOf(version.dot);
       const found = shown.get(keyNameOf(key)) ?? "nothing";
+      if (found === expected) return [];
       // Until its manifest is complete, a tag shows what it showed before, if anything.
       if (version?.value.kind === "tag" && this.#hasLostPart(key.repo, version.value.digest)) {
         const written = oracle.writesTo(key).map((write) => nameOf(write.version.dot));
         if (["nothing", ...written].includes(found)) return [];
       }
-      return found === expected ? [] : [`${name} shows ${found} for ${keyNameOf(key)}, and should show ${expected}`];
+      return [`${name} shows ${found} for ${keyNameOf(key)}, and should show ${expected}`];
     });
   }
 
