@@ -14,8 +14,7 @@ export class FairQueue {
   /** Tasks of one name run one after the other, in the order of the calls. A task must not wait for another. */
   async run<T>(name: string, task: () => Promise<T>): Promise<T> {
     const index = sha256(Buffer.from(name)).readUInt8() % LANES;
-    const lane = this.#lanes.get(index) ?? new OneAtATime();
-    this.#lanes.set(index, lane);
+    const lane = this.#lanes.getOrInsertComputed(index, () => new OneAtATime());
     return await lane.run(task);
   }
 }

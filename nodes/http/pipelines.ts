@@ -30,8 +30,7 @@ export class Pipelines {
 
   /** Runs `answer`, which must not reject, after those before it, unless the connection has ended by then. */
   add(socket: Socket, answer: () => Promise<void>): void {
-    const line = this.#lines.get(socket) ?? { tail: Promise.resolve(), length: 0 };
-    this.#lines.set(socket, line);
+    const line = this.#lines.getOrInsertComputed(socket, () => ({ tail: Promise.resolve(), length: 0 }));
     const isBehind = line.length > 0;
     const weight = line.length < ORDINARY_LENGTH ? 0 : 1;
     this.#pipelined += weight;
