@@ -11,7 +11,7 @@ import { ByteWriter } from "../../shared/bytes.ts";
 // An `import` would also load the client behind `fetch`, which takes 20 ms of the start.
 const { IncomingMessage } = process.getBuiltinModule("node:http");
 
-/** Fewer bytes than this are not worth waking a reader, unless they are the last. */
+/** Fewer bytes than this wake a reader only when the event loop has read all that has arrived. */
 const CHUNK_BYTES_MIN = 128;
 /** Size up to which chunks are joined that would have to wait anyway. */
 const JOINED_BYTES_MAX = 4 * 1024;
@@ -24,6 +24,7 @@ export class CoalescingRequest extends IncomingMessage {
   #chunksLeft = CHUNKS_FREE;
   /** Bytes behind those that wait in the stream. */
   #joined: ByteWriter | undefined;
+  #waking: NodeJS.Immediate | undefined;
 
   override push(chunk: Uint8Array | null): boolean {
     if (chunk !== null) this.#count(chunk);
@@ -31,6 +32,7 @@ export class CoalescingRequest extends IncomingMessage {
     if (chunk !== null && (this.#joined?.length ?? 0) + chunk.length < bytesMax) {
       this.#joined ??= new ByteWriter();
       this.#joined.append(chunk);
+      this.#waking ??= setImmediate(() => this.#wake());
       return true;
     }
     this.#flush();
@@ -47,6 +49,12 @@ export class CoalescingRequest extends IncomingMessage {
     this.#chunksLeft = Math.min(CHUNKS_FREE, this.#chunksLeft + length / CHUNK_BYTES_MIN);
     if (this.#chunksLeft >= 1) this.#chunksLeft -= 1;
     else this.onCrumb?.(this.socket);
+  }
+
+  /** The client may now wait for an answer. A reader that has bytes left to read will come for these by itself. */
+  #wake(): void {
+    this.#waking = undefined;
+    if (this.readableLength === 0) this.#flush();
   }
 
   #flush(): void {

@@ -1,4 +1,5 @@
 import { Socket } from "node:net";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 
 import { CoalescingRequest } from "../../../nodes/http/coalescing-request.ts";
@@ -23,6 +24,19 @@ describe("a body that comes byte by byte", () => {
     const readable = Array.from({ length: 128 }, () => request.push(Uint8Array.of(0)) && request.readableLength);
 
     expect(readable.slice(-2)).toEqual([0, 128]);
+  });
+
+  test("reaches a reader that waits, even if nothing follows", async () => {
+    const request = new CoalescingRequest(new Socket());
+    const parts = request[Symbol.asyncIterator]();
+
+    for (const word of ["one", "two"]) {
+      const waiting = parts.next();
+      await nextTurn();
+      for (const letter of word) request.push(Buffer.from(letter));
+
+      expect(await waiting).toEqual({ done: false, value: Buffer.from(word) });
+    }
   });
 
   test("ends after its last byte", async () => {
