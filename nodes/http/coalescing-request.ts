@@ -24,7 +24,7 @@ export class CoalescingRequest extends IncomingMessage {
   #chunksLeft = CHUNKS_FREE;
   /** Bytes behind those that wait in the stream. */
   #joined: ByteWriter | undefined;
-  #waking: NodeJS.Immediate | undefined;
+  #isWakeDue = false;
 
   override push(chunk: Uint8Array | null): boolean {
     if (chunk !== null) this.#count(chunk);
@@ -32,7 +32,8 @@ export class CoalescingRequest extends IncomingMessage {
     if (chunk !== null && (this.#joined?.length ?? 0) + chunk.length < bytesMax) {
       this.#joined ??= new ByteWriter();
       this.#joined.append(chunk);
-      this.#waking ??= setImmediate(() => this.#wake());
+      if (!this.#isWakeDue) setImmediate(() => this.#wake());
+      this.#isWakeDue = true;
       return true;
     }
     this.#flush();
@@ -53,7 +54,7 @@ export class CoalescingRequest extends IncomingMessage {
 
   /** The client may now wait for an answer. A reader that has bytes left to read will come for these by itself. */
   #wake(): void {
-    this.#waking = undefined;
+    this.#isWakeDue = false;
     if (this.readableLength === 0) this.#flush();
   }
 
