@@ -62,12 +62,15 @@ export function plainStore(): HostStore {
 export function journaledStore(prng: Prng, pause: Pause): HostStore {
   const files = new SimJournalFiles({ pause, prng: prng.branch("files") });
   const place = new SimRowStore({ prng: prng.branch("rows") });
+  /** The rows as they were when the power failed. They are in the journal, but not in the store until it is opened. */
+  let journaled: SimKv | undefined;
   return {
     open: async ({ random, telemetry, onRecovered }) => {
       if (prng.chance(DAMAGED_SHARE)) place.damage();
       const sizes = { segmentBytes: SEGMENT_BYTES, checkpointBytesMin: CHECKPOINT_BYTES_MIN };
       const reserve = plentyOfRoom();
       const kv = await JournaledKv.open({ files: files.connect(), place, random, telemetry, reserve, ...sizes });
+      journaled = undefined;
       onRecovered(kv.report);
       return kv;
     },
@@ -77,12 +80,14 @@ export function journaledStore(prng: Prng, pause: Pause): HostStore {
         place.crash();
         return;
       }
+      journaled ??= SimKv.from(place.image());
       files.cutPower();
       place.cutPower();
     },
-    peek: (key) => place.peek(key),
+    peek: (key) => (journaled ?? place).peek(key),
     image: () => ({ rows: place.image(), journal: files.image() }),
     restore: (image) => {
+      journaled = undefined;
       place.restore(image.rows);
       files.restore(image.journal);
     },

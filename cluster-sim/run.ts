@@ -10,7 +10,7 @@
  * Sources: FoundationDB's simulator; TigerBeetle's VOPR, for swarms and the two phases.
  */
 import process from "node:process";
-import { PROBE_PERIOD_MS } from "../nodes/protocol/suspicion.ts";
+import { HEALTH_MAX, PROBE_PERIOD_MS } from "../nodes/protocol/suspicion.ts";
 import type { Digest } from "../shared/digest.ts";
 import type { NodeId } from "../shared/identity.ts";
 import { AuditSilence } from "./checkers/audit-silence.ts";
@@ -49,8 +49,8 @@ const LOOK_EVERY_MS = 1_600;
 const LOOK_MS_MAX = 10_000;
 /** A run ends this soon after something was found. */
 const SLICE_MS = 500;
-/** How long to wait for healed nodes of a small cluster to accept writes again. */
-const HOLD_MS_MAX = 30_000;
+/** Periods that a node loses after a cut: it doubts itself, probes more rarely, and recovers by one step for each probe. */
+const DOUBT_PERIODS_MAX = (HEALTH_MAX * (HEALTH_MAX + 1)) / 2;
 /** Requests and checks that have not ended after this time hang. */
 const END_MS_MAX = 300_000;
 
@@ -320,7 +320,7 @@ class Run {
       for (const { name } of hosts.filter(({ isGone }) => isGone)) await decided(last, name, "evict");
     }
     // A node compares its clock with one peer for each probe. Their order is shuffled, so one may wait for two rounds.
-    const waitedMsMax = Math.max(HOLD_MS_MAX, 2 * hosts.length * PROBE_PERIOD_MS);
+    const waitedMsMax = (2 * hosts.length + DOUBT_PERIODS_MAX) * PROBE_PERIOD_MS;
     for (let waitedMs = 0; waitedMs < waitedMsMax; waitedMs += SLICE_MS) {
       if (!hosts.some(isRecalling) && clocksMisjudged(hosts).length === 0) return;
       await this.#world.delay(SLICE_MS);

@@ -43,7 +43,7 @@ export const CONFIRMATIONS = SUSPICION_PERIODS - 2;
 const TRANSMISSIONS = 4;
 /** Number of members beyond which each node compares more rarely. */
 const COMPARE_MEMBERS = 32;
-const HEALTH_MAX = 8;
+export const HEALTH_MAX = 8;
 
 /** Returns the timeout of a direct probe for a usual round trip; the longest while that is unknown. */
 export function probeTimeoutMs(smoothedRoundTripMs: number | undefined): number {
