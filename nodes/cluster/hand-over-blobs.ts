@@ -1,20 +1,17 @@
 /**
  * Finds nodes that keep what a leaving node holds: blobs that manifests name, and manifests too large to travel in
  * their op. For each, a node that stays must promise to keep it; one that lacks it is asked to fetch it. That another
- * node merely *has* it is not enough, because two nodes may leave at once and each rely on the other. So a node that is
- * leaving itself never promises (`keep-blobs.ts`).
- *
- * A node that promises to keep a blob has its name and its size, but has perhaps not hashed it since its last start.
- * Waiting until all is hashed was rejected: a terabyte takes an hour or more, in which the leaving node takes no
- * writes. So a copy that has rotted unseen may be the one that stays. The scrubber finds such copies while there are
- * others to mend them from. To be sure, let the other nodes finish a round (`meridian status`) before the node leaves.
+ * node merely *has* it is not enough: its copy may have rotted, and two nodes may leave at once and each rely on the
+ * other. So a node hashes what it promises, and never promises while it is leaving itself (`keep-blobs.ts`).
  *
  * The bytes are not pushed. The nodes that will keep them pull them, like all bytes, so a hand-over that is not
  * finished in time goes on by itself, and the next attempt to leave finds less to do.
  */
 import type { Digest } from "../../shared/digest.ts";
+import type { NodeId } from "../../shared/identity.ts";
 import { DIGESTS_ASKED_MAX, KEPT_WAITING_MAX, MANIFEST_INLINE_BYTES_MAX } from "../../shared/limits.ts";
 import { PeerError } from "../../shared/peer-error.ts";
+import type { Clock } from "../ports/clock.ts";
 import type { PeerLink } from "../ports/peers.ts";
 import type { Timers } from "../ports/timers.ts";
 import type { MetadataReader } from "../storage/metadata-reader.ts";
@@ -22,16 +19,18 @@ import { within } from "./deadline.ts";
 import type { PeerDirectory, ReachablePeer } from "./peer-directory.ts";
 
 const ASK_TIMEOUT_MS = 2_000;
-/** Number of rounds after which a node that was asked to fetch is given up for the next: its disk may be full. */
-const KEEPER_ROUNDS = 80;
+/** Time after which a node that has promised nothing is passed over: its disk may be full. */
+const KEEPER_PATIENCE_MS = 20_000;
 
 export type HandOverBlobsDeps = {
   readonly reader: Pick<MetadataReader, "blobs" | "repositoryOfBlob" | "largeManifests">;
   readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly clock: Clock;
   readonly timers: Timers;
 };
 
 type Held = { readonly digest: Digest; readonly size: number };
+type Call = (link: PeerLink, limit: AbortSignal) => Promise<readonly Held[]>;
 
 export class HandOverBlobs {
   readonly #deps: HandOverBlobsDeps;
@@ -39,7 +38,8 @@ export class HandOverBlobs {
   readonly #batches: AsyncGenerator<readonly Held[], void>;
   /** Sizes in bytes of what was looked at and no node that stays has promised to keep. */
   readonly #left = new Map<Digest, number>();
-  #rounds = -1;
+  /** The monotonic time from which each node is passed over, unless it promises something before. */
+  readonly #deadlines = new Map<NodeId, number>();
   #isAllSeen = false;
 
   constructor(deps: HandOverBlobsDeps) {
@@ -51,7 +51,7 @@ export class HandOverBlobs {
     return this.#isAllSeen && this.#left.size === 0;
   }
 
-  /** What only this node is known to hold. */
+  /** What no other node has promised to keep yet. */
   get left(): { readonly blobs: number; readonly bytes: number } {
     return { blobs: this.#left.size, bytes: [...this.#left.values()].reduce((sum, size) => sum + size, 0) };
   }
@@ -61,7 +61,6 @@ export class HandOverBlobs {
    * aborts.
    */
   async advance(signal: AbortSignal): Promise<void> {
-    this.#rounds += 1;
     const left = [...this.#left].map(([digest, size]) => ({ digest, size }));
     for (let at = 0; at < left.length && !signal.aborted; at += DIGESTS_ASKED_MAX) {
       await this.#ask(left.slice(at, at + DIGESTS_ASKED_MAX), signal);
@@ -82,54 +81,51 @@ export class HandOverBlobs {
   }
 
   async #ask(batch: readonly Held[], signal: AbortSignal): Promise<void> {
-    const members = this.#deps.directory.reachable();
-    if (members.length === 0) return;
-    const holders = await this.#holdersAmong(members, batch, signal);
-    const shift = Math.floor(this.#rounds / KEEPER_ROUNDS);
-    const keepers = Map.groupBy(batch, ({ digest }, index) => {
-      // Nodes that have the blob come first; when none of them promises to keep it, a new one is asked.
-      const having = holders.get(digest) ?? [];
-      return having[this.#rounds % (having.length + 1)] ?? members[(index + shift) % members.length];
+    const members = this.#candidates();
+    const digests = batch.map(({ digest }) => digest);
+    const have: Call = (link, limit) => link.have(undefined, digests, limit);
+    const held = await Promise.all(members.map(async (member) => await this.#answered(member, have, signal)));
+    const keepers = Map.groupBy(digests, (digest) => {
+      const holders = members.filter((_, index) => held[index]?.has(digest) === true);
+      return keeperAmong(holders.length > 0 ? holders : members, digest);
     });
     const asking = [...keepers].map(async ([keeper, wanted]) => {
       if (keeper === undefined) return;
-      const digests = wanted.map(({ digest }) => digest);
-      for (const digest of await this.#answered(keeper, (link, limit) => link.keep(digests, limit), signal)) {
-        this.#left.delete(digest);
-      }
+      const { node } = keeper.greeting;
+      const promised = await this.#answered(keeper, (link, limit) => link.keep(wanted, limit), signal);
+      for (const digest of promised) this.#left.delete(digest);
+      if (promised.size > 0) this.#deadlines.delete(node);
+      else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + KEEPER_PATIENCE_MS);
     });
     await Promise.all(asking);
   }
 
-  /** Returns which of `members` have each blob. */
-  async #holdersAmong(
-    members: readonly ReachablePeer[],
-    batch: readonly Held[],
-    signal: AbortSignal,
-  ): Promise<ReadonlyMap<Digest, readonly ReachablePeer[]>> {
-    const holders = new Map<Digest, readonly ReachablePeer[]>();
-    const digests = batch.map(({ digest }) => digest);
-    const asking = members.map(async (member) => {
-      const found = await this.#answered(member, (link, limit) => link.have(undefined, digests, limit), signal);
-      for (const digest of found) holders.set(digest, [...(holders.get(digest) ?? []), member]);
-    });
-    await Promise.all(asking);
-    return holders;
+  /** Returns the nodes to ask, by name. When all have been passed over, all get another chance. */
+  #candidates(): readonly ReachablePeer[] {
+    const { directory, clock } = this.#deps;
+    const members = directory.reachable();
+    const isCandidate = ({ greeting }: ReachablePeer): boolean =>
+      clock.monotonicMs() < (this.#deadlines.get(greeting.node) ?? Number.POSITIVE_INFINITY);
+    if (!members.some(isCandidate)) this.#deadlines.clear();
+    return members.filter(isCandidate).toSorted((left, right) => (left.greeting.node < right.greeting.node ? -1 : 1));
   }
 
-  async #answered(
-    { link }: ReachablePeer,
-    call: (link: PeerLink, limit: AbortSignal) => Promise<readonly Pick<Held, "digest">[]>,
-    signal: AbortSignal,
-  ): Promise<readonly Digest[]> {
+  /** Returns nothing when the call fails. A node that refuses it is passed over at once. */
+  async #answered({ link, greeting }: ReachablePeer, call: Call, signal: AbortSignal): Promise<ReadonlySet<Digest>> {
     try {
-      const asked = async (limit: AbortSignal): ReturnType<typeof call> => await call(link, limit);
-      return (await within(this.#deps.timers, ASK_TIMEOUT_MS, asked, signal)).map(({ digest }) => digest);
+      const found = await within(this.#deps.timers, ASK_TIMEOUT_MS, async (limit) => await call(link, limit), signal);
+      return new Set(found.map(({ digest }) => digest));
     } catch (cause) {
       if (!(cause instanceof PeerError)) throw cause;
-      return [];
+      if (cause.kind === "refused") this.#deadlines.set(greeting.node, Number.NEGATIVE_INFINITY);
+      return new Set();
     }
   }
+}
+
+/** Spreads the work evenly, and asks the same node in every round, so that no blob is hashed or fetched by two. */
+function keeperAmong(members: readonly ReachablePeer[], digest: Digest): ReachablePeer | undefined {
+  return members[Number.parseInt(digest.slice(-4), 16) % members.length];
 }
 
 /** Yields what is durable here and named by a manifest: nobody can miss the rest. */

@@ -1,31 +1,43 @@
+/**
+ * Promises a leaving node to keep its blobs. The copy here may soon be the last, so it is hashed first: rot can still be
+ * mended while the other node is there. What is missing is fetched, if a manifest here names it. Both happen in the
+ * background, a few blobs at a time. The leaving node is told neither how they ended nor that the queue was full: it
+ * asks again.
+ */
 import PQueue from "p-queue";
 
 import type { Digest } from "../../shared/digest.ts";
+import { RegistryError } from "../../shared/errors.ts";
 import { InvariantError } from "../../shared/invariant.ts";
 import { KEPT_AT_ONCE, KEPT_WAITING_MAX } from "../../shared/limits.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
+import type { Timer, Timers } from "../ports/timers.ts";
+import type { Blobs } from "../storage/blobs.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import { bringBlob } from "./bring-blob.ts";
 import type { FetchBlob } from "./fetch-blob.ts";
 import { Tasks } from "./tasks.ts";
 
+/** Time without a question after which hashes are forgotten. Until then they serve the next attempt to leave. */
+const HASHES_KEPT_MS = 60 * 60 * 1000;
+
 export type KeepBlobsDeps = {
   readonly metadata: Pick<Metadata, "reader" | "fenceReason" | "holds">;
+  readonly blobs: Pick<Blobs, "scrub" | "stamp">;
   readonly fetchBlob: Pick<FetchBlob, "open">;
+  readonly timers: Timers;
   readonly telemetry: Pick<Telemetry, "log">;
 };
 
-/**
- * Fetches blobs that another node asks this one to keep, because it leaves and nobody else has them. Only what a
- * manifest here names is fetched, a few at a time. The node that leaves is told neither how a fetch ended nor that the
- * queue was full: it asks again.
- */
 export class KeepBlobs {
   readonly #deps: KeepBlobsDeps;
   readonly #queue = new PQueue({ concurrency: KEPT_AT_ONCE });
   readonly #wanted = new Set<Digest>();
+  /** Stamps of the blobs that were found sound. Bounded only by the store: with less, a large hand-over would never end. */
+  readonly #hashed = new Map<Digest, string | undefined>();
   readonly #tasks = new Tasks();
   readonly #stopping = new AbortController();
+  #forgetting: Timer | undefined;
 
   constructor(deps: KeepBlobsDeps) {
     this.#deps = deps;
@@ -37,32 +49,63 @@ export class KeepBlobs {
     return metadata.fenceReason() === undefined && metadata.holds.reason("leaving") === undefined;
   }
 
-  /** Begins to fetch `digests`, as far as there is room in the queue. */
-  begin(digests: readonly Digest[]): void {
-    if (!this.isStaying() || this.#stopping.signal.aborted) return;
-    for (const digest of digests) {
-      if (this.#wanted.size >= KEPT_WAITING_MAX) return;
-      if (this.#wanted.has(digest)) continue;
-      this.#wanted.add(digest);
-      this.#tasks.begin(async () => await this.#queue.add(async () => await this.#bring(digest)));
+  /**
+   * Returns those of `digests` that are durable and sound here, and begins to make the others so.
+   * @throws {RegistryError} `UNAVAILABLE` unless this node stays: two that leave at once must not rely on each other.
+   */
+  async promise(digests: readonly Digest[]): Promise<readonly Digest[]> {
+    const sound = new Set<Digest>();
+    for (const digest of digests) if (await this.#isSound(digest)) sound.add(digest);
+    if (!this.isStaying() || this.#stopping.signal.aborted) {
+      throw new RegistryError("UNAVAILABLE", undefined, { message: "this node cannot promise to keep blobs" });
     }
+
+    for (const digest of digests) if (!sound.has(digest)) this.#want(digest);
+    this.#forgetting?.cancel();
+    this.#forgetting = this.#deps.timers.after(HASHES_KEPT_MS, () => this.#hashed.clear());
+    return [...sound];
   }
 
   async stop(): Promise<void> {
     this.#stopping.abort(new Error("the node is shutting down"));
+    this.#forgetting?.cancel();
     await this.#tasks.ended();
   }
 
-  async #bring(digest: Digest): Promise<void> {
+  async #isSound(digest: Digest): Promise<boolean> {
+    const { metadata, blobs } = this.#deps;
+    const isBlob = (await metadata.reader.blobSize(digest)) !== undefined;
+    // A manifest is a row, and rows are checked whenever they are read.
+    if (!isBlob) return (await metadata.reader.content(digest)) !== undefined;
+    return this.#hashed.has(digest) && this.#hashed.get(digest) === (await blobs.stamp(digest));
+  }
+
+  #want(digest: Digest): void {
+    if (this.#wanted.size >= KEPT_WAITING_MAX || this.#wanted.has(digest)) return;
+    this.#wanted.add(digest);
+    this.#tasks.begin(async () => await this.#queue.add(async () => await this.#secure(digest)));
+  }
+
+  async #secure(digest: Digest): Promise<void> {
     const { metadata, fetchBlob, telemetry } = this.#deps;
     const { signal } = this.#stopping;
     try {
-      if (!signal.aborted) await bringBlob({ reader: metadata.reader, fetchBlob }, digest, signal);
+      if (signal.aborted || (await this.#hash(digest, signal))) return;
+      if (await bringBlob({ reader: metadata.reader, fetchBlob }, digest, signal)) await this.#hash(digest, signal);
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
-      telemetry.log("info", "could not fetch a blob that this node is to keep", { digest, problem: String(cause) });
+      telemetry.log("info", "could not secure a blob that this node is to keep", { digest, problem: String(cause) });
     } finally {
       this.#wanted.delete(digest);
     }
+  }
+
+  /** Reports whether the blob is here and sound, and remembers it if so. */
+  async #hash(digest: Digest, signal: AbortSignal): Promise<boolean> {
+    const { blobs } = this.#deps;
+    const stamp = await blobs.stamp(digest);
+    const check = await blobs.scrub(digest, async () => await Promise.resolve(signal.throwIfAborted()));
+    if (check === "sound") this.#hashed.set(digest, stamp);
+    return check === "sound";
   }
 }

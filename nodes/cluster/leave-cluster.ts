@@ -93,7 +93,7 @@ export class LeaveCluster {
   async #handOver(owed: VersionVector, endMs: number, signal: AbortSignal): Promise<void> {
     const { metadata, clock, timers } = this.#deps;
     const directory = { reachable: () => this.#staying() };
-    const handOver = new HandOverBlobs({ reader: metadata.reader, directory, timers });
+    const handOver = new HandOverBlobs({ reader: metadata.reader, directory, clock, timers });
     try {
       for (let why = await this.#whyNot(owed, handOver, signal); why !== undefined; ) {
         // When the caller has gone away, its signal ended the questions, so the answers say nothing about the others.
@@ -123,7 +123,7 @@ export class LeaveCluster {
     await handOver.advance(signal);
     if (handOver.isOver) return undefined;
     const { blobs, bytes } = handOver.left;
-    return `not yet on any other node: ${blobs} ${blobs === 1 ? "blob" : "blobs"}, ${formatSize(bytes)}`;
+    return `not yet verified on any other node: ${blobs} ${blobs === 1 ? "blob" : "blobs"}, ${formatSize(bytes)}`;
   }
 
   /**

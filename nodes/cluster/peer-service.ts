@@ -22,7 +22,7 @@ export type PeerServiceDeps = {
   readonly directory: PeerDirectory;
   readonly roster: Roster;
   readonly replicate: Replicate;
-  readonly keepBlobs: Pick<KeepBlobs, "begin" | "isStaying">;
+  readonly keepBlobs: Pick<KeepBlobs, "promise" | "isStaying">;
   readonly audit: Pick<AuditState, "answer" | "answerLane">;
   readonly clusterView: Pick<ClusterView, "report" | "describeImage">;
 };
@@ -70,7 +70,8 @@ function callsFor(deps: PeerServiceDeps, caller: Greeting): PeerCalls {
     auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),
     // While leaving, this node serves blobs but confirms none for a repository: others would name what is soon gone.
     have: async (repo, digests) => await held(metadata, keepBlobs.isStaying() ? repo : undefined, digests),
-    keep: async (digests) => await kept(deps, digests),
+    keep: async (digests) =>
+      await held(metadata, undefined, await keepBlobs.promise(digests.slice(0, DIGESTS_ASKED_MAX))),
     readBlob: (digest, offset, signal) => readBlob(deps, digest, offset, signal),
   };
 }
@@ -91,21 +92,6 @@ async function held(
     found.push({ digest, size, isLinked });
   }
   return found;
-}
-
-/**
- * Returns which of `digests` this node will keep, and begins to fetch the others. A node that is leaving itself returns
- * none: two that leave at once must not rely on each other.
- */
-async function kept(
-  { metadata, keepBlobs }: Pick<PeerServiceDeps, "metadata" | "keepBlobs">,
-  digests: readonly Digest[],
-): Promise<readonly BlobFound[]> {
-  if (!keepBlobs.isStaying()) return [];
-  const found = await held(metadata, undefined, digests);
-  const here = new Set(found.map(({ digest }) => digest));
-  keepBlobs.begin(digests.slice(0, DIGESTS_ASKED_MAX).filter((digest) => !here.has(digest)));
-  return keepBlobs.isStaying() ? found : [];
 }
 
 /**

@@ -245,9 +245,9 @@ export type PeerCalls = {
     signal: AbortSignal,
   ) => Promise<readonly BlobFound[]>;
   /**
-   * Asks the callee to keep these blobs, because the caller is leaving the cluster. The callee begins to fetch those
-   * that it lacks and that its manifests name. Returns the blobs that are already durable there; a later call shows how
-   * far it has come.
+   * Asks the callee to keep these blobs, because the caller is leaving the cluster. The callee begins to hash those
+   * that it has, and to fetch those that it lacks and that its manifests name. Returns the blobs that it has found
+   * sound; a later call shows how far it has come. Refused with `UNAVAILABLE` by a node that is leaving or fenced.
    */
   readonly keep: (digests: readonly Digest[], signal: AbortSignal) => Promise<readonly BlobFound[]>;
   /**

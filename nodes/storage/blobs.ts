@@ -263,6 +263,11 @@ export class Blobs {
     return await this.#deps.metadata.reader.blobSize(digest);
   }
 
+  /** Returns a value that changes whenever the blob's file is written or replaced; `undefined` when it has no file. */
+  async stamp(digest: Digest): Promise<string | undefined> {
+    return await this.#deps.disk.stamp(digest);
+  }
+
   /**
    * Opens a staging for about `bytes` incoming bytes, which do not outlive this process. The caller commits or discards
    * it.

@@ -191,7 +191,7 @@ describe("a member that leaves", () => {
     const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 2).run(5_000, NEVER)));
     expect(refusal).toMatchObject({
       code: "UNAVAILABLE",
-      message: expect.stringMatching(/^not yet on any other node: 1 blob, \S+; this node stays/),
+      message: expect.stringMatching(/^not yet verified on any other node: 1 blob, \S+; this node stays/),
     });
     expect(statusSeen(cluster, 0, 2)).toBe("alive");
 
@@ -205,11 +205,37 @@ describe("a member that leaves", () => {
     const cluster = await ReplicatingCluster.start({ nodes: 3 });
     const digest = await pushWhole(cluster, 2, "api");
     await pushWhole(cluster, 1, "api");
-    const leaving = [1, 2].map(async (index) => await leaveOf(cluster, index).run(60_000, NEVER));
+    const leaving = [1, 2].map(async (index) => await leaveOf(cluster, index).run(5_000, NEVER));
     await cluster.world.run(Promise.all(leaving));
 
     for (const index of [1, 2]) await cluster.stop(cluster.name(index));
     expect(await holdersOf(cluster, digest)).toEqual(["n1"]);
+    await cluster.stopAll();
+  });
+
+  test.each(["before", "after"])("does not count on a copy that has rotted %s it was first promised", async (when) => {
+    const cluster = await ReplicatingCluster.start({ nodes: 2 });
+    const digest = await pushWhole(cluster, 0, "api");
+    await pushWhole(cluster, 1, "api");
+    if (when === "after") await cluster.world.run(cluster.node(0).service(cluster.node(1).self).keep([digest], NEVER));
+    await cluster.world.runFor(1_000);
+    cluster.disk(cluster.name(0)).rot(() => true);
+
+    await cluster.world.run(leaveOf(cluster, 1).run(60_000, NEVER));
+
+    await cluster.stop(cluster.name(1));
+    expect(await cluster.world.run(cluster.node(0).blobs.open(digest))).toBeDefined();
+    await cluster.stopAll();
+  });
+
+  test.each([0, 1])("turns to another node when node %i can't fetch", async (stuck) => {
+    const cluster = await ReplicatingCluster.start({ nodes: 3 });
+    cluster.network.cutOneWay(cluster.name(2), cluster.name(stuck), ["blobs"]);
+    const digest = await pushWhole(cluster, 2, "api");
+
+    await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
+
+    expect(await holdersOf(cluster, digest)).toEqual([cluster.name(1 - stuck), "n3"]);
     await cluster.stopAll();
   });
 

@@ -30,8 +30,11 @@ const ONCE_FAILED = [
   { seed: 321_246, what: "a cut heals while its line is stalled" },
   { seed: 324_821, what: "the clock of a node is set just before it leaves" },
   { seed: 330_352, what: "two wiped nodes meet only each other" },
+  { seed: 331_444, what: "a node leaves whose blobs have rotted on the only other that has them" },
   { seed: 343_439, what: "a tag moves to an index whose large child is lost with its only disk" },
   { seed: 350_230, what: "the last node that is left restarts" },
+  { seed: 352_106, what: "a node with a wrong clock was deaf, and so probes rarely" },
+  { seed: 354_411, what: "a node leaves while the other copy of a blob is in the journal of one without power" },
 ] as const;
 
 describe("whole nodes under faults", () => {

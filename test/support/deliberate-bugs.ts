@@ -476,8 +476,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     breaks: "I14 durability",
     file: "nodes/cluster/hand-over-blobs.ts",
     correct: "return this.#isAllSeen && this.#left.size === 0;",
-    wrong: "return this.#rounds >= 0;",
-    also: [{ file: "nodes/cluster/keep-blobs.ts", correct: "this.#wanted.add(digest);", wrong: "continue;" }],
+    wrong: "return true;",
+    also: [{ file: "nodes/cluster/keep-blobs.ts", correct: "this.#wanted.add(digest);", wrong: "return;" }],
     scenario: "story-47",
   },
   {
