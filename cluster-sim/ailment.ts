@@ -32,7 +32,7 @@ export const WELL: Ailment = {
 /** Returns the error with which an operation on the disk fails, if it does. */
 export function diskError(operation: DiskOperation, ill: Ailment | undefined, prng: Prng): Error | undefined {
   if (ill === undefined) return undefined;
-  const isReading = operation === "read" || operation === "open";
+  const isReading = operation === "read" || operation === "open" || operation === "free bytes";
   if (isReading) return prng.chance(ill.blobReadErrors) ? new Error("EIO: a blob cannot be read") : undefined;
   if (ill.isReadOnly && operation !== "resume") return new DurabilityError("EROFS: the file system is read-only");
   const isGrowing = operation === "append" || operation === "stage";

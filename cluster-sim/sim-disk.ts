@@ -27,7 +27,7 @@ export type SimDiskOptions = {
 };
 
 const STAGING_NAME = /^[a-z0-9-]{1,64}$/;
-const READING: ReadonlySet<DiskOperation> = new Set(["open", "read", "digest"]);
+const READING: ReadonlySet<DiskOperation> = new Set(["open", "free bytes", "read", "digest"]);
 const TERABYTE = 2 ** 40;
 const AT_ONCE: Pause = async () => await Promise.resolve();
 
@@ -128,7 +128,8 @@ export class SimDisk implements Disk {
     await this.#platter.call("remove", () => this.#blobs.delete(digest));
   };
 
-  readonly freeBytes = async (): Promise<number> => await this.#platter.call("open", () => this.reserve.freeBytes());
+  readonly freeBytes = async (): Promise<number> =>
+    await this.#platter.call("free bytes", () => this.reserve.freeBytes());
 
   /** The disk for the process that runs now. Its code may run on after its death, but then changes nothing here. */
   ofProcess(): Disk {
@@ -212,6 +213,13 @@ export class SimDisk implements Disk {
   /** Replaces the bytes of `digest`, as a failing disk or a careless operator would. */
   damage(digest: Digest, bytes: Uint8Array): void {
     this.#blobs.set(digest, new SimFile(bytes));
+  }
+
+  /** Like `damage`, but below the file system: the stamp stays the same. */
+  damageSilently(digest: Digest, bytes: Uint8Array): void {
+    const [before, after] = [this.#blobs.get(digest), new SimFile(bytes)];
+    if (before !== undefined) this.#stamps.set(after, this.#stampOf(before));
+    this.#blobs.set(digest, after);
   }
 
   #platterOf(life: number): Platter {

@@ -15,6 +15,7 @@ export type DiskOperation =
   | "read"
   | "commit"
   | "open"
+  | "free bytes"
   | "remove";
 
 /** The disk as one process sees it. */

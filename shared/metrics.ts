@@ -241,7 +241,7 @@ export const METRICS = {
   },
   meridian_blobs_lost: {
     type: "gauge",
-    help: "Blobs that were found missing or corrupt here, and are being fetched from other nodes.",
+    help: "Blobs that were found missing, corrupt or unreadable here, and are being fetched from other nodes.",
     labels: [],
   },
   meridian_blobs_mended_total: {

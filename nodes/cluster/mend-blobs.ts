@@ -22,7 +22,7 @@ export type MendBlobsDeps = {
 };
 
 /**
- * Fetches again the blobs that were found missing or rotten here, one after the other, from any node that holds them.
+ * Fetches again the blobs that were found missing, rotten or unreadable here, one by one, from any node that holds them.
  * The queue is durable, in the metadata. A blob leaves it when its bytes are here again, verified, or when no
  * repository has it any more; until then its rotten bytes stay in quarantine. Blobs on the disk that the metadata does
  * not name are adopted first.

@@ -9,13 +9,16 @@
  * its name goes into a durable queue of blobs to fetch again, and from then on the node says that it does not have it.
  * This and commits of the same digest take turns, so a fresh copy is never put aside.
  *
+ * A blob that the disk can't read is fetched again too, but keeps its name and its file: the error may pass, and the copy
+ * may be the last. Nor does it fence the node, which could then not store the new copy.
+ *
  * Files without a name are hashed and get their name again. Mostly a crash has left them, but after a loss of the
  * metadata they may be the last copies of all images.
  */
 import { algorithmOf, type Digest, hasDigest } from "../../shared/digest.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../shared/disk-errors.ts";
 import { RegistryError } from "../../shared/errors.ts";
-import { invariant } from "../../shared/invariant.ts";
+import { InvariantError, invariant } from "../../shared/invariant.ts";
 import {
   BLOB_INLINE_BYTES_MAX,
   BLOB_INLINE_COPIES,
@@ -37,6 +40,7 @@ import { newFetchName } from "./staging-names.ts";
 import type { Turn } from "./turn.ts";
 import { UploadRoom } from "./upload-room.ts";
 import { type BlobCheck, VerifiedBlobs } from "./verified-blobs.ts";
+import { watchReads } from "./watch-reads.ts";
 
 export type BlobsDeps = {
   readonly disk: Disk;
@@ -72,6 +76,8 @@ export class Blobs {
   readonly #verified: VerifiedBlobs;
   readonly #turns = new Map<Digest, OneAtATime>();
   readonly #lost = new Set<Digest>();
+  /** Those of the lost blobs that could only not be read. They are in no durable queue. */
+  readonly #unreadable = new Set<Digest>();
   readonly #unnamed = new Set<Digest>();
   readonly #inlineBytesMax: number;
   #onLost: () => void = () => undefined;
@@ -136,6 +142,12 @@ export class Blobs {
    * from the cache: a stalled reader keeps its blob in memory after the cache has dropped it.
    */
   async open(digest: Digest): Promise<StoredBlob | undefined> {
+    const blob = await this.#openSound(digest);
+    if (blob !== undefined && this.#unreadable.has(digest)) this.#strikeLost(digest);
+    return blob;
+  }
+
+  async #openSound(digest: Digest): Promise<StoredBlob | undefined> {
     if (this.#unnamed.has(digest)) await this.adopt(digest);
     const named = await this.#deps.metadata.reader.blob(digest);
     if (named === undefined) return undefined;
@@ -144,6 +156,7 @@ export class Blobs {
     if (known !== undefined) return inMemory(known);
     if (isInline) return await this.#openRow(digest, size);
     const blob = await this.#openOnDisk(digest);
+    if (blob === "unreadable") return undefined;
     if (blob?.size !== size) {
       await blob?.close();
       return await this.#lose(digest, fileOf(blob), { size, found: blob?.size ?? "nothing" });
@@ -167,6 +180,7 @@ export class Blobs {
       return (await this.#soundRow(digest, size)) === undefined ? "rotten" : "sound";
     }
     const blob = await this.#openOnDisk(digest);
+    if (blob === "unreadable") return blob;
     try {
       if (blob?.size === size) return await this.#checked(digest, blob, pace);
     } finally {
@@ -182,6 +196,7 @@ export class Blobs {
     await this.#inTurn(digest, async () => {
       if (!this.#unnamed.has(digest) || metadata.fenceReason() !== undefined) return;
       const blob = await this.#openOnDisk(digest);
+      if (blob === "unreadable") return;
       const check = blob === undefined ? "gone" : await this.#verified.check(digest, blob);
       await blob?.close();
       try {
@@ -198,7 +213,7 @@ export class Blobs {
         throw this.refusalOf(cause);
       }
       this.#unnamed.delete(digest);
-      if (check === "sound" && this.#lost.delete(digest)) this.#showLost();
+      if (check === "sound") this.#strikeLost(digest);
       if (check === "rotten" || check === "unreadable") {
         telemetry.log("warn", "an unlisted blob on disk does not match its digest", { digest, found: check });
       }
@@ -216,8 +231,7 @@ export class Blobs {
         return true;
       });
       if (!isForgotten) return;
-      this.#lost.delete(digest);
-      this.#showLost();
+      this.#strikeLost(digest);
       try {
         await disk.release(digest);
       } catch (cause) {
@@ -250,12 +264,25 @@ export class Blobs {
     }
   }
 
-  async #openOnDisk(digest: Digest): Promise<StoredBlob | undefined> {
+  async #openOnDisk(digest: Digest): Promise<StoredBlob | "unreadable" | undefined> {
     try {
-      return await this.#deps.disk.open(digest);
+      const blob = await this.#deps.disk.open(digest);
+      return blob === undefined ? undefined : watchReads(blob, (cause) => this.#noteUnreadable(digest, cause));
     } catch (cause) {
-      throw this.refusalOf(cause);
+      if (cause instanceof TooManyFilesError || cause instanceof InvariantError) throw this.refusalOf(cause);
+      this.#noteUnreadable(digest, cause);
+      return "unreadable";
     }
+  }
+
+  #noteUnreadable(digest: Digest, cause: unknown): void {
+    const { telemetry } = this.#deps;
+    telemetry.count("meridian_storage_errors_total", { operation: "open-blob" });
+    this.#verified.distrust(digest);
+    if (this.#lost.has(digest)) return;
+    telemetry.log("error", "a blob on disk cannot be read", { digest, problem: String(cause) });
+    this.#unreadable.add(digest);
+    this.#addLost(digest);
   }
 
   /** Returns the size in bytes, if the blob is durable here. */
@@ -321,8 +348,7 @@ export class Blobs {
       if (few !== undefined) this.#memory.keepHashed(digest, few);
       await this.#letGo(staging);
       if (!wasLost) return;
-      this.#lost.delete(digest);
-      this.#showLost();
+      this.#strikeLost(digest);
       await this.#deps.disk.release(digest);
       this.#deps.telemetry.log("info", "a lost blob was recovered", { digest });
     });
@@ -371,27 +397,26 @@ export class Blobs {
   async #checked(digest: Digest, blob: StoredBlob, pace?: (bytes: number) => Promise<void>): Promise<BlobCheck> {
     const check = await this.#verified.check(digest, blob, pace);
     if (check === "rotten") await this.#lose(digest, fileOf(blob), { size: blob.size, found: "other bytes" });
-    if (check === "unreadable") this.#tellNotAsStored(digest, { size: blob.size, found: "unreadable bytes" });
     return check;
   }
 
   /** Loads `blob` into the cache, and returns what to read it from. Closes it unless that is `blob` itself. */
   async #load(digest: Digest, blob: StoredBlob): Promise<StoredBlob | undefined> {
-    let opened: StoredBlob | undefined;
-    try {
-      const bytes = await this.#memory.load(digest, blob);
-      if (bytes !== undefined) opened = blob.size <= SMALL_BLOB_BYTES_MAX ? inMemory(bytes) : blob;
-    } finally {
-      if (opened !== blob) await blob.close();
-    }
-    if (opened !== undefined) return opened;
+    const bytes = await this.#memory.load(digest, blob).catch(() => "unreadable" as const);
+    if (bytes instanceof Uint8Array && blob.size > SMALL_BLOB_BYTES_MAX) return blob;
+    await blob.close();
+    if (bytes === "unreadable") return undefined;
+    if (bytes !== undefined) return inMemory(bytes);
     return await this.#lose(digest, fileOf(blob), { size: blob.size, found: "other bytes" });
   }
 
   /** Marks the blob as lost, unless what was found at `place` has been replaced since. */
   async #lose(digest: Digest, place: Place, fields: NotAsStored): Promise<undefined> {
-    const { disk, metadata } = this.#deps;
-    this.#tellNotAsStored(digest, fields);
+    const { disk, metadata, telemetry } = this.#deps;
+    telemetry.count("meridian_storage_errors_total", { operation: "open-blob" });
+    telemetry.log("error", "a blob on disk is corrupt", { digest, ...fields });
+    // First, because the rest needs a disk that takes writes.
+    this.#verified.distrust(digest);
     if (metadata.fenceReason() !== undefined) return;
     await this.#inTurn(digest, async () => {
       if (!(await this.#isStillWrong(digest, place))) return;
@@ -401,10 +426,8 @@ export class Blobs {
       } catch (cause) {
         throw this.refusalOf(cause);
       }
-      this.#memory.forget(digest);
-      this.#lost.add(digest);
-      this.#showLost();
-      this.#onLost();
+      this.#unreadable.delete(digest);
+      this.#addLost(digest);
     });
   }
 
@@ -416,6 +439,18 @@ export class Blobs {
     if (place.kind === "file") return (await disk.stamp(digest)) === place.stamp;
     const bytes = await this.#readRow(digest);
     return bytes === undefined || !hasDigest(bytes, digest);
+  }
+
+  #addLost(digest: Digest): void {
+    this.#memory.forget(digest);
+    this.#lost.add(digest);
+    this.#showLost();
+    this.#onLost();
+  }
+
+  #strikeLost(digest: Digest): void {
+    this.#unreadable.delete(digest);
+    if (this.#lost.delete(digest)) this.#showLost();
   }
 
   #showLost(): void {
@@ -431,12 +466,6 @@ export class Blobs {
     } finally {
       if (turns.pending === 0) this.#turns.delete(digest);
     }
-  }
-
-  #tellNotAsStored(digest: Digest, fields: NotAsStored): void {
-    const { telemetry } = this.#deps;
-    telemetry.count("meridian_storage_errors_total", { operation: "open-blob" });
-    telemetry.log("error", "a blob on disk is corrupt", { digest, ...fields });
   }
 
   async #makeDurable(staging: IncomingBytes, digest: Digest): Promise<void> {

@@ -38,6 +38,11 @@ export class VerifiedBlobs {
     this.#verified.set(digest, { stamp, atMs: this.#clock.monotonicMs() }, 1);
   }
 
+  /** Makes the next reader wait for a hash. */
+  distrust(digest: Digest): void {
+    this.#verified.delete(digest);
+  }
+
   isTrusted(digest: Digest, stamp: string): boolean {
     const verified = this.#verified.get(digest);
     return verified?.stamp === stamp && this.#clock.monotonicMs() - verified.atMs < BLOB_VERIFIED_MS_MAX;

@@ -2,6 +2,7 @@
 import { describe, expect, test } from "vitest";
 
 import { SimClock } from "../../cluster-sim/sim-clock.ts";
+import type { DiskOperation } from "../../cluster-sim/sim-staging.ts";
 import { MendBlobs } from "../../nodes/cluster/mend-blobs.ts";
 import { Blobs } from "../../nodes/storage/blobs.ts";
 import type { Digest } from "../../shared/digest.ts";
@@ -123,4 +124,64 @@ test("files that a lost store has left behind get their names back without askin
 
   expect([blobs.unnamed.size, await node.world.run(blobs.size(digest))]).toEqual([0, BLOB.length]);
   await node.world.run(mending.stop());
+});
+
+/** A node that has stored `bytes`, and whose disk fails `failing` from then on, until it is given another file. */
+async function ailingNode(bytes: Buffer, failing: DiskOperation) {
+  const sector = { isBad: false };
+  const fault = (operation: DiskOperation): Error | undefined => {
+    if (operation === "stage") sector.isBad = false;
+    return sector.isBad && operation === failing ? new Error("EIO") : undefined;
+  };
+  const node = await PullingNode.start({ disk: { fault } });
+  const digest = await node.know(bytes, ["eu"]);
+  const staging = await node.world.run(node.blobs.stage());
+  await node.world.run(staging.append(bytes));
+  await node.world.run(node.blobs.commit(staging, digest));
+  sector.isBad = true;
+  return { node, digest, sector };
+}
+
+describe("a blob that the disk can't read", () => {
+  test("fails one client at most, although it has just been verified", async () => {
+    const { node, digest } = await ailingNode(BLOB, "read");
+
+    await expect(node.pull(digest)).rejects.toThrow("EIO");
+
+    expect((await node.pull(digest)).equals(BLOB)).toBe(true);
+  });
+
+  test.for(["open", "read"] as const)("fails no client if it is small (%s fails)", async (failing) => {
+    const { node, digest } = await ailingNode(bytesOf(1_000), failing);
+
+    expect((await node.pull(digest)).equals(bytesOf(1_000))).toBe(true);
+  });
+
+  test.for(["open", "read"] as const)("is replaced in the background when the scrubber's %s fails", async (failing) => {
+    const { node, digest, sector } = await ailingNode(BLOB, failing);
+    const mending = mender(node);
+    await node.world.runFor(1_000);
+
+    const check = await node.world.run(node.blobs.scrub(digest, async () => await Promise.resolve()));
+    await node.world.runFor(5_000);
+
+    expect([check, sector.isBad, node.telemetry.valueOf("meridian_blobs_lost")]).toEqual(["unreadable", false, 0]);
+    await node.world.run(mending.stop());
+  });
+
+  test("stays where it is while no other node has it, and is served again when the error has passed", async () => {
+    const { node, digest, sector } = await ailingNode(BLOB, "read");
+    node.holder("eu").drop(digest);
+    const mending = mender(node);
+    await expect(node.pull(digest)).rejects.toThrow("EIO");
+    await node.world.runFor(MEND_RETRY_MS_MAX);
+    expect(node.telemetry.valueOf("meridian_blobs_lost")).toBe(1);
+
+    sector.isBad = false;
+    await node.world.runFor(2 * MEND_RETRY_MS_MAX);
+
+    expect(node.telemetry.valueOf("meridian_blobs_lost")).toBe(0);
+    expect((await node.pull(digest)).equals(BLOB)).toBe(true);
+    await node.world.run(mending.stop());
+  });
 });

@@ -85,6 +85,16 @@ describe("a large blob on the disk", () => {
     expect(reads()).toBe(CHUNKS);
   });
 
+  test("that the scrubber finds rotten is no longer served, even by a fenced node, which can't quarantine it", async () => {
+    const { node } = await holder();
+    node.disk.damageSilently(DIGEST, rotten());
+    node.metadata.fence(new DurabilityError("EIO"));
+
+    await node.blobs.scrub(DIGEST, async () => await Promise.resolve());
+
+    expect(await isOpened(node)).toBe(false);
+  });
+
   test("is hashed again after 30 days", async () => {
     const { node, reads } = await holder();
 
