@@ -31,7 +31,7 @@ export function blobAtHand(read: PlainRead, { operations }: HandlerDeps): Reply 
   const repo = parseRepositoryName(placeholder(read, "name"));
   const digest = parseDigest(placeholder(read, "digest"));
   if (judgeRead(read.headers, digest) !== "proceed") return undefined;
-  const bytes = operations.pullBlob.atHand(repo, digest);
+  const bytes = operations.pullBlob.atHand(repo, digest, read.bytesMax);
   if (bytes === undefined) return undefined;
   return { status: 200, headers: { ...headersOf(digest, "local"), ...CONTENT }, body: { kind: "bytes", bytes } };
 }

@@ -49,7 +49,10 @@ export const METHODS = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"] as cons
 export type Method = (typeof METHODS)[number];
 
 /** The part of a request that an immediate answer may depend on: no query, no body, no range, nothing to wait for. */
-export type PlainRead = Pick<Call, "placeholders" | "headers">;
+export type PlainRead = Pick<Call, "placeholders" | "headers"> & {
+  /** A longer body is not sent at once. */
+  readonly bytesMax: number;
+};
 
 export type Route = {
   readonly method: Method;

@@ -59,12 +59,12 @@ export class FastPath {
     // A response without a socket waits for the one before it on the connection.
     const { socket } = response;
     if (socket === null) return "not";
-    const found = this.#find(request, rawTarget);
+    // Written at once, because it is in memory anyhow; `Reception` waits for a reader that takes less.
+    const bytesMax = this.#deps.isCrowded() ? HELD_SMALL_BYTES : MEDIUM_BLOB_BYTES_MAX;
+    const found = this.#find(request, rawTarget, bytesMax);
     if (found === undefined) return "not";
     const { reply, route, placeholders } = found;
     const bytes = bodyOf(reply);
-    // Written at once, because it is in memory anyhow; `Reception` waits for a reader that takes less.
-    const bytesMax = this.#deps.isCrowded() ? HELD_SMALL_BYTES : MEDIUM_BLOB_BYTES_MAX;
     if (bytes === undefined || bytes.length > bytesMax) return "not";
 
     const isHead = request.method === "HEAD";
@@ -85,7 +85,7 @@ export class FastPath {
     return isTaken(socket) ? "in-full" : "in-part";
   }
 
-  #find(request: IncomingMessage, rawTarget: string): Found | undefined {
+  #find(request: IncomingMessage, rawTarget: string, bytesMax: number): Found | undefined {
     const { method = "", headers } = request;
     if ((method !== "GET" && method !== "HEAD") || !rawTarget.startsWith("/v2/") || rawTarget.includes("?")) {
       return undefined;
@@ -96,7 +96,7 @@ export class FastPath {
       const found = this.#deps.table.find(method, parseTarget(rawTarget));
       if (found.kind !== "found") return undefined;
       const { route, placeholders } = found;
-      const reply = route.atHand?.({ placeholders, headers }, this.#deps.desk);
+      const reply = route.atHand?.({ placeholders, headers, bytesMax }, this.#deps.desk);
       return reply === undefined ? undefined : { route, placeholders, reply };
     } catch {
       // A refusal: the slow path arrives at the same one and sends it.

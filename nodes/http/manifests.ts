@@ -54,7 +54,7 @@ export function manifestAtHand(read: PlainRead, { operations }: HandlerDeps): Re
 
 function replyWith(
   { digest, mediaType, bytes, token }: PulledManifest,
-  { headers }: PlainRead,
+  { headers }: Pick<Call, "headers">,
   view: Pick<HandlerDeps["operations"]["clusterView"], "stalenessMs">,
 ): Reply {
   // What a digest names never changes, so it cannot be old.

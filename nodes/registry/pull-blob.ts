@@ -33,10 +33,10 @@ export class PullBlob {
     this.#deps = deps;
   }
 
-  /** Returns the bytes of a blob if it takes no waiting to know that the repository has it and to read it. */
-  atHand(repo: RepositoryName, digest: Digest): Uint8Array | undefined {
+  /** Returns a blob of up to `bytesMax` if it takes no waiting to know that the repository has it and to read it. */
+  atHand(repo: RepositoryName, digest: Digest, bytesMax: number): Uint8Array | undefined {
     const size = this.#deps.held.peek(repo, digest);
-    if (size === undefined) return undefined;
+    if (size === undefined || size > bytesMax) return undefined;
     const bytes = this.#deps.blobs.atHand(digest);
     if (bytes?.length !== size) return undefined;
     this.#deps.telemetry.count("meridian_blob_source_total", FROM_HERE);

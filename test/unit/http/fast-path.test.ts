@@ -283,6 +283,7 @@ test.skipIf(!requirements.linux().available)(
     }
 
     expect(opened).toBe(3);
+    expect(node.telemetry.read("meridian_blob_source_total", { source: "local" })).toBe(2 + FAST_ANSWERS_HELD_MAX + 3);
   },
 );
 

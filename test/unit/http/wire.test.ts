@@ -184,6 +184,7 @@ describe("a response", () => {
 
     await expect(connection.reply()).rejects.toThrow("the connection ended");
     expect(node.telemetry.told.filter(({ level }) => level === "error").map(({ event }) => event)).toEqual([
+      "a blob on disk cannot be read",
       "a response broke off",
     ]);
   });
