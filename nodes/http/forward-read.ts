@@ -16,6 +16,7 @@ import type { Telemetry } from "../ports/telemetry.ts";
 import type { VersionRequest } from "../registry/await-version.ts";
 import type { ReadPlace } from "../registry/nodes-ahead.ts";
 import { type Call, type HandlerDeps, headerOf, type Route } from "./call.ts";
+import type { MemoryBudget } from "./memory-budget.ts";
 import { MAX_STALENESS, MIN_VERSION } from "./meridian-headers.ts";
 import { answerOf, bytesIn, headersIn, isForwarded, passOn } from "./pass-on.ts";
 import { bytesReply, type Reply } from "./reply.ts";
@@ -51,6 +52,7 @@ export async function answeredElsewhere(
   call: Call,
   { path }: Pick<Route, "path">,
   { desk, telemetry }: { readonly desk: HandlerDeps; readonly telemetry: Pick<Telemetry, "count"> },
+  budget: MemoryBudget,
 ): Promise<Reply | undefined> {
   const isRead = call.method === "GET" || call.method === "HEAD";
   if (!isRead) return undefined;
@@ -60,7 +62,7 @@ export async function answeredElsewhere(
   } catch (cause) {
     const isLate = cause instanceof RegistryError && cause.code === "UNAVAILABLE";
     if (!isLate || isForwarded(call) || path.includes("/blobs/")) throw cause;
-    const reply = await firstAnswer(call, desk);
+    const reply = await firstAnswer(call, desk, budget);
     telemetry.count("meridian_reads_forwarded_total", { result: reply === undefined ? "unavailable" : "answered" });
     if (reply === undefined) throw cause;
     return reply;
@@ -87,17 +89,26 @@ function whatIsRead({ placeholders }: Call, path: string): Omit<VersionRequest, 
   return { tag: isTag(reference) ? { repo, tag: reference } : undefined };
 }
 
-async function firstAnswer(call: Call, { operations, self }: HandlerDeps): Promise<Reply | undefined> {
+async function firstAnswer(
+  call: Call,
+  { operations, self }: HandlerDeps,
+  budget: MemoryBudget,
+): Promise<Reply | undefined> {
   for (const place of operations.nodesAhead.run(headerOf(call, MIN_VERSION))) {
     // It may be gone, or as far behind: then the next is asked.
-    const reply = await askedOf(place, call, self.node).catch(() => undefined);
+    const reply = await askedOf(place, call, self.node, budget).catch(() => undefined);
     call.signal.throwIfAborted();
     if (reply !== undefined && reply.status !== CANNOT_TELL) return reply;
   }
   return undefined;
 }
 
-async function askedOf({ registry, region }: ReadPlace, call: Call, self: string): Promise<Reply> {
+async function askedOf(
+  { registry, region }: ReadPlace,
+  call: Call,
+  self: string,
+  budget: MemoryBudget,
+): Promise<Reply> {
   const onward = passOn(call, { registry, headerNames: REQUEST_HEADERS, self, silenceMsMax: READ_FORWARD_MS_MAX });
   const answered = answerOf(onward);
   onward.end();
@@ -108,5 +119,5 @@ async function askedOf({ registry, region }: ReadPlace, call: Call, self: string
     const length = Number(answer.headers["content-length"] ?? 0);
     return { status: answer.statusCode ?? CANNOT_TELL, headers, body: { kind: "described", length } };
   }
-  return bytesReply(answer.statusCode ?? CANNOT_TELL, headers, await bytesIn(answer, FORWARDED_READ_BYTES_MAX));
+  return bytesReply(answer.statusCode ?? CANNOT_TELL, headers, await bytesIn(answer, FORWARDED_READ_BYTES_MAX, budget));
 }

@@ -8,6 +8,7 @@
 import type { ClientRequest, IncomingMessage } from "node:http";
 
 import type { Call } from "./call.ts";
+import type { MemoryBudget } from "./memory-budget.ts";
 import type { Headers } from "./reply.ts";
 
 /** Names the node that forwarded a request. The receiver answers or refuses it, and never forwards it again. */
@@ -67,15 +68,21 @@ export function headersIn({ headers }: IncomingMessage, names: readonly string[]
   );
 }
 
-/** Reads the whole body. Rejects when it is longer than `bytesMax`. */
-export async function bytesIn(answer: IncomingMessage, bytesMax: number): Promise<Uint8Array> {
+/** Reads the whole body. Rejects when it is longer than `bytesMax`, or has to make room in `budget`. */
+export async function bytesIn(answer: IncomingMessage, bytesMax: number, budget?: MemoryBudget): Promise<Uint8Array> {
   const parts: Uint8Array[] = [];
+  const evict = (): void => void answer.destroy(new Error("too many large answers are under way"));
   let bytes = 0;
-  for await (const part of answer) {
-    if (!(part instanceof Uint8Array)) continue;
-    bytes += part.length;
-    if (bytes > bytesMax) throw new Error(`the other node answered with more than ${bytesMax} bytes`);
-    parts.push(part);
+  try {
+    for await (const part of answer) {
+      if (!(part instanceof Uint8Array)) continue;
+      bytes += part.length;
+      if (bytes > bytesMax) throw new Error(`the other node answered with more than ${bytesMax} bytes`);
+      parts.push(part);
+      budget?.hold(parts, bytes, evict);
+    }
+  } finally {
+    budget?.release(parts, evict);
   }
   return Buffer.concat(parts);
 }

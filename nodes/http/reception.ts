@@ -291,7 +291,7 @@ export class Reception {
       const { headers, socket } = request;
       const client = clientOf(socket.remoteAddress);
       const call: Call = { method, target, placeholders, headers, body, actor: ANONYMOUS, client, signal };
-      const elsewhere = await answeredElsewhere(call, route, this.#deps);
+      const elsewhere = await answeredElsewhere(call, route, this.#deps, this.#budget);
       const reply = withNamespace(elsewhere ?? (await route.answer(call, this.#deps.desk)), target);
       return { reply, route, placeholders, error: undefined };
     } catch (error) {

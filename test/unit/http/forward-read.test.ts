@@ -7,6 +7,7 @@ import { serveTls } from "../../support/tls-server.ts";
 import { type ListeningNode, listen } from "./listening-node.ts";
 
 const BODY = JSON.stringify({ schemaVersion: 2, mediaType: OCI_IMAGE_INDEX, manifests: [] });
+const HELD_BYTES_MAX = 1_000_000;
 
 /** A stream that stays open and brings nothing. */
 function nothing(signal: AbortSignal): AsyncIterable<PublisherFrame> {
@@ -26,16 +27,16 @@ function tellingNothing(ahead: ListeningNode, registry: string): PeerLink {
 }
 
 async function behind(ahead: ListeningNode, registry = `http://127.0.0.1:${ahead.port}`): Promise<ListeningNode> {
-  const node = await listen({ name: "us-1", peer: tellingNothing(ahead, registry) });
+  const node = await listen({ name: "us-1", peer: tellingNothing(ahead, registry), heldBytesMax: HELD_BYTES_MAX });
   await eventually(async () => node.node.operations.nodesAhead.run(undefined).length === 1, 5_000);
   return node;
 }
 
-async function pushed({ port }: ListeningNode): Promise<string> {
+async function pushed({ port }: ListeningNode, body = BODY): Promise<string> {
   const answer = await fetch(`http://127.0.0.1:${port}/v2/shop/app/manifests/v1`, {
     method: "PUT",
     headers: { "content-type": OCI_IMAGE_INDEX },
-    body: BODY,
+    body,
   });
   return answer.headers.get("meridian-version") ?? "";
 }
@@ -60,6 +61,14 @@ describe("a read that requires a version which this node does not get in time", 
     ]);
     expect(await tags.json()).toEqual({ name: "shop/app", tags: ["v1"] });
     expect(us.telemetry.read("meridian_reads_forwarded_total", { result: "answered" })).toBe(2);
+  });
+
+  test("is 503 if the answer outgrows the memory for large answers while it arrives", async () => {
+    await using eu = await listen();
+    await using us = await behind(eu);
+    const seen = { "meridian-min-version": await pushed(eu, BODY.padEnd(2 * HELD_BYTES_MAX)) };
+
+    expect((await read(us, "manifests/v1", seen)).status).toBe(503);
   });
 
   test("is 503 with when to retry if no node answers, and if it was forwarded already", async () => {
