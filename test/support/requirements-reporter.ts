@@ -1,6 +1,6 @@
 /**
- * Reports at the end of a test run what was skipped and why, and writes the counts to a file for other programs. A skip
- * whose file names no requirement is a test that someone switched off, and fails the run.
+ * Reports at the end of a test run what failed, what was skipped and why, and writes the counts to a file for other
+ * programs. A skip whose file names no requirement is a test that someone switched off, and fails the run.
  */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
@@ -67,6 +67,17 @@ export class RequirementsReporter implements Reporter {
       writeFileSync(countsFile, `${JSON.stringify(counts)}\n`);
     }
     if (!this.#isFiltered) reportSkips(modules);
+    reportFailures(modules);
+  }
+}
+
+/** One line for each, because a CI service may show only the end of the output. */
+function reportFailures(modules: readonly TestModule[]): void {
+  for (const module of modules) {
+    for (const test of module.children.allTests("failed")) {
+      const why = test.result().errors?.[0]?.message.split("\n")[0] ?? "";
+      process.stdout.write(`Failed: ${module.relativeModuleId} > ${test.fullName}: ${why}\n`);
+    }
   }
 }
 
