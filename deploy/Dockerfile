@@ -21,9 +21,9 @@ ENV MERIDIAN_CONFIG=/etc/meridian/config.yaml \
     NODE_ENV=production
 
 USER 65532:65532
-# Every container is new, and would strip and compile all sources again. The watchdog's fails here, but only after that.
+# Every container is new, and would strip and compile all sources again.
 RUN ["node", "--no-warnings", "-e", \
-  "for (const file of fs.globSync('/app/nodes/{cli,platform,rpc}/*.ts')) await import(file).catch(() => {})"]
+  "for (const file of fs.globSync('/app/nodes/{cli,platform,rpc}/*.ts')) await import(file)"]
 VOLUME /data
 EXPOSE 5000 7000 9000
 STOPSIGNAL SIGTERM
