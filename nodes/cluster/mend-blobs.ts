@@ -23,15 +23,15 @@ export type MendBlobsDeps = {
 
 /**
  * Fetches again the blobs that were found missing, rotten or unreadable here, one by one, from any node that holds them.
- * The queue is durable, in the metadata. A blob leaves it when its bytes are here again, verified, or when no
- * repository has it any more; until then its rotten bytes stay in quarantine. Blobs on the disk that the metadata does
- * not name are adopted first.
+ * A blob leaves the queue (`Blobs.lost`) when its bytes are here again, verified, or when no repository has it any more.
+ * Blobs on the disk that the metadata does not name are adopted first.
  */
 export class MendBlobs {
   readonly #deps: MendBlobsDeps;
   readonly #tasks = new Tasks();
   readonly #bell = new Bell();
   readonly #stopping = new AbortController();
+  #mending: Digest | undefined;
   #stopListening: () => void = () => undefined;
 
   constructor(deps: MendBlobsDeps) {
@@ -40,7 +40,10 @@ export class MendBlobs {
 
   start(): void {
     const { blobs, directory } = this.#deps;
-    blobs.onLost(() => this.#bell.ring());
+    blobs.onLost((digest) => {
+      // A disk that can't read the new copy either must not have it fetched again without a pause.
+      if (digest !== this.#mending) this.#bell.ring();
+    });
     this.#stopListening = directory.onChanged(() => this.#bell.ring());
     this.#tasks.begin(async () => {
       await this.#adopt();
@@ -90,6 +93,7 @@ export class MendBlobs {
   async #mend(digest: Digest, signal: AbortSignal): Promise<void> {
     const { blobs, fetchBlob, metadata, telemetry } = this.#deps;
     if (signal.aborted) return;
+    this.#mending = digest;
     try {
       const isWanted = await bringBlob({ reader: metadata.reader, fetchBlob }, digest, signal);
       if (isWanted) telemetry.count("meridian_blobs_mended_total", {});
@@ -99,6 +103,8 @@ export class MendBlobs {
       // Nobody has it now, or the disk is full: it stays in the queue.
       const problem = cause instanceof RegistryError ? cause.code : String(cause);
       telemetry.log("debug", "could not fetch a lost blob", { digest, problem });
+    } finally {
+      this.#mending = undefined;
     }
   }
 }

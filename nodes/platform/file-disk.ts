@@ -70,7 +70,10 @@ export class FileDisk implements Disk {
   readonly open = async (digest: Digest): Promise<StoredBlob | undefined> => {
     const handle = await openExisting(this.#folders.blobPath(digest), constants.O_RDONLY);
     if (handle === undefined) return undefined;
-    const found = await handle.stat({ bigint: true });
+    const found = await handle.stat({ bigint: true }).catch(async (cause: unknown) => {
+      await handle.close();
+      throw cause;
+    });
     const file = new SharedFile(handle, this.#pool, this.#sender);
     let isOpen = true;
     const close = async (): Promise<void> => {

@@ -104,7 +104,7 @@ export function createOperations(deps: OperationsDeps): Operations {
   const { reader } = metadata;
   const self: NodeIdentity = metadata.self;
   const rows = metadata.rowSource();
-  const held = new HeldBlobs({ rows });
+  const held = new HeldBlobs({ rows, lost: blobs.lost });
   const leaveCluster = new LeaveCluster({ metadata, directory, roster, clock, timers });
   const askPeers = new AskPeers({ self: metadata.self, directory, reader, timers });
   return {

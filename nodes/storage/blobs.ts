@@ -10,7 +10,7 @@
  * This and commits of the same digest take turns, so a fresh copy is never put aside.
  *
  * A blob that the disk can't read is fetched again too, but keeps its name and its file: the error may pass, and the copy
- * may be the last. Nor does it fence the node, which could then not store the new copy.
+ * may be the last. So peers and mounts still find it. It does not fence the node, which could then store no new copy.
  *
  * Files without a name are hashed and get their name again. Mostly a crash has left them, but after a loss of the
  * metadata they may be the last copies of all images.
@@ -80,7 +80,7 @@ export class Blobs {
   readonly #unreadable = new Set<Digest>();
   readonly #unnamed = new Set<Digest>();
   readonly #inlineBytesMax: number;
-  #onLost: () => void = () => undefined;
+  #onLost: (digest: Digest) => void = () => undefined;
 
   constructor(deps: BlobsDeps) {
     this.#deps = deps;
@@ -101,7 +101,7 @@ export class Blobs {
   }
 
   /** Calls `listener` whenever a blob is lost. */
-  onLost(listener: () => void): void {
+  onLost(listener: (digest: Digest) => void): void {
     this.#onLost = listener;
   }
 
@@ -269,20 +269,23 @@ export class Blobs {
       const blob = await this.#deps.disk.open(digest);
       return blob === undefined ? undefined : watchReads(blob, (cause) => this.#noteUnreadable(digest, cause));
     } catch (cause) {
-      if (cause instanceof TooManyFilesError || cause instanceof InvariantError) throw this.refusalOf(cause);
-      this.#noteUnreadable(digest, cause);
-      return "unreadable";
+      if (cause instanceof TooManyFilesError) throw this.refusalOf(cause);
+      return this.#noteUnreadable(digest, cause);
     }
   }
 
-  #noteUnreadable(digest: Digest, cause: unknown): void {
+  /** @throws `cause` when it is our own mistake. */
+  #noteUnreadable(digest: Digest, cause: unknown): "unreadable" {
+    if (cause instanceof InvariantError) throw cause;
     const { telemetry } = this.#deps;
-    telemetry.count("meridian_storage_errors_total", { operation: "open-blob" });
     this.#verified.distrust(digest);
-    if (this.#lost.has(digest)) return;
-    telemetry.log("error", "a blob on disk cannot be read", { digest, problem: String(cause) });
-    this.#unreadable.add(digest);
-    this.#addLost(digest);
+    if (!this.#lost.has(digest)) {
+      telemetry.count("meridian_storage_errors_total", { operation: "open-blob" });
+      telemetry.log("error", "a blob on disk cannot be read", { digest, problem: String(cause) });
+      this.#unreadable.add(digest);
+      this.#addLost(digest);
+    }
+    return "unreadable";
   }
 
   /** Returns the size in bytes, if the blob is durable here. */
@@ -290,9 +293,9 @@ export class Blobs {
     return await this.#deps.metadata.reader.blobSize(digest);
   }
 
-  /** Returns a value that changes whenever the blob's file is written or replaced; `undefined` when it has no file. */
+  /** Returns a value that changes whenever the blob's file is written or replaced; `undefined` without a readable file. */
   async stamp(digest: Digest): Promise<string | undefined> {
-    return await this.#deps.disk.stamp(digest);
+    return await this.#deps.disk.stamp(digest).catch((cause: unknown) => void this.#noteUnreadable(digest, cause));
   }
 
   /**
@@ -402,7 +405,7 @@ export class Blobs {
 
   /** Loads `blob` into the cache, and returns what to read it from. Closes it unless that is `blob` itself. */
   async #load(digest: Digest, blob: StoredBlob): Promise<StoredBlob | undefined> {
-    const bytes = await this.#memory.load(digest, blob).catch(() => "unreadable" as const);
+    const bytes = await this.#memory.load(digest, blob).catch((cause: unknown) => this.#noteUnreadable(digest, cause));
     if (bytes instanceof Uint8Array && blob.size > SMALL_BLOB_BYTES_MAX) return blob;
     await blob.close();
     if (bytes === "unreadable") return undefined;
@@ -445,7 +448,7 @@ export class Blobs {
     this.#memory.forget(digest);
     this.#lost.add(digest);
     this.#showLost();
-    this.#onLost();
+    this.#onLost(digest);
   }
 
   #strikeLost(digest: Digest): void {

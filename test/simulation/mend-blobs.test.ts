@@ -169,6 +169,25 @@ describe("a blob that the disk can't read", () => {
     await node.world.run(mending.stop());
   });
 
+  test("is fetched less and less often while no new copy can be read either", async () => {
+    let [isIll, fetches] = [false, 0];
+    const fault = (operation: DiskOperation): Error | undefined => {
+      if (isIll && operation === "commit") fetches += 1;
+      return isIll && operation === "read" ? new Error("EIO") : undefined;
+    };
+    const node = await PullingNode.start({ disk: { fault } });
+    const digest = await node.know(bytesOf(100_000), ["eu"]);
+    await node.pull(digest);
+    const mending = mender(node);
+    isIll = true;
+
+    await node.world.run(node.blobs.scrub(digest, async () => await Promise.resolve()));
+    await node.world.runFor(10_000);
+
+    expect(fetches).toBeOneOf([3, 4, 5, 6]);
+    await node.world.run(mending.stop());
+  });
+
   test("stays where it is while no other node has it, and is served again when the error has passed", async () => {
     const { node, digest, sector } = await ailingNode(BLOB, "read");
     node.holder("eu").drop(digest);

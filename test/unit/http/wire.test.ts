@@ -3,6 +3,7 @@ import { connect } from "node:net";
 import { describe, expect, test } from "vitest";
 
 import { HEADERS_MAX, UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
+import { content, image } from "../../support/oci-fixtures.ts";
 import { field, RawConnection, type RawReply, requestHead } from "../../support/raw-http.ts";
 import { listen } from "./listening-node.ts";
 
@@ -166,6 +167,24 @@ describe("a refusal before the body was read", () => {
     const reply = await invited.reply();
     expect([reply.status, field(reply, "range")]).toEqual([202, "0-4"]);
   });
+});
+
+test("a blob that can't be read is unknown to a HEAD, so that the next push repairs it", async () => {
+  let isIll = true;
+  const fault = (operation: string): Error | undefined =>
+    isIll && operation === "read" ? new Error("EIO") : undefined;
+  await using node = await listen({ disk: { fault } });
+  const bytes = Buffer.alloc(2 * MIB, 7);
+  const path = await node.push("a", bytes);
+  const { bytes: body, mediaType } = image({ config: content(bytes, "a/b") });
+  const manifest = { method: "PUT", headers: { "content-type": mediaType }, body };
+  await fetch(`http://127.0.0.1:${node.port}/v2/a/manifests/v1`, manifest);
+  await ask(node.port, "GET", path);
+
+  expect((await ask(node.port, "HEAD", path)).status).toBe(404);
+  isIll = false;
+  await node.push("a", bytes);
+  expect((await ask(node.port, "HEAD", path)).status).toBe(200);
 });
 
 describe("a response", () => {
