@@ -81,31 +81,38 @@ export class HandOverBlobs {
   }
 
   async #ask(batch: readonly Held[], signal: AbortSignal): Promise<void> {
-    const members = this.#candidates();
+    const members = this.#deps.directory.reachable();
     const digests = batch.map(({ digest }) => digest);
     const have: Call = (link, limit) => link.have(undefined, digests, limit);
-    const held = await Promise.all(members.map(async (member) => await this.#answered(member, have, signal)));
-    const keepers = Map.groupBy(digests, (digest) => {
-      const holders = members.filter((_, index) => held[index]?.has(digest) === true);
-      return keeperAmong(holders.length > 0 ? holders : members, digest);
+    const looking = members.map(async (member) => [member, await this.#answered(member, have, signal)] as const);
+    const held = new Map(await Promise.all(looking));
+
+    const candidates = this.#candidatesAmong(members);
+    const shares = Map.groupBy(digests, (digest) => {
+      const holders = candidates.filter((member) => held.get(member)?.has(digest) === true);
+      return keeperAmong(holders.length > 0 ? holders : candidates, digest);
     });
-    const asking = [...keepers].map(async ([keeper, wanted]) => {
-      if (keeper === undefined) return;
-      const { node } = keeper.greeting;
-      const promised = await this.#answered(keeper, (link, limit) => link.keep(wanted, limit), signal);
-      for (const digest of promised) this.#left.delete(digest);
-      if (promised.size > 0) this.#deadlines.delete(node);
-      else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + KEEPER_PATIENCE_MS);
+    const asking = [...held].map(async ([member, itsOwn]) => {
+      // A node that was passed over may only have been slow, so it is still asked for what it has.
+      const wanted = candidates.includes(member) ? (shares.get(member) ?? []) : [...itsOwn];
+      if (wanted.length > 0) await this.#askToKeep(member, wanted, signal);
     });
     await Promise.all(asking);
   }
 
-  /** Returns the nodes to ask, by name. When all have been passed over, all get another chance. */
-  #candidates(): readonly ReachablePeer[] {
-    const { directory, clock } = this.#deps;
-    const members = directory.reachable();
+  async #askToKeep(keeper: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<void> {
+    const { node } = keeper.greeting;
+    const promised = await this.#answered(keeper, (link, limit) => link.keep(digests, limit), signal);
+    for (const digest of promised) this.#left.delete(digest);
+    if (promised.size > 0) this.#deadlines.delete(node);
+    else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + KEEPER_PATIENCE_MS);
+  }
+
+  /** Returns the nodes that are not passed over, by name. When all have been, all get another chance. */
+  #candidatesAmong(members: readonly ReachablePeer[]): readonly ReachablePeer[] {
+    const nowMs = this.#deps.clock.monotonicMs();
     const isCandidate = ({ greeting }: ReachablePeer): boolean =>
-      clock.monotonicMs() < (this.#deadlines.get(greeting.node) ?? Number.POSITIVE_INFINITY);
+      nowMs < (this.#deadlines.get(greeting.node) ?? Number.POSITIVE_INFINITY);
     if (!members.some(isCandidate)) this.#deadlines.clear();
     return members.filter(isCandidate).toSorted((left, right) => (left.greeting.node < right.greeting.node ? -1 : 1));
   }
@@ -123,7 +130,7 @@ export class HandOverBlobs {
   }
 }
 
-/** Spreads the work evenly, and asks the same node in every round, so that no blob is hashed or fetched by two. */
+/** Spreads the work evenly, and picks the same of the same members in every round. */
 function keeperAmong(members: readonly ReachablePeer[], digest: Digest): ReachablePeer | undefined {
   return members[Number.parseInt(digest.slice(-4), 16) % members.length];
 }

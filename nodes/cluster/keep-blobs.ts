@@ -23,7 +23,7 @@ const HASHES_KEPT_MS = 60 * 60 * 1000;
 
 export type KeepBlobsDeps = {
   readonly metadata: Pick<Metadata, "reader" | "fenceReason" | "holds">;
-  readonly blobs: Pick<Blobs, "scrub" | "stamp">;
+  readonly blobs: Pick<Blobs, "scrub" | "stamp" | "lost">;
   readonly fetchBlob: Pick<FetchBlob, "open">;
   readonly timers: Timers;
   readonly telemetry: Pick<Telemetry, "log">;
@@ -77,11 +77,14 @@ export class KeepBlobs {
     const isBlob = (await metadata.reader.blobSize(digest)) !== undefined;
     // A manifest is a row, and rows are checked whenever they are read.
     if (!isBlob) return (await metadata.reader.content(digest)) !== undefined;
-    return this.#hashed.has(digest) && this.#hashed.get(digest) === (await blobs.stamp(digest));
+    if (!this.#hashed.has(digest) || blobs.lost.has(digest)) return false;
+    return this.#hashed.get(digest) === (await blobs.stamp(digest));
   }
 
   #want(digest: Digest): void {
     if (this.#wanted.size >= KEPT_WAITING_MAX || this.#wanted.has(digest)) return;
+    // `MendBlobs` fetches those, and pauses between its attempts.
+    if (this.#deps.blobs.lost.has(digest)) return;
     this.#wanted.add(digest);
     this.#tasks.begin(async () => await this.#queue.add(async () => await this.#secure(digest)));
   }

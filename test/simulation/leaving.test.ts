@@ -5,7 +5,7 @@ import { type Digest, digestOf } from "../../shared/digest.ts";
 import { parseRepositoryName } from "../../shared/reference.ts";
 import type { RegisterKey } from "../../shared/register.ts";
 import { imageNamed, indexOf, LATEST, push, REPO } from "../support/metadata-fixture.ts";
-import { ReplicatingCluster } from "../support/replicating-cluster.ts";
+import { type ClusterOptions, ReplicatingCluster } from "../support/replicating-cluster.ts";
 
 const LARGE = imageNamed("large", { annotations: { note: "x".repeat(40_000) } });
 const NEVER = new AbortController().signal;
@@ -225,6 +225,35 @@ describe("a member that leaves", () => {
 
     await cluster.stop(cluster.name(1));
     expect(await cluster.world.run(cluster.node(0).blobs.open(digest))).toBeDefined();
+    await cluster.stopAll();
+  });
+
+  test("does not count on a copy that has become unreadable since it was promised, nor has it fetched without end", async () => {
+    let [isIll, fetches] = [false, 0];
+    const diskFault: ClusterOptions["diskFault"] = (node, operation) => {
+      if (isIll && operation === "commit") fetches += 1;
+      return isIll && node === "n1" && operation === "read" ? new Error("EIO") : undefined;
+    };
+    const cluster = await ReplicatingCluster.start({ nodes: 2, diskFault });
+    const digest = await pushWhole(cluster, 0, "api");
+    await pushWhole(cluster, 1, "api");
+    await cluster.world.run(cluster.node(0).service(cluster.node(1).self).keep([digest], NEVER));
+    await cluster.world.runFor(1_000);
+    isIll = true;
+    await cluster.world.run(cluster.node(0).blobs.open(digest));
+
+    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER)));
+
+    expect([refusal, fetches]).toMatchObject([{ code: "UNAVAILABLE" }, 0]);
+    await cluster.stopAll();
+  });
+
+  test("counts on a node that was slow to fetch, although it has turned to another meanwhile", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 4 });
+    for (const [left, right] of cluster.pairs()) cluster.network.set(left, right, { bytesPerSecond: 1_000_000 });
+    await pushWhole(cluster, 3, "x".repeat(25_000_000), { annotations: {} });
+
+    expect(await cluster.world.run(refusalOf(leaveOf(cluster, 3).run(35_000, NEVER)))).toBe("it has left");
     await cluster.stopAll();
   });
 

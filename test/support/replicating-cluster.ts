@@ -8,6 +8,7 @@ import { SimDisk } from "../../cluster-sim/sim-disk.ts";
 import { SimKv } from "../../cluster-sim/sim-kv.ts";
 import type { Wire } from "../../cluster-sim/sim-message.ts";
 import { SimNetwork } from "../../cluster-sim/sim-network.ts";
+import type { DiskOperation } from "../../cluster-sim/sim-staging.ts";
 import { SimTimers } from "../../cluster-sim/sim-timers.ts";
 import { World } from "../../cluster-sim/world.ts";
 import { AuditState } from "../../nodes/cluster/audit-state.ts";
@@ -40,6 +41,8 @@ export type ClusterOptions = {
   readonly receivedRate?: Rate;
   /** Milliseconds that committing a batch takes. */
   readonly commitMs?: number;
+  /** Returns the error with which an operation on a node's disk fails, if it does. */
+  readonly diskFault?: (node: string, operation: DiskOperation) => Error | undefined;
   /** Indexes of the nodes that each node is told to join; by default, all. */
   readonly seeds?: readonly number[];
   /** Wraps the port through which a node reaches its peers. */
@@ -83,7 +86,7 @@ export class ReplicatingCluster {
     this.world = new World(options.seed ?? 1);
     this.network = new SimNetwork(this.world, { wire: options.wire });
     this.names = Array.from({ length: options.nodes ?? 3 }, (_, index) => parseNodeId(`n${index + 1}`));
-    this.#machines = new Map(this.names.map((name) => [name, newMachine(this.world, name)]));
+    this.#machines = new Map(this.names.map((name) => [name, newMachine(this.world, name, options)]));
   }
 
   /** Starts a cluster, and waits until its nodes have found each other. */
@@ -195,9 +198,12 @@ function regionOf(name: NodeId, names: readonly NodeId[], regions: number | unde
   return regions === undefined ? `r-${name}` : `region-${names.indexOf(name) % regions}`;
 }
 
-function newMachine(world: World, name: NodeId): Machine {
-  const prng = world.chanceFor(`disk ${name}`);
-  return { name, clock: new SimClock(world), kv: new SimKv(), disk: new SimDisk({ prng }), address: `${name}:7000` };
+function newMachine(world: World, name: NodeId, { diskFault }: ClusterOptions): Machine {
+  const disk = new SimDisk({
+    prng: world.chanceFor(`disk ${name}`),
+    fault: (operation) => diskFault?.(name, operation),
+  });
+  return { name, clock: new SimClock(world), kv: new SimKv(), disk, address: `${name}:7000` };
 }
 
 async function startNode(
