@@ -63,7 +63,8 @@ describe("merging registers in which one dot stands for two contents", () => {
       versions: versions.map((version, index) => {
         const twist = twists[(state + index) % twists.length] ?? 0;
         const author = { ...version.author, actor: twist % 2 === 0 ? version.author.actor : "another" };
-        return { ...version, author, hlc: hlcOf(version.hlc + BigInt(twist >> 1)) };
+        // Flips the lowest bit, because the greatest timestamp has no successor.
+        return { ...version, author, hlc: hlcOf(version.hlc ^ BigInt(twist >> 1)) };
       }),
       context,
     })),
