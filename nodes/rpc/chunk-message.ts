@@ -56,7 +56,9 @@ type Field = { readonly start: number; readonly end: number };
 
 /** Returns where a field's value lies. `start` is where the field's `tag` ends. */
 function fieldAt(message: Uint8Array, start: number, tag: number): Field {
-  if (Math.floor(tag / 8) === 0) throw new MalformedMessageError("a chunk has a field without a number");
+  const number = Math.floor(tag / 8);
+  if (number === 0) throw new MalformedMessageError("a chunk has a field without a number");
+  if (number === 1 && tag !== DATA_TAG) throw new MalformedMessageError("a chunk has data of another kind");
   switch (tag % 8) {
     case WIRE_VARINT:
       return { start, end: readVarint(message, start).end };

@@ -115,8 +115,10 @@ describe("the hand-written decoder of chunks", () => {
     ["has a number that does not end", `10${"ff".repeat(11)}`],
     ["has a length beyond every message", `0a${"ff".repeat(9)}01`],
     ["has a field without a number", "0201 61"],
-    ["has a group, which nobody uses", "0b0c"],
-    ["has a field of no kind", "0f"],
+    ["has a number in place of its data", "0875"],
+    ["has a fixed field in place of its data", "0d 03616263"],
+    ["has a group, which nobody uses", "1314"],
+    ["has a field of no kind", "17"],
   ])("refuses a message that %s", (_what, hex) => {
     expect(() => chunkData(Buffer.from(hex.replaceAll(" ", ""), "hex"))).toThrow(MalformedMessageError);
   });
