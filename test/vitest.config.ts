@@ -65,6 +65,7 @@ export default defineConfig({
         name,
         env: ENVIRONMENT,
         include: [include],
+        setupFiles: ["test/support/property-seed.ts"],
         pool: "forks",
         maxWorkers: workers,
         sequence: { groupOrder: order },
