@@ -10,10 +10,11 @@ import {
   TURN_CRUMBS_MAX,
   TURN_MS_MAX,
 } from "../../../shared/limits.ts";
-import { digestOf } from "../../support/oci-fixtures.ts";
+import { descriptorOf, digestOf, EMPTY, image } from "../../support/oci-fixtures.ts";
 import { RawConnection, requestHead } from "../../support/raw-http.ts";
 import { type ListeningNode, listen } from "./listening-node.ts";
 
+const CROWD = 32;
 const WELCOME = requestHead("GET", "/");
 
 /** Returns a function that tells how many requests Node has parsed since. */
@@ -118,6 +119,40 @@ test("work that does not fit into a turn of the event loop goes on in the next, 
   await Promise.all(["a", "b", "c", "d"].map(arrive));
 
   expect(events).toEqual(["a", "b", "others", "c", "d"]);
+});
+
+test.for([
+  "/v2/a/tags/list",
+  `/v2/a/referrers/${EMPTY.digest}`,
+  "/v2/_catalog",
+  "/api/v1/repositories",
+  "/api/v1/repositories/a/tags",
+])("a crowd that asks for %s reads the store one at a time", async (path) => {
+  const gate = Promise.withResolvers<undefined>();
+  let [isShut, readers] = [false, 0];
+  const storePause = async (): Promise<void> => {
+    if (!isShut) return;
+    readers += 1;
+    await gate.promise;
+  };
+  await using node = await listen({ storePause });
+  await node.push("a", EMPTY.bytes);
+  const { bytes: body, mediaType } = image({ fields: { subject: descriptorOf(EMPTY) } });
+  await fetch(`http://127.0.0.1:${node.port}/v2/a/manifests/v1`, {
+    method: "PUT",
+    headers: { "content-type": mediaType },
+    body,
+  });
+  using crowd = new DisposableStack();
+  crowd.defer(() => gate.resolve(undefined));
+  const parsed = countParsed();
+  isShut = true;
+
+  for (let count = 0; count < CROWD; count += 1) crowd.use(await sent(node.port, requestHead("GET", path)));
+  await expect.poll(() => parsed() === CROWD && readers > 0).toBe(true);
+
+  // The node's own upkeep may wait for the store as well.
+  expect(readers).toBeLessThan(CROWD / 4);
 });
 
 test("the ops listener limits the connections of a client too", async () => {

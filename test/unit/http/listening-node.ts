@@ -1,6 +1,6 @@
 /** Real HTTP listeners on loopback, over a node whose disk and store are in memory. By default, it has no peers. */
 import { SimDisk, type SimDiskOptions } from "../../../cluster-sim/sim-disk.ts";
-import { SimKv } from "../../../cluster-sim/sim-kv.ts";
+import { type Pause, SimKv } from "../../../cluster-sim/sim-kv.ts";
 import { SimTelemetry } from "../../../cluster-sim/sim-telemetry.ts";
 import { type Http, startHttp } from "../../../nodes/http/server.ts";
 import { createNode, type Node } from "../../../nodes/node.ts";
@@ -30,6 +30,8 @@ export type ListeningOptions = {
   readonly stopGraceMs?: number;
   readonly heldBytesMax?: number;
   readonly disk?: SimDiskOptions;
+  /** Awaited in every call to the metadata store. */
+  readonly storePause?: Pause;
   /** As in the configuration. */
   readonly limits?: Readonly<Record<string, number>>;
   /** By default, `eu-1`. */
@@ -42,6 +44,7 @@ export type ListeningOptions = {
 
 export async function listen({
   disk,
+  storePause,
   limits = {},
   name = "eu-1",
   clock = systemClock,
@@ -62,7 +65,7 @@ export async function listen({
     timers,
     random: systemRandom,
     disk: new SimDisk(disk),
-    kv: new SimKv(),
+    kv: new SimKv(storePause),
     telemetry,
     peers: () => ({
       dial: () => {
