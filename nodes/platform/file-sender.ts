@@ -17,13 +17,13 @@ import { SENT_BY_SYSTEM_MAX } from "../../shared/limits.ts";
 import type { Outlet } from "../ports/disk.ts";
 import { cFunctions } from "./c-library.ts";
 import { isSendAnswer, LISTENING, type SendAnswer, type SendOrder } from "./send-protocol.ts";
-import { SEND_THREAD } from "./send-thread.ts";
+import { SEND_THREAD, SENDFILE } from "./send-thread.ts";
 
 const SIGNATURES = {
   dup: { arguments: ["i32"], return: "i32" },
   shutdown: { arguments: ["i32", "i32"], return: "i32" },
   // Called by the thread, which is only started where this function exists.
-  sendfile64: { arguments: ["i32", "i32", "pointer", "u64"], return: "i64" },
+  ...SENDFILE,
 } as const;
 const BOTH_WAYS = 2;
 

@@ -17,6 +17,8 @@ import { isSendOrder, LISTENING, type SendAnswer, type SendOrder } from "./send-
 /** What to start; imported for the same reason as `WRITE_THREAD`. */
 export const SEND_THREAD: URL = new URL(import.meta.url);
 
+export const SENDFILE = { sendfile64: { arguments: ["i32", "i32", "pointer", "u64"], return: "i64" } } as const;
+
 /** Maximum bytes per turn, so that a client that reads as fast as the kernel sends does not block the others. */
 const TURN_BYTES = 1024 * 1024;
 const PROBE_BYTES = 4 * 1024;
@@ -82,7 +84,7 @@ class Sending {
 }
 
 function takeOrders(): void {
-  const functions = cFunctions({ sendfile64: { arguments: ["i32", "i32", "pointer", "u64"], return: "i64" } });
+  const functions = cFunctions(SENDFILE);
   invariant(functions !== undefined, "a thread that sends is started where that can be done");
   const position = new BigInt64Array(1);
   const sendFile: SendFile = ({ connection, file }, at, bytes) => {
