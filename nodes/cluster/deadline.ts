@@ -22,3 +22,15 @@ export async function within<Answer>(
     signal?.removeEventListener("abort", giveUp);
   }
 }
+
+/** Waits for `work`, which goes on in any case. @throws the reason of `signal` when that aborts meanwhile. */
+export async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
+  const aborted = Promise.withResolvers<never>();
+  const onAbort = (): void => aborted.reject(signal.reason);
+  signal.addEventListener("abort", onAbort);
+  try {
+    return await Promise.race([work, aborted.promise]);
+  } finally {
+    signal.removeEventListener("abort", onAbort);
+  }
+}

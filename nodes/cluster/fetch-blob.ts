@@ -11,6 +11,7 @@ import type { Blobs } from "../storage/blobs.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import { BlobTransfer } from "./blob-transfer.ts";
 import { type Bypass, readStored } from "./bypass.ts";
+import { unlessAborted } from "./deadline.ts";
 import { findHolders } from "./find-holders.ts";
 import type { GrowingBlob } from "./growing-blob.ts";
 import { HolderSpeeds } from "./holder-speeds.ts";
@@ -167,18 +168,6 @@ function fetched(blob: GrowingBlob, source: FetchedFrom, onClosed: () => void): 
 
 function stopping(): RegistryError {
   return new RegistryError("UNAVAILABLE", undefined, { message: "the node is shutting down" });
-}
-
-/** @throws the signal's reason when it aborts before `work` is done; the work goes on. */
-async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
-  const aborted = Promise.withResolvers<never>();
-  const onAbort = (): void => aborted.reject(signal.reason);
-  signal.addEventListener("abort", onAbort);
-  try {
-    return await Promise.race([work, aborted.promise]);
-  } finally {
-    signal.removeEventListener("abort", onAbort);
-  }
 }
 
 /** Wraps a blob of this node's own disk, and counts it as served from there. */

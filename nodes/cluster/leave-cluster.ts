@@ -15,7 +15,7 @@ import type { VersionVector } from "../../shared/version-vector.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Timers } from "../ports/timers.ts";
 import type { Metadata } from "../storage/metadata.ts";
-import { within } from "./deadline.ts";
+import { unlessAborted, within } from "./deadline.ts";
 import { HandOverBlobs } from "./hand-over-blobs.ts";
 import type { PeerDirectory, ReachablePeer } from "./peer-directory.ts";
 import type { Roster } from "./roster.ts";
@@ -73,9 +73,10 @@ export class LeaveCluster {
     const { holds } = metadata;
     const beganMs = clock.monotonicMs();
     holds.hold("leaving", "it is leaving the cluster");
-    // What others write from here on, they hold themselves.
-    const owed = metadata.held().clone();
     try {
+      await this.#finishWrites(timeoutMs, signal);
+      // What others write from here on, they hold themselves.
+      const owed = metadata.held().clone();
       await this.#handOver(owed, beganMs + timeoutMs, signal);
       await timers.sleep(beganMs + SETTLING_MS - clock.monotonicMs(), signal);
       await this.#handOver(owed, beganMs + SETTLING_MS + timeoutMs, signal);
@@ -87,6 +88,18 @@ export class LeaveCluster {
     // From here on the node has left, even if its caller has gone away.
     holds.hold("leaving", "it has left the cluster, and joins again when its process is restarted");
     await timers.sleep(FAREWELL_MS);
+  }
+
+  /** Ops that were stamped before the hold will be acknowledged, but count as held only once they are synced. */
+  async #finishWrites(timeoutMs: number, signal: AbortSignal): Promise<void> {
+    const { metadata, timers } = this.#deps;
+    signal.throwIfAborted();
+    try {
+      await within(timers, timeoutMs, async (limit) => await unlessAborted(metadata.settled(), limit), signal);
+    } catch {
+      signal.throwIfAborted();
+      throw notYet("its disk has not finished the last writes");
+    }
   }
 
   /** @throws {RegistryError} `UNAVAILABLE` when something is still only here at `endMs`. */
@@ -164,14 +177,13 @@ export class LeaveCluster {
     return directory.reachable().filter(({ greeting }) => staying.has(greeting.node));
   }
 
-  /** Reports whether a node holds all own ops, to the last one under way, and all ops of others in `owed`. */
+  /** Reports whether a node holds all ops in `owed`. */
   async #holdsAll({ link }: ReachablePeer, owed: VersionVector, signal: AbortSignal): Promise<boolean> {
-    const { metadata, timers } = this.#deps;
-    const { origin } = metadata.self;
+    const { timers } = this.#deps;
     try {
       const ask = async (limit: AbortSignal): ReturnType<typeof link.report> => await link.report(limit);
       const { held } = await within(timers, ASK_TIMEOUT_MS, ask, signal);
-      return held.covers(owed) && held.upto(origin) >= metadata.held().upto(origin);
+      return held.covers(owed);
     } catch (cause) {
       if (!(cause instanceof PeerError)) throw cause;
       return false;

@@ -350,6 +350,11 @@ export class Metadata {
     this.unapplied.add([held]);
   }
 
+  /** Resolves when all turns that were asked for so far are durable, or refused. @throws {RegistryError} as a turn may. */
+  async settled(): Promise<void> {
+    await this.#takeReadingTurn(async () => await Promise.resolve());
+  }
+
   /** Source for answers that are cached until the rows behind them change. */
   rowSource(): RowSource {
     return { view: this.#stored, onWritten: (listener) => void this.#writeListeners.add(listener) };

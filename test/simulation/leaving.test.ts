@@ -86,6 +86,19 @@ describe("a member that leaves", () => {
     await cluster.stopAll();
   });
 
+  test("waits for a write whose sync is slow, says so, and hands it over", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 2, commitMs: 10_000 });
+    const pushing = push(cluster.node(1).metadata, imageNamed("api"));
+    await cluster.world.runFor(1);
+
+    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER)));
+    expect(String(refusal)).toContain("its disk has not finished the last writes");
+
+    await cluster.world.run(Promise.all([pushing, leaveOf(cluster, 1).run(60_000, NEVER)]));
+    expect(await cluster.world.run(cluster.node(0).metadata.reader.tag(REPO, LATEST))).toBeDefined();
+    await cluster.stopAll();
+  });
+
   test("has no replication lag, and causes none", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 3 });
     await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
