@@ -50,6 +50,7 @@ export class SimJournalFiles implements JournalFiles {
       },
       close: async () => {
         await this.#pause();
+        this.#expectAlive(life);
         isOpen = false;
       },
     };

@@ -36,6 +36,7 @@ const ONCE_FAILED = [
   { seed: 352_106, what: "a node with a wrong clock was deaf, and so probes rarely" },
   { seed: 354_411, what: "a node leaves while the other copy of a blob is in the journal of one without power" },
   { seed: 416_197, what: "a node leaves while its last writes wait for a slow sync" },
+  { seed: 416_717, what: "a node is restored while it closes a segment of its journal" },
 ] as const;
 
 describe("whole nodes under faults", () => {
