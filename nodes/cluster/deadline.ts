@@ -23,10 +23,11 @@ export async function within<Answer>(
   }
 }
 
-/** Waits for `work`, which goes on in any case. @throws the reason of `signal` when that aborts meanwhile. */
+/** Waits for `work`, which goes on in any case. @throws the reason of `signal` when that aborts first. */
 export async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
   const aborted = Promise.withResolvers<never>();
   const onAbort = (): void => aborted.reject(signal.reason);
+  if (signal.aborted) onAbort();
   signal.addEventListener("abort", onAbort);
   try {
     return await Promise.race([work, aborted.promise]);

@@ -93,13 +93,14 @@ export class LeaveCluster {
   /** Ops that were stamped before the hold will be acknowledged, but count as held only once they are synced. */
   async #finishWrites(timeoutMs: number, signal: AbortSignal): Promise<void> {
     const { metadata, timers } = this.#deps;
-    signal.throwIfAborted();
-    try {
-      await within(timers, timeoutMs, async (limit) => await unlessAborted(metadata.settled(), limit), signal);
-    } catch {
-      signal.throwIfAborted();
-      throw notYet("its disk has not finished the last writes");
-    }
+    const finish = async (limit: AbortSignal): Promise<void> => {
+      try {
+        await unlessAborted(metadata.settled(), limit);
+      } catch (cause) {
+        throw limit.aborted && !signal.aborted ? notYet("its disk has not finished the last writes") : cause;
+      }
+    };
+    await within(timers, timeoutMs, finish, signal);
   }
 
   /** @throws {RegistryError} `UNAVAILABLE` when something is still only here at `endMs`. */
