@@ -118,7 +118,7 @@ export async function createNode(
   const probeMiss = new ProbeMiss({ metadata, directory, timers, telemetry });
   const fetchBlob = new FetchBlob({ metadata, blobs, directory, clock, timers, telemetry });
   const mendBlobs = new MendBlobs({ metadata, blobs, fetchBlob, directory, timers, telemetry });
-  const keepBlobs = new KeepBlobs({ metadata, blobs, fetchBlob, timers, telemetry });
+  const keepBlobs = new KeepBlobs({ metadata, blobs, fetchBlob, clock, timers, telemetry });
   const scrubBlobs = new ScrubBlobs({ metadata, blobs, clock, timers, telemetry, ...config.storage });
   const clusterView = new ClusterView({ self, metadata, directory, roster, replicate, clock, timers });
 

@@ -10,10 +10,13 @@ import type { Digest } from "../../shared/digest.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import { InvariantError } from "../../shared/invariant.ts";
 import { KEPT_AT_ONCE, KEPT_WAITING_MAX } from "../../shared/limits.ts";
+import type { Clock } from "../ports/clock.ts";
+import type { BlobFound } from "../ports/peers.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
-import type { Timer, Timers } from "../ports/timers.ts";
+import type { Timers } from "../ports/timers.ts";
 import type { Blobs } from "../storage/blobs.ts";
 import type { Metadata } from "../storage/metadata.ts";
+import { Alarm } from "./alarm.ts";
 import { bringBlob } from "./bring-blob.ts";
 import type { FetchBlob } from "./fetch-blob.ts";
 import { Tasks } from "./tasks.ts";
@@ -25,6 +28,7 @@ export type KeepBlobsDeps = {
   readonly metadata: Pick<Metadata, "reader" | "fenceReason" | "holds">;
   readonly blobs: Pick<Blobs, "scrub" | "stamp" | "lost">;
   readonly fetchBlob: Pick<FetchBlob, "open">;
+  readonly clock: Clock;
   readonly timers: Timers;
   readonly telemetry: Pick<Telemetry, "log">;
 };
@@ -37,10 +41,11 @@ export class KeepBlobs {
   readonly #hashed = new Map<Digest, string | undefined>();
   readonly #tasks = new Tasks();
   readonly #stopping = new AbortController();
-  #forgetting: Timer | undefined;
+  readonly #forgetting: Alarm;
 
   constructor(deps: KeepBlobsDeps) {
     this.#deps = deps;
+    this.#forgetting = new Alarm(deps, () => this.#hashed.clear());
   }
 
   /** Reports whether others may rely on this node to keep anything: it writes, and it stays. */
@@ -53,32 +58,34 @@ export class KeepBlobs {
    * Returns those of `digests` that are durable and sound here, and begins to make the others so.
    * @throws {RegistryError} `UNAVAILABLE` unless this node stays: two that leave at once must not rely on each other.
    */
-  async promise(digests: readonly Digest[]): Promise<readonly Digest[]> {
-    const sound = new Set<Digest>();
-    for (const digest of digests) if (await this.#isSound(digest)) sound.add(digest);
+  async promise(digests: readonly Digest[]): Promise<readonly BlobFound[]> {
+    const sound = new Map<Digest, BlobFound>();
+    for (const digest of digests) {
+      const size = await this.#sizeIfSound(digest);
+      if (size !== undefined) sound.set(digest, { digest, size, isLinked: false });
+    }
     if (!this.isStaying() || this.#stopping.signal.aborted) {
       throw new RegistryError("UNAVAILABLE", undefined, { message: "this node cannot promise to keep blobs" });
     }
 
     for (const digest of digests) if (!sound.has(digest)) this.#want(digest);
-    this.#forgetting?.cancel();
-    this.#forgetting = this.#deps.timers.after(HASHES_KEPT_MS, () => this.#hashed.clear());
-    return [...sound];
+    this.#forgetting.setTo(this.#deps.clock.monotonicMs() + HASHES_KEPT_MS);
+    return [...sound.values()];
   }
 
   async stop(): Promise<void> {
     this.#stopping.abort(new Error("the node is shutting down"));
-    this.#forgetting?.cancel();
+    this.#forgetting.cancel();
     await this.#tasks.ended();
   }
 
-  async #isSound(digest: Digest): Promise<boolean> {
+  async #sizeIfSound(digest: Digest): Promise<number | undefined> {
     const { metadata, blobs } = this.#deps;
-    const isBlob = (await metadata.reader.blobSize(digest)) !== undefined;
+    const size = await metadata.reader.blobSize(digest);
     // A manifest is a row, and rows are checked whenever they are read.
-    if (!isBlob) return (await metadata.reader.content(digest)) !== undefined;
-    if (!this.#hashed.has(digest) || blobs.lost.has(digest)) return false;
-    return this.#hashed.get(digest) === (await blobs.stamp(digest));
+    if (size === undefined) return (await metadata.reader.content(digest))?.length;
+    if (!this.#hashed.has(digest) || blobs.lost.has(digest)) return undefined;
+    return this.#hashed.get(digest) === (await blobs.stamp(digest)) ? size : undefined;
   }
 
   #want(digest: Digest): void {

@@ -70,8 +70,7 @@ function callsFor(deps: PeerServiceDeps, caller: Greeting): PeerCalls {
     auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),
     // While leaving, this node serves blobs but confirms none for a repository: others would name what is soon gone.
     have: async (repo, digests) => await held(metadata, keepBlobs.isStaying() ? repo : undefined, digests),
-    keep: async (digests) =>
-      await held(metadata, undefined, await keepBlobs.promise(digests.slice(0, DIGESTS_ASKED_MAX))),
+    keep: async (digests) => await keepBlobs.promise(digests.slice(0, DIGESTS_ASKED_MAX)),
     readBlob: (digest, offset, signal) => readBlob(deps, digest, offset, signal),
   };
 }

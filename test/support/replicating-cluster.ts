@@ -255,7 +255,7 @@ async function startNode(
   const audit = new AuditState({ metadata, directory, ...ports });
   const verifyState = new VerifyState({ metadata, directory, roster, audit, clock, timers });
   const fetchBlob = new FetchBlob({ metadata, blobs, directory, ...ports });
-  const keepBlobs = new KeepBlobs({ metadata, blobs, fetchBlob, timers, telemetry });
+  const keepBlobs = new KeepBlobs({ metadata, blobs, fetchBlob, clock, timers, telemetry });
   const answering = { metadata, blobs, directory, roster, replicate, audit, keepBlobs };
   const service = createPeerService({ self: () => self, ...answering, clusterView: view });
   const stopListening = network.listen(self, service);
