@@ -168,8 +168,9 @@ async function openStorage(
     lost: blobs.lost.size,
     unnamed: blobs.unnamed.size,
   });
-  const sessionsPerClientMax = limits.uploadsPerClient;
-  const uploads = new Uploads({ blobs, disk, metadata, clock, timers, random, telemetry, sessionsPerClientMax });
+  // A client that will send another chunk keeps a connection.
+  const bounds = { sessionsPerClientMax: limits.uploadsPerClient, idleFilesMax: limits.connections };
+  const uploads = new Uploads({ blobs, disk, metadata, clock, timers, random, telemetry, ...bounds });
   return { metadata, blobs, uploads };
 }
 

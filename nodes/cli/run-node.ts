@@ -17,6 +17,7 @@ import { createNode, type Node } from "../node.ts";
 import { type DataDirectory, DataDirectoryError, openDataDirectory } from "../platform/data-directory.ts";
 import type { Log } from "../platform/log.ts";
 import { Metrics } from "../platform/metrics.ts";
+import { openFilesMax, withinOpenFiles } from "../platform/open-files.ts";
 import { systemClock } from "../platform/system-clock.ts";
 import { codeOf } from "../platform/system-error.ts";
 import { systemRandom } from "../platform/system-random.ts";
@@ -37,7 +38,7 @@ const PEER_GRACE_MS = 5_000;
 export type RunningNode = {
   readonly self: Node["self"];
   readonly addresses: { readonly registry: string; readonly peer: string; readonly ops: string };
-  /** The configuration in use, in which a free port has taken the place of each port 0. */
+  /** The configuration in use: with a free port in place of each port 0, and the limits that this machine allows. */
   readonly config: NodeConfig;
   /** Resolves when the node must be run anew: its store is damaged, and can only be repaired while it is closed. */
   readonly hasToBeginAnew: Promise<void>;
@@ -53,13 +54,28 @@ const FREE_PORT_TRIES_MAX = 5;
  * @throws {CliError} when it cannot start; then nothing of it stays.
  */
 export async function runNode(written: NodeConfig, log: Log): Promise<RunningNode> {
+  const limits = await limitsOnThisMachine(written, log);
   for (let triesLeft = FREE_PORT_TRIES_MAX - 1; ; triesLeft -= 1) {
     try {
-      return await tryToRun(await withPorts(written), log);
+      return await tryToRun(await withPorts({ ...written, limits }), log);
     } catch (cause) {
       if (triesLeft === 0 || !hasLostPort(written, cause)) throw cause;
     }
   }
+}
+
+async function limitsOnThisMachine({ limits }: NodeConfig, { log }: Log): Promise<NodeConfig["limits"]> {
+  const filesMax = await openFilesMax();
+  const fitted = withinOpenFiles(limits, filesMax);
+  const { connections, connectionsPerClient } = fitted;
+  if (connections < limits.connections) {
+    log("info", "the limit of open files (ulimit -n) bounds the connections", {
+      filesMax,
+      connections,
+      connectionsPerClient,
+    });
+  }
+  return fitted;
 }
 
 async function tryToRun(config: NodeConfig, log: Log): Promise<RunningNode> {
@@ -124,7 +140,7 @@ async function start(config: NodeConfig, log: Log, undo: (() => Promise<void>)[]
   node.start();
   await data.started();
   // Last, because its thread takes a processor from the start for as long as the rest of this function needs.
-  const watchdog = startWatchdog({ blockedMsMax: EVENT_LOOP_BLOCKED_MS_MAX });
+  const watchdog = startWatchdog({ blockedMsMax: EVENT_LOOP_BLOCKED_MS_MAX, log: telemetry.log });
   const watching = new AbortController();
   const hasToBeginAnew = tablesRotted({ ...data.tables, timers, telemetry }, watching.signal);
   const leaveMemory = tendMemory({ clock: systemClock, timers, telemetry, onIdle: () => data.disk.dropSpareBuffers() });

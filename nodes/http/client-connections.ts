@@ -3,6 +3,12 @@ import type { Socket } from "node:net";
 /** How many connections the registry's listener holds open, in all and from one client. */
 export type ConnectionLimits = { readonly connections: number; readonly connectionsPerClient: number };
 
+/** A connection that is refused is told why, and stays open for a while. One that is dropped is closed at once. */
+export type Admission = "serve" | "refuse" | "drop";
+
+/** Refused connections that may be open, as a share of those that may be served. Each holds a file. */
+const REFUSED_SHARE_MAX = 1 / 4;
+
 /**
  * Counts connections by client, so that a client that opens more and more takes none from the others. A client is an
  * IPv4 address or the first 64 bits of an IPv6 address, because whoever has one address of such a network has them all.
@@ -11,23 +17,34 @@ export class ClientConnections {
   readonly #limits: ConnectionLimits;
   readonly #byClient = new Map<string, number>();
   #open = 0;
+  #refused = 0;
 
   constructor(limits: ConnectionLimits) {
     this.#limits = limits;
   }
 
+  /** Connections that are served. */
   get open(): number {
     return this.#open;
   }
 
-  /** Reports whether the connection may stay. Either way it counts until it closes. */
-  admit(socket: Socket): boolean {
+  /** Refused connections are counted apart, or a client could take the others' places by being refused. */
+  admit(socket: Socket): Admission {
     const client = clientOf(socket.remoteAddress);
-    const held = (this.#byClient.get(client) ?? 0) + 1;
-    this.#byClient.set(client, held);
+    const held = this.#byClient.get(client) ?? 0;
+    const { connections, connectionsPerClient } = this.#limits;
+    if (this.#open >= connections || held >= connectionsPerClient) return this.#refuse(socket);
+    this.#byClient.set(client, held + 1);
     this.#open += 1;
     socket.once("close", () => this.#closed(client));
-    return this.#open <= this.#limits.connections && held <= this.#limits.connectionsPerClient;
+    return "serve";
+  }
+
+  #refuse(socket: Socket): Admission {
+    if (this.#refused >= this.#limits.connections * REFUSED_SHARE_MAX) return "drop";
+    this.#refused += 1;
+    socket.once("close", () => (this.#refused -= 1));
+    return "refuse";
   }
 
   #closed(client: string): void {

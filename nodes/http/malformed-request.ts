@@ -78,11 +78,7 @@ export function refuseConnect(socket: Socket, deps: Omit<MalformedDeps, "telemet
 }
 
 /** Refuses a connection beyond the limit without reading from it. */
-export function refuseConnection(
-  socket: Socket,
-  { timers, telemetry }: Pick<MalformedDeps, "timers" | "telemetry">,
-): void {
-  telemetry.count("meridian_http_rejected_total", { reason: "connections" });
+export function refuseConnection(socket: Socket, timers: Timers): void {
   socket.pause();
   const message = "too many connections";
   writeRefusal(socket, { status: 429, phrase: "Too Many Requests", reason: "connections", message }, timers);

@@ -205,10 +205,15 @@ function watchConnections(app: FastifyInstance, listener: Listener, deps: HttpDe
   const show = (): void => telemetry.set("meridian_http_connections", { listener }, connections.open);
   // Runs before Node's own listener, so that nothing is read from a refused connection.
   app.server.prependListener("connection", (socket: Socket) => {
-    const isAdmitted = connections.admit(socket);
-    show();
-    socket.once("close", show);
-    if (!isAdmitted) refuseConnection(socket, { timers, telemetry });
+    const admission = connections.admit(socket);
+    if (admission === "serve") {
+      show();
+      socket.once("close", show);
+      return;
+    }
+    telemetry.count("meridian_http_rejected_total", { reason: "connections" });
+    if (admission === "refuse") refuseConnection(socket, timers);
+    else socket.destroy();
   });
 }
 

@@ -10,6 +10,7 @@
  */
 import { Worker } from "node:worker_threads";
 
+import type { Telemetry } from "../ports/telemetry.ts";
 import type { Watched } from "./watchdog-protocol.ts";
 
 export type Watchdog = { readonly stop: () => Promise<void> };
@@ -17,17 +18,20 @@ export type Watchdog = { readonly stop: () => Promise<void> };
 export type WatchdogOptions = {
   /** Milliseconds without progress after which the process is ended, measured in steps of an eighth. */
   readonly blockedMsMax: number;
+  readonly log: Telemetry["log"];
 };
 
 const STEPS = 8;
 
 /** Starts the watchdog, which does not keep the process alive. */
-export function startWatchdog({ blockedMsMax }: WatchdogOptions): Watchdog {
+export function startWatchdog({ blockedMsMax, log }: WatchdogOptions): Watchdog {
   const beats = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   const tickMs = blockedMsMax / STEPS;
   const watched: Watched = { beats, tickMs, ticksMax: STEPS, blockedMsMax };
   const worker = new Worker(new URL("./watchdog-thread.ts", import.meta.url), { workerData: watched, execArgv: [] });
   worker.unref();
+  // For example when no file could be opened for the thread. The node itself is sound.
+  worker.on("error", (cause) => log("error", "the node runs without its watchdog", { problem: String(cause) }));
   const beating = setInterval(() => Atomics.add(beats, 0, 1), tickMs / 2);
   beating.unref();
   return {

@@ -56,6 +56,8 @@ export type UploadsDeps = {
   readonly telemetry: Telemetry;
   /** Sessions that one client may have open; `UPLOAD_SESSIONS_PER_CLIENT_MAX` unless the operator sets another. */
   readonly sessionsPerClientMax?: number;
+  /** Sessions that may keep their file open between two requests; all of them by default. */
+  readonly idleFilesMax?: number;
 };
 
 /** `offset` bytes have been taken; what comes next continues there. */
@@ -100,6 +102,8 @@ export class Uploads {
   readonly #names = new Set<StagingName>();
   /** Number of open sessions by client. */
   readonly #shares = new Map<string, number>();
+  /** Sessions that were left with an open file by their last request, the least recently used first. */
+  readonly #idle = new Set<Session>();
   /** Sessions of earlier starts that were continued by their names. One that has ended is not continued again. */
   readonly #takenUp = new BoundedCache<true>(UPLOAD_SESSIONS_MAX);
   #ids: UploadIds | undefined;
@@ -334,12 +338,26 @@ export class Uploads {
     if (session.turns.pending > UPLOAD_WAITERS_MAX) throw tooMany({ waitersMax: UPLOAD_WAITERS_MAX });
     return await session.turns.run(async () => {
       if (session.isEnded) throw unknown(session.row.id);
+      this.#idle.delete(session);
       try {
         return await task();
       } finally {
         session.idleSinceMs = this.#deps.clock.monotonicMs();
+        if (session.staging !== undefined) this.#leaveOpen(session);
       }
     });
+  }
+
+  /** Keeps the session's file open for its next request, and closes the oldest such file if there are too many. */
+  #leaveOpen(session: Session): void {
+    const { telemetry, idleFilesMax = UPLOAD_SESSIONS_MAX } = this.#deps;
+    const [oldest = session] = this.#idle.add(session);
+    if (this.#idle.size <= idleFilesMax) return;
+    this.#idle.delete(oldest);
+    // Not waited for, because a request may have just come back to that session. `close` waits for its turns.
+    oldest.turns
+      .run(async () => await putDown(oldest))
+      .catch((error: unknown) => telemetry.log("warn", "could not close the file of an idle upload", { error }));
   }
 
   /** Appends the body to what is there. */
@@ -470,6 +488,7 @@ export class Uploads {
 
   #end(session: Session, result: Ending): void {
     session.isEnded = true;
+    this.#idle.delete(session);
     this.#forget(session.row.id);
     this.#deps.telemetry.count("meridian_uploads_total", { result });
   }

@@ -36,10 +36,15 @@ describe.skipIf(!isPossible)("a node whose disk has less free space than its res
 });
 
 describe.skipIf(!isPossible)("a node with a low limit of open files", () => {
-  test("refuses the connections that it cannot serve, and recovers when the load is gone", async () => {
-    const { served, findings } = await inArena.fewFiles();
+  test("keeps files for its work, however many connections and uploads its clients leave open", async () => {
+    expect(await inArena.fewFiles()).toEqual({ findings: [] });
+  });
+
+  test("refuses clearly while it can open none, loses nothing, and needs no restart", async () => {
+    const { refused, pulledWith, findings } = await inArena.noFiles();
 
     expect(findings).toEqual([]);
-    expect(served).toBeGreaterThan(0);
+    expect(pulledWith).toBe(503);
+    expect(refused).toBeGreaterThan(0);
   });
 });

@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { temporaryFolder } from "../temporary-folder.ts";
 import type { ExhaustionReport, TooSmallReport } from "./exhaustion.ts";
 import type { FailingDiskReport } from "./failing-disk.ts";
-import type { FewFilesReport } from "./few-files.ts";
+import type { FewFilesReport, NoFilesReport } from "./few-files.ts";
 import type { FirstStartReport } from "./first-start.ts";
 import type { CutReport } from "./power-cut.ts";
 import type { RotReport } from "./rot.ts";
@@ -49,6 +49,7 @@ export const inArena = {
   failingDisk: async (scenario: "late-sync" | "read-only" | "lost-sectors") =>
     await reportOf<FailingDiskReport>(scenario),
   fewFiles: async () => await reportOf<FewFilesReport>("few-files"),
+  noFiles: async () => await reportOf<NoFilesReport>("no-files"),
 } as const;
 
 async function reportOf<Report>(scenario: string, options: Given = {}): Promise<Report> {

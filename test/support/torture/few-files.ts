@@ -1,76 +1,99 @@
 /** A node that may open fewer files than its clients need. It must refuse what it can't serve, and go on afterwards. */
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import { connect, type Socket } from "node:net";
+import { promisify } from "node:util";
+
+import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { digestOf, noise } from "../oci-fixtures.ts";
-import { locationOf, RegistryClient } from "../registry-client.ts";
-import { CanonicalPush } from "./canonical-push.ts";
+import { locationOf, type Reply } from "../registry-client.ts";
+import { CanonicalPush, isClear } from "./canonical-push.ts";
 import { type Finding, readiness } from "./exhaustion.ts";
 import { glance } from "./inspection.ts";
 import { Oracle } from "./oracle.ts";
-import { meridian } from "./store-process.ts";
+import { meridian, type StoreProcess } from "./store-process.ts";
 
-/** What an idle node has open, and some more. */
-const FILES_MAX = 96;
-/** Fewer than `FILES_MAX`, because the node must have some left for the files that these clients ask for. */
-const CLIENTS = 60;
+const FILES_MAX = 256;
 const REPO = "few/files";
-const BLOB_BYTES = 300 * 1024;
-const SHED = new Set([0, 429, 503]);
 
-export type FewFilesReport = {
-  readonly served: number;
-  readonly shed: number;
-  readonly findings: readonly Finding[];
-};
+const run = promisify(execFile);
+const start = meridian({ wrapper: ["prlimit", `--nofile=${FILES_MAX}:${FILES_MAX}`] });
 
-export async function runShortOfFiles(place: string): Promise<FewFilesReport> {
-  const oracle = new Oracle();
-  const findings: Finding[] = [];
-  const start = meridian({ wrapper: ["prlimit", `--nofile=${FILES_MAX}:${FILES_MAX}`] });
+export type FewFilesReport = { readonly findings: readonly Finding[] };
+export type NoFilesReport = FewFilesReport & { readonly refused: number; readonly pulledWith: number };
+
+/** Pushes while other clients hold as many connections, and have abandoned as many uploads, as the node has files. */
+export async function crowdOut(place: string): Promise<FewFilesReport> {
   const store = await start(place);
-  await new CanonicalPush(store.client, oracle, "before").run();
-  const digest = await store.client.pushBlob(REPO, noise(BLOB_BYTES, "files"));
+  const oracle = new Oracle();
+  const findings = await checkWorking(store, oracle, "alone");
 
-  const crowd = new RegistryClient(store.client.host, store.client.port);
-  const statuses = await Promise.all(
-    Array.from({ length: CLIENTS }, async (_, index) => {
-      return index % 2 === 0 ? await statusOf(crowd, digest) : await statusOfPush(crowd, index);
-    }),
-  );
-  crowd.close();
-  for (const status of statuses) {
-    if (status >= 300 && !SHED.has(status)) findings.push({ when: "short of files", what: `answered with ${status}` });
+  const crowd: Socket[] = [];
+  for (let count = 0; count < FILES_MAX; count += 1) crowd.push(await loiter(store, `127.0.1.${1 + (count % 8)}`));
+  findings.push(...(await checkWorking(store, oracle, "beside-connections")));
+
+  const chunk = noise(BLOB_INLINE_BYTES_MAX + 1, "abandoned");
+  const abandon = async (): Promise<Reply> =>
+    await store.client.sendChunk(await store.client.startUpload(REPO), 0, chunk);
+  const oldest = await abandon();
+  for (let count = 1; count < FILES_MAX; count += 1) await abandon();
+  findings.push(...(await checkWorking(store, oracle, "beside-uploads")));
+  const { status } = await store.client.finishUpload(locationOf(oldest), digestOf(chunk));
+  if (status !== 201) findings.push({ when: "beside-uploads", what: `the oldest was finished with ${status}` });
+
+  for (const socket of crowd) socket.destroy();
+  await store.kill();
+  return { findings };
+}
+
+/** Lets the node open no file at all during each request of a push in turn, and then during a pull. */
+export async function takeAllFiles(place: string): Promise<NoFilesReport> {
+  const store = await start(place);
+  const oracle = new Oracle();
+  const allow = async (files: number): Promise<unknown> =>
+    await run("prlimit", [`--pid=${store.pid}`, `--nofile=${files}:`]);
+
+  const findings: Finding[] = [];
+  let refused = 0;
+  const { length: steps } = await new CanonicalPush(store.client, oracle, "counted").run();
+  for (let step = 0; step < steps; step += 1) {
+    const answers = await new CanonicalPush(store.client, oracle, `at-${step}`).run(async (asked) => {
+      if (asked === step) await allow(0);
+      if (asked === step + 1) await allow(FILES_MAX);
+    });
+    await allow(FILES_MAX);
+    refused += answers.filter(({ status }) => status === 503).length;
+    for (const { request, status } of answers.filter((answer) => !isClear(answer))) {
+      findings.push({ when: `at-${step}`, what: `${request}: ${status}` });
+    }
   }
-  if (!store.isRunning) findings.push({ when: "short of files", what: "the process ended" });
-  const after = await new CanonicalPush(store.client, oracle, "after").run();
-  for (const { request, status } of after) {
-    if (status === 0 || status >= 300) findings.push({ when: "afterwards", what: `${request}: ${status}` });
-  }
-  const { status, text } = await readiness(store);
-  if (status !== 200) findings.push({ when: "afterwards", what: `not ready: ${text}` });
+
+  const digest = await store.client.pushBlob(REPO, noise(300 * 1024, "pulled"));
+  await allow(0);
+  const { status: pulledWith } = await store.client.getBlob(REPO, digest);
+  await allow(FILES_MAX);
+
+  findings.push(...(await checkWorking(store, oracle, "afterwards")));
   for (const { kind, what } of await glance(store.client, oracle, oracle.registers())) {
     findings.push({ when: "afterwards", what: `${kind}: ${what}` });
   }
   await store.kill();
-  const served = statuses.filter((each) => each !== 0 && each < 300).length;
-  return { served, shed: statuses.filter((each) => SHED.has(each)).length, findings };
+  return { refused, pulledWith, findings };
 }
 
-/** Status of the answer: 0 when there was none, or half of one, and 599 when the bytes were the wrong ones. */
-async function statusOf(client: RegistryClient, digest: string): Promise<number> {
-  try {
-    const { status, body } = await client.getBlob(REPO, digest);
-    return status === 200 && digestOf(body) !== digest ? 599 : status;
-  } catch {
-    return 0;
-  }
+/** Returns what goes wrong with a push, on a connection that the node has already, and with the node's readiness. */
+async function checkWorking(store: StoreProcess, oracle: Oracle, when: string): Promise<Finding[]> {
+  const answers = await new CanonicalPush(store.client, oracle, when).run();
+  const { status: ready } = await readiness(store);
+  return [...answers, { request: "readiness", status: ready }]
+    .filter(({ status }) => status === 0 || status >= 300)
+    .map(({ request, status }) => ({ when, what: `${request}: ${status}` }));
 }
 
-async function statusOfPush(client: RegistryClient, index: number): Promise<number> {
-  try {
-    const bytes = noise(BLOB_BYTES, `pushed ${index}`);
-    const started = await client.post(`/v2/${REPO}/blobs/uploads/`);
-    if (started.status !== 202) return started.status;
-    return (await client.finishUpload(locationOf(started), digestOf(bytes), { body: bytes })).status;
-  } catch {
-    return 0;
-  }
+/** Returns a connection that the node has answered or closed, and that this side keeps open. */
+async function loiter({ client: { host, port } }: StoreProcess, localAddress: string): Promise<Socket> {
+  const socket = connect({ host, port, localAddress, allowHalfOpen: true }).on("error", () => undefined);
+  socket.write("GET /v2/ HTTP/1.1\r\nHost: registry\r\n\r\n");
+  await once(socket, "readable").catch(() => undefined);
+  return socket;
 }

@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import { type Ballast, BYTES, INODES } from "./ballast.ts";
 import { type ExhaustionReport, exhaust, startTooSmall, type TooSmallReport } from "./exhaustion.ts";
 import { failLateSyncs, loseSectors, turnReadOnly } from "./failing-disk.ts";
-import { runShortOfFiles } from "./few-files.ts";
+import { crowdOut, takeAllFiles } from "./few-files.ts";
 import { cutFirstStarts, type FirstStartReport } from "./first-start.ts";
 import type { Fault, FaultKind } from "./oracle.ts";
 import { type CutReport, cutPower } from "./power-cut.ts";
@@ -69,7 +69,8 @@ export const SCENARIOS: ReadonlyMap<string, (options: Options) => Promise<unknow
   ["late-sync", async ({ place }: Options) => await failLateSyncs(join(place, "disk"))],
   ["read-only", async ({ place }: Options) => await turnReadOnly(join(place, "disk"))],
   ["lost-sectors", async ({ place }: Options) => await loseSectors(join(place, "disk"))],
-  ["few-files", async ({ place }: Options) => await runShortOfFiles(place)],
+  ["few-files", async ({ place }: Options) => await crowdOut(place)],
+  ["no-files", async ({ place }: Options) => await takeAllFiles(place)],
   ["rot-beside-peer", async (options: Options) => await rotBesidePeer({ ...NO_INJECTIONS, ...options })],
   ["first-starts", async (options: Options) => await cutNewNodes(options)],
   ["sweep", async (options: Options) => await sweepMeridian(options)],

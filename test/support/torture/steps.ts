@@ -62,8 +62,7 @@ async function exhaust(figures: Figures): Promise<readonly unknown[]> {
     figures.add("full_disk_steps", report.steps);
     findings.push(...report.findings);
   }
-  const fewFiles = await inArena.fewFiles();
-  findings.push(...fewFiles.findings);
+  findings.push(...(await inArena.fewFiles()).findings, ...(await inArena.noFiles()).findings);
   figures.add("full_disk_findings", findings.length);
   return findings;
 }

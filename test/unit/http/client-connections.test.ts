@@ -1,3 +1,4 @@
+import { once } from "node:events";
 import { Socket } from "node:net";
 import { describe, expect, test } from "vitest";
 import { ClientConnections, clientOf } from "../../../nodes/http/client-connections.ts";
@@ -23,18 +24,29 @@ describe("a client", () => {
 });
 
 describe("connections", () => {
+  const LIMITS = { connections: 3, connectionsPerClient: 2 };
+
   test("are limited per client and in total, and a closed one makes room", async () => {
-    const connections = new ClientConnections({ connections: 4, connectionsPerClient: 2 });
+    const connections = new ClientConnections(LIMITS);
     const first = connectionOf("10.0.0.1");
-    const rest = ["10.0.0.1", "10.0.0.1", "10.0.0.2"].map(connectionOf);
+    const rest = ["10.0.0.1", "10.0.0.2", "10.0.0.3"].map(connectionOf);
 
-    expect([first, ...rest].map((socket) => connections.admit(socket))).toEqual([true, true, false, true]);
-    expect(connections.admit(connectionOf("10.0.0.3"))).toBe(false);
-    first.destroy();
-    rest[1]?.destroy();
-    await expect.poll(() => connections.open).toBe(3);
+    expect([first, ...rest].map((socket) => connections.admit(socket))).toEqual(["serve", "serve", "serve", "refuse"]);
+    await once(first.destroy(), "close");
 
-    expect(connections.admit(connectionOf("10.0.0.1"))).toBe(true);
-    expect(connections.admit(connectionOf("10.0.0.3"))).toBe(false);
+    expect(connections.open).toBe(2);
+    expect(connections.admit(connectionOf("10.0.0.1"))).toBe("serve");
+  });
+
+  test("that are refused take no place from other clients, and only a few of them stay open", async () => {
+    const connections = new ClientConnections(LIMITS);
+    const refused = connectionOf("10.0.0.1");
+    const greedy = [connectionOf("10.0.0.1"), connectionOf("10.0.0.1"), refused, connectionOf("10.0.0.1")];
+
+    expect(greedy.map((socket) => connections.admit(socket))).toEqual(["serve", "serve", "refuse", "drop"]);
+    expect(connections.admit(connectionOf("10.0.0.2"))).toBe("serve");
+    await once(refused.destroy(), "close");
+
+    expect(connections.admit(connectionOf("10.0.0.1"))).toBe("refuse");
   });
 });

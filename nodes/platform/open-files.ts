@@ -1,0 +1,29 @@
+/**
+ * Shares out the files that the process may open. If connections could take them all, no request could open a blob, and
+ * LevelDB would take no more writes once it had failed to open a table.
+ */
+import { readFile } from "node:fs/promises";
+
+import type { NodeConfig } from "../../shared/config.ts";
+
+/** Files of the runtime, its threads, the journal and the store. An idle node has about 35. */
+const OWN_FILES = 128;
+/** The socket, a blob, an upload that waits for its next request, and one towards peers, monitoring and refusals. */
+const FILES_PER_CONNECTION = 4;
+const CONNECTIONS_MIN = 8;
+
+type Limits = NodeConfig["limits"];
+
+/** Returns the soft `RLIMIT_NOFILE`, which Node has raised to the hard one; infinity where the system does not tell. */
+export async function openFilesMax(): Promise<number> {
+  const limits = await readFile("/proc/self/limits", "latin1").catch(() => "");
+  return Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? Number.POSITIVE_INFINITY);
+}
+
+/** Returns `limits` with no more connections than `filesMax` files can serve. A client keeps its share of them. */
+export function withinOpenFiles(limits: Limits, filesMax: number): Limits {
+  const connections = Math.max(CONNECTIONS_MIN, Math.floor((filesMax - OWN_FILES) / FILES_PER_CONNECTION));
+  if (connections >= limits.connections) return limits;
+  const connectionsPerClient = Math.ceil((connections * limits.connectionsPerClient) / limits.connections);
+  return { ...limits, connections, connectionsPerClient };
+}
