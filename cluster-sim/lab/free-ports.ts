@@ -38,12 +38,16 @@ export async function memorablePorts(base: number, nodeCount: number): Promise<L
   throw new Error(`no free ports for ${nodeCount} nodes from ${base} to ${base + OFFSET_MAX}`);
 }
 
+/** Ports are given out in turn, because one that was given out looks free until its node listens. */
+let turn = Math.floor(Math.random() * (FREE_TO - FREE_FROM));
+
 export async function anyPorts(nodeCount: number): Promise<LabPorts> {
   const found: number[] = [];
   for (let attempt = 0; found.length < 3 * nodeCount + 1; attempt += 1) {
     if (attempt === ATTEMPTS_MAX) throw new Error(`no ${3 * nodeCount + 1} free ports from ${FREE_FROM} to ${FREE_TO}`);
-    const port = FREE_FROM + Math.floor(Math.random() * (FREE_TO - FREE_FROM));
-    if (!found.includes(port) && (await isFree(port))) found.push(port);
+    turn += 1;
+    const port = FREE_FROM + (turn % (FREE_TO - FREE_FROM));
+    if (await isFree(port)) found.push(port);
   }
   const [control = 0, ...others] = found;
   return {

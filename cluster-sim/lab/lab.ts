@@ -11,6 +11,7 @@ import { join, resolve } from "node:path";
 import { invariant } from "../../shared/invariant.ts";
 import { anyPorts, type LabPorts, memorablePorts } from "./free-ports.ts";
 import type { Toxics } from "./link-direction.ts";
+import { isMeshedWithin } from "./mesh.ts";
 import { type LabAddress, type LineStatus, Network, type RoundTrips, WAN } from "./network.ts";
 import { NodeProcess } from "./node-process.ts";
 
@@ -19,6 +20,7 @@ export const REGIONS_DEFAULT = ["eu", "us", "ap"] as const;
  * Maximum number of regions: `memorablePorts` moves a lab by steps of ten ports, into which its registries must fit.
  */
 const REGIONS_MAX = 9;
+const MESHED_WITHIN_MS = 10_000;
 const LOOPBACK = "127.0.0.1";
 
 export type LabOptions = {
@@ -67,7 +69,7 @@ export type Slowness = {
 };
 
 /**
- * Resolves when every node is ready, or runs but can't become ready for now.
+ * Resolves when every node is ready and reaches the others, or runs but can't do so for now.
  * @throws when a node does not start; then the whole lab is stopped.
  */
 export async function startLab(options: LabOptions = {}): Promise<Lab> {
@@ -87,7 +89,8 @@ export async function startLab(options: LabOptions = {}): Promise<Lab> {
     for (const [index, address] of addresses.entries()) {
       nodes.push(await createNode(address, index, { ports, network, dataDirectory, options }));
     }
-    await Promise.all(nodes.map(async (node) => await node.restart()));
+    const problems = await Promise.all(nodes.map(async (node) => await node.restart()));
+    if (problems.every((problem) => problem === undefined)) await isMeshedWithin(nodes, MESHED_WITHIN_MS);
     return lab;
   } catch (cause) {
     await lab.stop();

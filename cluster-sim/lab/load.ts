@@ -55,6 +55,8 @@ export class Load {
   /** The push that was checked longest ago comes first. */
   readonly #pending = new Set<Promised>();
   #perSecond = 0;
+  /** Ends the pause between two pushes. */
+  #pause = new AbortController();
   #started = 0;
   #acknowledged = 0;
   #everywhere = 0;
@@ -73,9 +75,10 @@ export class Load {
     this.#lostAfterMs = lostAfterMs;
   }
 
-  /** Sets the number of pushes per second. With 0 no more are made, but earlier ones are still watched. */
+  /** Sets the number of pushes per second, from now on. With 0 no more are made, but earlier ones are still watched. */
   setRate(perSecond: number): void {
     this.#perSecond = perSecond;
+    this.#pause.abort();
     this.#running ??= Promise.all([this.#push(), this.#watch()]);
   }
 
@@ -100,6 +103,7 @@ export class Load {
 
   async stop(): Promise<void> {
     this.#over.abort();
+    this.#pause.abort();
     await this.#running;
     await Promise.all(this.#pushes);
   }
@@ -108,7 +112,8 @@ export class Load {
     while (!this.#over.signal.aborted) {
       const isDue = this.#perSecond > 0 && this.#pushes.size < PUSHES_AT_ONCE_MAX;
       if (isDue) this.#startPush();
-      await this.#rest(1000 / Math.max(1, this.#perSecond));
+      this.#pause = new AbortController();
+      await rest(1000 / Math.max(1, this.#perSecond), this.#pause.signal);
     }
   }
 
@@ -139,7 +144,7 @@ export class Load {
       if (!this.#lab.isWhole()) this.#wholeSinceMs = performance.now();
       const looked = [...this.#pending].slice(0, CHECKS_AT_ONCE_MAX);
       await Promise.all(looked.map(async (promised) => await this.#look(promised)));
-      await this.#rest(CHECK_PERIOD_MS);
+      await rest(CHECK_PERIOD_MS, this.#over.signal);
     }
   }
 
@@ -161,8 +166,8 @@ export class Load {
       return false;
     }
   }
+}
 
-  async #rest(delayMs: number): Promise<void> {
-    await sleep(delayMs, undefined, { signal: this.#over.signal }).catch(() => undefined);
-  }
+async function rest(delayMs: number, signal: AbortSignal): Promise<void> {
+  await sleep(delayMs, undefined, { signal }).catch(() => undefined);
 }

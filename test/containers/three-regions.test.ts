@@ -9,7 +9,9 @@ import { promisify } from "node:util";
 import { GenericContainer, type StartedTestContainer, Wait } from "testcontainers";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
+import { isMeshedWithin } from "../../cluster-sim/lab/mesh.ts";
 import { eventually } from "../support/eventually.ts";
+import { RegionClient } from "../support/region-client.ts";
 import { requirements } from "../support/requirements.ts";
 
 const PROJECT = fileURLToPath(new URL("../..", import.meta.url));
@@ -22,6 +24,7 @@ type RegionName = (typeof REGIONS)[number];
 /** Networks and volumes are named after this process, so that two runs on one daemon do not meet. */
 const RUN = `meridian-test-${process.pid}`;
 const CONVERGES_WITHIN_MS = 20_000;
+const MESHED_WITHIN_MS = 60_000;
 
 const run = promisify(execFile);
 
@@ -75,6 +78,7 @@ class Regions {
       await this.#join(one, other);
       await this.#join(other, one);
     }
+    await this.#meshed();
   }
 
   async stop(): Promise<void> {
@@ -85,9 +89,16 @@ class Regions {
   }
 
   registry(region: RegionName): string {
+    return this.addresses(region).registry;
+  }
+
+  addresses(region: RegionName): { readonly registry: string; readonly ops: string } {
     const container = this.#containers.get(region);
     if (container === undefined) throw new Error(`${region} has not been started`);
-    return `127.0.0.1:${container.getMappedPort(5000)}`;
+    return {
+      registry: `127.0.0.1:${container.getMappedPort(5000)}`,
+      ops: `127.0.0.1:${container.getMappedPort(9000)}`,
+    };
   }
 
   /** Takes `region` off the networks it shares with the others. */
@@ -99,6 +110,12 @@ class Regions {
 
   async reconnect(region: RegionName): Promise<void> {
     for (const other of REGIONS) if (other !== region) await this.#join(region, other);
+    await this.#meshed();
+  }
+
+  async #meshed(): Promise<void> {
+    const nodes = REGIONS.map((region) => this.addresses(region));
+    expect(await isMeshedWithin(nodes, MESHED_WITHIN_MS)).toBe(true);
   }
 
   async #join(region: RegionName, other: RegionName): Promise<void> {
@@ -118,7 +135,7 @@ async function buildPayload(word: string): Promise<string> {
   const write = (file: string): string =>
     `RUN ["node", "-e", "fs.writeFileSync('/${file}', crypto.randomBytes(1 << 20))"]`;
   const lines = [`FROM ${NODE_IMAGE}`, write("first"), write("second"), `CMD ["node", "-p", "'${word}'"]`];
-  const building = run("docker", ["build", "--quiet", "--tag", name, "-"]);
+  const building = run("docker", ["build", "--quiet", "--no-cache", "--tag", name, "-"]);
   building.child.stdin?.end(lines.join("\n"));
   await building;
   return name;
@@ -151,7 +168,10 @@ describe.skipIf(!requirements.docker().available)("three regions in containers",
 
   test("an image that docker pushes in one region runs from another, under the same digest", async () => {
     const repo = `${RUN}/hello`;
-    await push("eu", await buildPayload("hello"), repo, "1");
+    const payload = await buildPayload("hello");
+    await push("eu", payload, repo, "1");
+    // Docker pulls no layer that it has.
+    await docker("rmi", payload);
     const pushed = await digestOf(regions.registry("eu"), repo, "1");
     expect(pushed).toMatch(/^sha256:/);
     await eventually(async () => (await digestOf(regions.registry("ap"), repo, "1")) === pushed, CONVERGES_WITHIN_MS);
@@ -159,6 +179,8 @@ describe.skipIf(!requirements.docker().available)("three regions in containers",
     const name = `${regions.registry("ap")}/${repo}:1`;
     await docker("pull", "--quiet", name);
 
+    const ap = new RegionClient(regions.addresses("ap"));
+    expect(await ap.metric("meridian_wan_bytes_total", { kind: "blob" })).toBeGreaterThan(2 * 1024 * 1024);
     expect(await docker("run", "--rm", name)).toBe("hello");
     expect(await docker("image", "inspect", "--format", "{{index .RepoDigests 0}}", name)).toContain(pushed);
   });

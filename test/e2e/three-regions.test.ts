@@ -6,9 +6,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 
 import { type Lab, startLab } from "../../cluster-sim/lab/lab.ts";
+import { isMeshedWithin } from "../../cluster-sim/lab/mesh.ts";
 import { eventually } from "../support/eventually.ts";
 import { hashedBlobs, taggedDigest, writeOciLayout } from "../support/oci-layout.ts";
 import { RegionClient, sha256 } from "../support/region-client.ts";
@@ -32,6 +33,11 @@ beforeAll(async () => {
   eu = new RegionClient(lab.node("eu"));
   us = new RegionClient(lab.node("us"));
   ap = new RegionClient(lab.node("ap"));
+});
+
+// Nodes agree through a third one before their own link is back, but layers need that link.
+beforeEach(async () => {
+  if (!(await isMeshedWithin(lab.nodes, 30_000))) throw new Error("the regions do not reach each other");
 });
 
 afterAll(async () => {

@@ -4,12 +4,12 @@ import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { readdir, readFile } from "node:fs/promises";
 import { connect, createServer, type Server } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Readable, Writable } from "node:stream";
 import { text } from "node:stream/consumers";
+import { setImmediate } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { type LabStatus, startControl } from "../../cluster-sim/lab/control.ts";
 import { anyPorts } from "../../cluster-sim/lab/free-ports.ts";
@@ -19,6 +19,7 @@ import { Load } from "../../cluster-sim/lab/load.ts";
 import { createLoadClient } from "../../nodes/cli/lab/load-client.ts";
 import { typeDrill } from "../support/cli-session.ts";
 import { eventually } from "../support/eventually.ts";
+import { RegionClient } from "../support/region-client.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 
 const MAIN = fileURLToPath(new URL("../../nodes/main.ts", import.meta.url));
@@ -206,19 +207,40 @@ describe("a lab", () => {
     expect(lab.isWhole()).toBe(true);
   });
 
+  test("has started only when its nodes reach each other", async () => {
+    const { nodes } = await start({ regions: ["us", "ap"], latencies: "wan" });
+
+    for (const node of nodes) {
+      expect(await new RegionClient(node).metric("meridian_peers", { reachability: "reachable" })).toBe(1);
+    }
+  });
+
   test("whose node cannot start reports that node's own error, and leaves nothing behind", async () => {
-    const before = (await readdir(tmpdir())).filter((name) => name.startsWith("meridian-lab-"));
+    vi.stubEnv("TMPDIR", folder);
+    onTestFinished(() => void vi.unstubAllEnvs());
 
     await expect(startLab({ regions: ["eu"], configuration: { regoin: "eu" } })).rejects.toThrow(
       "regoin is not a known key",
     );
 
-    const after = (await readdir(tmpdir())).filter((name) => name.startsWith("meridian-lab-"));
-    expect(after.filter((name) => !before.includes(name))).toEqual([]);
+    expect(await readdir(folder)).toEqual([]);
   });
 });
 
 describe("the load generator of a lab", () => {
+  test("follows a new rate at once", async () => {
+    const lab = await start({ regions: ["eu"], latencies: "none" });
+    const load = new Load(lab, createLoadClient());
+    load.setRate(0);
+
+    load.setRate(1);
+    await setImmediate();
+    await load.stop();
+
+    const { acknowledged, failed } = load.counters();
+    expect(acknowledged + failed).toBe(1);
+  });
+
   test("tracks every acknowledged push until it is everywhere, even across a partition", async () => {
     const lab = await start({ regions: ["eu", "us"], latencies: "none" });
     const load = new Load(lab, createLoadClient());
@@ -418,15 +440,13 @@ describe("meridian lab", () => {
   });
 
   test("moves all its ports together, and says so, when one of the default ports is in use", async () => {
-    const {
-      registries: [base = 0],
-    } = await anyPorts(1);
+    const { control: taken } = await anyPorts(1);
     const stranger: Server = createServer();
-    stranger.listen(base + 1, LOOPBACK);
+    stranger.listen(taken, LOOPBACK);
     await once(stranger, "listening");
 
     const { code, out } = await run(
-      ["up", "--port-base", String(base), "--regions", "eu", "--latency", "none"],
+      ["up", "--port-base", String(taken - 1), "--regions", "eu", "--latency", "none"],
       "quit\n",
     ).ended;
     stranger.close();
