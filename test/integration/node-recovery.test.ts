@@ -101,9 +101,10 @@ test("a node exits on an uncaught exception, logs its stack, and has lost nothin
 }, async () => {
   const before = await start("eu", "", UNCAUGHT.name);
   await before.client.pushManifest(REPO, "v1", IMAGE, [PARTS.config, ...PARTS.layers]);
+  process.kill(before.pid, "SIGUSR2");
   await before.ended();
 
-  expect(told(before, UNCAUGHT.fault)).toBe(true);
+  await expect.poll(() => told(before, UNCAUGHT.fault)).toBe(true);
   expect(before.log.join("\n")).toMatch(/"stack":"Error: left to nobody.*run-node\.ts:\d+/);
   const after = await start("eu");
   expect((await after.client.getManifest(REPO, "v1")).body).toEqual(IMAGE.bytes);

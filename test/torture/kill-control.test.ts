@@ -10,7 +10,7 @@ const SEED = "kill";
 const isPossible = requirements.linux().available && requirements.root().available && requirements.mounts().available;
 
 describe.skipIf(!isPossible)("a node that is killed", () => {
-  test(`${CYCLES} times, at the same points as in the power cuts, has everything it acknowledged and nothing it deleted`, async () => {
+  test(`${CYCLES} times, under the load of the power cuts, has everything it acknowledged and nothing it deleted`, async () => {
     const { faults, cycles } = await inArena.cuts("kill", { seed: SEED, cycles: CYCLES });
 
     expect(faults, `seed ${SEED}`).toEqual([]);

@@ -28,7 +28,7 @@ describe.skipIf(!isPossible)("a node whose disk rots", () => {
 
     expect(dishonest(injections), `seed ${SEED}`).toEqual([]);
     expect(injections).toHaveLength(BLOBS);
-    expect(injections.filter(({ outcome }) => outcome === "refused").length).toBeGreaterThan(BLOBS / 2);
+    expect(injections.filter(({ outcome }) => outcome !== "refused")).toEqual([]);
   });
 
   test(`beside another node serves each of its damaged blobs intact, and repairs them on its disk`, async () => {

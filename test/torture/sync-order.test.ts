@@ -21,7 +21,8 @@ const ADOPTED = "checked blobs missing from the metadata";
 const ENDED = /\+\+\+ killed by SIGKILL \+\+\+\n$/;
 
 /** Matches once a checkpoint has got its name and a segment that it replaces is deleted. */
-const SHORTENED = /rename\(.*checkpoint[^]*unlink\("[^"]*data\/journal\/segment-\d+"\) += 0/;
+const SHORTENED =
+  /rename\(.*checkpoint[^]*unlink\("[^"]*data\/journal\/segment-\d+"(?:| <unfinished[^]*unlink resumed>)\) += 0/;
 const WAIT_MS = 60_000;
 
 /** Leaves a blob as a process does that dies right after renaming it into place. */

@@ -62,16 +62,17 @@ export async function turnReadOnly(place: string): Promise<FailingDiskReport> {
 export async function loseSectors(place: string): Promise<FailingDiskReport> {
   const disk = await PowerDisk.create(place, { sizeMiB: DISK_MIB });
   const failing = new FailingDisk(disk);
-  const { blob, store } = await failing.withColdBlob();
+  const blob = await failing.storeBlob();
   const whole = `${disk.image}.whole`;
-  await copySparsely(disk.image, whole);
+  // This also takes the blob out of the page cache.
+  await copyUnmounted(disk, disk.image, whole);
+  const store = await meridian()(disk.path);
   await truncate(disk.image, await middleOf(blob.path));
   const reply = await store.client.getBlob(blob.repo, blob.digest).catch(() => undefined);
   if (reply?.status === 200) failing.find("unreadable", `answered with 200 and ${digestOf(reply.body)}`);
   const { text } = await readiness(store);
   await store.kill();
-  await copySparsely(whole, disk.image);
-  await disk.restore();
+  await copyUnmounted(disk, whole, disk.image);
   await failing.expectWhole();
   await disk.destroy();
   return { ready: text, findings: failing.findings };
@@ -112,19 +113,15 @@ class FailingDisk {
     return { ready: text, findings: this.#findings };
   }
 
-  /** Returns a blob that is on the disk and in no cache, and the node that has it. */
-  async withColdBlob(): Promise<{
-    readonly blob: { readonly repo: string; readonly digest: string; readonly path: string };
-    readonly store: StoreProcess;
-  }> {
+  /** Returns a blob that a node has stored before it was killed. */
+  async storeBlob(): Promise<{ readonly repo: string; readonly digest: string; readonly path: string }> {
     const first = await this.#start(this.#disk.path);
     await this.#push(first, "before", isTaken);
     const digest = await first.client.pushBlob("sectors/lost", noise(BLOB_BYTES, "sectors"));
     await first.kill();
-    await this.#disk.restore();
     const hex = digest.slice("sha256:".length);
     const path = `${this.#disk.path}/data/blobs/sha256/${hex.slice(0, 2)}/${hex}`;
-    return { blob: { repo: "sectors/lost", digest, path }, store: await this.#start(this.#disk.path) };
+    return { repo: "sectors/lost", digest, path };
   }
 
   /** Checks that a restarted node has everything that was acknowledged, and takes writes. */
@@ -168,8 +165,10 @@ async function middleOf(path: string): Promise<number> {
   return Number(first) + BLOB_BYTES / 2;
 }
 
-async function copySparsely(from: string, to: string): Promise<void> {
+async function copyUnmounted(disk: PowerDisk, from: string, to: string): Promise<void> {
+  await disk.unmount();
   await run("cp", ["--sparse=always", from, to]);
+  await disk.mount();
 }
 
 function isTaken({ status }: Answered): boolean {

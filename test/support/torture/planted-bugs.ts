@@ -117,14 +117,23 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   },
 ];
 
-/** A rejected promise that nobody handles, a second after the node has started. */
+/** A rejected promise that nobody handles, when the node gets SIGUSR2. */
 export const UNCAUGHT: PlantedBug = {
   name: "leave a rejection to nobody",
   file: "nodes/cli/run-node.ts",
   correct: "  node.start();\n",
-  wrong: '  node.start();\n  setTimeout(() => void Promise.reject(new Error("left to nobody")), 1_000);\n',
+  wrong: '  node.start();\n  process.once("SIGUSR2", () => void Promise.reject(new Error("left to nobody")));\n',
   fault: "internal error: the node exits at once",
 };
 
+/** Makes the same writes in every run: a pause of the client no longer splits a chunk into two. */
+export const STEADY_WRITES: PlantedBug = {
+  name: "never send a slot because its client pauses",
+  file: "nodes/platform/slot-pool.ts",
+  correct: "const IDLE_CHECK_MS = 5;",
+  wrong: "const IDLE_CHECK_MS = 60_000;",
+  fault: "",
+};
+
 /** All changes of this file, for `plant-bug.ts`. */
-export const CHANGES: readonly PlantedBug[] = [...PLANTED_BUGS, SHORT_JOURNAL, UNCAUGHT];
+export const CHANGES: readonly PlantedBug[] = [...PLANTED_BUGS, SHORT_JOURNAL, UNCAUGHT, STEADY_WRITES];

@@ -6,9 +6,10 @@
  * silently.
  */
 import { cp, mkdir, readdir, readFile, rm } from "node:fs/promises";
-import { join, relative } from "node:path";
+import { basename, join, relative } from "node:path";
 
 import { Prng } from "../../../cluster-sim/prng.ts";
+import { eventually } from "../eventually.ts";
 import { digestOf, noise } from "../oci-fixtures.ts";
 import { DAMAGES, damageFile } from "./damage.ts";
 import { glance, inspect } from "./inspection.ts";
@@ -24,6 +25,7 @@ const BLOBS_AT_ONCE = 20;
 const LARGE_REPO = "rot/large";
 const LARGE_BYTES = [200_000, 700_000, 1_500_000, 5_000_000] as const;
 const TRIES_PER_INJECTION = 20;
+const LOGGED_WITHIN_MS = 5_000;
 
 /** Metadata files with contents that matter. LevelDB writes only messages to `LOG`, and nothing to `LOCK`. */
 const METADATA = /\/(?:journal|meta)\/(?!LOG|LOCK)[^/]+$|\.json$/;
@@ -81,7 +83,9 @@ class Rot {
     const files = await filesBelow(this.#prepared);
     const metadata = files.filter((file) => METADATA.test(file));
     for (let done = 0; done < metadataInjections; done += 1) await this.#injectMetadata(metadata, done);
-    const blobs = files.filter((file) => file.includes("/blobs/"));
+    const blobs = files.filter((file) =>
+      this.#registersOf(file).some((name) => this.#oracle.certain(name) === PRESENT),
+    );
     for (let done = 0; done < blobInjections; done += BLOBS_AT_ONCE) await this.#injectBlobs(blobs);
     return { seed, injections: this.#injections };
   }
@@ -92,13 +96,10 @@ class Rot {
     const clients = Array.from({ length: CLIENTS }, (_, index) => this.#client(`client-${index}`));
     for (let life = 0; life < LIVES; life += 1) {
       const store = await this.#start(this.#prepared);
-      await Promise.all(
-        clients.map(async (client) => {
-          for (let done = 0; done < OPERATIONS_EACH; done += 1) {
-            await client.run(this.#prng.pick(OPERATIONS), store.client);
-          }
-        }),
-      );
+      // In turn, so that the seed alone decides what is stored.
+      for (let done = 0; done < OPERATIONS_EACH; done += 1) {
+        for (const client of clients) await client.run(this.#prng.pick(OPERATIONS), store.client);
+      }
       if (this.#options.blobInjections > 0) await this.#pushLarge(store, life);
       const faults = await inspect(store.client, this.#oracle, this.#oracle.registers());
       if (faults.length > 0) throw new Error(`the undamaged node is at fault: ${JSON.stringify(faults)}`);
@@ -114,6 +115,11 @@ class Rot {
       await client.pushBlob(LARGE_REPO, bytes);
       this.#oracle.acknowledge(attempt);
     }
+  }
+
+  /** Returns the registers of the blob in `file`, one for each repository; none for another file. */
+  #registersOf(file: string): readonly string[] {
+    return this.#oracle.registers().filter((name) => name.endsWith(`sha256:${basename(file)}`));
   }
 
   #client(name: string): LoadClient {
@@ -163,7 +169,7 @@ class Rot {
     const damaged = new Map<string, { readonly file: string; readonly damage: string }>();
     for (let tries = 0; damaged.size < BLOBS_AT_ONCE && tries < BLOBS_AT_ONCE * TRIES_PER_INJECTION; tries += 1) {
       const file = this.#prng.pick(files);
-      const digest = `sha256:${file.split("/").at(-1)}`;
+      const digest = `sha256:${basename(file)}`;
       if (damaged.has(digest)) continue;
       const damage = DAMAGES[tries % DAMAGES.length] ?? "flipped bit";
       const where = await damageFile(join(folder, relative(this.#prepared, file)), damage, this.#prng);
@@ -172,12 +178,12 @@ class Rot {
     }
     const store = await this.#start(folder);
     for (const [digest, what] of damaged) {
-      const registers = this.#oracle.registers().filter((name) => name.endsWith(digest));
+      const registers = this.#registersOf(what.file);
       const faults = [
         ...(await this.#readPart(store, registers, what.file)),
         ...(await glance(store.client, this.#oracle, registers)),
       ];
-      const isTold = complaintsOf(store).some((line) => line.includes(digest));
+      const isTold = await complainsOf(store, digest);
       this.#injections.push({ ...what, outcome: outcomeOf(faults, isTold), isTold, detail: told(faults) });
     }
     await store.kill();
@@ -210,6 +216,13 @@ class Rot {
 /** Warnings and errors in the node's log. */
 function complaintsOf({ log }: StoreProcess): readonly string[] {
   return log.filter((line) => /"level":"(?:warn|error)"/.test(line));
+}
+
+/** Waits for the complaint, because a node writes its log after its answer. */
+async function complainsOf(store: StoreProcess, digest: string): Promise<boolean> {
+  const isTold = async (): Promise<boolean> => complaintsOf(store).some((line) => line.includes(digest));
+  await eventually(isTold, LOGGED_WITHIN_MS).catch(() => undefined);
+  return await isTold();
 }
 
 function outcomeOf(faults: readonly Fault[], isTold: boolean): Injection["outcome"] {

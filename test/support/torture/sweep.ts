@@ -13,6 +13,7 @@ import { noise } from "../oci-fixtures.ts";
 import { type Answered, CanonicalPush, isClear } from "./canonical-push.ts";
 import { glance, inspect } from "./inspection.ts";
 import { type Fault, Oracle } from "./oracle.ts";
+import { STEADY_WRITES } from "./planted-bugs.ts";
 import type { PowerDisk } from "./power-disk.ts";
 import { meridian, type StoreProcess } from "./store-process.ts";
 import { DISK_CALLS, type DiskCall, filesOpenBelow, type ThreadName, Tracer, threadsOf } from "./tracing.ts";
@@ -57,7 +58,7 @@ class Sweep {
   readonly #options: SweepOptions;
   readonly #oracle = new Oracle();
   readonly #findings: SweepFinding[] = [];
-  readonly #start = meridian({ environment: { UV_THREADPOOL_SIZE: "1" } });
+  readonly #start = meridian({ environment: { UV_THREADPOOL_SIZE: "1" }, bug: STEADY_WRITES.name });
   #hits = 0;
 
   constructor(options: SweepOptions) {
