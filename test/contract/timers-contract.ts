@@ -14,12 +14,18 @@ export type TimersUnderTest = {
 export function timersContract(name: string, make: () => TimersUnderTest): void {
   describe(name, () => {
     test("run the earliest due callback first, whichever was set first", async () => {
-      const { timers, run } = make();
+      const { timers, clock, run } = make();
       const ran: string[] = [];
 
-      timers.after(6, () => ran.push("late"));
-      timers.after(2, () => ran.push("early"));
-      await run(timers.sleep(8));
+      // Tried again if the process was held up for so long between the two that the first is due first.
+      for (let tries = 0, apartMs = 4; apartMs >= 4 && tries < 100; tries += 1) {
+        ran.length = 0;
+        const beganMs = clock.monotonicMs();
+        timers.after(6, () => ran.push("late"));
+        timers.after(2, () => ran.push("early"));
+        apartMs = clock.monotonicMs() - beganMs;
+        await run(timers.sleep(8));
+      }
 
       expect(ran).toEqual(["early", "late"]);
     });

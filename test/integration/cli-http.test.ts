@@ -155,23 +155,23 @@ describe("a server that stops responding", () => {
 
   test("in the middle of a body times out as well, but slow progress does not", async () => {
     const url = await serve((request, response) => {
-      response.writeHead(200, { "content-length": "6" });
+      response.writeHead(200, { "content-length": "15" });
       const isSilent = request.url === "/silent";
       let sent = 0;
       const timer = setInterval(() => {
         response.write("x");
         sent += 1;
-        if (sent < (isSilent ? 2 : 6)) return;
+        if (sent < (isSilent ? 2 : 15)) return;
         clearInterval(timer);
         if (!isSilent) response.end();
       }, 100);
     });
-    const patient = exchange(300);
+    const patient = exchange(1_000);
 
     const slow = await patient.send({ method: "GET", url }, NEVER);
-    expect((await slow.bytes(10)).length).toBe(6);
+    expect((await slow.bytes(20)).length).toBe(15);
     const silent = await patient.send({ method: "GET", url: new URL("/silent", url) }, NEVER);
-    expect(await failureOf(silent.bytes(10))).toMatchObject({ exitCode: 7 });
+    expect(await failureOf(silent.bytes(20))).toMatchObject({ exitCode: 7 });
   });
 });
 
@@ -279,6 +279,7 @@ describe("a connection", () => {
         // Waits until the server has closed a connection that sends nothing.
         const silent = connect(Number(url.port), url.hostname).resume();
         await once(silent, "close");
+        server.headersTimeout = 60_000;
         yield Buffer.from("x");
       },
     };

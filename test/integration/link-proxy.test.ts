@@ -153,7 +153,7 @@ test("latency applies once per direction, and can be changed while connections a
 
   up.heal();
   down.heal();
-  expect(await roundTrip(socket, "fast")).toBeLessThan(60);
+  await expect.poll(async () => await roundTrip(socket, "fast")).toBeLessThan(60);
 });
 
 test("connecting takes a round trip, as a handshake does", async () => {
@@ -368,10 +368,11 @@ test("the proxy stops reading when the receiver stops, instead of buffering with
   const chunk = Buffer.alloc(1024 * 1024);
   const chunkCountMax = 128;
 
+  // The first 16 must be taken, however long that takes.
   let accepted = 0;
   while (accepted < chunkCountMax) {
     const isTaken = await new Promise<boolean>((resolve) => {
-      const timer = setTimeout(() => resolve(false), 500);
+      const timer = accepted < 16 ? undefined : setTimeout(() => resolve(false), 500);
       socket.write(chunk, () => {
         clearTimeout(timer);
         resolve(true);
@@ -381,7 +382,6 @@ test("the proxy stops reading when the receiver stops, instead of buffering with
     accepted += 1;
   }
 
-  expect(accepted).toBeGreaterThanOrEqual(16);
   expect(accepted).toBeLessThan(64);
 });
 

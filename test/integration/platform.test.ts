@@ -69,6 +69,24 @@ test("a write whose thread cannot start for lack of file descriptors fails with 
   await once(child, "exit");
 });
 
+test("a watchdog that cannot start for lack of file descriptors says so, and does not end the process", async () => {
+  const child = runScript(
+    `
+    import { openSync } from "node:fs";
+    import { startWatchdog } from ${moduleOf("watchdog.ts")};
+    process.on("message", () => undefined);
+    try { for (;;) openSync("/dev/null"); } catch {}
+    startWatchdog({ blockedMsMax: 1_000, log: (_level, event) => process.send(event) });
+  `,
+    "ulimit -n 64",
+  );
+
+  expect(await once(child, "message")).toEqual(["the node runs without its watchdog", undefined]);
+
+  child.disconnect();
+  expect(await once(child, "exit")).toEqual([0, null]);
+});
+
 test.each([
   ["a small blob", 10_000, "staging"],
   ["a large blob", 100_000, "staging"],

@@ -91,9 +91,9 @@ describe("back-pressure", () => {
     const reading = rpc.dial(address).readBlob(LAYER, 0, NEVER)[Symbol.asyncIterator]();
 
     await reading.next();
+    await expect.poll(() => layer.produced).toBeGreaterThanOrEqual(CHUNKS_PER_WINDOW);
     await standsStill(() => layer.produced);
 
-    expect(layer.produced).toBeGreaterThanOrEqual(CHUNKS_PER_WINDOW);
     expect(layer.produced).toBeLessThan(CHUNKS_PER_WINDOW + CHUNKS_ELSEWHERE_MAX);
     await reading.return?.();
     await layer.closed();

@@ -125,7 +125,7 @@ describe.skipIf(!requirements.linux().available)("a file that is sent by the ope
   test("never reaches another client when its connection closes and the file descriptor is reused", async () => {
     const [blob, other] = [await stored(LARGE), await stored(OTHER)];
     let reused = 0;
-    for (let round = 0; round < 10; round += 1) {
+    for (let round = 0; reused < 5 && round < 100; round += 1) {
       const numberForClient = openSync("/dev/null", "r");
       const left = await connected();
       const leaving = new AbortController();
@@ -157,9 +157,10 @@ describe.skipIf(!requirements.linux().available)("a file that is sent by the ope
     await truncate(join(folder.path, "blobs", "sha256", hexOf(digest).slice(0, 2), hexOf(digest)), MIB);
 
     const sending = blob.sendTo?.({ start: 0, end: blob.size }, outletOf(ours));
+    const received = client.rest();
 
     await expect(sending).rejects.toThrow("the file ends at 1048576");
-    expect((await client.rest()).length).toBe(MIB);
+    expect((await received).length).toBe(MIB);
     await blob.close();
   });
 

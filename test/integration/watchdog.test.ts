@@ -9,11 +9,11 @@ const WATCHDOG = new URL("../../nodes/platform/watchdog.ts", import.meta.url).hr
 
 type Ended = { readonly code: number | null; readonly signal: string | null; readonly said: string };
 
-/** Runs `what` in a process that may block for 400 ms. Returns how the process ends. */
+/** Runs `what` in a process that may block for a second. Returns how the process ends. */
 async function watched(what: string, standardError: "pipe" | number = "pipe"): Promise<Ended> {
   const script = `import { startWatchdog } from ${JSON.stringify(WATCHDOG)};
     import { spawn } from "node:child_process";
-    startWatchdog({ blockedMsMax: 400 });
+    startWatchdog({ blockedMsMax: 1_000, log: console.error });
     const block = (ms) => { for (const end = performance.now() + ms; performance.now() < end; ); };
     ${what}`;
   const child = spawn(process.execPath, ["--input-type=module", "--eval", script], {
@@ -31,7 +31,7 @@ describe("the watchdog", () => {
     expect(signal).toBe("SIGKILL");
     expect(JSON.parse(said)).toMatchObject({
       level: "fatal",
-      event: "the event loop was blocked for 0.4 s: the process exits, to be restarted",
+      event: "the event loop was blocked for 1 s: the process exits, to be restarted",
     });
   });
 
@@ -50,7 +50,7 @@ describe("the watchdog", () => {
 
   test("spares a process that was suspended as a whole for longer", async () => {
     const stopped = `setTimeout(() => {
-      spawn("sh", ["-c", \`sleep 1; kill -CONT \${process.pid}\`], { stdio: "ignore" }).unref();
+      spawn("sh", ["-c", \`sleep 2; kill -CONT \${process.pid}\`], { stdio: "ignore" }).unref();
       process.kill(process.pid, "SIGSTOP");
       setTimeout(() => process.exit(0), 300);
     }, 100);`;

@@ -5,7 +5,7 @@ import { SimTimers } from "../../../cluster-sim/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { Alarm } from "../../../nodes/cluster/alarm.ts";
 import { Bell } from "../../../nodes/cluster/bell.ts";
-import { within } from "../../../nodes/cluster/deadline.ts";
+import { unlessAborted, within } from "../../../nodes/cluster/deadline.ts";
 import { Driver } from "../../../nodes/cluster/driver.ts";
 import { Latest } from "../../../nodes/cluster/latest.ts";
 import { Silence } from "../../../nodes/cluster/silence.ts";
@@ -199,4 +199,8 @@ describe("a deadline", () => {
     expect(limit.reason).toBe("given up");
     expect(getEventListeners(signal, "abort")).toEqual([]);
   });
+});
+
+test("work is not waited for when its signal has aborted before", async () => {
+  await expect(unlessAborted(Promise.withResolvers().promise, AbortSignal.abort("given up"))).rejects.toBe("given up");
 });

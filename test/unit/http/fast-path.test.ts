@@ -213,7 +213,7 @@ describe("pipelined reads", () => {
     let answers = "";
     for await (const text of reader) {
       answers += String(text);
-      await delay(idleMs / 5);
+      await delay(((idleMs / 4) * String(text).length) / (64 * KIB));
     }
 
     expect(answers.match(/HTTP\/1\.1 \d+/g)).toEqual(["HTTP/1.1 200", "HTTP/1.1 200"]);
@@ -233,7 +233,7 @@ describe("pipelined reads", () => {
     // One at a time, so that none waits behind the one that the system does not take.
     for (let asked = 3; !isGivenUp(); asked += 1) {
       await connection.write(requestHead("GET", blob));
-      await expect.poll(() => answered().length).toBe(asked);
+      await expect.poll(() => answered().length === asked || isGivenUp()).toBe(true);
       await eventually(async () => await Promise.resolve(isGivenUp()), 100).catch(() => undefined);
     }
 

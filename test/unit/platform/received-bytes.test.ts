@@ -165,27 +165,19 @@ describe("a file that is resumed", () => {
   });
 
   test("is hashed in small steps, while others are written", async () => {
-    // As many files as there may be threads.
-    const files = await Promise.all(["a", "b", "c", "d"].map(resumed));
-    const ended: string[] = [];
-
-    const digests = files.map(async ({ received }) => {
-      const digest = await received.digest("sha256");
-      ended.push("hashed");
-      return digest;
-    });
-    // One for each thread: a thread may have hashed its files before another has even started.
-    const others = files.map(() => receivedIn(handle));
-    for (const other of others) await other.add(Buffer.alloc(MIB));
-    for (const other of others) await other.settle();
-    ended.push("written");
-
-    expect(new Set(await Promise.all(digests))).toEqual(new Set([digestOf(Buffer.alloc(SIZE))]));
-    expect(ended.at(-1)).toBe("hashed");
-    await Promise.all(
-      [...others, ...files.map(({ received }) => received)].map(async (received) => await received.close()),
+    await using endless = await open("/dev/zero");
+    // As many as there may be threads. None of these hashes ends before its thread does.
+    const hashing = Array.from(
+      { length: 4 },
+      async () => await lanes.open(endless.fd).digest("sha256", Number.MAX_SAFE_INTEGER),
     );
-    await Promise.all(files.map(async ({ file }) => await file.close()));
+    const other = receivedIn(handle);
+
+    await other.add(Buffer.alloc(MIB));
+
+    expect(await other.digest("sha256")).toBe(digestOf(Buffer.alloc(MIB)));
+    await other.close();
+    await Promise.all([expect(Promise.race(hashing)).rejects.toThrow("a writing thread has ended"), lanes.stop()]);
   });
 });
 

@@ -1,5 +1,6 @@
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 import { afterEach, beforeEach, expect, test } from "vitest";
 
 import { SimTelemetry } from "../../../cluster-sim/sim-telemetry.ts";
@@ -38,6 +39,11 @@ async function rotTables(): Promise<readonly string[]> {
   return names.toSorted();
 }
 
+async function diskAnswered(): Promise<void> {
+  do await setImmediate();
+  while (process.getActiveResourcesInfo().some((resource) => /^(?:FS|Close)Req/.test(resource)));
+}
+
 test("rotten tables are detected within a day, and at once when a row could not be read", async () => {
   for (const isRead of [false, true]) {
     const world = new World();
@@ -50,7 +56,7 @@ test("rotten tables are detected within a day, and at once when a row could not 
     });
     // The files are real, so the disk gets time to answer between two moments of simulated time.
     const pass = async (durationMs: number): Promise<void> => {
-      for (const end = world.nowMs + durationMs; world.nowMs < end; await readdir(place)) await world.runFor(50);
+      for (const end = world.nowMs + durationMs; world.nowMs < end; await diskAnswered()) await world.runFor(50);
     };
     await pass(TABLES_WATCH_START_MS + LOOK_MS);
     const names = await rotTables();
