@@ -16,10 +16,14 @@ const CHUNKS = 3;
 /** A request and the status of its answer; 0 when there was none. */
 export type Answered = { readonly request: string; readonly status: number };
 
+export function isTaken({ status }: Pick<Answered, "status">): boolean {
+  return status >= 200 && status < 300;
+}
+
 /** Accepted, or clearly refused: with 503, or with 400 for a manifest whose blobs were refused before. */
 export function isClear({ request, status }: Answered): boolean {
   if (request === "put-manifest" && status === 400) return true;
-  return (status >= 200 && status < 300) || status === 503;
+  return isTaken({ status }) || status === 503;
 }
 
 export class CanonicalPush {

@@ -10,7 +10,7 @@ import { promisify } from "node:util";
 
 import { digestOf, noise } from "../oci-fixtures.ts";
 import { BYTES } from "./ballast.ts";
-import { type Answered, CanonicalPush, isClear } from "./canonical-push.ts";
+import { type Answered, CanonicalPush, isClear, isTaken } from "./canonical-push.ts";
 import { type Finding, readiness } from "./exhaustion.ts";
 import { glance, inspect } from "./inspection.ts";
 import { type Fault, Oracle } from "./oracle.ts";
@@ -169,8 +169,4 @@ async function copyUnmounted(disk: PowerDisk, from: string, to: string): Promise
   await disk.unmount();
   await run("cp", ["--sparse=always", from, to]);
   await disk.mount();
-}
-
-function isTaken({ status }: Answered): boolean {
-  return status >= 200 && status < 300;
 }
