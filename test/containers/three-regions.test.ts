@@ -24,7 +24,6 @@ type RegionName = (typeof REGIONS)[number];
 /** Networks and volumes are named after this process, so that two runs on one daemon do not meet. */
 const RUN = `meridian-test-${process.pid}`;
 const CONVERGES_WITHIN_MS = 20_000;
-const MESHED_WITHIN_MS = 60_000;
 
 const run = promisify(execFile);
 
@@ -78,7 +77,6 @@ class Regions {
       await this.#join(one, other);
       await this.#join(other, one);
     }
-    await this.#meshed();
   }
 
   async stop(): Promise<void> {
@@ -110,12 +108,12 @@ class Regions {
 
   async reconnect(region: RegionName): Promise<void> {
     for (const other of REGIONS) if (other !== region) await this.#join(region, other);
-    await this.#meshed();
   }
 
-  async #meshed(): Promise<void> {
+  /** Waits for the direct links, which layers need and tags do not. */
+  async meshed(): Promise<void> {
     const nodes = REGIONS.map((region) => this.addresses(region));
-    expect(await isMeshedWithin(nodes, MESHED_WITHIN_MS)).toBe(true);
+    expect(await isMeshedWithin(nodes, CONVERGES_WITHIN_MS)).toBe(true);
   }
 
   async #join(region: RegionName, other: RegionName): Promise<void> {
@@ -176,6 +174,7 @@ describe.skipIf(!requirements.docker().available)("three regions in containers",
     expect(pushed).toMatch(/^sha256:/);
     await eventually(async () => (await digestOf(regions.registry("ap"), repo, "1")) === pushed, CONVERGES_WITHIN_MS);
 
+    await regions.meshed();
     const name = `${regions.registry("ap")}/${repo}:1`;
     await docker("pull", "--quiet", name);
 
@@ -208,6 +207,7 @@ describe.skipIf(!requirements.docker().available)("three regions in containers",
       const [first, ...others] = await seen();
       return first !== undefined && !first.includes("null") && others.every((other) => other === first);
     }, CONVERGES_WITHIN_MS);
+    await regions.meshed();
     const name = `${regions.registry("ap")}/${repo}:inside`;
     expect(await docker("run", "--rm", name)).toBe("inside");
   });

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
-import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse } from "yaml";
 
 import { type Lab, startLab } from "../../cluster-sim/lab/lab.ts";
@@ -315,13 +315,12 @@ describe("every command with structured output", () => {
 
   test("prints the same in JSON as in YAML, as one document on standard output", async () => {
     for (const words of commands()) {
-      // Tried again if the cluster has changed between the two calls.
-      await vi.waitFor(async () => {
-        const asJson: unknown = JSON.parse((await done(...words, "--format", "json")).out);
-        const asYaml: unknown = parse((await done(...words, "--format", "yaml")).out);
+      const before: unknown = JSON.parse((await done(...words, "--format", "json")).out);
+      const asYaml: unknown = parse((await done(...words, "--format", "yaml")).out);
+      const after: unknown = JSON.parse((await done(...words, "--format", "json")).out);
 
-        expect(shapeOf(asYaml)).toEqual(shapeOf(asJson));
-      }, 20_000);
+      // The cluster may change between two calls.
+      expect([shapeOf(before), shapeOf(after)]).toContainEqual(shapeOf(asYaml));
     }
   });
 });

@@ -368,11 +368,10 @@ test("the proxy stops reading when the receiver stops, instead of buffering with
   const chunk = Buffer.alloc(1024 * 1024);
   const chunkCountMax = 128;
 
-  // The first 16 must be taken, however long that takes.
   let accepted = 0;
   while (accepted < chunkCountMax) {
     const isTaken = await new Promise<boolean>((resolve) => {
-      const timer = accepted < 16 ? undefined : setTimeout(() => resolve(false), 500);
+      const timer = setTimeout(() => resolve(false), accepted < 16 ? 10_000 : 500);
       socket.write(chunk, () => {
         clearTimeout(timer);
         resolve(true);
@@ -382,6 +381,7 @@ test("the proxy stops reading when the receiver stops, instead of buffering with
     accepted += 1;
   }
 
+  expect(accepted).toBeGreaterThanOrEqual(16);
   expect(accepted).toBeLessThan(64);
 });
 

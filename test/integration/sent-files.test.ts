@@ -125,7 +125,7 @@ describe.skipIf(!requirements.linux().available)("a file that is sent by the ope
   test("never reaches another client when its connection closes and the file descriptor is reused", async () => {
     const [blob, other] = [await stored(LARGE), await stored(OTHER)];
     let reused = 0;
-    for (let round = 0; reused < 5 && round < 100; round += 1) {
+    for (let round = 0; reused < 10 && round < 100; round += 1) {
       const numberForClient = openSync("/dev/null", "r");
       const left = await connected();
       const leaving = new AbortController();

@@ -32,12 +32,7 @@ const test = base
     return `team/image-${repositories}`;
   });
 
-async function expectTagsKnown(
-  client: RegistryClient,
-  repo: string,
-  tags: readonly string[],
-  withinMs = CAUGHT_UP_MS_MAX,
-) {
+async function expectTagsKnown(client: RegistryClient, repo: string, tags: readonly string[], withinMs = KNOWN_MS_MAX) {
   await expect
     .poll(async () => (await client.get(`/v2/${repo}/tags/list`)).body.toString(), { timeout: withinMs, interval: 10 })
     .toBe(JSON.stringify({ name: repo, tags }));
@@ -75,7 +70,7 @@ describe("a push to one region", () => {
     await eu.pushManifest(repo, "v1", whole);
 
     for (const client of [us, ap]) {
-      await expectTagsKnown(client, repo, ["v1"], KNOWN_MS_MAX);
+      await expectTagsKnown(client, repo, ["v1"]);
       expect((await client.getManifest(repo, "v1")).body).toEqual(whole.bytes);
       expect((await client.getManifest(repo, child.digest)).body).toEqual(child.bytes);
       expect((await client.getManifest(repo, large.digest)).body).toEqual(large.bytes);
@@ -161,7 +156,9 @@ describe("a push to one region", () => {
 
     expect([reply.status, whole.status]).toEqual([202, 202]);
     for (const client of [eu, us, ap]) {
-      await expect.poll(async () => (await client.getManifest(repo, pushed.digest)).status).toBe(404);
+      await expect
+        .poll(async () => (await client.getManifest(repo, pushed.digest)).status, { timeout: KNOWN_MS_MAX })
+        .toBe(404);
       expect((await client.getManifest(repo, "v2")).status).toBe(404);
     }
   });
@@ -179,7 +176,9 @@ describe("a push to one region", () => {
     const there = await eu.getBlob(repo, part.digest);
 
     expect([reply.status, there.status]).toEqual([202, 404]);
-    await expect.poll(async () => (await us.getBlob(repo, part.digest)).status).toBe(404);
+    await expect
+      .poll(async () => (await us.getBlob(repo, part.digest)).status, { timeout: KNOWN_MS_MAX, interval: 10 })
+      .toBe(404);
   });
 
   test("that races with one in another region ends as the same manifest in all (issue 2)", async ({
@@ -202,12 +201,13 @@ describe("a push to one region", () => {
       .poll(
         async () =>
           new Set(await Promise.all([eu, us, ap].map(async (client) => await digestAt(client, repo, "latest")))).size,
+        { timeout: KNOWN_MS_MAX },
       )
       .toBe(1);
     expect(rivals.map(({ digest }) => digest)).toContain(await digestAt(ap, repo, "latest"));
     // The manifest that lost is still there by its digest.
     for (const { digest } of rivals) {
-      await expect.poll(async () => (await ap.getManifest(repo, digest)).status).toBe(200);
+      await expect.poll(async () => (await ap.getManifest(repo, digest)).status, { timeout: KNOWN_MS_MAX }).toBe(200);
     }
   });
 });

@@ -7,10 +7,10 @@ import { promisify } from "node:util";
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { digestOf, noise } from "../oci-fixtures.ts";
 import { locationOf, type Reply } from "../registry-client.ts";
-import { CanonicalPush, isClear } from "./canonical-push.ts";
+import { CanonicalPush, isClear, isTaken } from "./canonical-push.ts";
 import { type Finding, readiness } from "./exhaustion.ts";
 import { glance } from "./inspection.ts";
-import { Oracle } from "./oracle.ts";
+import { type Fault, Oracle } from "./oracle.ts";
 import { meridian, type StoreProcess } from "./store-process.ts";
 
 const FILES_MAX = 256;
@@ -74,20 +74,22 @@ export async function takeAllFiles(place: string): Promise<NoFilesReport> {
   await allow(FILES_MAX);
 
   findings.push(...(await checkWorking(store, oracle, "afterwards")));
-  for (const { kind, what } of await glance(store.client, oracle, oracle.registers())) {
-    findings.push({ when: "afterwards", what: `${kind}: ${what}` });
-  }
   await store.kill();
   return { refused, pulledWith, findings };
 }
 
-/** Returns what goes wrong with a push, on a connection that the node has already, and with the node's readiness. */
+/** Returns what goes wrong with a push and with pulls, on a connection that the node has already, and with the node's readiness. */
 async function checkWorking(store: StoreProcess, oracle: Oracle, when: string): Promise<Finding[]> {
   const answers = await new CanonicalPush(store.client, oracle, when).run();
-  const { status: ready } = await readiness(store);
-  return [...answers, { request: "readiness", status: ready }]
-    .filter(({ status }) => status === 0 || status >= 300)
-    .map(({ request, status }) => ({ when, what: `${request}: ${status}` }));
+  const faults: Fault[] = [];
+  // One by one, because a crowded node takes no further connection.
+  for (const name of oracle.registers()) faults.push(...(await glance(store.client, oracle, [name])));
+  const ready = await readiness(store);
+  return [
+    ...answers.filter((answer) => !isTaken(answer)).map(({ request, status }) => `${request}: ${status}`),
+    ...faults.map(({ kind, what }) => `${kind}: ${what}`),
+    ...(ready.status === 200 ? [] : [`not ready: ${ready.text}`]),
+  ].map((what) => ({ when, what }));
 }
 
 /** Returns a connection that the node has answered or closed, and that this side keeps open. */

@@ -172,11 +172,14 @@ describe("a file that is resumed", () => {
       async () => await lanes.open(endless.fd).digest("sha256", Number.MAX_SAFE_INTEGER),
     );
     const other = receivedIn(handle);
+    const { file, received } = await resumed("finite");
 
     await other.add(Buffer.alloc(MIB));
 
+    expect(await received.digest("sha256")).toBe(digestOf(Buffer.alloc(SIZE)));
     expect(await other.digest("sha256")).toBe(digestOf(Buffer.alloc(MIB)));
-    await other.close();
+    await Promise.all([other.close(), received.close()]);
+    await file.close();
     await Promise.all([expect(Promise.race(hashing)).rejects.toThrow("a writing thread has ended"), lanes.stop()]);
   });
 });
