@@ -6,7 +6,7 @@ import { readFile } from "node:fs/promises";
 
 import type { NodeConfig } from "../../shared/config.ts";
 
-/** Files of the runtime, its threads, the journal and the store. An idle node has about 35. */
+/** Files of the runtime, its threads, the journal and the store. */
 const OWN_FILES = 128;
 /** The socket, a blob, an upload that waits for its next request, and one towards peers, monitoring and refusals. */
 const FILES_PER_CONNECTION = 4;
