@@ -14,7 +14,7 @@ import { Tasks } from "./tasks.ts";
 
 export type MendBlobsDeps = {
   readonly metadata: Pick<Metadata, "reader" | "fenceReason">;
-  readonly blobs: Pick<Blobs, "lost" | "onLost" | "forgetLost" | "unnamed" | "adopt">;
+  readonly blobs: Pick<Blobs, "lost" | "onAmiss" | "forgetLost" | "unnamed" | "adopt">;
   readonly fetchBlob: Pick<FetchBlob, "open">;
   readonly directory: Pick<PeerDirectory, "onChanged">;
   readonly timers: Timers;
@@ -40,15 +40,12 @@ export class MendBlobs {
 
   start(): void {
     const { blobs, directory } = this.#deps;
-    blobs.onLost((digest) => {
+    blobs.onAmiss((digest) => {
       // A disk that can't read the new copy either must not have it fetched again without a pause.
       if (digest !== this.#mending) this.#bell.ring();
     });
     this.#stopListening = directory.onChanged(() => this.#bell.ring());
-    this.#tasks.begin(async () => {
-      await this.#adopt();
-      await this.#keepMending();
-    });
+    this.#tasks.begin(async () => await this.#keepMending());
   }
 
   async stop(): Promise<void> {
@@ -67,11 +64,12 @@ export class MendBlobs {
         await blobs.adopt(digest);
       } catch (cause) {
         if (cause instanceof InvariantError) throw cause;
-        // The next start finds it again.
+        // The next round finds it again.
         telemetry.log("warn", "could not add an unlisted blob to the metadata", { digest, problem: String(cause) });
       }
     }
-    if (unnamed.length > 0) telemetry.log("info", "checked blobs missing from the metadata", { blobs: unnamed.length });
+    const checked = unnamed.filter((digest) => !blobs.unnamed.has(digest)).length;
+    if (checked > 0) telemetry.log("info", "checked blobs missing from the metadata", { blobs: checked });
   }
 
   async #keepMending(): Promise<void> {
@@ -79,13 +77,14 @@ export class MendBlobs {
     const { blobs, metadata, timers } = this.#deps;
     let waitMs = MEND_RETRY_MS_MIN;
     while (!signal.aborted) {
+      await this.#adopt();
       // A fenced node can't store anything.
       const wanted = metadata.fenceReason() === undefined ? [...blobs.lost] : [];
       for (const digest of wanted) await this.#mend(digest, signal);
       waitMs = wanted.some((digest) => !blobs.lost.has(digest))
         ? MEND_RETRY_MS_MIN
         : Math.min(MEND_RETRY_MS_MAX, 2 * waitMs);
-      if (blobs.lost.size === 0) await this.#bell.rung(signal);
+      if (blobs.lost.size + blobs.unnamed.size === 0) await this.#bell.rung(signal);
       else await this.#bell.rungWithin(timers, waitMs, signal);
     }
   }

@@ -12,8 +12,8 @@
  * A blob that the disk can't read is fetched again too, but keeps its name and its file: the error may pass, and the copy
  * may be the last. So peers and mounts still find it. It does not fence the node, which could then store no new copy.
  *
- * Files without a name are hashed and get their name again. Mostly a crash has left them, but after a loss of the
- * metadata they may be the last copies of all images.
+ * Files without a name are hashed and get their name again. Mostly a crash or a refused turn has left them, but after a
+ * loss of the metadata they may be the last copies of all images.
  */
 import { algorithmOf, type Digest, hasDigest } from "../../shared/digest.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../shared/disk-errors.ts";
@@ -80,7 +80,7 @@ export class Blobs {
   readonly #unreadable = new Set<Digest>();
   readonly #unnamed = new Set<Digest>();
   readonly #inlineBytesMax: number;
-  #onLost: (digest: Digest) => void = () => undefined;
+  #onAmiss: (digest: Digest) => void = () => undefined;
 
   constructor(deps: BlobsDeps) {
     this.#deps = deps;
@@ -100,9 +100,9 @@ export class Blobs {
     return this.#unnamed;
   }
 
-  /** Calls `listener` whenever a blob is lost. */
-  onLost(listener: (digest: Digest) => void): void {
-    this.#onLost = listener;
+  /** Calls `listener` whenever a blob is lost, or its file is left without a name. */
+  onAmiss(listener: (digest: Digest) => void): void {
+    this.#onAmiss = listener;
   }
 
   /** Resolves when it is known which blobs are lost and which have no name. */
@@ -346,7 +346,12 @@ export class Blobs {
         if (repo !== undefined) await turn.linkBlob(repo, digest);
         also?.(turn);
       };
-      await this.#deps.metadata.record(actor, name, expected);
+      try {
+        await this.#deps.metadata.record(actor, name, expected);
+      } catch (cause) {
+        if (few === undefined) this.#addUnnamed(digest);
+        throw cause;
+      }
       this.#unnamed.delete(digest);
       if (few !== undefined) this.#memory.keepHashed(digest, few);
       await this.#letGo(staging);
@@ -444,11 +449,16 @@ export class Blobs {
     return bytes === undefined || !hasDigest(bytes, digest);
   }
 
+  #addUnnamed(digest: Digest): void {
+    this.#unnamed.add(digest);
+    this.#onAmiss(digest);
+  }
+
   #addLost(digest: Digest): void {
     this.#memory.forget(digest);
     this.#lost.add(digest);
     this.#showLost();
-    this.#onLost(digest);
+    this.#onAmiss(digest);
   }
 
   #strikeLost(digest: Digest): void {

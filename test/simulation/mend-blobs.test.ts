@@ -5,7 +5,8 @@ import { SimClock } from "../../cluster-sim/sim-clock.ts";
 import type { DiskOperation } from "../../cluster-sim/sim-staging.ts";
 import { MendBlobs } from "../../nodes/cluster/mend-blobs.ts";
 import { Blobs } from "../../nodes/storage/blobs.ts";
-import type { Digest } from "../../shared/digest.ts";
+import type { Turn } from "../../nodes/storage/turn.ts";
+import { type Digest, digestOf } from "../../shared/digest.ts";
 import { MEND_RETRY_MS_MAX } from "../../shared/limits.ts";
 import { REPO } from "../support/metadata-fixture.ts";
 import { bytesOf, PullingNode } from "../support/pulling-node.ts";
@@ -30,6 +31,27 @@ async function rottenNode(): Promise<{ readonly node: PullingNode; readonly dige
   node.disk.damage(digest, rotten);
   return { node, digest };
 }
+
+describe("a blob whose push is refused after its file was stored", () => {
+  test("is named in the background, so that other nodes can fetch it (seed 515450)", async () => {
+    const node = await PullingNode.start();
+    const digest = digestOf(BLOB);
+    const mending = mender(node);
+    const removal = async (turn: Turn): Promise<void> =>
+      await turn.set({ kind: "blob", repo: REPO, digest }, { kind: "removed" });
+    await node.world.run(node.metadata.record("operator", removal));
+    node.metadata.holds.hold("clock", "its clock is wrong");
+    const staging = await node.world.run(node.blobs.stage());
+    await node.world.run(staging.append(BLOB));
+
+    await expect(node.world.run(node.blobs.commit(staging, digest, REPO))).rejects.toThrow("accepts no writes for now");
+    await node.world.runFor(1_000);
+
+    expect(await node.world.run(node.blobs.size(digest))).toBe(BLOB.length);
+    expect(await node.world.run(node.metadata.reader.linksBlob(REPO, digest))).toBe(false);
+    await node.world.run(mending.stop());
+  });
+});
 
 describe("a blob that has rotted", () => {
   test("is served correctly from another node, even to the first client that asks", async () => {

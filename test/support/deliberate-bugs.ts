@@ -337,10 +337,15 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "name a blob before its bytes are durable",
     breaks: "I9 visibility closure",
     file: BLOBS,
-    correct:
-      "      else await this.#makeDurable(staging, digest);\n      await this.#trustWritten(digest, size);\n      const wasLost = this.#lost.has(digest);\n      const name = async (turn: Turn): Promise<void> => {\n        turn.storeBlob(digest, size, few);\n        if (wasLost) turn.forgetLostBlob(digest);\n        if (repo !== undefined) await turn.linkBlob(repo, digest);\n        also?.(turn);\n      };\n      await this.#deps.metadata.record(actor, name, expected);\n",
-    wrong:
-      "      const wasLost = this.#lost.has(digest);\n      const name = async (turn: Turn): Promise<void> => {\n        turn.storeBlob(digest, size, few);\n        if (wasLost) turn.forgetLostBlob(digest);\n        if (repo !== undefined) await turn.linkBlob(repo, digest);\n        also?.(turn);\n      };\n      await this.#deps.metadata.record(actor, name, expected);\n      if (few === undefined) await this.#makeDurable(staging, digest);\n",
+    correct: "      else await this.#makeDurable(staging, digest);\n      await this.#trustWritten(digest, size);\n",
+    wrong: "",
+    also: [
+      {
+        file: BLOBS,
+        correct: "      if (few !== undefined) this.#memory.keepHashed(digest, few);\n",
+        wrong: "      if (few === undefined) await this.#makeDurable(staging, digest);\n",
+      },
+    ],
     scenario: "crashes",
   },
   {
