@@ -12,6 +12,7 @@ import type { Random } from "../nodes/ports/random.ts";
 import { type NodeConfig, parseNodeConfig } from "../shared/config.ts";
 import type { Digest } from "../shared/digest.ts";
 import type { NodeId } from "../shared/identity.ts";
+import { invariant } from "../shared/invariant.ts";
 import type { Dot } from "../shared/version-vector.ts";
 import { type Ailment, diskError } from "./ailment.ts";
 import { type Build, readerOf } from "./builds.ts";
@@ -78,7 +79,8 @@ type Life = {
   node: Node | undefined;
   stopListening: () => void;
   isDead: boolean;
-  isStopping: boolean;
+  /** Settles when the orderly stop that has begun is over. */
+  stopping: Promise<void> | undefined;
   /** Whether the batch that is under way began while the disk was faulty. */
   hasIllBatch: boolean;
 };
@@ -149,7 +151,7 @@ export class NodeHost {
 
   /** The node, while it answers clients. */
   get node(): Node | undefined {
-    return this.#life?.isStopping === false ? this.#life.node : undefined;
+    return this.#life?.stopping === undefined ? this.#life?.node : undefined;
   }
 
   /** Whether the machine is lost for good, with its disk. */
@@ -196,7 +198,7 @@ export class NodeHost {
       node: undefined,
       stopListening: () => undefined,
       isDead: false,
-      isStopping: false,
+      stopping: undefined,
       hasIllBatch: false,
     };
     // Callers that wait for it get the rejection. When there are none, it must not count as unhandled.
@@ -242,12 +244,11 @@ export class NodeHost {
 
   /** Resolves to `undefined`, after a pause, when a faulty store has kept the process from starting. */
   async #openOn(life: Life, opening: Promise<Node>): Promise<Node | undefined> {
-    // The disk may have failed and recovered again while the store was being opened.
-    const illnessesBefore = this.#illnesses - (this.isIll ? 1 : 0);
+    const wasIll = this.watchIllness();
     try {
       return await Promise.race([opening, life.gone.promise]);
     } catch (cause) {
-      if (this.#illnesses === illnessesBefore || life.isDead) throw cause;
+      if (!wasIll() || life.isDead) throw cause;
       this.kill("exit");
       await this.#deps.world.delay(RESTART_MS);
       return undefined;
@@ -271,6 +272,12 @@ export class NodeHost {
   /** Whether the disk or the store is faulty, or was and the process has not recovered yet. */
   get isIll(): boolean {
     return this.#ailment !== undefined || this.#hasBeenIll;
+  }
+
+  /** Returns a function that tells whether the machine has been ill at any time since this call. */
+  watchIllness(): () => boolean {
+    const illnessesBefore = this.#illnesses - (this.isIll ? 1 : 0);
+    return () => this.#illnesses > illnessesBefore;
   }
 
   /** Makes the disk or the store faulty until `recover`. */
@@ -345,6 +352,7 @@ export class NodeHost {
 
   /** Replaces everything on the machine by a backup, or by nothing. Only allowed while no process runs. */
   putBack(image: HostImage = EMPTY): void {
+    invariant(this.#life === undefined, "a disk is replaced only while no process runs");
     this.#store.restore(image.store);
     this.#disk.restore(image.disk);
     this.#holdings.reset(image.store.rows);
@@ -364,15 +372,21 @@ export class NodeHost {
     return this.#digestKept(digest) !== undefined;
   }
 
-  /** Ends the process in good order, as production does: first the requests, then the peers, then the node. */
+  /**
+   * Ends the process in good order, as production does: first the requests, then the peers, then the node.
+   * @throws {ProcessGoneError} when it is killed meanwhile.
+   */
   async stop(): Promise<void> {
     const life = this.#life;
-    if (life?.node === undefined || life.isStopping) return;
-    const { node } = life;
-    life.isStopping = true;
+    if (life?.node === undefined) return;
+    life.stopping ??= this.#stop(life, life.node);
+    await life.stopping;
+  }
+
+  async #stop(life: Life, node: Node): Promise<void> {
     await Promise.race([Promise.allSettled(this.#asked), this.#deps.world.delay(STOP_GRACE_MS)]);
     await this.#awake?.promise;
-    if (life.isDead) return;
+    if (life.isDead) throw new ProcessGoneError(`${this.name} is gone`);
     life.stopListening();
     await Promise.race([node.stop(), life.gone.promise]);
     this.#deps.note(this.name, "stopped");

@@ -119,6 +119,7 @@ export class Workload {
     const what = `${kind} of ${target.repo}:${target.tag} at ${target.host.name}`;
     const patience = world.after(PATIENCE_MS, () => ending.abort(new Error("the client has lost patience")));
     const end = world.after(PATIENCE_MS + END_MS_MAX, () => findings.add("I22 liveness", `${what} does not end`));
+    const wasIll = target.host.watchIllness();
     try {
       await target.host.ask(
         async (node) => await this.#work(kind, target, { node, skipsKnown, signal: ending.signal }),
@@ -126,7 +127,7 @@ export class Workload {
       return "ok";
     } catch (cause) {
       if (cause instanceof ProcessGoneError || target.host.node === undefined) return "gone";
-      if (target.host.isIll) return "ill";
+      if (wasIll()) return "ill";
       if (cause instanceof RegistryError) {
         const isFenced = cause.code === "UNAVAILABLE" && target.host.isCopied;
         // How long a node may hold its writes is judged elsewhere: see `checkers/honesty.ts`.

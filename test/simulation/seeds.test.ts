@@ -37,6 +37,9 @@ const ONCE_FAILED = [
   { seed: 354_411, what: "a node leaves while the other copy of a blob is in the journal of one without power" },
   { seed: 416_197, what: "a node leaves while its last writes wait for a slow sync" },
   { seed: 416_717, what: "a node is restored while it closes a segment of its journal" },
+  { seed: 500_488, what: "a full disk recovers before its refusal reaches the client" },
+  { seed: 515_450, what: "the last copy of a blob is the file of a refused push" },
+  { seed: 515_693, what: "a node is sent away twice at once" },
 ] as const;
 
 describe("whole nodes under faults", () => {
