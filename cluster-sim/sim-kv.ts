@@ -41,6 +41,9 @@ export class SimKv implements Kv {
     return kv;
   }
 
+  /** Does nothing: this store does nothing on its own. */
+  readonly onFailed: Kv["onFailed"] = () => undefined;
+
   /** Returns the durable value of a key, for checks from outside the process. */
   peek(key: Uint8Array): Uint8Array | undefined {
     return this.#find(key);

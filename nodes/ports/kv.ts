@@ -36,5 +36,10 @@ export type Kv = {
    * @throws {DiskFullError} when there was no room: then none of `writes` happened, and a later try may succeed.
    */
   readonly commit: (writes: readonly KvWrite[]) => Promise<void>;
+  /**
+   * Calls `listener` if what the store does on its own, between commits, fails. It takes no more writes then, and the
+   * caller need not wait for the next commit to learn that.
+   */
+  readonly onFailed: (listener: (cause: unknown) => void) => void;
   readonly close: () => Promise<void>;
 };

@@ -82,6 +82,7 @@ export class JournaledKv implements Kv {
   #isFlushDue = false;
   #tending: Promise<void> | undefined;
   #broken: unknown;
+  #onFailed: (cause: unknown) => void = () => undefined;
   #isClosed = false;
 
   private constructor(deps: JournaledKvDeps, { store, end, parts, report }: Recovered) {
@@ -239,6 +240,10 @@ export class JournaledKv implements Kv {
     this.#tend();
   };
 
+  readonly onFailed = (listener: (cause: unknown) => void): void => {
+    this.#onFailed = listener;
+  };
+
   /** Flushes the store first, so that the next start has nothing to replay. */
   readonly close = async (): Promise<void> => {
     // The end of one flush may start the next.
@@ -328,9 +333,11 @@ export class JournaledKv implements Kv {
       await this.#flushMarked();
       await this.#shorten(needed);
     } catch (cause) {
-      // The next full segment brings another try, and a start before that replays a little more.
-      if (!isPassing(cause)) this.#broken ??= cause;
       this.#tell("could not flush the metadata store", cause);
+      // The next full segment brings another try, and a start before that replays a little more.
+      if (isPassing(cause)) return;
+      this.#broken ??= cause;
+      this.#onFailed(cause);
     }
   }
 

@@ -197,6 +197,7 @@ export class Metadata {
     this.holds = new WriteHolds(deps.telemetry);
     this.reader = new MetadataReader(this.#stored);
     this.#tellCounts();
+    deps.kv.onFailed((cause) => this.fence(asError(cause)));
   }
 
   /**

@@ -26,6 +26,7 @@ class FullKv implements Kv {
   readonly get = this.#kv.get;
   readonly getMany = this.#kv.getMany;
   readonly entries = this.#kv.entries;
+  readonly onFailed = this.#kv.onFailed;
   readonly close = this.#kv.close;
 
   constructor(timers: SimTimers) {

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { DamagedRowError, unseal } from "../../nodes/storage/envelope.ts";
 import { JournaledStore, putOf } from "../support/journaled-store.ts";
+import { openMetadata } from "../support/metadata-fixture.ts";
 
 const WHOLE = { replayed: 0, rebuilt: undefined, lost: undefined, journalDamage: undefined };
 
@@ -73,6 +74,20 @@ describe("a store behind its journal", () => {
     await expect(kv.get(Buffer.from("key 1"))).rejects.toThrow("the store is closed");
     await store.open();
     expect(await store.contents()).toEqual(pairs(1, 2, 3));
+  });
+
+  test("whose flush fails in the background fences the node, without waiting for the next write", async () => {
+    const store = new JournaledStore({ pauseMs: 10, segmentBytes: 1 });
+    await store.open();
+    const metadata = await store.world.run(openMetadata(store.kv, "eu"));
+    await store.world.runUntilIdle();
+    await store.world.run(store.put(pairs(1)));
+    expect(metadata.fenceReason()).toBeUndefined();
+
+    store.rows.failWrites(1, () => undefined);
+    await store.world.runUntilIdle();
+
+    expect(metadata.fenceReason()?.message).toMatch(/^the store failed: /);
   });
 
   test("that cannot be opened is set aside and rebuilt from the journal, even from a checkpoint", async () => {

@@ -38,6 +38,7 @@ class BreakableKv implements Kv {
   readonly get = this.#kv.get;
   readonly getMany = this.#kv.getMany;
   readonly entries = this.#kv.entries;
+  readonly onFailed = this.#kv.onFailed;
   readonly close = this.#kv.close;
 
   readonly commit = async (writes: readonly KvWrite[]): Promise<void> => {
@@ -70,6 +71,7 @@ class CountingKv implements Kv {
     return await this.#kv.getMany(wanted);
   };
   readonly commit = this.#kv.commit;
+  readonly onFailed = this.#kv.onFailed;
   readonly close = this.#kv.close;
 
   readonly entries = (range: KvRange): KvEntries => {

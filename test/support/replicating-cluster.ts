@@ -216,6 +216,7 @@ async function startNode(
     get: stored.get,
     getMany: stored.getMany,
     entries: stored.entries,
+    onFailed: stored.onFailed,
     close: stored.close,
     commit: async (writes) => {
       await timers.sleep(commitMs);
