@@ -211,6 +211,7 @@ export class FileStaging implements Staging {
     await this.#syncing;
     this.#state = "ended";
     this.#onEnd();
-    await this.#file.release();
+    // Some file systems report a failed write only here.
+    await changingDisk("closing a blob", async () => await this.#file.release());
   }
 }

@@ -106,6 +106,24 @@ describe("the folder of a file disk", () => {
     await resumed?.discard();
   });
 
+  test("does not acknowledge a blob whose file can't be closed", async () => {
+    const folders = await BlobFolders.open(root);
+    const handle = await openFile(folders.stagingPath("a"), "w+");
+    const close = handle.close.bind(handle);
+    handle.close = async () => {
+      await close();
+      throw Object.assign(new Error("EIO: close"), { code: "EIO" });
+    };
+    const file = new SharedFile(handle, new BufferPool(), new FileSender());
+    const deps = { folders, slots: new SlotPool(), lanes: new WriteLanes(), onEnd: () => undefined };
+    const staging = new FileStaging("a", file, deps, 0);
+    await staging.append(HELLO);
+
+    await expect(staging.commit(HELLO_DIGEST)).rejects.toEqual(
+      new DurabilityError("disk error on closing a blob (EIO)"),
+    );
+  });
+
   test("may hold other files among the blobs", async () => {
     const disk = await FileDisk.open(root);
     await (await staged(disk, "a", HELLO)).commit(HELLO_DIGEST);
