@@ -12,18 +12,28 @@ export type ConfigFile = {
   readonly placeOf: (keys: ConfigPath) => string;
 };
 
+const ALIASES_MAX = 100;
+
 export function parseConfigFile(path: string, text: string): ConfigFile {
   const lines = new LineCounter();
-  const document = parseDocument(text, { lineCounter: lines, prettyErrors: false });
+  const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, logLevel: "error" });
   const placeAt = (offset: number): string => `${path}:${lines.linePos(offset).line}`;
-  return {
-    value: document.errors.length > 0 ? undefined : document.toJS({ maxAliasCount: 100 }),
-    mistakes: document.errors.map(({ pos, message }) => `${placeAt(pos[0])}: ${message}`),
-    placeOf: (keys) => {
-      const offset = offsetOf(document, keys);
-      return offset === undefined ? path : placeAt(offset);
-    },
+  const placeOf = (keys: ConfigPath): string => {
+    const offset = offsetOf(document, keys);
+    return offset === undefined ? path : placeAt(offset);
   };
+  const mistakes = document.errors.map(({ pos, message }) => `${placeAt(pos[0])}: ${message}`);
+  if (mistakes.length > 0) return { value: undefined, mistakes, placeOf };
+  try {
+    return { value: document.toJS({ maxAliasCount: ALIASES_MAX }), mistakes, placeOf };
+  } catch (cause) {
+    // An alias without an anchor, or one that expands too far, is found only while the values are made.
+    return {
+      value: undefined,
+      mistakes: [`${path}: ${cause instanceof Error ? cause.message : String(cause)}`],
+      placeOf,
+    };
+  }
 }
 
 /** Finds the key itself, or else its nearest parent. */

@@ -2,7 +2,7 @@
  * Fuzz targets for every parser of untrusted input. A target throws unless the parser returns a valid value, or refuses
  * the input with the error that its documentation names.
  */
-import { parseDocument } from "yaml";
+import { parseConfigFile } from "../../nodes/cli/config-file.ts";
 import { parseEntityTags } from "../../nodes/http/entity-tag.ts";
 import { parsePage } from "../../nodes/http/page.ts";
 import { parseTarget } from "../../nodes/http/target.ts";
@@ -202,12 +202,12 @@ export const FUZZ_TARGETS: readonly FuzzTarget[] = [
     "configuration",
     CONFIG_WORDS,
     (text) => {
-      const document = parseDocument(text, { logLevel: "error" });
-      if (document.errors.length > 0) return;
-      const value: unknown = safely(() => document.toJS({ maxAliasCount: 50 }));
+      const { value, mistakes, placeOf } = parseConfigFile("node.yaml", text);
+      if (mistakes.length > 0) return;
       const parsed = parseNodeConfig(applyEnvironment(value, { MERIDIAN_NODE: "eu-1" }).value);
       if (parsed.kind === "invalid") {
         if (parsed.problems.length === 0) throw new Error("a configuration that is refused without a reason");
+        for (const { path } of parsed.problems) placeOf(path);
         return;
       }
       expectSame("a configuration", parseNodeConfig(writtenConfig(parsed.config)), { ...parsed, warnings: undefined });
@@ -267,12 +267,3 @@ export const FUZZ_TARGETS: readonly FuzzTarget[] = [
   }),
   ...WIRE_TARGETS,
 ];
-
-/** Returns `undefined` when `make` throws. YAML refuses endless aliases, for example, only while it makes values. */
-function safely(make: () => unknown): unknown {
-  try {
-    return make();
-  } catch {
-    return undefined;
-  }
-}

@@ -87,7 +87,16 @@ describe("meridian config check", () => {
     const { exitCode, err } = await type(["config", "check", file]);
 
     expect(exitCode).toBe(1);
-    expect(err).toContain("alias");
+    expect(err).toContain(`the configuration has a mistake\n  ${file}: Excessive alias count`);
+  });
+
+  test("reports an alias without an anchor as a mistake in the file", async () => {
+    await writeFile(file, "node: *name\n");
+
+    const { exitCode, err } = await type(["config", "check", file]);
+
+    expect(exitCode).toBe(1);
+    expect(err).toContain(`the configuration has a mistake\n  ${file}: Unresolved alias`);
   });
 
   test("names the variable when the mistake is in the environment", async () => {
