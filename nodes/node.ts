@@ -170,7 +170,7 @@ async function openStorage(
   });
   // A client that will send another chunk keeps a connection.
   const bounds = { sessionsPerClientMax: limits.uploadsPerClient, idleFilesMax: limits.connections };
-  const uploads = new Uploads({ blobs, disk, metadata, clock, timers, random, telemetry, ...bounds });
+  const uploads = await Uploads.open({ blobs, disk, metadata, clock, timers, random, telemetry, ...bounds });
   return { metadata, blobs, uploads };
 }
 

@@ -112,11 +112,17 @@ export class Uploads {
   #sweeping: Promise<void> = Promise.resolve();
   /** Settles when the sweep has removed the file that it is at. */
   #freeing: Promise<void> = Promise.resolve();
-  #nextSweep: Timer;
+  #nextSweep: Timer | undefined;
 
-  constructor(deps: UploadsDeps) {
+  private constructor(deps: UploadsDeps) {
     this.#deps = deps;
-    this.#nextSweep = this.#sweepAfter(0);
+  }
+
+  /** Resolves when expired sessions and bytes without a session are gone, or the log says why they are not. */
+  static async open(deps: UploadsDeps): Promise<Uploads> {
+    const uploads = new Uploads(deps);
+    await uploads.#keepSweeping();
+    return uploads;
   }
 
   /**
@@ -233,7 +239,7 @@ export class Uploads {
   /** Closes all files, once the requests that are under way have ended. Sessions go on after the next start. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    this.#nextSweep.cancel();
+    this.#nextSweep?.cancel();
     await this.#sweeping;
     for (const session of this.#sessions.values()) {
       await session.turns.run(async () => await session.staging?.close());
@@ -447,20 +453,17 @@ export class Uploads {
     }
   }
 
-  #sweepAfter(delayMs: number): Timer {
-    return this.#deps.timers.after(delayMs, () => {
-      this.#sweeping = this.#sweepAgain();
-    });
-  }
-
   /** Never rejects: a failed sweep is logged, and the next may succeed. */
-  async #sweepAgain(): Promise<void> {
+  async #keepSweeping(): Promise<void> {
     try {
       await this.sweep();
     } catch (error) {
       this.#deps.telemetry.log("error", "could not clean up old uploads", { error });
     }
-    if (!this.#isClosed) this.#nextSweep = this.#sweepAfter(UPLOAD_SWEEP_MS);
+    if (this.#isClosed) return;
+    this.#nextSweep = this.#deps.timers.after(UPLOAD_SWEEP_MS, () => {
+      this.#sweeping = this.#keepSweeping();
+    });
   }
 
   #remember(row: UploadRow, { offset, idleSinceMs, client }: KnownSession): Session {

@@ -735,11 +735,12 @@ describe("after a restart", () => {
   });
 
   test("a node that is stopped, at any moment, has finished its sweep and starts no other", async () => {
-    for (let stopMs = 0; stopMs < 8; stopMs += 1) {
+    for (let stopMs = UPLOAD_SWEEP_MS - 1; stopMs < UPLOAD_SWEEP_MS + 8; stopMs += 1) {
       const node = await StoredNode.started({ pauseMs: () => 1 });
       await node.world.runFor(stopMs);
 
       await node.world.run(node.uploads.close());
+      expect([stopMs, node.world.pending]).toEqual([stopMs, 0]);
       await node.world.run(node.kv.close());
       await node.world.runFor(UPLOAD_IDLE_MS_MAX);
 
@@ -939,6 +940,15 @@ describe("a sweep of the sessions", () => {
 
     expect(await slow).toEqual({ id: busy, offset: FIRST.length });
     expect(await refusal(node.uploads.status(REPO, idle))).toEqual(unknown(idle));
+  });
+
+  test("is over before a node has started, so that it begins without abandoned bytes", async () => {
+    const node = await StoredNode.started();
+    await (await node.blobs.stage()).append(FIRST);
+
+    await node.restart();
+
+    expect(await node.disk.staged()).toEqual([]);
   });
 
   test("frees what earlier processes have staged, except the bytes of sessions, and nothing of this process", async () => {

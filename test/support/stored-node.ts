@@ -87,7 +87,7 @@ export class StoredNode {
     const metadata = await Metadata.open({ kv, clock, random, telemetry }, NAME);
     const blobInlineBytesMax = this.#blobInlineBytesMax;
     const blobs = await Blobs.open({ disk, metadata, clock, random, telemetry, blobInlineBytesMax });
-    const uploads = new Uploads({ blobs, disk, metadata, clock, timers, random, telemetry });
+    const uploads = await Uploads.open({ blobs, disk, metadata, clock, timers, random, telemetry });
     this.#process = { timers, metadata, blobs, uploads };
   }
 
