@@ -1,12 +1,14 @@
 /** A real node on an ext4 whose power is cut. */
 import { describe, expect, test } from "vitest";
 
+import { UPLOAD_SLOT_BYTES, UPLOAD_SYNC_BYTES } from "../../shared/limits.ts";
 import { requirements } from "../support/requirements.ts";
 import { inArena } from "../support/torture/enter-arena.ts";
 import { SHORT_JOURNAL } from "../support/torture/planted-bugs.ts";
 
 const CYCLES = 200;
 const SHORT_CYCLES = 40;
+const LARGE_CYCLES = 6;
 const FIRST_STARTS = 8;
 const SEED = "power-cut";
 /** Half of the cuts are sharp (see `power-cut.ts`), and the eight kinds of operation share them evenly. */
@@ -29,6 +31,15 @@ describe.skipIf(!isPossible)("a node that loses power (etcd 14370, 13766)", () =
     expect(acknowledged).toBeGreaterThan(CYCLES * 10);
     // Some writes got an answer after the disk was gone. Had one been an acknowledgement, it would be among the faults.
     expect(answeredWithoutPower).toBeGreaterThan(0);
+  });
+
+  test("beside uploads that are written by threads and synced in parts has everything it acknowledged as well", async () => {
+    const options = { seed: SEED, cycles: LARGE_CYCLES, moreBytes: UPLOAD_SYNC_BYTES + UPLOAD_SLOT_BYTES };
+
+    const { faults, sharp } = await inArena.cuts("power-cut", options);
+
+    expect(faults, `seed ${SEED}`).toEqual([]);
+    expect(sharp).toMatchObject({ "push-blob": 1, "push-blob-in-chunks": 1 });
   });
 
   test("during its first start, or right after it, can start again (leveldb 189)", async () => {

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 
 import { requirements } from "../support/requirements.ts";
 import { inArena } from "../support/torture/enter-arena.ts";
-import type { Injection } from "../support/torture/rot.ts";
+import { dishonest, isOfMetadata, unreported } from "../support/torture/rot.ts";
 
 const SEED = "rot";
 const BLOBS = 120;
@@ -11,16 +11,6 @@ const METADATA = 96;
 const BESIDE_PEER = 32;
 
 const isPossible = requirements.linux().available && requirements.root().available && requirements.mounts().available;
-
-/** Injections after which the node served something wrong, or lost something without saying so. */
-function dishonest(injections: readonly Injection[]): readonly Injection[] {
-  return injections.filter(({ outcome }) => outcome === "lied" || outcome === "silent");
-}
-
-/** A log of LevelDB that is cut between two records is a sound log, like one whose end was never synced. */
-function mayLeaveNoTrace({ file, damage }: Injection): boolean {
-  return file.endsWith(".log") && damage.startsWith("cut short");
-}
 
 describe.skipIf(!isPossible)("a node whose disk rots", () => {
   test(`serves no byte of ${BLOBS} damaged blobs, and reports each of them`, async () => {
@@ -43,10 +33,9 @@ describe.skipIf(!isPossible)("a node whose disk rots", () => {
 
     expect(dishonest(injections), `seed ${SEED}`).toEqual([]);
     expect(injections).toHaveLength(METADATA);
-    // The JSON files hold no data, and in a copied directory blobs/journal is replaced without being read.
-    const stored = injections.filter(({ file }) => file.startsWith("data/journal/") || file.startsWith("data/meta/"));
+    const stored = injections.filter(isOfMetadata);
     expect(stored.filter(({ outcome }) => outcome !== "served")).toEqual([]);
-    expect(stored.filter((injection) => !injection.isTold && !mayLeaveNoTrace(injection))).toEqual([]);
+    expect(unreported(injections)).toEqual([]);
     for (const kind of ["journal/", ".ldb", ".log", "MANIFEST", "CURRENT"]) {
       expect(stored.map(({ file }) => file)).toContainEqual(expect.stringContaining(kind));
     }

@@ -31,6 +31,8 @@ export type CutOptions = {
   readonly start: StartStore;
   readonly disk: PowerDisk;
   readonly seed: string;
+  /** As in `LoadOptions`. */
+  readonly moreBytes?: number | undefined;
   /** Reports whether to go on, after `cycles` and with the faults found so far. */
   readonly isWanted: (cycles: number, faults: readonly Fault[]) => boolean;
   /** `kill` ends the process and leaves the disk alone. */
@@ -86,6 +88,7 @@ class CutRun {
         name,
         oracle: this.#oracle,
         prng: this.#prng.branch(name),
+        moreBytes: options.moreBytes,
         isPowered: () => this.#isPowered,
         onRefused: (what, { status, body }) => {
           this.#faults.push({ kind: "refused", what, detail: `${status} ${body.toString().slice(0, 200)}` });

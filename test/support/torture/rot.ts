@@ -58,6 +58,26 @@ export type Injection = {
 
 export type RotReport = { readonly seed: string; readonly injections: readonly Injection[] };
 
+/** Injections after which the node served something wrong, or lost something without saying so. */
+export function dishonest(injections: readonly Injection[]): readonly Injection[] {
+  return injections.filter(({ outcome }) => outcome === "lied" || outcome === "silent");
+}
+
+/** Whether the store or the journal was damaged. JSON files hold no data, and a copy's blobs/journal is not read. */
+export function isOfMetadata({ file }: Injection): boolean {
+  return file.startsWith("data/journal/") || file.startsWith("data/meta/");
+}
+
+/**
+ * Injections into the store or the journal that the node did not report. A log of LevelDB that is cut between two
+ * records does not count: it is a sound log, like one whose end was never synced.
+ */
+export function unreported(injections: readonly Injection[]): readonly Injection[] {
+  const mayLeaveNoTrace = ({ file, damage }: Injection): boolean =>
+    file.endsWith(".log") && damage.startsWith("cut short");
+  return injections.filter((one) => isOfMetadata(one) && !one.isTold && !mayLeaveNoTrace(one));
+}
+
 export async function rot(options: RotOptions): Promise<RotReport> {
   return await new Rot(options).run();
 }

@@ -23,6 +23,8 @@ export type Options = {
   readonly cycles: number;
   /** Change to the sources of a real node: a name in `planted-bugs.ts`. */
   readonly bug?: string;
+  /** For `power-cut` and `kill`: makes blobs larger. */
+  readonly moreBytes?: number;
   /** Fault of a toy store, and the kind of fault that the harness must find in it. */
   readonly fault: string;
   readonly kind?: FaultKind;
@@ -76,10 +78,13 @@ export const SCENARIOS: ReadonlyMap<string, (options: Options) => Promise<unknow
   ["sweep", async (options: Options) => await sweepMeridian(options)],
 ]);
 
-async function cutMeridian({ place, seed, cycles, bug }: Options, disaster: "power" | "kill"): Promise<CutReport> {
+async function cutMeridian(
+  { place, seed, cycles, bug, moreBytes }: Options,
+  disaster: "power" | "kill",
+): Promise<CutReport> {
   const disk = await PowerDisk.create(join(place, "power"), { sizeMiB: DISK_MIB });
   const start = meridian(bug === undefined ? {} : { bug });
-  const report = await cutPower({ start, disk, seed, disaster, isWanted: (done) => done < cycles });
+  const report = await cutPower({ start, disk, seed, moreBytes, disaster, isWanted: (done) => done < cycles });
   await disk.destroy();
   return report;
 }

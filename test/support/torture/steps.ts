@@ -2,6 +2,7 @@
 import { inArena } from "./enter-arena.ts";
 import type { Figures } from "./figures.ts";
 import { SHORT_JOURNAL } from "./planted-bugs.ts";
+import { dishonest, unreported } from "./rot.ts";
 import { SWEEP_FAULTS } from "./sweep.ts";
 
 const CYCLES = 60;
@@ -33,12 +34,11 @@ async function cut(
 async function rot(seed: string, figures: Figures): Promise<readonly unknown[]> {
   const counts = { metadataInjections: METADATA_INJECTIONS, blobInjections: BLOB_INJECTIONS };
   const { injections } = await inArena.rot({ seed, ...counts });
-  const lies = injections.filter(({ outcome }) => outcome === "lied");
-  const silences = injections.filter(({ outcome }) => outcome === "silent");
+  const [wrong, untold] = [dishonest(injections), unreported(injections)];
   figures.add("rot_injections", injections.length);
-  figures.add("rot_lies", lies.length);
-  figures.add("rot_silences", silences.length);
-  return [...lies, ...silences];
+  figures.add("rot_lies", wrong.filter(({ outcome }) => outcome === "lied").length);
+  figures.add("rot_silences", wrong.filter(({ outcome }) => outcome === "silent").length + untold.length);
+  return [...wrong, ...untold];
 }
 
 async function rotBesidePeer(seed: string, figures: Figures): Promise<readonly unknown[]> {

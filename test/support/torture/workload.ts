@@ -42,6 +42,8 @@ export type LoadOptions = {
   readonly name: string;
   readonly oracle: Oracle;
   readonly prng: Prng;
+  /** Added to the size of each blob that belongs to no image. */
+  readonly moreBytes?: number | undefined;
   /**
    * Reports whether the disk has power. The answer to a request does not count when the power was cut in between,
    * because a real machine would have been silent. Answers to requests from after the cut count: nothing can be written
@@ -57,6 +59,7 @@ export class LoadClient {
   readonly #name: string;
   readonly #oracle: Oracle;
   readonly #prng: Prng;
+  readonly #moreBytes: number;
   readonly #isPowered: LoadOptions["isPowered"];
   readonly #onRefused: LoadOptions["onRefused"];
   readonly #deletable = new Map<"blob" | "manifest", { readonly repo: string; readonly digest: string }[]>([
@@ -67,10 +70,11 @@ export class LoadClient {
   #wasPowered = true;
   #answersWithoutPower = 0;
 
-  constructor({ name, oracle, prng, isPowered, onRefused }: LoadOptions) {
+  constructor({ name, oracle, prng, moreBytes = 0, isPowered, onRefused }: LoadOptions) {
     this.#name = name;
     this.#oracle = oracle;
     this.#prng = prng;
+    this.#moreBytes = moreBytes;
     this.#isPowered = isPowered;
     this.#onRefused = onRefused;
   }
@@ -221,7 +225,7 @@ export class LoadClient {
   }
 
   #bytes(): Buffer {
-    return noise(this.#prng.integer(1, BLOB_BYTES_MAX), `${this.#name}-${this.#next()}`);
+    return noise(this.#moreBytes + this.#prng.integer(1, BLOB_BYTES_MAX), `${this.#name}-${this.#next()}`);
   }
 
   #next(): string {
