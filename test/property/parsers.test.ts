@@ -52,10 +52,11 @@ describe("names", () => {
 
   test("are returned unchanged or refused, whatever the input", () => {
     fc.assert(
-      fc.property(anything, (text) => {
-        for (const parse of [parseRepositoryName, parseTag, parseReference, parseDigest]) {
-          refusesOrReturns(() => parse(text));
+      fc.property(fc.oneof(anything, nameLike), (text) => {
+        for (const parse of [parseRepositoryName, parseTag, parseDigest]) {
+          refusesOrReturns(() => expect(parse(text)).toBe(text));
         }
+        refusesOrReturns(() => expect(Object.values(parseReference(text))).toContain(text));
       }),
       { numRuns: 1000 },
     );

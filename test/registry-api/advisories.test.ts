@@ -7,6 +7,7 @@
  * CVE-2026-41888 has no test: there, deleting a tag ignored the setting that turns deletes off, and we have no such
  * setting. Whoever adds one must test it on every route that deletes, and on deletes that come from peers.
  */
+import * as fc from "fast-check";
 import { describe, expect } from "vitest";
 import { ROUTES } from "../../nodes/http/routes.ts";
 import { parseNodeConfig } from "../../shared/config.ts";
@@ -30,10 +31,26 @@ import {
   manifest,
   noise,
 } from "../support/oci-fixtures.ts";
-import { headersOf, jsonOf, nextPageOf, refusalOf, withParameter } from "../support/registry-client.ts";
+import {
+  headersOf,
+  jsonOf,
+  nextPageOf,
+  type RequestOptions,
+  refusalOf,
+  withParameter,
+} from "../support/registry-client.ts";
 import { test } from "./one-node.ts";
 
 const HTML = "<script>alert(document.domain)</script>";
+/** Routes of the management API that take a body, all of it JSON. */
+const JSON_ROUTES = ROUTES.filter(({ method, path }) => method === "POST" && path.startsWith("/api/"));
+/** Forty spellings: five types, each in eight forms. */
+const ODD_CONTENT_TYPES = ["application/json", "APPLICATION/JSON", "text/plain", "application/x+json", "a"].flatMap(
+  (type) =>
+    ["", ";", " ;x", "\t;x", ";q=\t", ", text/html", "; charset=utf-16", '; a="; application/json'].map(
+      (end) => type + end,
+    ),
+);
 
 describe("distribution", () => {
   test("CVE-2017-11468: a manifest beyond the size limit is 413, and does not grow the memory", async ({
@@ -42,12 +59,19 @@ describe("distribution", () => {
   }) => {
     const huge = content(Buffer.alloc(MANIFEST_BYTES_MAX + 1, " "), OCI_IMAGE_INDEX);
 
+    // Without a length, so that the node has to receive each body before it can refuse it.
+    const request = (): RequestOptions => ({
+      headers: { "Content-Type": huge.mediaType },
+      body: [huge.bytes].values(),
+    });
+
     const before = process.memoryUsage.rss();
-    for (let round = 0; round < 20; round += 1) {
-      expect(refusalOf(await client.putManifest(repo, "v1", huge))).toEqual({ status: 413, codes: ["SIZE_INVALID"] });
+    for (let round = 0; round < 100; round += 1) {
+      const reply = await client.put(`/v2/${repo}/manifests/v1`, request());
+      expect(refusalOf(reply)).toEqual({ status: 413, codes: ["SIZE_INVALID"] });
     }
 
-    // Twenty bodies would take 80 MiB if they were kept, and the client's copies as much again.
+    // The bodies would take 400 MiB if they were kept.
     expect(process.memoryUsage.rss() - before).toBeLessThan(200 * 1024 * 1024);
   });
 
@@ -80,6 +104,7 @@ describe("distribution", () => {
       expect(nextPageOf(reply)).toContain(`n=${PAGE_ENTRIES_MAX}`);
     }
     for (const list of ["/v2/_catalog", `/v2/${repo}/tags/list`, "/api/v1/repositories"]) {
+      expect((await client.get(`${list}?n=2147483648`)).status).toBe(200);
       for (const n of ["-1", "NaN", "1;2", "1e9"]) expect((await client.get(`${list}?n=${n}`)).status).toBe(400);
     }
   });
@@ -107,14 +132,24 @@ describe("distribution", () => {
   });
 
   test("distribution 4898, 4904: names that are prefixes of others are listed as well", async ({ client, repo }) => {
-    const names = ["a", "a-b", "a/b", "a/b/c", "a.b", "a_b", "ab"].map((name) => `${repo}/${name}`);
-    const tags = ["1", "1.0", "1.0.0", "10", "1-rc", "v1"];
-    for (const name of names) await client.pushManifest(name, "v1", index([]));
-    for (const tag of tags) await client.pushManifest(`${repo}/a`, tag, index([]));
+    const name = fc.stringMatching(/^[a0](?:[-._/]?[a0]){0,3}$/);
+    let runs = 0;
 
-    const catalog = String((await client.get("/v2/_catalog?n=1000")).body);
-    for (const name of names) expect(catalog).toContain(`"${name}"`);
-    expect(jsonOf(await client.get(`/v2/${repo}/a/tags/list`))).toEqual({ name: `${repo}/a`, tags: tags.toSorted() });
+    const isListed = fc.asyncProperty(fc.array(name, { minLength: 1, maxLength: 4 }), async (longest) => {
+      const prefixes = longest.flatMap((one) => Array.from(one, (_, end) => one.slice(0, end + 1)));
+      const names = [...new Set(prefixes.filter((prefix) => /[a0]$/.test(prefix)))];
+      const tags = names.filter((one) => !one.includes("/"));
+      runs += 1;
+      const root = `${repo}/run${runs}`;
+      for (const one of names) await client.pushManifest(`${root}/${one}`, "v1", index([]));
+      for (const tag of tags) await client.pushManifest(root, tag, index([]));
+
+      const catalog = await client.get(`/v2/_catalog?n=${names.length}&last=${root}`);
+      expect(jsonOf(catalog)).toEqual({ repositories: names.map((one) => `${root}/${one}`).toSorted() });
+      expect(jsonOf(await client.get(`/v2/${root}/tags/list`))).toEqual({ name: root, tags: tags.toSorted() });
+    });
+
+    await fc.assert(isListed, { numRuns: 20 });
   });
 
   test("distribution 4868: content that is deleted and pushed again is available again", async ({ client, repo }) => {
@@ -132,7 +167,7 @@ describe("distribution", () => {
 });
 
 describe("zot", () => {
-  test("GHSA-55r9-5mx9-qq7r, CVE-2024-39897: a request for another repository's blob does not grant access to it", async ({
+  test("GHSA-55r9-5mx9-qq7r, CVE-2024-39897, Gitea CVE-2026-117685, GitLab CVE-2019-12825: a request for another repository's blob does not grant access to it", async ({
     client,
     repo,
   }) => {
@@ -182,7 +217,7 @@ describe("zot", () => {
     const endless = function* (): Generator<Uint8Array, void> {
       for (let sent = 0; sent < 40; sent += 1) yield Buffer.alloc(1024 * 1024, "[");
     };
-    for (const path of [`/v2/${repo}/manifests/v1`, "/api/v1/wait", "/api/v1/verify"]) {
+    for (const path of [`/v2/${repo}/manifests/v1`, ...JSON_ROUTES.map((route) => route.path)]) {
       const method = path.startsWith("/v2/") ? "PUT" : "POST";
       const outcome = await client.send(method, path, { body: endless() }).then(
         ({ status }) => status,
@@ -339,6 +374,7 @@ describe("others", () => {
     ["Nexus CVE-2024-4956", "/%2e%2e/%2e%2e/etc/passwd"],
     ["@fastify/static CVE-2026-6414, CVE-2026-15074", "/console/..%5c..%5cetc/passwd"],
     ["@fastify/static GHSA-8pvw-jcv7-9cmj", "/console//..%2f/etc/passwd"],
+    ["@fastify/static CVE-2026-90982", "/CONSOLE/..%2F..%2Fetc/passwd"],
     ["Artifactory CVE-2024-6915", "/v2/a/manifests/latest%3ftag=b"],
   ] as const)("%s: %s reads no file", async ([, path], { client }) => {
     const reply = await client.get(path);
@@ -346,6 +382,17 @@ describe("others", () => {
     expect(reply.status).toBeGreaterThanOrEqual(400);
     expect(reply.status).toBeLessThan(500);
     expect(reply.body.toString()).not.toContain("root:");
+  });
+
+  test("Nexus CVE-2019-7238, CVE-2020-10199: text from a client is never evaluated", async ({ client, repo }) => {
+    const expressions = { el: "$\u{7b}6*7}", template: "{{6*7}}", deferred: "#{6*7}" };
+    const subject = index([]);
+    const referrer = artifact(subject, "application/vnd.example.note", expressions);
+    await client.pushManifest(repo, referrer.digest, referrer, [EMPTY]);
+
+    const listed = jsonOf(await client.get(`/v2/${repo}/referrers/${subject.digest}`));
+
+    expect(listed).toMatchObject({ manifests: [{ annotations: expressions }] });
   });
 
   test("golang-jwt CVE-2025-30204: a token of a megabyte is refused by its length, without being parsed", async ({
@@ -381,16 +428,11 @@ describe("others", () => {
     "fastify %s: no Content-Type lets a body bypass validation",
     async (_, { client }) => {
       const bad = JSON.stringify({ level: "none" });
-      for (const type of [
-        "application/json ;x",
-        "APPLICATION/JSON",
-        "application/json;",
-        " text/plain",
-        "a",
-        "text/html;q=\t",
-      ]) {
-        const reply = await client.post("/api/v1/wait", { headers: { "Content-Type": type }, body: bad });
-        expect([type, reply.status >= 400 && reply.status < 500]).toEqual([type, true]);
+      for (const { path } of JSON_ROUTES) {
+        for (const type of ODD_CONTENT_TYPES) {
+          const { status } = await client.post(path, { headers: { "Content-Type": type }, body: bad });
+          expect(status, `${path} with ${type}`).toBeOneOf([400, 415]);
+        }
       }
     },
   );
@@ -402,7 +444,7 @@ describe("others", () => {
     }
   });
 
-  test("middie CVE-2026-22031, express CVE-2026-22037: no alternative spelling of a path bypasses its checks", async ({
+  test("middie CVE-2026-22031, express CVE-2026-22037, CVE-2026-6556, CVE-2026-112362: no alternative spelling of a path bypasses its checks", async ({
     client,
     repo,
   }) => {

@@ -2,6 +2,7 @@ import { open, readdir } from "node:fs/promises";
 import path from "node:path";
 import { test as base, describe, expect } from "vitest";
 
+import { eventually } from "../support/eventually.ts";
 import { artifact, config, digestOf, EMPTY, image, index, layer, noise } from "../support/oci-fixtures.ts";
 import { RawConnection, requestHead } from "../support/raw-http.ts";
 import { detailOf, jsonOf, locationOf, type RegistryClient, refusalOf } from "../support/registry-client.ts";
@@ -163,7 +164,8 @@ describe("a push to one region", () => {
     }
   });
 
-  test("of a blob is undone by a delete: at once in that region, and soon in regions that have fetched it (oci end-10)", async ({
+  test("of a blob is undone by a delete: at once in that region, and soon in regions that have fetched it, also after a restart (oci end-10, CVE-2026-35172)", async ({
+    cluster,
     eu,
     us,
     repo,
@@ -179,6 +181,9 @@ describe("a push to one region", () => {
     await expect
       .poll(async () => (await us.getBlob(repo, part.digest)).status, { timeout: KNOWN_MS_MAX, interval: 10 })
       .toBe(404);
+    await cluster.us.restart();
+    expect((await us.getBlob(repo, part.digest)).status).toBe(404);
+    await eventually(async () => (await us.get("/readyz")).status === 200, CAUGHT_UP_MS_MAX);
   });
 
   test("that races with one in another region ends as the same manifest in all (issue 2)", async ({
