@@ -21,7 +21,7 @@ import { chopped, type Lie, lying, overheard } from "./facade.ts";
 import { Holdings } from "./holdings.ts";
 import { hostKv } from "./host-kv.ts";
 import { EMPTY_STORE, everyRowOf, type HostStore, journaledStore, plainStore, type StoreImage } from "./host-store.ts";
-import { blobInRow, blobRowOf, bootInRow, digestInRow, inlineRowOf, opInRow } from "./oracle.ts";
+import { blobInRow, blobRowOf, digestInRow, inlineRowOf, opInRow, type Self, selfInRow } from "./oracle.ts";
 import type { Probes } from "./probes.ts";
 import type { Place, Settings } from "./settings.ts";
 import { SimClock } from "./sim-clock.ts";
@@ -119,8 +119,8 @@ export class NodeHost {
   #lives = 0;
   /** Version that the latest start ran; `undefined` for the current one. */
   #runs: Build | undefined;
-  #boot = 0;
-  #origin = "";
+  /** What the disk says of the node; `undefined` while it is empty. */
+  #self: Self | undefined;
   #commits = 0;
 
   constructor(deps: HostDeps, place: Place, join: readonly string[], address = `${place.name}:7000`) {
@@ -174,9 +174,9 @@ export class NodeHost {
     return this.#life?.telemetry;
   }
 
-  /** The origin under which it last ran; while it runs it may begin a new one. */
+  /** The origin that its disk names. */
   get origin(): string {
-    return this.#origin;
+    return this.#self?.origin ?? "";
   }
 
   /** Whether no batch is on its way to the store: what the node shows is then what it holds. */
@@ -225,8 +225,12 @@ export class NodeHost {
     const node = await this.#openOn(life, open());
     if (node === undefined) return await this.start();
     life.node = node;
-    this.#origin = node.self.origin;
-    this.#deps.onStarted({ holder: this, origin: node.self.origin, boot: node.self.boot, durableBoot: this.#boot });
+    this.#deps.onStarted({
+      holder: this,
+      origin: node.self.origin,
+      boot: node.self.boot,
+      durableBoot: this.#self?.boot ?? 0,
+    });
     const honest = this.#deps.bounds.watching(node.peerService, this.name);
     const service = this.#deps.probes.watching(
       overheard(
@@ -259,7 +263,6 @@ export class NodeHost {
   kill(how: "exit" | "power" | "silent power"): void {
     const life = this.#life;
     if (life === undefined) return;
-    this.#origin = life.node?.self.origin ?? this.#origin;
     this.#deps.probes.crashed(this.name, this.#commits > 0);
     this.#deps.note(this.name, how === "exit" ? "exited" : `lost its ${how}`);
     this.#end(life, how === "exit" ? "exit" : "power");
@@ -356,6 +359,7 @@ export class NodeHost {
     this.#store.restore(image.store);
     this.#disk.restore(image.disk);
     this.#holdings.reset(image.store.rows);
+    this.#self = image.store.rows.map(({ key, value }) => selfInRow(key, value)).find((self) => self !== undefined);
   }
 
   /** Whether the machine holds the op although its version of the node could not apply it. */
@@ -473,8 +477,7 @@ export class NodeHost {
     for (const write of writes) {
       const op = write.kind === "put" ? opInRow(write.key, write.value) : undefined;
       if (op !== undefined) this.#deps.onDurable(op, this);
-      const boot = write.kind === "put" ? bootInRow(write.key, write.value) : undefined;
-      if (boot !== undefined) this.#boot = boot;
+      if (write.kind === "put") this.#self = selfInRow(write.key, write.value) ?? this.#self;
     }
     if (isMore) this.#deps.onHeld(this);
   }

@@ -35,13 +35,14 @@ export function opInRow(key: Uint8Array, value: Uint8Array): Uint8Array | undefi
   return reader.readBytes();
 }
 
-/** The boot counter in a node's row about itself; `undefined` when the row is another one. */
-export function bootInRow(key: Uint8Array, value: Uint8Array): number | undefined {
+export type Self = { readonly origin: string; readonly boot: number };
+
+/** What a node's row about itself says; `undefined` when the row is another one. */
+export function selfInRow(key: Uint8Array, value: Uint8Array): Self | undefined {
   if (key[0] !== SELF_LETTER || key.length > 1) return undefined;
   const reader = new ByteReader(value.subarray(ENVELOPE_BYTES));
   reader.readString();
-  reader.readString();
-  return reader.readVarint();
+  return { origin: reader.readString(), boot: reader.readVarint() };
 }
 
 /** The blob that a row says is durable; `undefined` when the row is another one. */

@@ -33,7 +33,11 @@ type ControlLink = Pick<PeerLink, "greet" | "probe" | "probeFor" | "tellMembers"
 function controlOver({ ask }: Connections, wire: Wire): ControlLink {
   return {
     greet: async (greeting, signal) =>
-      await ask("control", async (calls, remote) => await calls.greet(greeting, remote), signal),
+      await ask(
+        "control",
+        async (calls, remote) => wire.greeting(await calls.greet(wire.greeting(greeting), remote)),
+        signal,
+      ),
     probe: async (probe, signal) =>
       await ask(
         "control",
@@ -41,7 +45,7 @@ function controlOver({ ask }: Connections, wire: Wire): ControlLink {
         signal,
       ),
     probeFor: async (request, signal) =>
-      await ask("control", async (calls, remote) => await calls.probeFor({ ...request }, remote), signal),
+      await ask("control", async (calls, remote) => await calls.probeFor(wire.probeFor(request), remote), signal),
     tellMembers: async (news, signal) =>
       await ask("control", async (calls, remote) => await calls.tellMembers(wire.news(news), remote), signal),
     compareMembers: async (compared, signal) =>
@@ -96,9 +100,9 @@ function dataOver({ ask, stream }: Connections, wire: Wire): Omit<PeerLink, keyo
         nothing(),
       ),
     have: async (repo, digests, signal) =>
-      await ask("metadata", async (calls, remote) => [...(await calls.have(repo, [...digests], remote))], signal),
+      await ask("metadata", async (calls, remote) => wire.found(await calls.have(repo, [...digests], remote)), signal),
     keep: async (digests, signal) =>
-      await ask("blobs", async (calls, remote) => [...(await calls.keep([...digests], remote))], signal),
+      await ask("blobs", async (calls, remote) => wire.found(await calls.keep([...digests], remote)), signal),
     readBlob: (digest, offset, signal) =>
       stream(
         "blobs",

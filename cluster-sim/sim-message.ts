@@ -6,6 +6,8 @@
  */
 import type {
   AuditAnswer,
+  BlobFound,
+  Greeting,
   ImageState,
   LaneFrame,
   MembersCompared,
@@ -13,6 +15,7 @@ import type {
   OpBatch,
   Probe,
   ProbeAnswer,
+  ProbeFor,
   PublisherFrame,
   PullFrame,
   SubscriberFrame,
@@ -25,6 +28,7 @@ import type { VersionVector } from "../shared/version-vector.ts";
 
 /** What messages between nodes pass through. Each function returns the message as the other end gets it. */
 export type Wire = {
+  readonly greeting: (greeting: Greeting) => Greeting;
   readonly subscribed: (frame: SubscriberFrame) => SubscriberFrame;
   readonly published: (frame: PublisherFrame) => PublisherFrame;
   readonly pulled: (frame: PullFrame) => PullFrame;
@@ -32,15 +36,18 @@ export type Wire = {
   readonly news: (news: readonly MemberNews[]) => readonly MemberNews[];
   readonly probe: (probe: Probe) => Probe;
   readonly probeAnswer: (answer: ProbeAnswer) => ProbeAnswer;
+  readonly probeFor: (request: ProbeFor) => ProbeFor;
   readonly compared: (compared: MembersCompared) => MembersCompared;
   readonly report: (report: NodeReport) => NodeReport;
   readonly audit: (answer: AuditAnswer) => AuditAnswer;
   readonly lane: (frame: LaneFrame) => LaneFrame;
   readonly imageState: (state: ImageState) => ImageState;
+  readonly found: (blobs: readonly BlobFound[]) => readonly BlobFound[];
   readonly bytes: (bytes: Uint8Array) => Uint8Array;
 };
 
 export const COPYING: Wire = {
+  greeting: (greeting) => ({ ...greeting }),
   subscribed: copySubscribed,
   published: copyPublished,
   pulled: copyPulled,
@@ -48,11 +55,13 @@ export const COPYING: Wire = {
   news: copyNews,
   probe: copyProbe,
   probeAnswer: copyProbeAnswer,
+  probeFor: (request) => ({ ...request }),
   compared: copyCompared,
   report: copyReport,
   audit: copyAudit,
   lane: copyLane,
   imageState: copyImageState,
+  found: (blobs) => [...blobs],
   bytes: copyBytes,
 };
 

@@ -25,12 +25,11 @@ export class AuditSilence {
   }
 }
 
-/** Whether registers may differ after the fault, because directories, ops or reads of rows are wrong. */
+/** Whether registers may differ after the fault, because directories or ops are wrong. */
 function setsApart(fault: Fault): boolean {
   switch (fault.kind) {
     case "restore":
     case "clone":
-    case "ailment":
       return true;
     case "lie":
       return fault.lie === "ops" || fault.lie === "claims";

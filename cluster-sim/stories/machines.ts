@@ -126,12 +126,12 @@ export const MACHINES: readonly Row[] = [
   bug(31, "an op is sent before it is durable, and the sender crashes", "I4", "send before the batch is synced"),
   tested(32, "a torn write at the end of the log", "I3", [
     "test/storage/journal.test.ts",
-    "in its last record is distinguished from a torn write when the store has that batch",
+    "that tore its last record marks the end of the acknowledged batches, and is cut off",
   ]),
   story(33, "the power goes, and with it what was not synced", "I3 I5", () =>
     told(33, {
       trafficMs: 120,
-      settings: { commitMsMax: 30 },
+      settings: { commitMsMax: 30, isJournaled: true },
       faults: every({ fromMs: 3_000, everyMs: 1_500, count: 9 }, (atMs, index) => ({
         kind: "crash" as const,
         atMs,
@@ -231,7 +231,7 @@ export const MACHINES: readonly Row[] = [
     told(46, {
       nodes: 5,
       trafficMs: 150,
-      settings: { commitMsMax: 30 },
+      settings: { commitMsMax: 30, isJournaled: true },
       faults: [6_000, 12_000].flatMap((atMs) =>
         FIVE.map((node): Fault => ({ kind: "crash", atMs, forMs: 800, node, isSilent: false })),
       ),

@@ -50,7 +50,7 @@ export const MEANING: readonly Row[] = [
     "test/integration/rpc.test.ts",
     "a node of another cluster, whatever it asks",
   ]),
-  story(53, "two operators evict each other's regions during a cut, and both take it back", "I1 I3 I13", () =>
+  story(53, "two operators evict each other's regions during a cut, and both take it back", "I1 I3", () =>
     told(53, {
       forMs: 40_000,
       faults: [
@@ -65,7 +65,7 @@ export const MEANING: readonly Row[] = [
       ],
     }),
   ),
-  story(54, "a node is evicted that holds the only copy of a blob", "I9 I13", () =>
+  story(54, "a node is evicted that holds the only copy of a blob", "I9", () =>
     told(54, {
       forMs: 40_000,
       faults: [

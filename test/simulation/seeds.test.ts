@@ -12,8 +12,10 @@ const SEEDS = 500;
 const SEEDS_MS_MAX = 900_000;
 /** Number of seeds, counted from the first, within which a bug must be found. */
 const SEEDS_OF_BUG = 200;
+/** Seeds that run for a minute, which is long enough for a cut to end in a death, and for two restores. */
+const LONG_SEEDS = 30;
 /** Seeds beyond the fixed list that once failed. Most have a test of their own too, since a seed changes with the code. */
-const ONCE_FAILED = [
+const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; readonly what: string }[] = [
   { seed: 120_134, what: "a node is copied just after it has moved" },
   { seed: 120_207, what: "a machine is lost with batches that were not flushed" },
   { seed: 201_682, what: "a batch fails after its disk has recovered" },
@@ -40,7 +42,8 @@ const ONCE_FAILED = [
   { seed: 500_488, what: "a full disk recovers before its refusal reaches the client" },
   { seed: 515_450, what: "the last copy of a blob is the file of a refused push" },
   { seed: 515_693, what: "a node is sent away twice at once" },
-] as const;
+  { seed: 700_322, ticks: 60, what: "a node is restored twice, to an origin that it had given up" },
+];
 
 describe("whole nodes under faults", () => {
   test(`keep every promise over ${SEEDS} seeds, agree once everything is healed, and reach every situation that matters`, {
@@ -58,8 +61,20 @@ describe("whole nodes under faults", () => {
     expect(code).toBe(0);
   });
 
-  test.for(ONCE_FAILED)("keep every promise when $what (seed $seed)", async ({ seed }) => {
-    const { told } = await simulate(["--seed", `${seed}`, "--ticks", "8"]);
+  test(`keep every promise over ${LONG_SEEDS} seeds whose faults last up to a minute`, {
+    timeout: SEEDS_MS_MAX,
+  }, async () => {
+    const { told } = await simulate(
+      ["--count", `${LONG_SEEDS}`, "--ticks", "60", "--jobs", "2"],
+      undefined,
+      SEEDS_MS_MAX,
+    );
+
+    expect(told).toContain(`${LONG_SEEDS} seeds, 0 failed`);
+  });
+
+  test.for(ONCE_FAILED)("keep every promise when $what (seed $seed)", async ({ seed, ticks = 8 }) => {
+    const { told } = await simulate(["--seed", `${seed}`, "--ticks", `${ticks}`]);
 
     expect(told).toContain("1 seeds, 0 failed");
   });

@@ -3,7 +3,11 @@ import type { Wire } from "../../cluster-sim/sim-message.ts";
 import {
   auditAnswerFromMessage,
   auditAnswerToMessage,
+  blobFoundFromMessage,
+  blobFoundToMessage,
   bytes,
+  greetingFromMessage,
+  greetingToMessage,
   imageStateFromMessage,
   imageStateToMessage,
   laneFrameFromMessage,
@@ -26,6 +30,7 @@ import {
   membersToldToMessage,
   probeAnswerFromMessage,
   probeAnswerToMessage,
+  probeForFromMessage,
   probeFromMessage,
   probeToMessage,
 } from "../../nodes/rpc/convert-members.ts";
@@ -47,6 +52,7 @@ type Method<Request, RequestOutput, Response, ResponseOutput> = {
 export function grpcWire(): Wire {
   const { control, metadata, blobs } = loadProto();
   return {
+    greeting: over(request(control.Greet), greetingToMessage, greetingFromMessage),
     subscribed: over(request(metadata.Replicate), subscriberFrameToMessage, subscriberFrameFromMessage),
     published: over(response(metadata.Replicate), publisherFrameToMessage, publisherFrameFromMessage),
     pulled: over(response(metadata.Pull), pullFrameToMessage, pullFrameFromMessage),
@@ -54,11 +60,17 @@ export function grpcWire(): Wire {
     news: over(request(control.TellMembers), membersToldToMessage, membersToldFromMessage),
     probe: over(request(control.Probe), probeToMessage, probeFromMessage),
     probeAnswer: over(response(control.Probe), probeAnswerToMessage, probeAnswerFromMessage),
+    probeFor: over(request(control.ProbeFor), (asked) => asked, probeForFromMessage),
     compared: over(request(control.CompareMembers), comparedToMessage, comparedFromMessage),
     report: over(response(control.Report), reportToMessage, reportFromMessage),
     audit: over(response(metadata.Audit), auditAnswerToMessage, auditAnswerFromMessage),
     lane: over(response(metadata.AuditLane), laneFrameToMessage, laneFrameFromMessage),
     imageState: over(response(metadata.DescribeImage), imageStateToMessage, imageStateFromMessage),
+    found: over(
+      response(blobs.Have),
+      (found) => ({ found: found.map(blobFoundToMessage) }),
+      ({ found }) => found.map(blobFoundFromMessage),
+    ),
     bytes: over(
       response(blobs.Read),
       (data) => ({ data }),
