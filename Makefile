@@ -48,7 +48,7 @@ sim: setup ## run the simulator: SEED=n COUNT=n TICKS=seconds SCENARIO=swarm|…
 ifeq ($(SCENARIO),lab)
 	@LAB_CYCLES=$(or $(COUNT),100) LAB_SEED=$(or $(SEED),1) $(VITEST) --project e2e test/e2e/histories.test.ts
 else ifeq ($(SCENARIO),membership)
-	@node cluster-sim/membership/main.ts --seed $(or $(SEED),1) --count $(or $(COUNT),100)
+	@node cluster-sim/membership/main.ts --seed $(or $(SEED),1) --count $(or $(COUNT),100) --hours $(or $(HOURS),100)
 else ifeq ($(SCENARIO),spread)
 	@node cluster-sim/spread-main.ts
 else

@@ -1,7 +1,7 @@
 /**
  * `make sim SCENARIO=membership`: prints the figures of the failure detector, one a line, as they come: name, value,
- * target, and whether it is reached. COUNT is how many deaths are watched in each cluster, and how many node-hours
- * are spent under stress. Exit code 1 when a figure is missed, 2 when the arguments make no sense.
+ * target, and whether it is reached. COUNT is how many deaths are watched in each cluster, HOURS how many
+ * node-hours each spends under stress. Exit code 1 when a figure is missed, 2 when the arguments make no sense.
  */
 import process from "node:process";
 import { parseArgs } from "node:util";
@@ -19,15 +19,19 @@ function told(figure: Figure): string {
 
 function main(): number {
   const { values } = parseArgs({
-    options: { seed: { type: "string", default: "1" }, count: { type: "string", default: "100" } },
+    options: {
+      seed: { type: "string", default: "1" },
+      count: { type: "string", default: "100" },
+      hours: { type: "string", default: "100" },
+    },
   });
-  const [seed, count] = [Number(values.seed), Number(values.count)];
-  if (!Number.isSafeInteger(seed) || !Number.isSafeInteger(count) || count < 1) {
-    console.error("usage: make sim SCENARIO=membership [SEED=n] [COUNT=n]");
+  const [seed, deaths, nodeHours] = [Number(values.seed), Number(values.count), Number(values.hours)];
+  if (![seed, deaths, nodeHours].every(Number.isSafeInteger) || Math.min(deaths, nodeHours) < 1) {
+    console.error("usage: make sim SCENARIO=membership [SEED=n] [COUNT=n] [HOURS=n]");
     return 2;
   }
   let missed = 0;
-  for (const figure of figures({ seed, deaths: count, nodeHours: count })) {
+  for (const figure of figures({ seed, deaths, nodeHours })) {
     console.log(told(figure));
     if (!isReached(figure)) missed += 1;
   }

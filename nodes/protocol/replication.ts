@@ -8,7 +8,8 @@
  * follower costs it nothing. Ops that are missing here and not on a stream are found by *heads*: a publisher tells a
  * few of its followers at a time the hash of what it holds, and a follower that holds something else asks what it is. A
  * gap that no stream is about to fill is pulled from the nearest holder. A pull is a catch-up session, the same whether
- * one op is missing or all (protocol.md, rules R1 to R5; `Metadata.missing`).
+ * one op is missing or all (protocol.md, rules R1 to R4; `Metadata.missing`). Rule R5 says when a tombstone may go, and
+ * none goes before there is garbage collection.
  *
  * How soon to pull depends on whether a stream will bring the ops. An op that a third node already shows may still be
  * on its way down a stream, and pulling at once would send everything twice. So an origin that some peer is asked for

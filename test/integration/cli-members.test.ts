@@ -17,7 +17,7 @@ let folder: string;
 
 beforeAll(async () => {
   ({ path: folder, remove } = await temporaryFolder());
-  lab = await startLab({ latencies: "none" });
+  lab = await startLab({ latencies: "none", configuration: { labels: { zone: "rack-7", costClass: "cheap" } } });
   await knownAs("us", { "eu-1": "alive", "us-1": "alive", "ap-1": "alive" });
 });
 
@@ -57,6 +57,12 @@ async function knownAs(region: string, statuses: Readonly<Record<string, string>
 async function members(...words: readonly string[]): Promise<Typed> {
   return await type(["members", ...words]);
 }
+
+test("members shows the labels that the other nodes have told", async () => {
+  const { out } = await members("--server", at("us"));
+
+  expect(out).toMatch(/^eu-1 .* rack-7 cheap /m);
+});
 
 describe("members evict", () => {
   test("removes a node from the cluster on all nodes, and admit lets it back in", async () => {

@@ -46,7 +46,7 @@ test.each([
   { how: "from the live index", opLogOpsMax: 10 },
 ])(
   "a catch-up $how costs at most a tenth more than its compressed content, plus 14 bytes per origin",
-  async ({ opLogOpsMax }) => {
+  async ({ how, opLogOpsMax }) => {
     const source = await openMetadata(new SimKv(), "eu", { opLogOpsMax });
     for (const batch of tagMoves(3_000, EACH_ITS_OWN)) await source.commit({ kind: "ops", batch });
 
@@ -59,6 +59,7 @@ test.each([
     }
 
     const compressed = deflateRawSync(Buffer.concat(brought)).length;
+    console.log(`a catch-up ${how}: ${wire} bytes, ${(wire / compressed).toFixed(3)} times its compressed content`);
     expect(brought.length).toBeGreaterThan(2_000);
     expect(wire).toBeLessThanOrEqual(1.1 * compressed + 14);
   },

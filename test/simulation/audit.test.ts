@@ -39,7 +39,7 @@ function repairsOf(cluster: ReplicatingCluster): readonly number[] {
 }
 
 describe("the audit", () => {
-  test("finds a register that one node's disk has lost, restores it from a peer, and counts the repair", async () => {
+  test("finds a register that one node's disk has lost, restores it from a peer, and reports the repair", async () => {
     const cluster = await clusterThatLostARow();
     expect(await cluster.world.run(cluster.node(1).metadata.reader.tag(REPO, LOST_TAG))).toBeUndefined();
 
@@ -48,6 +48,9 @@ describe("the audit", () => {
     const brought = await cluster.world.run(cluster.node(1).metadata.reader.tag(REPO, LOST_TAG));
     expect(brought?.digest).toBe(imageNamed("one").digest);
     expect(repairsOf(cluster)).toEqual([0, 1, 0]);
+    expect(cluster.node(1).telemetry.fieldsOf("repaired diverged metadata from a peer")).toEqual([
+      { peer: expect.any(String), kind: "tag", repo: REPO, tag: LOST_TAG },
+    ]);
     await cluster.stopAll();
   });
 

@@ -13,7 +13,7 @@ test.each([
   const times = timesToKnow(nodes, deaths, 1);
 
   expect(median(times)).toBeLessThanOrEqual(seconds);
-  expect(times.at(-1)).toBeLessThanOrEqual(40);
+  expect(times.at(-1)).toBeLessThanOrEqual(30);
 });
 
 test.each([10, 100])("of %i nodes none is declared dead while a tenth repeatedly freeze for 16 s", (nodes) => {

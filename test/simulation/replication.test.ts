@@ -3,6 +3,7 @@ import type { OpBatch, PeerLink, Peers, PublisherFrame } from "../../nodes/ports
 import { decodeOp, encodeChange } from "../../shared/change.ts";
 import type { Digest } from "../../shared/digest.ts";
 import type { NodeId } from "../../shared/identity.ts";
+import { OP_CREDIT_BYTES } from "../../shared/limits.ts";
 import { PeerError } from "../../shared/peer-error.ts";
 import { imageNamed, LATEST, type MadeManifest, push, REPO } from "../support/metadata-fixture.ts";
 import { type LivingNode, ReplicatingCluster } from "../support/replicating-cluster.ts";
@@ -463,6 +464,28 @@ describe("when a peer sends invalid data", () => {
 
     expect(changes).toBe(0);
     expect(streams() - before).toBe(4);
+    await end(cluster);
+  });
+
+  test("a publisher that sends more than it was granted is cut off", async () => {
+    async function* overrunning(frames: AsyncIterable<PublisherFrame>): AsyncGenerator<PublisherFrame, void> {
+      for await (const frame of frames) {
+        yield withBatch(frame, () => ({ ops: [new Uint8Array(OP_CREDIT_BYTES)] }));
+        yield frame;
+      }
+    }
+    const cluster = new ReplicatingCluster({ meddle: (peers) => altered(peers, overrunning) });
+    for (const name of cluster.names) await cluster.start(name);
+    await cluster.world.runFor(1_000);
+
+    await pushAt(cluster, 0, imageNamed("api"));
+    await cluster.world.runFor(500);
+
+    expect(cluster.node(1).telemetry.fieldsOf("could not store what a peer sent")).toContainEqual({
+      peer: "n1",
+      reason: "malformed",
+      problem: "a publisher sends more than it was granted",
+    });
     await end(cluster);
   });
 

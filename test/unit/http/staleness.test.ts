@@ -27,19 +27,37 @@ function fallingSilent({ node }: ListeningNode): PeerLink {
   });
 }
 
-test("a read of a tag reports how stale its answer may be, and warns when that is more than half a minute", async () => {
+/** Two nodes, of which `us` has a tag and hears nothing more from `eu`. `pass` lets time go by there. */
+async function outOfTouch(): Promise<AsyncDisposable & { readonly url: string; readonly pass: (ms: number) => void }> {
   let laterMs = 0;
   const clock = { wallMs: systemClock.wallMs, monotonicMs: () => systemClock.monotonicMs() + laterMs };
-  await using eu = await listen();
-  await using us = await listen({ name: "us-1", peer: fallingSilent(eu), clock });
+  await using nodes = new AsyncDisposableStack();
+  const eu = nodes.use(await listen());
+  const us = nodes.use(await listen({ name: "us-1", peer: fallingSilent(eu), clock }));
   const url = `http://127.0.0.1:${us.port}/v2/shop/app/manifests/v1`;
   const body = JSON.stringify({ schemaVersion: 2, mediaType: OCI_IMAGE_INDEX, manifests: [] });
   await fetch(url, { method: "PUT", headers: { "content-type": OCI_IMAGE_INDEX }, body });
   await eventually(async () => (await fetch(url)).headers.get("warning") === null, 5_000);
+  return Object.assign(nodes.move(), { url, pass: (ms: number) => void (laterMs += ms) });
+}
 
-  const soon = await fetch(url);
-  laterMs = STALENESS_WARNING_MS;
-  const late = await fetch(url);
+test("a read that limits its staleness is refused once the node can't vouch for that any more", async () => {
+  await using us = await outOfTouch();
+  const headers = { "Meridian-Max-Staleness-Ms": "60000" };
+
+  const soon = await fetch(us.url, { headers });
+  us.pass(60_000);
+  const late = await fetch(us.url, { headers });
+
+  expect([soon.status, late.status, late.headers.has("retry-after")]).toEqual([200, 503, true]);
+});
+
+test("a read of a tag reports how stale its answer may be, and warns when that is more than half a minute", async () => {
+  await using us = await outOfTouch();
+
+  const soon = await fetch(us.url);
+  us.pass(STALENESS_WARNING_MS);
+  const late = await fetch(us.url);
 
   expect(Number(soon.headers.get("meridian-staleness-ms"))).toBeLessThanOrEqual(STALENESS_WARNING_MS);
   expect(soon.headers.get("warning")).toBeNull();
