@@ -81,10 +81,10 @@ export class MendBlobs {
       // A fenced node can't store anything.
       const wanted = metadata.fenceReason() === undefined ? [...blobs.lost] : [];
       for (const digest of wanted) await this.#mend(digest, signal);
-      waitMs = wanted.some((digest) => !blobs.lost.has(digest))
-        ? MEND_RETRY_MS_MIN
-        : Math.min(MEND_RETRY_MS_MAX, 2 * waitMs);
-      if (blobs.lost.size + blobs.unnamed.size === 0) await this.#bell.rung(signal);
+      const isDone = blobs.lost.size + blobs.unnamed.size === 0;
+      const isGaining = isDone || wanted.some((digest) => !blobs.lost.has(digest));
+      waitMs = isGaining ? MEND_RETRY_MS_MIN : Math.min(MEND_RETRY_MS_MAX, 2 * waitMs);
+      if (isDone) await this.#bell.rung(signal);
       else await this.#bell.rungWithin(timers, waitMs, signal);
     }
   }

@@ -213,7 +213,7 @@ export class Blobs {
         throw this.refusalOf(cause);
       }
       this.#unnamed.delete(digest);
-      if (check === "sound") this.#strikeLost(digest);
+      if (check === "sound") await this.#recovered(digest);
       if (check === "rotten" || check === "unreadable") {
         telemetry.log("warn", "an unlisted blob on disk does not match its digest", { digest, found: check });
       }
@@ -222,21 +222,17 @@ export class Blobs {
 
   /** Gives up a lost blob that no repository has, and removes the bytes that were put aside. */
   async forgetLost(digest: Digest): Promise<void> {
-    const { disk, metadata } = this.#deps;
+    const { metadata } = this.#deps;
     await this.#inTurn(digest, async () => {
+      // Its file can't be opened. The next try to adopt it would only lose it again.
+      if (this.#unnamed.has(digest)) return;
       const { result: isForgotten } = await metadata.record(metadata.self.node, async (turn) => {
         // The blob may have been named, or stored again, since the caller looked.
         if (!this.#lost.has(digest) || (await turn.repositoryOfBlob(digest)) !== undefined) return false;
         turn.forgetLostBlob(digest);
         return true;
       });
-      if (!isForgotten) return;
-      this.#strikeLost(digest);
-      try {
-        await disk.release(digest);
-      } catch (cause) {
-        throw this.refusalOf(cause);
-      }
+      if (isForgotten) await this.#release(digest);
     });
   }
 
@@ -328,38 +324,56 @@ export class Blobs {
   }
 
   /** Like `commit`. */
-  async commitWith(staging: IncomingBytes, digest: Digest, { repo, actor, also }: Naming): Promise<void> {
-    // These rows are read together with those that the other turns of the batch need.
-    const expected = repo === undefined ? [] : [{ kind: "blob", repo, digest } as const];
+  async commitWith(staging: IncomingBytes, digest: Digest, naming: Naming): Promise<void> {
     await this.#inTurn(digest, async () => {
-      const size = staging.size();
       const few = staging.few();
       // The last check before the bytes get their name, even if the caller has checked them.
       invariant((await staging.digest(algorithmOf(digest))) === digest, "only bytes of the digest are stored under it");
-      if (few !== undefined) await this.room.expect(BLOB_INLINE_COPIES * size);
-      else await this.#makeDurable(staging, digest);
-      await this.#trustWritten(digest, size);
-      const wasLost = this.#lost.has(digest);
-      const name = async (turn: Turn): Promise<void> => {
-        turn.storeBlob(digest, size, few);
-        if (wasLost) turn.forgetLostBlob(digest);
-        if (repo !== undefined) await turn.linkBlob(repo, digest);
-        also?.(turn);
-      };
       try {
-        await this.#deps.metadata.record(actor, name, expected);
+        await this.#store(staging, digest, naming);
       } catch (cause) {
-        if (few === undefined) this.#addUnnamed(digest);
+        // The file may be in its place by now, and may become the last copy.
+        if (few === undefined && (await this.size(digest)) === undefined) this.#addUnnamed(digest);
         throw cause;
       }
       this.#unnamed.delete(digest);
       if (few !== undefined) this.#memory.keepHashed(digest, few);
       await this.#letGo(staging);
-      if (!wasLost) return;
-      this.#strikeLost(digest);
-      await this.#deps.disk.release(digest);
-      this.#deps.telemetry.log("info", "a lost blob was recovered", { digest });
+      await this.#recovered(digest);
     });
+  }
+
+  async #store(staging: IncomingBytes, digest: Digest, { repo, actor, also }: Naming): Promise<void> {
+    const size = staging.size();
+    const few = staging.few();
+    if (few !== undefined) await this.room.expect(BLOB_INLINE_COPIES * size);
+    else await this.#makeDurable(staging, digest);
+    await this.#trustWritten(digest, size);
+    const name = async (turn: Turn): Promise<void> => {
+      turn.storeBlob(digest, size, few);
+      if (this.#lost.has(digest)) turn.forgetLostBlob(digest);
+      if (repo !== undefined) await turn.linkBlob(repo, digest);
+      also?.(turn);
+    };
+    // These rows are read together with those that the other turns of the batch need.
+    const expected = repo === undefined ? [] : [{ kind: "blob", repo, digest } as const];
+    await this.#deps.metadata.record(actor, name, expected);
+  }
+
+  async #recovered(digest: Digest): Promise<void> {
+    if (!this.#lost.has(digest)) return;
+    await this.#release(digest);
+    this.#deps.telemetry.log("info", "a lost blob was recovered", { digest });
+  }
+
+  /** Takes a lost blob off the queue, and removes the bytes that were put aside. */
+  async #release(digest: Digest): Promise<void> {
+    this.#strikeLost(digest);
+    try {
+      await this.#deps.disk.release(digest);
+    } catch (cause) {
+      throw this.refusalOf(cause);
+    }
   }
 
   /**

@@ -12,6 +12,7 @@ import { REPO } from "../support/metadata-fixture.ts";
 import { bytesOf, PullingNode } from "../support/pulling-node.ts";
 
 const BLOB = bytesOf(2 * 1024 * 1024 + 12_345);
+const DIGEST = digestOf(BLOB);
 
 function mender(node: PullingNode): MendBlobs {
   const { metadata, blobs, fetch: fetchBlob, directory, timers, telemetry } = node;
@@ -32,23 +33,88 @@ async function rottenNode(): Promise<{ readonly node: PullingNode; readonly dige
   return { node, digest };
 }
 
+/** Pushes the blob after its deletion, which needs an op, to a node that makes none for now. */
+async function pushInVain({ world, metadata, blobs }: PullingNode): Promise<void> {
+  const removal = async (turn: Turn): Promise<void> =>
+    await turn.set({ kind: "blob", repo: REPO, digest: DIGEST }, { kind: "removed" });
+  await world.run(metadata.record("operator", removal));
+  metadata.holds.hold("clock", "its clock is wrong");
+  const staging = await world.run(blobs.stage());
+  await world.run(staging.append(BLOB));
+  await expect(world.run(blobs.commit(staging, DIGEST, REPO))).rejects.toThrow(/accepts no writes for now|EIO/);
+}
+
+/** A node whose disk fails to open blobs as often as `failures.left` says. */
+async function flakyNode(left: number) {
+  const failures = { left };
+  const fault = (operation: DiskOperation): Error | undefined => {
+    if (operation !== "open" || failures.left === 0) return undefined;
+    failures.left -= 1;
+    return new Error("EIO");
+  };
+  return { node: await PullingNode.start({ disk: { fault } }), failures };
+}
+
 describe("a blob whose push is refused after its file was stored", () => {
   test("is named in the background, so that other nodes can fetch it (seed 515450)", async () => {
     const node = await PullingNode.start();
-    const digest = digestOf(BLOB);
     const mending = mender(node);
-    const removal = async (turn: Turn): Promise<void> =>
-      await turn.set({ kind: "blob", repo: REPO, digest }, { kind: "removed" });
-    await node.world.run(node.metadata.record("operator", removal));
-    node.metadata.holds.hold("clock", "its clock is wrong");
-    const staging = await node.world.run(node.blobs.stage());
-    await node.world.run(staging.append(BLOB));
 
-    await expect(node.world.run(node.blobs.commit(staging, digest, REPO))).rejects.toThrow("accepts no writes for now");
+    await pushInVain(node);
     await node.world.runFor(1_000);
 
-    expect(await node.world.run(node.blobs.size(digest))).toBe(BLOB.length);
-    expect(await node.world.run(node.metadata.reader.linksBlob(REPO, digest))).toBe(false);
+    expect(await node.world.run(node.blobs.size(DIGEST))).toBe(BLOB.length);
+    expect(await node.world.run(node.metadata.reader.linksBlob(REPO, DIGEST))).toBe(false);
+    await node.world.run(mending.stop());
+  });
+
+  test("is named soon when the disk fails for a moment, however long there was nothing to mend", async () => {
+    const { node } = await flakyNode(3);
+    const mending = mender(node);
+    for (let change = 0; change < 10; change += 1) {
+      node.holder("eu").isReachable = change % 2 === 1;
+      await node.world.runFor(60_000);
+    }
+
+    await pushInVain(node);
+    await node.world.runFor(5_000);
+
+    expect(await node.world.run(node.blobs.size(DIGEST))).toBe(BLOB.length);
+    await node.world.run(mending.stop());
+  });
+
+  test("is tried less and less often, and logged once, while its file can't be opened", async () => {
+    const { node, failures } = await flakyNode(100);
+    const mending = mender(node);
+
+    await pushInVain(node);
+    await node.world.runFor(MEND_RETRY_MS_MAX);
+
+    expect(failures.left).toBeGreaterThan(85);
+    expect(node.telemetry.fieldsOf("a blob on disk cannot be read")).toHaveLength(1);
+    await node.world.run(mending.stop());
+  });
+
+  test("is served without a write if it was here before", async () => {
+    const node = await PullingNode.start();
+    await node.pull(await node.know(BLOB, ["eu"]));
+    await node.world.runFor(1_000);
+
+    await pushInVain(node);
+
+    // Opening an unnamed blob would adopt it, which a full disk refuses.
+    expect(node.blobs.unnamed.size).toBe(0);
+  });
+
+  test("replaces a rotten copy, which leaves the quarantine", async () => {
+    const { node } = await rottenNode();
+    await node.world.run(node.blobs.open(DIGEST));
+    await pushInVain(node);
+    const mending = mender(node);
+
+    await node.world.runFor(1_000);
+
+    expect([node.blobs.lost.size, node.disk.quarantined(DIGEST)]).toEqual([0, undefined]);
     await node.world.run(mending.stop());
   });
 });

@@ -337,7 +337,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "name a blob before its bytes are durable",
     breaks: "I9 visibility closure",
     file: BLOBS,
-    correct: "      else await this.#makeDurable(staging, digest);\n      await this.#trustWritten(digest, size);\n",
+    correct: "    else await this.#makeDurable(staging, digest);\n    await this.#trustWritten(digest, size);\n",
     wrong: "",
     also: [
       {
