@@ -242,6 +242,7 @@ export class JournaledKv implements Kv {
 
   readonly onFailed = (listener: (cause: unknown) => void): void => {
     this.#onFailed = listener;
+    if (this.#broken !== undefined) listener(this.#broken);
   };
 
   /** Flushes the store first, so that the next start has nothing to replay. */

@@ -121,7 +121,7 @@ export class Uploads {
   /** Resolves when expired sessions and bytes without a session are gone, or the log says why they are not. */
   static async open(deps: UploadsDeps): Promise<Uploads> {
     const uploads = new Uploads(deps);
-    await uploads.#keepSweeping();
+    await uploads.#sweepAndRepeat();
     return uploads;
   }
 
@@ -454,7 +454,7 @@ export class Uploads {
   }
 
   /** Never rejects: a failed sweep is logged, and the next may succeed. */
-  async #keepSweeping(): Promise<void> {
+  async #sweepAndRepeat(): Promise<void> {
     try {
       await this.sweep();
     } catch (error) {
@@ -462,7 +462,7 @@ export class Uploads {
     }
     if (this.#isClosed) return;
     this.#nextSweep = this.#deps.timers.after(UPLOAD_SWEEP_MS, () => {
-      this.#sweeping = this.#keepSweeping();
+      this.#sweeping = this.#sweepAndRepeat();
     });
   }
 

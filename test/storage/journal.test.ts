@@ -90,6 +90,19 @@ describe("a store behind its journal", () => {
     expect(metadata.fenceReason()?.message).toMatch(/^the store failed: /);
   });
 
+  test("whose flush has failed says so to a listener that comes late", async () => {
+    const store = new JournaledStore({ pauseMs: 10, segmentBytes: 1 });
+    await store.open();
+    await store.world.run(store.put(pairs(1)));
+    store.rows.failWrites(1, () => undefined);
+    await store.world.runUntilIdle();
+    const causes: unknown[] = [];
+
+    store.kv.onFailed((cause) => causes.push(cause));
+
+    expect(causes).toHaveLength(1);
+  });
+
   test("that cannot be opened is set aside and rebuilt from the journal, even from a checkpoint", async () => {
     const store = new JournaledStore({ segmentBytes: 300, checkpointBytesMin: 600 });
     await store.open();
