@@ -5,8 +5,9 @@
  *
  *   REPOSITORIES=100000  TAGS_EACH=10     and one repository of its own with 10,000 tags and 1,000 referrers
  *   PAGES=1500 of each kind               FOLDER=path keeps the loaded store for the next run
+ *   BLOBS=0 files, of 4 KiB and an inode each; a start compares them all with the metadata, and may then take 30 s
  */
-import { existsSync } from "node:fs";
+import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { mkdtemp, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -17,6 +18,7 @@ import { systemClock } from "../../nodes/platform/system-clock.ts";
 import { systemRandom } from "../../nodes/platform/system-random.ts";
 import { Metadata } from "../../nodes/storage/metadata.ts";
 import type { Turn } from "../../nodes/storage/turn.ts";
+import { digestOf, hexOf } from "../../shared/digest.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../shared/identity.ts";
 import { parseRepositoryName, parseTag, type RepositoryName } from "../../shared/reference.ts";
 import { imageNamed, type MadeManifest, SILENT } from "../support/metadata-fixture.ts";
@@ -28,10 +30,11 @@ import { tagMoves } from "./tag-moves.ts";
 
 const REPOSITORIES = Number(process.env["REPOSITORIES"] ?? 100_000);
 const TAGS_EACH = Number(process.env["TAGS_EACH"] ?? 10);
+const BLOBS = Number(process.env["BLOBS"] ?? 0);
 const PAGES = Number(process.env["PAGES"] ?? 1_500);
 const LARGE_TAGS = 10_000;
 const REFERRERS = 1_000;
-const START_MS_MAX = 3_000;
+const START_MS_MAX = BLOBS === 0 ? 3_000 : 30_000;
 const P99_MS_MAX = 20;
 /** Memory beyond that of an idle node: the row caches of LevelDB and our own, and one page in progress. */
 const GROWTH_MIB_MAX = 128;
@@ -40,6 +43,7 @@ const LARGE = parseRepositoryName("scale/large");
 const MANIFEST_MEDIA_TYPE = "application/vnd.oci.image.manifest.v1+json";
 const TURNS_UNDER_WAY = 256;
 const BATCHES_UNDER_WAY = 16;
+const BLOBS_PER_TURN = 100;
 
 async function main(): Promise<void> {
   const kept = process.env["FOLDER"];
@@ -150,7 +154,7 @@ async function load(data: string): Promise<void> {
       if (!isThere) await metadata.commit({ kind: "ops", batch });
     },
   );
-  await inTurns(turns(), TURNS_UNDER_WAY, async (turn) => void (await metadata.record("loader", turn)));
+  await inTurns(turns(data), TURNS_UNDER_WAY, async (turn) => void (await metadata.record("loader", turn)));
   console.log(`${metadata.counts().tags} tags in ${metadata.counts().repositories} repositories`);
   await close();
 }
@@ -170,7 +174,10 @@ async function inTurns<Item>(
 
 type Writing = (turn: Turn) => Promise<void>;
 
-function* turns(): Generator<Writing, void> {
+function* turns(data: string): Generator<Writing, void> {
+  for (let from = 0; from < BLOBS; from += BLOBS_PER_TURN) {
+    yield storing(data, from, Math.min(BLOBS, from + BLOBS_PER_TURN));
+  }
   for (let from = 0; from < LARGE_TAGS; from += 100) yield pushing(LARGE, SUBJECT, from, from + 100);
   const { digest, mediaType, bytes } = SUBJECT;
   for (let number = 0; number < REFERRERS; number += 1) {
@@ -186,6 +193,21 @@ function pushing(repo: RepositoryName, { digest, mediaType, bytes }: MadeManifes
     for (let number = from; number < to; number += 1) {
       await turn.set({ kind: "tag", repo, tag: tagAt(number) }, { kind: "tag", digest });
     }
+  };
+}
+
+/** Writes the blobs from `from` up to, but not including, `to`. Their files bypass the disk's port, which syncs each. */
+function storing(data: string, from: number, to: number): Writing {
+  return async (turn) => {
+    for (let number = from; number < to; number += 1) {
+      const bytes = Buffer.from(`blob ${number}`);
+      const digest = digestOf(bytes);
+      const folder = join(data, "blobs", "sha256", hexOf(digest).slice(0, 2));
+      mkdirSync(folder, { recursive: true });
+      writeFileSync(join(folder, hexOf(digest)), bytes);
+      turn.storeBlob(digest, bytes.length);
+    }
+    await Promise.resolve();
   };
 }
 
