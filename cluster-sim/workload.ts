@@ -7,7 +7,7 @@
 import type { Node } from "../nodes/node.ts";
 import { type Digest, digestOf } from "../shared/digest.ts";
 import { RegistryError, type RegistryErrorCode } from "../shared/errors.ts";
-import { unreachable } from "../shared/invariant.ts";
+import { InvariantError, unreachable } from "../shared/invariant.ts";
 import { parseManifest } from "../shared/manifest.ts";
 import { parseTag, type RepositoryName, type Tag } from "../shared/reference.ts";
 import type { RegisterKey, RegisterValue } from "../shared/register.ts";
@@ -127,7 +127,7 @@ export class Workload {
       return "ok";
     } catch (cause) {
       if (cause instanceof ProcessGoneError || target.host.node === undefined) return "gone";
-      if (wasIll()) return "ill";
+      if (wasIll() && !(cause instanceof InvariantError)) return "ill";
       if (cause instanceof RegistryError) {
         const isFenced = cause.code === "UNAVAILABLE" && target.host.isCopied;
         // How long a node may hold its writes is judged elsewhere: see `checkers/honesty.ts`.

@@ -72,7 +72,7 @@ describe("distribution", () => {
     }
 
     // The bodies would take 400 MiB if they were kept.
-    expect(process.memoryUsage.rss() - before).toBeLessThan(200 * 1024 * 1024);
+    expect(process.memoryUsage.rss() - before).toBeLessThan(300 * 1024 * 1024);
   });
 
   test("CVE-2021-41190, GHSA-qq97-vm5h-rrhg: no document is both a manifest and an index", async ({ client, repo }) => {

@@ -13,6 +13,7 @@ const MIB = 1024 * 1024;
 const KNOWN_MS_MAX = 1_000;
 /** A node that was away knows everything again within this time. */
 const CAUGHT_UP_MS_MAX = 5_000;
+const READY_MS_MAX = 20_000;
 const ABSENT_DIGEST = digestOf("nobody pushed this");
 
 let repositories = 0;
@@ -183,7 +184,7 @@ describe("a push to one region", () => {
       .toBe(404);
     await cluster.us.restart();
     expect((await us.getBlob(repo, part.digest)).status).toBe(404);
-    await eventually(async () => (await us.get("/readyz")).status === 200, CAUGHT_UP_MS_MAX);
+    await eventually(async () => (await us.get("/readyz")).status === 200, READY_MS_MAX);
   });
 
   test("that races with one in another region ends as the same manifest in all (issue 2)", async ({

@@ -34,11 +34,11 @@ async function cut(
 async function rot(seed: string, figures: Figures): Promise<readonly unknown[]> {
   const counts = { metadataInjections: METADATA_INJECTIONS, blobInjections: BLOB_INJECTIONS };
   const { injections } = await inArena.rot({ seed, ...counts });
-  const [wrong, untold] = [dishonest(injections), unreported(injections)];
+  const wrong = [...new Set([...dishonest(injections), ...unreported(injections)])];
   figures.add("rot_injections", injections.length);
   figures.add("rot_lies", wrong.filter(({ outcome }) => outcome === "lied").length);
-  figures.add("rot_silences", wrong.filter(({ outcome }) => outcome === "silent").length + untold.length);
-  return [...wrong, ...untold];
+  figures.add("rot_silences", wrong.filter(({ outcome }) => outcome !== "lied").length);
+  return wrong;
 }
 
 async function rotBesidePeer(seed: string, figures: Figures): Promise<readonly unknown[]> {
