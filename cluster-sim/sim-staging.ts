@@ -96,8 +96,11 @@ export class SimStaging implements Staging {
   async discard(): Promise<void> {
     await this.#turns.run(async () => {
       if (this.#state === "ended") return;
-      await this.#platter.call("remove", () => this.#platter.staged.delete(this.name));
-      this.#end();
+      try {
+        await this.#platter.call("remove", () => this.#platter.staged.delete(this.name));
+      } finally {
+        this.#end();
+      }
     });
   }
 

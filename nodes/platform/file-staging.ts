@@ -127,8 +127,11 @@ export class FileStaging implements Staging {
       if (this.#state === "ended") return;
       await this.#received.close();
       const path = this.#folders.stagingPath(this.name);
-      await changingDisk("discarding an upload", async () => await rm(path, { force: true }));
-      await this.#end();
+      try {
+        await changingDisk("discarding an upload", async () => await rm(path, { force: true }));
+      } finally {
+        await this.#end();
+      }
     });
   }
 

@@ -42,7 +42,10 @@ export type Staging = Sendable & {
    * the old bytes go on undisturbed.
    */
   readonly commit: (digest: Digest) => Promise<void>;
-  /** Ends the staging and frees its space. Does nothing after `commit` or `discard`. */
+  /**
+   * Ends the staging and frees its space. If it rejects, the staging has ended all the same, and its bytes may be left
+   * for a later `resume`. Does nothing after `commit` or `discard`.
+   */
   readonly discard: () => Promise<void>;
   /** Closes the staging but keeps the bytes, for a later `resume`. */
   readonly close: () => Promise<void>;

@@ -191,9 +191,7 @@ export class Uploads {
         };
         await this.#deps.blobs.commitWith(staging, digest, { repo, actor, also });
       } catch (cause) {
-        session.offset = 0;
-        session.mayHaveFile = true;
-        await this.#undo(async () => await staging.discard());
+        await this.#undo(async () => await discard(session, staging));
         throw cause;
       }
       this.#end(session, "finished");
@@ -423,10 +421,7 @@ export class Uploads {
     const { metadata } = this.#deps;
     const { id } = session.row;
     // The bytes go first: on a full disk the batch may need their room. If it fails, the session goes on at offset 0.
-    session.staging ??= await this.#openStaging(session);
-    await session.staging.discard();
-    session.staging = undefined;
-    session.offset = 0;
+    await discard(session, session.staging ?? (await this.#openStaging(session)));
     if (session.isRecorded) await metadata.record(metadata.self.node, async (turn) => turn.dropUpload(id));
     this.#end(session, ending);
   }
@@ -513,6 +508,14 @@ async function putDown(session: Session): Promise<void> {
   session.staging = undefined;
   session.mayHaveFile = true;
   await staging.close();
+}
+
+/** Empties the session. If that fails, its next use finds the file again. */
+async function discard(session: Session, staging: IncomingBytes): Promise<void> {
+  session.staging = undefined;
+  session.offset = 0;
+  session.mayHaveFile = true;
+  await staging.discard();
 }
 
 function unknown(id: string): RegistryError {

@@ -124,6 +124,19 @@ describe("the folder of a file disk", () => {
     );
   });
 
+  test("gives up the name of a staging whose file can't be removed", async () => {
+    const disk = await FileDisk.open(root);
+    const staging = await staged(disk, "a", HELLO);
+    const path = join(root, "staging", "a");
+    await rm(path);
+    await mkdir(path);
+
+    await expect(staging.discard()).rejects.toThrow("EISDIR");
+
+    await rm(path, { recursive: true });
+    expect(await disk.resume("a")).toBeUndefined();
+  });
+
   test("may hold other files among the blobs", async () => {
     const disk = await FileDisk.open(root);
     await (await staged(disk, "a", HELLO)).commit(HELLO_DIGEST);

@@ -16,6 +16,7 @@ const SEEDS_OF_BUG = 200;
 const LONG_SEEDS = 30;
 /** Seeds beyond the fixed list that once failed. Most have a test of their own too, since a seed changes with the code. */
 const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; readonly what: string }[] = [
+  { seed: 309, what: "a failing disk can neither commit an upload nor remove it" },
   { seed: 120_134, what: "a node is copied just after it has moved" },
   { seed: 120_207, what: "a machine is lost with batches that were not flushed" },
   { seed: 201_682, what: "a batch fails after its disk has recovered" },

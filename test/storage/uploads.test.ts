@@ -476,6 +476,22 @@ describe("the final request", () => {
     });
   });
 
+  test("whose bytes can be neither synced nor removed is refused, and so is its cancellation (seed 309)", async () => {
+    const state = { isFailing: true };
+    const fault = (operation: string): Error | undefined =>
+      state.isFailing && ["commit", "remove"].includes(operation) ? new DurabilityError("EIO") : undefined;
+    const node = await StoredNode.started({ fault });
+    const id = await started(node);
+    const unavailable = { code: "UNAVAILABLE", status: 503 };
+
+    await expect(finish(node, id, DIGEST, { chunks: body(WHOLE) })).rejects.toMatchObject(unavailable);
+    await expect(node.uploads.cancel(REPO, id)).rejects.toMatchObject(unavailable);
+
+    state.isFailing = false;
+    await node.uploads.cancel(REPO, id);
+    expect(await node.disk.staged()).toEqual([]);
+  });
+
   test("that fails on a full disk leaves an empty session, to start over", async () => {
     const state = { isFull: true };
     const node = await StoredNode.started({
