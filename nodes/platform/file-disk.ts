@@ -1,5 +1,5 @@
 /** The disk port on a folder of the local file system. `blob-folders.ts` describes the layout of the files. */
-import { constants, type Stats } from "node:fs";
+import { type BigIntStats, constants, type Stats } from "node:fs";
 import { type FileHandle, lstat, open, readdir, rename, rm, statfs } from "node:fs/promises";
 import { join } from "node:path";
 
@@ -54,8 +54,8 @@ export class FileDisk implements Disk {
     const path = this.#folders.stagingPath(name);
     const handle = await changingDisk("an upload", async () => await openExisting(path, constants.O_RDWR));
     if (handle === undefined) return undefined;
-    const { size } = await handle.stat();
-    return this.#stagingOf(name, handle, size);
+    const { size } = await statOrClose(handle);
+    return this.#stagingOf(name, handle, Number(size));
   };
 
   readonly staged = async (): Promise<readonly StagedEntry[]> => {
@@ -70,10 +70,7 @@ export class FileDisk implements Disk {
   readonly open = async (digest: Digest): Promise<StoredBlob | undefined> => {
     const handle = await openExisting(this.#folders.blobPath(digest), constants.O_RDONLY);
     if (handle === undefined) return undefined;
-    const found = await handle.stat({ bigint: true }).catch(async (cause: unknown) => {
-      await handle.close();
-      throw cause;
-    });
+    const found = await statOrClose(handle);
     const file = new SharedFile(handle, this.#pool, this.#sender);
     let isOpen = true;
     const close = async (): Promise<void> => {
@@ -161,6 +158,16 @@ async function openExisting(path: string, access: number): Promise<FileHandle | 
   } catch (error) {
     if (codeOf(error) === "ENOENT") return undefined;
     throw withoutDescriptor(error);
+  }
+}
+
+/** Closes the file if it fails: a handle that is left to the garbage collector ends the process. */
+async function statOrClose(handle: FileHandle): Promise<BigIntStats> {
+  try {
+    return await handle.stat({ bigint: true });
+  } catch (cause) {
+    await handle.close();
+    throw cause;
   }
 }
 

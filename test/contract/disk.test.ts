@@ -1,6 +1,6 @@
 import { mkdir, mkdtemp, open as openFile, readdir, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 
 import { Prng } from "../../cluster-sim/prng.ts";
 import { SimDisk } from "../../cluster-sim/sim-disk.ts";
@@ -135,6 +135,17 @@ describe("the folder of a file disk", () => {
 
     await rm(path, { recursive: true });
     expect(await disk.resume("a")).toBeUndefined();
+  });
+
+  test("closes a staged file whose size can't be read", async () => {
+    const disk = await FileDisk.open(root);
+    await (await staged(disk, "a", HELLO)).close();
+    await using any = await openFile(root);
+    using failing = vi.spyOn(Object.getPrototypeOf(any), "stat").mockRejectedValueOnce(new Error("EIO: fstat"));
+
+    await expect(disk.resume("a")).rejects.toThrow("EIO");
+
+    expect(failing.mock.contexts).toMatchObject([{ fd: -1 }]);
   });
 
   test("may hold other files among the blobs", async () => {
