@@ -7,7 +7,7 @@
  */
 import { RegistryError } from "../shared/errors.ts";
 import type { NodeId } from "../shared/identity.ts";
-import { unreachable } from "../shared/invariant.ts";
+import { InvariantError, unreachable } from "../shared/invariant.ts";
 import type { Span } from "./lines.ts";
 import { type NodeHost, ProcessGoneError } from "./node-host.ts";
 import type { Prng } from "./prng.ts";
@@ -194,6 +194,7 @@ async function statusAt(host: NodeHost, node: NodeId): Promise<string | undefine
 
 /** Ignores the errors of a node that is down, faulty or cut off. Any other error is a bug and is thrown again. */
 function absentUnlessMistaken(host: NodeHost, cause: unknown): undefined {
+  if (cause instanceof InvariantError) throw cause;
   if (host.isIll || cause instanceof RegistryError || cause instanceof ProcessGoneError) return undefined;
   throw cause;
 }

@@ -12,7 +12,7 @@ import type { Random } from "../nodes/ports/random.ts";
 import { type NodeConfig, parseNodeConfig } from "../shared/config.ts";
 import type { Digest } from "../shared/digest.ts";
 import type { NodeId } from "../shared/identity.ts";
-import { invariant } from "../shared/invariant.ts";
+import { InvariantError, invariant } from "../shared/invariant.ts";
 import type { Dot } from "../shared/version-vector.ts";
 import { type Ailment, diskError } from "./ailment.ts";
 import { type Build, readerOf } from "./builds.ts";
@@ -252,7 +252,7 @@ export class NodeHost {
     try {
       return await Promise.race([opening, life.gone.promise]);
     } catch (cause) {
-      if (!wasIll() || life.isDead) throw cause;
+      if (!wasIll() || life.isDead || cause instanceof InvariantError) throw cause;
       this.kill("exit");
       await this.#deps.world.delay(RESTART_MS);
       return undefined;

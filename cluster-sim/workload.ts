@@ -126,8 +126,9 @@ export class Workload {
       );
       return "ok";
     } catch (cause) {
-      if (cause instanceof ProcessGoneError || target.host.node === undefined) return "gone";
-      if (wasIll() && !(cause instanceof InvariantError)) return "ill";
+      const isExcusable = !(cause instanceof InvariantError);
+      if (isExcusable && (cause instanceof ProcessGoneError || target.host.node === undefined)) return "gone";
+      if (isExcusable && wasIll()) return "ill";
       if (cause instanceof RegistryError) {
         const isFenced = cause.code === "UNAVAILABLE" && target.host.isCopied;
         // How long a node may hold its writes is judged elsewhere: see `checkers/honesty.ts`.
