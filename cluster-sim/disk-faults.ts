@@ -105,7 +105,8 @@ export function strikeDisk(fault: DiskFault, { world, hosts, note, onFailure }: 
       });
       return;
     case "rot": {
-      const others = [...hosts.values()].filter((other) => other !== host && !other.isGone);
+      // A node that is leaving may have been promised the very copy that would rot.
+      const others = [...hosts.values()].filter((other) => other !== host && !other.isGone && other.farewells === 0);
       const prng = world.chanceFor(`rot of ${fault.node} at ${fault.atMs}`);
       const isRotten = (digest: Digest): boolean =>
         prng.chance(fault.share) && others.some((other) => other.holdsWhole(digest));

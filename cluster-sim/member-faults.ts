@@ -115,7 +115,11 @@ export class MemberFaults {
     const { world } = this.#deps;
     switch (fault.kind) {
       case "leave":
-        return await this.#leave(host, fault);
+        if (fault.isForGood !== true) return await this.#leave(host, fault);
+        host.farewells += 1;
+        return await this.#leave(host, fault).finally(() => {
+          host.farewells -= 1;
+        });
       case "move":
         this.#moves += 1;
         host.kill("exit");

@@ -109,6 +109,8 @@ export class NodeHost {
   build: Build | undefined;
   /** Whether a copy of the machine runs beside it. The node is then right to fence itself. */
   isCopied = false;
+  /** Number of operators who are sending the node away for good. */
+  farewells = 0;
   /** Resolves when the paused process goes on; `undefined` while none is paused. */
   #awake: PromiseWithResolvers<undefined> | undefined;
   #isGone = false;

@@ -44,6 +44,7 @@ const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; re
   { seed: 515_450, what: "the last copy of a blob is the file of a refused push" },
   { seed: 515_693, what: "a node is sent away twice at once" },
   { seed: 700_322, ticks: 60, what: "a node is restored twice, to an origin that it had given up" },
+  { seed: 814_077, what: "a blob rots after it was promised to a node that is still leaving" },
 ];
 
 describe("whole nodes under faults", () => {
