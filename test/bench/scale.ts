@@ -7,18 +7,19 @@
  *   PAGES=1500 of each kind               FOLDER=path keeps the loaded store for the next run
  *   BLOBS=0 files, of 4 KiB and an inode each; a start compares them all with the metadata, and may then take 30 s
  */
-import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import { mkdtemp, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 
+import { BlobFolders } from "../../nodes/platform/blob-folders.ts";
 import { openDataDirectory } from "../../nodes/platform/data-directory.ts";
 import { systemClock } from "../../nodes/platform/system-clock.ts";
 import { systemRandom } from "../../nodes/platform/system-random.ts";
 import { Metadata } from "../../nodes/storage/metadata.ts";
 import type { Turn } from "../../nodes/storage/turn.ts";
-import { digestOf, hexOf } from "../../shared/digest.ts";
+import { digestOf } from "../../shared/digest.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../shared/identity.ts";
 import { parseRepositoryName, parseTag, type RepositoryName } from "../../shared/reference.ts";
 import { imageNamed, type MadeManifest, SILENT } from "../support/metadata-fixture.ts";
@@ -154,7 +155,8 @@ async function load(data: string): Promise<void> {
       if (!isThere) await metadata.commit({ kind: "ops", batch });
     },
   );
-  await inTurns(turns(data), TURNS_UNDER_WAY, async (turn) => void (await metadata.record("loader", turn)));
+  const folders = await BlobFolders.open(data);
+  await inTurns(turns(folders), TURNS_UNDER_WAY, async (turn) => void (await metadata.record("loader", turn)));
   console.log(`${metadata.counts().tags} tags in ${metadata.counts().repositories} repositories`);
   await close();
 }
@@ -174,9 +176,9 @@ async function inTurns<Item>(
 
 type Writing = (turn: Turn) => Promise<void>;
 
-function* turns(data: string): Generator<Writing, void> {
+function* turns(folders: BlobFolders): Generator<Writing, void> {
   for (let from = 0; from < BLOBS; from += BLOBS_PER_TURN) {
-    yield storing(data, from, Math.min(BLOBS, from + BLOBS_PER_TURN));
+    yield storing(folders, from, Math.min(BLOBS, from + BLOBS_PER_TURN));
   }
   for (let from = 0; from < LARGE_TAGS; from += 100) yield pushing(LARGE, SUBJECT, from, from + 100);
   const { digest, mediaType, bytes } = SUBJECT;
@@ -197,17 +199,15 @@ function pushing(repo: RepositoryName, { digest, mediaType, bytes }: MadeManifes
 }
 
 /** Writes the blobs from `from` up to, but not including, `to`. Their files bypass the disk's port, which syncs each. */
-function storing(data: string, from: number, to: number): Writing {
+function storing(folders: BlobFolders, from: number, to: number): Writing {
   return async (turn) => {
     for (let number = from; number < to; number += 1) {
       const bytes = Buffer.from(`blob ${number}`);
       const digest = digestOf(bytes);
-      const folder = join(data, "blobs", "sha256", hexOf(digest).slice(0, 2));
-      mkdirSync(folder, { recursive: true });
-      writeFileSync(join(folder, hexOf(digest)), bytes);
+      await folders.prepare(digest);
+      writeFileSync(folders.blobPath(digest), bytes);
       turn.storeBlob(digest, bytes.length);
     }
-    await Promise.resolve();
   };
 }
 
