@@ -1,5 +1,6 @@
 /** Command line of the simulator: which stories to run, and how. */
 import { parseArgs } from "node:util";
+import { messageOf } from "../shared/errors.ts";
 import { unreachable } from "../shared/invariant.ts";
 import { SCENARIOS } from "./settings.ts";
 import { CATALOGUE } from "./stories/catalogue.ts";
@@ -96,7 +97,7 @@ function parse(args: readonly string[]) {
       },
     });
   } catch (cause) {
-    throw new OrderError(cause instanceof Error ? cause.message : String(cause), { cause });
+    throw new OrderError(messageOf(cause), { cause });
   }
 }
 

@@ -58,3 +58,8 @@ export class RegistryError extends Error {
     this.others = options.others ?? [];
   }
 }
+
+/** Returns the message of whatever was thrown, without the name of its class. */
+export function messageOf(cause: unknown): string {
+  return cause instanceof Error ? cause.message : String(cause);
+}

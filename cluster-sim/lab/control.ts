@@ -10,6 +10,7 @@
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 
+import { messageOf } from "../../shared/errors.ts";
 import { isJsonArray, isJsonObject, parseJson } from "../../shared/json.ts";
 import { type Lab, UnknownNodeError } from "./lab.ts";
 import { LabCommandError, parseLabCommand, performLabCommand } from "./lab-command.ts";
@@ -124,10 +125,6 @@ async function readBody(request: IncomingMessage): Promise<unknown> {
 function statusOf(cause: unknown): number {
   if (cause instanceof RefusedError) return 403;
   return cause instanceof LabCommandError || cause instanceof UnknownNodeError ? 400 : 500;
-}
-
-function messageOf(cause: unknown): string {
-  return cause instanceof Error ? cause.message : String(cause);
 }
 
 function send(response: ServerResponse, status: number, value: unknown): void {

@@ -1,5 +1,7 @@
 /** The lab's prompt. Each line is a command, answered with a sentence; a mistake is explained and changes nothing. */
+
 import { createInterface } from "node:readline/promises";
+import { messageOf } from "../../shared/errors.ts";
 
 export type PromptDeps = {
   readonly input: NodeJS.ReadableStream & { readonly isTTY?: boolean | undefined };
@@ -80,5 +82,5 @@ async function performLine(line: string, { write, perform, help }: PromptDeps): 
 }
 
 function explain(cause: unknown): string {
-  return `${cause instanceof Error ? cause.message : String(cause)} (help lists the commands)`;
+  return `${messageOf(cause)} (help lists the commands)`;
 }

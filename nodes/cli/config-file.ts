@@ -2,6 +2,7 @@
 import { type Document, isMap, isNode, isScalar, LineCounter, parseDocument } from "yaml";
 
 import type { ConfigPath } from "../../shared/config.ts";
+import { messageOf } from "../../shared/errors.ts";
 
 export type ConfigFile = {
   /** `undefined` when there are mistakes. */
@@ -28,11 +29,7 @@ export function parseConfigFile(path: string, text: string): ConfigFile {
     return { value: document.toJS({ maxAliasCount: ALIASES_MAX }), mistakes, placeOf };
   } catch (cause) {
     // An alias without an anchor, or one that expands too far, is found only while the values are made.
-    return {
-      value: undefined,
-      mistakes: [`${path}: ${cause instanceof Error ? cause.message : String(cause)}`],
-      placeOf,
-    };
+    return { value: undefined, mistakes: [`${path}: ${messageOf(cause)}`], placeOf };
   }
 }
 

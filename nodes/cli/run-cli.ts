@@ -1,6 +1,7 @@
 /** Runs a command line and returns its exit code. Whatever a command throws is explained to the user here. */
 import { Command, CommanderError } from "commander";
 
+import { messageOf } from "../../shared/errors.ts";
 import { nearestTo } from "../../shared/nearest.ts";
 import { COMMANDS, type CommandEntry } from "./commands.ts";
 import { importQuickly } from "./import-quickly.ts";
@@ -109,7 +110,7 @@ function safeLines(text: string): string {
 function mistakeText(name: string, cause: unknown, session: Session): string {
   const isDebugging = variable(session.environment, "MERIDIAN_DEBUG") !== undefined;
   const stack = cause instanceof Error ? (cause.stack ?? cause.message) : String(cause);
-  const what = cause instanceof Error ? cause.message : String(cause);
+  const what = messageOf(cause);
   const lines = [`${emphasised(`${name}:`, session)} ${isDebugging ? stack : safeLines(what)}`];
   lines.push("  where: inside meridian itself; this is a bug");
   if (!isDebugging) lines.push("  try:   run it again with MERIDIAN_DEBUG=1, and report what it prints");

@@ -8,6 +8,7 @@ import { createServer } from "node:net";
 
 import { advertisedBy, type NodeConfig } from "../../shared/config.ts";
 import { DiskFullError } from "../../shared/disk-errors.ts";
+import { messageOf } from "../../shared/errors.ts";
 import { formatHostPort, type HostPort } from "../../shared/host-port.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { EVENT_LOOP_BLOCKED_MS_MAX } from "../../shared/limits.ts";
@@ -219,7 +220,7 @@ function whyNot(wrapped: unknown): string {
     case "EADDRNOTAVAIL":
       return "this machine has no such address";
     default:
-      return cause instanceof Error ? cause.message : String(cause);
+      return messageOf(cause);
   }
 }
 

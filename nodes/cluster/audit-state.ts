@@ -1,5 +1,5 @@
 import { decodeChange } from "../../shared/change.ts";
-import { RegistryError } from "../../shared/errors.ts";
+import { messageOf, RegistryError } from "../../shared/errors.ts";
 import { InvariantError, unreachable } from "../../shared/invariant.ts";
 import { AUDIT_PERIOD_MS, AUDIT_REBUILD_MS, AUDIT_SCAN_PAUSE_MS, AUDIT_TIMEOUT_MS } from "../../shared/limits.ts";
 import type { Clock } from "../ports/clock.ts";
@@ -212,7 +212,7 @@ export class AuditState {
     } catch (cause) {
       if (this.#stopping.signal.aborted) return;
       if (cause instanceof InvariantError) throw cause;
-      const problem = cause instanceof Error ? cause.message : String(cause);
+      const problem = messageOf(cause);
       telemetry.log("error", "could not repair diverged metadata", { peer: member.greeting.node, problem });
     }
   }

@@ -6,7 +6,7 @@
  * in the order in which the machine asked for it.
  */
 import { algorithmOf, type Digest } from "../../shared/digest.ts";
-import { RegistryError } from "../../shared/errors.ts";
+import { messageOf, RegistryError } from "../../shared/errors.ts";
 import type { NodeId, NodeIdentity, Region } from "../../shared/identity.ts";
 import { invariant, unreachable } from "../../shared/invariant.ts";
 import { HOLDERS_ASKED_MAX, HOLDERS_TOLD_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../shared/limits.ts";
@@ -397,7 +397,7 @@ export class BlobTransfer implements PlacedTransfer {
     telemetry.count("meridian_blob_fetches_total", { result });
     if (result !== "fetched") {
       // Only a failure of this node's own disk is worth a stack trace.
-      const why = result === "failed" ? { error } : { problem: error instanceof Error ? error.message : String(error) };
+      const why = result === "failed" ? { error } : { problem: messageOf(error) };
       telemetry.log("warn", "could not fetch a blob", { digest: this.#digest, repo: this.#repo, result, ...why });
     }
     this.#cleared = this.#clear();

@@ -1,5 +1,5 @@
 import { MalformedBytesError } from "../../shared/bytes.ts";
-import { RegistryError } from "../../shared/errors.ts";
+import { messageOf, RegistryError } from "../../shared/errors.ts";
 import { InvariantError, unreachable } from "../../shared/invariant.ts";
 import type { Greeting } from "../ports/peers.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
@@ -57,7 +57,7 @@ export function tellRefusal({ metadata, telemetry }: Deps, { greeting }: Sender,
   if (metadata.fenceReason() !== undefined) return;
   const reason = refusalReason(cause);
   if (reason !== undefined) telemetry.count("meridian_replication_refused_total", { reason });
-  const problem = cause instanceof Error ? cause.message : String(cause);
+  const problem = messageOf(cause);
   telemetry.log("error", "could not store what a peer sent", { peer: greeting.node, reason, problem });
 }
 

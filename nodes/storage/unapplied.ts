@@ -24,7 +24,7 @@
 import { hash } from "node:crypto";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../shared/bytes.ts";
 import { UnknownKindError } from "../../shared/change.ts";
-import { RegistryError } from "../../shared/errors.ts";
+import { messageOf, RegistryError } from "../../shared/errors.ts";
 import { InvariantError } from "../../shared/invariant.ts";
 import type { Dot } from "../../shared/version-vector.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
@@ -60,7 +60,7 @@ export class StumbleError extends Error {
   override readonly name = "StumbleError";
 
   constructor(cause: unknown) {
-    super(`a change could not be applied: ${cause instanceof Error ? cause.message : String(cause)}`, { cause });
+    super(`a change could not be applied: ${messageOf(cause)}`, { cause });
   }
 }
 

@@ -10,6 +10,7 @@ import { join } from "node:path";
 
 import { isSupported, parseDescriptor, type SupportedDescriptor } from "../../../shared/descriptor.ts";
 import { algorithmOf, type Digest, hasDigest, hexOf } from "../../../shared/digest.ts";
+import { messageOf } from "../../../shared/errors.ts";
 import { isJsonArray, isJsonObject, type JsonObject, parseJson } from "../../../shared/json.ts";
 import { MANIFEST_BYTES_MAX, MANIFEST_JSON_DEPTH_MAX } from "../../../shared/limits.ts";
 import { OCI_IMAGE_INDEX } from "../../../shared/media-types.ts";
@@ -85,7 +86,7 @@ function entriesOf(index: JsonObject, folder: string): readonly SupportedDescrip
   try {
     return manifests.map((entry, at) => parseDescriptor(entry, `manifests[${at}]`)).filter(isSupported);
   } catch (cause) {
-    throw damaged(folder, `index.json: ${cause instanceof Error ? cause.message : String(cause)}`, cause);
+    throw damaged(folder, `index.json: ${messageOf(cause)}`, cause);
   }
 }
 

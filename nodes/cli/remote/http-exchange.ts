@@ -9,6 +9,7 @@ import { Agent as HttpsAgent, request as httpsRequest } from "node:https";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 
+import { messageOf } from "../../../shared/errors.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { parseJson } from "../../../shared/json.ts";
 import { MANIFEST_JSON_DEPTH_MAX } from "../../../shared/limits.ts";
@@ -319,7 +320,7 @@ function describe(cause: unknown, url: URL): { readonly what: string; readonly h
       return { what: "does not speak HTTP", hint: `is ${url.host} the registry's port, not the peer's?` };
     default:
       return {
-        what: `cannot be reached: ${cause instanceof Error ? cause.message : String(cause)}`,
+        what: `cannot be reached: ${messageOf(cause)}`,
         hint: "check the address and the network",
       };
   }
