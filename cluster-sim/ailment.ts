@@ -32,8 +32,11 @@ export const WELL: Ailment = {
 /** Returns the error with which an operation on the disk fails, if it does. */
 export function diskError(operation: DiskOperation, ill: Ailment | undefined, prng: Prng): Error | undefined {
   if (ill === undefined) return undefined;
-  const isReading = operation === "read" || operation === "open" || operation === "free bytes";
-  if (isReading) return prng.chance(ill.blobReadErrors) ? new Error("EIO: a blob cannot be read") : undefined;
+  if (operation === "read" || operation === "open" || operation === "free bytes") {
+    if (!prng.chance(ill.blobReadErrors)) return undefined;
+    // The first fences the node, the second does not.
+    return operation === "read" ? new DurabilityError("EIO: a blob cannot be read") : new Error("EACCES: not allowed");
+  }
   if (ill.isReadOnly && operation !== "resume") return new DurabilityError("EROFS: the file system is read-only");
   const isGrowing = operation === "append" || operation === "stage";
   if (ill.isFull && isGrowing) return new DiskFullError("ENOSPC: the disk is full");

@@ -6,8 +6,8 @@ export class DiskFullError extends Error {
 }
 
 /**
- * A sync failed, and the system may have dropped data that it had accepted. The sync must not be retried, and the node
- * must stop writing: a second fsync would succeed although the pages are gone. Known as "fsyncgate".
+ * A sync failed, or the disk reported an error of its own on any call, and data that it had accepted may be gone. The
+ * node must stop writing, and never retry a sync: it would succeed although the pages are gone. Known as "fsyncgate".
  */
 export class DurabilityError extends Error {
   override readonly name = "DurabilityError";

@@ -271,9 +271,13 @@ export class BlobTransfer implements PlacedTransfer {
     await this.#attempt(async () => {
       if (this.#isOver) return;
       if (this.#blob !== undefined) return this.#opened.resolve(this.#blob);
-      const staging = await this.#deps.blobs.stage(size);
+      const { blobs } = this.#deps;
+      const staging = await blobs.stage(size);
       this.#staging = staging;
-      this.#blob = new GrowingBlob(staging, size, async () => await this.#deps.blobs.open(this.#digest));
+      this.#blob = new GrowingBlob(staging, size, {
+        openStored: async () => await blobs.open(this.#digest),
+        refusalOf: (cause) => blobs.refusalOf(cause),
+      });
       this.#opened.resolve(this.#blob);
       this.#onDisk(async () => await staging.expect(size));
     });

@@ -38,9 +38,16 @@ type State =
   | { readonly kind: "durable" }
   | { readonly kind: "failed"; readonly error: unknown };
 
+export type GrowingBlobDeps = {
+  /** Opens the blob once it is durable. */
+  readonly openStored: () => Promise<StoredBlob | undefined>;
+  /** Is told when the staged bytes can't be read, and returns the error for the reader. */
+  readonly refusalOf: (cause: unknown) => unknown;
+};
+
 export class GrowingBlob {
   readonly #staging: Staging;
-  readonly #openStored: () => Promise<StoredBlob | undefined>;
+  readonly #deps: GrowingBlobDeps;
   readonly #waiting = new Set<() => void>();
   #state: State = { kind: "growing" };
   #size: number;
@@ -49,11 +56,10 @@ export class GrowingBlob {
   /** Readable bytes of the current copy. The staging file may hold more, of a copy that is being dropped. */
   #readable = 0;
 
-  /** `openStored` opens the blob once it is durable. */
-  constructor(staging: Staging, size: number, openStored: () => Promise<StoredBlob | undefined>) {
+  constructor(staging: Staging, size: number, deps: GrowingBlobDeps) {
     this.#staging = staging;
     this.#size = size;
-    this.#openStored = openStored;
+    this.#deps = deps;
   }
 
   /** Expected size of the whole blob. */
@@ -150,7 +156,7 @@ export class GrowingBlob {
       return await bypass(this.#staging, span);
     } catch (cause) {
       // A restart truncates the file, which is no fault of the disk.
-      throw this.#copy === copy ? cause : unavailable(STARTED_OVER);
+      throw this.#copy === copy ? this.#deps.refusalOf(cause) : unavailable(STARTED_OVER);
     }
   }
 
@@ -167,7 +173,7 @@ export class GrowingBlob {
       }
     } catch (cause) {
       // The staging file may have been truncated or closed during this read, which must then fail.
-      if (this.#isGrowing(copy)) throw cause;
+      if (this.#isGrowing(copy)) throw this.#deps.refusalOf(cause);
     }
   }
 
@@ -177,7 +183,7 @@ export class GrowingBlob {
 
   async *#stored(span: ByteSpan, signal: AbortSignal, bypass?: Bypass): AsyncGenerator<Uint8Array, void, undefined> {
     if (span.start === span.end) return;
-    const stored = await this.#openStored();
+    const stored = await this.#deps.openStored();
     if (stored === undefined) throw unavailable("the blob was removed while it was read");
     try {
       for await (const chunk of readStored(stored, span, bypass)) {

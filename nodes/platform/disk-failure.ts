@@ -1,5 +1,5 @@
 /**
- * What it means when a call that changes the disk fails. A lack of room passes: nothing was lost, and the call may be
+ * What it means when a call to the disk fails. A lack of room passes: nothing was lost, and the call may be
  * tried again when some was freed. An input-output error, or a file system that the kernel has made read-only, is a
  * verdict on the disk: earlier writes may be lost as well, whichever call got the error. Too many open files say
  * nothing about the disk, and pass like a full one. Everything else (a name that exists, a missing folder) is for the
@@ -24,7 +24,8 @@ export async function changingDisk<T>(doing: string, change: () => Promise<T>): 
   }
 }
 
-function failureOf(doing: string, cause: unknown): unknown {
+/** Like `changingDisk`, for the error of any call, also of a read. */
+export function failureOf(doing: string, cause: unknown): unknown {
   const code = codeOf(cause) ?? "";
   if (FULL.has(code)) return new DiskFullError(`no space left for ${doing}`, { cause });
   if (FAILING.has(code)) return new DurabilityError(`disk error on ${doing} (${code})`, { cause });

@@ -9,7 +9,7 @@ import type { Disk, StagedEntry, Staging, StagingName, StoredBlob } from "../por
 import type { Reserve } from "../ports/reserve.ts";
 import { BlobFolders, isStagingName } from "./blob-folders.ts";
 import { BufferPool } from "./buffer-pool.ts";
-import { changingDisk, withoutDescriptor } from "./disk-failure.ts";
+import { changingDisk, failureOf } from "./disk-failure.ts";
 import { FileSender } from "./file-sender.ts";
 import { FileStaging } from "./file-staging.ts";
 import { stampAt, stampOf } from "./file-stamp.ts";
@@ -157,7 +157,7 @@ async function openExisting(path: string, access: number): Promise<FileHandle | 
     return await open(path, access | constants.O_NOFOLLOW);
   } catch (error) {
     if (codeOf(error) === "ENOENT") return undefined;
-    throw withoutDescriptor(error);
+    throw failureOf("opening a blob", error);
   }
 }
 
@@ -167,7 +167,7 @@ async function statOrClose(handle: FileHandle): Promise<BigIntStats> {
     return await handle.stat({ bigint: true });
   } catch (cause) {
     await handle.close();
-    throw cause;
+    throw failureOf("opening a blob", cause);
   }
 }
 
@@ -176,6 +176,6 @@ async function statExisting(path: string): Promise<Stats | undefined> {
     return await lstat(path);
   } catch (error) {
     if (codeOf(error) === "ENOENT") return undefined;
-    throw error;
+    throw failureOf("looking for a blob", error);
   }
 }

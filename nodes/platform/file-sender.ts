@@ -16,6 +16,7 @@ import type { ByteSpan } from "../../shared/byte-range.ts";
 import { SENT_BY_SYSTEM_MAX } from "../../shared/limits.ts";
 import type { Outlet } from "../ports/disk.ts";
 import { cFunctions } from "./c-library.ts";
+import { failureOf } from "./disk-failure.ts";
 import { isSendAnswer, LISTENING, type SendAnswer, type SendOrder } from "./send-protocol.ts";
 import { SEND_THREAD, SENDFILE } from "./send-thread.ts";
 
@@ -140,7 +141,7 @@ export class FileSender {
     const taken = this.#asked.get(name)?.taken;
     this.#asked.delete(name);
     if (failure === undefined) taken?.resolve(isTaken);
-    else taken?.reject(failure);
+    else taken?.reject(failureOf("sending a blob", Object.assign(new Error(failure.message), failure)));
   }
 
   /** Settles what the thread was asked for. Later orders get another thread, which may exist already. */

@@ -1,6 +1,7 @@
 import type { BigIntStats } from "node:fs";
 import { lstat } from "node:fs/promises";
 
+import { failureOf } from "./disk-failure.ts";
 import { codeOf } from "./system-error.ts";
 
 /** Writing to a file, truncating it or replacing it changes at least one of these. */
@@ -14,6 +15,6 @@ export async function stampAt(path: string): Promise<string | undefined> {
     return stampOf(await lstat(path, { bigint: true }));
   } catch (error) {
     if (codeOf(error) === "ENOENT") return undefined;
-    throw error;
+    throw failureOf("looking for a file", error);
   }
 }

@@ -18,8 +18,8 @@ export type SendOrder = {
 export type SendAnswer = {
   readonly name: number;
   readonly isTaken: boolean;
-  /** Error from reading the file. */
-  readonly failure: unknown;
+  /** Error from reading the file; not the error itself, which would lose its code on the way. */
+  readonly failure: { readonly code: string | undefined; readonly message: string } | undefined;
 };
 
 export function isSendOrder(value: unknown): value is SendOrder {

@@ -10,9 +10,11 @@ import { readSync } from "node:fs";
 import { Socket } from "node:net";
 import { parentPort } from "node:worker_threads";
 
+import { messageOf } from "../../shared/errors.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { cFunctions } from "./c-library.ts";
 import { isSendOrder, LISTENING, type SendAnswer, type SendOrder } from "./send-protocol.ts";
+import { codeOf } from "./system-error.ts";
 
 /** What to start; imported for the same reason as `WRITE_THREAD`. */
 export const SEND_THREAD: URL = new URL(import.meta.url);
@@ -32,7 +34,7 @@ class Sending {
   readonly #socket: Socket;
   readonly #probe = Buffer.allocUnsafeSlow(PROBE_BYTES);
   #at: number;
-  #failure: unknown;
+  #failure: SendAnswer["failure"];
 
   constructor(order: SendOrder, sendFile: SendFile) {
     this.#order = order;
@@ -69,8 +71,8 @@ class Sending {
         if (this.#at === span.end) this.#socket.destroy();
         else this.go();
       });
-    } catch (failure) {
-      this.#failure = failure;
+    } catch (cause) {
+      this.#failure = { code: codeOf(cause), message: messageOf(cause) };
       this.#socket.destroy();
     }
   }

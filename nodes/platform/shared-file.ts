@@ -14,6 +14,7 @@ import type { ByteSpan } from "../../shared/byte-range.ts";
 import { invariant } from "../../shared/invariant.ts";
 import type { Outlet } from "../ports/disk.ts";
 import type { BufferPool } from "./buffer-pool.ts";
+import { failureOf } from "./disk-failure.ts";
 import type { FileSender } from "./file-sender.ts";
 
 /** Bytes of a file that is still being received. */
@@ -112,7 +113,7 @@ async function readInto(fd: number, target: Buffer, offset: number, position: nu
   const { promise, resolve, reject } = Promise.withResolvers<number>();
   read(fd, target, offset, target.length - offset, position, (error, bytesRead) => {
     if (error === null) resolve(bytesRead);
-    else reject(error);
+    else reject(failureOf("reading a blob", error));
   });
   return await promise;
 }

@@ -37,8 +37,8 @@ export type Kv = {
    */
   readonly commit: (writes: readonly KvWrite[]) => Promise<void>;
   /**
-   * Calls `listener` if what the store does on its own, between commits, fails or has failed. It takes no more writes
-   * then, and the caller need not wait for the next commit to learn that.
+   * Calls `listener` if a read, or what the store does on its own, fails or has failed. It takes no more writes then,
+   * and the caller need not wait for the next commit to learn that.
    */
   readonly onFailed: (listener: (cause: unknown) => void) => void;
   readonly close: () => Promise<void>;

@@ -9,8 +9,9 @@
  * its name goes into a durable queue of blobs to fetch again, and from then on the node says that it does not have it.
  * This and commits of the same digest take turns, so a fresh copy is never put aside.
  *
- * A blob that the disk can't read is fetched again too, but keeps its name and its file: the error may pass, and the copy
- * may be the last. So peers and mounts still find it. It does not fence the node, which could then store no new copy.
+ * A blob that can't be read is fetched again too, but keeps its name and its file: the error may pass, and the copy may
+ * be the last. So peers and mounts still find it. If the error is the disk's own, it fences the node like any other, and
+ * no new copy is stored on that disk before somebody has looked at it.
  *
  * Files without a name are hashed and get their name again. Mostly a crash or a refused turn has left them, but after a
  * loss of the metadata they may be the last copies of all images.
@@ -273,7 +274,7 @@ export class Blobs {
   /** @throws `cause` when it is our own mistake. */
   #noteUnreadable(digest: Digest, cause: unknown): "unreadable" {
     if (cause instanceof InvariantError) throw cause;
-    const { telemetry } = this.#deps;
+    const { metadata, telemetry } = this.#deps;
     this.#verified.distrust(digest);
     if (!this.#lost.has(digest)) {
       telemetry.count("meridian_storage_errors_total", { operation: "open-blob" });
@@ -281,6 +282,7 @@ export class Blobs {
       this.#unreadable.add(digest);
       this.#addLost(digest);
     }
+    if (cause instanceof DurabilityError) metadata.fence(new DurabilityError(`${cause.message}: ${digest}`, { cause }));
     return "unreadable";
   }
 

@@ -10,8 +10,8 @@
  * journal and repaired. That takes as long as reading the whole journal. The reader gets an error only if the journal
  * does not know the row either. But a scan of a range fails at once when it meets a row that can't be read.
  *
- * A failure of either ends all writing: `Metadata` fences the node, and the next start brings the two together again. A
- * full disk is no such failure, because `room.ts` makes sure that a batch is refused before it is begun.
+ * A failure of either ends all writing, even one of a read: `Metadata` fences the node, and the next start brings the two
+ * together again. A full disk is no such failure, because `room.ts` refuses a batch before it is begun.
  */
 import { BoundedCache } from "../../shared/bounded-cache.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../shared/disk-errors.ts";
@@ -124,7 +124,7 @@ export class JournaledKv implements Kv {
     try {
       value = await this.#store.get(key);
     } catch (cause) {
-      return await this.#recovered(key, damageIn(cause));
+      return await this.#recovered(key, this.#failedRead(cause));
     }
     return value === undefined || this.#isSound(key, value) ? value : await this.#recovered(key, value);
   };
@@ -134,7 +134,7 @@ export class JournaledKv implements Kv {
     try {
       values = await this.#store.getMany(keys);
     } catch (cause) {
-      damageIn(cause);
+      this.#failedRead(cause);
       // One row that can't be read fails them all, so each is read alone.
       return await Promise.all(keys.map(async (key) => await this.get(key)));
     }
@@ -156,11 +156,27 @@ export class JournaledKv implements Kv {
   }
 
   async *#mended(entries: KvEntries): KvEntries {
-    for await (const group of entries) {
-      const isWhole = group.every(({ key, value }) => this.#isSound(key, value));
-      const mended = isWhole ? group : await this.#mend(group);
-      if (mended.length > 0) yield mended;
+    try {
+      for await (const group of entries) {
+        const isWhole = group.every(({ key, value }) => this.#isSound(key, value));
+        const mended = isWhole ? group : await this.#mend(group);
+        if (mended.length > 0) yield mended;
+      }
+    } catch (cause) {
+      throw this.#failedRead(cause);
     }
+  }
+
+  /** Ends all writing if `cause` says that the store can't read its files, and returns it. @throws any other `cause`. */
+  #failedRead(cause: unknown): DamagedRowError {
+    const damage = damageIn(cause);
+    this.#fail(damage);
+    return damage;
+  }
+
+  #fail(cause: unknown): void {
+    this.#broken ??= cause;
+    this.#onFailed(cause);
   }
 
   async #mend(group: readonly KvEntry[]): Promise<readonly KvEntry[]> {
@@ -336,9 +352,7 @@ export class JournaledKv implements Kv {
     } catch (cause) {
       this.#tell("could not flush the metadata store", cause);
       // The next full segment brings another try, and a start before that replays a little more.
-      if (isPassing(cause)) return;
-      this.#broken ??= cause;
-      this.#onFailed(cause);
+      if (!isPassing(cause)) this.#fail(cause);
     }
   }
 
@@ -389,7 +403,7 @@ export class JournaledKv implements Kv {
       return { end: this.#journal.end(), rows: this.#store.entries(ALL) };
     });
     try {
-      await this.#journal.checkpoint(end, putsOf(this.#inRoom(sound(rows))));
+      await this.#journal.checkpoint(end, putsOf(sound(this.#inRoom(rows))));
     } catch (cause) {
       // If nothing of the scan was read, it still holds its snapshot. An error from closing it is not the cause.
       await closeScans([rows]).catch(() => undefined);
@@ -399,9 +413,13 @@ export class JournaledKv implements Kv {
 
   /** Checks the room on the disk, which others may fill. @throws {DiskFullError} before a batch would have no room. */
   async *#inRoom(entries: KvEntries): KvEntries {
-    for await (const group of entries) {
-      this.#room.expectBeside(0);
-      yield group;
+    try {
+      for await (const group of entries) {
+        this.#room.expectBeside(0);
+        yield group;
+      }
+    } catch (cause) {
+      throw this.#failedRead(cause);
     }
   }
 

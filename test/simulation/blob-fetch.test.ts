@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { FetchedBlob } from "../../nodes/cluster/fetch-blob.ts";
 import { digestOf } from "../../shared/digest.ts";
-import { DiskFullError } from "../../shared/disk-errors.ts";
+import { DiskFullError, DurabilityError } from "../../shared/disk-errors.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import { BLOB_FETCH_STALL_MS, BLOB_FETCHES_MAX, BLOB_READ_CHUNK_BYTES, BODY_IDLE_MS_MAX } from "../../shared/limits.ts";
 import { parseRepositoryName } from "../../shared/reference.ts";
@@ -760,6 +760,17 @@ describe("the node's own limits", () => {
     expect(node.holder("us").reads).toEqual([]);
     isFull = false;
     expect((await node.pull(digest)).equals(BLOB)).toBe(true);
+  });
+
+  test("a disk that fails to read the staged bytes fences the node", async () => {
+    const fault = (operation: string): Error | undefined =>
+      operation === "read" ? new DurabilityError("EIO") : undefined;
+    const node = await PullingNode.start({ disk: { fault } });
+    const digest = await node.know(BLOB, ["eu"]);
+
+    const outcome = await node.world.run(outcomeOf(node.open(digest).then(wholeOf)));
+
+    expect([refusal(outcome).code, node.metadata.fenceReason()?.message]).toEqual(["UNAVAILABLE", "EIO"]);
   });
 
   test("a disk that fails to make the blob durable gives no reader a complete answer", async () => {

@@ -41,7 +41,7 @@ async function pushInVain({ world, metadata, blobs }: PullingNode): Promise<void
   metadata.holds.hold("clock", "its clock is wrong");
   const staging = await world.run(blobs.stage());
   await world.run(staging.append(BLOB));
-  await expect(world.run(blobs.commit(staging, DIGEST, REPO))).rejects.toThrow(/accepts no writes for now|EIO/);
+  await expect(world.run(blobs.commit(staging, DIGEST, REPO))).rejects.toThrow(/accepts no writes for now|EACCES/);
 }
 
 /** A node whose disk fails to open blobs as often as `failures.left` says. */
@@ -50,7 +50,7 @@ async function flakyNode(left: number) {
   const fault = (operation: DiskOperation): Error | undefined => {
     if (operation !== "open" || failures.left === 0) return undefined;
     failures.left -= 1;
-    return new Error("EIO");
+    return new Error("EACCES");
   };
   return { node: await PullingNode.start({ disk: { fault } }), failures };
 }
@@ -219,7 +219,7 @@ async function ailingNode(bytes: Buffer, failing: DiskOperation) {
   const sector = { isBad: false };
   const fault = (operation: DiskOperation): Error | undefined => {
     if (operation === "stage") sector.isBad = false;
-    return sector.isBad && operation === failing ? new Error("EIO") : undefined;
+    return sector.isBad && operation === failing ? new Error("EACCES") : undefined;
   };
   const node = await PullingNode.start({ disk: { fault } });
   const digest = await node.know(bytes, ["eu"]);
@@ -230,11 +230,11 @@ async function ailingNode(bytes: Buffer, failing: DiskOperation) {
   return { node, digest, sector };
 }
 
-describe("a blob that the disk can't read", () => {
+describe("a blob that can't be read, through no fault of the disk,", () => {
   test("fails one client at most, although it has just been verified", async () => {
     const { node, digest } = await ailingNode(BLOB, "read");
 
-    await expect(node.pull(digest)).rejects.toThrow("EIO");
+    await expect(node.pull(digest)).rejects.toThrow("EACCES");
 
     expect((await node.pull(digest)).equals(BLOB)).toBe(true);
   });
@@ -261,7 +261,7 @@ describe("a blob that the disk can't read", () => {
     let [isIll, fetches] = [false, 0];
     const fault = (operation: DiskOperation): Error | undefined => {
       if (isIll && operation === "commit") fetches += 1;
-      return isIll && operation === "read" ? new Error("EIO") : undefined;
+      return isIll && operation === "read" ? new Error("EACCES") : undefined;
     };
     const node = await PullingNode.start({ disk: { fault } });
     const digest = await node.know(bytesOf(100_000), ["eu"]);
@@ -280,7 +280,7 @@ describe("a blob that the disk can't read", () => {
     const { node, digest, sector } = await ailingNode(BLOB, "read");
     node.holder("eu").drop(digest);
     const mending = mender(node);
-    await expect(node.pull(digest)).rejects.toThrow("EIO");
+    await expect(node.pull(digest)).rejects.toThrow("EACCES");
     await node.world.runFor(MEND_RETRY_MS_MAX);
     expect(node.telemetry.valueOf("meridian_blobs_lost")).toBe(1);
 

@@ -182,7 +182,7 @@ describe.each(["that was closed", "that was killed"])("a store %s", (ending) => 
   });
 });
 
-test("a table that rots under an open store loses no row for reads by key, and fails range reads with an error", async () => {
+test("a table that rots under an open store loses no row for reads by key, fails range reads, and ends all writing", async () => {
   const { path: root, remove } = await temporaryFolder();
   const before = await openAt(root);
   await before.commit([...EVERYTHING].map(([name, value]) => putOf(name, value)));
@@ -200,6 +200,7 @@ test("a table that rots under an open store loses no row for reads by key, and f
 
   await expect(rowsOf(kv)).rejects.toThrow(DamagedRowError);
   expect(unreadable).toBe(1);
+  await expect(kv.commit([putOf("one", "more")])).rejects.toThrow("has failed");
   const keys = [...EVERYTHING.keys()].map((name) => Buffer.from(name));
   for (const values of [await Promise.all(keys.map(kv.get)), await kv.getMany(keys)]) {
     const found = values.map((value, index) => unseal(keys[index] ?? Buffer.of(), value ?? Buffer.of()).toString());

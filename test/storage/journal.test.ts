@@ -481,17 +481,27 @@ describe("a row that the store returns with other bytes than were written", () =
     expect(searches()).toBe(2);
   });
 
-  test("that cannot be read at all is searched for in the journal only once, until it is written again", async () => {
+  test("that cannot be read at all is searched for in the journal only once", async () => {
     const store = await storeOf(3);
     const key = Buffer.from("never written");
     store.rows.makeUnreadable(key, new DamagedRowError(key, "a block can't be read"));
 
     for (let count = 0; count < 3; count += 1) await expect(store.kv.get(key)).rejects.toThrow(DamagedRowError);
-    expect(store.telemetry.read("meridian_storage_errors_total", { operation: "read-row" })).toBe(1);
 
-    await store.put({ "never written": "value" });
+    expect(store.telemetry.read("meridian_storage_errors_total", { operation: "read-row" })).toBe(1);
+  });
+
+  test("that cannot be read at all fences the node, and is still read from the journal", async () => {
+    const store = await storeOf(0);
+    const metadata = await openMetadata(store.kv, "eu");
+    await store.put({ name: "value" });
+    const key = Buffer.from("name");
     store.rows.makeUnreadable(key, new DamagedRowError(key, "a block can't be read"));
+
     expect(Buffer.from(unseal(key, (await store.kv.get(key)) ?? key)).toString()).toBe("value");
+
+    expect(metadata.fenceReason()?.message).toContain("a block can't be read");
+    await expect(store.put({ other: "value" })).rejects.toThrow("has failed");
   });
 
   test("that the journal does not have is reported as damaged", async () => {

@@ -168,7 +168,7 @@ describe("a large blob on the disk", () => {
   test("that cannot be read is not served, but stays where it is, because the next read may succeed", async () => {
     let isFailing = false;
     const { node } = await holder({
-      fault: (operation) => (isFailing && operation === "read" ? new Error("EIO") : undefined),
+      fault: (operation) => (isFailing && operation === "read" ? new Error("EACCES") : undefined),
     });
     node.kill();
     await node.start();
@@ -178,6 +178,22 @@ describe("a large blob on the disk", () => {
     isFailing = false;
 
     expect(node.disk.quarantined(DIGEST)).toBeUndefined();
+    expect((await node.content(DIGEST))?.equals(BLOB)).toBe(true);
+  });
+
+  test("that the disk itself fails to read fences the node, which goes on serving what it can verify", async () => {
+    let isFailing = false;
+    const { node } = await holder({
+      fault: (operation) => (isFailing && operation === "read" ? new DurabilityError("EIO") : undefined),
+    });
+    node.kill();
+    await node.start();
+
+    isFailing = true;
+    expect(await isOpened(node)).toBe(false);
+    isFailing = false;
+
+    expect(node.metadata.fenceReason()?.message).toBe(`EIO: ${DIGEST}`);
     expect((await node.content(DIGEST))?.equals(BLOB)).toBe(true);
   });
 

@@ -21,9 +21,10 @@ describe.skipIf(!isPossible)("a disk", () => {
     expect(ready).toMatch(/the node is fenced: .*EROFS/);
   });
 
-  test("with unreadable sectors costs only the blobs on them, and no wrong byte is served", async () => {
-    const { findings } = await inArena.failingDisk("lost-sectors");
+  test("with unreadable sectors does so too, names the blob on them, and serves no wrong byte", async () => {
+    const { ready, findings } = await inArena.failingDisk("lost-sectors");
 
     expect(findings).toEqual([]);
+    expect(ready).toMatch(/the node is fenced: .*EIO.*sha256:/);
   });
 });

@@ -103,11 +103,12 @@ describe("a simulated disk with faults", () => {
     expect(diskError("read", full, new Prng(1))).toBeUndefined();
   });
 
-  test("fails writes permanently, and reads temporarily", () => {
+  test("fails writes and reads as a broken disk does, and openings for reasons that pass", () => {
     const failing = { ...WELL, blobWriteErrors: 1, blobReadErrors: 1 };
 
     expect(diskError("commit", failing, new Prng(1))).toBeInstanceOf(DurabilityError);
-    expect(diskError("read", failing, new Prng(1))).not.toBeInstanceOf(DurabilityError);
+    expect(diskError("read", failing, new Prng(1))).toBeInstanceOf(DurabilityError);
+    expect(diskError("open", failing, new Prng(1))).not.toBeInstanceOf(DurabilityError);
     expect(diskError("read", undefined, new Prng(1))).toBeUndefined();
   });
 

@@ -14,7 +14,10 @@ const BYTES = Buffer.alloc(40 * CHUNK);
 async function landed(sent = Promise.resolve(true)) {
   const disk = new SimDisk({ prng: new Prng(1) });
   const staging = await disk.stage("growing");
-  const blob = new GrowingBlob(staging, BYTES.length, async () => await disk.open(digestOf(BYTES)));
+  const blob = new GrowingBlob(staging, BYTES.length, {
+    openStored: async () => await disk.open(digestOf(BYTES)),
+    refusalOf: (cause) => cause,
+  });
   const got: string[] = [];
   const bypass: Bypass = async (_file, { start, end }) => {
     got.push(`${start / CHUNK} to ${end / CHUNK} by the bypass`);
