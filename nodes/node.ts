@@ -89,7 +89,7 @@ export async function createNode(
   tunables: Tunables = {},
 ): Promise<Node> {
   const { clock, timers, random, kv, telemetry } = ports;
-  const { join, forceSolo, labels, routes } = config;
+  const { join, forceSolo, labels, routes, refuseDeletes } = config;
   const { metadata, blobs, uploads } = await openStorage(config, ports, tunables);
   const self = (): Greeting => ({ ...metadata.self, protocol: PROTOCOL, advertise, version: VERSION });
 
@@ -131,7 +131,7 @@ export async function createNode(
     get self() {
       return self();
     },
-    operations: createOperations({ ...served, ...told, directory }),
+    operations: createOperations({ ...served, ...told, directory, refuseDeletes }),
     peerService: createPeerService({ self, ...held, directory, roster, replicate, audit, keepBlobs, clusterView }),
     health: () => ({ isStarted, checks: [writeCheck(metadata), ...holdChecks(metadata, watchDisk, roster)] }),
     isAlone,

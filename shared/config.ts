@@ -170,6 +170,13 @@ const SCHEMA = object(
         { ...CLOSED, description: "What clients may use of this node." },
       ),
     ),
+    refuseDeletes: optional(
+      boolean({
+        default: false,
+        description:
+          "Answers 405 to clients that delete a tag, a manifest or a blob. Set it on all nodes: what one accepts, all apply.",
+      }),
+    ),
     forceSolo: optional(
       boolean({
         default: false,
@@ -219,6 +226,7 @@ export type NodeConfig = {
     readonly changesPerSecond: number;
     readonly changesBurst: number;
   };
+  readonly refuseDeletes: boolean;
   readonly forceSolo: boolean;
   readonly insecure: boolean;
 };
@@ -471,6 +479,7 @@ function readConfig(written: Written, problems: ConfigProblem[]): NodeConfig | u
       changesPerSecond: written.limits?.changesPerSecond ?? CHANGES_PER_SECOND_MAX,
       changesBurst: written.limits?.changesBurst ?? CHANGES_BURST_MAX,
     },
+    refuseDeletes: written.refuseDeletes ?? false,
     forceSolo: written.forceSolo ?? false,
     insecure: written.insecure ?? false,
   };

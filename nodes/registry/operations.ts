@@ -37,6 +37,7 @@ import { PullBlob } from "./pull-blob.ts";
 import { PullManifest } from "./pull-manifest.ts";
 import { PushBlob } from "./push-blob.ts";
 import { PushManifest } from "./push-manifest.ts";
+import { REFUSE_DELETE } from "./refuse-delete.ts";
 import { ReleaseOrigin } from "./release-origin.ts";
 
 /**
@@ -46,13 +47,13 @@ import { ReleaseOrigin } from "./release-origin.ts";
 export type Operations = {
   readonly pullManifest: PullManifest;
   readonly pushManifest: PushManifest;
-  readonly deleteManifest: DeleteManifest;
+  readonly deleteManifest: Pick<DeleteManifest, "run">;
 
   readonly headBlob: HeadBlob;
   readonly pullBlob: PullBlob;
   readonly pushBlob: PushBlob;
   readonly mountBlob: MountBlob;
-  readonly deleteBlob: DeleteBlob;
+  readonly deleteBlob: Pick<DeleteBlob, "run">;
   /** Upload sessions, straight from storage: there is nothing to add here. */
   readonly uploads: Pick<Uploads, "start" | "append" | "finish" | "status" | "cancel">;
   readonly locateUpload: LocateUpload;
@@ -96,11 +97,12 @@ export type OperationsDeps = {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly telemetry: Telemetry;
+  readonly refuseDeletes: boolean;
 };
 
 export function createOperations(deps: OperationsDeps): Operations {
   const { metadata, blobs, uploads, fetchBlob, probeMiss, directory, clusterView, verifyState } = deps;
-  const { roster, clock, timers, telemetry } = deps;
+  const { roster, clock, timers, telemetry, refuseDeletes } = deps;
   const { reader } = metadata;
   const self: NodeIdentity = metadata.self;
   const rows = metadata.rowSource();
@@ -110,13 +112,13 @@ export function createOperations(deps: OperationsDeps): Operations {
   return {
     pullManifest: new PullManifest({ reader, rows, probeMiss }),
     pushManifest: new PushManifest({ metadata, askPeers, probeMiss }),
-    deleteManifest: new DeleteManifest({ metadata, probeMiss }),
+    deleteManifest: refuseDeletes ? REFUSE_DELETE : new DeleteManifest({ metadata, probeMiss }),
 
     headBlob: new HeadBlob({ reader, held, askPeers }),
     pullBlob: new PullBlob({ reader, held, blobs, fetchBlob, telemetry }),
     pushBlob: new PushBlob({ uploads }),
     mountBlob: new MountBlob({ metadata, askPeers }),
-    deleteBlob: new DeleteBlob({ metadata, askPeers }),
+    deleteBlob: refuseDeletes ? REFUSE_DELETE : new DeleteBlob({ metadata, askPeers }),
     uploads,
     locateUpload: new LocateUpload({ self: self.node, directory }),
 

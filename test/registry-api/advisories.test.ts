@@ -3,9 +3,6 @@
  * be tested for them. Each title begins with the advisory's identifier. Advisories about accounts, tokens, upstreams,
  * webhooks and the console will follow with those features. Tests for others are beside the code that they concern:
  * search `test/` for the identifier.
- *
- * CVE-2026-41888 has no test: there, deleting a tag ignored the setting that turns deletes off, and we have no such
- * setting. Whoever adds one must test it on every route that deletes, and on deletes that come from peers.
  */
 import * as fc from "fast-check";
 import { describe, expect } from "vitest";
@@ -18,6 +15,7 @@ import {
   TAG_PARAMETERS_MAX,
 } from "../../shared/limits.ts";
 import { OCI_IMAGE_INDEX } from "../../shared/media-types.ts";
+import { eventually } from "../support/eventually.ts";
 import {
   artifact,
   config,
@@ -39,6 +37,7 @@ import {
   refusalOf,
   withParameter,
 } from "../support/registry-client.ts";
+import { startTestCluster } from "../support/test-node.ts";
 import { test } from "./one-node.ts";
 
 const HTML = "<script>alert(document.domain)</script>";
@@ -129,6 +128,31 @@ describe("distribution", () => {
     expect(await statuses()).toEqual([404, 404, 404, 404]);
     await node.restart();
     expect(await statuses()).toEqual([404, 404, 404, 404]);
+  });
+
+  test("CVE-2026-41888, GHSA-6pjf-3r9x-m592: a node that refuses deletes does so on every route, and still agrees with the others", async ({
+    repo,
+  }) => {
+    await using cluster = await startTestCluster("no-deletes", { refuseDeletes: true });
+    const { eu, us } = cluster;
+    const kept = image({});
+    await eu.client.pushManifest(repo, "v1", kept, [EMPTY]);
+    const names = { "<reference>": ["v1", kept.digest], "<digest>": [EMPTY.digest] };
+    const paths = ROUTES.filter(({ access }) => access === "delete").flatMap(({ path }) =>
+      Object.entries(names)
+        .filter(([placeholder]) => path.includes(placeholder))
+        .flatMap(([placeholder, values]) =>
+          values.map((value) => path.replace("<name>", repo).replace(placeholder, value)),
+        ),
+    );
+
+    expect(paths).toHaveLength(3);
+    for (const path of paths) {
+      expect(refusalOf(await eu.client.delete(path))).toMatchObject({ status: 405 });
+      expect((await eu.client.get(path)).status).toBe(200);
+    }
+    await eventually(async () => (await us.client.delete(`/v2/${repo}/manifests/v1`)).status === 202, 10_000);
+    await eventually(async () => (await eu.client.getManifest(repo, "v1")).status === 404, 10_000);
   });
 
   test("distribution 4898, 4904: names that are prefixes of others are listed as well", async ({ client, repo }) => {

@@ -37,6 +37,7 @@ type Place = {
   readonly ports: Ports;
   /** Peer listeners of all members, its own among them. */
   readonly join: readonly string[];
+  readonly refuseDeletes?: boolean;
 };
 
 /** Timeouts and limits for clients; by default, those of production. */
@@ -138,12 +139,12 @@ export async function startTestNode(region = "eu", patience: Patience = {}): Pro
 
 export type TestCluster = AsyncDisposable & { readonly eu: TestNode; readonly us: TestNode; readonly ap: TestNode };
 
-/** Starts three regions, and waits until all have reached each other. */
-export async function startTestCluster(cluster: string): Promise<TestCluster> {
+/** Starts three regions, of which `eu` may differ from the others, and waits until all have reached each other. */
+export async function startTestCluster(cluster: string, inEu: Pick<Place, "refuseDeletes"> = {}): Promise<TestCluster> {
   const ports = { eu: await freePorts(), us: await freePorts(), ap: await freePorts() };
   const join = Object.values(ports).map(({ peer }) => `${HOST}:${peer}`);
   const [eu, us, ap] = await Promise.all([
-    TestNode.start({ cluster, region: "eu", ports: ports.eu, join }),
+    TestNode.start({ cluster, region: "eu", ports: ports.eu, join, ...inEu }),
     TestNode.start({ cluster, region: "us", ports: ports.us, join }),
     TestNode.start({ cluster, region: "ap", ports: ports.ap, join }),
   ]);
@@ -153,7 +154,7 @@ export async function startTestCluster(cluster: string): Promise<TestCluster> {
   return { eu, us, ap, [Symbol.asyncDispose]: async () => await nodes.disposeAsync() };
 }
 
-async function configFor({ cluster, region, ports, join }: Place): Promise<NodeConfig> {
+async function configFor({ cluster, region, ports, join, refuseDeletes = false }: Place): Promise<NodeConfig> {
   const parsed = parseNodeConfig({
     cluster,
     node: `${region}-1`,
@@ -161,6 +162,7 @@ async function configFor({ cluster, region, ports, join }: Place): Promise<NodeC
     data: await mkdtemp(path.join(tmpdir(), `meridian-${region}-`)),
     listen: { registry: `${HOST}:${ports.registry}`, peer: `${HOST}:${ports.peer}`, ops: `${HOST}:0` },
     join,
+    refuseDeletes,
   });
   if (parsed.kind === "invalid") throw new Error(JSON.stringify(parsed.problems));
   return parsed.config;

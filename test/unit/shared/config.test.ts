@@ -34,6 +34,7 @@ const DEFAULTS = {
     changesPerSecond: 2_000,
     changesBurst: 200_000,
   },
+  refuseDeletes: false,
   forceSolo: false,
   insecure: false,
 };
@@ -51,6 +52,7 @@ const EVERYTHING = {
   storage: { driver: "filesystem", scrubPerSecond: "4MiB" },
   log: { level: "debug" },
   limits: { connections: 100, connectionsPerClient: 50, uploadsPerClient: 10, changesPerSecond: 20, changesBurst: 30 },
+  refuseDeletes: true,
   forceSolo: true,
   insecure: true,
 };

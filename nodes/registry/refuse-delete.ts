@@ -1,0 +1,13 @@
+import { RegistryError } from "../../shared/errors.ts";
+
+/**
+ * Takes the place of every operation that deletes, on a node with `refuseDeletes`, so that no route can get past it.
+ * Deletes that another node has accepted are applied all the same: regions that chose among them would never agree.
+ * Source: distribution-spec, "Content Management"; CVE-2026-41888.
+ */
+export const REFUSE_DELETE = {
+  /** @throws {RegistryError} `UNSUPPORTED` (405) */
+  run: (): never => {
+    throw new RegistryError("UNSUPPORTED", undefined, { message: "deleting is turned off here (refuseDeletes)" });
+  },
+} as const;
