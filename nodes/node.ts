@@ -56,6 +56,8 @@ export type Node = {
   /** Answers the calls of other nodes. */
   readonly peerService: PeerService;
   readonly health: () => Health;
+  /** The right to write, for work that the process does on the same disk beside the node. */
+  readonly writes: Pick<Metadata, "fence" | "fenceReason">;
   /** Whether no other node is known, by configuration or from an earlier run: then it dials nobody until called. */
   readonly isAlone: boolean;
   /** Starts to look for the other nodes, and the rest of the background work. Requests may come before and after. */
@@ -134,6 +136,7 @@ export async function createNode(
     operations: createOperations({ ...served, ...told, directory, refuseDeletes }),
     peerService: createPeerService({ self, ...held, directory, roster, replicate, audit, keepBlobs, clusterView }),
     health: () => ({ isStarted, checks: [writeCheck(metadata), ...holdChecks(metadata, watchDisk, roster)] }),
+    writes: metadata,
     isAlone,
     start: () => {
       const parts = [directory, roster, replicate, fetchContent, audit, ...watches, mendBlobs, scrubBlobs];

@@ -304,6 +304,10 @@ export const JOURNAL_CHECKPOINT_BYTES_MIN = 64 * MIB;
  * 0.3 s.
  */
 export const TABLES_CHECKED_BYTES_MAX = 128 * MIB;
+/** How often a node writes spares for what was pushed since. */
+export const SPARES_PERIOD_MS = 30 * 1000;
+/** Pause before each spare, which costs two syncs: a node writes some 1.5 million a day at most. */
+export const SPARE_PAUSE_MS = 50;
 /** How long after a start the checksums of all tables are verified; from then on once a day. */
 export const TABLES_WATCH_START_MS = 10 * 1000;
 export const TABLES_WATCH_MS = 24 * 60 * 60 * 1000;

@@ -15,10 +15,12 @@ import { EVENT_LOOP_BLOCKED_MS_MAX } from "../../shared/limits.ts";
 import { VERSION } from "../../shared/version.ts";
 import { startHttp } from "../http/server.ts";
 import { createNode, type Node } from "../node.ts";
-import { type DataDirectory, DataDirectoryError, openDataDirectory } from "../platform/data-directory.ts";
+import { type DataDirectory, openDataDirectory } from "../platform/data-directory.ts";
+import { DataDirectoryError } from "../platform/data-directory-error.ts";
 import type { Log } from "../platform/log.ts";
 import { Metrics } from "../platform/metrics.ts";
 import { openFilesMax, withinOpenFiles } from "../platform/open-files.ts";
+import { SpareFiles } from "../platform/spare-files.ts";
 import { systemClock } from "../platform/system-clock.ts";
 import { codeOf } from "../platform/system-error.ts";
 import { systemRandom } from "../platform/system-random.ts";
@@ -144,6 +146,15 @@ async function start(config: NodeConfig, log: Log, undo: (() => Promise<void>)[]
   const watchdog = startWatchdog({ blockedMsMax: EVENT_LOOP_BLOCKED_MS_MAX, log: telemetry.log });
   const watching = new AbortController();
   const hasToBeginAnew = tablesRotted({ ...data.tables, timers, telemetry }, watching.signal);
+  const spares = new SpareFiles({
+    folder: data.spares,
+    kv: data.kv,
+    node,
+    reserve: data.disk.reserve,
+    timers,
+    telemetry,
+  });
+  const sparing = spares.keepUp(watching.signal);
   const leaveMemory = tendMemory({ clock: systemClock, timers, telemetry, onIdle: () => data.disk.dropSpareBuffers() });
 
   return {
@@ -158,7 +169,7 @@ async function start(config: NodeConfig, log: Log, undo: (() => Promise<void>)[]
     stop: async () => {
       leaveMemory();
       watching.abort(new Error("the node is shutting down"));
-      await Promise.all([http.stop(), peers.stop(PEER_GRACE_MS)]);
+      await Promise.all([http.stop(), peers.stop(PEER_GRACE_MS), sparing]);
       await node.stop();
       await data.close();
       await watchdog.stop();

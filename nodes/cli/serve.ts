@@ -1,7 +1,9 @@
 import { once } from "node:events";
 import { flushCompileCache } from "node:module";
+import { join } from "node:path";
 import { type Command, Option } from "commander";
 
+import { writeCrashReport } from "../platform/crash-report.ts";
 import { createLog, type Log } from "../platform/log.ts";
 import { loadConfig } from "./load-config.ts";
 import { examples } from "./options.ts";
@@ -35,7 +37,7 @@ export function define(program: Command, session: Session): void {
 async function serve(options: ServeOptions, session: Session): Promise<void> {
   const { config, warnings } = await loadConfig(options.config, session.environment);
   const log = createLog({ level: config.log.level, bound: { node: config.node, region: config.region } });
-  dieOnBugs(log);
+  dieOnBugs(log, join(config.data, "crash.json"));
   try {
     for (const warning of warnings) log.log("warn", "configuration warning", { warning });
     const stopAsked = stopOf(options, session);
@@ -93,11 +95,13 @@ function greet({ self, addresses }: RunningNode, session: Session): void {
   );
 }
 
-/** After a bug no state can be trusted: log it, and let the supervisor start the node again. */
-function dieOnBugs(log: Log): void {
+/** After a bug no state can be trusted: log it, leave a `report`, and let the supervisor start the node again. */
+function dieOnBugs(log: Log, report: string): void {
   const die = (error: unknown): void => {
-    log.log("error", "internal error: the node exits at once", { error });
+    log.log("error", "internal error: the node exits at once", { error, report });
+    // First, because the report waits for every thread.
     log.flush();
+    writeCrashReport(report, error);
     process.exit(EXIT.failed);
   };
   process.on("uncaughtException", die);

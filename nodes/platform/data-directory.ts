@@ -1,37 +1,42 @@
 /**
  * The data directory, which holds all that a node keeps:
  *
- *   format.json   version of the layout, so that a later layout is refused and never misread
+ *   format.json   version of the layout (`format.ts`)
  *   meta/         the metadata store, whose lock is the lock of the whole directory
  *   journal/      what the metadata store is rebuilt from; every file of it has a second name in blobs/journal/
  *   holder.json   which process has the directory, or had it last; only for people, because the lock is the store's
- *   blobs/        bytes that are durable
+ *   crash.json    report of the last process that has ended over a bug, if any
+ *   blobs/        bytes that are durable; in blobs/spares/, a file for each manifest, tag and small blob pushed here
  *   staging/      bytes that are being received
  *   reserve/      room that is given up when the disk is full
  *
  * So blobs/ alone is enough: `meta/` is rebuilt from the journal, and the journal is restored by its second names.
+ * What a damaged journal lacks is taken from the spares, and from peers.
  *
  * Order: nothing but empty folders is written before the lock is held, except a new store, which is created beside its
  * place. So two processes never work in one directory, whichever containers they run in.
  */
 import { constants } from "node:fs";
-import { access, open, readFile, rename } from "node:fs/promises";
+import { access } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 
 import { DiskFullError } from "../../shared/disk-errors.ts";
-import { isJsonObject, type JsonObject } from "../../shared/json.ts";
 import { COMMIT_ROOM_BYTES } from "../../shared/limits.ts";
-import { VERSION } from "../../shared/version.ts";
 import { Bell } from "../cluster/bell.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import { JournaledKv, type JournaledKvDeps } from "../storage/journaled-kv.ts";
+import { DataDirectoryError } from "./data-directory-error.ts";
 import { changingDisk } from "./disk-failure.ts";
 import { FileDisk } from "./file-disk.ts";
 import { FileJournal } from "./file-journal.ts";
+import { stampAt } from "./file-stamp.ts";
 import { makeFolder, makeFolders, syncFolder } from "./folders.ts";
+import { formatOf, upgrade } from "./format.ts";
+import { readJson, writeJson } from "./json-files.ts";
 import { levelStoreAt, StoreInUseError } from "./level-store.ts";
 import { noteStart, noteStarted } from "./level-tables.ts";
 import { ReserveFiles } from "./reserve-files.ts";
+import { sparesIn } from "./spare-files.ts";
 import { codeOf } from "./system-error.ts";
 import { systemRandom } from "./system-random.ts";
 import type { WatchTablesDeps } from "./watch-tables.ts";
@@ -41,23 +46,21 @@ export type DataDirectory = {
   readonly kv: JournaledKv;
   /** Tables of the metadata store, for `watchTables`. */
   readonly tables: Pick<WatchTablesDeps, "place" | "unreadable">;
+  /** Folder for `SpareFiles`. */
+  readonly spares: string;
   /** Must be called when the node has started. Otherwise the next start checks every table. */
   readonly started: () => Promise<void>;
   /** Releases the lock, so it has to be called last. */
   readonly close: () => Promise<void>;
 };
 
-const FORMAT = 1;
 const STORE = "meta";
+const SPARES = join("blobs", "spares");
+const HOLDER = "holder.json";
 const FORBIDDEN: ReadonlySet<string> = new Set(["EACCES", "EPERM"]);
 const OTHER_OWNER = "if another user restored it, make the node's user own all of it with chown -R";
 
 type StoreDeps = Required<Pick<JournaledKvDeps, "reserve" | "telemetry" | "isUsed">> & { readonly unreadable: Bell };
-
-/** The directory can't be used as it is. The message says why, and what to do. */
-export class DataDirectoryError extends Error {
-  override readonly name = "DataDirectoryError";
-}
 
 /** Opens the data directory at `path`, and creates it if necessary, for its user alone. @throws {DataDirectoryError} */
 export async function openDataDirectory(path: string, telemetry: Telemetry): Promise<DataDirectory> {
@@ -72,7 +75,9 @@ export async function openDataDirectory(path: string, telemetry: Telemetry): Pro
 }
 
 async function openMade(root: string, telemetry: Telemetry): Promise<DataDirectory> {
-  const isUsed = await expectKnownFormat(root);
+  const format = await formatOf(root);
+  const spares = join(root, SPARES);
+  const isUsed = format !== undefined || (await stampAt(spares)) !== undefined;
   const reserve = await ReserveFiles.open(root);
   const unreadable = new Bell();
   const openKv = async (): Promise<JournaledKv> => await openStore(root, { reserve, telemetry, isUsed, unreadable });
@@ -85,14 +90,15 @@ async function openMade(root: string, telemetry: Telemetry): Promise<DataDirecto
   try {
     // The start itself writes as well.
     if (reserve.freeBytes() < COMMIT_ROOM_BYTES) await reserve.release();
-    await tellHolder(root);
-    await writeFormat(root);
+    await writeJson(root, HOLDER, { pid: process.pid, since: new Date().toISOString() });
+    await upgrade(root, format, kv, telemetry);
     const place = join(root, STORE);
     await changingDisk("a marker file", async () => await noteStart(place));
     const disk = await FileDisk.open(root, reserve);
     return {
       kv,
       disk,
+      spares,
       started: async () => await noteStarted(place),
       tables: { place, unreadable },
       close: async () => void (await Promise.all([disk.close(), kv.close()])),
@@ -132,7 +138,8 @@ async function openStore(root: string, { unreadable, ...deps }: StoreDeps): Prom
     const onDamaged = (): void => unreadable.ring();
     const place = levelStoreAt(join(root, STORE), today, onDamaged, (logs) => tellTorn(logs, telemetry));
     const startedMs = performance.now();
-    const kv = await JournaledKv.open({ files, place, random: systemRandom, onDamaged, ...deps });
+    const spares = sparesIn(join(root, SPARES));
+    const kv = await JournaledKv.open({ files, place, spares, random: systemRandom, onDamaged, ...deps });
     tellFound(files, telemetry);
     tellRecovery(root, kv, telemetry);
     const tookMs = Math.round(performance.now() - startedMs);
@@ -180,84 +187,18 @@ function tellRecovery(root: string, { report }: JournaledKv, telemetry: Telemetr
   }
   if (lost !== undefined) {
     telemetry.count("meridian_storage_errors_total", { operation: "read-journal" });
-    telemetry.log("error", "acknowledged changes may be missing: the node asks its peers, under a new origin", {
-      why: lost,
-    });
+    telemetry.log(
+      "error",
+      "acknowledged changes may be missing: the node looks in its spares and asks its peers, under a new origin",
+      {
+        why: lost,
+      },
+    );
   }
-}
-
-async function tellHolder(root: string): Promise<void> {
-  await writeWhole(root, "holder.json", { pid: process.pid, since: new Date().toISOString() });
 }
 
 async function holderOf(root: string): Promise<string> {
-  const pid = numberIn(await readIfThere(join(root, "holder.json")), "pid");
-  return pid === undefined ? "another process" : `another process (${pid})`;
-}
-
-/** Checks `format.json`. Returns whether it exists, which means that the directory has been in use. */
-async function expectKnownFormat(root: string): Promise<boolean> {
-  const text = await readIfThere(join(root, "format.json"));
-  if (text === undefined) return false;
-  const format = numberIn(text, "format");
-  if (format === FORMAT) return true;
-  if (objectIn(text) === undefined) {
-    throw new DataDirectoryError(
-      `the file ${join(root, "format.json")} is damaged, and nothing says which format the directory has; ` +
-        `if Meridian ${VERSION} wrote it (meta/ and journal/ lie beside it), write {"format":${FORMAT}} into the file: ` +
-        "everything else in the directory is checked when the node starts",
-    );
-  }
-  throw new DataDirectoryError(
-    `the data directory ${root} has the format ${format ?? "of something else"}, and this version reads ${FORMAT}; ` +
-      "use the version of meridian that wrote it",
-  );
-}
-
-/** `undefined` when `text` is no JSON object. */
-function objectIn(text: string): JsonObject | undefined {
-  try {
-    const value: unknown = JSON.parse(text);
-    return isJsonObject(value) ? value : undefined;
-  } catch {
-    return undefined;
-  }
-}
-
-/** The number called `name` in a JSON object. */
-function numberIn(text: string | undefined, name: string): number | undefined {
-  const found = objectIn(text ?? "")?.[name];
-  return typeof found === "number" ? found : undefined;
-}
-
-async function readIfThere(path: string): Promise<string | undefined> {
-  try {
-    return await readFile(path, "utf8");
-  } catch (cause) {
-    if (codeOf(cause) === "ENOENT") return undefined;
-    throw cause;
-  }
-}
-
-async function writeFormat(root: string): Promise<void> {
-  if ((await readIfThere(join(root, "format.json"))) !== undefined) return;
-  await writeWhole(root, "format.json", { format: FORMAT });
-}
-
-/** Writes a file durably, whole or not at all. */
-async function writeWhole(root: string, name: string, value: object): Promise<void> {
-  const draft = join(root, `${name}.new`);
-  const file = await open(
-    draft,
-    constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC | constants.O_NOFOLLOW,
-    0o600,
-  );
-  try {
-    await file.writeFile(`${JSON.stringify(value)}\n`);
-    await file.sync();
-  } finally {
-    await file.close();
-  }
-  await rename(draft, join(root, name));
-  await syncFolder(root);
+  const holder = await readJson(root, HOLDER);
+  const pid = typeof holder === "object" ? holder["pid"] : undefined;
+  return typeof pid === "number" ? `another process (${pid})` : "another process";
 }

@@ -1,12 +1,13 @@
 import { constants, type PathLike } from "node:fs";
-import { mkdir, open, stat } from "node:fs/promises";
-import { dirname } from "node:path";
+import { type FileHandle, mkdir, open, readFile, rename, stat } from "node:fs/promises";
+import { dirname, join } from "node:path";
 
 import { DurabilityError } from "../../shared/disk-errors.ts";
 import { withoutDescriptor } from "./disk-failure.ts";
 import { codeOf } from "./system-error.ts";
 
 const PRIVATE_FOLDER = 0o700;
+const PRIVATE_FILE = 0o600;
 
 /**
  * Makes the names in a folder durable. A rename, a new file or an unlink is only in the cache until the folder is
@@ -15,24 +16,57 @@ const PRIVATE_FOLDER = 0o700;
  * @throws {DurabilityError} when syncing fails; {TooManyFilesError} when the folder could not be opened for it.
  */
 export async function syncFolder(path: PathLike): Promise<void> {
-  const folder = await open(path, constants.O_RDONLY | constants.O_DIRECTORY).catch((cause: unknown) => {
+  await syncOpened(path, constants.O_RDONLY | constants.O_DIRECTORY);
+}
+
+/** Makes the bytes of a file durable. @throws as `syncFolder` does. */
+export async function syncFile(path: string): Promise<void> {
+  await syncOpened(path, constants.O_RDONLY | constants.O_NOFOLLOW);
+}
+
+/** Writes a file durably, whole or not at all. @throws as `syncFolder` does, and the errors of the system. */
+export async function writeWhole(folder: string, name: string, bytes: Uint8Array): Promise<void> {
+  const draft = join(folder, `${name}.new`);
+  const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC | constants.O_NOFOLLOW;
+  await syncOpened(draft, flags, async (file) => await file.writeFile(bytes));
+  await rename(draft, join(folder, name));
+  await syncFolder(folder);
+}
+
+async function syncOpened(path: PathLike, flags: number, change?: (file: FileHandle) => Promise<void>): Promise<void> {
+  const file = await open(path, flags, PRIVATE_FILE).catch((cause: unknown) => {
     throw withoutDescriptor(cause);
   });
   try {
-    await folder.sync();
-  } catch (cause) {
-    throw new DurabilityError(`cannot sync the folder ${path.toString()}`, { cause });
+    await change?.(file);
+    await file.sync().catch((cause: unknown) => {
+      throw new DurabilityError(`cannot sync ${path.toString()}`, { cause });
+    });
   } finally {
-    await folder.close();
+    await file.close();
   }
 }
 
-/** Creates `path`, whose parent exists, readable by its owner alone. It is not durable before the parent is synced. */
-export async function makeFolder(path: PathLike): Promise<void> {
+export async function readIfThere(path: string): Promise<Buffer | undefined> {
+  try {
+    return await readFile(path);
+  } catch (cause) {
+    if (codeOf(cause) === "ENOENT") return undefined;
+    throw cause;
+  }
+}
+
+/**
+ * Creates `path`, whose parent exists, readable by its owner alone. It is not durable before the parent is synced.
+ * @returns whether it is new.
+ */
+export async function makeFolder(path: PathLike): Promise<boolean> {
   try {
     await mkdir(path, { mode: PRIVATE_FOLDER });
+    return true;
   } catch (error) {
-    if (codeOf(error) !== "EEXIST") throw error;
+    if (codeOf(error) === "EEXIST") return false;
+    throw error;
   }
 }
 

@@ -86,7 +86,7 @@ export class SecondNames {
   }
 }
 
-async function hasRoomFor(change: () => Promise<void>): Promise<boolean> {
+async function hasRoomFor(change: () => Promise<unknown>): Promise<boolean> {
   try {
     await changingDisk("a hard link", change);
     return true;

@@ -48,6 +48,8 @@ export type JournaledKvDeps = {
   readonly telemetry: Telemetry;
   /** Reserve on the disk that holds both. */
   readonly reserve: Reserve;
+  /** Further rows to salvage after a loss (`spares.ts`); not read otherwise. */
+  readonly spares?: AsyncIterable<Remains>;
   /** Whether earlier processes have written here, according to a source other than the store. */
   readonly isUsed?: boolean;
   /** Reports whether a value is what was written under the key; `isSealed` by default, as all metadata is sealed. */
@@ -108,7 +110,7 @@ export class JournaledKv implements Kv {
       await kv.#settle(recovered);
       // Also repeats a salvage over which an earlier process died: the suspicion stays until the metadata is open.
       const isSuspect = (await recovered.store.get(bytesOf(SUSPICION))) !== undefined;
-      if (isSuspect) await kv.#salvage(await deps.place.remains());
+      if (isSuspect) await kv.#salvage(allRemains(deps));
       await deps.place.forget();
     } catch (cause) {
       kv.#isClosed = true;
@@ -305,20 +307,17 @@ export class JournaledKv implements Kv {
     if (beginsAnew) await this.#journal.dropOthers();
   }
 
-  /** Rescues from a store that was set aside what the journal lacks. */
-  async #salvage(remains: Remains | undefined): Promise<void> {
-    if (remains === undefined) return;
+  /** Rescues what the journal lacks. */
+  async #salvage(all: AsyncIterable<Remains>): Promise<void> {
     let rows = 0;
-    try {
-      const found = mapped(salvaged(remains, this.#store), (write) => [write]);
-      for await (const writes of inGroups(found, SALVAGE_COMMIT_BYTES)) {
-        await this.commit(writes);
-        rows += writes.length;
-      }
-    } finally {
-      await remains.close();
+    const found = mapped(salvaged(all, this.#store), (write) => [write]);
+    for await (const writes of inGroups(found, SALVAGE_COMMIT_BYTES)) {
+      await this.commit(writes);
+      rows += writes.length;
     }
-    this.#telemetry.log("info", "searched the damaged store for rows that the journal lacks", { found: rows });
+    this.#telemetry.log("info", "searched the damaged store and the spares for what the journal lacks", {
+      found: rows,
+    });
   }
 
   #mark(): KvWrite {
@@ -427,6 +426,13 @@ export class JournaledKv implements Kv {
     this.#telemetry.count("meridian_storage_errors_total", { operation: "keep-journal" });
     this.#telemetry.log("error", event, { problem: String(cause) });
   }
+}
+
+/** Yields the store that was set aside, if there is one, and then the spares. */
+async function* allRemains({ place, spares }: JournaledKvDeps): AsyncGenerator<Remains, void> {
+  const remains = await place.remains();
+  if (remains !== undefined) yield remains;
+  if (spares !== undefined) yield* spares;
 }
 
 /** Reports whether nothing was lost and a later try may succeed. */

@@ -234,6 +234,10 @@ export function referrerRow(repo: RepositoryName, subject: string, digest: Diges
   return foreign("f", repo, subject, digest);
 }
 
+export function allReferrers(): KeySpan {
+  return under(text("f"));
+}
+
 export function referrersOf(repo: RepositoryName, subject: string, after: string | undefined): KeySpan {
   const all = under(foreign("f", repo, subject));
   return after === undefined ? all : { from: justAfter(foreign("f", repo, subject, after)), to: all.to };

@@ -6,7 +6,6 @@ import type { Digest } from "../../shared/digest.ts";
 import type { Hlc } from "../../shared/hlc.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { AUTHORS_SAMPLED_MAX, TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
-import { parseManifest } from "../../shared/manifest.ts";
 import type { MemberNews } from "../../shared/member.ts";
 import { decodeMemberNews } from "../../shared/member-news.ts";
 import type { RepositoryName, Tag } from "../../shared/reference.ts";
@@ -41,7 +40,6 @@ import {
   NO_SCRUB,
   type ReferrerRow,
   type RepositoryRow,
-  referrerRowOf,
   registerIn,
   type ScrubRow,
   showsTag,
@@ -305,15 +303,9 @@ export class MetadataReader {
   async *referrers(repo: RepositoryName, subject: string, after: string | undefined): AsyncIterable<Referrer> {
     for await (const { key, value } of this.view.rows(keys.referrersOf(repo, subject, after))) {
       const digest = keys.digestPart(key, 2);
-      const { artifactType, descriptor } = decodeReferrer(value) ?? (await this.#referrer(digest));
+      const { artifactType, descriptor } = decodeReferrer(value);
       yield { digest, artifactType, descriptor };
     }
-  }
-
-  async #referrer(digest: Digest): Promise<ReferrerRow> {
-    const content = await this.contentRow(digest);
-    invariant(content !== undefined, "a referrer is listed only when its bytes are here");
-    return referrerRowOf(parseManifest(content.bytes, content.mediaType), digest, content.bytes.length);
   }
 
   /** The last moves of a tag, newest first. */

@@ -119,9 +119,7 @@ export function encodeReferrer({ artifactType, descriptor }: ReferrerRow): Uint8
   return new ByteWriter().writeString(artifactType).writeString(descriptor).finish();
 }
 
-/** Returns `undefined` for a row of an earlier version: the manifest has to be read instead. */
-export function decodeReferrer(bytes: Uint8Array): ReferrerRow | undefined {
-  if (bytes.length === 0) return undefined;
+export function decodeReferrer(bytes: Uint8Array): ReferrerRow {
   const reader = new ByteReader(bytes);
   return { artifactType: reader.readString(), descriptor: reader.readString() };
 }

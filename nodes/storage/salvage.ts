@@ -1,6 +1,8 @@
 /**
- * Rescues what a damaged store still knows, when its journal is damaged too and the store that was rebuilt from it
- * lacks something. The rows can't simply be put back, because they may be older than what was there last: a tag that
+ * Rescues what a damaged store and the spares (`spares.ts`) still know, when the journal is damaged too and the store
+ * that was rebuilt from it lacks something.
+ *
+ * The rows can't simply be put back, because they may be older than what was there last: a tag that
  * was deleted would return. But registers can be merged in any order, as if a peer had sent them. So each register that
  * the new store lacks, or has with other contents, becomes a change that waits to be applied (`unapplied.ts`); the
  * start that follows applies it. Small blobs and their links exist on this node alone and never change, so missing ones
@@ -16,8 +18,18 @@ import { unappliedRow } from "./unapplied.ts";
 
 type Rows = Pick<Kv, "get">;
 
-/** Yields what has to be written to `store`, which holds everything that the journal knew. */
-export async function* salvaged(remains: Remains, store: Rows): AsyncGenerator<KvWrite, void> {
+/** Yields what has to be written to `store`, which holds everything that the journal knew. Closes each of `all`. */
+export async function* salvaged(all: AsyncIterable<Remains>, store: Rows): AsyncGenerator<KvWrite, void> {
+  for await (const remains of all) {
+    try {
+      yield* missingRows(remains, store);
+    } finally {
+      await remains.close();
+    }
+  }
+}
+
+async function* missingRows(remains: Remains, store: Rows): AsyncGenerator<KvWrite, void> {
   for (const span of keys.allRegisters()) {
     for await (const row of soundRows(remains, span)) {
       const change = await missingChange(row, remains, store);

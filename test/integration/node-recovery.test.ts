@@ -1,9 +1,10 @@
 /** Real nodes that lose their store, or their journal as well, whose tables rot while they run, or that hit a bug. */
+import { existsSync } from "node:fs";
 import { readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 
-import { BLOB_INLINE_BYTES_MAX } from "../../shared/limits.ts";
+import { BLOB_INLINE_BYTES_MAX, SPARES_PERIOD_MS } from "../../shared/limits.ts";
 import { eventually } from "../support/eventually.ts";
 import { config, digestOf, image, layer } from "../support/oci-fixtures.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
@@ -43,6 +44,13 @@ function told({ log }: StoreProcess, event: string): boolean {
   return log.some((line) => line.includes('"level":"error"') && line.includes(event));
 }
 
+async function expectImage({ client }: StoreProcess): Promise<void> {
+  expect((await client.getManifest(REPO, "v1")).body).toEqual(IMAGE.bytes);
+  for (const { digest, bytes } of [PARTS.config, ...PARTS.layers]) {
+    expect((await client.getBlob(REPO, digest)).body.equals(bytes)).toBe(true);
+  }
+}
+
 test("a node that has lost its store and journal recovers every image from the copies beside the blobs", {
   timeout: TIMEOUT_MS,
 }, async () => {
@@ -53,10 +61,7 @@ test("a node that has lost its store and journal recovers every image from the c
 
   const after = await start("eu");
 
-  expect((await after.client.getManifest(REPO, "v1")).body).toEqual(IMAGE.bytes);
-  for (const { digest, bytes } of [PARTS.config, ...PARTS.layers]) {
-    expect((await after.client.getBlob(REPO, digest)).body.equals(bytes)).toBe(true);
-  }
+  await expectImage(after);
   expect(told(after, "files missing from the journal were restored from blobs/journal")).toBe(true);
 });
 
@@ -81,22 +86,23 @@ test("a node that has lost those copies as well recovers from another node the i
   }
 });
 
-test("a node that has lost those copies and has no peer says so, and no longer has its manifests", {
+test("a node that has lost those copies and has no peer says so, and recovers its images from their spares", {
   timeout: TIMEOUT_MS,
 }, async () => {
   const before = await start("eu");
   await before.client.pushManifest(REPO, "v1", IMAGE, [PARTS.config, ...PARTS.layers]);
+  const isSpared = async (): Promise<boolean> => existsSync(join(folder, "eu", "data", "blobs", "spares", "upto"));
+  await eventually(isSpared, 4 * SPARES_PERIOD_MS);
   await before.kill();
   await lose("eu", ["meta", "journal", "blobs/journal"]);
 
   const after = await start("eu");
 
   expect(told(after, "acknowledged changes may be missing")).toBe(true);
-  // Manifests are rows of the store, not files among the blobs.
-  expect((await after.client.getManifest(REPO, IMAGE.digest)).status).toBe(404);
+  await expectImage(after);
 });
 
-test("a node exits on an uncaught exception, logs its stack, and has lost nothing after a restart", {
+test("a node exits on an uncaught exception, logs its stack, leaves a report without its environment, and has lost nothing after a restart", {
   timeout: TIMEOUT_MS,
 }, async () => {
   const before = await start("eu", "", UNCAUGHT.name);
@@ -106,6 +112,9 @@ test("a node exits on an uncaught exception, logs its stack, and has lost nothin
 
   await expect.poll(() => told(before, UNCAUGHT.fault)).toBe(true);
   expect(before.log.join("\n")).toMatch(/"stack":"Error: left to nobody.*run-node\.ts:\d+/);
+  const report = await readFile(join(folder, "eu", "data", "crash.json"), "utf8");
+  expect(JSON.parse(report)).toMatchObject({ javascriptStack: { message: expect.stringContaining("left to nobody") } });
+  expect(report).not.toContain("MERIDIAN_REGION");
   const after = await start("eu");
   expect((await after.client.getManifest(REPO, "v1")).body).toEqual(IMAGE.bytes);
 });

@@ -5,7 +5,8 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 
-import { DataDirectoryError, openDataDirectory } from "../../nodes/platform/data-directory.ts";
+import { openDataDirectory } from "../../nodes/platform/data-directory.ts";
+import { DataDirectoryError } from "../../nodes/platform/data-directory-error.ts";
 import { SILENT } from "../support/metadata-fixture.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 

@@ -95,9 +95,9 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   },
   {
     name: "name a format file whose bytes are not synced",
-    file: "nodes/platform/data-directory.ts",
-    correct: "    await file.sync();\n",
-    wrong: "",
+    file: "nodes/platform/folders.ts",
+    correct: "await file.sync().catch(",
+    wrong: "await (change === undefined ? file.sync() : Promise.resolve()).catch(",
     fault: "format.json got its name before its bytes were synced",
   },
   {

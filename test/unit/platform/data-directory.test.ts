@@ -33,7 +33,7 @@ describe("a data directory", () => {
       "staging",
     ]);
     expect((await stat(root)).mode & 0o777).toBe(0o700);
-    expect(JSON.parse(await readFile(join(root, "format.json"), "utf8"))).toEqual({ format: 1 });
+    expect(JSON.parse(await readFile(join(root, "format.json"), "utf8"))).toEqual({ format: 2 });
   });
 
   test("is reopened as it was left", async () => {
@@ -113,10 +113,10 @@ describe("a data directory", () => {
 
   test("written by a version with another format is refused and left unchanged", async () => {
     await mkdir(root, { recursive: true });
-    for (const text of ['{"format":2}', '{"format":"1"}', "{}"]) {
+    for (const text of ['{"format":3}', '{"format":0}', '{"format":"1"}', "{}"]) {
       await writeFile(join(root, "format.json"), text);
 
-      await expect(openDataDirectory(root, SILENT)).rejects.toThrow("this version reads 1");
+      await expect(openDataDirectory(root, SILENT)).rejects.toThrow("this version reads 2");
     }
     expect(await readdir(root)).toEqual(["format.json"]);
   });
@@ -128,12 +128,10 @@ describe("a data directory", () => {
     for (const text of ["", "not json", "[]", '{"form']) {
       await writeFile(join(root, "format.json"), text);
 
-      await expect(openDataDirectory(root, SILENT)).rejects.toThrow(
-        /is damaged.*; if .* write {"format":1} into the file/,
-      );
+      await expect(openDataDirectory(root, SILENT)).rejects.toThrow(/is damaged.*; if .* remove the file/);
     }
 
-    await writeFile(join(root, "format.json"), '{"format":1}');
+    await rm(join(root, "format.json"));
     const after = await openDataDirectory(root, SILENT);
 
     expect(await after.kv.get(Buffer.from("key"))).toEqual(Buffer.from("value"));

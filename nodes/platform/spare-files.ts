@@ -1,0 +1,129 @@
+/**
+ * Writes the spares (`storage/spares.ts`) in the background, and reads them after a loss. Each is a file in one folder,
+ * named by the hash of its row's key, and replaced as a whole. The file `upto` says how far they are written, so that a
+ * crash costs at most a page of work again.
+ *
+ * No push waits for its spares, and they are written at a pace that no client notices. So they may be behind: by half a
+ * minute, by hours after a flood of pushes, and for as long as the disk is too full for uploads.
+ */
+import { hash } from "node:crypto";
+import { opendir, readFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+
+import { DiskFullError, DurabilityError } from "../../shared/disk-errors.ts";
+import type { Origin } from "../../shared/identity.ts";
+import { InvariantError } from "../../shared/invariant.ts";
+import { SPARE_PAUSE_MS, SPARES_PERIOD_MS, UPLOAD_FREE_BYTES_MIN } from "../../shared/limits.ts";
+import type { RegisterKey } from "../../shared/register.ts";
+import type { Node } from "../node.ts";
+import type { Kv } from "../ports/kv.ts";
+import type { Reserve } from "../ports/reserve.ts";
+import type { Remains } from "../ports/row-store.ts";
+import type { Telemetry } from "../ports/telemetry.ts";
+import type { Timers } from "../ports/timers.ts";
+import { bytesOf, type Key, registerRow } from "../storage/keys.ts";
+import { decodeSparedUpto, encodeSparedUpto, remainsOf, Spares } from "../storage/spares.ts";
+import { changingDisk } from "./disk-failure.ts";
+import { stampAt } from "./file-stamp.ts";
+import { makeFolder, readIfThere, syncFolder, writeWhole } from "./folders.ts";
+import { codeOf } from "./system-error.ts";
+
+const UPTO = "upto";
+const SPARE_NAME = /^[0-9a-f]{64}$/;
+
+export type SpareFilesDeps = {
+  /** Is created with the first spare; its parent exists. */
+  readonly folder: string;
+  readonly kv: Kv;
+  readonly node: Pick<Node, "writes"> & { readonly self: { readonly origin: Origin } };
+  readonly reserve: Pick<Reserve, "freeBytes">;
+  readonly timers: Pick<Timers, "sleep">;
+  readonly telemetry: Telemetry;
+};
+
+export class SpareFiles {
+  readonly #deps: SpareFilesDeps;
+  readonly #spares: Spares;
+
+  constructor(deps: SpareFilesDeps) {
+    this.#deps = deps;
+    this.#spares = new Spares(deps.kv);
+  }
+
+  /** Brings the spares up to date again and again. Resolves when `signal` has aborted, or the node is fenced. */
+  async keepUp(signal: AbortSignal): Promise<void> {
+    const { node, timers, telemetry } = this.#deps;
+    while (node.writes.fenceReason() === undefined) {
+      try {
+        await timers.sleep(SPARES_PERIOD_MS, signal);
+        await this.catchUp(signal);
+      } catch (cause) {
+        if (cause instanceof InvariantError) throw cause;
+        if (cause instanceof DurabilityError) node.writes.fence(cause);
+        if (signal.aborted) return;
+        // A full disk is reported where it is watched.
+        const level = cause instanceof DiskFullError ? "debug" : "warn";
+        telemetry.log(level, "could not write spares", { problem: String(cause) });
+      }
+    }
+  }
+
+  /** Writes the spares of everything that is in the store now. They are durable when it resolves. */
+  async catchUp(signal: AbortSignal): Promise<void> {
+    const { folder, node } = this.#deps;
+    const done = await changingDisk("a spare", async () => await readIfThere(join(folder, UPTO)));
+    const upto = new Map(done === undefined ? [] : decodeSparedUpto(done));
+    for (const [origin, head] of await this.#spares.heads()) {
+      for (let after = upto.get(origin) ?? 0; after < head; ) {
+        const page = await this.#spares.writtenBy(origin, after, head);
+        for (const key of page.registers) {
+          if (origin === node.self.origin || (await this.#has(registerRow(key)))) await this.#spare(key, signal);
+        }
+        after = page.upto;
+        await this.#write(UPTO, encodeSparedUpto(upto.set(origin, after)), signal);
+      }
+    }
+  }
+
+  /** Writes the small blobs first, so that no spare names what has none. */
+  async #spare(key: RegisterKey, signal: AbortSignal): Promise<void> {
+    const { row, bytes, blobs } = await this.#spares.ofRegister(key);
+    for (const digest of blobs) {
+      const blob = await this.#spares.ofBlob(digest);
+      if (blob !== undefined && !(await this.#has(blob.row))) await this.#write(nameOf(blob.row), blob.bytes, signal);
+    }
+    await this.#write(nameOf(row), bytes, signal);
+  }
+
+  async #has(row: Key): Promise<boolean> {
+    return (await stampAt(join(this.#deps.folder, nameOf(row)))) !== undefined;
+  }
+
+  async #write(name: string, bytes: Uint8Array, signal: AbortSignal): Promise<void> {
+    const { folder, node, reserve, timers } = this.#deps;
+    await timers.sleep(SPARE_PAUSE_MS, signal);
+    const fence = node.writes.fenceReason();
+    if (fence !== undefined) throw fence;
+    if (reserve.freeBytes() < UPLOAD_FREE_BYTES_MIN + bytes.length) throw new DiskFullError("no space left for spares");
+    await changingDisk("a spare", async () => {
+      if (await makeFolder(folder)) await syncFolder(dirname(folder));
+      await writeWhole(folder, name, bytes);
+    });
+  }
+}
+
+/** Yields the spares in `folder`, in no order. One that the disk can't read is left out, like one that is damaged. */
+export async function* sparesIn(folder: string): AsyncGenerator<Remains, void> {
+  if ((await stampAt(folder)) === undefined) return;
+  for await (const { name } of await opendir(folder)) {
+    try {
+      if (SPARE_NAME.test(name)) yield remainsOf(await readFile(join(folder, name)));
+    } catch (cause) {
+      if (codeOf(cause) !== "EIO") throw cause;
+    }
+  }
+}
+
+function nameOf(row: Key): string {
+  return hash("sha256", bytesOf(row), "hex");
+}

@@ -1,0 +1,95 @@
+/** Data directories that an earlier version has written. */
+import { mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
+
+import { openDataDirectory } from "../../nodes/platform/data-directory.ts";
+import { seal, unseal } from "../../nodes/storage/envelope.ts";
+import { bytesOf, referrerRow } from "../../nodes/storage/keys.ts";
+import { imageNamed, openMetadata, push, REPO, SILENT } from "../support/metadata-fixture.ts";
+import { temporaryFolder } from "../support/temporary-folder.ts";
+
+const { digest, mediaType, bytes } = imageNamed("subject");
+const REFERRER = imageNamed("signature", { subject: { mediaType, digest, size: bytes.length } });
+const ROW = bytesOf(referrerRow(REPO, digest, REFERRER.digest));
+const BACKUP = "format-1.backup";
+
+let root: string;
+let remove: () => Promise<void>;
+/** The referrer's row as this version writes it. */
+let described: string;
+
+beforeEach(async () => {
+  ({ path: root, remove } = await temporaryFolder());
+  const data = await openDataDirectory(root, SILENT);
+  await push(await openMetadata(data.kv, "eu"), REFERRER);
+  described = textOf(await data.kv.get(ROW));
+  await data.kv.commit([{ kind: "put", key: ROW, value: seal(ROW, Buffer.of()) }]);
+  await data.close();
+  await claimFormat(1);
+});
+afterEach(async () => await remove());
+
+function textOf(sealed: Uint8Array | undefined): string {
+  return Buffer.from(unseal(ROW, sealed ?? Buffer.of())).toString();
+}
+
+async function claimFormat(format: number): Promise<void> {
+  await writeFile(join(root, "format.json"), JSON.stringify({ format }));
+}
+
+async function rowAfterStart(): Promise<string> {
+  const data = await openDataDirectory(root, SILENT);
+  const row = await data.kv.get(ROW);
+  await data.close();
+  return textOf(row);
+}
+
+/** Does what the README says. Returns the row as the earlier version would find it. */
+async function rowAfterGoingBack(): Promise<string> {
+  for (const name of ["meta", "journal", "blobs/journal"]) await rm(join(root, name), { recursive: true });
+  for (const name of await readdir(join(root, BACKUP))) await rename(join(root, BACKUP, name), join(root, name));
+  expect(await readFile(join(root, "format.json"), "utf8")).toBe('{"format":1}');
+  // So that this version leaves it as it is.
+  await claimFormat(2);
+  return await rowAfterStart();
+}
+
+describe("a data directory of format 1", () => {
+  test("is upgraded at the start", async () => {
+    expect(await rowAfterStart()).toBe(described);
+
+    expect(JSON.parse(await readFile(join(root, "format.json"), "utf8"))).toEqual({ format: 2 });
+  });
+
+  test("leaves a backup that leads back", async () => {
+    await rowAfterStart();
+
+    expect(await rowAfterGoingBack()).toBe("");
+  });
+
+  test("keeps its format and its first backup when the upgrade is cut short, and is upgraded by the next start", async () => {
+    const obstacle = join(root, "format.json.new");
+    await mkdir(obstacle);
+    await expect(rowAfterStart()).rejects.toThrow("EISDIR");
+    await rm(obstacle, { recursive: true });
+
+    expect(await rowAfterStart()).toBe(described);
+    expect(await rowAfterGoingBack()).toBe("");
+  });
+
+  test("does not take half a backup for one", async () => {
+    await mkdir(join(root, `${BACKUP}.new`, "journal"), { recursive: true });
+    await writeFile(join(root, `${BACKUP}.new`, "half"), "");
+
+    await rowAfterStart();
+
+    expect(await readdir(join(root, BACKUP))).toEqual(["format.json", "journal"]);
+  });
+
+  test("is upgraded even if it has lost the file that says so", async () => {
+    await rm(join(root, "format.json"));
+
+    expect(await rowAfterStart()).toBe(described);
+  });
+});
