@@ -155,7 +155,7 @@ export const UPLOAD_SLOT_BYTES = MIB;
 /** Slots of one upload that may wait for its writing thread; when all do, the client has to wait. */
 export const UPLOAD_SLOTS_EACH_MAX = 6;
 /** Slots of all uploads together. */
-export const UPLOAD_SLOTS_MAX = 32;
+export const UPLOAD_SLOTS_MAX = 16;
 /**
  * Bytes after which an upload is synced while the rest is still coming in, so that its end does not wait for a sync of
  * everything.

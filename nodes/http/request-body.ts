@@ -104,13 +104,21 @@ export class RequestBody {
     if (!this.#deps.request.complete) throw gone();
   }
 
-  /** Like `chunks`, at a third of the cost for a large body, but each chunk is only valid until the next is asked for. */
-  async *borrowedChunks(): AsyncGenerator<Uint8Array> {
+  /**
+   * Like `chunks`, at a third of the cost for a large body, but each chunk is only valid until the next is asked for.
+   * Chunks are joined until they have `bytesMin`: each costs an upload a slot and a word with a thread, however short.
+   */
+  async *borrowedChunks(bytesMin = BODY_PROGRESS_BYTES_MIN): AsyncGenerator<Uint8Array> {
+    let begun: Uint8Array | undefined;
     for await (const chunk of this.chunks()) {
-      yield chunk;
+      const joined = begun === undefined ? chunk : Buffer.concat([begun, chunk]);
+      begun = joined.length < bytesMin ? joined : undefined;
+      if (begun !== undefined) continue;
+      yield joined;
       // Otherwise the chunk shares its memory with others.
       if (chunk.length === chunk.buffer.byteLength) freeMemory(chunk.buffer);
     }
+    if (begun !== undefined) yield begun;
   }
 
   /** Returns the whole body. @throws {RegistryError} as `gather` and `Gathered.take` do. */
@@ -132,7 +140,7 @@ export class RequestBody {
       this.#patience?.giveUp(evicted());
     };
     try {
-      for await (const chunk of this.borrowedChunks()) {
+      for await (const chunk of this.borrowedChunks(0)) {
         if (this.#receivedBytes > bytesMax) throw tooLarge(bytesMax);
         if (held.whole !== undefined) budget.hold(held, held.whole.append(chunk).length, evict);
       }
