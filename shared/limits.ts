@@ -53,7 +53,6 @@ export const CONNECTIONS_MAX = 16_384;
 export const CONNECTIONS_PER_CLIENT_MAX = 8_192;
 /** The ops listener has limits of its own, because monitoring must get in however many clients are connected. */
 export const OPS_CONNECTIONS_MAX = 1_024;
-export const OPS_CONNECTIONS_PER_CLIENT_MAX = 256;
 /**
  * Requests that may wait on one connection for the answers of those before them. Clients that pipeline at all send a
  * few.
@@ -304,6 +303,11 @@ export const JOURNAL_CHECKPOINT_BYTES_MIN = 64 * MIB;
  * 0.3 s.
  */
 export const TABLES_CHECKED_BYTES_MAX = 128 * MIB;
+/** How long after a start the journal and the counters are checked; from then on once a day. So are the spares. */
+export const METADATA_CHECK_START_MS = 10 * 60 * 1000;
+export const METADATA_CHECK_MS = 24 * 60 * 60 * 1000;
+/** Pause of that check after each mebibyte of the journal, and each thousand rows. */
+export const METADATA_CHECK_PAUSE_MS = 20;
 /** How often a node writes spares for what was pushed since. */
 export const SPARES_PERIOD_MS = 30 * 1000;
 /** Pause before each spare, which costs two syncs: a node writes some 1.5 million a day at most. */
@@ -386,6 +390,8 @@ export const CAUSAL_TOKEN_LENGTH_MAX = 2 * KIB;
 export const CAUSAL_TOKEN_DOTS_MAX: number = TAG_PARAMETERS_MAX + 2;
 
 export const PEERS_MAX = 300;
+/** Connections to the peer listener: three for each peer, twice that while it opens new ones, and some for probes. */
+export const PEER_CONNECTIONS_MAX = 2 * 3 * PEERS_MAX + 64;
 /** Members that are remembered, including those that left or were evicted, because an old rumour may still name them. */
 export const MEMBERS_MAX = 1_024;
 /** Accusers that are named with a suspicion; two regions among them are enough. */

@@ -282,6 +282,11 @@ export const METRICS = {
     labels: [],
   },
   meridian_storage_free_bytes: { type: "gauge", help: "Bytes of free disk space that this node may use.", labels: [] },
+  meridian_peer_connections_refused_total: {
+    type: "counter",
+    help: "Connections to the peer listener that were closed at once, because there were too many.",
+    labels: [],
+  },
   meridian_storage_errors_total: {
     type: "counter",
     help: "Operations of the disk or the metadata store that failed.",

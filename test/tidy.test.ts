@@ -268,7 +268,7 @@ describe("escape hatches", () => {
   });
 });
 
-test("signatures are compared in constant time (Harbor CVE-2023-20902, GO-2023-2109)", () => {
+test("signatures are compared in constant time (Harbor CVE-2023-20902, GO-2023-2109, f2eccb118)", () => {
   const signing =
     'import { createHmac, timingSafeEqual } from "node:crypto";\nconst made = createHmac("sha256", key);\n';
   const guessable = fixture({ "nodes/storage/a.ts": `${signing}if (made.digest("hex") !== given) refuse();\n` });

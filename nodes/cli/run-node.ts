@@ -19,7 +19,7 @@ import { type DataDirectory, openDataDirectory } from "../platform/data-director
 import { DataDirectoryError } from "../platform/data-directory-error.ts";
 import type { Log } from "../platform/log.ts";
 import { Metrics } from "../platform/metrics.ts";
-import { openFilesMax, withinOpenFiles } from "../platform/open-files.ts";
+import { openFilesMax, otherConnections, withinOpenFiles } from "../platform/open-files.ts";
 import { SpareFiles } from "../platform/spare-files.ts";
 import { systemClock } from "../platform/system-clock.ts";
 import { codeOf } from "../platform/system-error.ts";
@@ -27,6 +27,7 @@ import { systemRandom } from "../platform/system-random.ts";
 import { SystemTimers } from "../platform/system-timers.ts";
 import { telemetryOf } from "../platform/telemetry.ts";
 import { tendMemory } from "../platform/tend-memory.ts";
+import { watchMetadata } from "../platform/watch-metadata.ts";
 import { type WatchTablesDeps, watchTables } from "../platform/watch-tables.ts";
 import { startWatchdog } from "../platform/watchdog.ts";
 import type { Ports } from "../ports/ports.ts";
@@ -132,30 +133,24 @@ async function start(config: NodeConfig, log: Log, undo: (() => Promise<void>)[]
     return { contentType, text: body };
   };
   const { listen, limits } = config;
+  const others = otherConnections(await openFilesMax());
+  const world = { clock: systemClock, timers, telemetry };
   const http = await listenOr(
     `${formatHostPort(listen.registry)} or ${formatHostPort(listen.ops)}`,
-    startHttp({ listen, self, operations, health, renderMetrics, clock: systemClock, timers, telemetry, limits }),
+    startHttp({ listen, self, operations, health, renderMetrics, ...world, limits, opsConnections: others.ops }),
   );
   undo.push(http.stop);
   const peer = formatHostPort(listen.peer);
-  const peers = await listenOr(peer, startPeerServer({ listen: peer, grpc, self, service: peerService, telemetry }));
+  const peers = await listenOr(
+    peer,
+    startPeerServer({ listen: peer, grpc, self, service: peerService, telemetry, connections: others.peer }),
+  );
   if (!node.isAlone) await grpc.load();
   node.start();
   await data.started();
+  const { hasToBeginAnew, stop: stopChores } = startChores(node, data, world);
   // Last, because its thread takes a processor from the start for as long as the rest of this function needs.
   const watchdog = startWatchdog({ blockedMsMax: EVENT_LOOP_BLOCKED_MS_MAX, log: telemetry.log });
-  const watching = new AbortController();
-  const hasToBeginAnew = tablesRotted({ ...data.tables, timers, telemetry }, watching.signal);
-  const spares = new SpareFiles({
-    folder: data.spares,
-    kv: data.kv,
-    node,
-    reserve: data.disk.reserve,
-    timers,
-    telemetry,
-  });
-  const sparing = spares.keepUp(watching.signal);
-  const leaveMemory = tendMemory({ clock: systemClock, timers, telemetry, onIdle: () => data.disk.dropSpareBuffers() });
 
   return {
     self,
@@ -167,13 +162,32 @@ async function start(config: NodeConfig, log: Log, undo: (() => Promise<void>)[]
     config,
     hasToBeginAnew,
     stop: async () => {
-      leaveMemory();
-      watching.abort(new Error("the node is shutting down"));
-      await Promise.all([http.stop(), peers.stop(PEER_GRACE_MS), sparing]);
+      await Promise.all([http.stop(), peers.stop(PEER_GRACE_MS), stopChores()]);
       await node.stop();
       await data.close();
       await watchdog.stop();
       metrics.close();
+    },
+  };
+}
+
+/** Starts what the process does in the background for its files and its memory, beside the node. */
+function startChores(
+  node: Node,
+  { disk, kv, spares, tables }: DataDirectory,
+  world: Pick<Ports, "clock" | "timers" | "telemetry">,
+): Pick<RunningNode, "hasToBeginAnew" | "stop"> {
+  const stopping = new AbortController();
+  const { signal } = stopping;
+  const spareFiles = new SpareFiles({ folder: spares, kv, node, reserve: disk.reserve, ...world });
+  const chores = [spareFiles.keepUp(signal), watchMetadata({ kv, ...world }, signal)];
+  const leaveMemory = tendMemory({ ...world, onIdle: () => disk.dropSpareBuffers() });
+  return {
+    hasToBeginAnew: tablesRotted({ ...tables, ...world }, signal),
+    stop: async () => {
+      leaveMemory();
+      stopping.abort(new Error("the node is shutting down"));
+      await Promise.all(chores);
     },
   };
 }

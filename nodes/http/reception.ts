@@ -5,7 +5,7 @@
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
-
+import { clientOf } from "../../shared/client-connections.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import { BODY_IDLE_MS_MAX, FAST_ANSWERS_HELD_MAX, HELD_BYTES_MAX } from "../../shared/limits.ts";
 import type { Clock } from "../ports/clock.ts";
@@ -13,7 +13,6 @@ import type { Labels, Telemetry } from "../ports/telemetry.ts";
 import type { Timers } from "../ports/timers.ts";
 import { AccessLog, CLIENT_GONE } from "./access-log.ts";
 import type { Call, HandlerDeps, Listener, Route } from "./call.ts";
-import { clientOf } from "./client-connections.ts";
 import { CoalescingRequest } from "./coalescing-request.ts";
 import { cutOff } from "./cut-off.ts";
 import { FastPath } from "./fast-path.ts";

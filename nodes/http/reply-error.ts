@@ -6,8 +6,11 @@
  * The specification has no code for a fault. `UNAVAILABLE` is used, because clients retry it, as they should, while
  * docker gives up at once on `UNSUPPORTED` and skopeo pushes another format on `MANIFEST_INVALID`.
  */
+
+import { TooManyFilesError } from "../../shared/disk-errors.ts";
 import { REGISTRY_ERRORS, type Refusal, RegistryError, type RegistryErrorCode } from "../../shared/errors.ts";
 import { ERRORS_TOLD_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../shared/limits.ts";
+import { tooManyFiles } from "../storage/disk-full.ts";
 import { DamagedRowError } from "../storage/envelope.ts";
 import { jsonReply, type Reply } from "./reply.ts";
 
@@ -18,6 +21,7 @@ export type ErrorDocument = { readonly errors: readonly Told[] };
 export function replyToError(error: unknown): Reply {
   // This node knows the content but can't read it; another node can.
   if (error instanceof DamagedRowError) return replyToError(cannotRead(error));
+  if (error instanceof TooManyFilesError) return replyToError(tooManyFiles(error));
   if (!(error instanceof RegistryError)) {
     return jsonReply(500, { errors: [{ code: "UNAVAILABLE", message: "internal error" }] } satisfies ErrorDocument);
   }

@@ -10,7 +10,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { type FastifyInstance, fastify } from "fastify";
-
+import { ClientConnections, type ConnectionLimits } from "../../shared/client-connections.ts";
 import { FairQueue } from "../../shared/fair-queue.ts";
 import type { HostPort } from "../../shared/host-port.ts";
 import type { NodeIdentity } from "../../shared/identity.ts";
@@ -23,7 +23,6 @@ import {
   HEADERS_TIMEOUT_MS,
   KEEP_ALIVE_MS,
   OPS_CONNECTIONS_MAX,
-  OPS_CONNECTIONS_PER_CLIENT_MAX,
   STOP_GRACE_MS_MAX,
 } from "../../shared/limits.ts";
 import type { Health } from "../node.ts";
@@ -32,7 +31,6 @@ import type { Telemetry } from "../ports/telemetry.ts";
 import type { Timers } from "../ports/timers.ts";
 import type { Operations } from "../registry/operations.ts";
 import type { HandlerDeps, Listener, RenderedMetrics } from "./call.ts";
-import { ClientConnections, type ConnectionLimits } from "./client-connections.ts";
 import { CoalescingRequest } from "./coalescing-request.ts";
 import { answerMalformed, refuseConnect, refuseConnection } from "./malformed-request.ts";
 import { Reception } from "./reception.ts";
@@ -52,6 +50,8 @@ export type HttpDeps = {
   readonly telemetry: Telemetry;
   /** Limits of the registry's listener; by default `CONNECTIONS_MAX` and `CONNECTIONS_PER_CLIENT_MAX`. */
   readonly limits?: ConnectionLimits;
+  /** Connections to the ops listener, of which one client may have a quarter; `OPS_CONNECTIONS_MAX` by default. */
+  readonly opsConnections?: number;
   /** Milliseconds after which a silent body or reader is given up; `BODY_IDLE_MS_MAX` unless a test shortens it. */
   readonly idleMs?: number;
   /** Bytes; `HELD_BYTES_MAX` unless a test lowers it. */
@@ -190,18 +190,15 @@ function stoppingHealth(health: Health): Health {
   return { ...health, checks: [...health.checks, { name: "stopping", isPassing: false, reason: "shutting down" }] };
 }
 
-const OPS_LIMITS: ConnectionLimits = {
-  connections: OPS_CONNECTIONS_MAX,
-  connectionsPerClient: OPS_CONNECTIONS_PER_CLIENT_MAX,
-};
 const LIMITS_DEFAULT: ConnectionLimits = {
   connections: CONNECTIONS_MAX,
   connectionsPerClient: CONNECTIONS_PER_CLIENT_MAX,
 };
 
 function watchConnections(app: FastifyInstance, listener: Listener, deps: HttpDeps): void {
-  const { telemetry, timers, limits = LIMITS_DEFAULT } = deps;
-  const connections = new ClientConnections(listener === "registry" ? limits : OPS_LIMITS);
+  const { telemetry, timers, limits = LIMITS_DEFAULT, opsConnections = OPS_CONNECTIONS_MAX } = deps;
+  const opsLimits = { connections: opsConnections, connectionsPerClient: Math.ceil(opsConnections / 4) };
+  const connections = new ClientConnections(listener === "registry" ? limits : opsLimits);
   const show = (): void => telemetry.set("meridian_http_connections", { listener }, connections.open);
   // Runs before Node's own listener, so that nothing is read from a refused connection.
   app.server.prependListener("connection", (socket: Socket) => {

@@ -138,7 +138,7 @@ async function openStore(root: string, { unreadable, ...deps }: StoreDeps): Prom
     const onDamaged = (): void => unreadable.ring();
     const place = levelStoreAt(join(root, STORE), today, onDamaged, (logs) => tellTorn(logs, telemetry));
     const startedMs = performance.now();
-    const spares = sparesIn(join(root, SPARES));
+    const spares = sparesIn(join(root, SPARES), telemetry);
     const kv = await JournaledKv.open({ files, place, spares, random: systemRandom, onDamaged, ...deps });
     tellFound(files, telemetry);
     tellRecovery(root, kv, telemetry);

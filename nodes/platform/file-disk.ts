@@ -60,7 +60,9 @@ export class FileDisk implements Disk {
 
   readonly staged = async (): Promise<readonly StagedEntry[]> => {
     const entries: StagedEntry[] = [];
-    for (const name of (await readdir(this.#folders.staging)).toSorted()) {
+    for (const name of (
+      await changingDisk("listing uploads", async () => await readdir(this.#folders.staging))
+    ).toSorted()) {
       const found = isStagingName(name) ? await statExisting(join(this.#folders.staging, name)) : undefined;
       if (found?.isFile() === true) entries.push({ name, size: found.size });
     }
@@ -140,7 +142,7 @@ export class FileDisk implements Disk {
   }
 
   readonly freeBytes = async (): Promise<number> => {
-    const { bavail, bsize } = await statfs(this.#folders.staging);
+    const { bavail, bsize } = await changingDisk("asking for room", async () => await statfs(this.#folders.staging));
     return bavail * bsize;
   };
 

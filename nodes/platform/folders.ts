@@ -1,5 +1,5 @@
 import { constants, type PathLike } from "node:fs";
-import { type FileHandle, mkdir, open, readFile, rename, stat } from "node:fs/promises";
+import { type FileHandle, mkdir, open, readFile, rename, stat, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 
 import { DurabilityError } from "../../shared/disk-errors.ts";
@@ -19,16 +19,15 @@ export async function syncFolder(path: PathLike): Promise<void> {
   await syncOpened(path, constants.O_RDONLY | constants.O_DIRECTORY);
 }
 
-/** Makes the bytes of a file durable. @throws as `syncFolder` does. */
-export async function syncFile(path: string): Promise<void> {
-  await syncOpened(path, constants.O_RDONLY | constants.O_NOFOLLOW);
-}
-
 /** Writes a file durably, whole or not at all. @throws as `syncFolder` does, and the errors of the system. */
-export async function writeWhole(folder: string, name: string, bytes: Uint8Array): Promise<void> {
+export async function writeWhole(
+  folder: string,
+  name: string,
+  bytes: Uint8Array | AsyncIterable<Uint8Array>,
+): Promise<void> {
   const draft = join(folder, `${name}.new`);
   const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC | constants.O_NOFOLLOW;
-  await syncOpened(draft, flags, async (file) => await file.writeFile(bytes));
+  await syncOpened(draft, flags, async (file) => await writeFile(file, bytes));
   await rename(draft, join(folder, name));
   await syncFolder(folder);
 }

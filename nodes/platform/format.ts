@@ -6,7 +6,7 @@
  *   2. the rows are changed (`storage/upgrades.ts`)
  *   3. `format.json` is replaced; until then every start begins again, and keeps the backup that it finds
  */
-import { copyFile, readdir, rename, rm } from "node:fs/promises";
+import { open, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 
 import { mapped } from "../../shared/mapped.ts";
@@ -18,10 +18,11 @@ import { UPGRADES } from "../storage/upgrades.ts";
 import { DataDirectoryError } from "./data-directory-error.ts";
 import { changingDisk } from "./disk-failure.ts";
 import { stampAt } from "./file-stamp.ts";
-import { makeFolder, syncFile, syncFolder } from "./folders.ts";
+import { makeFolder, syncFolder, writeWhole } from "./folders.ts";
 import { readJson, writeJson } from "./json-files.ts";
 
 const FILE = "format.json";
+const JOURNAL = "journal";
 const FORMAT = UPGRADES.length + 1;
 const COMMIT_BYTES = 1024 * 1024;
 
@@ -80,12 +81,13 @@ async function backUp(root: string, format: number): Promise<string> {
 }
 
 async function copyDurably(root: string, target: string): Promise<void> {
-  const folders = [target, join(target, "journal")];
-  for (const folder of folders) await makeFolder(folder);
-  const journal = (await readdir(join(root, "journal"))).map((name) => join("journal", name));
-  for (const name of [...journal, FILE]) {
-    await copyFile(join(root, name), join(target, name));
-    await syncFile(join(target, name));
-  }
-  for (const folder of folders) await syncFolder(folder);
+  const copy = async (folder: string, name: string): Promise<void> => {
+    await using source = await open(join(root, folder, name));
+    await writeWhole(join(target, folder), name, source.createReadStream());
+  };
+  await makeFolder(target);
+  await makeFolder(join(target, JOURNAL));
+  for (const name of await readdir(join(root, JOURNAL))) await copy(JOURNAL, name);
+  // Last, because it syncs the name of the journal's folder as well.
+  await copy(".", FILE);
 }

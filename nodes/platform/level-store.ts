@@ -9,7 +9,9 @@
  *
  * If a table rots while the store is open, the reads that meet it fail, if LevelDB notices at all. Such a read reports
  * a damaged row and calls `onUnreadable`, because the tables have to be checked (`watch-tables.ts`). The same happens
- * when LevelDB itself meets the table, while it merges some into others; from then on it takes no writes.
+ * when LevelDB itself meets the table, while it merges some into others; from then on it takes no writes. LevelDB maps
+ * its tables into memory, so a sector of one that the disk can't read at all ends the process (SIGBUS). That is as safe
+ * as any crash, and the next start finds the table and rebuilds the store.
  *
  * The store is also the lock of its data directory. LevelDB holds its `LOCK` file by the system's record lock, which
  * ends with the process, however that ends, and which two containers that share a volume both see; a file with a
@@ -22,7 +24,7 @@ import { basename, dirname, join } from "node:path";
 import { Level } from "level";
 
 import { bufferOf } from "../../shared/bytes.ts";
-import { DiskFullError } from "../../shared/disk-errors.ts";
+import { DiskFullError, TooManyFilesError } from "../../shared/disk-errors.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { TABLES_CHECKED_BYTES_MAX } from "../../shared/limits.ts";
 import type { KvEntries, KvEntry, KvRange, KvWrite } from "../ports/kv.ts";
@@ -74,6 +76,7 @@ const UNREADABLE: ReadonlySet<string> = new Set(["LEVEL_CORRUPTION", "LEVEL_IO_E
 
 /** What LevelDB's errors say when the disk is full. */
 const WANT_OF_ROOM = /No space left on device|Disk quota exceeded/;
+const WANT_OF_FILES = "Too many open files";
 
 type OnUnreadable = () => void;
 type OnTorn = (logs: readonly string[]) => void;
@@ -254,11 +257,12 @@ export class LevelStore implements RowStore {
     return entriesOf({ nextv, seek, close: async () => await iterator.close() }, limit < 0 ? FIRST_ROWS : limit);
   };
 
-  /** @throws {DamagedRowError} when the files can't be read at `key`, or near it. */
+  /** @throws {DamagedRowError} when the files can't be read at `key`, or near it; {TooManyFilesError}. */
   async #reading<T>(key: Uint8Array | undefined, read: () => Promise<T>): Promise<T> {
     try {
       return await read();
     } catch (cause) {
+      if (String(cause).includes(WANT_OF_FILES)) throw new TooManyFilesError("too many files are open", { cause });
       if (!UNREADABLE.has(codeOf(cause) ?? "")) throw cause;
       this.#onUnreadable();
       throw new DamagedRowError(key ?? NO_KEY, String(cause));

@@ -5,6 +5,7 @@
 import { readFile } from "node:fs/promises";
 
 import type { NodeConfig } from "../../shared/config.ts";
+import { OPS_CONNECTIONS_MAX, PEER_CONNECTIONS_MAX } from "../../shared/limits.ts";
 
 /** Files of the runtime, its threads, the journal and the store. */
 const OWN_FILES = 128;
@@ -22,8 +23,21 @@ export async function openFilesMax(): Promise<number> {
 
 /** Returns `limits` with no more connections than `filesMax` files can serve. A client keeps its share of them. */
 export function withinOpenFiles(limits: Limits, filesMax: number): Limits {
-  const connections = Math.max(CONNECTIONS_MIN, Math.floor((filesMax - OWN_FILES) / FILES_PER_CONNECTION));
+  const connections = connectionsFor(filesMax);
   if (connections >= limits.connections) return limits;
   const connectionsPerClient = Math.ceil((connections * limits.connectionsPerClient) / limits.connections);
   return { ...limits, connections, connectionsPerClient };
+}
+
+/** Returns how many connections the other two listeners may take. With refusals, they share the fourth file of each. */
+export function otherConnections(filesMax: number): { readonly peer: number; readonly ops: number } {
+  const files = connectionsFor(filesMax);
+  return {
+    peer: Math.min(PEER_CONNECTIONS_MAX, Math.floor(files / 2)),
+    ops: Math.min(OPS_CONNECTIONS_MAX, Math.floor(files / 4)),
+  };
+}
+
+function connectionsFor(filesMax: number): number {
+  return Math.max(CONNECTIONS_MIN, Math.floor((filesMax - OWN_FILES) / FILES_PER_CONNECTION));
 }

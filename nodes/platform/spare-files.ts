@@ -1,7 +1,7 @@
 /**
  * Writes the spares (`storage/spares.ts`) in the background, and reads them after a loss. Each is a file in one folder,
  * named by the hash of its row's key, and replaced as a whole. The file `upto` says how far they are written, so that a
- * crash costs at most a page of work again.
+ * crash costs at most a page of work again. Once a day all are compared with the store, and written anew if they differ.
  *
  * No push waits for its spares, and they are written at a pace that no client notices. So they may be behind: by half a
  * minute, by hours after a flood of pushes, and for as long as the disk is too full for uploads.
@@ -13,7 +13,7 @@ import { dirname, join } from "node:path";
 import { DiskFullError, DurabilityError } from "../../shared/disk-errors.ts";
 import type { Origin } from "../../shared/identity.ts";
 import { InvariantError } from "../../shared/invariant.ts";
-import { SPARE_PAUSE_MS, SPARES_PERIOD_MS, UPLOAD_FREE_BYTES_MIN } from "../../shared/limits.ts";
+import { METADATA_CHECK_MS, SPARE_PAUSE_MS, SPARES_PERIOD_MS, UPLOAD_FREE_BYTES_MIN } from "../../shared/limits.ts";
 import type { RegisterKey } from "../../shared/register.ts";
 import type { Node } from "../node.ts";
 import type { Kv } from "../ports/kv.ts";
@@ -22,7 +22,7 @@ import type { Remains } from "../ports/row-store.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { Timers } from "../ports/timers.ts";
 import { bytesOf, type Key, registerRow } from "../storage/keys.ts";
-import { decodeSparedUpto, encodeSparedUpto, remainsOf, Spares } from "../storage/spares.ts";
+import { decodeSparedUpto, encodeSparedUpto, remainsOf, type Spare, Spares } from "../storage/spares.ts";
 import { changingDisk } from "./disk-failure.ts";
 import { stampAt } from "./file-stamp.ts";
 import { makeFolder, readIfThere, syncFolder, writeWhole } from "./folders.ts";
@@ -30,6 +30,7 @@ import { codeOf } from "./system-error.ts";
 
 const UPTO = "upto";
 const SPARE_NAME = /^[0-9a-f]{64}$/;
+const ROUNDS_PER_CHECK = METADATA_CHECK_MS / SPARES_PERIOD_MS;
 
 export type SpareFilesDeps = {
   /** Is created with the first spare; its parent exists. */
@@ -53,10 +54,10 @@ export class SpareFiles {
   /** Brings the spares up to date again and again. Resolves when `signal` has aborted, or the node is fenced. */
   async keepUp(signal: AbortSignal): Promise<void> {
     const { node, timers, telemetry } = this.#deps;
-    while (node.writes.fenceReason() === undefined) {
+    for (let round = 1; node.writes.fenceReason() === undefined; round += 1) {
       try {
         await timers.sleep(SPARES_PERIOD_MS, signal);
-        await this.catchUp(signal);
+        await this.catchUp(signal, round % ROUNDS_PER_CHECK === 0 ? "all" : "new");
       } catch (cause) {
         if (cause instanceof InvariantError) throw cause;
         if (cause instanceof DurabilityError) node.writes.fence(cause);
@@ -68,10 +69,10 @@ export class SpareFiles {
     }
   }
 
-  /** Writes the spares of everything that is in the store now. They are durable when it resolves. */
-  async catchUp(signal: AbortSignal): Promise<void> {
-    const { folder, node } = this.#deps;
-    const done = await changingDisk("a spare", async () => await readIfThere(join(folder, UPTO)));
+  /** Writes the spares of what is `new` in the store, or of `all` that lacks a sound one. Durable when it resolves. */
+  async catchUp(signal: AbortSignal, which: "new" | "all" = "new"): Promise<void> {
+    const { node } = this.#deps;
+    const done = which === "all" ? undefined : await this.#read(UPTO);
     const upto = new Map(done === undefined ? [] : decodeSparedUpto(done));
     for (const [origin, head] of await this.#spares.heads()) {
       for (let after = upto.get(origin) ?? 0; after < head; ) {
@@ -87,16 +88,26 @@ export class SpareFiles {
 
   /** Writes the small blobs first, so that no spare names what has none. */
   async #spare(key: RegisterKey, signal: AbortSignal): Promise<void> {
-    const { row, bytes, blobs } = await this.#spares.ofRegister(key);
-    for (const digest of blobs) {
-      const blob = await this.#spares.ofBlob(digest);
-      if (blob !== undefined && !(await this.#has(blob.row))) await this.#write(nameOf(blob.row), blob.bytes, signal);
-    }
-    await this.#write(nameOf(row), bytes, signal);
+    const { blobs, ...spare } = await this.#spares.ofRegister(key);
+    for (const digest of blobs) await this.#keep(await this.#spares.ofBlob(digest), signal);
+    await this.#keep(spare, signal);
+  }
+
+  async #keep(spare: Spare | undefined, signal: AbortSignal): Promise<void> {
+    if (spare === undefined) return;
+    const name = nameOf(spare.row);
+    const present = await this.#read(name);
+    if (present?.equals(spare.bytes) === true) return;
+    if (present !== undefined && remainsOf(present) === undefined) tellDamaged(name, this.#deps.telemetry);
+    await this.#write(name, spare.bytes, signal);
   }
 
   async #has(row: Key): Promise<boolean> {
     return (await stampAt(join(this.#deps.folder, nameOf(row)))) !== undefined;
+  }
+
+  async #read(name: string): Promise<Buffer | undefined> {
+    return await changingDisk("a spare", async () => await readIfThere(join(this.#deps.folder, name)));
   }
 
   async #write(name: string, bytes: Uint8Array, signal: AbortSignal): Promise<void> {
@@ -112,16 +123,24 @@ export class SpareFiles {
   }
 }
 
-/** Yields the spares in `folder`, in no order. One that the disk can't read is left out, like one that is damaged. */
-export async function* sparesIn(folder: string): AsyncGenerator<Remains, void> {
+/** Yields the spares in `folder`, in no order. Those that are damaged or can't be read are logged, and left out. */
+export async function* sparesIn(folder: string, telemetry: Telemetry): AsyncGenerator<Remains, void> {
   if ((await stampAt(folder)) === undefined) return;
   for await (const { name } of await opendir(folder)) {
-    try {
-      if (SPARE_NAME.test(name)) yield remainsOf(await readFile(join(folder, name)));
-    } catch (cause) {
-      if (codeOf(cause) !== "EIO") throw cause;
-    }
+    if (!SPARE_NAME.test(name)) continue;
+    const bytes = await readFile(join(folder, name)).catch((cause: unknown) => {
+      if (codeOf(cause) === "EIO") return Buffer.of();
+      throw cause;
+    });
+    const remains = remainsOf(bytes);
+    if (remains === undefined) tellDamaged(name, telemetry);
+    else yield remains;
   }
+}
+
+function tellDamaged(name: string, telemetry: Telemetry): void {
+  telemetry.count("meridian_storage_errors_total", { operation: "read-spare" });
+  telemetry.log("error", "a spare is damaged", { name });
 }
 
 function nameOf(row: Key): string {

@@ -7,9 +7,10 @@
  */
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Server as Listener, type Socket } from "node:net";
+import { ClientConnections } from "../../shared/client-connections.ts";
 import { formatHostPort, parseHostPort } from "../../shared/host-port.ts";
 import { invariant } from "../../shared/invariant.ts";
-import { PEERS_MAX } from "../../shared/limits.ts";
+import { PEER_CONNECTIONS_MAX } from "../../shared/limits.ts";
 import type { PeerAddress } from "../ports/peers.ts";
 import type { GrpcAtFirstUse } from "./grpc-at-first-use.ts";
 import type { GrpcServer, GrpcServerDeps } from "./grpc-server.ts";
@@ -18,6 +19,8 @@ export type PeerServerDeps = Omit<GrpcServerDeps, "proto"> & {
   /** `host:port`; port 0 takes a free one. */
   readonly listen: PeerAddress;
   readonly grpc: GrpcAtFirstUse;
+  /** `PEER_CONNECTIONS_MAX` by default. One address may have half of them, because many nodes may share it. */
+  readonly connections?: number;
 };
 
 export type PeerServer = {
@@ -29,11 +32,13 @@ export type PeerServer = {
   readonly stop: (graceMs: number) => Promise<void>;
 };
 
-/** Maximum number of connections: three for each peer, twice that while it opens new ones, and some room for probes. */
-const CONNECTIONS_MAX = 2 * 3 * PEERS_MAX + 64;
-
 /** @throws when the address cannot be listened on. */
-export async function startPeerServer({ listen, grpc, ...deps }: PeerServerDeps): Promise<PeerServer> {
+export async function startPeerServer({
+  listen,
+  grpc,
+  connections = PEER_CONNECTIONS_MAX,
+  ...deps
+}: PeerServerDeps): Promise<PeerServer> {
   let server: GrpcServer | undefined;
   const serve = async (socket: Socket): Promise<void> => {
     const { createServer: createGrpcServer } = await grpc.load();
@@ -44,8 +49,14 @@ export async function startPeerServer({ listen, grpc, ...deps }: PeerServerDeps)
     socket.resume();
   };
   const sockets = new Set<Socket>();
+  const callers = new ClientConnections({ connections, connectionsPerClient: Math.ceil(connections / 2) });
   // The socket is paused until gRPC listens to it, so that nothing is missed, not even that the caller closes it.
   const listener = createServer({ pauseOnConnect: true }, (socket) => {
+    if (callers.admit(socket) !== "serve") {
+      deps.telemetry.count("meridian_peer_connections_refused_total", {});
+      socket.destroy();
+      return;
+    }
     sockets.add(socket);
     socket.once("close", () => sockets.delete(socket));
     serve(socket).catch((error: unknown) => {
@@ -53,7 +64,6 @@ export async function startPeerServer({ listen, grpc, ...deps }: PeerServerDeps)
       socket.destroy();
     });
   });
-  listener.maxConnections = CONNECTIONS_MAX;
   const address = await listening(listener, listen);
 
   const stop = async (graceMs: number): Promise<void> => {

@@ -18,14 +18,8 @@
  */
 import { algorithmOf, type Digest, hasDigest } from "../../shared/digest.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../shared/disk-errors.ts";
-import { RegistryError } from "../../shared/errors.ts";
 import { InvariantError, invariant } from "../../shared/invariant.ts";
-import {
-  BLOB_INLINE_BYTES_MAX,
-  BLOB_INLINE_COPIES,
-  SMALL_BLOB_BYTES_MAX,
-  UNAVAILABLE_RETRY_AFTER_SECONDS,
-} from "../../shared/limits.ts";
+import { BLOB_INLINE_BYTES_MAX, BLOB_INLINE_COPIES, SMALL_BLOB_BYTES_MAX } from "../../shared/limits.ts";
 import { OneAtATime } from "../../shared/one-at-a-time.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
 import type { Clock } from "../ports/clock.ts";
@@ -33,7 +27,7 @@ import type { Disk, StagingName, StoredBlob } from "../ports/disk.ts";
 import type { Random } from "../ports/random.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import { BlobMemory, inMemory } from "./blob-memory.ts";
-import { diskFull } from "./disk-full.ts";
+import { diskFull, tooManyFiles } from "./disk-full.ts";
 import { DamagedRowError } from "./envelope.ts";
 import { IncomingBytes } from "./incoming-bytes.ts";
 import { type Metadata, writesEnded } from "./metadata.ts";
@@ -86,7 +80,7 @@ export class Blobs {
   constructor(deps: BlobsDeps) {
     this.#deps = deps;
     this.#verified = new VerifiedBlobs(deps.clock);
-    this.room = new UploadRoom(deps);
+    this.room = new UploadRoom({ disk: { freeBytes: async () => await this.#freeBytes() }, clock: deps.clock });
     this.#inlineBytesMax = deps.blobInlineBytesMax ?? BLOB_INLINE_BYTES_MAX;
     invariant(this.#inlineBytesMax <= BLOB_INLINE_BYTES_MAX, "no row is larger than the limit");
   }
@@ -390,6 +384,14 @@ export class Blobs {
     return writesEnded(cause);
   }
 
+  async #freeBytes(): Promise<number> {
+    try {
+      return await this.#deps.disk.freeBytes();
+    } catch (cause) {
+      throw this.refusalOf(cause);
+    }
+  }
+
   /** Removes the file of bytes that have become a row. A failure does no harm, because the row is durable. */
   async #letGo(staging: IncomingBytes): Promise<void> {
     try {
@@ -512,13 +514,4 @@ export class Blobs {
 
 function fileOf(blob: Pick<StoredBlob, "stamp"> | undefined): Place {
   return { kind: "file", stamp: blob?.stamp };
-}
-
-function tooManyFiles(cause: Error): RegistryError {
-  const { message } = cause;
-  return new RegistryError("UNAVAILABLE", undefined, {
-    message,
-    retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
-    cause,
-  });
 }

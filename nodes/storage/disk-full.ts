@@ -1,5 +1,5 @@
 import { RegistryError } from "../../shared/errors.ts";
-import { DISK_FULL_RETRY_AFTER_SECONDS } from "../../shared/limits.ts";
+import { DISK_FULL_RETRY_AFTER_SECONDS, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../shared/limits.ts";
 
 /** Returns the error for a client whose bytes or change do not fit on the disk. */
 export function diskFull(freeBytes: number | undefined, cause?: unknown): RegistryError {
@@ -7,6 +7,16 @@ export function diskFull(freeBytes: number | undefined, cause?: unknown): Regist
   return new RegistryError("UNAVAILABLE", detail, {
     message: "disk full",
     retryAfterSeconds: DISK_FULL_RETRY_AFTER_SECONDS,
+    cause,
+  });
+}
+
+/** The same for a process that can open no more files. */
+export function tooManyFiles(cause: Error): RegistryError {
+  const { message } = cause;
+  return new RegistryError("UNAVAILABLE", undefined, {
+    message,
+    retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
     cause,
   });
 }

@@ -27,6 +27,7 @@ const NAME = /^(segment|checkpoint)-(\d{16})$/;
 export const CHECKPOINT_DRAFT = "checkpoint.new";
 /** Bytes of a checkpoint that are appended and synced at a time. */
 const CHECKPOINT_APPEND_BYTES = 1024 * 1024;
+const PAUSE_BYTES = 1024 * 1024;
 
 /** A file of the journal. `number` is the first batch of a segment, and the last batch that a checkpoint covers. */
 export type JournalPart = {
@@ -118,13 +119,47 @@ export class Journal {
 
   /** Returns the last write to `key` if the journal has it whole. Reads it all; batches may be appended meanwhile. */
   async lastWriteTo(key: Uint8Array): Promise<KvWrite | undefined> {
+    return await this.#reading(async () => await this.#lastWriteTo(key));
+  }
+
+  /**
+   * Returns why the store could not be rebuilt from the journal, if it could not. Reads it all, and waits for `pause` now
+   * and then; batches may be appended meanwhile.
+   */
+  async damage(pause: () => Promise<void>): Promise<string | undefined> {
+    return await this.#reading(async () => {
+      for (const part of this.#needed) {
+        const at = await this.#wholeBytesOf(part, pause);
+        if (at < part.size && this.#has(part)) return `${part.name} is damaged at byte ${at}`;
+      }
+      return undefined;
+    });
+  }
+
+  /** Whether the disk has failed to read some of it. */
+  get hasGaps(): boolean {
+    return this.#parts.some(({ name }) => this.#files.hasGaps(name));
+  }
+
+  async #wholeBytesOf({ name }: JournalPart, pause: () => Promise<void>): Promise<number> {
+    if (!(await this.#files.list()).some((file) => file.name === name)) return 0;
+    let whole = 0;
+    for await (const found of readRecords(this.#files.read(name), this.id)) {
+      if (found.kind !== "record" || !found.isLinked) break;
+      if (Math.floor(found.end / PAUSE_BYTES) > Math.floor(whole / PAUSE_BYTES)) await pause();
+      whole = found.end;
+    }
+    return whole;
+  }
+
+  async #reading<T>(read: () => Promise<T>): Promise<T> {
     while (true) {
-      const read = this.#parts;
+      const parts = this.#parts;
       try {
-        return await this.#lastWriteTo(key);
+        return await read();
       } catch (cause) {
-        // If one of the files is gone, a checkpoint has replaced it, and the search starts again.
-        if (read.every(({ name }) => this.#parts.some((part) => part.name === name))) throw cause;
+        // If one of the files is gone, a checkpoint has replaced it, and the reading starts again.
+        if (parts.every((part) => this.#has(part))) throw cause;
       }
     }
   }
@@ -132,8 +167,7 @@ export class Journal {
   async #lastWriteTo(key: Uint8Array): Promise<KvWrite | undefined> {
     let last: KvWrite | undefined;
     const checkpoint = this.#parts.findLast(({ kind }) => kind === "checkpoint");
-    const parts = checkpoint === undefined ? this.#segments : [checkpoint, ...this.#segments];
-    for (const { name, size } of parts) {
+    for (const { name, size } of this.#needed) {
       for await (const found of readRecords(this.#files.read(name), this.id)) {
         // A later write may have been here.
         if (found.kind === "damaged" || (found.kind === "torn" && found.at < size)) last = undefined;
@@ -173,11 +207,12 @@ export class Journal {
     this.#parts = [...others, made].toSorted(byNumber);
   }
 
-  /** Removes every file but the last checkpoint, which needs none of them: they are of a journal that was given up. */
+  /** Removes every file but the last checkpoint, which needs none of them: they are damaged, or were given up. */
   async dropOthers(): Promise<void> {
     const checkpoint = this.#parts.findLast(({ kind }) => kind === "checkpoint");
-    for (const part of this.#parts) if (part !== checkpoint) await this.#files.remove(part.name);
+    const others = this.#parts.filter((part) => part !== checkpoint);
     this.#parts = checkpoint === undefined ? [] : [checkpoint];
+    for (const { name } of others) await this.#files.remove(name);
   }
 
   /** Removes what the last checkpoint has replaced, except for batches after `kept`, which the store may still need. */
@@ -195,6 +230,15 @@ export class Journal {
       this.#parts = this.#parts.filter((other) => other !== part);
       await this.#files.remove(part.name);
     }
+  }
+
+  #has({ name }: JournalPart): boolean {
+    return this.#parts.some((part) => part.name === name);
+  }
+
+  /** The last checkpoint, then the segments. */
+  get #needed(): readonly JournalPart[] {
+    return [...this.#parts.filter(({ kind }) => kind === "checkpoint").slice(-1), ...this.#segments];
   }
 
   get #segments(): readonly JournalPart[] {

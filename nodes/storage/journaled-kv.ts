@@ -82,6 +82,7 @@ export class JournaledKv implements Kv {
   /** Number of the last batch that is durable in the store, as are all before it. */
   #flushed: number;
   #isFlushDue = false;
+  #isJournalDamaged = false;
   #tending: Promise<void> | undefined;
   #broken: unknown;
   #onFailed: (cause: unknown) => void = () => undefined;
@@ -258,6 +259,17 @@ export class JournaledKv implements Kv {
     this.#tend();
   };
 
+  /** Reads the whole journal, waiting for `pause` now and then. If it is damaged, it is written anew in the background. */
+  async checkJournal(pause: () => Promise<void>): Promise<void> {
+    const why = await this.#journal.damage(pause);
+    if (why === undefined) return;
+    this.#telemetry.count("meridian_storage_errors_total", { operation: "read-journal" });
+    this.#telemetry.log("error", "the journal is damaged, and is written anew from the store", { why });
+    this.#isJournalDamaged = true;
+    this.#isFlushDue = true;
+    this.#tend();
+  }
+
   readonly onFailed = (listener: (cause: unknown) => void): void => {
     this.#onFailed = listener;
     if (this.#broken !== undefined) listener(this.#broken);
@@ -347,7 +359,7 @@ export class JournaledKv implements Kv {
       const needed = this.#flushed;
       await this.#room.expectFor([]);
       await this.#flushMarked();
-      await this.#shorten(needed);
+      await (this.#isJournalDamaged ? this.#rewrite() : this.#shorten(needed));
     } catch (cause) {
       this.#tell("could not flush the metadata store", cause);
       // The next full segment brings another try, and a start before that replays a little more.
@@ -370,6 +382,24 @@ export class JournaledKv implements Kv {
     const applied = this.#applied;
     await this.#store.flush();
     this.#flushed = applied;
+  }
+
+  /** Replaces the whole journal by a checkpoint. Commits wait meanwhile, so that no batch is left in a damaged file. */
+  async #rewrite(): Promise<void> {
+    const { hasGaps } = this.#journal;
+    await this.#turns.run(async () => {
+      this.#expectWhole();
+      await this.#journal.endSegment();
+      // Twice: the next start must not only find all batches in the store, but also the mark that says so.
+      await this.#flush();
+      await this.#store.write([this.#mark()]);
+      await this.#store.flush();
+      await this.#journal.checkpoint(this.#journal.end(), putsOf(sound(this.#inRoom(this.#store.entries(ALL)))));
+      await this.#journal.dropOthers();
+    });
+    this.#isJournalDamaged = false;
+    // Only now, or every start would meet the same sectors.
+    if (hasGaps) throw new DurabilityError("the disk could not read the journal");
   }
 
   /** Replaces batches by a checkpoint when there are enough of them, except for those after `needed`. */

@@ -1,6 +1,6 @@
 /**
- * Corrects the counters after batches were lost. Each batch stored the counters as they were after it, so what was lost
- * is still counted, and would be counted a second time when it comes back.
+ * Counts the rows again: to check the counters, and to correct them after batches were lost. Each batch stored the
+ * counters as they were after it, so what was lost is still counted, and would be a second time when it comes back.
  */
 import { decodeRegister, encodeKey, encodeRegister } from "../../shared/change.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
@@ -10,21 +10,23 @@ import * as keys from "./keys.ts";
 import { fingerprint, STATE_SUM_MODULUS } from "./merge-change.ts";
 import {
   type CountersRow,
+  decodeCounters,
   decodeTagRow,
   EMPTY_REPOSITORY,
   encodeCounters,
   encodeRepository,
+  NO_COUNTERS,
   type RepositoryRow,
 } from "./rows.ts";
-import type { Overlay, View } from "./view.ts";
+import type { Overlay, Row, View } from "./view.ts";
 
-type Counted = CountersRow & { readonly rows: ReadonlyMap<RepositoryName, RepositoryRow> };
+const PAUSE_ROWS = 1_000;
 
 /** Counts what `stored` holds into `rows`, an overlay on it. Changes nothing when a register can't be read. */
 export async function recount(stored: View, rows: Overlay): Promise<void> {
-  let counted: Counted;
+  const counted = new Tally();
   try {
-    counted = await count(stored);
+    for (const span of keys.allRegisters()) for await (const row of stored.rows(span)) counted.add(row);
   } catch (cause) {
     if (cause instanceof DamagedRowError) return;
     throw cause;
@@ -34,27 +36,44 @@ export async function recount(stored: View, rows: Overlay): Promise<void> {
   rows.put(keys.COUNTERS, encodeCounters(counted));
 }
 
-async function count(stored: View): Promise<Counted> {
-  const repositories = new Map<RepositoryName, RepositoryRow>();
-  const add = (repo: RepositoryName, more: RepositoryRow): void => {
-    const { manifests, tags } = repositories.get(repo) ?? EMPTY_REPOSITORY;
-    repositories.set(repo, { manifests: manifests + more.manifests, tags: tags + more.tags });
-  };
-  let stateSum = 0n;
-  let tags = 0;
-  for (const span of keys.allRegisters()) {
-    for await (const { key: row, value } of stored.rows(span)) {
-      const key = keys.registerOfRow(row);
-      const tag = key.kind === "tag" ? decodeTagRow(value) : undefined;
-      const register = tag?.register ?? decodeRegister(value);
-      stateSum = (stateSum + fingerprint(encodeKey(key), register, encodeRegister(register))) % STATE_SUM_MODULUS;
-      if (tag?.visible !== undefined) {
-        tags += 1;
-        add(key.repo, { manifests: 0, tags: 1 });
-      } else if (key.kind === "manifest" && winnerOf(register)?.value.kind === "manifest") {
-        add(key.repo, { manifests: 1, tags: 0 });
-      }
+/** Returns the counters that differ from what is there. Reads all rows as of one moment, and waits for `pause` often. */
+export async function wrongCounters(stored: View, pause: () => Promise<void>): Promise<readonly string[]> {
+  const registers = keys.allRegisters();
+  let believed = NO_COUNTERS;
+  const tally = new Tally();
+  let rows = 0;
+  for await (const row of stored.rows({ from: keys.COUNTERS, to: keys.keyOf(keys.ALL.to) })) {
+    const key = keys.keyOf(row.key);
+    if (key === keys.COUNTERS) believed = decodeCounters(row.value);
+    else if (registers.some(({ from, to }) => from <= key && key < to)) tally.add(row);
+    rows += 1;
+    if (rows % PAUSE_ROWS === 0) await pause();
+  }
+  return (["repositories", "tags", "stateSum"] as const).filter((name) => believed[name] !== tally[name]);
+}
+
+class Tally implements CountersRow {
+  readonly rows = new Map<RepositoryName, RepositoryRow>();
+  stateSum = 0n;
+  tags = 0;
+
+  get repositories(): number {
+    return this.rows.size;
+  }
+
+  /** Counts the row of a register. */
+  add({ key: row, value }: Row): void {
+    const key = keys.registerOfRow(row);
+    const tag = key.kind === "tag" ? decodeTagRow(value) : undefined;
+    const register = tag?.register ?? decodeRegister(value);
+    const print = fingerprint(encodeKey(key), register, encodeRegister(register));
+    this.stateSum = (this.stateSum + print) % STATE_SUM_MODULUS;
+    const { manifests, tags } = this.rows.get(key.repo) ?? EMPTY_REPOSITORY;
+    if (tag?.visible !== undefined) {
+      this.tags += 1;
+      this.rows.set(key.repo, { manifests, tags: tags + 1 });
+    } else if (key.kind === "manifest" && winnerOf(register)?.value.kind === "manifest") {
+      this.rows.set(key.repo, { manifests: manifests + 1, tags });
     }
   }
-  return { repositories: repositories.size, tags, stateSum, rows: repositories };
 }

@@ -100,9 +100,10 @@ export class Spares {
   }
 }
 
-/** Reads a spare like a small store. One that is damaged is empty: half of it would name what is not there. */
-export function remainsOf(spare: Uint8Array): Remains {
+/** Reads a spare like a small store. `undefined` if it is damaged anywhere: half of it would name what is not there. */
+export function remainsOf(spare: Uint8Array): Remains | undefined {
   const rows = decode(spare);
+  if (rows.length === 0) return undefined;
   return {
     get: async (wanted) => await Promise.resolve(rows.find(({ key }) => Buffer.compare(key, wanted) === 0)?.value),
     async *entries({ from, to }) {

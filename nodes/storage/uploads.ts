@@ -354,14 +354,16 @@ export class Uploads {
 
   /** Keeps the session's file open for its next request, and closes the oldest such file if there are too many. */
   #leaveOpen(session: Session): void {
-    const { telemetry, idleFilesMax = UPLOAD_SESSIONS_MAX } = this.#deps;
+    const { blobs, telemetry, idleFilesMax = UPLOAD_SESSIONS_MAX } = this.#deps;
     const [oldest = session] = this.#idle.add(session);
     if (this.#idle.size <= idleFilesMax) return;
     this.#idle.delete(oldest);
     // Not waited for, because a request may have just come back to that session. `close` waits for its turns.
     oldest.turns
       .run(async () => await putDown(oldest))
-      .catch((error: unknown) => telemetry.log("warn", "could not close the file of an idle upload", { error }));
+      .catch((error: unknown) =>
+        telemetry.log("warn", "could not close the file of an idle upload", { error: blobs.refusalOf(error) }),
+      );
   }
 
   /** Appends the body to what is there. */
@@ -448,11 +450,12 @@ export class Uploads {
     }
   }
 
-  /** Never rejects: a failed sweep is logged, and the next may succeed. */
+  /** Never rejects: a failed sweep is logged, and fences the node if the disk is to blame. The next may succeed. */
   async #sweepAndRepeat(): Promise<void> {
     try {
       await this.sweep();
     } catch (error) {
+      this.#deps.blobs.refusalOf(error);
       this.#deps.telemetry.log("error", "could not clean up old uploads", { error });
     }
     if (this.#isClosed) return;

@@ -5,7 +5,7 @@
  * the slow clients, so that their work does not disturb the timing. Exits with 1 when the node misses a target.
  * PEERS="name=http://127.0.0.1:port" adds a registry that runs already.
  *
- *   CLIENTS=2000     SECONDS=10 of each measurement
+ *   CLIENTS=2000     SECONDS=10 of each measurement     ROUNDS=5, of which the median slowdown counts, and the first's memory
  */
 import { fork } from "node:child_process";
 import { once } from "node:events";
@@ -20,9 +20,11 @@ import { RegistryClient } from "../support/registry-client.ts";
 import { type Contestant, OWN, Paddock, pause, peersOf } from "./contestants.ts";
 import { type Address, Exchange, requestHead } from "./exchange.ts";
 import { residentMiB } from "./processes.ts";
+import { medianOf } from "./results.ts";
 
 const CLIENTS = Number(process.env["CLIENTS"] ?? 2_000);
 const SECONDS = Number(process.env["SECONDS"] ?? 10);
+const ROUNDS = Number(process.env["ROUNDS"] ?? 5);
 const REPO = "bench/slow";
 const LARGE_BYTES = 64 * 1024 * 1024;
 const BEGUN_BYTES = 300_000;
@@ -35,6 +37,9 @@ const SLOW = "--slow";
 
 /** Message to the second process. */
 type Orders = { readonly address: Address; readonly large: string };
+
+/** `p99sMs`: before, beside and after the slow clients. */
+type Round = { readonly p99sMs: readonly [number, number, number]; readonly idleMiB: number; readonly heldMiB: number };
 
 async function main(): Promise<void> {
   const folder = await mkdtemp(join(process.env["BENCH_FOLDER"] ?? tmpdir(), "meridian-slow-"));
@@ -56,24 +61,30 @@ async function judge({ name, address, pid }: Contestant): Promise<void> {
 
   // The first measurement does not count, so that memory and just-in-time compilers settle.
   await p99Ms(address, SECONDS);
-  const quietMs = await p99Ms(address, SECONDS);
+  const first = await round({ address, large }, pid);
+  await pause(GIVEN_BACK_MS - SECONDS * 1000);
+  const keptMiB = (await residentMiB(pid)) - first.idleMiB;
+  const rounds = [first];
+  while (rounds.length < ROUNDS) rounds.push(await round({ address, large }, pid));
+
+  for (const { p99sMs } of rounds) console.log(`${name}: p99 ${p99sMs.map((ms) => ms.toFixed(2)).join(", ")} ms`);
+  const slowdown = medianOf(rounds.map(({ p99sMs: [before, beside, after] }) => beside / ((before + after) / 2)));
+  told(name, `p99 beside ${CLIENTS} slow clients, times its quiet value`, slowdown, SLOWDOWN_MAX);
+  told(name, "MiB that they cost", first.heldMiB - first.idleMiB, COST_MIB_MAX);
+  told(name, "MiB that are kept 30 s after them", keptMiB, KEPT_MIB_MAX);
+}
+
+async function round(orders: Orders, pid: number): Promise<Round> {
+  const beforeMs = await p99Ms(orders.address, SECONDS);
   const idleMiB = await residentMiB(pid);
   const slow = fork(fileURLToPath(import.meta.url), [SLOW]);
-  slow.send({ address, large } satisfies Orders);
+  slow.send(orders);
   await once(slow, "message");
-  const heldMs = await p99Ms(address, SECONDS);
+  const besideMs = await p99Ms(orders.address, SECONDS);
   const heldMiB = await residentMiB(pid);
   slow.kill("SIGKILL");
   await once(slow, "exit");
-  const quietAgainMs = await p99Ms(address, SECONDS);
-  await pause(GIVEN_BACK_MS - SECONDS * 1000);
-  const keptMiB = (await residentMiB(pid)) - idleMiB;
-
-  const slowdown = heldMs / ((quietMs + quietAgainMs) / 2);
-  told(name, `p99 beside ${CLIENTS} slow clients, times its quiet value`, slowdown, SLOWDOWN_MAX);
-  told(name, "MiB that they cost", heldMiB - idleMiB, COST_MIB_MAX);
-  told(name, "MiB that are kept 30 s after them", keptMiB, KEPT_MIB_MAX);
-  console.log(`${name}: p99 ${quietMs.toFixed(2)} ms, ${heldMs.toFixed(2)} ms, ${quietAgainMs.toFixed(2)} ms`);
+  return { p99sMs: [beforeMs, besideMs, await p99Ms(orders.address, SECONDS)], idleMiB, heldMiB };
 }
 
 function told(name: string, what: string, value: number, max: number): void {

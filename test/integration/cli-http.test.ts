@@ -4,7 +4,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { type AddressInfo, connect } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
 
-import { type Body, HttpExchange } from "../../nodes/cli/remote/http-exchange.ts";
+import { type Body, HttpExchange, placeIn } from "../../nodes/cli/remote/http-exchange.ts";
 import { ManagementClient } from "../../nodes/cli/remote/management-client.ts";
 import { RegistryClient } from "../../nodes/cli/remote/registry-client.ts";
 import { CliError } from "../../nodes/cli/terminal/cli-error.ts";
@@ -176,6 +176,32 @@ describe("a server that stops responding", () => {
 });
 
 describe("a redirect", () => {
+  test("or a challenge takes no credentials to another host (CVE-2020-15157, CVE-2026-59891, CVE-2026-33540)", async () => {
+    const seen: unknown[] = [];
+    const other = await serve(({ url, headers }, response) => {
+      seen.push([url, headers.authorization]);
+      response.end();
+    });
+    const url = await serve((request, response) => {
+      const headers = { location: `${other.href}blob`, "www-authenticate": `Bearer realm="${other.href}token"` };
+      response.writeHead(request.url === "/moved" ? 307 : 401, headers).end();
+    });
+    Object.assign(url, { username: "user", password: "secret" });
+
+    for (const path of ["moved", "locked"]) {
+      (await exchange().send({ method: "GET", url: new URL(path, url) }, NEVER)).discard();
+    }
+
+    expect(seen).toEqual([["/blob", undefined]]);
+  });
+
+  test("from HTTPS to HTTP is refused", () => {
+    const answer = { url: new URL("https://registry.example/v2/") };
+
+    expect(() => placeIn(answer, "http://registry.example/v2/")).toThrow("without encryption");
+    expect(placeIn(answer, "//cdn.example/blob").href).toBe("https://cdn.example/blob");
+  });
+
   test("of a read is followed, and one of a write is not", async () => {
     const url = await serve((request, response) => {
       if (request.url === "/there") response.end("here");
@@ -344,7 +370,7 @@ function descriptorOf(bytes: Uint8Array): SupportedDescriptor {
 }
 
 describe("a registry", () => {
-  test("that serves bytes with the wrong digest is detected", async () => {
+  test("that serves bytes with the wrong digest is detected (distribution CVE-2026-85747)", async () => {
     const url = await serve((_, response) =>
       response.writeHead(200, { "docker-content-digest": digestOf(Buffer.from("a")) }).end("b"),
     );

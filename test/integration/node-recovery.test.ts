@@ -1,12 +1,12 @@
 /** Real nodes that lose their store, or their journal as well, whose tables rot while they run, or that hit a bug. */
 import { existsSync } from "node:fs";
-import { readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { readdir, readFile, rm, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 
 import { BLOB_INLINE_BYTES_MAX, SPARES_PERIOD_MS } from "../../shared/limits.ts";
 import { eventually } from "../support/eventually.ts";
-import { config, digestOf, image, layer } from "../support/oci-fixtures.ts";
+import { config, digestOf, image, layer, noise } from "../support/oci-fixtures.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 import { UNCAUGHT } from "../support/torture/planted-bugs.ts";
 import { meridian, type StartStore, type StoreProcess } from "../support/torture/store-process.ts";
@@ -117,6 +117,26 @@ test("a node exits on an uncaught exception, logs its stack, leaves a report wit
   expect(report).not.toContain("MERIDIAN_REGION");
   const after = await start("eu");
   expect((await after.client.getManifest(REPO, "v1")).body).toEqual(IMAGE.bytes);
+});
+
+test("a node whose mapped tables can't be read any more ends, and rebuilds its store at the next start", {
+  timeout: TIMEOUT_MS,
+}, async () => {
+  const before = await start("eu");
+  await before.client.pushManifest(REPO, "v1", IMAGE, [PARTS.config, ...PARTS.layers]);
+  for (let count = 0; count < 20; count += 1) await before.client.pushBlob(REPO, noise(10_000, `filler ${count}`));
+  await before.kill();
+  const store = await start("eu");
+  const meta = join(folder, "eu", "data", "meta");
+  // To the process, pages beyond the end of a file are like those that the disk can't read.
+  for (const name of await readdir(meta)) if (name.endsWith(".ldb")) await truncate(join(meta, name));
+
+  await expect(store.client.getBlob(REPO, digestOf(noise(10_000, "filler 10")))).rejects.toThrow("socket hang up");
+  await store.ended();
+
+  const after = await start("eu");
+  expect(told(after, "rebuilt from the journal")).toBe(true);
+  await expectImage(after);
 });
 
 test("a running node detects rotten tables, rebuilds its store from the journal, and continues", {

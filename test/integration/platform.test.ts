@@ -23,6 +23,33 @@ test("no timer keeps a process alive that has nothing else to do", async () => {
   expect(await once(child, "exit")).toEqual([0, null]);
 });
 
+test("a store that can open no more files does not take its tables for damaged, and reads them later", async () => {
+  const { path, remove } = await temporaryFolder();
+  const child = runScript(`
+    import { closeSync, openSync } from "node:fs";
+    import { LevelStore } from ${moduleOf("level-store.ts")};
+    const [place, key] = [${JSON.stringify(join(path, "meta"))}, Buffer.from("key")];
+    const before = await LevelStore.open(place);
+    await before.write([{ kind: "put", key, value: key }]);
+    await before.flush();
+    await before.close();
+    const store = await LevelStore.open(place);
+    const taken = [];
+    try {
+      while (taken.length < 2 ** 21) taken.push(openSync("/dev/null"));
+    } catch {}
+    const without = await store.get(key).catch(({ name }) => name);
+    for (const file of taken) closeSync(file);
+    process.send([without, String(await store.get(key))]);
+  `);
+
+  const [told] = await once(child, "message");
+  child.kill();
+
+  expect(told).toEqual(["TooManyFilesError", "key"]);
+  await remove();
+});
+
 test("a data directory can be used again as soon as the process that held it is killed", async () => {
   const folder = await temporaryFolder();
   const root = join(folder.path, "data");

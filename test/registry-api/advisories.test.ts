@@ -237,6 +237,25 @@ describe("zot", () => {
     }
   });
 
+  test("zot callback_ui, Harbor CVE-2024-22244: no answer leads to a place that the client names", async ({
+    client,
+    repo,
+  }) => {
+    const evil = "evil.example";
+    const query = ["callback_ui", "redirect_url", "next"].map((name) => `${name}=//${evil}`).join("&");
+    const headers = { Host: evil, "X-Forwarded-Host": evil, Forwarded: `host=${evil}`, Referer: `http://${evil}` };
+    const paths = ["/", "/v2", `//${evil}/v2/`, `/v2/../${evil}`, `/v2/${repo}/blobs/uploads/`];
+
+    const replies = await Promise.all(
+      paths.flatMap((path) =>
+        ["GET", "POST"].map(async (method) => await client.send(method, `${path}?${query}`, { headers })),
+      ),
+    );
+
+    const places = replies.flatMap((reply) => reply.headers["location"] ?? []);
+    expect(places).toEqual([expect.stringMatching(new RegExp(`^/v2/${repo}/blobs/uploads/[^?]+$`))]);
+  });
+
   test("zot INPUT-1, INPUT-2: no route accepts an endless body", async ({ client, repo }) => {
     const endless = function* (): Generator<Uint8Array, void> {
       for (let sent = 0; sent < 40; sent += 1) yield Buffer.alloc(1024 * 1024, "[");

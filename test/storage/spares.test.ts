@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 
 import { SimKv } from "../../cluster-sim/sim-kv.ts";
+import { SimTelemetry } from "../../cluster-sim/sim-telemetry.ts";
 import { type DataDirectory, openDataDirectory } from "../../nodes/platform/data-directory.ts";
 import { SpareFiles, type SpareFilesDeps } from "../../nodes/platform/spare-files.ts";
 import type { Metadata } from "../../nodes/storage/metadata.ts";
@@ -58,6 +59,13 @@ async function loseAllButSpares(): Promise<void> {
     await rm(join(root, name), { recursive: true });
   }
   await start();
+}
+
+async function damageSpareOfConfig(): Promise<void> {
+  for (const name of await readdir(data.spares)) {
+    const bytes = await readFile(join(data.spares, name));
+    if (bytes.includes(CONFIG)) await writeFile(join(data.spares, name), bytes.fill(0, bytes.length - 1));
+  }
 }
 
 async function shownBy({ reader }: Metadata): Promise<unknown> {
@@ -138,10 +146,7 @@ describe("a node that has only its spares left", () => {
 
   test("leaves out one that is damaged anywhere, and takes the others", async () => {
     await spareFiles().catchUp(NEVER);
-    for (const name of await readdir(data.spares)) {
-      const bytes = await readFile(join(data.spares, name));
-      if (bytes.includes(CONFIG)) await writeFile(join(data.spares, name), bytes.fill(0, bytes.length - 1));
-    }
+    await damageSpareOfConfig();
 
     await loseAllButSpares();
 
@@ -162,6 +167,18 @@ describe("spares", () => {
 
     // The manifest, its tag, its configuration, and how far they are written.
     expect([(await readdir(data.spares)).length, pauses]).toEqual([4, 0]);
+  });
+
+  test("that have rotted are reported and written anew when all are checked", async () => {
+    await spareFiles().catchUp(NEVER);
+    await damageSpareOfConfig();
+    const telemetry = new SimTelemetry();
+
+    await spareFiles({ telemetry }).catchUp(NEVER, "all");
+    await loseAllButSpares();
+
+    expect(telemetry.read("meridian_storage_errors_total", { operation: "read-spare" })).toBe(1);
+    expect(await eu.reader.blob(digestOf(CONFIG))).toBeDefined();
   });
 
   test("leave the last room on a disk to others", async () => {

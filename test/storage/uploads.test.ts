@@ -983,6 +983,17 @@ describe("a sweep of the sessions", () => {
   });
 });
 
+test("a sweep that the disk fails fences the node", async () => {
+  const fault = (operation: string): Error | undefined =>
+    operation === "remove" ? new DurabilityError("EIO") : undefined;
+  const node = await StoredNode.started({ fault });
+  await (await node.disk.stage(`upload-${"0".repeat(32)}`)).close();
+
+  await node.restart();
+
+  expect(node.metadata.fenceReason()?.message).toBe("EIO");
+});
+
 describe("a sweep on a full disk", () => {
   test("frees the bytes first, because deleting their records may need the space, and leaves the rest for later", async () => {
     const node = await StoredNode.started();

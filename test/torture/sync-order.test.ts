@@ -33,11 +33,14 @@ async function leaveBlob(data: string): Promise<void> {
   await writeFile(join(folder, hex), LEFT);
 }
 
+type Recorded = { readonly recording: string; readonly data: string };
+
 /** Records a first start that adopts the left blob, and a push. Goes on until the recording matches `until`. */
-async function recordPush(bug?: string, until = /^/): Promise<{ readonly recording: string; readonly data: string }> {
+async function recordPush(bug?: string, until = /^/, isUpgrade = false): Promise<Recorded> {
   const { path, remove } = await temporaryFolder();
   const [data, output] = [join(path, "data"), join(path, "calls")];
   await leaveBlob(data);
+  if (isUpgrade) await writeFile(join(data, "format.json"), '{"format":1}');
   const shows = async (what: RegExp): Promise<void> => {
     await eventually(async () => what.test(await readFile(output, "utf8")), WAIT_MS);
   };
@@ -66,9 +69,18 @@ describe.skipIf(!requirements.linux().available || !requirements.strace().availa
     expect(orderFaults(recording, data)).toEqual([]);
   });
 
-  test.each(PLANTED_BUGS)("are reported as faulty when the node would $name", async ({ name, fault, also }) => {
-    const { recording, data } = await recordPush(name, also === undefined ? undefined : SHORTENED);
+  test("sync the backup before they upgrade the data directory", async () => {
+    const { recording, data } = await recordPush(undefined, /format-1\.backup"/, true);
 
-    expect(orderFaults(recording, data).join("\n")).toContain(fault);
+    expect(orderFaults(recording, data)).toEqual([]);
   });
+
+  test.each(PLANTED_BUGS)(
+    "are reported as faulty when the node would $name",
+    async ({ name, fault, also, isOfUpgrade }) => {
+      const { recording, data } = await recordPush(name, also === undefined ? undefined : SHORTENED, isOfUpgrade);
+
+      expect(orderFaults(recording, data).join("\n")).toContain(fault);
+    },
+  );
 });

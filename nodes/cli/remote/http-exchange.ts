@@ -151,13 +151,14 @@ export class HttpExchange {
 /** The connection failed or broke. Not used for a server that answers 503: it has been asked often enough by then. */
 export class UnreachableError extends CliError {}
 
-/** Resolves a link from `answer`. @throws {CliError} when it does not lead to an HTTP URL. */
-export function placeIn(answer: Answer, link: string): URL {
+/** Resolves a link from `answer`. @throws {CliError} when it does not lead to an HTTP URL, or away from HTTPS. */
+export function placeIn(answer: Pick<Answer, "url">, link: string): URL {
   const place = URL.parse(link, answer.url);
-  if (place !== null && (place.protocol === "http:" || place.protocol === "https:")) return place;
+  if (place?.protocol === "https:" || (place?.protocol === "http:" && answer.url.protocol === "http:")) return place;
+  const target = place?.protocol === "http:" ? "a URL without encryption" : "something that is not a URL";
   throw new CliError({
     exitCode: EXIT.failed,
-    what: `${answer.url.host} redirects to something that is not a URL`,
+    what: `${answer.url.host} redirects to ${target}`,
     where: toldUrl(answer.url),
     hint: "look at its answer with `curl -i`, and tell whoever runs it",
   });

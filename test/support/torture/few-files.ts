@@ -15,6 +15,8 @@ import { meridian, type StoreProcess } from "./store-process.ts";
 
 const FILES_MAX = 256;
 const REPO = "few/files";
+const HTTP_1 = "GET /v2/ HTTP/1.1\r\nHost: registry\r\n\r\n";
+const HTTP_2 = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 const run = promisify(execFile);
 const start = meridian({ wrapper: ["prlimit", `--nofile=${FILES_MAX}:${FILES_MAX}`] });
@@ -22,14 +24,23 @@ const start = meridian({ wrapper: ["prlimit", `--nofile=${FILES_MAX}:${FILES_MAX
 export type FewFilesReport = { readonly findings: readonly Finding[] };
 export type NoFilesReport = FewFilesReport & { readonly refused: number; readonly pulledWith: number };
 
-/** Pushes while other clients hold as many connections, and have abandoned as many uploads, as the node has files. */
+/** Pushes while other clients hold as many connections to each listener, and have abandoned as many uploads, as the node has files. */
 export async function crowdOut(place: string): Promise<FewFilesReport> {
   const store = await start(place);
   const oracle = new Oracle();
   const findings = await checkWorking(store, oracle, "alone");
 
   const crowd: Socket[] = [];
-  for (let count = 0; count < FILES_MAX; count += 1) crowd.push(await loiter(store, `127.0.1.${1 + (count % 8)}`));
+  const { registry, ops, peer } = store.addresses;
+  for (const [address, opening] of [
+    [registry, HTTP_1],
+    [ops, HTTP_1],
+    [peer, HTTP_2],
+  ] as const) {
+    for (let count = 0; count < FILES_MAX; count += 1) {
+      crowd.push(await loiter(address, opening, `127.0.1.${1 + (count % 8)}`));
+    }
+  }
   findings.push(...(await checkWorking(store, oracle, "beside-connections")));
 
   const chunk = noise(BLOB_INLINE_BYTES_MAX + 1, "abandoned");
@@ -93,9 +104,13 @@ async function checkWorking(store: StoreProcess, oracle: Oracle, when: string): 
 }
 
 /** Returns a connection that the node has answered or closed, and that this side keeps open. */
-async function loiter({ client: { host, port } }: StoreProcess, localAddress: string): Promise<Socket> {
-  const socket = connect({ host, port, localAddress, allowHalfOpen: true }).on("error", () => undefined);
-  socket.write("GET /v2/ HTTP/1.1\r\nHost: registry\r\n\r\n");
+async function loiter(address: string, opening: string, localAddress: string): Promise<Socket> {
+  const { hostname, port } = new URL(`tcp://${address}`);
+  const socket = connect({ host: hostname, port: Number(port), localAddress, allowHalfOpen: true }).on(
+    "error",
+    () => undefined,
+  );
+  socket.write(opening);
   await once(socket, "readable").catch(() => undefined);
   return socket;
 }

@@ -10,6 +10,8 @@ export type PlantedBug = SourceChange & {
   readonly also?: readonly SourceChange[];
   /** Part of the message that reveals the bug. */
   readonly fault: string;
+  /** Whether it shows only in a data directory of an earlier format. */
+  readonly isOfUpgrade?: true;
 };
 
 const FILE_STAGING = "nodes/platform/file-staging.ts";
@@ -99,6 +101,14 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     correct: "await file.sync().catch(",
     wrong: "await (change === undefined ? file.sync() : Promise.resolve()).catch(",
     fault: "format.json got its name before its bytes were synced",
+  },
+  {
+    name: "upgrade the format while the backup may go",
+    file: "nodes/platform/format.ts",
+    correct: "  await syncFolder(root);\n",
+    wrong: "",
+    fault: "the format changed before the name of the backup was synced",
+    isOfUpgrade: true,
   },
   {
     name: "acknowledge what is in the journal and not synced",

@@ -6,6 +6,7 @@
  *   - the journal mentions a blob only after this process has synced the blob's name and that of its folder
  *   - the store is written only after its own name is synced
  *   - the store is written, and a client told of success, only after the journal is synced
+ *   - the format changes only after the name of the backup is synced
  *   - a file of the journal is deleted only after the names of those that replace it are synced
  *
  * Only one client may be active, with one request at a time: with several, an unsynced name may belong to another
@@ -22,6 +23,7 @@ const PATH = /"(?<path>[^"]*)"/g;
 const FLUSH = /, 22$/;
 /** The key of a durable blob, as it stands in the journal. */
 const MENTION = /bsha(?<bits>\d+):(?<hex>[0-9a-f]+)/g;
+const BACKUP = /\.backup$/;
 const SUCCESS = /"HTTP\/1\.1 2\d\d/;
 
 /** Returns what is wrong in `recording`, made by `recordingTo`, of a node with its data in `data`. */
@@ -114,6 +116,8 @@ class SyncOrder {
 
   #renamed([from = "", to = ""]: readonly string[], at: number): void {
     if (!to.startsWith(this.#data)) return;
+    const isUnbacked = to === `${this.#data}/format.json` && [...this.#names.keys()].some((name) => BACKUP.test(name));
+    if (isUnbacked) this.#find("the format changed before the name of the backup was synced");
     this.#names.delete(from);
     if (forget(this.#bytes, from)) this.#find(`${to} got its name before its bytes were synced`);
     if (forget(this.#names, from)) this.#find(`${to} got its name before the names in it were synced`);

@@ -4,7 +4,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { LoopTurn } from "../../../nodes/http/loop-turn.ts";
 import {
-  OPS_CONNECTIONS_PER_CLIENT_MAX,
+  OPS_CONNECTIONS_MAX,
   PIPELINED_IN_ALL_MAX,
   PIPELINED_REQUESTS_MAX,
   TURN_CRUMBS_MAX,
@@ -158,7 +158,7 @@ test.for([
 test("the ops listener limits the connections of a client too", async () => {
   await using node = await listen();
   using crowd = new DisposableStack();
-  for (let count = 0; count < OPS_CONNECTIONS_PER_CLIENT_MAX; count += 1) {
+  for (let count = 0; count < OPS_CONNECTIONS_MAX / 4; count += 1) {
     crowd.use(await RawConnection.open(node.opsPort));
   }
 

@@ -1,3 +1,5 @@
+import { once } from "node:events";
+import { createServer } from "node:http";
 import { describe, expect, test } from "vitest";
 import type { PeerLink, PublisherFrame } from "../../../nodes/ports/peers.ts";
 import { OCI_IMAGE_INDEX } from "../../../shared/media-types.ts";
@@ -85,6 +87,18 @@ describe("a read that requires a version which this node does not get in time", 
       [503, "1"],
     ]);
     expect(us.telemetry.read("meridian_reads_forwarded_total", { result: "unavailable" })).toBe(1);
+  });
+
+  test("is not answered with what a third server says (Harbor CVE-2020-13788, CVE-2026-111590; Dragonfly CVE-2025-59345, -59353)", async () => {
+    await using eu = await listen();
+    await using internal = createServer((_, response) => response.end("a secret")).listen(0, "127.0.0.1");
+    await once(internal, "listening");
+    const address = internal.address();
+    await using us = await behind(eu, `http://127.0.0.1:${typeof address === "object" ? address?.port : 0}`);
+
+    const answer = await read(us, "manifests/v1", { "meridian-min-version": await pushed(eu) });
+
+    expect([answer.status, await answer.text()]).toEqual([503, expect.not.stringContaining("a secret")]);
   });
 
   test("is not forwarded to a server whose certificate is not trusted (zot TLS-1)", async () => {

@@ -60,7 +60,7 @@ describe("a body", () => {
 
   test("that is borrowed frees each chunk when the next is asked for, unless its memory is shared", async () => {
     const { request, body, ends } = clientIn(new World());
-    const [own, shared] = [Buffer.alloc(100), Buffer.alloc(100)];
+    const [own, shared] = [Buffer.alloc(5_000), Buffer.alloc(5_000)];
     const chunks = body.borrowedChunks();
 
     request.push(own);
@@ -71,7 +71,21 @@ describe("a body", () => {
     ends();
     await chunks.next();
 
-    expect([whileBorrowed, own.length, shared.length]).toEqual([100, 0, 100]);
+    expect([whileBorrowed, own.length, shared.length]).toEqual([5_000, 0, 5_000]);
+  });
+
+  test("that trickles is lent a kibibyte at a time, and what is left at its end", async () => {
+    const world = new World();
+    const { body, sends, ends } = clientIn(world);
+    const lengths = Array.fromAsync(body.borrowedChunks(), ({ length }) => length);
+
+    for (let count = 0; count < 5; count += 1) {
+      sends(BODY_PROGRESS_BYTES_MIN / 2);
+      await world.runFor(1_000);
+    }
+    ends();
+
+    expect(await lengths).toEqual([1_024, 1_024, 512]);
   });
 
   test("that stops arriving times out", async () => {

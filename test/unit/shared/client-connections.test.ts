@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { Socket } from "node:net";
 import { describe, expect, test } from "vitest";
-import { ClientConnections, clientOf } from "../../../nodes/http/client-connections.ts";
+import { ClientConnections, clientOf } from "../../../shared/client-connections.ts";
 
 /** Returns a socket that only pretends to be connected to a client at `address`. */
 function connectionOf(address: string): Socket {

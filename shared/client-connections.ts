@@ -1,6 +1,9 @@
-import type { Socket } from "node:net";
+type Socket = {
+  readonly remoteAddress?: string | undefined;
+  readonly once: (event: "close", listener: () => void) => unknown;
+};
 
-/** How many connections the registry's listener holds open, in all and from one client. */
+/** How many connections a listener holds open, in all and from one client. */
 export type ConnectionLimits = { readonly connections: number; readonly connectionsPerClient: number };
 
 /** A connection that is refused is told why, and stays open for a while. One that is dropped is closed at once. */
