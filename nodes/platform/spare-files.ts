@@ -22,7 +22,14 @@ import type { Remains } from "../ports/row-store.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { Timers } from "../ports/timers.ts";
 import { bytesOf, type Key, registerRow } from "../storage/keys.ts";
-import { decodeSparedUpto, encodeSparedUpto, remainsOf, type Spare, Spares } from "../storage/spares.ts";
+import {
+  decodeSparedUpto,
+  encodeSparedUpto,
+  remainsOf,
+  type Spare,
+  type SparedUpto,
+  Spares,
+} from "../storage/spares.ts";
 import { changingDisk } from "./disk-failure.ts";
 import { stampAt } from "./file-stamp.ts";
 import { makeFolder, readIfThere, syncFolder, writeWhole } from "./folders.ts";
@@ -72,9 +79,9 @@ export class SpareFiles {
   /** Writes the spares of what is `new` in the store, or of `all` that lacks a sound one. Durable when it resolves. */
   async catchUp(signal: AbortSignal, which: "new" | "all" = "new"): Promise<void> {
     const { node } = this.#deps;
-    const done = which === "all" ? undefined : await this.#read(UPTO);
-    const upto = new Map(done === undefined ? [] : decodeSparedUpto(done));
-    for (const [origin, head] of await this.#spares.heads()) {
+    const heads = await this.#spares.heads();
+    const upto = new Map(await this.#done(which, heads));
+    for (const [origin, head] of heads) {
       for (let after = upto.get(origin) ?? 0; after < head; ) {
         const page = await this.#spares.writtenBy(origin, after, head);
         for (const key of page.registers) {
@@ -84,6 +91,14 @@ export class SpareFiles {
         await this.#write(UPTO, encodeSparedUpto(upto.set(origin, after)), signal);
       }
     }
+  }
+
+  /** Returns what need not be looked at. While there is no spare, that is all that other nodes have written. */
+  async #done(which: "new" | "all", heads: SparedUpto): Promise<SparedUpto> {
+    const { folder, node } = this.#deps;
+    if ((await stampAt(folder)) === undefined) return new Map([...heads, [node.self.origin, 0]]);
+    const done = which === "all" ? undefined : await this.#read(UPTO);
+    return done === undefined ? new Map() : decodeSparedUpto(done);
   }
 
   /** Writes the small blobs first, so that no spare names what has none. */

@@ -1,5 +1,6 @@
 /** Nodes that lose their store and every copy of their journal, and have only the spares left. */
 import { execFileSync } from "node:child_process";
+import { existsSync } from "node:fs";
 import { readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
@@ -159,6 +160,7 @@ describe("spares", () => {
   test("are written once, and not for what was pushed to other nodes", async () => {
     const us = await openMetadata(new SimKv(), "us");
     await push(us, imageNamed("elsewhere"), [parseTag("other")]);
+    await spareFiles().catchUp(NEVER);
     await sync(us, eu);
     await spareFiles().catchUp(NEVER);
     let pauses = 0;
@@ -167,6 +169,16 @@ describe("spares", () => {
 
     // The manifest, its tag, its configuration, and how far they are written.
     expect([(await readdir(data.spares)).length, pauses]).toEqual([4, 0]);
+  });
+
+  test("cost nothing on a node that takes no pushes", async () => {
+    const kv = new SimKv();
+    const us = await openMetadata(kv, "us");
+    await sync(eu, us);
+
+    await spareFiles({ kv, node: { self: us.self, writes: us } }).catchUp(NEVER);
+
+    expect(existsSync(data.spares)).toBe(false);
   });
 
   test("that have rotted are reported and written anew when all are checked", async () => {
