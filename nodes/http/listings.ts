@@ -2,6 +2,7 @@ import { parseDigest } from "../../shared/digest.ts";
 import { PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX } from "../../shared/limits.ts";
 import { OCI_IMAGE_INDEX } from "../../shared/media-types.ts";
 import { parseRepositoryName } from "../../shared/reference.ts";
+import type { Referrer } from "../storage/lists.ts";
 import { type Call, type HandlerDeps, placeholder } from "./call.ts";
 import { linkToNext, parsePage } from "./page.ts";
 import { bytesReply, type Headers, jsonReply, type Reply } from "./reply.ts";
@@ -54,10 +55,18 @@ export async function getReferrers(call: Call, { operations }: HandlerDeps): Pro
     ...(artifactTypes.length > 0 ? { "OCI-Filters-Applied": "artifactType" } : {}),
     ...linkAfter(`/v2/${repo}/referrers/${subject}`, limit, continuesAfter, filters),
   };
-  // The descriptors are JSON already.
-  const manifests = entries.map(({ descriptor }) => descriptor).join(",");
-  const index = `{"schemaVersion":2,"mediaType":"${OCI_IMAGE_INDEX}","manifests":[${manifests}]}`;
-  return bytesReply(200, { ...headers, "Content-Type": OCI_IMAGE_INDEX }, Buffer.from(index));
+  return bytesReply(200, { ...headers, "Content-Type": OCI_IMAGE_INDEX }, indexOf(entries));
+}
+
+/** The descriptors are JSON already. */
+function indexOf(referrers: readonly Referrer[]): Uint8Array {
+  const comma = Buffer.from(",");
+  const parts: Uint8Array[] = [Buffer.from(`{"schemaVersion":2,"mediaType":"${OCI_IMAGE_INDEX}","manifests":[`)];
+  for (const { descriptor } of referrers) {
+    if (parts.length > 1) parts.push(comma);
+    parts.push(descriptor);
+  }
+  return Buffer.concat([...parts, Buffer.from("]}")]);
 }
 
 /** Lists the extensions of the API. Source: distribution-spec, extensions/_oci.md. */

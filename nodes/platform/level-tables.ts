@@ -12,6 +12,7 @@
  */
 import { access, type FileHandle, open, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { crc32c, masked } from "./crc32c.ts";
 import { unsnapped } from "./snappy.ts";
@@ -21,6 +22,8 @@ const FOOTER_BYTES = 48;
 const MAGIC = "57fb808b247547db";
 const TRAILER_BYTES = 5;
 const UNCOMPRESSED = 0;
+/** Blocks that are checked in one turn of the event loop: a whole table would hold up requests for 10 ms. */
+const TURN_BLOCKS = 128;
 const TABLE = /^\d+\.(?:ldb|sst)$/;
 /** Name of the list of damaged tables. LevelDB ignores it in its folder, and it is removed with the store. */
 const NOTE = "DAMAGED";
@@ -44,7 +47,7 @@ export async function damagedTables(
     if (bytes === "too long") break;
     if (bytes === "gone") continue;
     left -= bytes?.length ?? 0;
-    if (bytes === undefined || bytes.length < FOOTER_BYTES || !isTable(bytes)) damaged.push(name);
+    if (bytes === undefined || bytes.length < FOOTER_BYTES || !(await isTable(bytes))) damaged.push(name);
     await pause();
   }
   return damaged;
@@ -121,7 +124,7 @@ async function readTable(path: string, bytesMax: number): Promise<Buffer | "too 
 
 type Handle = { readonly offset: number; readonly size: number };
 
-function isTable(bytes: Buffer): boolean {
+async function isTable(bytes: Buffer): Promise<boolean> {
   const footer = bytes.subarray(bytes.length - FOOTER_BYTES);
   if (footer.subarray(FOOTER_BYTES - 8).toString("hex") !== MAGIC) return false;
   const numbers = new Numbers(footer);
@@ -129,7 +132,11 @@ function isTable(bytes: Buffer): boolean {
   if (!numbers.rest.subarray(0, -8).every((byte) => byte === 0)) return false;
   if (!tops.every((top) => isSound(bytes, top))) return false;
   const blocks = [...tops.flatMap((top) => handlesIn(contentOf(bytes, top))), ...tops];
-  return isGapless(blocks, bytes.length - FOOTER_BYTES) && blocks.every((block) => isSound(bytes, block));
+  for (const [index, block] of blocks.entries()) {
+    if (!isSound(bytes, block)) return false;
+    if (index % TURN_BLOCKS === TURN_BLOCKS - 1) await nextTurn();
+  }
+  return isGapless(blocks, bytes.length - FOOTER_BYTES);
 }
 
 /** Reports whether the blocks follow one another up to `end`, so that a checksum covers every byte of the table. */

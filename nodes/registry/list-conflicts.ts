@@ -1,4 +1,5 @@
-import type { Conflict, MetadataReader, Page } from "../storage/metadata-reader.ts";
+import type { Page } from "../storage/lists.ts";
+import type { Conflict, MetadataReader } from "../storage/metadata-reader.ts";
 import { type ListPage, pageOf } from "./list-page.ts";
 
 /** Lists tags whose last moves did not see each other, with the versions that lost. The next push settles it. */

@@ -1,4 +1,4 @@
-import type { Page } from "../storage/metadata-reader.ts";
+import type { Page } from "../storage/lists.ts";
 
 export type ListPage<Entry> = {
   readonly entries: readonly Entry[];

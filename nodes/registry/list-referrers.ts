@@ -1,7 +1,7 @@
 import type { Digest } from "../../shared/digest.ts";
 import { REFERRERS_PAGE_BYTES_MAX, REFERRERS_SKIPPED_BYTES_MAX } from "../../shared/limits.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
-import type { MetadataReader, Referrer } from "../storage/metadata-reader.ts";
+import type { Lists, Referrer } from "../storage/lists.ts";
 
 export type ListReferrersRequest = {
   readonly repo: RepositoryName;
@@ -28,10 +28,10 @@ const ENVELOPE_BYTES = 4_096;
  * Source: distribution-spec, "Listing Referrers".
  */
 export class ListReferrers {
-  readonly #reader: Pick<MetadataReader, "referrers">;
+  readonly #lists: Pick<Lists, "referrers">;
 
-  constructor({ reader }: { readonly reader: Pick<MetadataReader, "referrers"> }) {
-    this.#reader = reader;
+  constructor({ lists }: { readonly lists: Pick<Lists, "referrers"> }) {
+    this.#lists = lists;
   }
 
   /** Neither the repository nor the subject need exist: then the list is empty. */
@@ -40,16 +40,18 @@ export class ListReferrers {
     if (limit === 0) return { entries, continuesAfter: undefined };
     let bytes = ENVELOPE_BYTES;
     let skippedBytes = 0;
-    for await (const referrer of this.#reader.referrers(repo, subject, after)) {
-      if (artifactTypes.length > 0 && !artifactTypes.includes(referrer.artifactType)) {
-        skippedBytes += referrer.descriptor.length;
-        if (skippedBytes > REFERRERS_SKIPPED_BYTES_MAX) return { entries, continuesAfter: referrer.digest };
-        continue;
+    for await (const group of this.#lists.referrers(repo, subject, after)) {
+      for (const referrer of group) {
+        if (artifactTypes.length > 0 && !artifactTypes.includes(referrer.artifactType)) {
+          skippedBytes += referrer.descriptor.length;
+          if (skippedBytes > REFERRERS_SKIPPED_BYTES_MAX) return { entries, continuesAfter: referrer.digest };
+          continue;
+        }
+        bytes += referrer.descriptor.length + 1;
+        const isFull = entries.length === limit || (entries.length > 0 && bytes > REFERRERS_PAGE_BYTES_MAX);
+        if (isFull) return { entries, continuesAfter: entries.at(-1)?.digest };
+        entries.push(referrer);
       }
-      bytes += Buffer.byteLength(referrer.descriptor) + 1;
-      const isFull = entries.length === limit || (entries.length > 0 && bytes > REFERRERS_PAGE_BYTES_MAX);
-      if (isFull) return { entries, continuesAfter: entries.at(-1)?.digest };
-      entries.push(referrer);
     }
     return { entries, continuesAfter: undefined };
   }

@@ -1,16 +1,16 @@
 import type { RepositoryName } from "../../shared/reference.ts";
-import type { MetadataReader, Page } from "../storage/metadata-reader.ts";
+import type { Lists, Page } from "../storage/lists.ts";
 import { type ListPage, pageOf } from "./list-page.ts";
 
 /** Repositories that hold a manifest, in byte order. */
 export class ListRepositories {
-  readonly #reader: MetadataReader;
+  readonly #lists: Lists;
 
-  constructor({ reader }: { readonly reader: MetadataReader }) {
-    this.#reader = reader;
+  constructor({ lists }: { readonly lists: Lists }) {
+    this.#lists = lists;
   }
 
   async run(page: Page): Promise<ListPage<RepositoryName>> {
-    return await pageOf(page, async (more) => await this.#reader.repositories(more));
+    return await pageOf(page, async (more) => await this.#lists.repositories(more));
   }
 }

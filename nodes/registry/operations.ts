@@ -103,7 +103,7 @@ export type OperationsDeps = {
 export function createOperations(deps: OperationsDeps): Operations {
   const { metadata, blobs, uploads, fetchBlob, probeMiss, directory, clusterView, verifyState } = deps;
   const { roster, clock, timers, telemetry, refuseDeletes } = deps;
-  const { reader } = metadata;
+  const { reader, lists } = metadata;
   const self: NodeIdentity = metadata.self;
   const rows = metadata.rowSource();
   const held = new HeldBlobs({ rows, lost: blobs.lost });
@@ -122,10 +122,10 @@ export function createOperations(deps: OperationsDeps): Operations {
     uploads,
     locateUpload: new LocateUpload({ self: self.node, directory }),
 
-    listTags: new ListTags({ reader }),
-    listTagStates: new ListTagStates({ reader }),
-    listReferrers: new ListReferrers({ reader }),
-    listRepositories: new ListRepositories({ reader }),
+    listTags: new ListTags({ reader, lists }),
+    listTagStates: new ListTagStates({ reader, lists }),
+    listReferrers: new ListReferrers({ lists }),
+    listRepositories: new ListRepositories({ lists }),
     listHistory: new ListHistory({ reader }),
     listConflicts: new ListConflicts({ reader }),
 

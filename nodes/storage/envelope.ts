@@ -31,20 +31,21 @@ export function seal(key: Uint8Array, value: Uint8Array): Uint8Array {
 
 /** @throws {DamagedRowError} when `sealed` was not sealed under `key`, or has changed since. */
 export function unseal(key: Uint8Array, sealed: Uint8Array): Uint8Array {
-  const fault = faultIn(key, sealed);
+  const value = sealed.subarray(HEADER_BYTES);
+  const fault = faultIn(key, sealed, value);
   if (fault !== undefined) throw new DamagedRowError(key, fault);
-  return sealed.subarray(HEADER_BYTES);
+  return value;
 }
 
 /** Reports whether `unseal` would accept the value. */
 export function isSealed(key: Uint8Array, sealed: Uint8Array): boolean {
-  return faultIn(key, sealed) === undefined;
+  return faultIn(key, sealed, sealed.subarray(HEADER_BYTES)) === undefined;
 }
 
-function faultIn(key: Uint8Array, sealed: Uint8Array): string | undefined {
+function faultIn(key: Uint8Array, sealed: Uint8Array, value: Uint8Array): string | undefined {
   if (sealed.length < HEADER_BYTES) return "it is cut short";
   if (sealed[0] !== VERSION) return "its envelope has an unknown version";
-  return sumIn(sealed) === checksum(key, sealed.subarray(HEADER_BYTES)) ? undefined : "its checksum differs";
+  return sumIn(sealed) === checksum(key, value) ? undefined : "its checksum differs";
 }
 
 /** Reads byte by byte, because another view of every row that is read would cost as much as its checksum. */

@@ -22,6 +22,7 @@ import {
 import type { Dot } from "../../shared/version-vector.ts";
 import { DamagedRowError } from "./envelope.ts";
 import * as keys from "./keys.ts";
+import type { Page } from "./lists.ts";
 import {
   type BlobRow,
   type ContentRow,
@@ -29,7 +30,6 @@ import {
   decodeContent,
   decodeMove,
   decodeNumber,
-  decodeReferrer,
   decodeRepository,
   decodeScrub,
   decodeTagRow,
@@ -38,11 +38,9 @@ import {
   EMPTY_TAG,
   type MoveRow,
   NO_SCRUB,
-  type ReferrerRow,
   type RepositoryRow,
   registerIn,
   type ScrubRow,
-  showsTag,
   type TagRow,
   type UploadRow,
 } from "./rows.ts";
@@ -53,11 +51,6 @@ export type { UploadRow } from "./rows.ts";
 export type TagState = { readonly digest: Digest; readonly version: Version };
 export type ManifestRecord = { readonly digest: Digest; readonly mediaType: string; readonly bytes: Uint8Array };
 export type ManifestLink = { readonly mediaType: string; readonly size: number; readonly version: Version };
-
-export type Referrer = ReferrerRow & { readonly digest: Digest };
-
-/** `after` is exclusive and need not exist. */
-export type Page = { readonly after?: string | undefined; readonly limit: number };
 
 export type Move = {
   readonly at: Hlc;
@@ -273,39 +266,8 @@ export class MetadataReader {
     return tags;
   }
 
-  /** Visible tags in byte order. */
-  async tags(repo: RepositoryName, { after, limit }: Page): Promise<readonly Tag[]> {
-    const tags: Tag[] = [];
-    if (limit <= 0) return tags;
-    for await (const { key, value } of this.view.rows(keys.tagsOf(repo, after))) {
-      if (!showsTag(value)) continue;
-      tags.push(keys.tagPart(key, 1));
-      if (tags.length >= limit) break;
-    }
-    return tags;
-  }
-
-  /** Repositories with at least one manifest, in byte order. */
-  async repositories({ after, limit }: Page): Promise<readonly RepositoryName[]> {
-    const names: RepositoryName[] = [];
-    if (limit <= 0) return names;
-    for await (const { key } of this.view.rows(keys.repositories(after), { limit })) {
-      names.push(keys.repositoryPart(key, 0));
-    }
-    return names;
-  }
-
   async repositoryExists(repo: RepositoryName): Promise<boolean> {
     return (await this.view.get(keys.repositoryRow(repo))) !== undefined;
-  }
-
-  /** The manifests of `repo` that name `subject`, after `after`, in byte order of their digests. */
-  async *referrers(repo: RepositoryName, subject: string, after: string | undefined): AsyncIterable<Referrer> {
-    for await (const { key, value } of this.view.rows(keys.referrersOf(repo, subject, after))) {
-      const digest = keys.digestPart(key, 2);
-      const { artifactType, descriptor } = decodeReferrer(value);
-      yield { digest, artifactType, descriptor };
-    }
   }
 
   /** The last moves of a tag, newest first. */

@@ -48,6 +48,7 @@ import { closeScans } from "./close-scans.ts";
 import { ClosedTimestamp, ceilingAt } from "./closed-timestamp.ts";
 import { diskFull } from "./disk-full.ts";
 import * as keys from "./keys.ts";
+import { Lists } from "./lists.ts";
 import { type Arrived, MergeArrived } from "./merge-arrived.ts";
 import { MergeChange, rowsReadFor } from "./merge-change.ts";
 import { MetadataReader } from "./metadata-reader.ts";
@@ -134,6 +135,7 @@ export class Metadata {
   readonly isNewborn: boolean;
   /** Reads what is durable. */
   readonly reader: MetadataReader;
+  readonly lists: Lists;
   /** Changes that are durable and count as held, but were not applied. */
   readonly unapplied: UnappliedChanges;
 
@@ -196,6 +198,7 @@ export class Metadata {
     this.isNewborn = self.boot === 1;
     this.holds = new WriteHolds(deps.telemetry);
     this.reader = new MetadataReader(this.#stored);
+    this.lists = new Lists(new StoredView(deps.kv));
     this.#tellCounts();
     deps.kv.onFailed((cause) => this.fence(asError(cause)));
   }

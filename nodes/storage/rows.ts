@@ -111,23 +111,23 @@ export function isCompleteContent(firstByte: number | undefined): boolean {
 export type ReferrerRow = {
   /** Empty when the manifest names none. */
   readonly artifactType: string;
-  /** As JSON. */
-  readonly descriptor: string;
+  /** As JSON, in UTF-8. */
+  readonly descriptor: Uint8Array;
 };
 
 export function encodeReferrer({ artifactType, descriptor }: ReferrerRow): Uint8Array {
-  return new ByteWriter().writeString(artifactType).writeString(descriptor).finish();
+  return new ByteWriter().writeString(artifactType).writeBytes(descriptor).finish();
 }
 
 export function decodeReferrer(bytes: Uint8Array): ReferrerRow {
   const reader = new ByteReader(bytes);
-  return { artifactType: reader.readString(), descriptor: reader.readString() };
+  return { artifactType: reader.readString(), descriptor: reader.readBytes() };
 }
 
 /** Describes a manifest for the referrers list of its subject. */
 export function referrerRowOf(manifest: Manifest, digest: Digest, size: number): ReferrerRow {
   const descriptor = referrerDescriptorOf(manifest, digest, size);
-  return { artifactType: descriptor.artifactType ?? "", descriptor: JSON.stringify(descriptor) };
+  return { artifactType: descriptor.artifactType ?? "", descriptor: Buffer.from(JSON.stringify(descriptor)) };
 }
 
 /** What is held of one origin. */

@@ -9,6 +9,7 @@
  * decision needs another, its writes are undone, the row is read, and the decision is made again: see `Overlay.decide`.
  */
 import { invariant } from "../../shared/invariant.ts";
+import { mapped } from "../../shared/mapped.ts";
 import type { Kv, KvEntries, KvWrite } from "../ports/kv.ts";
 import type { Replacement } from "./audit-lanes.ts";
 import { seal, unseal } from "./envelope.ts";
@@ -86,8 +87,22 @@ export class StoredView implements Store {
 
   /** Reads the rows as they were when the call was made. */
   rows(span: KeySpan, options: RowsOptions = {}): AsyncIterable<Row> {
-    const range = { from: bytesOf(span.from), to: bytesOf(span.to), hasTextKeys: hasTextKeys(span) };
-    return unsealed(this.#kv.entries({ ...range, ...options }));
+    return unsealed(this.#entries(span, options));
+  }
+
+  /** Like `rows`, as many at a time as the store reads at once. A damaged row fails its whole group. */
+  groups(span: KeySpan, options: RowsOptions = {}): AsyncIterable<readonly Row[]> {
+    const entries = this.#entries(span, options);
+    return mapped(entries, (group) => group.map(({ key, value }) => ({ key, value: unseal(key, value) })));
+  }
+
+  #entries(span: KeySpan, options: RowsOptions): KvEntries {
+    return this.#kv.entries({
+      from: bytesOf(span.from),
+      to: bytesOf(span.to),
+      hasTextKeys: hasTextKeys(span),
+      ...options,
+    });
   }
 }
 

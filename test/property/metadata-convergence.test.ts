@@ -143,7 +143,7 @@ async function perform(
 
 /** Returns everything that a client could see of a store. */
 async function shown(metadata: Metadata): Promise<unknown> {
-  const { reader } = metadata;
+  const { reader, lists } = metadata;
   const all = { limit: 100 };
   const state = { stateHash: metadata.stateHash(), held: metadata.held().entries() };
   // When a manifest's bytes died with their only holder, each node goes on showing what it showed before.
@@ -151,9 +151,9 @@ async function shown(metadata: Metadata): Promise<unknown> {
   return {
     ...state,
     counts: metadata.counts(),
-    repositories: await reader.repositories(all),
+    repositories: await lists.repositories(all),
     tags: await Promise.all(TAGS.map(async (name) => await reader.tag(REPO, name))),
-    list: await reader.tags(REPO, all),
+    list: await lists.tags(REPO, all),
     manifests: await Promise.all(MANIFESTS.map(async ({ digest }) => (await reader.manifest(REPO, digest))?.digest)),
     tagsAt: await Promise.all(MANIFESTS.map(async ({ digest }) => await reader.tagsAt(REPO, digest))),
     conflicts: await reader.conflicts(all),
@@ -184,7 +184,7 @@ test("a store's counters and indexes are consistent with what it shows", async (
       const [node] = await run(steps, 3, [0, 1, 2]);
       if (node === undefined) throw new Error("there are nodes");
 
-      const tags = await node.reader.tags(REPO, { limit: 100 });
+      const tags = await node.lists.tags(REPO, { limit: 100 });
       expect(node.counts().tags).toBe(tags.length);
       for (const name of tags) {
         const digest = (await node.reader.tag(REPO, name))?.digest;

@@ -6,8 +6,9 @@ import type { Kv, KvEntries, KvRange, KvWrite } from "../../nodes/ports/kv.ts";
 import type { PullFrame } from "../../nodes/ports/peers.ts";
 import { DamagedRowError } from "../../nodes/storage/envelope.ts";
 import * as keys from "../../nodes/storage/keys.ts";
+import type { Referrer } from "../../nodes/storage/lists.ts";
 import type { Metadata } from "../../nodes/storage/metadata.ts";
-import { MetadataReader, type Referrer } from "../../nodes/storage/metadata-reader.ts";
+import { MetadataReader } from "../../nodes/storage/metadata-reader.ts";
 import { decodeMove, encodeMove } from "../../nodes/storage/rows.ts";
 import { StoredView } from "../../nodes/storage/view.ts";
 import { digestOf } from "../../shared/digest.ts";
@@ -101,7 +102,7 @@ describe("a push", () => {
       mediaType: image.mediaType,
       bytes: image.bytes,
     });
-    expect(await eu.reader.repositories(ALL)).toEqual([REPO]);
+    expect(await eu.lists.repositories(ALL)).toEqual([REPO]);
     expect(eu.counts()).toEqual({ repositories: 1, tags: 1 });
   });
 
@@ -116,7 +117,7 @@ describe("a push", () => {
     expect(after.self.nonce).not.toBe(before.self.nonce);
     expect(after.held()).toEqual(before.held());
     expect(after.stateHash()).toBe(before.stateHash());
-    expect(await after.reader.tags(REPO, ALL)).toEqual([LATEST]);
+    expect(await after.lists.tags(REPO, ALL)).toEqual([LATEST]);
   });
 
   test("of a new manifest scans no range of rows, however many tags its repository has", async () => {
@@ -168,7 +169,7 @@ describe("a push", () => {
 
     await expect(refused).rejects.toThrow("changed its mind");
     await accepted;
-    expect(await eu.reader.tags(REPO, ALL)).toEqual([LATEST]);
+    expect(await eu.lists.tags(REPO, ALL)).toEqual([LATEST]);
     expect(eu.held().upto(eu.self.origin)).toBe(2);
   });
 
@@ -188,8 +189,8 @@ describe("a push", () => {
     const names = ["B", "a", "A", "b", "1", "_", "a-b", "a.b", "ab"].map(parseTag);
     await push(eu, imageNamed("one"), names);
 
-    expect(await eu.reader.tags(REPO, ALL)).toEqual(names.toSorted());
-    expect(await eu.reader.tags(REPO, { after: "AA", limit: 2 })).toEqual(["B", "_"]);
+    expect(await eu.lists.tags(REPO, ALL)).toEqual(names.toSorted());
+    expect(await eu.lists.tags(REPO, { after: "AA", limit: 2 })).toEqual(["B", "_"]);
   });
 });
 
@@ -218,7 +219,7 @@ describe("a delete", () => {
     await push(eu, image);
     expect(await eu.reader.linksBlob(REPO, layer.digest)).toBe(true);
     const referrers = async (): Promise<readonly Referrer[]> =>
-      await Array.fromAsync(eu.reader.referrers(REPO, subject.digest, undefined));
+      (await Array.fromAsync(eu.lists.referrers(REPO, subject.digest))).flat();
     expect((await referrers()).map(({ digest }) => digest)).toEqual([image.digest]);
 
     await eu.record("tester", async (turn) => {
@@ -634,7 +635,7 @@ describe("data that arrives out of order", () => {
 
     expect(us.held().equals(eu.held())).toBe(true);
     expect(us.stateHash()).toBe(eu.stateHash());
-    expect(await us.reader.tags(REPO, ALL)).toEqual(tags);
+    expect(await us.lists.tags(REPO, ALL)).toEqual(tags);
   });
 });
 
@@ -797,7 +798,7 @@ describe("a store that fails", () => {
 
     expect((await underWay).map(({ status }) => status)).toEqual(["rejected", "rejected"]);
     expect(eu.held()).toEqual(new VersionVector());
-    expect(await eu.reader.tags(REPO, ALL)).toEqual([]);
+    expect(await eu.lists.tags(REPO, ALL)).toEqual([]);
   });
 
   test("does not keep others from catching up with what is there", async () => {

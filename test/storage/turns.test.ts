@@ -153,7 +153,7 @@ describe("a turn that starts while the batch before it is being written", () => 
     const pushing = push(metadata, imageNamed("later"), []);
     (await kv.next())();
     await pushing;
-    expect(await metadata.reader.tags(REPO, { limit: 10 })).toEqual([]);
+    expect(await metadata.lists.tags(REPO, { limit: 10 })).toEqual([]);
     expect(metadata.upto(metadata.self.origin)).toBe(1);
   });
 

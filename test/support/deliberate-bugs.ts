@@ -464,7 +464,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "believe a row whose checksum differs",
     file: "nodes/storage/envelope.ts",
-    correct: "return sumIn(sealed) === checksum(key, sealed.subarray(HEADER_BYTES)) ? undefined",
+    correct: "return sumIn(sealed) === checksum(key, value) ? undefined",
     wrong: "return sealed.length > 0 ? undefined",
     scenario: "story-36",
   },

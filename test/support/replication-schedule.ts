@@ -176,7 +176,7 @@ async function deleteManifest(metadata: Metadata, repo: RepositoryName, tag: Tag
 export async function visibleTags({ metadata }: LivingNode): Promise<readonly string[]> {
   const seen: string[] = [];
   for (const repo of REPOS) {
-    for (const tag of await metadata.reader.tags(repo, { limit: 100 })) {
+    for (const tag of await metadata.lists.tags(repo, { limit: 100 })) {
       const state = await metadata.reader.tag(repo, tag);
       seen.push(`${repo}:${tag}@${state?.digest ?? "nothing"}`);
     }

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { pageOf } from "../../../nodes/registry/list-page.ts";
 import { ListReferrers } from "../../../nodes/registry/list-referrers.ts";
-import type { Page, Referrer } from "../../../nodes/storage/metadata-reader.ts";
+import type { Page, Referrer } from "../../../nodes/storage/lists.ts";
 import { digestOf } from "../../../shared/digest.ts";
 import { REFERRERS_PAGE_BYTES_MAX } from "../../../shared/limits.ts";
 import { REPO } from "./regions.ts";
@@ -35,13 +35,13 @@ describe("referrers", () => {
       (_, index): Referrer => ({
         digest: digestOf(Buffer.from(`${index}`)),
         artifactType: index % 2 === 0 ? "even/type" : "odd/type",
-        descriptor: JSON.stringify({ size: index, annotations: { note: "x".repeat(bytes) } }),
+        descriptor: Buffer.from(JSON.stringify({ size: index, annotations: { note: "x".repeat(bytes) } })),
       }),
     ).toSorted((left, right) => (left.digest < right.digest ? -1 : 1));
     return new ListReferrers({
-      reader: {
+      lists: {
         async *referrers(_repo, _subject, after = "") {
-          yield* all.filter(({ digest }) => digest > after);
+          for (const referrer of all) if (referrer.digest > after) yield [referrer];
         },
       },
     });
@@ -66,7 +66,9 @@ describe("referrers", () => {
     const pages = await readAll(listOf(100, 100_000), undefined);
 
     expect(
-      pages.map((page) => page.map(({ descriptor }) => descriptor).join(",").length < REFERRERS_PAGE_BYTES_MAX),
+      pages.map(
+        (page) => page.reduce((sum, { descriptor }) => sum + descriptor.length + 1, 0) < REFERRERS_PAGE_BYTES_MAX,
+      ),
     ).toEqual(pages.map(() => true));
     expect(pages.length).toBe(3);
     expect(new Set(pages.flat().map(({ digest }) => digest)).size).toBe(100);
