@@ -1,4 +1,4 @@
-/** A new node is ready before it has met the others. Until it has, it can't serve the layers that they hold. */
+/** A new node is ready before it has met the others. A lab waits for that, so that a cut has something to cut. */
 import { setTimeout as sleep } from "node:timers/promises";
 
 const POLL_MS = 50;

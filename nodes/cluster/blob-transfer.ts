@@ -22,7 +22,7 @@ import type { MetadataReader } from "../storage/metadata-reader.ts";
 import { Alarm } from "./alarm.ts";
 import { AnticipatedRead } from "./anticipated-read.ts";
 import { Driver } from "./driver.ts";
-import { findHolders, type HolderFound } from "./find-holders.ts";
+import { findHolders, findHoldersAmongNew, type HolderFound } from "./find-holders.ts";
 import { GrowingBlob } from "./growing-blob.ts";
 import type { HolderSpeeds } from "./holder-speeds.ts";
 import { isReachable, type PeerDirectory, type ReachablePeer } from "./peer-directory.ts";
@@ -33,7 +33,7 @@ import { countWanBytes } from "./wan-bytes.ts";
 export type BlobTransferDeps = {
   readonly self: Pick<NodeIdentity, "node" | "region">;
   readonly blobs: Pick<Blobs, "open" | "stage" | "commit" | "refusalOf">;
-  readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers">;
+  readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
   readonly reader: Pick<MetadataReader, "blobAuthors">;
   readonly clock: Clock;
   readonly timers: Timers;
@@ -197,6 +197,7 @@ export class BlobTransfer implements PlacedTransfer {
     const peersLeft = await findHolders(question, timers, this.#ending.signal);
     // If the anticipated read was not used by now, its node has not answered, and others wait for its place.
     this.#forgo();
+    if (this.#members.size === 0) await findHoldersAmongNew(question, this.#deps, this.#ending.signal);
     this.#give({ kind: "searched", peersLeft });
   }
 

@@ -3,8 +3,9 @@ import { HOLDER_SEARCH_TIMEOUT_MS } from "../../shared/limits.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
 import type { BlobFound } from "../ports/peers.ts";
 import type { Timers } from "../ports/timers.ts";
+import { Bell } from "./bell.ts";
 import { within } from "./deadline.ts";
-import type { ReachablePeer } from "./peer-directory.ts";
+import type { PeerDirectory, ReachablePeer } from "./peer-directory.ts";
 
 export type HolderFound = { readonly member: ReachablePeer; readonly blob: BlobFound };
 
@@ -34,6 +35,41 @@ export async function findHolders(question: HolderQuestion, timers: Timers, sign
     if (answers.includes(true)) break;
   }
   return left.length;
+}
+
+/**
+ * Goes on after `findHolders` with the peers that are being greeted for the first time, each as soon as it has answered.
+ * A node is ready, and may have heard of an image, before it has met the one that holds its layers. Resolves when one
+ * holds the blob, nobody is left to wait for, or the time of a search is over. Never rejects.
+ */
+export async function findHoldersAmongNew(
+  question: HolderQuestion,
+  {
+    directory,
+    timers,
+  }: { readonly directory: Pick<PeerDirectory, "reachable" | "peers" | "onChanged">; readonly timers: Timers },
+  signal: AbortSignal,
+): Promise<void> {
+  const asked = new Set(question.peers.map(({ greeting }) => greeting.node));
+  const changed = new Bell();
+  const search = async (either: AbortSignal): Promise<void> => {
+    while (!either.aborted) {
+      const met = directory.reachable().filter(({ greeting }) => !asked.has(greeting.node));
+      for (const { greeting } of met) asked.add(greeting.node);
+      if (met.length > 0) {
+        if ((await askAll(met, question, timers, either)).includes(true)) return;
+        continue;
+      }
+      if (directory.peers().every(({ reachability }) => reachability !== "connecting")) return;
+      await changed.rung(either);
+    }
+  };
+  const stopListening = directory.onChanged(() => changed.ring());
+  try {
+    await within(timers, HOLDER_SEARCH_TIMEOUT_MS, search, signal);
+  } finally {
+    stopListening();
+  }
 }
 
 async function askAll(

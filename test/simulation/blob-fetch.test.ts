@@ -540,6 +540,28 @@ describe("a holder that sends wrong bytes", () => {
 });
 
 describe("a blob that this node lacks", () => {
+  test("comes from a holder that a new node has not met yet, without waiting for one that is farther", async () => {
+    const holders = [
+      { region: "eu", distanceMs: 50 },
+      { region: "us", distanceMs: 90 },
+      { region: "moon", distanceMs: 1_300 },
+    ];
+    const node = await PullingNode.start({ holders, isNew: true });
+    const digest = await node.know(bytesOf(1_000), ["us"], "us");
+    expect(node.directory.reachable()).toEqual([]);
+
+    expect((await node.pull(digest)).equals(bytesOf(1_000))).toBe(true);
+    expect(node.world.nowMs).toBeLessThan(1_000);
+  });
+
+  test("is refused by a new node as soon as it has met everybody, and none has it", async () => {
+    const node = await PullingNode.start({ isNew: true });
+    const digest = await node.know(bytesOf(1_000), []);
+
+    await expect(node.pull(digest)).rejects.toMatchObject({ code: "UNAVAILABLE" });
+    expect([node.directory.reachable().length, node.world.nowMs < 1_000]).toEqual([2, true]);
+  });
+
   test("is 404 when no node has it, after every reachable node was asked once", async () => {
     const holders = ["eu", "us", "sa", "af"].map((region, index) => ({ region, distanceMs: 20 + 50 * index }));
     const node = await PullingNode.start({ holders });

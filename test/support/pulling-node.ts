@@ -231,6 +231,8 @@ export type PullingNodeOptions = {
   readonly disk?: Omit<SimDiskOptions, "pause">;
   /** Milliseconds of the pauses around each operation of the disk. */
   readonly diskMs?: number;
+  /** Whether the node has only begun to greet its peers. */
+  readonly isNew?: boolean;
 };
 
 const EU_AND_US = [
@@ -287,7 +289,7 @@ export class PullingNode {
     const directory = directoryOf(metadata.self, holders, { clock, timers, random, telemetry });
     const fetch = new FetchBlob({ metadata, blobs, directory, clock, timers, telemetry });
     directory.start();
-    await world.runFor(GREETED_BY_MS);
+    if (options.isNew !== true) await world.runFor(GREETED_BY_MS);
     const { openBlobs } = counted;
     const parts = { world, holders, disk, metadata, blobs, fetch, directory, telemetry, timers, openBlobs };
     return new PullingNode(parts);
