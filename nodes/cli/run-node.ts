@@ -11,7 +11,7 @@ import { DiskFullError } from "../../shared/disk-errors.ts";
 import { messageOf } from "../../shared/errors.ts";
 import { formatHostPort, type HostPort } from "../../shared/host-port.ts";
 import { invariant } from "../../shared/invariant.ts";
-import { EVENT_LOOP_BLOCKED_MS_MAX } from "../../shared/limits.ts";
+import { EVENT_LOOP_BLOCKED_MS_MAX, PEER_CONNECTIONS_MAX } from "../../shared/limits.ts";
 import { VERSION } from "../../shared/version.ts";
 import { startHttp } from "../http/server.ts";
 import { createNode, type Node } from "../node.ts";
@@ -72,11 +72,14 @@ async function limitsOnThisMachine({ limits }: NodeConfig, { log }: Log): Promis
   const filesMax = await openFilesMax();
   const fitted = withinOpenFiles(limits, filesMax);
   const { connections, connectionsPerClient } = fitted;
-  if (connections < limits.connections) {
+  const { peer: peerConnections, ops: opsConnections } = otherConnections(filesMax);
+  if (connections < limits.connections || peerConnections < PEER_CONNECTIONS_MAX) {
     log("info", "the limit of open files (ulimit -n) bounds the connections", {
       filesMax,
       connections,
       connectionsPerClient,
+      peerConnections,
+      opsConnections,
     });
   }
   return fitted;

@@ -36,7 +36,7 @@ import { readJson, writeJson } from "./json-files.ts";
 import { levelStoreAt, StoreInUseError } from "./level-store.ts";
 import { noteStart, noteStarted } from "./level-tables.ts";
 import { ReserveFiles } from "./reserve-files.ts";
-import { sparesIn } from "./spare-files.ts";
+import { setAsideIfAhead, sparesIn } from "./spare-files.ts";
 import { codeOf } from "./system-error.ts";
 import { systemRandom } from "./system-random.ts";
 import type { WatchTablesDeps } from "./watch-tables.ts";
@@ -91,9 +91,10 @@ async function openMade(root: string, telemetry: Telemetry): Promise<DataDirecto
     // The start itself writes as well.
     if (reserve.freeBytes() < COMMIT_ROOM_BYTES) await reserve.release();
     await writeJson(root, HOLDER, { pid: process.pid, since: new Date().toISOString() });
-    await upgrade(root, format, kv, telemetry);
     const place = join(root, STORE);
     await changingDisk("a marker file", async () => await noteStart(place));
+    await upgrade(root, format, kv, telemetry);
+    await setAsideIfAhead(spares, kv, telemetry);
     const disk = await FileDisk.open(root, reserve);
     return {
       kv,

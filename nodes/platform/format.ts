@@ -3,8 +3,9 @@
  * one is upgraded at the start, in an order that a crash may cut anywhere:
  *
  *   1. the journal, from which all metadata can be rebuilt, is copied to `format-N.backup/`, whole or not at all
- *   2. the rows are changed (`storage/upgrades.ts`)
- *   3. `format.json` is replaced; until then every start begins again, and keeps the backup that it finds
+ *   2. `format.json` gets the new format and `upgradingFrom`, so that the earlier version refuses the directory
+ *   3. the rows are changed (`storage/upgrades.ts`); a start that finds `upgradingFrom` goes on here
+ *   4. `upgradingFrom` is removed
  */
 import { open, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -17,7 +18,6 @@ import { inGroups } from "../storage/journal.ts";
 import { UPGRADES } from "../storage/upgrades.ts";
 import { DataDirectoryError } from "./data-directory-error.ts";
 import { changingDisk } from "./disk-failure.ts";
-import { stampAt } from "./file-stamp.ts";
 import { makeFolder, syncFolder, writeWhole } from "./folders.ts";
 import { readJson, writeJson } from "./json-files.ts";
 
@@ -26,11 +26,14 @@ const JOURNAL = "journal";
 const FORMAT = UPGRADES.length + 1;
 const COMMIT_BYTES = 1024 * 1024;
 
+/** `isBackedUp`: an upgrade from this format has begun. */
+export type Format = { readonly number: number; readonly isBackedUp: boolean };
+
 /**
  * Returns the format of the directory; `undefined` if it does not say, as a new one.
  * @throws {DataDirectoryError} when this version can't read it.
  */
-export async function formatOf(root: string): Promise<number | undefined> {
+export async function formatOf(root: string): Promise<Format | undefined> {
   const found = await readJson(root, FILE);
   if (found === undefined) return undefined;
   if (found === "damaged") {
@@ -40,44 +43,52 @@ export async function formatOf(root: string): Promise<number | undefined> {
         "everything else in the directory is checked when the node starts",
     );
   }
-  const { format } = found;
-  if (typeof format === "number" && Number.isInteger(format) && format >= 1 && format <= FORMAT) return format;
+  const { format, upgradingFrom = format } = found;
+  if (isKnown(format) && isKnown(upgradingFrom)) return { number: upgradingFrom, isBackedUp: upgradingFrom !== format };
   throw new DataDirectoryError(
     `the data directory ${root} has the format ${typeof format === "number" ? format : "of something else"}, ` +
       `and this version reads ${FORMAT} and earlier ones; use the version of meridian that wrote it`,
   );
 }
 
+function isKnown(format: unknown): format is number {
+  return typeof format === "number" && Number.isInteger(format) && format >= 1 && format <= FORMAT;
+}
+
 /**
  * Brings the directory from the format `from` to the present one. If it does not say, every step is run, which finds
  * nothing to do in a new one. The caller holds the lock, and nobody else uses `kv` yet.
  */
-export async function upgrade(root: string, from: number | undefined, kv: Kv, telemetry: Telemetry): Promise<void> {
-  if (from === FORMAT) return;
-  const backup = from === undefined ? undefined : await changingDisk("a backup", async () => await backUp(root, from));
-  for (const step of UPGRADES.slice((from ?? 1) - 1)) {
+export async function upgrade(root: string, from: Format | undefined, kv: Kv, telemetry: Telemetry): Promise<void> {
+  if (from?.number === FORMAT) return;
+  const number = from?.number ?? 1;
+  const backup = join(root, `format-${number}.backup`);
+  if (from?.isBackedUp === false) {
+    await changingDisk("a backup", async () => await backUp(root, backup));
+    await writeJson(root, FILE, { format: FORMAT, upgradingFrom: number });
+  }
+  for (const step of UPGRADES.slice(number - 1)) {
     const writes = mapped(step(kv), (write) => [write]);
     for await (const group of inGroups(writes, COMMIT_BYTES)) await kv.commit(group);
   }
   await writeJson(root, FILE, { format: FORMAT });
-  if (backup !== undefined) telemetry.log("info", "the data directory was upgraded", { from, to: FORMAT, backup });
+  if (from === undefined) return;
+  telemetry.log("info", "the data directory was upgraded", { from: number, to: FORMAT, backup });
 }
 
-/** @returns the folder of the backup. */
-async function backUp(root: string, format: number): Promise<string> {
-  const backup = join(root, `format-${format}.backup`);
-  if ((await stampAt(backup)) !== undefined) return backup;
+/** Replaces what is left of the backup from which somebody has gone back. */
+async function backUp(root: string, backup: string): Promise<void> {
   const draft = `${backup}.new`;
   await rm(draft, { recursive: true, force: true });
   try {
     await copyDurably(root, draft);
+    await rm(backup, { recursive: true, force: true });
     await rename(draft, backup);
   } finally {
     // It may have filled the disk, on which the earlier version could still run.
     await rm(draft, { recursive: true, force: true });
   }
   await syncFolder(root);
-  return backup;
 }
 
 async function copyDurably(root: string, target: string): Promise<void> {

@@ -7,13 +7,19 @@
  * minute, by hours after a flood of pushes, and for as long as the disk is too full for uploads.
  */
 import { hash } from "node:crypto";
-import { opendir, readFile } from "node:fs/promises";
+import { opendir, readFile, rename } from "node:fs/promises";
 import { dirname, join } from "node:path";
 
 import { DiskFullError, DurabilityError } from "../../shared/disk-errors.ts";
-import type { Origin } from "../../shared/identity.ts";
+import type { NodeId, Origin } from "../../shared/identity.ts";
 import { InvariantError } from "../../shared/invariant.ts";
-import { METADATA_CHECK_MS, SPARE_PAUSE_MS, SPARES_PERIOD_MS, UPLOAD_FREE_BYTES_MIN } from "../../shared/limits.ts";
+import {
+  METADATA_CHECK_MS,
+  METADATA_CHECK_START_MS,
+  SPARE_PAUSE_MS,
+  SPARES_PERIOD_MS,
+  UPLOAD_FREE_BYTES_MIN,
+} from "../../shared/limits.ts";
 import type { RegisterKey } from "../../shared/register.ts";
 import type { Node } from "../node.ts";
 import type { Kv } from "../ports/kv.ts";
@@ -21,6 +27,7 @@ import type { Reserve } from "../ports/reserve.ts";
 import type { Remains } from "../ports/row-store.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { Timers } from "../ports/timers.ts";
+import { DamagedRowError } from "../storage/envelope.ts";
 import { bytesOf, type Key, registerRow } from "../storage/keys.ts";
 import {
   decodeSparedUpto,
@@ -38,12 +45,13 @@ import { codeOf } from "./system-error.ts";
 const UPTO = "upto";
 const SPARE_NAME = /^[0-9a-f]{64}$/;
 const ROUNDS_PER_CHECK = METADATA_CHECK_MS / SPARES_PERIOD_MS;
+const FIRST_CHECK = METADATA_CHECK_START_MS / SPARES_PERIOD_MS;
 
 export type SpareFilesDeps = {
   /** Is created with the first spare; its parent exists. */
   readonly folder: string;
   readonly kv: Kv;
-  readonly node: Pick<Node, "writes"> & { readonly self: { readonly origin: Origin } };
+  readonly node: Pick<Node, "writes"> & { readonly self: { readonly node: NodeId } };
   readonly reserve: Pick<Reserve, "freeBytes">;
   readonly timers: Pick<Timers, "sleep">;
   readonly telemetry: Telemetry;
@@ -64,7 +72,7 @@ export class SpareFiles {
     for (let round = 1; node.writes.fenceReason() === undefined; round += 1) {
       try {
         await timers.sleep(SPARES_PERIOD_MS, signal);
-        await this.catchUp(signal, round % ROUNDS_PER_CHECK === 0 ? "all" : "new");
+        await this.catchUp(signal, round % ROUNDS_PER_CHECK === FIRST_CHECK ? "all" : "new");
       } catch (cause) {
         if (cause instanceof InvariantError) throw cause;
         if (cause instanceof DurabilityError) node.writes.fence(cause);
@@ -78,14 +86,22 @@ export class SpareFiles {
 
   /** Writes the spares of what is `new` in the store, or of `all` that lacks a sound one. Durable when it resolves. */
   async catchUp(signal: AbortSignal, which: "new" | "all" = "new"): Promise<void> {
-    const { node } = this.#deps;
-    const heads = await this.#spares.heads();
-    const upto = new Map(await this.#done(which, heads));
-    for (const [origin, head] of heads) {
+    const { folder, node } = this.#deps;
+    const hasSpares = (await stampAt(folder)) !== undefined;
+    const upto = new Map(which === "all" ? [] : await uptoIn(folder));
+    const news: { readonly origin: Origin; readonly head: number; readonly isOwn: boolean }[] = [];
+    for (const [origin, head] of await this.#spares.heads()) {
+      if (head <= (upto.get(origin) ?? 0)) continue;
+      const isOwn = (await this.#spares.nodeOf(origin)) === node.self.node;
+      // Without spares there is nothing that other nodes can have replaced.
+      if (isOwn || hasSpares) news.push({ origin, head, isOwn });
+      else upto.set(origin, head);
+    }
+    for (const { origin, head, isOwn } of news) {
       for (let after = upto.get(origin) ?? 0; after < head; ) {
         const page = await this.#spares.writtenBy(origin, after, head);
         for (const key of page.registers) {
-          if (origin === node.self.origin || (await this.#has(registerRow(key)))) await this.#spare(key, signal);
+          if (isOwn || key.kind === "blob" || (await this.#has(registerRow(key)))) await this.#spare(key, signal);
         }
         after = page.upto;
         await this.#write(UPTO, encodeSparedUpto(upto.set(origin, after)), signal);
@@ -93,25 +109,22 @@ export class SpareFiles {
     }
   }
 
-  /** Returns what need not be looked at. While there is no spare, that is all that other nodes have written. */
-  async #done(which: "new" | "all", heads: SparedUpto): Promise<SparedUpto> {
-    const { folder, node } = this.#deps;
-    if ((await stampAt(folder)) === undefined) return new Map([...heads, [node.self.origin, 0]]);
-    const done = which === "all" ? undefined : await this.#read(UPTO);
-    return done === undefined ? new Map() : decodeSparedUpto(done);
-  }
-
-  /** Writes the small blobs first, so that no spare names what has none. */
+  /** Writes the small blobs first, so that no spare names what has none. A damaged row must not hold up all others. */
   async #spare(key: RegisterKey, signal: AbortSignal): Promise<void> {
-    const { blobs, ...spare } = await this.#spares.ofRegister(key);
-    for (const digest of blobs) await this.#keep(await this.#spares.ofBlob(digest), signal);
-    await this.#keep(spare, signal);
+    try {
+      const { blobs, ...spare } = await this.#spares.ofRegister(key);
+      for (const digest of blobs) await this.#keep(await this.#spares.ofBlob(digest), signal);
+      await this.#keep(spare, signal);
+    } catch (cause) {
+      if (!(cause instanceof DamagedRowError)) throw cause;
+      this.#deps.telemetry.log("error", "a damaged row gets no spare", { problem: cause.message });
+    }
   }
 
   async #keep(spare: Spare | undefined, signal: AbortSignal): Promise<void> {
     if (spare === undefined) return;
     const name = nameOf(spare.row);
-    const present = await this.#read(name);
+    const present = await readSpare(this.#deps.folder, name);
     if (present?.equals(spare.bytes) === true) return;
     if (present !== undefined && remainsOf(present) === undefined) tellDamaged(name, this.#deps.telemetry);
     await this.#write(name, spare.bytes, signal);
@@ -119,10 +132,6 @@ export class SpareFiles {
 
   async #has(row: Key): Promise<boolean> {
     return (await stampAt(join(this.#deps.folder, nameOf(row)))) !== undefined;
-  }
-
-  async #read(name: string): Promise<Buffer | undefined> {
-    return await changingDisk("a spare", async () => await readIfThere(join(this.#deps.folder, name)));
   }
 
   async #write(name: string, bytes: Uint8Array, signal: AbortSignal): Promise<void> {
@@ -136,6 +145,29 @@ export class SpareFiles {
       await writeWhole(folder, name, bytes);
     });
   }
+}
+
+/**
+ * Moves the spares aside if the store was restored from a backup without them. They tell of a history that was given up,
+ * and are written anew. Must be called before the node writes.
+ */
+export async function setAsideIfAhead(folder: string, kv: Kv, telemetry: Telemetry): Promise<void> {
+  // If the disk can't read it, the node will say so, and must start all the same.
+  const upto = await uptoIn(folder).catch(() => new Map<Origin, number>());
+  if (upto.size === 0 || !(await new Spares(kv).areAhead(upto))) return;
+  const aside = `${folder}.ahead-${Date.now()}`;
+  await changingDisk("the spares", async () => await rename(folder, aside));
+  await syncFolder(dirname(folder));
+  telemetry.log("warn", "the metadata is older than the spares, which were moved aside", { place: aside });
+}
+
+async function uptoIn(folder: string): Promise<SparedUpto> {
+  return decodeSparedUpto((await readSpare(folder, UPTO)) ?? Buffer.of());
+}
+
+async function readSpare(folder: string, name: string): Promise<Buffer | undefined> {
+  const path = join(folder, name);
+  return await changingDisk(path, async () => await readIfThere(path));
 }
 
 /** Yields the spares in `folder`, in no order. Those that are damaged or can't be read are logged, and left out. */

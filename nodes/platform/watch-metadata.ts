@@ -21,16 +21,20 @@ export async function watchMetadata({ kv, timers, telemetry }: WatchMetadataDeps
   for (let waitMs = METADATA_CHECK_START_MS; ; waitMs = METADATA_CHECK_MS) {
     try {
       await timers.sleep(waitMs, signal);
-      await kv.checkJournal(pause);
+      // First, because it mends rows from the journal, and a store that lacks some must not replace the journal.
       const wrong = await wrongCounters(new StoredView(kv), pause);
-      if (wrong.length === 0) continue;
-      telemetry.count("meridian_storage_errors_total", { operation: "count-rows" });
-      const hint = "stop the node and move meta/ aside: it is rebuilt from the journal";
-      telemetry.log("error", "the metadata store has other rows than it has counted", { wrong, hint });
+      if (wrong.length === 0) await kv.checkJournal(pause);
+      else tellWrong(wrong, telemetry);
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       if (signal.aborted) return;
       telemetry.log("warn", "could not check the metadata", { problem: String(cause) });
     }
   }
+}
+
+function tellWrong(wrong: readonly string[], telemetry: Telemetry): void {
+  telemetry.count("meridian_storage_errors_total", { operation: "count-rows" });
+  const hint = "if the node is started without meta/, it takes from the journal what that still has";
+  telemetry.log("error", "the metadata store has other rows than it has counted", { wrong, hint });
 }

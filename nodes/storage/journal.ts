@@ -142,12 +142,16 @@ export class Journal {
   }
 
   async #wholeBytesOf({ name }: JournalPart, pause: () => Promise<void>): Promise<number> {
-    if (!(await this.#files.list()).some((file) => file.name === name)) return 0;
     let whole = 0;
-    for await (const found of readRecords(this.#files.read(name), this.id)) {
-      if (found.kind !== "record" || !found.isLinked) break;
-      if (Math.floor(found.end / PAUSE_BYTES) > Math.floor(whole / PAUSE_BYTES)) await pause();
-      whole = found.end;
+    try {
+      for await (const found of readRecords(this.#files.read(name), this.id)) {
+        if (found.kind !== "record" || !found.isLinked) break;
+        if (Math.floor(found.end / PAUSE_BYTES) > Math.floor(whole / PAUSE_BYTES)) await pause();
+        whole = found.end;
+      }
+    } catch (cause) {
+      // Nothing is whole of a file that is gone.
+      if ((await this.#files.list()).some((file) => file.name === name)) throw cause;
     }
     return whole;
   }

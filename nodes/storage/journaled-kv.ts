@@ -386,7 +386,8 @@ export class JournaledKv implements Kv {
 
   /** Replaces the whole journal by a checkpoint. Commits wait meanwhile, so that no batch is left in a damaged file. */
   async #rewrite(): Promise<void> {
-    const { hasGaps } = this.#journal;
+    const { hasGaps, sizes } = this.#journal;
+    this.#room.expectBeside(sizes.checkpoint);
     await this.#turns.run(async () => {
       this.#expectWhole();
       await this.#journal.endSegment();
@@ -394,7 +395,8 @@ export class JournaledKv implements Kv {
       await this.#flush();
       await this.#store.write([this.#mark()]);
       await this.#store.flush();
-      await this.#journal.checkpoint(this.#journal.end(), putsOf(sound(this.#inRoom(this.#store.entries(ALL)))));
+      // With its damaged rows, as at a start.
+      await this.#journal.checkpoint(this.#journal.end(), putsOf(this.#inRoom(this.#store.entries(ALL))));
       await this.#journal.dropOthers();
     });
     this.#isJournalDamaged = false;

@@ -36,8 +36,20 @@ export async function recount(stored: View, rows: Overlay): Promise<void> {
   rows.put(keys.COUNTERS, encodeCounters(counted));
 }
 
-/** Returns the counters that differ from what is there. Reads all rows as of one moment, and waits for `pause` often. */
+/**
+ * Returns the counters that differ from what is there; none when a row can't be read, which is reported where it is met.
+ * Reads all rows as of one moment, and waits for `pause` often.
+ */
 export async function wrongCounters(stored: View, pause: () => Promise<void>): Promise<readonly string[]> {
+  try {
+    return await compare(stored, pause);
+  } catch (cause) {
+    if (cause instanceof DamagedRowError) return [];
+    throw cause;
+  }
+}
+
+async function compare(stored: View, pause: () => Promise<void>): Promise<readonly string[]> {
   const registers = keys.allRegisters();
   let believed = NO_COUNTERS;
   const tally = new Tally();

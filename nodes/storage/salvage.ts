@@ -72,7 +72,8 @@ async function missingChange(
   return { kind: "put", key: waitingKey, value: seal(waitingKey, waiting.value) };
 }
 
-async function soundRow(rows: Rows, key: Uint8Array): Promise<Uint8Array | undefined> {
+/** Returns `undefined` also for a row that is damaged. */
+export async function soundRow(rows: Rows, key: Uint8Array): Promise<Uint8Array | undefined> {
   const value = await rows.get(key);
   return value === undefined || !isSealed(key, value) ? undefined : unseal(key, value);
 }

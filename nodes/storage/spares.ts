@@ -10,6 +10,7 @@
  *   a manifest     its register, which names the repository, and its bytes
  *   a tag          its register
  *   a small blob   its size and its bytes, if a manifest that has a spare names it
+ *   a deleted blob its register, whoever has deleted it
  *
  * After a loss they are salvaged like the rows of a damaged store (`salvage.ts`). Registers merge, so a spare that is
  * behind never undoes what the journal or a peer knows. A spare follows its register whoever writes that, or a node
@@ -20,7 +21,7 @@
 import { MalformedBytesError } from "../../shared/bytes.ts";
 import { decodeKey } from "../../shared/change.ts";
 import type { Digest } from "../../shared/digest.ts";
-import type { Origin } from "../../shared/identity.ts";
+import type { NodeId, Origin } from "../../shared/identity.ts";
 import { readManifest } from "../../shared/manifest.ts";
 import type { RegisterKey } from "../../shared/register.ts";
 import type { Kv, KvEntry } from "../ports/kv.ts";
@@ -28,7 +29,8 @@ import type { Remains } from "../ports/row-store.ts";
 import { isSealed, seal, unseal } from "./envelope.ts";
 import { decodeBatch, encodeBatch } from "./journal-record.ts";
 import * as keys from "./keys.ts";
-import { decodeBlob, decodeContent, decodeNumber, decodeOrigin, encodeNumber, registerIn } from "./rows.ts";
+import { decodeBlob, decodeContent, decodeNumber, decodeOrigin, decodeSelf, encodeNumber, registerIn } from "./rows.ts";
+import { soundRow } from "./salvage.ts";
 import { StoredView } from "./view.ts";
 
 /** `row` names the spare: it is the key of its first row. */
@@ -44,9 +46,11 @@ const PAGE_OPS = 256;
 
 /** Reads from a store what belongs into spares. */
 export class Spares {
+  readonly #kv: Kv;
   readonly #view: StoredView;
 
   constructor(kv: Kv) {
+    this.#kv = kv;
     this.#view = new StoredView(kv);
   }
 
@@ -54,6 +58,28 @@ export class Spares {
   async heads(): Promise<SparedUpto> {
     const rows = await Array.fromAsync(this.#view.rows(keys.origins()));
     return new Map(rows.map(({ key, value }) => [keys.originPart(key, 0), decodeOrigin(value).upto]));
+  }
+
+  /** Returns the node that has written under `origin`; `undefined` if nothing of that still stands. */
+  async nodeOf(origin: Origin): Promise<NodeId | undefined> {
+    for await (const { value } of this.#view.rows(keys.liveFrom(origin, 1))) {
+      const key = decodeKey(value);
+      const { versions } = registerIn(key, await soundRow(this.#kv, keys.bytesOf(keys.registerRow(key))));
+      const version = versions.find(({ dot }) => dot.origin === origin);
+      if (version !== undefined) return version.author.node;
+    }
+    return undefined;
+  }
+
+  /**
+   * Reports whether the node is about to go on under an origin of which the spares have more than the store: the store
+   * was set back on purpose, and the same numbers will be given to other ops.
+   */
+  async areAhead(upto: SparedUpto): Promise<boolean> {
+    const [self, suspicion] = await this.#view.getMany([keys.SELF, keys.SUSPICION]);
+    if (self === undefined || suspicion !== undefined) return false;
+    const { origin } = decodeSelf(self);
+    return (upto.get(origin) ?? 0) > ((await this.heads()).get(origin) ?? 0);
   }
 
   /** Returns the next page of what `origin` has written after op `after`, as far as `head`, and still stands. */

@@ -1,14 +1,14 @@
 /**
  * What turns the rows of one format of the data directory into those of the next. Each step is repeated after a crash,
- * so it must do nothing to rows that it has changed already. `platform/format.ts` runs them, after a backup.
+ * so it must do nothing to rows that it has changed already, and it passes over damaged rows, which must not keep a
+ * node from starting. `platform/format.ts` runs them, after a backup.
  */
-import { invariant } from "../../shared/invariant.ts";
 import { parseManifest } from "../../shared/manifest.ts";
 import type { Kv, KvWrite } from "../ports/kv.ts";
-import { seal } from "./envelope.ts";
+import { isSealed, seal, unseal } from "./envelope.ts";
 import * as keys from "./keys.ts";
 import { decodeContent, encodeReferrer, referrerRowOf } from "./rows.ts";
-import { StoredView } from "./view.ts";
+import { soundRow } from "./salvage.ts";
 
 /** Yields the writes of one step. */
 type Upgrade = (kv: Kv) => AsyncIterable<KvWrite>;
@@ -18,14 +18,20 @@ export const UPGRADES: readonly Upgrade[] = [describeReferrers];
 
 /** In format 1 the row of a referrer may be empty, and a list had to read the manifest. */
 async function* describeReferrers(kv: Kv): AsyncGenerator<KvWrite, void> {
-  const view = new StoredView(kv);
-  for await (const { key, value } of view.rows(keys.allReferrers())) {
-    if (value.length > 0) continue;
-    const digest = keys.digestPart(key, 2);
-    const content = await view.get(keys.contentRow(digest));
-    invariant(content !== undefined, "a referrer is listed only when its bytes are here");
-    const { bytes, mediaType } = decodeContent(content);
-    const row = referrerRowOf(parseManifest(bytes, mediaType), digest, bytes.length);
-    yield { kind: "put", key, value: seal(key, encodeReferrer(row)) };
+  const { from, to } = keys.allReferrers();
+  for await (const group of kv.entries({ from: keys.bytesOf(from), to: keys.bytesOf(to) })) {
+    for (const { key, value } of group) {
+      if (isSealed(key, value) && unseal(key, value).length === 0) yield await describedReferrer(kv, key);
+    }
   }
+}
+
+/** A referrer whose manifest is lost can't be listed. */
+async function describedReferrer(kv: Kv, key: Uint8Array): Promise<KvWrite> {
+  const digest = keys.digestPart(key, 2);
+  const content = await soundRow(kv, keys.bytesOf(keys.contentRow(digest)));
+  if (content === undefined) return { kind: "delete", key };
+  const { bytes, mediaType } = decodeContent(content);
+  const row = referrerRowOf(parseManifest(bytes, mediaType), digest, bytes.length);
+  return { kind: "put", key, value: seal(key, encodeReferrer(row)) };
 }

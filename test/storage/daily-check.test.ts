@@ -25,7 +25,7 @@ async function watchedStore(): Promise<{ readonly store: JournaledStore; readonl
   const watching = watchMetadata({ kv, timers: new SimTimers(world), telemetry }, stopping.signal);
   onTestFinished(async () => {
     stopping.abort();
-    await watching;
+    await world.run(watching);
   });
   return { store, metadata };
 }
@@ -86,6 +86,18 @@ describe("the daily check", () => {
 
     expect(metadata.fenceReason()?.message).toBe("the disk could not read the journal");
     expect(await tagsAfterLosingTheStore(store)).toEqual({ tags: TAGS.length });
+  });
+
+  test("writes the journal anew although a row is damaged too, and the node goes on", async () => {
+    const { store, metadata } = await watchedStore();
+    await store.world.run(store.kv.commit([{ kind: "put", key: Buffer.from("zz"), value: Buffer.from("damaged") }]));
+    const checkpoint = store.filesOf("checkpoint").at(-1) ?? "";
+    store.files.damage(checkpoint, (bytes) => bytes.fill(0, 200, 300));
+
+    await store.world.runFor(2 * METADATA_CHECK_MS);
+
+    expect(metadata.fenceReason()).toBeUndefined();
+    expect(store.telemetry.read(ERRORS, { operation: "read-journal" })).toBe(1);
   });
 
   test("raises the alarm when a row has vanished", async () => {

@@ -1,7 +1,7 @@
 /** Nodes that lose their store and every copy of their journal, and have only the spares left. */
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
-import { readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { cp, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 
@@ -9,6 +9,8 @@ import { SimKv } from "../../cluster-sim/sim-kv.ts";
 import { SimTelemetry } from "../../cluster-sim/sim-telemetry.ts";
 import { type DataDirectory, openDataDirectory } from "../../nodes/platform/data-directory.ts";
 import { SpareFiles, type SpareFilesDeps } from "../../nodes/platform/spare-files.ts";
+import { standingOf } from "../../nodes/registry/blob-standing.ts";
+import { bytesOf, registerRow } from "../../nodes/storage/keys.ts";
 import type { Metadata } from "../../nodes/storage/metadata.ts";
 import { digestOf } from "../../shared/digest.ts";
 import { DiskFullError, DurabilityError } from "../../shared/disk-errors.ts";
@@ -131,6 +133,58 @@ describe("a node that has only its spares left", () => {
     }
   });
 
+  test("has what was pushed under an earlier origin", async () => {
+    await data.close();
+    await start();
+    expect(await eu.beginAgain(eu.self.origin)).toBeDefined();
+    await spareFiles().catchUp(NEVER);
+
+    await loseAllButSpares();
+
+    expect(await shownBy(eu)).toEqual({ tag: IMAGE.digest, manifest: IMAGE.digest });
+  });
+
+  test("has nothing of a history that a restored backup has replaced", async () => {
+    const [journal, backup] = [join(root, "journal"), join(root, "backup")];
+    await cp(journal, backup, { recursive: true });
+    await push(eu, imageNamed("given up"), [parseTag("old"), parseTag("older")]);
+    await spareFiles().catchUp(NEVER);
+    await data.close();
+    for (const name of ["meta", "journal", "blobs/journal"]) await rm(join(root, name), { recursive: true });
+    await rename(backup, journal);
+    await start();
+    await push(eu, imageNamed("instead"), [parseTag("new")]);
+    await spareFiles().catchUp(NEVER);
+
+    await loseAllButSpares();
+
+    expect(await eu.lists.tags(REPO, { limit: 10 })).toEqual(["latest", "new"]);
+  });
+
+  test("does not bring back a blob that another node has deleted", async () => {
+    await spareFiles().catchUp(NEVER);
+    const us = await openMetadata(new SimKv(), "us");
+    await sync(eu, us);
+    await removeOn(us, { kind: "blob", repo: REPO, digest: digestOf(CONFIG) });
+    await sync(us, eu);
+    await spareFiles().catchUp(NEVER);
+
+    await loseAllButSpares();
+
+    expect(await standingOf(eu.reader, REPO, digestOf(CONFIG))).toBe("removed");
+  });
+
+  test("has what was pushed after a row that is damaged", async () => {
+    const key = bytesOf(registerRow({ kind: "manifest", repo: REPO, digest: IMAGE.digest }));
+    await data.kv.commit([{ kind: "put", key, value: Buffer.from("damaged") }]);
+    await push(eu, imageNamed("later"), [parseTag("later")]);
+    await spareFiles().catchUp(NEVER);
+
+    await loseAllButSpares();
+
+    expect(await eu.lists.tags(REPO, { limit: 10 })).toEqual(["later"]);
+  });
+
   test("gives way to a peer that knows of a later delete", async () => {
     await spareFiles().catchUp(NEVER);
     await removeOn(eu, { kind: "tag", repo: REPO, tag: LATEST });
@@ -157,6 +211,22 @@ describe("a node that has only its spares left", () => {
 });
 
 describe("spares", () => {
+  test("fill a gap in the journal, and stay where they are", async () => {
+    await push(eu, imageNamed("in the gap"), [parseTag("gap")]);
+    await eu.record("tester", async (turn) => turn.storeBlob(digestOf(Buffer.of()), 0, Buffer.of()));
+    await spareFiles().catchUp(NEVER);
+    await data.close();
+    await rm(join(root, "meta"), { recursive: true });
+    const segment = join(root, "journal", "segment-0000000000000001");
+    const bytes = await readFile(segment);
+    await writeFile(segment, bytes.fill(0, bytes.indexOf("in the gap"), bytes.indexOf("in the gap") + 1));
+
+    await start();
+
+    expect(await eu.lists.tags(REPO, { limit: 10 })).toEqual(["gap", "latest"]);
+    expect(existsSync(data.spares)).toBe(true);
+  });
+
   test("are written once, and not for what was pushed to other nodes", async () => {
     const us = await openMetadata(new SimKv(), "us");
     await push(us, imageNamed("elsewhere"), [parseTag("other")]);

@@ -3,9 +3,10 @@ import { mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promise
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 
-import { openDataDirectory } from "../../nodes/platform/data-directory.ts";
+import { type DataDirectory, openDataDirectory } from "../../nodes/platform/data-directory.ts";
+import { formatOf, upgrade } from "../../nodes/platform/format.ts";
 import { seal, unseal } from "../../nodes/storage/envelope.ts";
-import { bytesOf, referrerRow } from "../../nodes/storage/keys.ts";
+import { bytesOf, contentRow, referrerRow } from "../../nodes/storage/keys.ts";
 import { imageNamed, openMetadata, push, REPO, SILENT } from "../support/metadata-fixture.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 
@@ -38,6 +39,14 @@ async function claimFormat(format: number): Promise<void> {
   await writeFile(join(root, "format.json"), JSON.stringify({ format }));
 }
 
+/** Opens the directory without an upgrade, and leaves it in format 1. */
+async function openAsFormat2(): Promise<DataDirectory> {
+  await claimFormat(2);
+  const data = await openDataDirectory(root, SILENT);
+  await claimFormat(1);
+  return data;
+}
+
 async function rowAfterStart(): Promise<string> {
   const data = await openDataDirectory(root, SILENT);
   const row = await data.kv.get(ROW);
@@ -68,14 +77,56 @@ describe("a data directory of format 1", () => {
     expect(await rowAfterGoingBack()).toBe("");
   });
 
-  test("keeps its format and its first backup when the upgrade is cut short, and is upgraded by the next start", async () => {
-    const obstacle = join(root, "format.json.new");
-    await mkdir(obstacle);
-    await expect(rowAfterStart()).rejects.toThrow("EISDIR");
-    await rm(obstacle, { recursive: true });
+  test("goes on with an upgrade that was cut short, and keeps the backup from before it", async () => {
+    await rowAfterStart();
+    await writeFile(join(root, "format.json"), '{"format":2,"upgradingFrom":1}');
 
     expect(await rowAfterStart()).toBe(described);
+
+    expect(JSON.parse(await readFile(join(root, "format.json"), "utf8"))).toEqual({ format: 2 });
     expect(await rowAfterGoingBack()).toBe("");
+  });
+
+  test("says that it is being upgraded before any row is changed", async () => {
+    const { kv, close } = await openAsFormat2();
+    const { get, getMany, entries, onFailed } = kv;
+    const broken = {
+      get,
+      getMany,
+      entries,
+      onFailed,
+      close,
+      commit: async () => await Promise.reject(new Error("cut short")),
+    };
+
+    await expect(upgrade(root, await formatOf(root), broken, SILENT)).rejects.toThrow("cut short");
+    await close();
+
+    expect(JSON.parse(await readFile(join(root, "format.json"), "utf8"))).toEqual({ format: 2, upgradingFrom: 1 });
+  });
+
+  test("is backed up anew when it is upgraded a second time", async () => {
+    await rowAfterStart();
+    await rowAfterGoingBack();
+    await claimFormat(1);
+
+    await rowAfterStart();
+
+    expect(await rowAfterGoingBack()).toBe("");
+  });
+
+  test("is upgraded although rows are damaged or missing", async () => {
+    const { kv, close } = await openAsFormat2();
+    await kv.commit([
+      { kind: "put", key: bytesOf(referrerRow(REPO, digest, digest)), value: Buffer.from("damaged") },
+      { kind: "delete", key: bytesOf(contentRow(REFERRER.digest)) },
+    ]);
+    await close();
+
+    const data = await openDataDirectory(root, SILENT);
+
+    expect(await data.kv.get(ROW)).toBeUndefined();
+    await data.close();
   });
 
   test("does not take half a backup for one", async () => {
