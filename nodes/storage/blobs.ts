@@ -302,7 +302,7 @@ export class Blobs {
     const fence = metadata.fenceReason();
     if (fence !== undefined) throw writesEnded(fence);
     await this.room.expect(bytes);
-    return this.incoming(newFetchName(metadata.self.boot, random));
+    return this.incoming(newFetchName(metadata.self, random));
   }
 
   /** Returns a staging for incoming bytes. No file may have its name yet. */

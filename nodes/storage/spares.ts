@@ -7,10 +7,10 @@
  * itself and depends on no other (`platform/spare-files.ts`). This file says what is in them: sealed rows, as they are
  * in the store.
  *
- *   a manifest     its register, which names the repository, and its bytes
- *   a tag          its register
- *   a small blob   its size and its bytes, if a manifest that has a spare names it
- *   a deleted blob its register, whoever has deleted it
+ *   a manifest       its register, which names the repository, and its bytes
+ *   a tag            its register
+ *   a small blob     its size and its bytes, if a manifest that has a spare names it
+ *   a deleted blob   its register, whoever has deleted it
  *
  * After a loss they are salvaged like the rows of a damaged store (`salvage.ts`). Registers merge, so a spare that is
  * behind never undoes what the journal or a peer knows. A spare follows its register whoever writes that, or a node

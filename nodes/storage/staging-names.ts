@@ -3,15 +3,20 @@
  * what a node fetches for itself belongs to the start that began it. So after a crash the name alone tells whether
  * somebody may still want the bytes.
  */
+import type { NodeIdentity } from "../../shared/identity.ts";
 import type { StagingName } from "../ports/disk.ts";
 import type { Random } from "../ports/random.ts";
 
-const FETCH_NAME = /^boot-(\d+)-[0-9a-f]+$/;
-const NAME_BYTES = 12;
+/** One start of one node. */
+type Start = Pick<NodeIdentity, "node" | "boot">;
 
-/** Returns a name for bytes that only the start numbered `boot` will finish. */
-export function newFetchName(boot: number, random: Random): StagingName {
-  return `boot-${boot}-${Buffer.from(random.bytes(NAME_BYTES)).toString("hex")}`;
+const NAME_BYTES = 12;
+/** Characters of a node's name that fit beside the rest. */
+const NODE_LENGTH_MAX = 20;
+
+/** Returns a name for bytes that only `start` will finish. */
+export function newFetchName(start: Start, random: Random): StagingName {
+  return prefixOf(start) + Buffer.from(random.bytes(NAME_BYTES)).toString("hex");
 }
 
 /** Returns the name for the bytes of the upload whose identifier begins with the 32 hex digits `key`. */
@@ -19,8 +24,11 @@ export function uploadName(key: string): StagingName {
   return `upload-${key}`;
 }
 
-/** Reports whether nobody will come for what is staged under `name`: neither this start nor one of `uploads`. */
-export function isAbandoned(name: StagingName, boot: number, uploads: ReadonlySet<StagingName>): boolean {
-  const fetch = FETCH_NAME.exec(name);
-  return fetch === null ? !uploads.has(name) : Number(fetch[1]) !== boot;
+/** Reports whether nobody will come for what is staged under `name`: neither `start` nor one of `uploads`. */
+export function isAbandoned(name: StagingName, start: Start, uploads: ReadonlySet<StagingName>): boolean {
+  return !name.startsWith(prefixOf(start)) && !uploads.has(name);
+}
+
+function prefixOf({ node, boot }: Start): string {
+  return `boot-${boot}-${node.slice(0, NODE_LENGTH_MAX)}-`;
 }

@@ -441,7 +441,7 @@ export class Uploads {
     const { disk, metadata, telemetry } = this.#deps;
     for (const { name, size } of await disk.staged()) {
       // Checked for each again, because a client may have come back to its upload meanwhile.
-      if (!isAbandoned(name, metadata.self.boot, this.#names)) continue;
+      if (!isAbandoned(name, metadata.self, this.#names)) continue;
       const freeing = disk.resume(name).then(async (staging) => await staging?.discard());
       // Those who wait for this only need to know that it is over.
       this.#freeing = freeing.catch(() => undefined);
