@@ -39,11 +39,6 @@ async function rotTables(): Promise<readonly string[]> {
   return names.toSorted();
 }
 
-async function diskAnswered(): Promise<void> {
-  do await setImmediate();
-  while (process.getActiveResourcesInfo().some((resource) => /^(?:FS|Close)Req/.test(resource)));
-}
-
 test("rotten tables are detected within a day, and at once when a row could not be read", async () => {
   for (const isRead of [false, true]) {
     const world = new World();
@@ -54,9 +49,13 @@ test("rotten tables are detected within a day, and at once when a row could not 
     const watching = watchTables(deps, stopping.signal).then(() => {
       isOver = true;
     });
-    // The files are real, so the disk gets time to answer between two moments of simulated time.
+    // The files are real, so simulated time stands still unless the watch waits for a timer.
+    const isAtDisk = (): boolean => world.pending === 0 && !isOver;
     const pass = async (durationMs: number): Promise<void> => {
-      for (const end = world.nowMs + durationMs; world.nowMs < end; await diskAnswered()) await world.runFor(50);
+      for (const end = world.nowMs + durationMs; world.nowMs < end; await world.runFor(50)) {
+        do await setImmediate();
+        while (isAtDisk());
+      }
     };
     await pass(TABLES_WATCH_START_MS + LOOK_MS);
     const names = await rotTables();
