@@ -481,6 +481,18 @@ describe("a row that the store returns with other bytes than were written", () =
     expect(searches()).toBe(2);
   });
 
+  test("that the journal did not have is searched for again once it was written, even if it rots in the same way", async () => {
+    const store = await storeOf(3);
+    const key = Buffer.from("never written");
+    await store.rows.spoil(key, Buffer.from("rot"));
+    await store.kv.get(key);
+
+    await store.put({ "never written": "value" });
+    await store.rows.spoil(key, Buffer.from("rot"));
+
+    expect(Buffer.from(unseal(key, (await store.kv.get(key)) ?? key)).toString()).toBe("value");
+  });
+
   test("that cannot be read at all is searched for in the journal only once", async () => {
     const store = await storeOf(3);
     const key = Buffer.from("never written");
