@@ -19,7 +19,7 @@ import { type DataDirectory, openDataDirectory } from "../platform/data-director
 import { DataDirectoryError } from "../platform/data-directory-error.ts";
 import type { Log } from "../platform/log.ts";
 import { Metrics } from "../platform/metrics.ts";
-import { openFilesMax, otherConnections, withinOpenFiles } from "../platform/open-files.ts";
+import { type OtherConnections, openFilesMax, otherConnections, withinOpenFiles } from "../platform/open-files.ts";
 import { SpareFiles } from "../platform/spare-files.ts";
 import { systemClock } from "../platform/system-clock.ts";
 import { codeOf } from "../platform/system-error.ts";
@@ -50,6 +50,8 @@ export type RunningNode = {
   readonly stop: () => Promise<void>;
 };
 
+type Undo = (() => Promise<void>)[];
+
 /** Another process may take a free port before this node listens on it: once is bad luck, this often it is not. */
 const FREE_PORT_TRIES_MAX = 5;
 
@@ -58,37 +60,39 @@ const FREE_PORT_TRIES_MAX = 5;
  * @throws {CliError} when it cannot start; then nothing of it stays.
  */
 export async function runNode(written: NodeConfig, log: Log): Promise<RunningNode> {
-  const limits = await limitsOnThisMachine(written, log);
+  const { limits, others } = await limitsOnThisMachine(written, log);
   for (let triesLeft = FREE_PORT_TRIES_MAX - 1; ; triesLeft -= 1) {
     try {
-      return await tryToRun(await withPorts({ ...written, limits }), log);
+      return await tryToRun(await withPorts({ ...written, limits }), others, log);
     } catch (cause) {
       if (triesLeft === 0 || !hasLostPort(written, cause)) throw cause;
     }
   }
 }
 
-async function limitsOnThisMachine({ limits }: NodeConfig, { log }: Log): Promise<NodeConfig["limits"]> {
+type MachineLimits = { readonly limits: NodeConfig["limits"]; readonly others: OtherConnections };
+
+async function limitsOnThisMachine({ limits }: NodeConfig, { log }: Log): Promise<MachineLimits> {
   const filesMax = await openFilesMax();
   const fitted = withinOpenFiles(limits, filesMax);
   const { connections, connectionsPerClient } = fitted;
-  const { peer: peerConnections, ops: opsConnections } = otherConnections(filesMax);
-  if (connections < limits.connections || peerConnections < PEER_CONNECTIONS_MAX) {
+  const others = otherConnections(filesMax);
+  if (connections < limits.connections || others.peer < PEER_CONNECTIONS_MAX) {
     log("info", "the limit of open files (ulimit -n) bounds the connections", {
       filesMax,
       connections,
       connectionsPerClient,
-      peerConnections,
-      opsConnections,
+      peerConnections: others.peer,
+      opsConnections: others.ops,
     });
   }
-  return fitted;
+  return { limits: fitted, others };
 }
 
-async function tryToRun(config: NodeConfig, log: Log): Promise<RunningNode> {
-  const undo: (() => Promise<void>)[] = [];
+async function tryToRun(config: NodeConfig, others: OtherConnections, log: Log): Promise<RunningNode> {
+  const undo: Undo = [];
   try {
-    return await start(config, log, undo);
+    return await start(config, others, log, undo);
   } catch (cause) {
     for (const step of undo.toReversed()) await step();
     if (cause instanceof DiskFullError) throw noRoom(config, cause);
@@ -107,7 +111,7 @@ function hasLostPort({ listen }: NodeConfig, cause: unknown): boolean {
 }
 
 /** `undo` collects what must be taken back, in reverse order, if a later step fails. */
-async function start(config: NodeConfig, log: Log, undo: (() => Promise<void>)[]): Promise<RunningNode> {
+async function start(config: NodeConfig, others: OtherConnections, log: Log, undo: Undo): Promise<RunningNode> {
   const metrics = new Metrics();
   const telemetry = telemetryOf(log, metrics);
   const data = await openData(config.data, telemetry);
@@ -136,7 +140,6 @@ async function start(config: NodeConfig, log: Log, undo: (() => Promise<void>)[]
     return { contentType, text: body };
   };
   const { listen, limits } = config;
-  const others = otherConnections(await openFilesMax());
   const world = { clock: systemClock, timers, telemetry };
   const http = await listenOr(
     `${formatHostPort(listen.registry)} or ${formatHostPort(listen.ops)}`,

@@ -9,6 +9,11 @@ import type { PeerDirectory, ReachablePeer } from "./peer-directory.ts";
 
 export type HolderFound = { readonly member: ReachablePeer; readonly blob: BlobFound };
 
+type SearchDeps = {
+  readonly directory: Pick<PeerDirectory, "reachable" | "peers" | "onChanged">;
+  readonly timers: Timers;
+};
+
 export type HolderQuestion = {
   readonly repo: RepositoryName;
   readonly digest: Digest;
@@ -44,10 +49,7 @@ export async function findHolders(question: HolderQuestion, timers: Timers, sign
  */
 export async function findHoldersAmongNew(
   question: HolderQuestion,
-  {
-    directory,
-    timers,
-  }: { readonly directory: Pick<PeerDirectory, "reachable" | "peers" | "onChanged">; readonly timers: Timers },
+  { directory, timers }: SearchDeps,
   signal: AbortSignal,
 ): Promise<void> {
   const asked = new Set(question.peers.map(({ greeting }) => greeting.node));

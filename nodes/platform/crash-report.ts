@@ -1,5 +1,7 @@
 import { constants, openSync, writeFileSync } from "node:fs";
 
+import { PRIVATE_FILE } from "./folders.ts";
+
 /**
  * Writes Node's diagnostic report: the stacks, heaps and open handles of all threads, and the limits of the process. It
  * replaces the last one, so that a node that crashes again and again does not fill its disk. Never throws.
@@ -10,7 +12,7 @@ export function writeCrashReport(path: string, cause: unknown): void {
     Object.assign(process.report, { excludeNetwork: true });
     const report = process.report.getReport(cause instanceof Error ? cause : undefined);
     const flag = constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC | constants.O_NOFOLLOW;
-    writeFileSync(openSync(path, flag, 0o600), JSON.stringify(report, withoutEnvironment, 2));
+    writeFileSync(openSync(path, flag, PRIVATE_FILE), JSON.stringify(report, withoutEnvironment, 2));
   } catch {
     // The disk may be why the process ends. The log has the error.
   }

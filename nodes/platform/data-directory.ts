@@ -188,13 +188,8 @@ function tellRecovery(root: string, { report }: JournaledKv, telemetry: Telemetr
   }
   if (lost !== undefined) {
     telemetry.count("meridian_storage_errors_total", { operation: "read-journal" });
-    telemetry.log(
-      "error",
-      "acknowledged changes may be missing: the node looks in its spares and asks its peers, under a new origin",
-      {
-        why: lost,
-      },
-    );
+    const remedy = "the node looks in its spares and asks its peers, under a new origin";
+    telemetry.log("error", `acknowledged changes may be missing: ${remedy}`, { why: lost });
   }
 }
 

@@ -13,14 +13,12 @@ import { changingDisk, failureOf } from "./disk-failure.ts";
 import { FileSender } from "./file-sender.ts";
 import { FileStaging } from "./file-staging.ts";
 import { stampAt, stampOf } from "./file-stamp.ts";
-import { syncFolder } from "./folders.ts";
+import { PRIVATE_FILE, syncFolder } from "./folders.ts";
 import { ReserveFiles } from "./reserve-files.ts";
 import { SharedFile } from "./shared-file.ts";
 import { SlotPool } from "./slot-pool.ts";
 import { codeOf } from "./system-error.ts";
 import { WriteLanes } from "./write-lanes.ts";
-
-const PRIVATE_FILE = 0o600;
 
 export class FileDisk implements Disk {
   readonly reserve: Reserve;
@@ -60,9 +58,8 @@ export class FileDisk implements Disk {
 
   readonly staged = async (): Promise<readonly StagedEntry[]> => {
     const entries: StagedEntry[] = [];
-    for (const name of (
-      await changingDisk("listing uploads", async () => await readdir(this.#folders.staging))
-    ).toSorted()) {
+    const names = await changingDisk("listing uploads", async () => await readdir(this.#folders.staging));
+    for (const name of names.toSorted()) {
       const found = isStagingName(name) ? await statExisting(join(this.#folders.staging, name)) : undefined;
       if (found?.isFile() === true) entries.push({ name, size: found.size });
     }

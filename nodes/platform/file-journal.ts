@@ -10,11 +10,10 @@ import { join } from "node:path";
 import { DiskFullError, DurabilityError } from "../../shared/disk-errors.ts";
 import type { JournalFile, JournalFileEntry, JournalFiles } from "../ports/journal-files.ts";
 import { changingDisk, withoutDescriptor } from "./disk-failure.ts";
-import { makeFolder, syncFolder } from "./folders.ts";
+import { makeFolder, PRIVATE_FILE, syncFolder } from "./folders.ts";
 import { SecondNames } from "./second-names.ts";
 import { codeOf } from "./system-error.ts";
 
-const PRIVATE_FILE = 0o600;
 const READ_BYTES = 1024 * 1024;
 /** Smallest part of a file that a disk loses. */
 const PAGE_BYTES = 4096;

@@ -19,6 +19,7 @@ import { cFunctions } from "./c-library.ts";
 import { failureOf } from "./disk-failure.ts";
 import { isSendAnswer, LISTENING, type SendAnswer, type SendOrder } from "./send-protocol.ts";
 import { SEND_THREAD, SENDFILE } from "./send-thread.ts";
+import { ThreadError } from "./system-error.ts";
 
 const SIGNATURES = {
   dup: { arguments: ["i32"], return: "i32" },
@@ -141,7 +142,7 @@ export class FileSender {
     const taken = this.#asked.get(name)?.taken;
     this.#asked.delete(name);
     if (failure === undefined) taken?.resolve(isTaken);
-    else taken?.reject(failureOf("sending a blob", Object.assign(new Error(failure.message), failure)));
+    else taken?.reject(failureOf("sending a blob", new ThreadError(failure.code, failure.message)));
   }
 
   /** Settles what the thread was asked for. Later orders get another thread, which may exist already. */

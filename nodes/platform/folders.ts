@@ -7,7 +7,7 @@ import { withoutDescriptor } from "./disk-failure.ts";
 import { codeOf } from "./system-error.ts";
 
 const PRIVATE_FOLDER = 0o700;
-const PRIVATE_FILE = 0o600;
+export const PRIVATE_FILE = 0o600;
 
 /**
  * Makes the names in a folder durable. A rename, a new file or an unlink is only in the cache until the folder is

@@ -10,11 +10,10 @@
 import { open, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 
-import { mapped } from "../../shared/mapped.ts";
 import { VERSION } from "../../shared/version.ts";
 import type { Kv } from "../ports/kv.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
-import { inGroups } from "../storage/journal.ts";
+import { commitInGroups } from "../storage/commit-in-groups.ts";
 import { UPGRADES } from "../storage/upgrades.ts";
 import { DataDirectoryError } from "./data-directory-error.ts";
 import { changingDisk } from "./disk-failure.ts";
@@ -24,7 +23,6 @@ import { readJson, writeJson } from "./json-files.ts";
 const FILE = "format.json";
 const JOURNAL = "journal";
 const FORMAT = UPGRADES.length + 1;
-const COMMIT_BYTES = 1024 * 1024;
 
 /** `isBackedUp`: an upgrade from this format has begun. */
 export type Format = { readonly number: number; readonly isBackedUp: boolean };
@@ -67,10 +65,7 @@ export async function upgrade(root: string, from: Format | undefined, kv: Kv, te
     await changingDisk("a backup", async () => await backUp(root, backup));
     await writeJson(root, FILE, { format: FORMAT, upgradingFrom: number });
   }
-  for (const step of UPGRADES.slice(number - 1)) {
-    const writes = mapped(step(kv), (write) => [write]);
-    for await (const group of inGroups(writes, COMMIT_BYTES)) await kv.commit(group);
-  }
+  for (const step of UPGRADES.slice(number - 1)) await commitInGroups(kv, step(kv));
   await writeJson(root, FILE, { format: FORMAT });
   if (from === undefined) return;
   telemetry.log("info", "the data directory was upgraded", { from: number, to: FORMAT, backup });

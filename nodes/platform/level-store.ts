@@ -32,7 +32,7 @@ import type { Remains, RowStore, RowStorePlace } from "../ports/row-store.ts";
 import { DamagedRowError } from "../storage/envelope.ts";
 import { changingDisk } from "./disk-failure.ts";
 import { stampAt } from "./file-stamp.ts";
-import { makeFolder, syncFolder } from "./folders.ts";
+import { makeFolder, PRIVATE_FILE, syncFolder } from "./folders.ts";
 import { checkLogs } from "./level-logs.ts";
 import { damagedTables, hasStarted, notedDamaged } from "./level-tables.ts";
 import { codeOf } from "./system-error.ts";
@@ -124,7 +124,7 @@ export function levelStoreAt(path: string, today: () => string, onUnreadable = N
 }
 
 async function markWanted(place: string): Promise<void> {
-  await changingDisk("a marker file", async () => await writeFile(join(place, WANTED), "", { mode: 0o600 }));
+  await changingDisk("a marker file", async () => await writeFile(join(place, WANTED), "", { mode: PRIVATE_FILE }));
   await syncFolder(place);
 }
 

@@ -10,11 +10,11 @@
  * An index names the blocks of its table; a file whose index can't be read is damaged as well. `level-logs.ts` checks
  * the other files. Source: LevelDB, doc/table_format.md.
  */
-import { access, type FileHandle, open, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { access, type FileHandle, open, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
-
 import { crc32c, masked } from "./crc32c.ts";
+import { PRIVATE_FILE, readIfThere } from "./folders.ts";
 import { unsnapped } from "./snappy.ts";
 import { codeOf } from "./system-error.ts";
 
@@ -55,12 +55,12 @@ export async function damagedTables(
 
 /** Leaves the names for the next opening of the store, which may check fewer tables. */
 export async function noteDamaged(place: string, names: readonly string[]): Promise<void> {
-  await writeFile(join(place, NOTE), names.join("\n"), { mode: 0o600 });
+  await writeFile(join(place, NOTE), names.join("\n"), { mode: PRIVATE_FILE });
 }
 
 /** Notes a start that is under way, until `noteStarted`. If it never ends, damage in an unchecked table may be why. */
 export async function noteStart(place: string): Promise<void> {
-  await writeFile(join(place, STARTING), "", { mode: 0o600 });
+  await writeFile(join(place, STARTING), "", { mode: PRIVATE_FILE });
 }
 
 export async function noteStarted(place: string): Promise<void> {
@@ -80,12 +80,8 @@ export async function hasStarted(place: string): Promise<boolean> {
 
 /** Returns the tables that `noteDamaged` has noted, if any. */
 export async function notedDamaged(place: string): Promise<readonly string[]> {
-  try {
-    return (await readFile(join(place, NOTE), "utf8")).split("\n").filter((name) => TABLE.test(name));
-  } catch (cause) {
-    if (codeOf(cause) === "ENOENT") return [];
-    throw cause;
-  }
+  const note = await readIfThere(join(place, NOTE));
+  return (note?.toString().split("\n") ?? []).filter((name) => TABLE.test(name));
 }
 
 function numberOf(name: string): number {

@@ -15,6 +15,8 @@ const CONNECTIONS_MIN = 8;
 
 type Limits = NodeConfig["limits"];
 
+export type OtherConnections = { readonly peer: number; readonly ops: number };
+
 /** Returns the soft `RLIMIT_NOFILE`, which Node has raised to the hard one; infinity where the system does not tell. */
 export async function openFilesMax(): Promise<number> {
   const limits = await readFile("/proc/self/limits", "latin1").catch(() => "");
@@ -30,7 +32,7 @@ export function withinOpenFiles(limits: Limits, filesMax: number): Limits {
 }
 
 /** Returns how many connections the other two listeners may take. With refusals, they share the fourth file of each. */
-export function otherConnections(filesMax: number): { readonly peer: number; readonly ops: number } {
+export function otherConnections(filesMax: number): OtherConnections {
   const files = connectionsFor(filesMax);
   return {
     peer: Math.min(PEER_CONNECTIONS_MAX, Math.floor(files / 2)),

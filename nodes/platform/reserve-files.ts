@@ -12,11 +12,10 @@ import { join } from "node:path";
 import { FREE_FILES_MIN, RESERVE_BYTES, RESERVE_PARTS } from "../../shared/limits.ts";
 import type { Reserve } from "../ports/reserve.ts";
 import { changingDisk } from "./disk-failure.ts";
-import { makeFolder, syncFolder } from "./folders.ts";
+import { makeFolder, PRIVATE_FILE, syncFolder } from "./folders.ts";
 
 const PART_BYTES = RESERVE_BYTES / RESERVE_PARTS;
 const WRITE_BYTES = 1024 * 1024;
-const PRIVATE_FILE = 0o600;
 const FOLDER = "reserve";
 const DRAFT = "new";
 

@@ -3,3 +3,14 @@ export function codeOf(error: unknown): string | undefined {
   if (!(error instanceof Error) || !("code" in error)) return undefined;
   return typeof error.code === "string" ? error.code : undefined;
 }
+
+/** An error of the system that a thread has met, put together again: on its way here it would have lost its code. */
+export class ThreadError extends Error {
+  override readonly name = "ThreadError";
+  readonly code: string | undefined;
+
+  constructor(code: string | undefined, message: string) {
+    super(message);
+    this.code = code;
+  }
+}

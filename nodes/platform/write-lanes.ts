@@ -12,21 +12,11 @@ import { Worker } from "node:worker_threads";
 import type { DigestAlgorithm } from "../../shared/digest.ts";
 import { TooManyFilesError } from "../../shared/disk-errors.ts";
 import type { Slot } from "./slot-pool.ts";
+import { ThreadError } from "./system-error.ts";
 import { type Answer, isAnswer, type Order } from "./write-protocol.ts";
 import { WRITE_THREAD } from "./write-thread.ts";
 
 const THREADS_MAX = 4;
-
-/** An error of the system that a thread has met. */
-export class WriteError extends Error {
-  override readonly name = "WriteError";
-  readonly code: string;
-
-  constructor(code: string, message: string) {
-    super(message);
-    this.code = code;
-  }
-}
 
 type Asked = PromiseWithResolvers<string>;
 
@@ -84,7 +74,7 @@ class Thread {
   #answered({ lane, hex = "", code, message = "" }: Answer): void {
     const asked = this.#asked.get(lane)?.shift();
     if (code === undefined) asked?.resolve(hex);
-    else asked?.reject(new WriteError(code, message));
+    else asked?.reject(new ThreadError(code, message));
   }
 
   #end(failure: Error): void {
@@ -102,9 +92,9 @@ function failureOf(cause: unknown): Error {
 
 /** One file, handled by one thread. Orders are carried out in the order in which they are given. */
 export type WriteLane = {
-  /** Writes and hashes the first `bytes` of `slot`. @throws {WriteError} */
+  /** Writes and hashes the first `bytes` of `slot`. @throws {ThreadError} */
   readonly write: (slot: Slot, bytes: number, position: number) => Promise<void>;
-  /** Returns the hex digest of the first `length` bytes. Nothing else may be ordered meanwhile. @throws {WriteError} */
+  /** Returns the hex digest of the first `length` bytes. Nothing else may be ordered meanwhile. @throws {ThreadError} */
   readonly digest: (algorithm: DigestAlgorithm, length: number) => Promise<string>;
   /** Must be called after a cut, and after a write that failed, before anything else. */
   readonly rewind: (length: number) => void;

@@ -16,7 +16,6 @@
 import { BoundedCache } from "../../shared/bounded-cache.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../shared/disk-errors.ts";
 import { JOURNAL_CHECKPOINT_BYTES_MIN, JOURNAL_SEGMENT_BYTES, MANIFEST_BYTES_MAX } from "../../shared/limits.ts";
-import { mapped } from "../../shared/mapped.ts";
 import { OneAtATime } from "../../shared/one-at-a-time.ts";
 import type { JournalFiles } from "../ports/journal-files.ts";
 import type { Kv, KvEntries, KvEntry, KvRange, KvWrite } from "../ports/kv.ts";
@@ -25,8 +24,9 @@ import type { Reserve } from "../ports/reserve.ts";
 import type { Remains, RowStore, RowStorePlace } from "../ports/row-store.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import { closeScans } from "./close-scans.ts";
+import { commitInGroups } from "./commit-in-groups.ts";
 import { DamagedRowError, isSealed, seal, unseal } from "./envelope.ts";
-import { inGroups, Journal } from "./journal.ts";
+import { Journal } from "./journal.ts";
 import { markWrite } from "./journal-mark.ts";
 import { JOURNAL_ID_BYTES } from "./journal-record.ts";
 import { type Recovered, type RecoveryReport, recoverStore } from "./journal-recovery.ts";
@@ -34,7 +34,6 @@ import { ALL, bytesOf, JOURNAL_MARK, keyOf, SUSPICION } from "./keys.ts";
 import { Room } from "./room.ts";
 import { salvaged } from "./salvage.ts";
 
-const SALVAGE_COMMIT_BYTES = 1024 * 1024;
 const SEARCHED_BYTES_MAX = 2 * MANIFEST_BYTES_MAX;
 
 /** What the store has returned instead of the row: wrong bytes, or an error. */
@@ -321,15 +320,8 @@ export class JournaledKv implements Kv {
 
   /** Rescues what the journal lacks. */
   async #salvage(all: AsyncIterable<Remains>): Promise<void> {
-    let rows = 0;
-    const found = mapped(salvaged(all, this.#store), (write) => [write]);
-    for await (const writes of inGroups(found, SALVAGE_COMMIT_BYTES)) {
-      await this.commit(writes);
-      rows += writes.length;
-    }
-    this.#telemetry.log("info", "searched the damaged store and the spares for what the journal lacks", {
-      found: rows,
-    });
+    const found = await commitInGroups(this, salvaged(all, this.#store));
+    this.#telemetry.log("info", "searched the damaged store and the spares for what the journal lacks", { found });
   }
 
   #mark(): KvWrite {

@@ -43,7 +43,11 @@ async function* missingRows(remains: Remains, store: Rows): AsyncGenerator<KvWri
   }
 }
 
-async function* soundRows(remains: Remains, { from, to }: keys.KeySpan): AsyncGenerator<KvEntry, void> {
+/** Yields the rows of a span, still sealed, without those that are damaged. */
+export async function* soundRows(
+  remains: Pick<Kv, "entries">,
+  { from, to }: keys.KeySpan,
+): AsyncGenerator<KvEntry, void> {
   const rows = remains.entries({ from: keys.bytesOf(from), to: keys.bytesOf(to) });
   for await (const group of rows) yield* group.filter(({ key, value }) => isSealed(key, value));
 }

@@ -5,10 +5,10 @@
  */
 import { parseManifest } from "../../shared/manifest.ts";
 import type { Kv, KvWrite } from "../ports/kv.ts";
-import { isSealed, seal, unseal } from "./envelope.ts";
+import { seal, unseal } from "./envelope.ts";
 import * as keys from "./keys.ts";
 import { decodeContent, encodeReferrer, referrerRowOf } from "./rows.ts";
-import { soundRow } from "./salvage.ts";
+import { soundRow, soundRows } from "./salvage.ts";
 
 /** Yields the writes of one step. */
 type Upgrade = (kv: Kv) => AsyncIterable<KvWrite>;
@@ -18,11 +18,8 @@ export const UPGRADES: readonly Upgrade[] = [describeReferrers];
 
 /** In format 1 the row of a referrer may be empty, and a list had to read the manifest. */
 async function* describeReferrers(kv: Kv): AsyncGenerator<KvWrite, void> {
-  const { from, to } = keys.allReferrers();
-  for await (const group of kv.entries({ from: keys.bytesOf(from), to: keys.bytesOf(to) })) {
-    for (const { key, value } of group) {
-      if (isSealed(key, value) && unseal(key, value).length === 0) yield await describedReferrer(kv, key);
-    }
+  for await (const { key, value } of soundRows(kv, keys.allReferrers())) {
+    if (unseal(key, value).length === 0) yield await describedReferrer(kv, key);
   }
 }
 

@@ -35,6 +35,19 @@ async function holder(
   };
 }
 
+/** Returns a holder that has restarted, and then refused to open the blob because a read threw `failure`. */
+async function afterFailedRead(failure: Error): Promise<StoredNode> {
+  let isFailing = false;
+  const { node } = await holder({ fault: (operation) => (isFailing && operation === "read" ? failure : undefined) });
+  node.kill();
+  await node.start();
+
+  isFailing = true;
+  expect(await isOpened(node)).toBe(false);
+  isFailing = false;
+  return node;
+}
+
 async function store(node: StoredNode): Promise<void> {
   const staging = await node.blobs.stage();
   await staging.append(BLOB);
@@ -166,32 +179,14 @@ describe("a large blob on the disk", () => {
   });
 
   test("that cannot be read is not served, but stays where it is, because the next read may succeed", async () => {
-    let isFailing = false;
-    const { node } = await holder({
-      fault: (operation) => (isFailing && operation === "read" ? new Error("EACCES") : undefined),
-    });
-    node.kill();
-    await node.start();
-
-    isFailing = true;
-    expect(await isOpened(node)).toBe(false);
-    isFailing = false;
+    const node = await afterFailedRead(new Error("EACCES"));
 
     expect(node.disk.quarantined(DIGEST)).toBeUndefined();
     expect((await node.content(DIGEST))?.equals(BLOB)).toBe(true);
   });
 
   test("that the disk itself fails to read fences the node, which goes on serving what it can verify", async () => {
-    let isFailing = false;
-    const { node } = await holder({
-      fault: (operation) => (isFailing && operation === "read" ? new DurabilityError("EIO") : undefined),
-    });
-    node.kill();
-    await node.start();
-
-    isFailing = true;
-    expect(await isOpened(node)).toBe(false);
-    isFailing = false;
+    const node = await afterFailedRead(new DurabilityError("EIO"));
 
     expect(node.metadata.fenceReason()?.message).toBe(`EIO: ${DIGEST}`);
     expect((await node.content(DIGEST))?.equals(BLOB)).toBe(true);
