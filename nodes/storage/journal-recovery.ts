@@ -99,13 +99,11 @@ async function recover(files: JournalFiles, place: Opening, { newId, isUsed }: R
   const checkpoint = parts.findLast(({ kind }) => kind === "checkpoint");
   // If no file of the journal tells its identity, the mark in the store does.
   const id = checkpoint?.id ?? parts.find((part) => part.id !== undefined)?.id ?? mark?.id ?? newId;
-  const tail = new Tail(files, parts, id);
-  const why = whyRebuild(opened, mark, tail);
+  const newTail = (): Tail => new Tail(files, parts, id);
+  const why = whyRebuild(opened, mark, newTail());
   const store = opened !== undefined && (why === undefined || (await isEmpty(opened))) ? opened : await place.replace();
   const believed = why === undefined ? mark : undefined;
-  const gap = believed === undefined ? undefined : await gapBehind(believed, new Tail(files, parts, id));
-  if (believed === undefined) await tail.rebuild(store);
-  else await tail.replay(store, gap === undefined ? believed.flushed : believed.applied);
+  const { tail, gap } = await bringUpToDate(store, believed, newTail);
   await tail.cutTorn();
 
   const { end, damage, lost = gap } = tail.outcome(believed);
@@ -134,13 +132,29 @@ async function openStore(files: JournalFiles, place: RowStorePlace): Promise<Row
 }
 
 /**
- * Looks for damage in the batches that would be replayed, before any of them is written. The store most likely has them
- * all. To replay only those before a gap would set back rows that were last written in the gap: what was deleted would
- * return. So if there is a gap, only batches that the store has never seen are written.
+ * Writes to `store` what it lacks according to its `mark`; without one, everything.
+ *
+ * A rehearsal looks for damage in the batches that would be replayed, before any of them is written. The store most
+ * likely has them all. To replay only those before a gap would set back rows that were last written in the gap: what
+ * was deleted would return. So if there is a gap, only batches that the store has never seen are written.
  */
-async function gapBehind(mark: JournalMark, rehearsal: Tail): Promise<string | undefined> {
+async function bringUpToDate(
+  store: RowStore,
+  mark: JournalMark | undefined,
+  newTail: () => Tail,
+): Promise<{ readonly tail: Tail; readonly gap?: string | undefined }> {
+  const tail = newTail();
+  if (mark === undefined) {
+    await tail.rebuild(store);
+    return { tail };
+  }
+  const rehearsal = newTail();
   await rehearsal.replay(NOWHERE, mark.flushed);
-  return rehearsal.outcome(mark).lost;
+  const gap = rehearsal.outcome(mark).lost;
+  // After a regular stop nothing is left to write, and reading the last segment again would double the wait.
+  if (gap === undefined && rehearsal.replayed === 0) return { tail: rehearsal };
+  await tail.replay(store, gap === undefined ? mark.flushed : mark.applied);
+  return { tail, gap };
 }
 
 /** Handles a store without a journal: that of a new node, or one whose journal somebody has removed. */
