@@ -16,11 +16,14 @@ import { pidListeningOn } from "./processes.ts";
 
 export type Contestant = { readonly name: string; readonly address: Address; readonly pid: number };
 
-export type StartedNode = Contestant & {
+export type Started = Contestant & {
+  /** Milliseconds from the start of the process until it answered; a node must be ready. */
+  readonly readyMs: number;
+};
+
+export type StartedNode = Started & {
   /** Address on which it listens for other nodes. */
   readonly peer: string;
-  /** Milliseconds from the start of the process until `/readyz` succeeded. */
-  readonly readyMs: number;
 };
 
 export const OWN = "meridian";
@@ -69,12 +72,8 @@ export class Paddock {
     };
     const file = join(folder, "config.yaml");
     await writeFile(file, JSON.stringify(config));
-    const environment = { ...process.env, NODE_COMPILE_CACHE: join(this.#folder, "compile-cache") };
-    const startedMs = performance.now();
-    const child = this.#spawn(MERIDIAN, ["serve", "--config", file], environment);
-    const address = { host: HOST, port: registry };
-    await answering(address, "/readyz", child);
-    return { name, address, pid: pidOf(child), peer: `${HOST}:${peer}`, readyMs: performance.now() - startedMs };
+    const started = await this.#start(name, registry, "/readyz", [MERIDIAN, "serve", "--config", file]);
+    return { ...started, peer: `${HOST}:${peer}` };
   }
 
   /** With `upstream`, a URL, the registry is a cache in front of that one. */
@@ -96,29 +95,32 @@ export class Paddock {
     };
     const file = join(folder, "config.yml");
     await writeFile(file, JSON.stringify(config));
-    return await this.#startServer(name, port, "docker-registry", ["serve", file]);
+    return await this.#start(name, port, "/v2/", ["docker-registry", "serve", file]);
   }
 
-  async startBareServer(): Promise<Contestant> {
+  async startBareServer(): Promise<Started> {
     const { control: port } = await anyPorts(1);
-    return await this.#startServer(BARE, port, process.execPath, [BARE_SERVER, String(port)]);
-  }
-
-  async #startServer(name: string, port: number, command: string, words: readonly string[]): Promise<Contestant> {
-    const child = this.#spawn(command, words, process.env);
-    const address = { host: HOST, port };
-    await answering(address, "/v2/", child);
-    return { name, address, pid: pidOf(child) };
+    return await this.#start(BARE, port, "/v2/", [process.execPath, BARE_SERVER, String(port)]);
   }
 
   async stop(pid?: number): Promise<void> {
     await Promise.all(this.#started.filter((child) => pid === undefined || child.pid === pid).map(stopped));
   }
 
-  #spawn(command: string, words: readonly string[], env: NodeJS.ProcessEnv): ChildProcess {
+  /** Runs a command, and resolves when it answers `path` on `port`. */
+  async #start(
+    name: string,
+    port: number,
+    path: string,
+    [command = "", ...words]: readonly string[],
+  ): Promise<Started> {
+    const env = { ...process.env, NODE_COMPILE_CACHE: join(this.#folder, "compile-cache") };
+    const startedMs = performance.now();
     const child = spawn(command, words, { env, stdio: ["ignore", "ignore", "inherit"] });
     this.#started.push(child);
-    return child;
+    const address = { host: HOST, port };
+    await answering(address, path, child);
+    return { name, address, pid: pidOf(child), readyMs: performance.now() - startedMs };
   }
 }
 

@@ -40,37 +40,60 @@ const MIB = 1024 * 1024;
 
 async function main(): Promise<void> {
   const cells = chosenCells(process.env["CELLS"] ?? "");
+  const starts = process.env["CELLS"] === undefined ? await inPaddock(judgeStart) : [];
+  const warm = cells.filter((cell) => cell.kind !== "cold-pull" && cell.kind !== "crowded-push");
+  const results: CellResult[] = [];
+  // Written after every cell, so that an interrupted run keeps what it has measured.
+  const keep = async (result: CellResult): Promise<void> => {
+    results.push(result);
+    await write(results, starts);
+  };
+  for (const heat of heatsOf(warm)) await inPaddock(async (paddock) => await runWarm(heat, paddock, keep));
+  await inPaddock(async (paddock) => await runCrowded(cells, paddock, keep));
+  await inPaddock(async (paddock) => await runCold(cells, paddock, keep));
+  const judgements = [...starts, ...results.flatMap((result) => result.judgements)];
+  say("", ...judgements.map(lineOf), "", `written to ${OUT}`);
+  // The README must show all cells, so a run of some does not replace its picture.
+  if (process.env["CELLS"] === undefined) await copyFile(join(OUT, "results.svg"), PICTURE);
+}
+
+/** Runs `work` with servers of its own, and removes their data afterwards. */
+async function inPaddock<Result>(work: (paddock: Paddock) => Promise<Result>): Promise<Result> {
   const folder = await mkdtemp(join(process.env["BENCH_FOLDER"] ?? tmpdir(), "meridian-bench-"));
   const paddock = new Paddock(folder);
   try {
-    const starts = process.env["CELLS"] === undefined ? await judgeStart(paddock) : [];
-    const warm = cells.filter((cell) => cell.kind !== "cold-pull" && cell.kind !== "crowded-push");
-    const results: CellResult[] = [];
-    // Written after every cell, so that an interrupted run keeps what it has measured.
-    const keep = async (result: CellResult): Promise<void> => {
-      results.push(result);
-      await write(results, starts);
-    };
-    await runWarm(warm, paddock, keep);
-    await runCrowded(cells, paddock, keep);
-    await runCold(cells, paddock, keep);
-    const judgements = [...starts, ...results.flatMap((result) => result.judgements)];
-    say("", ...judgements.map(lineOf), "", `written to ${OUT}`);
-    // The README must show all cells, so a run of some does not replace its picture.
-    if (process.env["CELLS"] === undefined) await copyFile(join(OUT, "results.svg"), PICTURE);
+    return await work(paddock);
   } finally {
     await paddock.stop();
     await rm(folder, { recursive: true, force: true });
   }
 }
 
-/** Measures our node alone: how soon it is ready with compiled sources, and its memory while idle. */
+/** Divides the cells among servers: those that have taken gibibytes make room for new ones. */
+function heatsOf(cells: readonly WarmCell[]): readonly (readonly WarmCell[])[] {
+  const heats: WarmCell[][] = [[]];
+  for (const cell of cells) {
+    heats.at(-1)?.push(cell);
+    if (cell.kind === "push" && cell.size > MIB) heats.push([]);
+  }
+  return heats.filter((heat) => heat.length > 0);
+}
+
+/**
+ * Measures how soon our node is ready with compiled sources, and its memory while idle. The start of a server that loads
+ * nothing tells how fast the machine is at that moment.
+ */
 async function judgeStart(paddock: Paddock): Promise<readonly Judgement[]> {
   const name = "meridian-start";
   await paddock.stop((await paddock.startNode(name)).pid);
+  await paddock.stop((await paddock.startBareServer()).pid);
   const readyMs: number[] = [];
+  const bareMs: number[] = [];
   const residents: number[] = [];
   for (let round = 0; round < ROUNDS; round += 1) {
+    const bare = await paddock.startBareServer();
+    bareMs.push(bare.readyMs);
+    await paddock.stop(bare.pid);
     const node = await paddock.startNode(name);
     readyMs.push(node.readyMs);
     await pause(IDLE_MS);
@@ -81,7 +104,7 @@ async function judgeStart(paddock: Paddock): Promise<readonly Judgement[]> {
     atMost("ready ms", medianOf(readyMs), READY_MS_MAX),
     atMost("idle memory MiB", medianOf(residents), IDLE_MIB_MAX),
   ];
-  say(...starts.map(lineOf));
+  say(...starts.map(lineOf), `a bare node:http server is ready after ${medianOf(bareMs).toFixed(0)} ms`);
   return starts;
 }
 
@@ -90,7 +113,6 @@ async function runWarm(
   paddock: Paddock,
   keep: (result: CellResult) => Promise<void>,
 ): Promise<void> {
-  if (cells.length === 0) return;
   const contestants = [
     await paddock.startNode(OWN),
     await paddock.startDockerRegistry(DOCKER_REGISTRY),
