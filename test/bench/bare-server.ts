@@ -3,10 +3,12 @@
  * a map, unchecked, and answers with the bytes and their length. No registry on that server can be faster, so this
  * tells a target that our code misses from one that the runtime or the machine does.
  */
-import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
 import process from "node:process";
 import { buffer } from "node:stream/consumers";
 
+// An import would also load the WebSocket client, which takes longer than all the rest of the start.
+const { createServer } = process.getBuiltinModule("node:http");
 const contents = new Map<string, Buffer>([["/v2/", Buffer.alloc(0)]]);
 
 function answer(request: IncomingMessage, response: ServerResponse): void {
