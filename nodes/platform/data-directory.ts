@@ -26,7 +26,7 @@ import { Bell } from "../cluster/bell.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import { JournaledKv, type JournaledKvDeps } from "../storage/journaled-kv.ts";
 import { DataDirectoryError } from "./data-directory-error.ts";
-import { changingDisk } from "./disk-failure.ts";
+import { usingDisk } from "./disk-failure.ts";
 import { FileDisk } from "./file-disk.ts";
 import { FileJournal } from "./file-journal.ts";
 import { stampAt } from "./file-stamp.ts";
@@ -92,7 +92,7 @@ async function openMade(root: string, telemetry: Telemetry): Promise<DataDirecto
     if (reserve.freeBytes() < COMMIT_ROOM_BYTES) await reserve.release();
     await writeJson(root, HOLDER, { pid: process.pid, since: new Date().toISOString() });
     const place = join(root, STORE);
-    await changingDisk("a marker file", async () => await noteStart(place));
+    await usingDisk("a marker file", async () => await noteStart(place));
     await upgrade(root, format, kv, telemetry);
     await setAsideIfAhead(spares, kv, telemetry);
     const disk = await FileDisk.open(root, reserve);

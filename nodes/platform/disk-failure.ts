@@ -13,18 +13,18 @@ const NO_DESCRIPTOR: ReadonlySet<string> = new Set(["EMFILE", "ENFILE"]);
 const FAILING: ReadonlySet<string> = new Set(["EIO", "EROFS"]);
 
 /**
- * Performs a change to the disk, which `doing` names in the errors.
+ * Makes a call to the disk, which `doing` names in the errors.
  * @throws {DiskFullError}, {TooManyFilesError} or {DurabilityError}; any other error passes through.
  */
-export async function changingDisk<T>(doing: string, change: () => Promise<T>): Promise<T> {
+export async function usingDisk<T>(doing: string, call: () => Promise<T>): Promise<T> {
   try {
-    return await change();
+    return await call();
   } catch (cause) {
     throw failureOf(doing, cause);
   }
 }
 
-/** Like `changingDisk`, for the error of any call, also of a read. */
+/** Like `usingDisk`, for an error that was caught elsewhere. */
 export function failureOf(doing: string, cause: unknown): unknown {
   const code = codeOf(cause) ?? "";
   if (FULL.has(code)) return new DiskFullError(`no space left for ${doing}`, { cause });

@@ -9,7 +9,7 @@ import type { Disk, StagedEntry, Staging, StagingName, StoredBlob } from "../por
 import type { Reserve } from "../ports/reserve.ts";
 import { BlobFolders, isStagingName } from "./blob-folders.ts";
 import { BufferPool } from "./buffer-pool.ts";
-import { changingDisk, failureOf } from "./disk-failure.ts";
+import { failureOf, usingDisk } from "./disk-failure.ts";
 import { FileSender } from "./file-sender.ts";
 import { FileStaging } from "./file-staging.ts";
 import { stampAt, stampOf } from "./file-stamp.ts";
@@ -43,14 +43,14 @@ export class FileDisk implements Disk {
   readonly stage = async (name: StagingName): Promise<Staging> => {
     const path = this.#folders.stagingPath(name);
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW;
-    const handle = await changingDisk("a new upload", async () => await open(path, flags, PRIVATE_FILE));
+    const handle = await usingDisk("a new upload", async () => await open(path, flags, PRIVATE_FILE));
     return this.#stagingOf(name, handle, 0);
   };
 
   readonly resume = async (name: StagingName): Promise<Staging | undefined> => {
     invariant(!this.#openNames.has(name), "what is being staged has one writer");
     const path = this.#folders.stagingPath(name);
-    const handle = await changingDisk("an upload", async () => await openExisting(path, constants.O_RDWR));
+    const handle = await usingDisk("an upload", async () => await openExisting(path, constants.O_RDWR));
     if (handle === undefined) return undefined;
     const { size } = await statOrClose(handle);
     return this.#stagingOf(name, handle, Number(size));
@@ -58,7 +58,7 @@ export class FileDisk implements Disk {
 
   readonly staged = async (): Promise<readonly StagedEntry[]> => {
     const entries: StagedEntry[] = [];
-    const names = await changingDisk("listing uploads", async () => await readdir(this.#folders.staging));
+    const names = await usingDisk("listing uploads", async () => await readdir(this.#folders.staging));
     for (const name of names.toSorted()) {
       const found = isStagingName(name) ? await statExisting(join(this.#folders.staging, name)) : undefined;
       if (found?.isFile() === true) entries.push({ name, size: found.size });
@@ -93,7 +93,7 @@ export class FileDisk implements Disk {
   readonly quarantine = async (digest: Digest): Promise<void> => {
     const [from, to] = [this.#folders.blobPath(digest), this.#folders.quarantinePath(digest)];
     try {
-      await changingDisk("quarantining a blob", async () => await rename(from, to));
+      await usingDisk("quarantining a blob", async () => await rename(from, to));
     } catch (error) {
       if (codeOf(error) === "ENOENT") return;
       throw error;
@@ -104,7 +104,7 @@ export class FileDisk implements Disk {
 
   readonly release = async (digest: Digest): Promise<void> => {
     const path = this.#folders.quarantinePath(digest);
-    await changingDisk("removing a quarantined blob", async () => await rm(path, { force: true }));
+    await usingDisk("removing a quarantined blob", async () => await rm(path, { force: true }));
   };
 
   readonly stat = async (digest: Digest): Promise<number | undefined> => {
@@ -116,7 +116,7 @@ export class FileDisk implements Disk {
   };
 
   readonly remove = async (digest: Digest): Promise<void> => {
-    await changingDisk("removing a blob", async () => {
+    await usingDisk("removing a blob", async () => {
       await rm(this.#folders.blobPath(digest), { force: true });
       try {
         await syncFolder(this.#folders.folderOf(digest));
@@ -139,7 +139,7 @@ export class FileDisk implements Disk {
   }
 
   readonly freeBytes = async (): Promise<number> => {
-    const { bavail, bsize } = await changingDisk("asking for room", async () => await statfs(this.#folders.staging));
+    const { bavail, bsize } = await usingDisk("asking for room", async () => await statfs(this.#folders.staging));
     return bavail * bsize;
   };
 

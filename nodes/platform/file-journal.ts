@@ -9,7 +9,7 @@ import { join } from "node:path";
 
 import { DiskFullError, DurabilityError } from "../../shared/disk-errors.ts";
 import type { JournalFile, JournalFileEntry, JournalFiles } from "../ports/journal-files.ts";
-import { changingDisk, withoutDescriptor } from "./disk-failure.ts";
+import { usingDisk, withoutDescriptor } from "./disk-failure.ts";
 import { makeFolder, PRIVATE_FILE, syncFolder } from "./folders.ts";
 import { SecondNames } from "./second-names.ts";
 import { codeOf } from "./system-error.ts";
@@ -50,7 +50,7 @@ export class FileJournal implements JournalFiles {
 
   readonly open = async (name: string): Promise<JournalFile> => {
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW;
-    const handle = await changingDisk("the journal", async () => await open(this.#path(name), flags, PRIVATE_FILE));
+    const handle = await usingDisk("the journal", async () => await open(this.#path(name), flags, PRIVATE_FILE));
     try {
       await syncFolder(this.#folder);
       await this.#secondNames?.add(name);

@@ -18,7 +18,7 @@ import { UPLOAD_SYNC_BYTES } from "../../shared/limits.ts";
 import { OneAtATime } from "../../shared/one-at-a-time.ts";
 import type { Outlet, Staging, StagingName } from "../ports/disk.ts";
 import type { BlobFolders } from "./blob-folders.ts";
-import { changingDisk } from "./disk-failure.ts";
+import { usingDisk } from "./disk-failure.ts";
 import { syncFolder } from "./folders.ts";
 import { ReceivedBytes, type ReceivedBytesDeps } from "./received-bytes.ts";
 import type { Incoming, SharedFile } from "./shared-file.ts";
@@ -37,7 +37,7 @@ export class FileStaging implements Staging {
   readonly #received: ReceivedBytes;
   readonly #incoming: Incoming = {
     copyRecent: (target, at) => this.#received.copyRecent(target, at),
-    reach: async (end) => await changingDisk("a blob", async () => await this.#received.reach(end)),
+    reach: async (end) => await usingDisk("a blob", async () => await this.#received.reach(end)),
   };
   #size: number;
   #state: State = "open";
@@ -82,7 +82,7 @@ export class FileStaging implements Staging {
       invariant(size >= 0 && size <= this.#size, "bytes are cut back to what there is");
       await this.#received.cut(size);
       this.#size = size;
-      await changingDisk("truncating an upload", async () => await this.#file.handle.truncate(size));
+      await usingDisk("truncating an upload", async () => await this.#file.handle.truncate(size));
     });
   }
 
@@ -105,9 +105,9 @@ export class FileStaging implements Staging {
   async commit(digest: Digest): Promise<void> {
     await this.#turn(async () => {
       try {
-        await changingDisk("a blob", async () => await this.#received.settle());
+        await usingDisk("a blob", async () => await this.#received.settle());
         await this.#syncBytes();
-        await changingDisk("the name of a blob", async () => {
+        await usingDisk("the name of a blob", async () => {
           await this.#folders.prepare(digest);
           await this.#takeName(digest);
           // Also if the name existed: it may be in the cache alone, from a process that ended before it synced.
@@ -128,7 +128,7 @@ export class FileStaging implements Staging {
       await this.#received.close();
       const path = this.#folders.stagingPath(this.name);
       try {
-        await changingDisk("discarding an upload", async () => await rm(path, { force: true }));
+        await usingDisk("discarding an upload", async () => await rm(path, { force: true }));
       } finally {
         await this.#end();
       }
@@ -161,7 +161,7 @@ export class FileStaging implements Staging {
   async #onBytes<T>(task: () => Promise<T>): Promise<T> {
     return await this.#turn(async () => {
       try {
-        return await changingDisk("a blob", task);
+        return await usingDisk("a blob", task);
       } catch (cause) {
         this.#mayBeLonger = true;
         throw cause;
@@ -198,7 +198,7 @@ export class FileStaging implements Staging {
       const { size } = await this.#file.handle.stat();
       invariant(size >= this.#size, "a file holds what was written to it");
       if (size > this.#size) {
-        await changingDisk("the length of a blob", async () => await this.#file.handle.truncate(this.#size));
+        await usingDisk("the length of a blob", async () => await this.#file.handle.truncate(this.#size));
       }
     }
     await this.#sync();
@@ -215,6 +215,6 @@ export class FileStaging implements Staging {
     this.#state = "ended";
     this.#onEnd();
     // Some file systems report a failed write only here.
-    await changingDisk("closing a blob", async () => await this.#file.release());
+    await usingDisk("closing a blob", async () => await this.#file.release());
   }
 }

@@ -16,7 +16,7 @@ import type { Telemetry } from "../ports/telemetry.ts";
 import { commitInGroups } from "../storage/commit-in-groups.ts";
 import { UPGRADES } from "../storage/upgrades.ts";
 import { DataDirectoryError } from "./data-directory-error.ts";
-import { changingDisk } from "./disk-failure.ts";
+import { usingDisk } from "./disk-failure.ts";
 import { makeFolder, syncFolder, writeWhole } from "./folders.ts";
 import { readJson, writeJson } from "./json-files.ts";
 
@@ -62,7 +62,7 @@ export async function upgrade(root: string, from: Format | undefined, kv: Kv, te
   const number = from?.number ?? 1;
   const backup = join(root, `format-${number}.backup`);
   if (from?.isBackedUp === false) {
-    await changingDisk("a backup", async () => await backUp(root, backup));
+    await usingDisk("a backup", async () => await backUp(root, backup));
     await writeJson(root, FILE, { format: FORMAT, upgradingFrom: number });
   }
   for (const step of UPGRADES.slice(number - 1)) await commitInGroups(kv, step(kv));

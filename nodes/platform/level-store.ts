@@ -30,7 +30,7 @@ import { TABLES_CHECKED_BYTES_MAX } from "../../shared/limits.ts";
 import type { KvEntries, KvEntry, KvRange, KvWrite } from "../ports/kv.ts";
 import type { Remains, RowStore, RowStorePlace } from "../ports/row-store.ts";
 import { DamagedRowError } from "../storage/envelope.ts";
-import { changingDisk } from "./disk-failure.ts";
+import { usingDisk } from "./disk-failure.ts";
 import { stampAt } from "./file-stamp.ts";
 import { makeFolder, PRIVATE_FILE, syncFolder } from "./folders.ts";
 import { checkLogs } from "./level-logs.ts";
@@ -124,7 +124,7 @@ export function levelStoreAt(path: string, today: () => string, onUnreadable = N
 }
 
 async function markWanted(place: string): Promise<void> {
-  await changingDisk("a marker file", async () => await writeFile(join(place, WANTED), "", { mode: PRIVATE_FILE }));
+  await usingDisk("a marker file", async () => await writeFile(join(place, WANTED), "", { mode: PRIVATE_FILE }));
   await syncFolder(place);
 }
 
@@ -144,7 +144,7 @@ async function openRemains(aside: string, copy: string): Promise<Remains | undef
     // Tables can be shared by links: they are never written to, only replaced by others of the same name.
     for (const name of await readdir(aside)) {
       const share = name.endsWith(".ldb") ? linkOrCopy : copyFile;
-      await changingDisk("a copy of the damaged store", async () => await share(join(aside, name), join(copy, name)));
+      await usingDisk("a copy of the damaged store", async () => await share(join(aside, name), join(copy, name)));
     }
     await repair(copy);
     const store = await LevelStore.open(copy);

@@ -11,7 +11,7 @@ import { join } from "node:path";
 
 import { FREE_FILES_MIN, RESERVE_BYTES, RESERVE_PARTS } from "../../shared/limits.ts";
 import type { Reserve } from "../ports/reserve.ts";
-import { changingDisk } from "./disk-failure.ts";
+import { usingDisk } from "./disk-failure.ts";
 import { makeFolder, PRIVATE_FILE, syncFolder } from "./folders.ts";
 
 const PART_BYTES = RESERVE_BYTES / RESERVE_PARTS;
@@ -69,7 +69,7 @@ export class ReserveFiles implements Reserve {
     this.#held.clear();
     this.#unfinished.clear();
     for (const name of names) {
-      await changingDisk("releasing the reserve", async () => await rm(join(this.#folder, name), { force: true }));
+      await usingDisk("releasing the reserve", async () => await rm(join(this.#folder, name), { force: true }));
     }
   };
 
@@ -81,7 +81,7 @@ export class ReserveFiles implements Reserve {
     this.#unfinished.delete(DRAFT);
     this.#unfinished.delete(name);
     try {
-      await changingDisk("the reserve", async () => {
+      await usingDisk("the reserve", async () => {
         const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC | constants.O_NOFOLLOW;
         const handle = await open(draft, flags, PRIVATE_FILE);
         try {

@@ -13,7 +13,7 @@ import { link, readdir, stat, unlink } from "node:fs/promises";
 import { join } from "node:path";
 
 import { DiskFullError } from "../../shared/disk-errors.ts";
-import { changingDisk } from "./disk-failure.ts";
+import { usingDisk } from "./disk-failure.ts";
 import { makeFolder, syncFolder } from "./folders.ts";
 import { codeOf } from "./system-error.ts";
 
@@ -64,7 +64,7 @@ export class SecondNames {
   /** Must be called before the first name is removed. */
   async remove(name: string): Promise<void> {
     try {
-      await changingDisk("a hard link", async () => await unlink(join(this.#second, name)));
+      await usingDisk("a hard link", async () => await unlink(join(this.#second, name)));
     } catch (cause) {
       if (codeOf(cause) === "ENOENT") return;
       throw cause;
@@ -75,7 +75,7 @@ export class SecondNames {
   async #link(from: string, to: string): Promise<boolean> {
     if (!this.#isPossible) return false;
     try {
-      await changingDisk("a hard link", async () => await link(from, to));
+      await usingDisk("a hard link", async () => await link(from, to));
       return true;
     } catch (cause) {
       if (codeOf(cause) === "EEXIST") return false;
@@ -88,7 +88,7 @@ export class SecondNames {
 
 async function hasRoomFor(change: () => Promise<unknown>): Promise<boolean> {
   try {
-    await changingDisk("a hard link", change);
+    await usingDisk("a hard link", change);
     return true;
   } catch (cause) {
     if (cause instanceof DiskFullError) return false;

@@ -37,7 +37,7 @@ import {
   type SparedUpto,
   Spares,
 } from "../storage/spares.ts";
-import { changingDisk } from "./disk-failure.ts";
+import { usingDisk } from "./disk-failure.ts";
 import { stampAt } from "./file-stamp.ts";
 import { makeFolder, readIfThere, syncFolder, writeWhole } from "./folders.ts";
 import { codeOf } from "./system-error.ts";
@@ -140,7 +140,7 @@ export class SpareFiles {
     const fence = node.writes.fenceReason();
     if (fence !== undefined) throw fence;
     if (reserve.freeBytes() < UPLOAD_FREE_BYTES_MIN + bytes.length) throw new DiskFullError("no space left for spares");
-    await changingDisk("a spare", async () => {
+    await usingDisk("a spare", async () => {
       if (await makeFolder(folder)) await syncFolder(dirname(folder));
       await writeWhole(folder, name, bytes);
     });
@@ -156,7 +156,7 @@ export async function setAsideIfAhead(folder: string, kv: Kv, telemetry: Telemet
   const upto = await uptoIn(folder).catch(() => new Map<Origin, number>());
   if (upto.size === 0 || !(await new Spares(kv).areAhead(upto))) return;
   const aside = `${folder}.ahead-${Date.now()}`;
-  await changingDisk("the spares", async () => await rename(folder, aside));
+  await usingDisk("the spares", async () => await rename(folder, aside));
   await syncFolder(dirname(folder));
   telemetry.log("warn", "the metadata is older than the spares, which were moved aside", { place: aside });
 }
@@ -167,7 +167,7 @@ async function uptoIn(folder: string): Promise<SparedUpto> {
 
 async function readSpare(folder: string, name: string): Promise<Buffer | undefined> {
   const path = join(folder, name);
-  return await changingDisk(path, async () => await readIfThere(path));
+  return await usingDisk(path, async () => await readIfThere(path));
 }
 
 /** Yields the spares in `folder`, in no order. Those that are damaged or can't be read are logged, and left out. */

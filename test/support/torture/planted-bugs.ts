@@ -41,8 +41,8 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   {
     name: "name a blob whose bytes are not synced",
     file: FILE_STAGING,
-    correct: '        await this.#syncBytes();\n        await changingDisk("the name of a blob"',
-    wrong: '        await changingDisk("the name of a blob"',
+    correct: '        await this.#syncBytes();\n        await usingDisk("the name of a blob"',
+    wrong: '        await usingDisk("the name of a blob"',
     fault: "got its name before its bytes were synced",
   },
   {
