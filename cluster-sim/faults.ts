@@ -85,6 +85,8 @@ export type Fault =
 const BEGIN_MS = 2_000;
 /** Time from the end of one version to the start of the other. */
 const UPGRADE_MS = 100;
+/** The other builds fail only at a tag that no drawn request names. */
+const DRAWN_BUILDS: readonly Build[] = ["older", "older", "newer", "newest"];
 /** Maximum downtimes to choose from. They are short, because a process that is down meets no other fault. */
 const DOWN_MS = [50, 700, 4_000, 15_000] as const;
 
@@ -129,7 +131,7 @@ function drawFault(prng: Prng, kind: FaultKind, names: readonly NodeId[], span: 
         { kind, atMs: span.atMs, node: prng.pick(names), byMs: prng.pick([-60_000, -700, -200, 200, 700, 60_000]) },
       ];
     case "version":
-      return [{ kind, ...span, node: prng.pick(names), build: "older" }];
+      return [{ kind, ...span, node: prng.pick(names), build: prng.branch(`build ${span.atMs}`).pick(DRAWN_BUILDS) }];
     case "twist":
       return [{ kind: "lie", ...span, node: prng.pick(names), lie: "ops" }];
     case "ailment":
@@ -196,7 +198,7 @@ export const FAULT_SHAPES: readonly string[] = [
   "lie bytes",
   "lie short",
   "lie ops",
-  "version older",
+  ...new Set(DRAWN_BUILDS.map((build) => `version ${build}`)),
 ];
 
 /** The kind of a fault, and its shape where it has one. */

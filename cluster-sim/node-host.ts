@@ -15,8 +15,9 @@ import type { NodeId } from "../shared/identity.ts";
 import { InvariantError, invariant } from "../shared/invariant.ts";
 import type { Dot } from "../shared/version-vector.ts";
 import { type Ailment, diskError } from "./ailment.ts";
-import { type Build, readerOf } from "./builds.ts";
+import { BUILDS, type Build } from "./builds.ts";
 import type { Bounds } from "./checkers/bounds.ts";
+import type { Footprint, Footprints } from "./checkers/footprint.ts";
 import { chopped, type Lie, lying, overheard } from "./facade.ts";
 import { Holdings } from "./holdings.ts";
 import { hostKv } from "./host-kv.ts";
@@ -38,10 +39,11 @@ export class ProcessGoneError extends Error {
 
 export type HostDeps = {
   readonly world: World;
-  readonly network: Pick<SimNetwork, "peers" | "listen" | "kill" | "silence">;
+  readonly network: Pick<SimNetwork, "peers" | "listen" | "kill" | "silence" | "openBy">;
   readonly note: (subject: string, event: string) => void;
   readonly probes: Probes;
   readonly bounds: Pick<Bounds, "watching">;
+  readonly footprints: Pick<Footprints, "running" | "stopped">;
   /** Called when an op has become durable on `holder`'s disk. */
   readonly onDurable: (op: Uint8Array, holder: NodeHost) => void;
   /** Called when `holder`'s own rows say that it holds more ops. */
@@ -217,9 +219,8 @@ export class NodeHost {
     };
     // `this.build` may change before this process has started.
     const { build } = this;
-    const read = build === undefined ? {} : { read: readerOf(build) };
     const audit = auditPeriodMs === undefined ? {} : { auditPeriodMs };
-    const tunables = { opLogOpsMax, blobInlineBytesMax, ...audit, ...read };
+    const tunables = { opLogOpsMax, blobInlineBytesMax, ...audit, ...(build === undefined ? {} : BUILDS[build]) };
     const open = async (): Promise<Node> => {
       const kv = await this.#kvOf(life, ports.random.branch("store"));
       return await createNode(this.#config, advertise, { ...ports, kv }, tunables);
@@ -396,6 +397,8 @@ export class NodeHost {
     life.stopListening();
     await Promise.race([node.stop(), life.gone.promise]);
     this.#deps.note(this.name, "stopped");
+    // A request that has outlasted the grace goes on until the process exits.
+    if (this.#asked.size === 0) this.#deps.footprints.stopped(this.name, this.#footprintOf(life, node));
     this.#end(life, "exit");
     this.#disk.exit();
   }
@@ -424,6 +427,17 @@ export class NodeHost {
    */
   expectAlive(node: Node): void {
     if (this.#life?.node !== node) throw new ProcessGoneError(`${this.name} is gone`);
+  }
+
+  /** Has the process checked for what it keeps under way, among `peers` other machines. */
+  weigh(peers: number): void {
+    const life = this.#life;
+    if (life?.node === undefined) return;
+    this.#deps.footprints.running(this.name, this.#footprintOf(life, life.node), { peers, requests: this.#asked.size });
+  }
+
+  #footprintOf({ timers }: Life, { self }: Node): Footprint {
+    return { timers: timers.pending, ...this.#deps.network.openBy(self) };
   }
 
   #end(life: Life, how: "exit" | "power"): void {

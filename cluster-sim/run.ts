@@ -20,6 +20,7 @@ import { Convergence } from "./checkers/convergence.ts";
 import { Departures } from "./checkers/departures.ts";
 import { Durability } from "./checkers/durability.ts";
 import { type Finding, Findings } from "./checkers/findings.ts";
+import { Footprints } from "./checkers/footprint.ts";
 import { Honesty } from "./checkers/honesty.ts";
 import { Members } from "./checkers/members.ts";
 import { Sessions } from "./checkers/sessions.ts";
@@ -158,6 +159,7 @@ class Run {
       note,
       probes: this.#probes,
       bounds: new Bounds(findings),
+      footprints: new Footprints(findings),
       onDurable,
       onHeld,
       onStarted,
@@ -289,6 +291,7 @@ class Run {
       await this.#members.check(host);
       this.#auditSilence.check(host);
       this.#staleness.check(host);
+      host.weigh(this.#hosts.size - 1);
     } catch (cause) {
       this.mistake(`${host.name} could not be looked at`, cause);
     }

@@ -88,6 +88,13 @@ export class SimNetwork {
   /** The network as the node with the greeting `self` sees it. */
   readonly peers = (self: Greeting): Peers => ({ dial: (address) => this.#dial({ self, address, isOpen: true }) });
 
+  /** Counts the links that a process has dialled, and its calls over them that have not ended for it. */
+  openBy({ nonce }: Greeting): { readonly links: number; readonly calls: number } {
+    const links = [...this.#links].filter(({ self }) => self.nonce === nonce);
+    const calls = [...this.#running].filter(({ link, isHalfOpen }) => !isHalfOpen && links.includes(link));
+    return { links: links.length, calls: calls.length };
+  }
+
   /** Ends the process of a node: its calls, and those to it, break. */
   kill(node: NodeId): void {
     for (const link of this.#depart(node)) this.#close(link);

@@ -5,6 +5,7 @@ import type { World } from "./world.ts";
 /** Timers of one process, in the time of the world. */
 export class SimTimers implements Timers {
   readonly #world: World;
+  #pending = 0;
   #isStopped = false;
   /** Callbacks that have become due while the process is suspended; `undefined` while it runs. */
   #late: (() => void)[] | undefined;
@@ -13,16 +14,28 @@ export class SimTimers implements Timers {
     this.#world = world;
   }
 
+  /** Timers that have neither fired nor been cancelled. */
+  get pending(): number {
+    return this.#pending;
+  }
+
   readonly after = (delayMs: number, callback: () => void): Timer => {
-    let isCancelled = false;
-    const run = (): void => {
-      if (this.#late !== undefined) this.#late.push(run);
-      else if (!this.#isStopped && !isCancelled) callback();
+    let isOver = false;
+    const end = (): void => {
+      if (!isOver) this.#pending -= 1;
+      isOver = true;
     };
+    const run = (): void => {
+      if (this.#late !== undefined) return void this.#late.push(run);
+      if (this.#isStopped || isOver) return;
+      end();
+      callback();
+    };
+    this.#pending += 1;
     const timer = this.#world.after(delayMs, run);
     return {
       cancel: () => {
-        isCancelled = true;
+        end();
         timer.cancel();
       },
     };

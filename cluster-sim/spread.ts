@@ -100,6 +100,7 @@ class SpreadRun {
       listen: (self, service) => real.listen(self, service),
       kill: (node) => real.kill(node),
       silence: (node) => real.silence(node),
+      openBy: (self) => real.openBy(self),
       peers: (self) => this.#tally.counted(real.peers(self)),
     };
     const deps = {
@@ -108,6 +109,7 @@ class SpreadRun {
       note: () => undefined,
       probes: new Probes(),
       bounds: { watching: (service: PeerService): PeerService => service },
+      footprints: { running: () => undefined, stopped: () => undefined },
       onWrongTry: () => undefined,
       onDurable: (op: Uint8Array, holder: NodeHost) => this.#durable(op, holder),
       onHeld: () => undefined,

@@ -74,9 +74,10 @@ export type Advertised = { readonly registry: string; readonly peer: string };
 
 /**
  * Sizes that production takes from `shared/limits.ts` and a simulation draws at random, so that rare paths become
- * common; and `read`, which decodes changes, and with which a simulation runs nodes of other versions.
+ * common; and `protocol` and `read`, which decodes changes: with them a simulation runs nodes of other versions.
  */
 export type Tunables = Pick<MetadataDeps, "opLogOpsMax" | "read"> & {
+  readonly protocol?: Greeting["protocol"];
   readonly blobInlineBytesMax?: number;
   readonly auditPeriodMs?: number;
 };
@@ -90,10 +91,11 @@ export async function createNode(
   ports: Ports,
   tunables: Tunables = {},
 ): Promise<Node> {
-  const { clock, timers, random, kv, telemetry } = ports;
+  const { clock, timers, random, telemetry } = ports;
   const { join, forceSolo, labels, routes, refuseDeletes } = config;
   const { metadata, blobs, uploads } = await openStorage(config, ports, tunables);
-  const self = (): Greeting => ({ ...metadata.self, protocol: PROTOCOL, advertise, version: VERSION });
+  const { protocol = PROTOCOL } = tunables;
+  const self = (): Greeting => ({ ...metadata.self, protocol, advertise, version: VERSION });
 
   const { holds } = metadata;
   const fence = (cause: Error): void => metadata.fence(cause);
@@ -149,7 +151,7 @@ export async function createNode(
       await Promise.all(parts.map(async (part) => await part.stop()));
       await directory.stop();
       await uploads.close();
-      await kv.close();
+      await metadata.close();
     },
   };
 }

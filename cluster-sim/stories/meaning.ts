@@ -93,16 +93,23 @@ export const MEANING: readonly Row[] = [
       ],
     }),
   ),
-  story(57, "an upgrade one by one, and back", "I25", () =>
+  story(57, "an upgrade one by one, and back; then three versions of the protocol at once", "I25", () =>
     told(57, {
-      forMs: 30_000,
+      forMs: 50_000,
       trafficMs: 150,
       traffic: DELETING_BLOBS,
       settings: { opLogOpsMax: 16, isChopped: true },
-      faults: THREE.flatMap((node, index): readonly Fault[] => [
-        { kind: "version", atMs: 500, forMs: 5_500 + index * 2_000, node, build: "older" },
-        { kind: "version", atMs: 14_000 + index * 2_000, forMs: 16_000 - index * 2_000, node, build: "older" },
-      ]),
+      faults: [
+        ...THREE.flatMap((node, index): readonly Fault[] => [
+          { kind: "version", atMs: 500, forMs: 5_500 + index * 2_000, node, build: "older" },
+          { kind: "version", atMs: 14_000 + index * 2_000, forMs: 16_000 - index * 2_000, node, build: "older" },
+        ]),
+        { kind: "version", atMs: 31_000, forMs: 19_000, node: N2, build: "newer" },
+        { kind: "version", atMs: 32_000, forMs: 18_000, node: N1, build: "newest" },
+      ],
+      // n1 and n3 have no version in common, so only n2 can tell them of each other's writes. Before n1
+      // writes, it waits for n3 in vain.
+      work: [push(36_000, N3, 1), sees(38_000, N1, 1), push(46_000, N1, 2), sees(48_000, N3, 2)],
     }),
   ),
   story(58, "five regions move one tag at once", "I1 I3", () =>

@@ -161,6 +161,8 @@ export class Publish {
 
   stop(): void {
     this.#stopping.abort(new Error("the node is shutting down"));
+    // A stream whose follower takes no more frames does not get as far as closing itself.
+    this.#turns.end();
   }
 
   #open(stream: Stream): void {

@@ -359,6 +359,12 @@ export class Metadata {
     await this.#takeReadingTurn(async () => await Promise.resolve());
   }
 
+  /** Closes the store, after what this class writes by itself, for which no caller waits. */
+  async close(): Promise<void> {
+    await this.#writing;
+    await this.#kv.close();
+  }
+
   /** Source for answers that are cached until the rows behind them change. */
   rowSource(): RowSource {
     return { view: this.#stored, onWritten: (listener) => void this.#writeListeners.add(listener) };
