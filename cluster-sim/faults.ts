@@ -85,7 +85,7 @@ export type Fault =
 const BEGIN_MS = 2_000;
 /** Time from the end of one version to the start of the other. */
 const UPGRADE_MS = 100;
-/** The other builds fail only at a tag that no drawn request names. */
+/** Without `stricter` and `stumbling`, which fail only at a tag that no drawn request names. */
 const DRAWN_BUILDS: readonly Build[] = ["older", "older", "newer", "newest"];
 /** Maximum downtimes to choose from. They are short, because a process that is down meets no other fault. */
 const DOWN_MS = [50, 700, 4_000, 15_000] as const;

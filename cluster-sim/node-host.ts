@@ -217,7 +217,6 @@ export class NodeHost {
       peers: network.peers,
       telemetry: life.telemetry,
     };
-    // `this.build` may change before this process has started.
     const { build } = this;
     const audit = auditPeriodMs === undefined ? {} : { auditPeriodMs };
     const tunables = { opLogOpsMax, blobInlineBytesMax, ...audit, ...(build === undefined ? {} : BUILDS[build]) };
@@ -227,6 +226,11 @@ export class NodeHost {
     };
     const node = await this.#openOn(life, open());
     if (node === undefined) return await this.start();
+    if (this.build !== build) {
+      // The version was changed while this process started.
+      this.kill("exit");
+      return await this.start();
+    }
     life.node = node;
     this.#deps.onStarted({
       holder: this,

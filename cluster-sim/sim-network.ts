@@ -56,6 +56,8 @@ export class SimNetwork {
   readonly #lines = new Map<NodeId, Map<NodeId, Partial<Record<Plane, SimLine>>>>();
   readonly #running = new Set<Connection>();
   readonly #links = new Set<Link>();
+  /** Number of calls that their callers wait for, by the nonce of the process. */
+  readonly #calls = new Map<string, number>();
   /** Greetings of killed processes, which can't make calls any more. */
   readonly #gone = new WeakSet<Greeting>();
   /** Addresses of hosts without power, where nobody even refuses a call, and the callers that wait there. */
@@ -88,11 +90,10 @@ export class SimNetwork {
   /** The network as the node with the greeting `self` sees it. */
   readonly peers = (self: Greeting): Peers => ({ dial: (address) => this.#dial({ self, address, isOpen: true }) });
 
-  /** Counts the links that a process has dialled, and its calls over them that have not ended for it. */
+  /** Counts the links that a process has open, and the calls that it waits for. */
   openBy({ nonce }: Greeting): { readonly links: number; readonly calls: number } {
     const links = [...this.#links].filter(({ self }) => self.nonce === nonce);
-    const calls = [...this.#running].filter(({ link, isHalfOpen }) => !isHalfOpen && links.includes(link));
-    return { links: links.length, calls: calls.length };
+    return { links: links.length, calls: this.#calls.get(nonce) ?? 0 };
   }
 
   /** Ends the process of a node: its calls, and those to it, break. */
@@ -194,6 +195,7 @@ export class SimNetwork {
     ask: Ask<Sent, Answer>,
     sent: AsyncIterable<Sent>,
   ): AsyncGenerator<Answer, void> {
+    using _ = this.#counted(dialled);
     const listener = this.#listenerAt(dialled) ?? (await this.#waitInVain(dialled));
     const call = new SimCall(dialled.link.self, listener, this.#ways(dialled, listener), ask);
     const connection = this.#begin(dialled, listener, call);
@@ -205,6 +207,7 @@ export class SimNetwork {
   }
 
   async #ask<Answer>(dialled: Dialled, ask: Question<Answer>): Promise<Answer> {
+    using _ = this.#counted(dialled);
     const listener = this.#listenerAt(dialled) ?? (await this.#waitInVain(dialled));
     const { link, plane, signal } = dialled;
     const question = new SimQuestion(link.self, listener, this.#ways(dialled, listener), ask);
@@ -218,6 +221,7 @@ export class SimNetwork {
 
   /** Whether the host accepts a connection. Its process is not asked. */
   async #knock(dialled: Dialled): Promise<boolean> {
+    using _ = this.#counted(dialled);
     const { link, signal } = dialled;
     const listener = this.#listeners.get(link.address);
     if (listener === undefined) return this.#silent.has(link.address) ? await this.#waitInVain(dialled) : false;
@@ -232,6 +236,12 @@ export class SimNetwork {
     } finally {
       signal.removeEventListener("abort", giveUp);
     }
+  }
+
+  #counted({ link: { self } }: Dialled): Disposable {
+    const add = (more: number): void => void this.#calls.set(self.nonce, (this.#calls.get(self.nonce) ?? 0) + more);
+    add(1);
+    return { [Symbol.dispose]: () => add(-1) };
   }
 
   /** Returns `undefined` for a host without power. @throws {PeerError} when the call can't even begin. */

@@ -3,8 +3,8 @@
  * however slow that is; no batch is larger than a batch may be, and no frame larger than a message. It watches each
  * stream where the serving node hands it to the network, and counts for itself.
  *
- * `footprint.ts` looks inside the node. No simulated run shows its bytes of memory, or how long a turn of the event loop
- * takes: the benches and the tests of hostile peers do.
+ * `footprint.ts` looks inside the node. No simulated run shows its bytes of memory, or how long a turn of the event
+ * loop takes: the benches and the tests of hostile peers do.
  */
 import type { PeerService, PublisherFrame, PullFrame, SubscriberFrame } from "../../nodes/ports/peers.ts";
 import { OP_BATCH_BYTES_MAX, OP_BATCH_OPS_MAX, OP_CREDIT_BYTES, RPC_MESSAGE_BYTES_MAX } from "../../shared/limits.ts";

@@ -118,6 +118,7 @@ export class Publish {
       told: new VersionVector(),
     };
     const ended = AbortSignal.any([signal, stream.ending.signal, this.#stopping.signal]);
+    if (ended.aborted) return;
     this.#open(stream);
     this.#acks.begin(async () => await this.#readFrames(caller, acks, stream));
     try {
@@ -161,7 +162,7 @@ export class Publish {
 
   stop(): void {
     this.#stopping.abort(new Error("the node is shutting down"));
-    // A stream whose follower takes no more frames does not get as far as closing itself.
+    // The streams close themselves a moment later, but nobody waits for that.
     this.#turns.end();
   }
 
@@ -209,6 +210,8 @@ export class Publish {
         yield frame;
         continue;
       }
+      // A sign may write, and the node may have closed its store while the log was read.
+      if (this.#stopping.signal.aborted) return;
       const pulseInMs = stream.hashDue === "at-once" ? 0 : pulseAtMs - clock.monotonicMs();
       if (pulseInMs > 0) {
         await stream.bell.rungWithin(timers, pulseInMs, ended);

@@ -134,7 +134,7 @@ async function openStore(files: JournalFiles, place: RowStorePlace): Promise<Row
 /**
  * Writes to `store` what it lacks according to its `mark`; without one, everything.
  *
- * A rehearsal looks for damage in the batches that would be replayed, before any of them is written. The store most
+ * A first pass looks for damage in the batches that would be replayed, before any of them is written. The store most
  * likely has them all. To replay only those before a gap would set back rows that were last written in the gap: what
  * was deleted would return. So if there is a gap, only batches that the store has never seen are written.
  */
@@ -143,16 +143,16 @@ async function bringUpToDate(
   mark: JournalMark | undefined,
   newTail: () => Tail,
 ): Promise<{ readonly tail: Tail; readonly gap?: string | undefined }> {
-  const tail = newTail();
+  const first = newTail();
   if (mark === undefined) {
-    await tail.rebuild(store);
-    return { tail };
+    await first.rebuild(store);
+    return { tail: first };
   }
-  const rehearsal = newTail();
-  await rehearsal.replay(NOWHERE, mark.flushed);
-  const gap = rehearsal.outcome(mark).lost;
+  await first.replay(NOWHERE, mark.flushed);
+  const gap = first.outcome(mark).lost;
   // After a regular stop nothing is left to write, and reading the last segment again would double the wait.
-  if (gap === undefined && rehearsal.replayed === 0) return { tail: rehearsal };
+  if (gap === undefined && first.replayed === 0) return { tail: first };
+  const tail = newTail();
   await tail.replay(store, gap === undefined ? mark.flushed : mark.applied);
   return { tail, gap };
 }

@@ -359,7 +359,7 @@ export class Metadata {
     await this.#takeReadingTurn(async () => await Promise.resolve());
   }
 
-  /** Closes the store, after what this class writes by itself, for which no caller waits. */
+  /** Closes the store once the writer has paused: no caller waits for a raised ceiling. */
   async close(): Promise<void> {
     await this.#writing;
     await this.#kv.close();

@@ -80,8 +80,8 @@ function heatsOf(cells: readonly WarmCell[]): readonly (readonly WarmCell[])[] {
 }
 
 /**
- * Measures how soon our node is ready with compiled sources, and its memory while idle. The start of a server that loads
- * nothing tells how fast the machine is at that moment.
+ * Measures how soon our node is ready with compiled sources, and its memory while idle. The start of a server that
+ * loads nothing tells how fast the machine is at that moment.
  */
 async function judgeStart(paddock: Paddock): Promise<readonly Judgement[]> {
   const name = "meridian-start";

@@ -1,7 +1,7 @@
 /** The npm package, as it lies on a user's disk: below a folder `node_modules`. */
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, symlink } from "node:fs/promises";
+import { mkdir, readFile, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
@@ -38,4 +38,14 @@ test("the package runs where npm installs it, including its worker threads", asy
   }
   expect([isReady, ...(await exited)]).toEqual([true, 0, null]);
   await remove();
+});
+
+test("the container image gives Node the same options as the launcher", async () => {
+  const optionsIn = async (file: string, command: RegExp): Promise<readonly string[] | undefined> =>
+    command.exec(await readFile(join(ROOT, file), "utf8"))?.[0].match(/--[\w=-]+/g) ?? undefined;
+
+  const launched = await optionsIn("nodes/cli/meridian", /^exec .*/ms);
+
+  expect(launched).toContain("--no-memory-reducer");
+  expect(await optionsIn("deploy/Dockerfile", /^ENTRYPOINT .*/m)).toEqual(launched);
 });

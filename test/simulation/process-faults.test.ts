@@ -231,3 +231,9 @@ test("a node may leave with the blobs of a deleted manifest that an index still 
 
   expect(findings).toEqual([]);
 });
+
+test("a node whose version is changed back while it starts does not go on as the other", async () => {
+  const faults: readonly Fault[] = [{ kind: "version", node: EU, build: "newest", atMs: 2_000, forMs: 100.01 }];
+
+  expect(await told(faults, [step(20_000, EU, PUSH, ["v1", 1])])).toEqual([]);
+});

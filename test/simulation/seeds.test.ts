@@ -14,10 +14,10 @@ const SEEDS_MS_MAX = 900_000;
 const SEEDS_OF_BUG = 200;
 /** Seeds that run for a minute, which is long enough for a cut to end in a death, and for two restores. */
 const LONG_SEEDS = 30;
-/** Runs beyond the fixed list that once failed. Most have a test of their own too, since a seed changes with the code. */
+/** Further runs that once failed. Most have a test of their own too, since a seed changes with the code. */
 const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; readonly what: string }[] = [
   { seed: 20, ticks: 20, what: "a node stops while it raises the ceiling of its closed timestamp" },
-  { seed: 39, ticks: 20, what: "a node stops while a follower takes no frames" },
+  { seed: 39, ticks: 20, what: "a node has stopped before the streams to its followers have closed" },
   { seed: 309, what: "a failing disk can neither commit an upload nor remove it" },
   { seed: 120_134, what: "a node is copied just after it has moved" },
   { seed: 120_207, what: "a machine is lost with batches that were not flushed" },
