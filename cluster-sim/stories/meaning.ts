@@ -91,6 +91,12 @@ export const MEANING: readonly Row[] = [
         { kind: "cut", shape: "isolated", atMs: 4_000, forMs: 6_000, lines: bothWays([N3], [N1, N2]) },
         { kind: "cut", shape: "one line", atMs: 9_500, forMs: 9_000, lines: bothWays([N3], [N1]) },
       ],
+      // So many ops follow the one that n2 does not know that its log has lost it, and the live index has to serve.
+      work: [
+        push(4_100, N1, 1),
+        ask("delete-blob", 4_300, N1, { ends: "ok" }),
+        ...every({ fromMs: 4_500, everyMs: 100, count: 20 }, (atMs) => push(atMs, N1, 2)),
+      ],
     }),
   ),
   story(57, "an upgrade one by one, and back; then three versions of the protocol at once", "I25", () =>

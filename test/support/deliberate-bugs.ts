@@ -302,7 +302,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: "nodes/storage/catch-up.ts",
     correct: "    for (const rows of unapplied) yield* unappliedFrames(rows, have);\n",
     wrong: "",
-    scenario: "versions",
+    scenario: "story-56",
   },
   {
     name: "never try again what was not applied",
