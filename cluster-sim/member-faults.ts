@@ -123,7 +123,11 @@ export class MemberFaults {
       case "move":
         this.#moves += 1;
         host.kill("exit");
-        host.move(`${host.name}:${7000 + this.#moves}`);
+        // Its operator says where the others are now: nodes that have all moved while down could not find each other.
+        host.move(
+          `${host.name}:${7000 + this.#moves}`,
+          [...this.#deps.hosts.values()].map(({ address }) => address),
+        );
         await world.delay(fault.forMs);
         return await host.start();
       case "evict":

@@ -97,7 +97,7 @@ export class NodeHost {
   readonly name: NodeId;
   readonly clock: SimClock;
   readonly #deps: HostDeps;
-  readonly #config: NodeConfig;
+  #config: NodeConfig;
   readonly #store: HostStore;
   /** Blobs that have rotted, and that the store has not named as durable since. */
   readonly #rotten = new Set<Digest>();
@@ -350,8 +350,13 @@ export class NodeHost {
     this.#isGone = true;
   }
 
-  /** Changes the address at which peers reach the process, from its next start on. */
-  move(address: string): void {
+  get address(): string {
+    return this.#address;
+  }
+
+  /** Changes the address at which peers reach the process, and the addresses that it joins, from its next start on. */
+  move(address: string, join: readonly string[]): void {
+    this.#config = { ...this.#config, join };
     this.#address = address;
   }
 

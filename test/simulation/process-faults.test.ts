@@ -237,3 +237,12 @@ test("a node whose version is changed back while it starts does not go on as the
 
   expect(await told(faults, [step(20_000, EU, PUSH, ["v1", 1])])).toEqual([]);
 });
+
+test("nodes that all move while the others are down find each other by the addresses they are given", async () => {
+  const findings = await told(
+    PLACES.map(({ name }, at) => ({ kind: "move", node: name, atMs: 2_000 + 100 * at, forMs: 1_000 })),
+    [step(20_000, EU, PUSH, ["v1", 1])],
+  );
+
+  expect(findings).toEqual([]);
+});

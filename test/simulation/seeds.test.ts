@@ -47,6 +47,7 @@ const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; re
   { seed: 515_693, what: "a node is sent away twice at once" },
   { seed: 700_322, ticks: 60, what: "a node is restored twice, to an origin that it had given up" },
   { seed: 814_077, what: "a blob rots after it was promised to a node that is still leaving" },
+  { seed: 1_101_714, what: "two nodes move while both are down, and the third is lost" },
 ];
 
 describe("whole nodes under faults", () => {
