@@ -7,7 +7,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import process from "node:process";
 import { buffer } from "node:stream/consumers";
 
-// An import would also load the WebSocket client, which takes longer than all the rest of the start.
+// An import would also load the WebSocket client, which makes the start some 60 ms longer.
 const { createServer } = process.getBuiltinModule("node:http");
 const contents = new Map<string, Buffer>([["/v2/", Buffer.alloc(0)]]);
 

@@ -5,7 +5,8 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
@@ -121,6 +122,18 @@ export class Paddock {
     const address = { host: HOST, port };
     await answering(address, path, child);
     return { name, address, pid: pidOf(child), readyMs: performance.now() - startedMs };
+  }
+}
+
+/** Runs `work` with servers of its own, and removes their data afterwards. */
+export async function inPaddock<Result>(work: (paddock: Paddock) => Promise<Result>): Promise<Result> {
+  const folder = await mkdtemp(join(process.env["BENCH_FOLDER"] ?? tmpdir(), "meridian-bench-"));
+  const paddock = new Paddock(folder);
+  try {
+    return await work(paddock);
+  } finally {
+    await paddock.stop();
+    await rm(folder, { recursive: true, force: true });
   }
 }
 

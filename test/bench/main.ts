@@ -11,8 +11,8 @@
  *   COLD_PEERS="zot=http://asked:port,http://source:port"  a server that fetches from another what it lacks
  *   OUT=folder          where results.json, results.txt and the picture go (.cache/bench)
  */
-import { copyFile, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
-import { availableParallelism, cpus, tmpdir } from "node:os";
+import { copyFile, mkdir, writeFile } from "node:fs/promises";
+import { availableParallelism, cpus } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
@@ -20,7 +20,16 @@ import { fileURLToPath } from "node:url";
 import { type Cell, chosenCells } from "./cells.ts";
 import { chartOf } from "./chart.ts";
 import { type ColdPair, pullCold } from "./cold-pull.ts";
-import { type Contestant, DOCKER_REGISTRY, OWN, OWN_AGAIN, Paddock, pause, peersOf } from "./contestants.ts";
+import {
+  type Contestant,
+  DOCKER_REGISTRY,
+  inPaddock,
+  OWN,
+  OWN_AGAIN,
+  type Paddock,
+  pause,
+  peersOf,
+} from "./contestants.ts";
 import { crowd } from "./crowd.ts";
 import { measure, type Sample, type Stock, stockUp, type WarmCell } from "./measure.ts";
 import { residentMiB } from "./processes.ts";
@@ -55,18 +64,6 @@ async function main(): Promise<void> {
   say("", ...judgements.map(lineOf), "", `written to ${OUT}`);
   // The README must show all cells, so a run of some does not replace its picture.
   if (process.env["CELLS"] === undefined) await copyFile(join(OUT, "results.svg"), PICTURE);
-}
-
-/** Runs `work` with servers of its own, and removes their data afterwards. */
-async function inPaddock<Result>(work: (paddock: Paddock) => Promise<Result>): Promise<Result> {
-  const folder = await mkdtemp(join(process.env["BENCH_FOLDER"] ?? tmpdir(), "meridian-bench-"));
-  const paddock = new Paddock(folder);
-  try {
-    return await work(paddock);
-  } finally {
-    await paddock.stop();
-    await rm(folder, { recursive: true, force: true });
-  }
 }
 
 /** Divides the cells among servers: those that have taken gibibytes make room for new ones. */

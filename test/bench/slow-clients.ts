@@ -9,15 +9,12 @@
  */
 import { fork } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
 import { connect, type Socket } from "node:net";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { EMPTY, image, noise } from "../support/oci-fixtures.ts";
 import { RegistryClient } from "../support/registry-client.ts";
-import { type Contestant, OWN, Paddock, pause, peersOf } from "./contestants.ts";
+import { type Contestant, inPaddock, OWN, pause, peersOf } from "./contestants.ts";
 import { type Address, Exchange, requestHead } from "./exchange.ts";
 import { residentMiB } from "./processes.ts";
 import { medianOf } from "./results.ts";
@@ -42,15 +39,10 @@ type Orders = { readonly address: Address; readonly large: string };
 type Round = { readonly p99sMs: readonly [number, number, number]; readonly idleMiB: number; readonly heldMiB: number };
 
 async function main(): Promise<void> {
-  const folder = await mkdtemp(join(process.env["BENCH_FOLDER"] ?? tmpdir(), "meridian-slow-"));
-  const paddock = new Paddock(folder);
-  try {
+  await inPaddock(async (paddock) => {
     for (const peer of await peersOf(process.env["PEERS"] ?? "")) await judge(peer);
     await judge(await paddock.startNode(OWN));
-  } finally {
-    await paddock.stop();
-    await rm(folder, { recursive: true, force: true });
-  }
+  });
 }
 
 async function judge({ name, address, pid }: Contestant): Promise<void> {

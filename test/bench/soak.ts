@@ -6,14 +6,12 @@
  * each cycle of V8's collector, which may take minutes, so its lowest point in the first half is compared with that in
  * the second. Exits with 1 when something grows.
  */
-import { mkdtemp, readdir, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { readdir } from "node:fs/promises";
 import process from "node:process";
 
 import { config, image, layer } from "../support/oci-fixtures.ts";
 import { locationOf, RegistryClient, type Reply } from "../support/registry-client.ts";
-import { Paddock, pause } from "./contestants.ts";
+import { inPaddock, pause } from "./contestants.ts";
 import { residentMiB } from "./processes.ts";
 import { atMost, lineOf, medianOf, type Point, riseOf } from "./results.ts";
 
@@ -42,9 +40,7 @@ type Look = {
 };
 
 async function main(): Promise<void> {
-  const folder = await mkdtemp(join(process.env["BENCH_FOLDER"] ?? tmpdir(), "meridian-soak-"));
-  const paddock = new Paddock(folder);
-  try {
+  await inPaddock(async (paddock) => {
     const { address, pid } = await paddock.startNode("meridian");
     const delays: number[] = [];
     const endMs = performance.now() + MINUTES * 60_000;
@@ -58,10 +54,7 @@ async function main(): Promise<void> {
     const looks = await watch(pid, delays, endMs);
     await Promise.all(clients);
     judge(looks);
-  } finally {
-    await paddock.stop();
-    await rm(folder, { recursive: true, force: true });
-  }
+  });
 }
 
 async function watch(pid: number, delays: number[], endMs: number): Promise<readonly Look[]> {
