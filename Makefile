@@ -44,11 +44,12 @@ check: setup ## types, lint, format, dead code and the shape of the house
 unit: setup ## tests that start no process: tidy, unit, property, contract, storage
 	@$(VITEST) --project tidy --project unit --project property --project contract --project storage
 
-sim: setup ## run the simulator: SEED=n COUNT=n TICKS=seconds SCENARIO=swarm|…|stories|story-N|lab|membership (HOURS=n); JOBS=n TWICE=1 VERBOSE=1 SHRINK=1 SVG=FILE; or REPLAY=FILE; HELP=1
+sim: setup ## run the simulator: SEED=n COUNT=n TICKS=seconds SCENARIO=swarm|…|stories|story-N|lab|membership (HOURS=n NODES=n); JOBS=n TWICE=1 VERBOSE=1 SHRINK=1 SVG=FILE; or REPLAY=FILE; HELP=1
 ifeq ($(SCENARIO),lab)
 	@LAB_CYCLES=$(or $(COUNT),100) LAB_SEED=$(or $(SEED),1) $(VITEST) --project e2e test/e2e/histories.test.ts
 else ifeq ($(SCENARIO),membership)
-	@node cluster-sim/membership/main.ts --seed $(or $(SEED),1) --count $(or $(COUNT),100) --hours $(or $(HOURS),100)
+	@node cluster-sim/membership/main.ts --seed $(or $(SEED),1) --count $(or $(COUNT),100) --hours $(or $(HOURS),100) \
+		$(if $(NODES),--nodes $(NODES))
 else ifeq ($(SCENARIO),spread)
 	@node cluster-sim/spread-main.ts
 else

@@ -1,12 +1,18 @@
-type Event = { readonly dueMs: number; readonly order: number; readonly act: () => void };
+type Event = { readonly dueMs: number; readonly act: () => void; next: Event | undefined };
+
+/** Time that one bucket spans. Few events are so close together. */
+const BUCKET_MS = 16;
+/** Together they span the usual timeouts. A later event is passed over until the round in which it is due. */
+const BUCKETS = 256;
 
 /**
- * A queue of timed events, without promises. It is a binary heap, because events are never cancelled and most are due
- * soon. Of two events due at once, the one added first comes first.
+ * A queue of timed events, without promises. Of two events due at once, the one added first comes first.
+ *
+ * It is a calendar queue: a ring of short, sorted lists, one for each stretch of time. Events are never cancelled, and
+ * most are due soon; a heap took a fifth of a run. Source: Brown, "Calendar Queues" (CACM 1988).
  */
 export class Events {
-  readonly #heap: Event[] = [];
-  #order = 0;
+  readonly #buckets = Array.from<Event | undefined>({ length: BUCKETS });
   #nowMs = 0;
 
   get nowMs(): number {
@@ -14,55 +20,29 @@ export class Events {
   }
 
   at(atMs: number, act: () => void): void {
-    this.#order += 1;
-    this.#rise({ dueMs: Math.max(atMs, this.#nowMs), order: this.#order, act }, this.#heap.length);
+    const dueMs = Math.max(atMs, this.#nowMs);
+    const bucket = stretchOf(dueMs) % BUCKETS;
+    let before: Event | undefined;
+    let next = this.#buckets[bucket];
+    for (; next !== undefined && next.dueMs <= dueMs; next = next.next) before = next;
+    if (before === undefined) this.#buckets[bucket] = { dueMs, act, next };
+    else before.next = { dueMs, act, next };
   }
 
   runUntil(endMs: number): void {
-    for (let first = this.#heap[0]; first !== undefined && first.dueMs <= endMs; first = this.#heap[0]) {
-      const last = this.#heap.pop();
-      if (last !== undefined && this.#heap.length > 0) this.#sink(last);
-      this.#nowMs = first.dueMs;
-      first.act();
+    for (let stretch = stretchOf(this.#nowMs); stretch <= stretchOf(endMs); stretch += 1) {
+      const bucket = stretch % BUCKETS;
+      for (let first = this.#buckets[bucket]; first !== undefined; first = this.#buckets[bucket]) {
+        if (stretchOf(first.dueMs) > stretch || first.dueMs > endMs) break;
+        this.#buckets[bucket] = first.next;
+        this.#nowMs = first.dueMs;
+        first.act();
+      }
     }
     this.#nowMs = endMs;
   }
-
-  /** Puts `event` at `from`, or as far above as it belongs. */
-  #rise(event: Event, from: number): void {
-    const heap = this.#heap;
-    let place = from;
-    while (place > 0) {
-      const above = (place - 1) >> 1;
-      const parent = heap[above];
-      if (parent === undefined || isBefore(parent, event)) break;
-      heap[place] = parent;
-      place = above;
-    }
-    heap[place] = event;
-  }
-
-  /** Puts `event` at the top, or as far below as it belongs. */
-  #sink(event: Event): void {
-    const heap = this.#heap;
-    let place = 0;
-    while (true) {
-      let below = 2 * place + 1;
-      let child = heap[below];
-      const right = heap[below + 1];
-      if (child === undefined) break;
-      if (right !== undefined && isBefore(right, child)) {
-        child = right;
-        below += 1;
-      }
-      if (isBefore(event, child)) break;
-      heap[place] = child;
-      place = below;
-    }
-    heap[place] = event;
-  }
 }
 
-function isBefore(left: Event, right: Event): boolean {
-  return left.dueMs === right.dueMs ? left.order < right.order : left.dueMs < right.dueMs;
+function stretchOf(atMs: number): number {
+  return Math.floor(atMs / BUCKET_MS);
 }

@@ -98,9 +98,6 @@ function shareOf(sorted: readonly number[], share: number): number {
 export type FiguresOptions = { readonly seed: number; readonly deaths: number; readonly nodeHours: number };
 
 export function* figures({ seed, deaths, nodeHours }: FiguresOptions): Generator<Figure, void> {
-  const most = (name: string, value: number, unit: string, target: number): Figure => {
-    return { name, value, unit, target, isFloor: false };
-  };
   for (const [nodes, target] of [
     [10, 12],
     [100, 21],
@@ -110,9 +107,15 @@ export function* figures({ seed, deaths, nodeHours }: FiguresOptions): Generator
     yield most(`death known everywhere, ${nodes} nodes, p99 of ${deaths}`, shareOf(times, 0.99), "s", 30);
   }
   yield most("membership traffic of a node among 100", traffic(100, seed), "B/s", 200);
-  for (const nodes of [10, 30, 100]) {
-    const { falseDeaths } = stressed(nodes, nodeHours, seed);
-    yield most(`false deaths in ${nodeHours} node-hours, 10 % of ${nodes} nodes stressed`, falseDeaths, "", 0);
-  }
+  for (const nodes of [10, 30, 100]) yield falseDeathsAmong(nodes, { seed, nodeHours });
   yield { name: "simulated time, 100 nodes", value: speed(100, seed), unit: "s/s", target: 200, isFloor: true };
+}
+
+export function falseDeathsAmong(nodes: number, { seed, nodeHours }: Omit<FiguresOptions, "deaths">): Figure {
+  const { falseDeaths } = stressed(nodes, nodeHours, seed);
+  return most(`false deaths in ${nodeHours} node-hours, 10 % of ${nodes} nodes stressed`, falseDeaths, "", 0);
+}
+
+function most(name: string, value: number, unit: string, target: number): Figure {
+  return { name, value, unit, target, isFloor: false };
 }

@@ -48,9 +48,8 @@ type Resident = {
   wakeAtMs: number;
   /** When the next event is due that wakes `swim`, or finds that it is too early; infinite when there is none. */
   ringsAtMs: number;
-  calls: number;
-  /** Callbacks of the calls that wait for this node's reply, by call number. */
-  readonly replies: Map<number, (news: readonly MemberNews[]) => void>;
+  /** Sends the reply to the probe that `swim` is being asked, which it gives within the same step. */
+  reply: (news: readonly MemberNews[]) => void;
 };
 
 const RESERVE_MS = 5;
@@ -88,8 +87,7 @@ export class Fleet {
         stressedUntilMs: 0,
         wakeAtMs: 0,
         ringsAtMs: Number.POSITIVE_INFINITY,
-        calls: 0,
-        replies: new Map(),
+        reply: () => undefined,
       };
       return { index, name, region: index % REGION_NAMES.length, swim, ...idle };
     });
@@ -150,9 +148,7 @@ export class Fleet {
           this.#give(resident, { kind: "reserved", upto: effect.upto, nowMs: this.nowMs }),
         );
       case "reply":
-        resident.replies.get(effect.callNumber)?.(effect.news);
-        resident.replies.delete(effect.callNumber);
-        return;
+        return resident.reply(effect.news);
       case "probe":
         return this.#probe(resident, effect);
       case "help":
@@ -209,12 +205,8 @@ export class Fleet {
     };
     this.#events.at(this.nowMs + timeoutMs, () => this.#turnOf(caller, () => end(undefined)));
     this.#send(caller, target, this.#sizes.probeBytes(target.name, news), () => {
-      target.calls += 1;
-      const callNumber = target.calls;
-      target.replies.set(callNumber, (said) =>
-        this.#reply(target, caller, this.#sizes.probeAnswerBytes(said), () => end(said)),
-      );
-      this.#give(target, { kind: "asked", callNumber, by: caller.name, news, nowMs: this.nowMs });
+      target.reply = (said) => this.#reply(target, caller, this.#sizes.probeAnswerBytes(said), () => end(said));
+      this.#give(target, { kind: "asked", callNumber: this.calls, by: caller.name, news, nowMs: this.nowMs });
     });
   }
 
@@ -224,8 +216,8 @@ export class Fleet {
     this.#callProbe(resident, this.#named(effect.target), effect, (news) => {
       const nowMs = this.nowMs;
       if (news === undefined) return this.#give(resident, { kind: "failed", probeNumber, nowMs });
-      const answer = { probeNumber, by: effect.target, news, roundTripMs: nowMs - sentMs, nowMs };
-      this.#give(resident, { kind: "answered", ...answer });
+      const roundTripMs = nowMs - sentMs;
+      this.#give(resident, { kind: "answered", probeNumber, by: effect.target, news, roundTripMs, nowMs });
     });
   }
 

@@ -71,9 +71,12 @@ export class Gossip {
   newsFor(target: NodeId): readonly MemberNews[] {
     const subject = this.#table.get(target);
     const isAccused = subject !== undefined && statusOf(subject) !== "alive";
-    const first = isAccused ? [newsOf(subject, false)] : [];
-    const others = this.#rumours.take(NEWS_PER_MESSAGE_MAX - first.length).filter((node) => node !== target);
-    return [...first, ...others.flatMap((node) => this.#rumourOf(node) ?? [])];
+    const news = isAccused ? [newsOf(subject, false)] : [];
+    for (const node of this.#rumours.take(NEWS_PER_MESSAGE_MAX - news.length)) {
+      const rumour = node === target ? undefined : this.#rumourOf(node);
+      if (rumour !== undefined) news.push(rumour);
+    }
+    return news;
   }
 
   /** Returns the news of a node, described only while it is alive: the receiver probably knows a dead one. */
@@ -84,7 +87,7 @@ export class Gossip {
   }
 
   #hearing(nowMs: number): readonly Subject[] {
-    return [...this.#table.all()].filter((subject) => hears(subject, nowMs));
+    return this.#table.all().filter((subject) => hears(subject, nowMs));
   }
 }
 

@@ -59,6 +59,7 @@ export type MemberView = {
 export class MemberTable {
   readonly #self: { readonly node: NodeId; readonly region: Region };
   readonly #subjects = new Map<NodeId, Subject>();
+  #all: readonly Subject[] = [];
   /** The suspect nodes, so that checking them costs nothing while there are none. */
   readonly #suspects = new Set<Subject>();
   #regions = 1;
@@ -72,8 +73,8 @@ export class MemberTable {
     return this.#subjects.get(node);
   }
 
-  all(): Iterable<Subject> {
-    return this.#subjects.values();
+  all(): readonly Subject[] {
+    return this.#all;
   }
 
   get size(): number {
@@ -97,7 +98,7 @@ export class MemberTable {
   nextForgotten(): Subject | undefined {
     // When there are too many members, only the dead can go: nodes that left or were evicted are not counted.
     const statuses = this.#members > PEERS_MAX ? (["dead"] as const) : FORGOTTEN;
-    const gone = statuses.map((status) => [...this.all()].filter((subject) => statusOf(subject) === status));
+    const gone = statuses.map((status) => this.#all.filter((subject) => statusOf(subject) === status));
     return gone
       .find((subjects) => subjects.length > 0)
       ?.reduce((first, subject) => (subject.sinceMs < first.sinceMs ? subject : first));
@@ -241,7 +242,8 @@ export class MemberTable {
   }
 
   #recount(): void {
-    const members = [...this.#subjects.values()].filter((subject) => isMember(subject));
+    this.#all = [...this.#subjects.values()];
+    const members = this.#all.filter((subject) => isMember(subject));
     this.#members = members.length + 1;
     this.#regions = new Set([this.#self.region, ...members.map(({ description }) => description.region)]).size;
   }

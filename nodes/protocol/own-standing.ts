@@ -55,8 +55,14 @@ export class OwnStanding {
 
   news(): MemberNews {
     const standing = this.#hasLeft ? "left" : "alive";
-    const said = { evictions: this.#evictions, description: this.#description };
-    return { node: this.node, incarnation: this.#incarnation, standing, accusers: [], ...said };
+    return {
+      node: this.node,
+      incarnation: this.#incarnation,
+      standing,
+      accusers: [],
+      evictions: this.#evictions,
+      description: this.#description,
+    };
   }
 
   view(): MemberView {

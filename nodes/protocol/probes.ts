@@ -162,9 +162,7 @@ export class Probes {
    * lines.
    */
   #drawHelpers(target: NodeId): readonly NodeId[] {
-    const able = [...this.#table.all()].filter(
-      (one) => isTalkedTo(one) && one.standing === "alive" && one.node !== target,
-    );
+    const able = this.#table.all().filter((one) => isTalkedTo(one) && one.standing === "alive" && one.node !== target);
     const byRegion = new Map<Region, NodeId[]>();
     for (const { node, description } of this.#chance.shuffled(able)) {
       byRegion.set(description.region, [...(byRegion.get(description.region) ?? []), node]);

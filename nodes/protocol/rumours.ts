@@ -1,31 +1,38 @@
 import type { NodeId } from "../../shared/identity.ts";
 
+type Rumour = { readonly node: NodeId; timesLeft: number };
+
 /**
  * Nodes whose news still travels along with other messages, and how often. One entry a node: only its latest news
  * matters.
  */
 export class Rumours {
-  readonly #timesLeft = new Map<NodeId, number>();
+  /** Of two that were told equally often, the older comes first. */
+  #rumours: Rumour[] = [];
 
   get isEmpty(): boolean {
-    return this.#timesLeft.size === 0;
+    return this.#rumours.length === 0;
   }
 
   /** Lets the next `times` messages carry news of the node. */
   tell(node: NodeId, times: number): void {
-    // Deleted first, so that of two nodes told equally often the older goes first.
-    this.#timesLeft.delete(node);
-    this.#timesLeft.set(node, times);
+    this.#rumours = this.#rumours.filter((rumour) => rumour.node !== node);
+    this.#rumours.push({ node, timesLeft: times });
   }
 
-  /** Returns up to `count` nodes whose news goes with the next message, the least told first. */
+  /** Returns the nodes whose news goes with the next message: all, or the `count` that were told least. */
   take(count: number): readonly NodeId[] {
-    if (this.#timesLeft.size === 0) return [];
-    const chosen = [...this.#timesLeft].toSorted(([, left], [, right]) => right - left).slice(0, count);
-    for (const [node, left] of chosen) {
-      if (left > 1) this.#timesLeft.set(node, left - 1);
-      else this.#timesLeft.delete(node);
-    }
-    return chosen.map(([node]) => node);
+    const chosen = this.#rumours.length <= count ? this.#rumours : this.#rumours.toSorted(byTimesLeft).slice(0, count);
+    for (const rumour of chosen) rumour.timesLeft -= 1;
+    if (!chosen.every(isLeft)) this.#rumours = this.#rumours.filter(isLeft);
+    return chosen.map(({ node }) => node);
   }
+}
+
+function byTimesLeft(left: Rumour, right: Rumour): number {
+  return right.timesLeft - left.timesLeft;
+}
+
+function isLeft({ timesLeft }: Rumour): boolean {
+  return timesLeft > 0;
 }

@@ -80,7 +80,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
 
   /** Returns all known nodes, this one first. */
   members(): readonly MemberView[] {
-    return [this.#own.view(), ...[...this.#table.all()].map((subject) => viewOf(subject))];
+    return [this.#own.view(), ...this.#table.all().map((subject) => viewOf(subject))];
   }
 
   member(node: NodeId): MemberView | undefined {
@@ -90,7 +90,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
 
   /** Everything that is known, for another node to compare or for the store to keep. */
   everything(): readonly MemberNews[] {
-    return [this.#own.news(), ...[...this.#table.all()].map((subject) => newsOf(subject, true))];
+    return [this.#own.news(), ...this.#table.all().map((subject) => newsOf(subject, true))];
   }
 
   newsOf(node: NodeId): MemberNews | undefined {
@@ -202,7 +202,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
         if (subject === undefined || !isTalkedTo(subject) || this.#probes.isUnderWay(subject.node)) continue;
         return this.#probe(subject, nowMs);
       }
-      const talkedTo = [...this.#table.all()].filter((subject) => isTalkedTo(subject));
+      const talkedTo = this.#table.all().filter((subject) => isTalkedTo(subject));
       this.#order = [...this.#chance.shuffled(talkedTo.map(({ node }) => node))];
     }
   }
@@ -275,10 +275,11 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
 
   /** Tells a node of each refutation that it has missed: it still accuses somebody who has refuted. */
   #correct(by: NodeId, heard: readonly MemberNews[]): void {
-    const refuted = heard.flatMap(({ node, incarnation, standing }) => {
+    const refuted: MemberNews[] = [];
+    for (const { node, incarnation, standing } of heard) {
       const known = standing === "alive" ? undefined : this.newsOf(node);
-      return known === undefined || known.incarnation <= incarnation ? [] : [known];
-    });
+      if (known !== undefined && known.incarnation > incarnation) refuted.push(known);
+    }
     if (refuted.length > 0) this.#emit({ kind: "tell", target: by, news: refuted });
   }
 
@@ -412,7 +413,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     const periodMs = comparePeriodMs(this.#table.members);
     this.#nextCompareMs = nowMs + periodMs * (0.75 + this.#chance.fraction() / 2);
     const [subject] = this.#chance.draw(
-      [...this.#table.all()].filter((one) => isTalkedTo(one)),
+      this.#table.all().filter((one) => isTalkedTo(one)),
       1,
     );
     if (subject !== undefined && !this.#own.hasLeft) this.#compareWith(subject.node);
