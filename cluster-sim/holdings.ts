@@ -6,6 +6,7 @@ import { type Dot, type VectorEntry, VersionVector } from "../shared/version-vec
 import type { KvImage } from "./sim-kv.ts";
 
 const ORIGIN_LETTER = "v".charCodeAt(0);
+const PAGE_LETTER = "d".charCodeAt(0);
 const UNAPPLIED_LETTER = "y".charCodeAt(0);
 /** Bytes before each value in the metadata store: a version and a checksum (see `nodes/storage/envelope.ts`). */
 const ENVELOPE_BYTES = 5;
@@ -46,17 +47,19 @@ function unappliedInRow(key: Uint8Array): string | undefined {
   return `${bytes.toString("utf8", 1, key.length - 9)} ${bytes.readBigUInt64BE(key.length - 8)}`;
 }
 
+/** What the row of an origin, or a page of its dots, says is held; `undefined` when the row is another one. */
 function entryInRow(key: Uint8Array, value: Uint8Array): VectorEntry | undefined {
-  if (key[0] !== ORIGIN_LETTER) return undefined;
-  const origin = Buffer.from(key).toString("utf8", 1, key.length - 1);
+  if (key[0] !== ORIGIN_LETTER && key[0] !== PAGE_LETTER) return undefined;
+  const origin = Buffer.from(key).toString("utf8", 1, key.indexOf(0));
   if (!isOrigin(origin)) return undefined;
   const reader = new ByteReader(value.subarray(ENVELOPE_BYTES));
+  if (key[0] === PAGE_LETTER) return { origin, upto: 0, beyond: readRanges(reader) };
   const upto = reader.readVarint();
   reader.readVarint();
   reader.readBytes();
-  const beyond: { from: number; to: number }[] = [];
-  for (let left = reader.readVarint(); left > 0; left -= 1) {
-    beyond.push({ from: reader.readVarint(), to: reader.readVarint() });
-  }
-  return { origin, upto, beyond };
+  return { origin, upto, beyond: readRanges(reader) };
+}
+
+function readRanges(reader: ByteReader): VectorEntry["beyond"] {
+  return Array.from({ length: reader.readVarint() }, () => ({ from: reader.readVarint(), to: reader.readVarint() }));
 }

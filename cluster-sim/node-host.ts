@@ -22,7 +22,7 @@ import { chopped, type Lie, lying, overheard } from "./facade.ts";
 import { Holdings } from "./holdings.ts";
 import { hostKv } from "./host-kv.ts";
 import { EMPTY_STORE, everyRowOf, type HostStore, journaledStore, plainStore, type StoreImage } from "./host-store.ts";
-import { blobInRow, blobRowOf, digestInRow, inlineRowOf, opInRow, type Self, selfInRow } from "./oracle.ts";
+import { blobInRow, blobRowOf, digestInRow, inlineRowOf, opsInRow, type Self, selfInRow } from "./oracle.ts";
 import type { Probes } from "./probes.ts";
 import type { Place, Settings } from "./settings.ts";
 import { SimClock } from "./sim-clock.ts";
@@ -500,9 +500,9 @@ export class NodeHost {
   #tellHeld(writes: readonly KvWrite[]): void {
     const isMore = writes.filter((write) => this.#holdings.note(write)).length > 0;
     for (const write of writes) {
-      const op = write.kind === "put" ? opInRow(write.key, write.value) : undefined;
-      if (op !== undefined) this.#deps.onDurable(op, this);
-      if (write.kind === "put") this.#self = selfInRow(write.key, write.value) ?? this.#self;
+      if (write.kind !== "put") continue;
+      for (const op of opsInRow(write.key, write.value)) this.#deps.onDurable(op, this);
+      this.#self = selfInRow(write.key, write.value) ?? this.#self;
     }
     if (isMore) this.#deps.onHeld(this);
   }

@@ -27,12 +27,16 @@ export type Written = {
   readonly bytes: Uint8Array;
 };
 
-/** The op in a row of a node's log; `undefined` when the row is another one. */
-export function opInRow(key: Uint8Array, value: Uint8Array): Uint8Array | undefined {
-  if (key[0] !== LOG_LETTER) return undefined;
-  const reader = new ByteReader(value.subarray(ENVELOPE_BYTES));
-  reader.readBytes();
-  return reader.readBytes();
+/** The ops in a row of a node's log; none when the row is another one. */
+export function opsInRow(key: Uint8Array, value: Uint8Array): readonly Uint8Array[] {
+  if (key[0] !== LOG_LETTER) return [];
+  const ops: Uint8Array[] = [];
+  for (const reader = new ByteReader(value.subarray(ENVELOPE_BYTES)); !reader.isAtEnd; ) {
+    // The hash chain.
+    reader.readBytes();
+    ops.push(reader.readBytes());
+  }
+  return ops;
 }
 
 export type Self = { readonly origin: string; readonly boot: number };

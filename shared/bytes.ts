@@ -11,6 +11,8 @@ const UTF8_DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 /** Enough for a register of one version, and for a move of a tag. */
 const CAPACITY_START = 256;
 const NOTHING = Buffer.alloc(0);
+/** To be shared, because V8 takes longer to make an empty array of bytes than a view of a full one. */
+export const NO_BYTES: Uint8Array = new Uint8Array();
 /**
  * Length up to which a string is copied by a loop, which is faster than a native call, and has a length prefix of one
  * byte. Nearly all strings are shorter: names, digests and origins.

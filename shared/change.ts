@@ -60,12 +60,14 @@ export class UnknownKindError extends MalformedBytesError {
 const KEY_KINDS = ["tag", "manifest", "blob"] as const;
 const VALUE_KINDS = ["removed", "tag", "manifest", "linked"] as const;
 
-export function encodeChange(change: Change): Uint8Array {
-  const writer = new ByteWriter();
-  writeKey(writer, change.key);
-  writer.append(encodeRegister(change.register));
-  if (change.content === undefined) return writer.writeVarint(0).finish();
-  return writer.writeVarint(1).writeBytes(change.content).finish();
+export function encodeChange({ key, register, content }: Change): Uint8Array {
+  return joinChange(encodeKey(key), encodeRegister(register), content);
+}
+
+/** Like `encodeChange`, for a key and a register that are encoded already. */
+export function joinChange(key: Uint8Array, register: Uint8Array, content: Uint8Array | undefined): Uint8Array {
+  const writer = new ByteWriter().append(key).append(register);
+  return (content === undefined ? writer.writeVarint(0) : writer.writeVarint(1).writeBytes(content)).finish();
 }
 
 /** @throws {MalformedBytesError} when `bytes` are not a change that this version understands. */

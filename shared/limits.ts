@@ -274,12 +274,8 @@ export const CHANGES_BURST_MAX = 200_000;
  */
 export const RECEIVED_CHANGES_PER_SECOND = 8_000;
 export const RECEIVED_CHANGES_BURST = 400_000;
-/**
- * Number of changes that a catch-up session collects for one commit, at least and at most. It grows with the gaps in
- * what the node holds.
- */
-export const PULL_COMMIT_CHANGES_MIN = 500;
-export const PULL_COMMIT_CHANGES_MAX = 8_000;
+/** Number of changes from which on a catch-up session commits what it has collected. */
+export const PULL_COMMIT_CHANGES = 500;
 /** Maximum size of one commit of a catch-up session, however few changes it holds: several are in memory at once. */
 export const PULL_COMMIT_BYTES_MAX = 8 * MIB;
 /**
@@ -298,6 +294,8 @@ export const JOURNAL_SEGMENT_BYTES = 16 * MIB;
  * checkpoint.
  */
 export const JOURNAL_CHECKPOINT_BYTES_MIN = 64 * MIB;
+/** Share of the journal that later batches must have replaced before a checkpoint is worth writing. */
+export const JOURNAL_OUTDATED_SHARE = 0.5;
 /**
  * How much of the metadata store, newest tables first, is compared with its checksums before a start goes on. It takes
  * 0.3 s.

@@ -150,6 +150,16 @@ export function winnerOf(register: Register): Version | undefined {
   );
 }
 
+/** Returns the versions in the order of `isLater`, the winner first. */
+export function latestFirst({ versions }: Register): readonly Version[] {
+  return versions.length < 2 ? versions : versions.toSorted((left, right) => (isLater(left, right) ? -1 : 1));
+}
+
+/** Returns the manifest that a version of a tag names; `undefined` for a delete, and without a version. */
+export function targetOf(version: Version | undefined): Digest | undefined {
+  return version?.value.kind === "tag" ? version.value.digest : undefined;
+}
+
 /** A total order over versions: clock, then origin, then number. */
 export function isLater(left: Version, right: Version): boolean {
   if (left.hlc !== right.hlc) return left.hlc > right.hlc;

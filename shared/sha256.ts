@@ -12,3 +12,12 @@ export function sha256(...parts: readonly Uint8Array[]): Buffer {
   if (length <= JOINED_BYTES_MAX) return Buffer.from(hash("sha256", Buffer.concat(parts, length), "latin1"), "latin1");
   return parts.reduce((state, part) => state.update(part), createHash("sha256")).digest();
 }
+
+/** Width of `sha128`, and of the sums of such hashes that stand for sets. */
+export const SUM_BITS = 128;
+
+/** Returns the first half of SHA-256 over `parts`, as an unsigned big-endian number. */
+export function sha128(...parts: readonly Uint8Array[]): bigint {
+  const digest = sha256(...parts);
+  return (digest.readBigUInt64BE(0) << 64n) | digest.readBigUInt64BE(8);
+}

@@ -4,19 +4,11 @@
  * when there are more, the peer is not read.
  *
  * Registers from the live index are durable at once, and their dots are recorded as ranges beyond the heads, from which
- * any later session goes on. Where superseded ops have left many gaps between these ranges, each commit has to count
- * all of them again. So commits grow with the gaps, which keeps the cost for each change the same however large the
- * catch-up is.
+ * any later session goes on.
  */
 import { InvariantError, unreachable } from "../../shared/invariant.ts";
-import {
-  OP_BATCH_BYTES_MAX,
-  PULL_COMMIT_BYTES_MAX,
-  PULL_COMMIT_CHANGES_MAX,
-  PULL_COMMIT_CHANGES_MIN,
-} from "../../shared/limits.ts";
+import { OP_BATCH_BYTES_MAX, PULL_COMMIT_BYTES_MAX, PULL_COMMIT_CHANGES } from "../../shared/limits.ts";
 import { PeerError } from "../../shared/peer-error.ts";
-import type { VersionVector } from "../../shared/version-vector.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { PullFrame } from "../ports/peers.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
@@ -35,8 +27,6 @@ const PULL_SILENCE_MS_MAX = 15_000;
 const PACE_MS = 60_000;
 /** Maximum number of commits under way. Beyond it the peer is not read. */
 const COMMITS_MAX = 2;
-/** Number of gaps for which a commit must have at least one change. */
-const GAPS_PER_CHANGE = 8;
 
 export type PullSessionDeps = {
   readonly metadata: Metadata;
@@ -58,7 +48,6 @@ export class PullSession {
   #liveBytes = 0;
   /** Bytes received, and the time for which the peer was waited for, since the pace was last checked. */
   #received = { bytes: 0, waitedMs: 0 };
-  #changesMin = PULL_COMMIT_CHANGES_MIN;
 
   /** Aborting `ending` ends the session. */
   constructor(deps: PullSessionDeps, member: ReachablePeer, ending: AbortController) {
@@ -127,7 +116,7 @@ export class PullSession {
 
   /** Reports whether the gathered changes are worth a commit, or must not grow. */
   #isEnough(): boolean {
-    return this.#live.length >= this.#changesMin || this.#liveBytes >= PULL_COMMIT_BYTES_MAX;
+    return this.#live.length >= PULL_COMMIT_CHANGES || this.#liveBytes >= PULL_COMMIT_BYTES_MAX;
   }
 
   async #keepLive(): Promise<boolean> {
@@ -135,10 +124,7 @@ export class PullSession {
     if (changes.length === 0) return true;
     this.#live = [];
     this.#liveBytes = 0;
-    const isKept = await this.#keep({ kind: "live", changes });
-    const gaps = gapsIn(this.#deps.metadata.held());
-    this.#changesMin = Math.min(PULL_COMMIT_CHANGES_MAX, Math.max(PULL_COMMIT_CHANGES_MIN, gaps / GAPS_PER_CHANGE));
-    return isKept;
+    return await this.#keep({ kind: "live", changes });
   }
 
   /** Begins a commit, and waits while too many are under way. @returns whether nothing was refused. */
@@ -167,8 +153,4 @@ export function endOf(
   if (!isPeersFault && refusalReason(cause) === undefined) return "broken";
   tellRefusal(deps, member, cause);
   return "refused";
-}
-
-function gapsIn(held: VersionVector): number {
-  return held.entries().reduce((gaps, { beyond }) => gaps + beyond.length, 0);
 }

@@ -26,7 +26,7 @@ import { Level } from "level";
 import { bufferOf } from "../../shared/bytes.ts";
 import { DiskFullError, TooManyFilesError } from "../../shared/disk-errors.ts";
 import { invariant } from "../../shared/invariant.ts";
-import { TABLES_CHECKED_BYTES_MAX } from "../../shared/limits.ts";
+import { JOURNAL_SEGMENT_BYTES, TABLES_CHECKED_BYTES_MAX } from "../../shared/limits.ts";
 import type { KvEntries, KvEntry, KvRange, KvWrite } from "../ports/kv.ts";
 import type { Remains, RowStore, RowStorePlace } from "../ports/row-store.ts";
 import { DamagedRowError } from "../storage/envelope.ts";
@@ -50,8 +50,11 @@ const OPTIONS = {
   valueEncoding: "view",
   /** Size of the cache for uncompressed blocks of tables. The metadata of 100,000 tags fits. */
   cacheSize: 64 * MIB,
-  /** Up to two such buffers are in memory. Larger ones mean fewer compactions, but a longer replay after a crash. */
-  writeBufferSize: 16 * MIB,
+  /**
+   * A segment of the journal fits, with LevelDB's own bytes, so it makes one table: a full buffer shortly before each
+   * flush would make a second, and twice the compactions. Up to two segments are in memory.
+   */
+  writeBufferSize: 2 * JOURNAL_SEGMENT_BYTES,
 } as const;
 /** Takes keys from LevelDB as strings: a buffer made by native code has memory of its own, and is half of a scan's cost. */
 const AS_TEXT = {

@@ -1,6 +1,7 @@
 import { RegistryError } from "../../shared/errors.ts";
 import type { RepositoryName, Tag } from "../../shared/reference.ts";
-import type { MetadataReader, Move } from "../storage/metadata-reader.ts";
+import type { Move } from "../storage/history.ts";
+import type { MetadataReader } from "../storage/metadata-reader.ts";
 
 /** The last moves of a tag, newest first: who, where, when, from what to what. */
 export class ListHistory {

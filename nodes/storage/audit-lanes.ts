@@ -21,12 +21,16 @@ import { invariant } from "../../shared/invariant.ts";
 import { AUDIT_GROUPS, AUDIT_LANES, AUDIT_LANES_PER_GROUP } from "../../shared/limits.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
 import type { Register, RegisterKey } from "../../shared/register.ts";
-import { sha256 } from "../../shared/sha256.ts";
+import { SUM_BITS, sha128, sha256 } from "../../shared/sha256.ts";
 
-const SUM_MODULUS = 1n << 128n;
-
-/** A register that one batch has replaced by another. */
-export type Replacement = { readonly key: RegisterKey; readonly before: Register; readonly after: Register };
+/** A register that one batch has replaced by another. It waits for the disk encoded, which takes far less memory. */
+export type Replacement = {
+  readonly repo: RepositoryName;
+  readonly key: Uint8Array;
+  /** `undefined` if it was never written. */
+  readonly before: Uint8Array | undefined;
+  readonly after: Uint8Array;
+};
 
 export class AuditLanes {
   readonly #secret: Buffer;
@@ -42,25 +46,23 @@ export class AuditLanes {
   laneOf(repo: RepositoryName): number {
     // Writes that come together mostly concern one repository.
     if (this.#last?.repo !== repo) {
-      this.#last = { repo, lane: this.#hash(Buffer.from(repo)).readUInt32BE(0) % AUDIT_LANES };
+      this.#last = { repo, lane: sha256(this.#secret, Buffer.from(repo)).readUInt32BE(0) % AUDIT_LANES };
     }
     return this.#last.lane;
   }
 
   /** Returns 128 bits that identify the key and the contents of the register; 0 if it was never written. */
   fingerprint(key: RegisterKey, register: Register): bigint {
-    if (register.context.size === 0) return 0n;
-    const digest = this.#hash(encodeKey(key), encodeRegister(register));
-    return (digest.readBigUInt64BE(0) << 64n) | digest.readBigUInt64BE(8);
+    return register.context.size === 0 ? 0n : sha128(this.#secret, encodeKey(key), encodeRegister(register));
   }
 
   add(key: RegisterKey, register: Register): void {
     this.#change(this.laneOf(key.repo), this.fingerprint(key, register));
   }
 
-  replace({ key, before, after }: Replacement): void {
-    const more = this.fingerprint(key, after) - this.fingerprint(key, before);
-    this.#change(this.laneOf(key.repo), more + SUM_MODULUS);
+  replace({ repo, key, before, after }: Replacement): void {
+    const less = before === undefined ? 0n : sha128(this.#secret, key, before);
+    this.#change(this.laneOf(repo), sha128(this.#secret, key, after) - less);
   }
 
   /** Returns the sum over all lanes. */
@@ -71,7 +73,7 @@ export class AuditLanes {
   /** Returns the sum of each group of lanes, in order. */
   groups(): readonly bigint[] {
     return Array.from({ length: AUDIT_GROUPS }, (_, group) =>
-      this.lanesOf(group).reduce((total, sum) => (total + sum) % SUM_MODULUS, 0n),
+      this.lanesOf(group).reduce((total, sum) => BigInt.asUintN(SUM_BITS, total + sum), 0n),
     );
   }
 
@@ -82,11 +84,7 @@ export class AuditLanes {
   }
 
   #change(lane: number, by: bigint): void {
-    this.#sums[lane] = ((this.#sums[lane] ?? 0n) + by) % SUM_MODULUS;
-    this.#root = (this.#root + by) % SUM_MODULUS;
-  }
-
-  #hash(...parts: readonly Uint8Array[]): Buffer {
-    return sha256(this.#secret, ...parts);
+    this.#sums[lane] = BigInt.asUintN(SUM_BITS, (this.#sums[lane] ?? 0n) + by);
+    this.#root = BigInt.asUintN(SUM_BITS, this.#root + by);
   }
 }

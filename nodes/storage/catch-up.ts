@@ -11,20 +11,22 @@
  * The live index holds only keys, and their registers are scattered over the store. They are read a page at a time,
  * because one query for each would take most of the session.
  */
-import { decodeKey, encodeChange } from "../../shared/change.ts";
+import { decodeKey, encodeRegister, joinChange } from "../../shared/change.ts";
+import type { Digest } from "../../shared/digest.ts";
 import type { Origin } from "../../shared/identity.ts";
 import { MANIFEST_INLINE_BYTES_MAX, OP_BATCH_BYTES_MAX } from "../../shared/limits.ts";
-import type { Register, RegisterKey } from "../../shared/register.ts";
+import { EMPTY_REGISTER, type RegisterKey } from "../../shared/register.ts";
 import { type Dot, type VectorEntry, VersionVector } from "../../shared/version-vector.ts";
 import type { PullFrame } from "../ports/peers.ts";
 import { closeScans } from "./close-scans.ts";
 import * as keys from "./keys.ts";
 import { batchesOf, chainAt } from "./op-log.ts";
-import { decodeContent, decodeOrigin, type OriginRow, registerIn } from "./rows.ts";
+import { readOrigins } from "./origins.ts";
+import { decodeContent, encodedRegisterIn } from "./rows.ts";
 import { readUnapplied } from "./unapplied.ts";
 import type { Row, Store } from "./view.ts";
 
-/** Registers that are read at once. */
+/** Registers that are read at once, at least. */
 const PAGE_REGISTERS = 500;
 
 type Ring = {
@@ -34,9 +36,11 @@ type Ring = {
   readonly log: AsyncIterable<Row>;
 };
 
+type LiveIndex = { readonly origin: Origin; readonly groups: AsyncIterable<readonly Row[]> };
+
 export type Scans = {
   readonly rings: readonly Ring[];
-  readonly live: readonly AsyncIterable<Row>[];
+  readonly live: readonly LiveIndex[];
   /** Changes that could not be applied here, and so are not in the live index. */
   readonly unapplied: readonly AsyncIterable<Row>[];
   readonly entries: readonly VectorEntry[];
@@ -51,17 +55,13 @@ const UNKNOWN = new Uint8Array();
  * end frame would vouch for both.
  */
 export async function scanMissing(stored: Store, have: VersionVector): Promise<Scans> {
-  const behind: { readonly origin: Origin; readonly row: OriginRow }[] = [];
-  for await (const { key, value } of stored.rows(keys.origins())) {
-    const origin = keys.originPart(key, 0);
-    const row = decodeOrigin(value);
-    if (!have.covers(VersionVector.from([{ origin, ...row }]))) behind.push({ origin, row });
-  }
+  const behind = (await readOrigins(stored)).filter((entry) => !have.coversEntry(entry));
 
   const rings: Ring[] = [];
-  const live: AsyncIterable<Row>[] = [];
+  const live: LiveIndex[] = [];
   const unapplied: AsyncIterable<Row>[] = [];
-  for (const { origin, row } of behind) {
+  for (const row of behind) {
+    const { origin } = row;
     const from = have.upto(origin) + 1;
     const isInRing = row.logFrom <= from && row.beyond.length === 0;
     const base = isInRing ? await chainAt(stored, { origin, seq: from - 1 }) : UNKNOWN;
@@ -69,7 +69,7 @@ export async function scanMissing(stored: Store, have: VersionVector): Promise<S
     if (base.length > 0) {
       rings.push({ origin, from, base, log: stored.rows(keys.logFrom(origin, from)) });
     } else {
-      live.push(stored.rows(keys.liveFrom(origin, from)));
+      live.push({ origin, groups: stored.groups(keys.liveFrom(origin, from)) });
       unapplied.push(stored.rows(keys.unappliedFrom(origin, from)));
     }
   }
@@ -78,8 +78,8 @@ export async function scanMissing(stored: Store, have: VersionVector): Promise<S
     rings,
     live,
     unapplied,
-    entries: behind.map(({ origin, row }) => ({ origin, upto: row.upto, beyond: row.beyond })),
-    chains: new Map(behind.flatMap(({ origin, row }) => (row.chain.length === 0 ? [] : [[origin, row.chain]]))),
+    entries: behind,
+    chains: new Map(behind.flatMap(({ origin, chain }) => (chain.length === 0 ? [] : [[origin, chain]]))),
   };
 }
 
@@ -90,25 +90,31 @@ export async function* sessionOf(stored: Store, scans: Scans, have: VersionVecto
     for (const { origin, from, base, log } of rings) {
       for await (const batch of batchesOf(log, { origin, from, base })) yield { kind: "ops", batch };
     }
-    for (const rows of live) yield* liveFrames(stored, rows, have);
+    for (const index of live) yield* liveFrames(stored, index, have);
     for (const rows of unapplied) yield* unappliedFrames(rows, have);
     yield { kind: "end", held: VersionVector.from(entries), chains };
   } finally {
-    await closeScans([...rings.map(({ log }) => log), ...live, ...unapplied]);
+    await closeScans([...rings.map(({ log }) => log), ...live.map(({ groups }) => groups), ...unapplied]);
   }
 }
 
-/** Encodes a whole register for a peer, a manifest's with its bytes if they are small. */
-export function travelling(key: RegisterKey, register: Register, content: Uint8Array | undefined): Uint8Array {
-  const isSmall = content !== undefined && content.length <= MANIFEST_INLINE_BYTES_MAX;
-  return encodeChange({ key, register, content: isSmall ? content : undefined });
+/** Returns a manifest's bytes if they are small enough to travel with its register. */
+export function travelling(content: Uint8Array | undefined): Uint8Array | undefined {
+  return content !== undefined && content.length <= MANIFEST_INLINE_BYTES_MAX ? content : undefined;
 }
 
-async function* liveFrames(stored: Store, live: AsyncIterable<Row>, have: VersionVector): AsyncGenerator<PullFrame> {
+async function* liveFrames(stored: Store, live: LiveIndex, have: VersionVector): AsyncGenerator<PullFrame> {
   let changes: Uint8Array[] = [];
   let bytes = 0;
   for await (const page of pagesOf(live, have)) {
-    for await (const change of changesOf(stored, page)) {
+    const rows = await stored.getMany(page.map(({ key }) => keys.registerRow(key)));
+    for (const [index, { key, encoded }] of page.entries()) {
+      const row = rows[index];
+      // Passed on as it is stored, under its checksum: to decode it would be a tenth of the source's work.
+      const register = row === undefined ? encodeRegister(EMPTY_REGISTER) : encodedRegisterIn(key, row);
+      // One at a time, because a page of manifests may be of any size.
+      const content = key.kind === "manifest" ? await contentOf(stored, key.digest) : undefined;
+      const change = joinChange(encoded, register, travelling(content));
       changes.push(change);
       bytes += change.length;
       if (bytes < OP_BATCH_BYTES_MAX) continue;
@@ -135,11 +141,14 @@ async function* unappliedFrames(rows: AsyncIterable<Row>, have: VersionVector): 
   if (ops.length + registers.length > 0) yield { kind: "unapplied", ops, registers };
 }
 
-async function* pagesOf(live: AsyncIterable<Row>, have: VersionVector): AsyncGenerator<readonly RegisterKey[]> {
-  let page: RegisterKey[] = [];
-  for await (const { key, value } of live) {
-    if (have.includes({ origin: keys.originPart(key.subarray(0, -8), 0), seq: keys.seqOf(key) })) continue;
-    page.push(decodeKey(value));
+type LiveKey = { readonly key: RegisterKey; readonly encoded: Uint8Array };
+
+async function* pagesOf({ origin, groups }: LiveIndex, have: VersionVector): AsyncGenerator<readonly LiveKey[]> {
+  let page: LiveKey[] = [];
+  for await (const rows of groups) {
+    for (const { key, value } of rows) {
+      if (!have.includes({ origin, seq: keys.seqOf(key) })) page.push({ key: decodeKey(value), encoded: value });
+    }
     if (page.length < PAGE_REGISTERS) continue;
     yield page;
     page = [];
@@ -147,12 +156,7 @@ async function* pagesOf(live: AsyncIterable<Row>, have: VersionVector): AsyncGen
   if (page.length > 0) yield page;
 }
 
-async function* changesOf(stored: Store, page: readonly RegisterKey[]): AsyncGenerator<Uint8Array> {
-  const rows = await stored.getMany(page.map((key) => keys.registerRow(key)));
-  for (const [index, key] of page.entries()) {
-    // One at a time, because a page of manifests may be of any size.
-    const row = key.kind === "manifest" ? await stored.get(keys.contentRow(key.digest)) : undefined;
-    const content = row === undefined ? undefined : decodeContent(row).bytes;
-    yield travelling(key, registerIn(key, rows[index]), content);
-  }
+async function contentOf(stored: Store, digest: Digest): Promise<Uint8Array | undefined> {
+  const row = await stored.get(keys.contentRow(digest));
+  return row === undefined ? undefined : decodeContent(row).bytes;
 }

@@ -17,7 +17,7 @@
  * much. It guards single records against accidents. The links, which are SHA-256, guard the sequence.
  */
 import { crc32 } from "node:zlib";
-import { ByteReader, ByteWriter, bufferOf, MalformedBytesError } from "../../shared/bytes.ts";
+import { ByteReader, ByteWriter, bufferOf, MalformedBytesError, NO_BYTES } from "../../shared/bytes.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { sha256 } from "../../shared/sha256.ts";
 import type { KvWrite } from "../ports/kv.ts";
@@ -121,7 +121,7 @@ export function encodeBatch({ seq, writes }: Batch): Uint8Array {
   const bytes = Buffer.allocUnsafe(size);
   let at = bytes.writeBigUInt64BE(BigInt(seq), 0);
   for (const write of writes) {
-    const value = write.kind === "put" ? write.value : new Uint8Array();
+    const value = write.kind === "put" ? write.value : NO_BYTES;
     at = bytes.writeUInt8(write.kind === "put" ? PUT : DELETED, at);
     at = bytes.writeUInt32BE(write.key.length, at);
     at = bytes.writeUInt32BE(value.length, at);

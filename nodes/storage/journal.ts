@@ -13,8 +13,9 @@
  * absolute: writing a batch twice, or over a store that has later ones, does no harm as long as all later ones follow.
  *
  * A checkpoint replaces all batches before it. It is begun when the segments have outgrown the last checkpoint (and a
- * minimum), so the journal takes about twice the size of the live rows, and three times while a checkpoint is being
- * written. A checkpoint gets its name only when it is whole, and what it replaces is removed after that.
+ * minimum) and half of the journal is outdated (`live-bytes.ts`). So the journal takes about twice the size of the live
+ * rows, and three times while a checkpoint is being written. A checkpoint gets its name only when it is whole, and what
+ * it replaces is removed after that.
  */
 import { invariant } from "../../shared/invariant.ts";
 import type { JournalFile, JournalFileEntry, JournalFiles } from "../ports/journal-files.ts";

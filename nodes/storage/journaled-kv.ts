@@ -15,7 +15,12 @@
  */
 import { BoundedCache } from "../../shared/bounded-cache.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../shared/disk-errors.ts";
-import { JOURNAL_CHECKPOINT_BYTES_MIN, JOURNAL_SEGMENT_BYTES, MANIFEST_BYTES_MAX } from "../../shared/limits.ts";
+import {
+  JOURNAL_CHECKPOINT_BYTES_MIN,
+  JOURNAL_OUTDATED_SHARE,
+  JOURNAL_SEGMENT_BYTES,
+  MANIFEST_BYTES_MAX,
+} from "../../shared/limits.ts";
 import { OneAtATime } from "../../shared/one-at-a-time.ts";
 import type { JournalFiles } from "../ports/journal-files.ts";
 import type { Kv, KvEntries, KvEntry, KvRange, KvWrite } from "../ports/kv.ts";
@@ -31,10 +36,13 @@ import { markWrite } from "./journal-mark.ts";
 import { JOURNAL_ID_BYTES } from "./journal-record.ts";
 import { type Recovered, type RecoveryReport, recoverStore } from "./journal-recovery.ts";
 import { ALL, bytesOf, JOURNAL_MARK, keyOf, SUSPICION } from "./keys.ts";
+import { LiveBytes } from "./live-bytes.ts";
 import { Room } from "./room.ts";
 import { salvaged } from "./salvage.ts";
 
 const SEARCHED_BYTES_MAX = 2 * MANIFEST_BYTES_MAX;
+/** Rows in the sample of `LiveBytes` when a first checkpoint may be due: its estimate is then off by about 6 %. */
+const SAMPLED_ROWS = 256;
 
 /** What the store has returned instead of the row: wrong bytes, or an error. */
 type Damage = Uint8Array | DamagedRowError;
@@ -59,6 +67,8 @@ export type JournaledKvDeps = {
   readonly segmentBytes?: number;
   /** Minimum bytes of batches for a checkpoint; `JOURNAL_CHECKPOINT_BYTES_MIN` unless a simulation draws another. */
   readonly checkpointBytesMin?: number;
+  /** Share of the journal that must be outdated for a checkpoint; `JOURNAL_OUTDATED_SHARE` unless a simulation differs. */
+  readonly outdatedShare?: number;
 };
 
 export class JournaledKv implements Kv {
@@ -69,6 +79,8 @@ export class JournaledKv implements Kv {
   readonly #room: Room;
   readonly #segmentBytes: number;
   readonly #checkpointBytesMin: number;
+  readonly #outdatedShare: number;
+  readonly #live: LiveBytes;
   readonly #isSound: (key: Uint8Array, value: Uint8Array) => boolean;
   readonly #onDamaged: () => void;
   readonly #turns = new OneAtATime();
@@ -97,6 +109,8 @@ export class JournaledKv implements Kv {
     this.#onDamaged = deps.onDamaged ?? (() => undefined);
     this.#segmentBytes = deps.segmentBytes ?? JOURNAL_SEGMENT_BYTES;
     this.#checkpointBytesMin = deps.checkpointBytesMin ?? JOURNAL_CHECKPOINT_BYTES_MIN;
+    this.#outdatedShare = deps.outdatedShare ?? JOURNAL_OUTDATED_SHARE;
+    this.#live = new LiveBytes(this.#checkpointBytesMin / SAMPLED_ROWS, end.id);
     this.#applied = end.seq;
     this.#flushed = end.seq;
   }
@@ -239,6 +253,7 @@ export class JournaledKv implements Kv {
         await this.#room.writing("undone", async () => await this.#journal.append(writes));
         await this.#room.writing("repeatable", async () => await this.#store.write([...writes, this.#mark()]));
         this.#applied = this.#journal.seq;
+        this.#live.note(writes);
         // From here on the journal knows them.
         if (this.#searches.weight > 0) for (const { key } of writes) this.#searches.delete(keyOf(key));
         if (this.#journal.segmentBytes >= this.#segmentBytes) {
@@ -400,6 +415,8 @@ export class JournaledKv implements Kv {
   async #shorten(needed: number): Promise<void> {
     const { segments, checkpoint } = this.#journal.sizes;
     if (segments < Math.max(checkpoint, this.#checkpointBytesMin)) return;
+    const outdated = Math.max(0, 1 - this.#live.estimate / (segments + checkpoint));
+    if (outdated < this.#outdatedShare) return;
     try {
       // The next checkpoint will be about as large as the last.
       this.#room.expectBeside(checkpoint);

@@ -11,7 +11,9 @@
  *                                                 c repo tag hlc o seq    one move of a tag
  *   what is held of each origin                   k repo tag              a tag whose siblings disagree
  *   v origin              vector entry, chain     w digest waiter         what waits for a manifest
- *   q origin seq          op log
+ *   d origin page         dots beyond the head
+ *   D origin              how many such pages
+ *   q origin seq          a run of the op log
  *   o origin seq          live index: dot → key   what exists on this node alone
  *   I                     name, origin, boot      b digest                a blob that is durable on this node
  *   H                     clock's high water      l repo digest           a blob that was uploaded or mounted
@@ -293,23 +295,28 @@ export function originRow(origin: Origin): Key {
   return text("v", origin);
 }
 
-const ORIGIN_LETTER = "v";
-
-/** The origin whose row has this key; `undefined` for other rows. */
-export function originOfRow(key: Key): Origin | undefined {
-  return key.startsWith(ORIGIN_LETTER) ? originPart(bytesOf(key), 0) : undefined;
-}
-
 export function origins(): KeySpan {
   return under(text("v"));
 }
 
-export function parkedRow(origin: Origin): Key {
-  return text("P", origin);
+export function pageRow(origin: Origin, page: number): Key {
+  return text("d", origin) + number(page);
 }
 
-export function isParkedRow(key: Key): boolean {
-  return key.startsWith("P");
+export function pages(origin: Origin): KeySpan {
+  return under(text("d", origin));
+}
+
+export function allPages(): KeySpan {
+  return under(text("d"));
+}
+
+export function pageCountRow(origin: Origin): Key {
+  return text("D", origin);
+}
+
+export function parkedRow(origin: Origin): Key {
+  return text("P", origin);
 }
 
 export function parkedOrigins(): KeySpan {
@@ -425,4 +432,16 @@ export function allMembers(): KeySpan {
 /** The first key that can follow `key`. */
 export function justAfter(key: Key): Key {
   return `${key}\0`;
+}
+
+/** Letters of rows of which each op has its own, and which are scanned only when a log starts again. */
+const UNGROUPED = ["o", "q"];
+
+/** Returns the letter and the first part of a key. */
+export function groupOf(name: Key): string | undefined {
+  if (UNGROUPED.includes(name.charAt(0))) return undefined;
+  // A span over a whole group ends in a 1 where its keys have the zero.
+  const zero = name.indexOf("\0");
+  if (zero >= 0) return name.slice(0, zero);
+  return name.endsWith("\u0001") ? name.slice(0, -1) : undefined;
 }

@@ -16,7 +16,8 @@ import type { Telemetry } from "../ports/telemetry.ts";
 import { chainWithin } from "./hash-chain.ts";
 import * as keys from "./keys.ts";
 import { MergeChange, rowsReadFor } from "./merge-change.ts";
-import { chainAt, type EquivocationError, type OpLog, readOrigin } from "./op-log.ts";
+import { chainAt, type EquivocationError, type OpLog } from "./op-log.ts";
+import { readOrigin } from "./origins.ts";
 import { type ParkedRow, Parking, type Proof } from "./parking.ts";
 import { decodeHlc, encodeHlc } from "./rows.ts";
 import { SessionClaims, type Unbelieved } from "./session-claims.ts";
@@ -84,7 +85,11 @@ export class MergeArrived {
   /** @throws as `Metadata.commit` does, {EquivocationError}, and {StumbleError} unless `isCareful` is set. */
   async merge(arrived: Arrived): Promise<void> {
     await this.#mergeByKind(arrived);
-    this.#merge.finish();
+    await this.#finish();
+  }
+
+  async #finish(): Promise<void> {
+    await this.#deps.rows.decide(() => this.#merge.finish());
   }
 
   async #mergeByKind(arrived: Arrived): Promise<void> {
@@ -144,7 +149,7 @@ export class MergeArrived {
     }
 
     const early = await this.#mergeUntilEarly(batch, isForced);
-    this.#merge.finish();
+    await this.#finish();
     // Not the origin's head, which may be further by registers from beyond, where no hash chain is known.
     const upto = early === undefined ? batch.from + batch.ops.length - 1 : early.dot.seq - 1;
     const chain = chainWithin(batch, upto);
@@ -172,18 +177,17 @@ export class MergeArrived {
 
   /** Merges the ops before the first that is stamped too far ahead. @returns a version of that op, if there is one. */
   async #mergeUntilEarly(batch: OpBatch, isBelieved: boolean): Promise<Version | undefined> {
-    const early: Version[] = [];
+    let early: Version | undefined;
     const readable: Readable[] = [];
     await this.#deps.log.take(batch, (bytes, dot) => {
       const change = this.#readOp(bytes, dot);
       if (change === undefined) return true;
-      if (!isBelieved) early.push(...change.register.versions.filter((version) => this.#isTooEarly(version)));
-      if (early.length > 0) return false;
-      readable.push({ change, dot, bytes });
-      return true;
+      early = isBelieved ? undefined : change.register.versions.find((version) => this.#isTooEarly(version));
+      if (early === undefined) readable.push({ change, dot, bytes });
+      return early === undefined;
     });
     await this.#mergeAll(readable);
-    return early[0];
+    return early;
   }
 
   /** Returns `undefined` for an op that can't be read. It is held, and its origin goes on. */
@@ -275,7 +279,7 @@ export class MergeArrived {
     await this.#mergeAll([{ change, dot, bytes }]);
     if (dot === undefined) await this.#addDots(versions.map((version) => version.dot));
     deleteUnapplied(this.#deps.rows, held);
-    this.#merge.finish();
+    await this.#finish();
     return true;
   }
 
@@ -311,7 +315,7 @@ export class MergeArrived {
 
   async #mergeSome(readable: readonly Readable[]): Promise<void> {
     const changes = readable.map(({ change }) => change);
-    await this.#deps.rows.fetch(changes.flatMap((change) => rowsReadFor(change)));
+    await this.#deps.rows.fetch(rowsReadFor(changes));
     if (this.#deps.isCareful) {
       for (const one of readable) await this.#applyAlone(one);
       return;

@@ -8,66 +8,48 @@
  * it shows the best sibling whose manifest does, otherwise what it showed before. So a pull never fails because an op
  * has arrived before the bytes that it names.
  */
-import { MalformedBytesError } from "../../shared/bytes.ts";
+import { MalformedBytesError, NO_BYTES } from "../../shared/bytes.ts";
 import { type Change, encodeKey, encodeRegister } from "../../shared/change.ts";
 import { type Digest, hasDigest } from "../../shared/digest.ts";
 import { unreachable } from "../../shared/invariant.ts";
-import { TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
 import { type Manifest, mediaTypeByShape, readManifest } from "../../shared/manifest.ts";
 import type { RepositoryName, Tag } from "../../shared/reference.ts";
 import {
-  type Context,
-  isCovered,
   isLater,
+  latestFirst,
   mergeRegisters,
   type Register,
+  type RegisterKey,
   sameDot,
+  targetOf,
   type Version,
   winnerOf,
 } from "../../shared/register.ts";
-import { sha256 } from "../../shared/sha256.ts";
+import { sha128 } from "../../shared/sha256.ts";
+import { Counters } from "./counters.ts";
+import { recordMoves, type TagName } from "./history.ts";
 import * as keys from "./keys.ts";
 import { mediaTypeOf, RowReader } from "./row-reader.ts";
-import {
-  type CountersRow,
-  decodeCounters,
-  encodeContent,
-  encodeCounters,
-  encodeMove,
-  encodeReferrer,
-  encodeRepository,
-  encodeTagRow,
-  NO_COUNTERS,
-  referrerRowOf,
-  type TagRow,
-} from "./rows.ts";
+import { encodeContent, encodeReferrer, encodeTagRow, referrerRowOf, type TagRow } from "./rows.ts";
 import type { Overlay } from "./view.ts";
-
-/** One move more than is shown, because it tells what the oldest shown one replaced. */
-const MOVES_KEPT = TAG_HISTORY_MOVES_MAX + 1;
-/** How many moves may gather beyond the limit before the oldest are removed, so that most writes trim nothing. */
-const HISTORY_SLACK = 14;
-
-/** Modulus of the sum over all registers. */
-export const STATE_SUM_MODULUS = 1n << 128n;
-
-type TagName = { readonly repo: RepositoryName; readonly tag: Tag };
 
 /** Effects of a merge that the caller reports. */
 export type MergeOutcome = { readonly isChanged: boolean; readonly isNewConflict: boolean };
 
-/** All methods but `finish` must be called inside `Overlay.decide`. */
+/** All methods must be called inside `Overlay.decide`. */
 export class MergeChange {
   readonly #rows: Overlay;
   readonly #reader: RowReader;
-  /** The counters after all merges so far; `undefined` until they are needed. Undone together with the writes. */
-  #counters: CountersRow | undefined;
+  readonly #counters: Counters;
+  /** Whether manifests count, as far as tags have asked: most tags of a batch name what others name too. */
+  readonly #counting = new Map<RepositoryName, Map<Digest, boolean>>();
   /** The manifest that was parsed last: a new one is needed for its children, and right after that for its blobs. */
   #parsed: { readonly digest: Digest; readonly mediaType: string; readonly manifest: Manifest | undefined } | undefined;
 
   constructor(rows: Overlay) {
     this.#rows = rows;
     this.#reader = new RowReader(rows);
+    this.#counters = new Counters(rows);
   }
 
   /**
@@ -77,26 +59,15 @@ export class MergeChange {
     const row = change.key.kind === "tag" ? this.#reader.tagRow(change.key.repo, change.key.tag) : undefined;
     const before = row?.register ?? this.#reader.register(change.key);
     const after = mergeRegisters(before, change.register);
-    const bytes = { before: encodeRegister(before), after: encodeRegister(after) };
-    const isChanged = !sameBytes(bytes.before, bytes.after);
-    if (isChanged) {
-      const key = encodeKey(change.key);
-      this.#rows.replaced({ key: change.key, before, after });
-      this.#indexLive(key, before, after);
-      const sum = fingerprint(key, after, bytes.after) - fingerprint(key, before, bytes.before) + STATE_SUM_MODULUS;
-      this.#count((counters) => ({
-        ...counters,
-        stateSum: (counters.stateSum + sum) % STATE_SUM_MODULUS,
-      }));
-    }
+    const isChanged = this.#replace(change.key, before, after);
 
     switch (change.key.kind) {
       case "tag": {
         if (row === undefined) return { isChanged, isNewConflict: false };
         // A write that was replaced before it arrived still belongs to the history.
-        const added = this.#recordMoves(change.key, before, change.register);
-        if (!isChanged && added === 0) return { isChanged, isNewConflict: false };
-        const written = { ...row, register: after, moves: row.moves + added };
+        const moves = recordMoves(this.#rows, change.key, row, change.register);
+        if (!isChanged && moves === undefined) return { isChanged, isNewConflict: false };
+        const written = { register: after, visible: row.visible, moves: moves ?? row.moves };
         return { isChanged, isNewConflict: this.#tagWritten(change.key, row, written) };
       }
       case "manifest": {
@@ -116,9 +87,22 @@ export class MergeChange {
     }
   }
 
-  /** Writes the counters. Must be called last in a turn. */
+  /** Notes for the live index, the sum over the state and the audit that a register changes. @returns whether it does. */
+  #replace(name: RegisterKey, old: Register, merged: Register): boolean {
+    const before = old.context.size === 0 ? undefined : encodeRegister(old);
+    const after = encodeRegister(merged);
+    if (before === undefined ? merged.context.size === 0 : Buffer.compare(before, after) === 0) return false;
+    const key = encodeKey(name);
+    this.#rows.replaced({ repo: name.repo, key, before, after });
+    this.#indexLive(key, old, merged);
+    const more = sha128(key, after) - (before === undefined ? 0n : sha128(key, before));
+    this.#counters.addToStateSum(more);
+    return true;
+  }
+
+  /** Writes the counters. Must follow the changes, before anybody reads what they have written. */
   finish(): void {
-    if (this.#counters !== undefined) this.#rows.put(keys.COUNTERS, encodeCounters(this.#counters));
+    this.#counters.write();
   }
 
   /**
@@ -154,6 +138,7 @@ export class MergeChange {
       if (content === undefined || content.isComplete || !this.#hasAllChildren(next)) continue;
 
       this.#rows.put(keys.contentRow(next), encodeContent({ ...content, isComplete: true }));
+      this.#forgetCounting();
       for (const { key } of this.#rows.in(keys.waiters(next))) {
         const waiter = keys.waiterOf(key);
         if (waiter.kind === "tags") continue;
@@ -169,23 +154,24 @@ export class MergeChange {
     const children = (this.#manifest(digest)?.children ?? []).map((child) => child.digest);
     const areComplete = this.#reader.areComplete(children);
     const missing = children.filter((_, index) => areComplete[index] !== true);
-    for (const child of missing) this.#rows.put(keys.waitRow(child, { kind: "index", digest }), new Uint8Array());
+    for (const child of missing) this.#rows.put(keys.waitRow(child, { kind: "index", digest }), NO_BYTES);
     return missing.length === 0;
   }
 
   #linkWritten(repo: RepositoryName, digest: Digest, before: Register, after: Register): void {
     this.#rows.put(keys.registerRow({ kind: "manifest", repo, digest }), encodeRegister(after));
+    this.#forgetCounting();
     const wasLinked = winnerOf(before)?.value.kind === "manifest";
     const isLinked = winnerOf(after)?.value.kind === "manifest";
     // The manifest was deleted before it was linked here. A tag that waits for it stops showing what was there before.
     if (!isLinked && before.versions.length === 0) this.#showTagsWaiting(repo, digest);
     if (wasLinked === isLinked) return;
 
-    this.#countInRepository(repo, { manifests: isLinked ? 1 : -1, tags: 0 });
+    this.#counters.add({ repo, manifests: isLinked ? 1 : -1, tags: 0 });
     const isComplete = this.#reader.contentRow(digest)?.isComplete === true;
     if (!isComplete) {
       const row = keys.waitRow(digest, { kind: "repository", repo });
-      if (isLinked) this.#rows.put(row, new Uint8Array());
+      if (isLinked) this.#rows.put(row, NO_BYTES);
       else this.#rows.delete(row);
       // What a tag shows until the bytes are here depends on whether they are still awaited.
       this.#showTagsWaiting(repo, digest);
@@ -197,13 +183,13 @@ export class MergeChange {
   #blobMarked(repo: RepositoryName, digest: Digest, after: Register): void {
     this.#rows.put(keys.registerRow({ kind: "blob", repo, digest }), encodeRegister(after));
     const own = keys.namedByRow(digest, repo, digest);
-    if (winnerOf(after)?.value.kind === "linked") this.#rows.put(own, new Uint8Array());
+    if (winnerOf(after)?.value.kind === "linked") this.#rows.put(own, NO_BYTES);
     else this.#rows.delete(own);
   }
 
   #startCounting(repo: RepositoryName, digest: Digest): void {
     const manifest = this.#manifest(digest);
-    for (const named of namesOf(manifest)) this.#rows.put(keys.namedByRow(named, repo, digest), new Uint8Array());
+    for (const named of namesOf(manifest)) this.#rows.put(keys.namedByRow(named, repo, digest), NO_BYTES);
     if (manifest?.subject !== undefined) {
       const size = this.#reader.contentRow(digest)?.bytes.length ?? 0;
       const row = encodeReferrer(referrerRowOf(manifest, digest, size));
@@ -242,11 +228,11 @@ export class MergeChange {
 
   /** Writes the tag, and reports whether concurrent writes have begun to disagree about it. */
   #tagWritten({ repo, tag }: TagName, before: TagRow, after: TagRow): boolean {
-    this.#putTag(repo, tag, before, { ...after, moves: this.#trimMoves(repo, tag, after.moves) });
+    this.#putTag(repo, tag, before, after);
 
     const wasDisputed = isDisputed(before.register);
     const isNowDisputed = isDisputed(after.register);
-    if (isNowDisputed) this.#rows.put(keys.conflictRow(repo, tag), new Uint8Array());
+    if (isNowDisputed) this.#rows.put(keys.conflictRow(repo, tag), NO_BYTES);
     else if (wasDisputed) this.#rows.delete(keys.conflictRow(repo, tag));
     return isNowDisputed && !wasDisputed;
   }
@@ -257,12 +243,13 @@ export class MergeChange {
     const shown = after.register.versions.find(({ dot }) => visible !== undefined && sameDot(dot, visible.dot));
     for (const version of after.register.versions) {
       const awaited = shown === undefined || isLater(version, shown) ? targetOf(version) : undefined;
-      if (awaited !== undefined) this.#rows.put(keys.waitRow(awaited, { kind: "tags", repo }), new Uint8Array());
+      if (awaited !== undefined) this.#rows.put(keys.waitRow(awaited, { kind: "tags", repo }), NO_BYTES);
     }
-    this.#indexTag(repo, tag, before, { ...after, visible });
-    this.#rows.put(keys.registerRow({ kind: "tag", repo, tag }), encodeTagRow({ ...after, visible }));
+    const row = { register: after.register, visible, moves: after.moves };
+    this.#indexTag(repo, tag, before, row);
+    this.#rows.put(keys.registerRow({ kind: "tag", repo, tag }), encodeTagRow(row));
     const more = (visible === undefined ? 0 : 1) - (before.visible === undefined ? 0 : 1);
-    if (more !== 0) this.#countInRepository(repo, { manifests: 0, tags: more });
+    if (more !== 0) this.#counters.add({ repo, manifests: 0, tags: more });
   }
 
   /** Indexes the tag under each manifest that it may show, so that it is updated when that one comes or goes. */
@@ -276,13 +263,13 @@ export class MergeChange {
       if (isAwaited && this.#reader.tagsNaming(repo, digest).length === 0) this.#rows.delete(waiting);
     }
     for (const digest of present) {
-      if (!old.includes(digest)) this.#rows.put(keys.tagAtRow(repo, digest, tag), new Uint8Array());
+      if (!old.includes(digest)) this.#rows.put(keys.tagAtRow(repo, digest, tag), NO_BYTES);
     }
   }
 
   /** Returns the latest version whose manifest counts. A later delete, of the tag or of a manifest, hides the tag. */
   #visibleOf(repo: RepositoryName, { register, visible }: TagRow): Version | undefined {
-    for (const version of register.versions.toSorted((left, right) => (isLater(left, right) ? -1 : 1))) {
+    for (const version of latestFirst(register)) {
       if (version.value.kind !== "tag") return undefined;
       if (this.#counts(repo, version)) return version;
       const link = winnerOf(this.#reader.register({ kind: "manifest", repo, digest: version.value.digest }));
@@ -293,31 +280,15 @@ export class MergeChange {
   }
 
   #counts(repo: RepositoryName, { value }: Version): boolean {
-    return value.kind === "tag" && this.#reader.hasManifest(repo, value.digest);
+    if (value.kind !== "tag") return false;
+    const known = this.#counting.getOrInsertComputed(repo, () => new Map());
+    return known.getOrInsertComputed(value.digest, (digest) => this.#reader.hasManifest(repo, digest));
   }
 
-  /** Adds the versions that are new here to the history. Returns how many there are. */
-  #recordMoves({ repo, tag }: TagName, before: Register, arrived: Register): number {
-    const seen = seenBefore(arrived);
-    let added = 0;
-    for (const version of arrived.versions) {
-      const row = keys.moveRow(repo, tag, version.hlc, version.dot);
-      // A version that is new to this node is not in its history either.
-      if (isCovered(version.dot, before.context) && this.#rows.at(row) !== undefined) continue;
-      const replaced = before.versions.filter(({ dot }) => isCovered(dot, seen));
-      const from = targetOf(winnerOf({ versions: replaced, context: before.context }));
-      const { dot, hlc: at, author } = version;
-      this.#rows.put(row, encodeMove({ dot, at, author, from, to: targetOf(version), seen }));
-      added += 1;
-    }
-    return added;
-  }
-
-  #trimMoves(repo: RepositoryName, tag: Tag, moves: number): number {
-    if (moves <= MOVES_KEPT + HISTORY_SLACK) return moves;
-    const oldest = this.#rows.in(keys.movesOf(repo, tag)).slice(0, moves - MOVES_KEPT);
-    for (const { key } of oldest) this.#rows.delete(keys.keyOf(key));
-    return moves - oldest.length;
+  /** Must follow every write of a link, and of a manifest that is complete. */
+  #forgetCounting(): void {
+    this.#counting.clear();
+    this.#rows.onUndone(() => this.#counting.clear());
   }
 
   #indexLive(key: Uint8Array, before: Register, after: Register): void {
@@ -329,33 +300,6 @@ export class MergeChange {
         this.#rows.put(keys.liveRow(dot), key);
       }
     }
-  }
-
-  #countInRepository(repo: RepositoryName, more: { manifests: number; tags: number }): void {
-    const before = this.#reader.repositoryRow(repo);
-    const after = { manifests: before.manifests + more.manifests, tags: before.tags + more.tags };
-    if (after.manifests === 0 && after.tags === 0) this.#rows.delete(keys.repositoryRow(repo));
-    else this.#rows.put(keys.repositoryRow(repo), encodeRepository(after));
-
-    const existed = before.manifests + before.tags > 0 ? 1 : 0;
-    const exists = after.manifests + after.tags > 0 ? 1 : 0;
-    this.#count(({ repositories, tags, stateSum }) => ({
-      repositories: repositories + exists - existed,
-      tags: tags + more.tags,
-      stateSum,
-    }));
-  }
-
-  #count(change: (counters: CountersRow) => CountersRow): void {
-    if (this.#counters === undefined) {
-      const row = this.#rows.at(keys.COUNTERS);
-      this.#counters = row === undefined ? NO_COUNTERS : decodeCounters(row);
-    }
-    const last = this.#counters;
-    this.#rows.onUndone(() => {
-      this.#counters = last;
-    });
-    this.#counters = change(last);
   }
 
   /** Returns `undefined` also for a manifest that can't be read here: it names nothing. */
@@ -385,55 +329,30 @@ function digestsOf({ register, visible }: TagRow): readonly Digest[] {
   return digests;
 }
 
-/** Returns what the writers of a register, which may have arrived whole, had seen: siblings had not seen each other. */
-function seenBefore({ versions, context }: Register): Context {
-  const seen = new Map(context);
-  for (const { dot } of versions) {
-    if (dot.seq > 1) seen.set(dot.origin, Math.min(dot.seq - 1, seen.get(dot.origin) ?? 0));
-    else seen.delete(dot.origin);
-  }
-  return seen;
-}
-
-function targetOf(version: Version | undefined): Digest | undefined {
-  return version?.value.kind === "tag" ? version.value.digest : undefined;
-}
-
 /** Reports whether siblings say different things. Two regions that pushed the same digest do not disagree. */
 function isDisputed({ versions }: Register): boolean {
   return versions.length > 1 && new Set(versions.map((version) => targetOf(version))).size > 1;
 }
 
-/** Returns 128 bits of a hash over the key and the register, which is encoded in `bytes`; 0 if it was never written. */
-export function fingerprint(key: Uint8Array, register: Register, bytes: Uint8Array): bigint {
-  if (register.context.size === 0) return 0n;
-  const digest = sha256(key, bytes);
-  return (digest.readBigUInt64BE(0) << 64n) | digest.readBigUInt64BE(8);
-}
-
-/** Lists the rows that `MergeChange.run` reads in most cases, so that they can be fetched for many changes at once. */
-export function rowsReadFor({ key, register }: Change): readonly keys.Key[] {
-  const own = keys.registerRow(key);
-  const repository = keys.repositoryRow(key.repo);
-  switch (key.kind) {
-    case "tag": {
-      const rows = [own, repository];
-      for (const version of register.versions) {
-        const digest = targetOf(version);
-        if (digest === undefined) continue;
-        rows.push(keys.registerRow({ kind: "manifest", repo: key.repo, digest }), keys.contentRow(digest));
-      }
-      return rows;
-    }
-    case "manifest":
-      return [own, repository, keys.contentRow(key.digest)];
-    case "blob":
-      return [own];
-    default:
-      return unreachable(key);
+/**
+ * Lists the rows that `MergeChange` reads in most cases, so that they can be fetched for many changes at once. Most tags
+ * of a batch name a manifest that others name too, and making its keys again would cost more than remembering it.
+ */
+export function rowsReadFor(changes: readonly Pick<Change, "key" | "register">[]): readonly keys.Key[] {
+  const rows: keys.Key[] = [];
+  const named = new Map<RepositoryName, Set<Digest>>();
+  for (const { key, register } of changes) {
+    rows.push(keys.registerRow(key));
+    if (key.kind === "blob") continue;
+    if (key.kind === "manifest") rows.push(keys.contentRow(key.digest));
+    const digests = named.getOrInsertComputed(key.repo, () => new Set());
+    for (const { value } of register.versions) if (value.kind === "tag") digests.add(value.digest);
   }
-}
-
-function sameBytes(left: Uint8Array, right: Uint8Array): boolean {
-  return Buffer.compare(left, right) === 0;
+  for (const [repo, digests] of named) {
+    rows.push(keys.repositoryRow(repo));
+    for (const digest of digests) {
+      rows.push(keys.registerRow({ kind: "manifest", repo, digest }), keys.contentRow(digest));
+    }
+  }
+  return rows;
 }

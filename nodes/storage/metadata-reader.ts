@@ -3,15 +3,13 @@
  * methods, and sees its own writes.
  */
 import type { Digest } from "../../shared/digest.ts";
-import type { Hlc } from "../../shared/hlc.ts";
 import { invariant } from "../../shared/invariant.ts";
-import { AUTHORS_SAMPLED_MAX, TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
+import { AUTHORS_SAMPLED_MAX } from "../../shared/limits.ts";
 import type { MemberNews } from "../../shared/member.ts";
 import { decodeMemberNews } from "../../shared/member-news.ts";
 import type { RepositoryName, Tag } from "../../shared/reference.ts";
 import {
   type Author,
-  isCovered,
   isLater,
   type Register,
   type RegisterKey,
@@ -21,6 +19,7 @@ import {
 } from "../../shared/register.ts";
 import type { Dot } from "../../shared/version-vector.ts";
 import { DamagedRowError } from "./envelope.ts";
+import { type Move, readHistory } from "./history.ts";
 import * as keys from "./keys.ts";
 import type { Page } from "./lists.ts";
 import {
@@ -28,7 +27,6 @@ import {
   type ContentRow,
   decodeBlob,
   decodeContent,
-  decodeMove,
   decodeNumber,
   decodeRepository,
   decodeScrub,
@@ -36,7 +34,6 @@ import {
   decodeUpload,
   EMPTY_REPOSITORY,
   EMPTY_TAG,
-  type MoveRow,
   NO_SCRUB,
   type RepositoryRow,
   registerIn,
@@ -51,15 +48,6 @@ export type { UploadRow } from "./rows.ts";
 export type TagState = { readonly digest: Digest; readonly version: Version };
 export type ManifestRecord = { readonly digest: Digest; readonly mediaType: string; readonly bytes: Uint8Array };
 export type ManifestLink = { readonly mediaType: string; readonly size: number; readonly version: Version };
-
-export type Move = {
-  readonly at: Hlc;
-  readonly author: Author;
-  readonly from: Digest | undefined;
-  /** `undefined` for a delete. */
-  readonly to: Digest | undefined;
-  readonly outcome: "current" | "replaced" | "conflict-lost";
-};
 
 export type Conflict = {
   readonly repo: RepositoryName;
@@ -272,12 +260,7 @@ export class MetadataReader {
 
   /** The last moves of a tag, newest first. */
   async history(repo: RepositoryName, tag: Tag): Promise<readonly Move[]> {
-    const { register } = await this.tagRow(repo, tag);
-    const rows: MoveRow[] = [];
-    // One row more than is returned, because it tells what the oldest returned one replaced.
-    const newest = { reverse: true, limit: TAG_HISTORY_MOVES_MAX + 1 };
-    for await (const { value } of this.view.rows(keys.movesOf(repo, tag), newest)) rows.push(decodeMove(value));
-    return movesIn(rows, winnerOf(register)).slice(0, TAG_HISTORY_MOVES_MAX);
+    return await readHistory(this.view, { repo, tag }, await this.tagRow(repo, tag));
   }
 
   /** Lists the tags whose siblings disagree. `after` is the `repo:tag` at which the last page ended. */
@@ -369,24 +352,4 @@ export class MetadataReader {
     const row = await this.view.get(keys.repositoryRow(repo));
     return row === undefined ? EMPTY_REPOSITORY : decodeRepository(row);
   }
-}
-
-/**
- * Moves arrive in any order, so what each replaced is found among `rows`, newest first, and not by what stood here when it
- * came. One that was not replaced itself, and that a later one had not seen, has lost a conflict.
- */
-function movesIn(rows: readonly MoveRow[], winner: Version | undefined): readonly Move[] {
-  const replaced = rows.map(({ seen }, index) =>
-    seen === undefined ? undefined : rows.slice(index + 1).find(({ dot }) => isCovered(dot, seen)),
-  );
-  const outcomeOf = (row: MoveRow, index: number): Move["outcome"] => {
-    if (winner !== undefined && sameDot(winner.dot, row.dot)) return "current";
-    const isUnseen = rows.slice(0, index).some(({ seen }) => seen !== undefined && !isCovered(row.dot, seen));
-    return row.hasLost || (isUnseen && !replaced.includes(row)) ? "conflict-lost" : "replaced";
-  };
-  return rows.map((row, index) => {
-    const { at, author, to } = row;
-    const before = replaced[index];
-    return { at, author, from: before === undefined ? row.from : before.to, to, outcome: outcomeOf(row, index) };
-  });
 }

@@ -35,7 +35,7 @@ import {
 import { NO_LABELS } from "../../shared/metrics.ts";
 import type { Reference, RepositoryName } from "../../shared/reference.ts";
 import { type Author, EMPTY_REGISTER, type Register, type RegisterKey, winnerOf } from "../../shared/register.ts";
-import { type Dot, type VectorEntry, VersionVector } from "../../shared/version-vector.ts";
+import { type Dot, VersionVector } from "../../shared/version-vector.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Kv } from "../ports/kv.ts";
 import type { OpBatch, PullFrame } from "../ports/peers.ts";
@@ -53,7 +53,8 @@ import { type Arrived, MergeArrived } from "./merge-arrived.ts";
 import { MergeChange, rowsReadFor } from "./merge-change.ts";
 import { MetadataReader } from "./metadata-reader.ts";
 
-import { chainAt, EquivocationError, OpLog, readBatch, readOrigin } from "./op-log.ts";
+import { chainAt, EquivocationError, OpLog, readBatch } from "./op-log.ts";
+import { originsWrittenIn, readOrigin, readOrigins } from "./origins.ts";
 import { type Parked, readParked } from "./parking.ts";
 import { recount } from "./recount.ts";
 import type { RowSource } from "./remembered.ts";
@@ -62,7 +63,6 @@ import {
   type CountersRow,
   decodeCounters,
   decodeHlc,
-  decodeOrigin,
   decodeSelf,
   decodeTagRow,
   encodeHlc,
@@ -71,9 +71,10 @@ import {
 } from "./rows.ts";
 import { Turn } from "./turn.ts";
 import { readUnapplied, StumbleError, type Unapplied, UnappliedChanges } from "./unapplied.ts";
-import { Overlay, type Row, StoredView, type View, type Written } from "./view.ts";
+import { Overlay, type Row, StoredView, type View } from "./view.ts";
 import { WriteHolds } from "./write-holds.ts";
 import { WriteRate } from "./write-rate.ts";
+import type { Write } from "./writes.ts";
 
 /** Length of an origin, and of a nonce, in bytes. */
 const RANDOM_BYTES = 8;
@@ -150,7 +151,7 @@ export class Metadata {
   readonly #chains: Map<Origin, Uint8Array>;
   readonly #random: Random;
   readonly #listeners = new Set<(news: VersionVector) => void>();
-  readonly #writeListeners = new Set<(rows: Written) => void>();
+  readonly #writeListeners = new Set<(rows: readonly Write[]) => void>();
   readonly #auditors = new Set<(replacement: Replacement) => void>();
   #counters: CountersRow;
   readonly #waiting: Waiting[] = [];
@@ -272,13 +273,12 @@ export class Metadata {
     decide: (turn: Turn) => Promise<Result>,
     expected: readonly RegisterKey[] = [],
   ): Promise<Recorded<Result>> {
-    const reads = expected.flatMap((key) => rowsReadFor({ key, register: EMPTY_REGISTER, content: undefined }));
+    const reads = rowsReadFor(expected.map((key) => ({ key, register: EMPTY_REGISTER })));
     return await this.#takeTurn(
       async (rows) => {
-        const merge = new MergeChange(rows);
         const turn = new Turn({
           rows,
-          merge,
+          merge: new MergeChange(rows),
           log: new OpLog(rows, this.#opLogOpsMax),
           self: () => this.#self,
           actor,
@@ -288,7 +288,6 @@ export class Metadata {
           clockFloor: this.#closed.promised,
         });
         const result = await decide(turn);
-        merge.finish();
         return { result, token: turn.dots.length === 0 ? undefined : encodeCausalToken(turn.dots) };
       },
       { reads },
@@ -390,7 +389,10 @@ export class Metadata {
     return await chainAt(this.#stored, dot);
   }
 
-  /** Calls `listener` after each durable batch with what is held of the origins it moved. Returns how to stop that. */
+  /**
+   * Calls `listener` after each durable batch, with the heads of the origins that it has moved and at least their new
+   * dots. Returns how to stop that.
+   */
   onCommitted(listener: (news: VersionVector) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
@@ -456,7 +458,7 @@ export class Metadata {
   /** Encodes a whole register for a peer, a manifest's with its bytes if they are small. */
   async changeOf({ key, register }: RegisterRow): Promise<Uint8Array> {
     const content = key.kind === "manifest" ? await this.reader.content(key.digest) : undefined;
-    return travelling(key, register, content);
+    return encodeChange({ key, register, content: travelling(content) });
   }
 
   /**
@@ -695,25 +697,21 @@ export class Metadata {
     for (const { turn } of taken) turn.refuse(diskFull(undefined, cause));
   }
 
-  /** @returns what is held of the origins that the batch has moved. */
+  /** @returns the news, as for `onCommitted`. */
   async #commitRows(batch: Overlay, turns: number): Promise<VersionVector> {
     const startedMs = this.#clock.monotonicMs();
     await this.#kv.commit(batch.sealedWrites());
     this.#telemetry.observe("meridian_kv_commit_duration_seconds", {}, (this.#clock.monotonicMs() - startedMs) / 1000);
     this.#telemetry.observe("meridian_kv_commit_turns", NO_LABELS, turns);
     // Before the turns are answered: nobody who was told of a write may be shown what was there before it.
-    this.#stored.written(batch.written());
-    for (const listener of this.#writeListeners) listener(batch.written());
+    const written = batch.written();
+    this.#stored.written(written);
+    for (const listener of this.#writeListeners) listener(written);
 
-    const progress: VectorEntry[] = [];
-    for (const [name, value] of batch.written()) {
-      if (keys.isParkedRow(name)) this.#isParkingWritten = true;
-      const origin = keys.originOfRow(name);
-      if (origin === undefined || value === undefined) continue;
-      const row = decodeOrigin(value);
-      progress.push({ origin, ...row });
-      this.#chains.set(origin, row.chain);
-    }
+    this.#isParkingWritten ||= batch.writtenIn(keys.parkedOrigins()).length > 0;
+    const { rows, pages } = originsWrittenIn(batch);
+    for (const { origin, chain } of rows) this.#chains.set(origin, chain);
+    const news = VersionVector.from([...rows, ...pages.map((page) => ({ ...page, upto: this.upto(page.origin) }))]);
     const counters = batch.writtenTo(keys.COUNTERS);
     if (counters !== undefined) {
       this.#counters = decodeCounters(counters);
@@ -723,16 +721,15 @@ export class Metadata {
     if (clock !== undefined) this.#lastHlc = decodeHlc(clock);
 
     // Both change at the same moment, or an audit would take the ops in between for a difference.
-    this.#held.merge(VersionVector.from(progress));
+    this.#held.merge(news);
     for (const listener of this.#auditors) for (const replacement of batch.replacements()) listener(replacement);
-    return VersionVector.from(progress.map(({ origin }) => this.#held.entry(origin)));
+    return news;
   }
 }
 
 /** Reports whether the batch concerns others. A raised ceiling does not: it would wake a quiet cluster every second. */
 function isWorthHearing(batch: Overlay): boolean {
-  for (const [key] of batch.written()) if (key !== keys.CLOSED_CEILING) return true;
-  return false;
+  return batch.written().some(({ key }) => key !== keys.CLOSED_CEILING);
 }
 
 function newOrigin(random: Random): Origin {
@@ -773,20 +770,13 @@ async function readHlc(view: View, key: keys.Key): Promise<Hlc> {
 }
 
 async function readStart(stored: StoredView, ceiling: Hlc): Promise<StartState> {
-  const held = new VersionVector();
-  const chains = new Map<Origin, Uint8Array>();
-  for await (const { key, value } of stored.rows(keys.origins())) {
-    const origin = keys.originPart(key, 0);
-    const row = decodeOrigin(value);
-    held.merge(VersionVector.from([{ origin, ...row }]));
-    chains.set(origin, row.chain);
-  }
+  const origins = await readOrigins(stored);
   const counters = await stored.get(keys.COUNTERS);
   const clock = await readHlc(stored, keys.CLOCK);
   return {
     memory: await RowMemory.open(stored),
-    held,
-    chains,
+    held: VersionVector.from(origins),
+    chains: new Map(origins.map(({ origin, chain }) => [origin, chain])),
     counters: counters === undefined ? NO_COUNTERS : decodeCounters(counters),
     clock,
     promised: clock > ceiling ? clock : ceiling,

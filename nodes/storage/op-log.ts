@@ -6,16 +6,26 @@
  * The ring serves peers that lack little. Others are served from the live index, which is the log without all that was
  * superseded. Such a session moves the heads only at its end (rule R1), and what it brought before is counted dot by
  * dot (rule R2).
+ *
+ * Ops that come together share a row, a *run*, whose key has the number of its last op. A row for each op, written and
+ * later deleted, was a third of all that a follower wrote.
  */
+import { NO_BYTES } from "../../shared/bytes.ts";
 import type { Origin } from "../../shared/identity.ts";
 import { OP_BATCH_BYTES_MAX, OP_BATCH_OPS_MAX } from "../../shared/limits.ts";
 import { type Dot, entryWithout, type SeqRange, type VectorEntry, VersionVector } from "../../shared/version-vector.ts";
 import type { OpBatch } from "../ports/peers.ts";
 import { chainAfter, chainWithin, expectChain, genesis } from "./hash-chain.ts";
 import * as keys from "./keys.ts";
+import { addPage, type HeldOrigin, originIn, putOrigin, readOrigin } from "./origins.ts";
 import type { Proof } from "./parking.ts";
-import { decodeLog, decodeOrigin, encodeLog, encodeOrigin, type OriginRow, UNKNOWN_ORIGIN } from "./rows.ts";
+import { decodeRun, encodeRun, type LogEntry, type OriginRow } from "./rows.ts";
 import type { Overlay, Row, View } from "./view.ts";
+
+/** Maximum number of ops in a run: a follower that lacks the last one makes this node read them all. */
+const RUN_OPS_MAX = 64;
+/** The ring is trimmed so many times in each of its rounds, because that takes a scan. */
+const TRIMS_PER_ROUND = 20;
 
 /** An origin has written two different ops under one dot. Its ops cannot be trusted until a person has looked. */
 export class EquivocationError extends Error {
@@ -28,14 +38,6 @@ export class EquivocationError extends Error {
     this.origin = origin;
     this.proof = proof;
   }
-}
-
-export async function readOrigin(view: View, origin: Origin): Promise<OriginRow> {
-  return originIn(await view.get(keys.originRow(origin)));
-}
-
-function originIn(row: Uint8Array | undefined): OriginRow {
-  return row === undefined ? UNKNOWN_ORIGIN : decodeOrigin(row);
 }
 
 /**
@@ -53,11 +55,26 @@ export async function readBatch(view: View, origin: Origin, seq: number): Promis
 /** Returns the origin's hash chain after the op; empty when it is not known here. */
 export async function chainAt(view: View, { origin, seq }: Dot): Promise<Uint8Array> {
   if (seq === 0) return genesis(origin);
-  const { upto, chain, logFrom, base } = await readOrigin(view, origin);
+  const { upto, chain, logFrom, base } = originIn(await view.get(keys.originRow(origin)));
   if (upto === seq) return chain;
-  const row = await view.get(keys.logRow({ origin, seq }));
-  if (row !== undefined) return decodeLog(row).chain;
-  return seq === logFrom - 1 ? base : new Uint8Array();
+  if (seq > upto || seq < logFrom - 1) return NO_BYTES;
+  const entry = await entryAt(view, { origin, seq });
+  return entry?.chain ?? (seq === logFrom - 1 ? base : NO_BYTES);
+}
+
+async function entryAt(view: View, dot: Dot): Promise<LogEntry | undefined> {
+  // Most callers have stopped where a run ends, which saves them the scan.
+  const row = await view.get(keys.logRow(dot));
+  if (row !== undefined) return decodeRun(row).at(-1);
+  const [run] = await Array.fromAsync(view.rows(keys.logFrom(dot.origin, dot.seq), { limit: 1 }));
+  return run === undefined ? undefined : entriesFrom(run, dot.seq)[0];
+}
+
+/** Returns the entries of a run from `seq` on; none if it begins later. */
+function entriesFrom({ key, value }: Row, seq: number): readonly LogEntry[] {
+  const entries = decodeRun(value);
+  const first = keys.seqOf(key) - entries.length + 1;
+  return first > seq ? [] : entries.slice(seq - first);
 }
 
 /** Splits log rows, `from` first, into batches that fit a message, up to a gap. `base` is the chain before `from`. */
@@ -69,20 +86,22 @@ export async function* batchesOf(
   let bytes = 0;
   let next = from;
   let base = start;
-  let chain: Uint8Array = new Uint8Array();
-  for await (const { key, value } of rows) {
-    if (keys.seqOf(key) !== next) break;
-    const entry = decodeLog(value);
-    if (ops.length === OP_BATCH_OPS_MAX || (ops.length > 0 && bytes + entry.op.length > OP_BATCH_BYTES_MAX)) {
-      yield { origin, from: next - ops.length, ops, chain, base };
-      base = chain;
-      ops = [];
-      bytes = 0;
+  let chain: Uint8Array = NO_BYTES;
+  for await (const run of rows) {
+    const entries = entriesFrom(run, next);
+    if (entries.length === 0) break;
+    for (const entry of entries) {
+      if (ops.length === OP_BATCH_OPS_MAX || (ops.length > 0 && bytes + entry.op.length > OP_BATCH_BYTES_MAX)) {
+        yield { origin, from: next - ops.length, ops, chain, base };
+        base = chain;
+        ops = [];
+        bytes = 0;
+      }
+      ops.push(entry.op);
+      bytes += entry.op.length;
+      chain = entry.chain;
+      next += 1;
     }
-    ops.push(entry.op);
-    bytes += entry.op.length;
-    chain = entry.chain;
-    next += 1;
   }
   if (ops.length > 0) yield { origin, from: next - ops.length, ops, chain, base };
 }
@@ -92,7 +111,7 @@ export class OpLog {
   readonly #rows: Overlay;
   readonly #opsMax: number;
 
-  /** Keeps the latest `opsMax` ops of each origin. */
+  /** Keeps the latest `opsMax` ops of each origin, and up to a twentieth more. */
   constructor(rows: Overlay, opsMax: number) {
     this.#rows = rows;
     this.#opsMax = opsMax;
@@ -108,12 +127,13 @@ export class OpLog {
     const { origin, seq } = dot;
     const row = this.#originAt(origin);
     const chain = chainAfter(row.upto === 0 ? genesis(origin) : row.chain, op);
-    this.#rows.put(keys.logRow(dot), encodeLog({ chain, op }));
-    this.#put(origin, { ...row, upto: seq, chain });
+    this.#rows.put(keys.logRow(dot), encodeRun([{ chain, op }]));
+    this.#lengthenRing(origin, { ...row, upto: seq, chain });
   }
 
-  #originAt(origin: Origin): OriginRow {
-    return originIn(this.#rows.at(keys.originRow(origin)));
+  /** A node holds all of its own ops, so it has no pages of them. */
+  #originAt(origin: Origin): HeldOrigin {
+    return { ...originIn(this.#rows.at(keys.originRow(origin))), pages: 0 };
   }
 
   /**
@@ -130,38 +150,39 @@ export class OpLog {
     const known = await this.#chainToFollow(batch, row.upto);
     if (from + ops.length - 1 < row.upto) return;
     let chain = known;
-    let last = known;
-    let { upto } = row;
+    const taken: LogEntry[] = [];
     let isOpen = true;
-    for (const bytes of ops.slice(row.upto + 1 - from)) {
-      chain = chainAfter(chain, bytes);
-      if (!isOpen) continue;
-      const dot = { origin, seq: upto + 1 };
-      isOpen = isTaken(bytes, dot);
-      if (!isOpen) continue;
-      upto = dot.seq;
-      last = chain;
-      this.#rows.put(keys.logRow(dot), encodeLog({ chain, op: bytes }));
+    for (const op of ops.slice(row.upto + 1 - from)) {
+      chain = chainAfter(chain, op);
+      isOpen &&= isTaken(op, { origin, seq: row.upto + taken.length + 1 });
+      if (isOpen) taken.push({ chain, op });
     }
     expectChain(batch, chain);
+    for (let at = 0; at < taken.length; at += RUN_OPS_MAX) {
+      const run = taken.slice(at, at + RUN_OPS_MAX);
+      this.#rows.put(keys.logRow({ origin, seq: row.upto + at + run.length }), encodeRun(run));
+    }
+    const upto = row.upto + taken.length;
     const isKnown = row.chain.length > 0 || row.upto === 0;
     if (upto === row.upto && isKnown) return;
     const base = row.chain.length === 0 && row.upto > 0 ? known : row.base;
     const entry = progressed(origin, row, (vector) => vector.advance(origin, upto));
-    if (entry.upto === upto) this.#put(origin, { ...row, ...entry, chain: last, base });
     // Registers of a live session are held beyond these ops, and never came as ops: the ring starts again behind them.
-    else await this.#restartRing(origin, { ...row, ...entry, chain: new Uint8Array() });
+    if (entry.upto > upto) return await this.#restartRing(origin, { ...row, ...entry, chain: NO_BYTES });
+    const last = taken.at(-1)?.chain ?? known;
+    await this.#rows.decide(() => this.#lengthenRing(origin, { ...row, ...entry, chain: last, base }));
   }
 
   /** Counts the dots of registers that came from a live index. */
   async addDots(dots: readonly Dot[]): Promise<void> {
     for (const [origin, own] of Map.groupBy(dots, (dot) => dot.origin)) {
+      const added = new VersionVector();
+      for (const dot of own) added.add(dot);
+      if (await addPage(this.#rows, added.entry(origin))) continue;
       const row = await readOrigin(this.#rows, origin);
-      const entry = progressed(origin, row, (vector) => {
-        for (const dot of own) vector.add(dot);
-      });
-      if (entry.upto === row.upto) this.#put(origin, { ...row, ...entry });
-      else await this.#restartRing(origin, { ...row, ...entry, chain: new Uint8Array() });
+      const entry = progressed(origin, row, (vector) => vector.merge(added));
+      if (entry.upto === row.upto) putOrigin(this.#rows, origin, { ...row, ...entry });
+      else await this.#restartRing(origin, { ...row, ...entry, chain: NO_BYTES });
     }
   }
 
@@ -171,10 +192,10 @@ export class OpLog {
     const row = await readOrigin(this.#rows, origin);
     const claimed = VersionVector.from([entryWithout(told, holes)]);
     const entry = progressed(origin, row, (vector) => vector.merge(claimed));
-    const chain = entry.upto === told.upto && tip !== undefined ? tip : new Uint8Array();
+    const chain = entry.upto === told.upto && tip !== undefined ? tip : NO_BYTES;
     if (entry.upto !== row.upto) return await this.#restartRing(origin, { ...row, ...entry, chain });
     // Without a chain the ring is empty, and begins after the entry.
-    this.#put(origin, { ...row, ...entry, ...(row.chain.length === 0 ? { chain, base: chain } : {}) });
+    putOrigin(this.#rows, origin, { ...row, ...entry, ...(row.chain.length === 0 ? { chain, base: chain } : {}) });
   }
 
   /**
@@ -199,23 +220,24 @@ export class OpLog {
   async forgetChain(origin: Origin, chain: Uint8Array): Promise<void> {
     const row = await readOrigin(this.#rows, origin);
     if (chain.length > 0 && Buffer.compare(chain, row.chain) === 0) return;
-    await this.#restartRing(origin, { ...row, chain: new Uint8Array() });
+    await this.#restartRing(origin, { ...row, chain: NO_BYTES });
   }
 
-  async #restartRing(origin: Origin, row: OriginRow): Promise<void> {
+  async #restartRing(origin: Origin, row: HeldOrigin): Promise<void> {
     const old: Uint8Array[] = [];
     for await (const { key } of this.#rows.rows(keys.logFrom(origin, Math.max(1, row.logFrom - 1)))) old.push(key);
     for (const key of old) this.#rows.delete(keys.keyOf(key));
-    this.#put(origin, { ...row, logFrom: row.upto + 1, base: row.chain });
+    putOrigin(this.#rows, origin, { ...row, logFrom: row.upto + 1, base: row.chain });
   }
 
-  #put(origin: Origin, row: OriginRow): void {
-    let { logFrom } = row;
-    // The row before the ring's first is kept for its chain, which a peer needs together with the first op.
-    for (; row.upto - logFrom >= this.#opsMax; logFrom += 1) {
-      if (logFrom > 1) this.#rows.delete(keys.logRow({ origin, seq: logFrom - 1 }));
-    }
-    this.#rows.put(keys.originRow(origin), encodeOrigin({ ...row, logFrom }));
+  /** Inside `Overlay.decide`: writes the origin's row, and lets go of the oldest ops when there are too many. */
+  #lengthenRing(origin: Origin, row: HeldOrigin): void {
+    const logFrom = row.upto - this.#opsMax + 1;
+    if (logFrom - row.logFrom < this.#opsMax / TRIMS_PER_ROUND) return putOrigin(this.#rows, origin, row);
+    // The op before the ring's first is kept for its chain, which a peer needs together with the first op.
+    const old = { from: keys.logRow({ origin, seq: row.logFrom - 1 }), to: keys.logRow({ origin, seq: logFrom - 1 }) };
+    for (const { key } of this.#rows.in(old)) this.#rows.delete(keys.keyOf(key));
+    putOrigin(this.#rows, origin, { ...row, logFrom });
   }
 }
 

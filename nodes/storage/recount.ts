@@ -5,9 +5,9 @@
 import { decodeRegister, encodeKey, encodeRegister } from "../../shared/change.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
 import { winnerOf } from "../../shared/register.ts";
+import { SUM_BITS, sha128 } from "../../shared/sha256.ts";
 import { DamagedRowError } from "./envelope.ts";
 import * as keys from "./keys.ts";
-import { fingerprint, STATE_SUM_MODULUS } from "./merge-change.ts";
 import {
   type CountersRow,
   decodeCounters,
@@ -78,8 +78,7 @@ class Tally implements CountersRow {
     const key = keys.registerOfRow(row);
     const tag = key.kind === "tag" ? decodeTagRow(value) : undefined;
     const register = tag?.register ?? decodeRegister(value);
-    const print = fingerprint(encodeKey(key), register, encodeRegister(register));
-    this.stateSum = (this.stateSum + print) % STATE_SUM_MODULUS;
+    this.stateSum = BigInt.asUintN(SUM_BITS, this.stateSum + sha128(encodeKey(key), encodeRegister(register)));
     const { manifests, tags } = this.rows.get(key.repo) ?? EMPTY_REPOSITORY;
     if (tag?.visible !== undefined) {
       this.tags += 1;

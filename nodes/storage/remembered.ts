@@ -9,15 +9,16 @@
  * cached.
  */
 import { BoundedCache } from "../../shared/bounded-cache.ts";
-import type { Key, KeySpan } from "./keys.ts";
+import { groupOf, type Key, type KeySpan } from "./keys.ts";
 import { MetadataReader } from "./metadata-reader.ts";
-import { groupOf, type Row, type RowsOptions, type View, type Written } from "./view.ts";
+import type { Row, RowsOptions, View } from "./view.ts";
+import type { Write } from "./writes.ts";
 
 /** Where rows come from, and how to hear that they have changed. */
 export type RowSource = {
   readonly view: View;
   /** Calls `listener` with every batch once it is durable, before anybody else hears of it. */
-  readonly onWritten: (listener: (rows: Written) => void) => void;
+  readonly onWritten: (listener: (rows: readonly Write[]) => void) => void;
 };
 
 export type RememberedOptions<Answer> = {
@@ -77,9 +78,9 @@ export class Remembered<Answer> {
     for (const group of basis.groups) addTo(this.#byGroup, group, name);
   }
 
-  #written(rows: Written): void {
+  #written(rows: readonly Write[]): void {
     if (this.#byRow.size + this.#byGroup.size + this.#underWay.size === 0) return;
-    for (const [row] of rows) {
+    for (const { key: row } of rows) {
       const group = groupOf(row);
       for (const basis of this.#underWay) basis.changed(row, group);
       for (const name of this.#byRow.get(row) ?? []) this.#answers.delete(name);

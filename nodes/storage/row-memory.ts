@@ -12,7 +12,8 @@ import { ROW_MEMORY_BYTES_MAX, WAITERS_REMEMBERED_MAX } from "../../shared/limit
 import { DamagedRowError } from "./envelope.ts";
 import type { Key, KeySpan } from "./keys.ts";
 import * as keys from "./keys.ts";
-import { ABSENT, groupOf, type Row, type RowsOptions, type Store, type Written } from "./view.ts";
+import { ABSENT, type Row, type RowsOptions, type Store } from "./view.ts";
+import type { Write } from "./writes.ts";
 
 /** Approximate size of an entry without its bytes; half of it is the cost of a buffer of its own. */
 const ENTRY_BYTES = 320;
@@ -102,10 +103,14 @@ export class RowMemory implements Store {
     return each((reverse ? known.toReversed() : known).slice(0, limit));
   }
 
+  groups(span: KeySpan, options: RowsOptions = {}): AsyncIterable<readonly Row[]> {
+    return this.#below.groups(span, options);
+  }
+
   knownRows(span: KeySpan): readonly Row[] | undefined {
     if (this.#waiters === undefined || !span.from.startsWith(WAITER)) return undefined;
-    const group = groupOf(span.from);
-    if (group !== undefined && groupOf(span.to) === group) return rowsOf(this.#waiters.get(group) ?? [], span);
+    const group = keys.groupOf(span.from);
+    if (group !== undefined && keys.groupOf(span.to) === group) return rowsOf(this.#waiters.get(group) ?? [], span);
     const all = keys.allWaiters();
     const isOfAll = span.from === all.from && span.to === all.to;
     return isOfAll
@@ -117,9 +122,9 @@ export class RowMemory implements Store {
   }
 
   /** Must be called when the rows are durable, before anybody else is told. */
-  written(rows: Written): void {
-    const isLarge = rows.size > ROWS_KEPT_MAX;
-    for (const [name, value] of rows) {
+  written(rows: readonly Write[]): void {
+    const isLarge = rows.length > ROWS_KEPT_MAX;
+    for (const { key: name, value } of rows) {
       if (this.#reading.size > 0) this.#reading.delete(name);
       const letter = name.charAt(0);
       if (letter === WAITER) this.#keepWaiter(name, value);
@@ -129,7 +134,7 @@ export class RowMemory implements Store {
 
   known(name: Key): Uint8Array | typeof ABSENT | undefined {
     if (this.#waiters === undefined || !name.startsWith(WAITER)) return this.#rows.get(name);
-    return this.#waiters.get(groupOf(name) ?? name)?.get(name) ?? ABSENT;
+    return this.#waiters.get(keys.groupOf(name) ?? name)?.get(name) ?? ABSENT;
   }
 
   #keep(name: string, row: Uint8Array | undefined): void {
@@ -138,7 +143,7 @@ export class RowMemory implements Store {
   }
 
   #keepWaiter(name: Key, row: Uint8Array | undefined): void {
-    const group = groupOf(name);
+    const group = keys.groupOf(name);
     if (this.#waiters === undefined || group === undefined) return;
     const known = this.#waiters.get(group) ?? new Map<Key, Uint8Array>();
     this.#waitersCount -= known.size;

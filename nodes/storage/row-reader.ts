@@ -9,12 +9,9 @@ import * as keys from "./keys.ts";
 import {
   type ContentRow,
   decodeContent,
-  decodeRepository,
   decodeTagRow,
-  EMPTY_REPOSITORY,
   EMPTY_TAG,
   isCompleteContent,
-  type RepositoryRow,
   registerIn,
   type TagRow,
 } from "./rows.ts";
@@ -50,11 +47,6 @@ export class RowReader {
   /** Reports for each manifest whether its bytes and those of all manifests below it are here. */
   areComplete(digests: readonly Digest[]): readonly boolean[] {
     return this.#rows.firstBytesAt(digests.map((digest) => keys.contentRow(digest))).map(isCompleteContent);
-  }
-
-  repositoryRow(repo: RepositoryName): RepositoryRow {
-    const row = this.#rows.at(keys.repositoryRow(repo));
-    return row === undefined ? EMPTY_REPOSITORY : decodeRepository(row);
   }
 
   /** Returns the media type of a manifest that is linked in `repo`, even without its bytes; otherwise `undefined`. */

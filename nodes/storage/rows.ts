@@ -1,5 +1,5 @@
 /** Encodes and decodes the rows. Decoding a row that nobody can have written throws {@link MalformedBytesError}. */
-import { ByteReader, ByteWriter, MalformedBytesError } from "../../shared/bytes.ts";
+import { ByteReader, ByteWriter, MalformedBytesError, NO_BYTES } from "../../shared/bytes.ts";
 import { decodeRegister, encodeRegister, readContext, writeContext } from "../../shared/change.ts";
 import { type Digest, isDigest } from "../../shared/digest.ts";
 import { type Hlc, hlcOf } from "../../shared/hlc.ts";
@@ -40,35 +40,31 @@ export function decodeSelf(bytes: Uint8Array): SelfRow {
 export type TagRow = {
   readonly register: Register;
   readonly visible: Version | undefined;
-  /** Number of moves in the tag's history, so that trimming need not count them. */
+  /** Number of rows of the tag's history, so that trimming need not count them. See `history.ts` for why it may be 0. */
   readonly moves: number;
 };
 
 export const EMPTY_TAG: TagRow = { register: EMPTY_REGISTER, visible: undefined, moves: 0 };
 
 export function encodeTagRow({ register, visible, moves }: TagRow): Uint8Array {
-  // The visible version is stored whole, because the register may have replaced it already.
   return new ByteWriter()
     .writeBytes(encodeRegister(register))
-    .writeBytes(encodeRegister(visible === undefined ? EMPTY_REGISTER : registerOfOne(visible, register)))
+    .writeBytes(encodeVisible(visible, register))
     .writeVarint(moves)
     .finish();
 }
 
-/** Like `registerOf`, but returns `known` if that is the same, as it nearly always is: its encoded bytes are cached. */
-function registerOfOne(version: Version, known: Register): Register {
-  const { versions, context } = known;
-  const isThat = versions.length === 1 && versions[0] === version && context.size === 1;
-  return isThat && context.get(version.dot.origin) === version.dot.seq ? known : registerOf(version);
+/** No bytes stand for the register's first version. Another is stored whole: the register may have replaced it. */
+function encodeVisible(visible: Version | undefined, { versions: [first] }: Register): Uint8Array {
+  if (visible === undefined) return encodeRegister(EMPTY_REGISTER);
+  return visible === first ? NO_BYTES : encodeRegister(registerOf(visible));
 }
 
 export function decodeTagRow(bytes: Uint8Array): TagRow {
   const reader = new ByteReader(bytes);
-  const registerBytes = reader.readBytes();
+  const register = decodeRegister(reader.readBytes());
   const visibleBytes = reader.readBytes();
-  const register = decodeRegister(registerBytes);
-  const isAllVisible = Buffer.compare(registerBytes, visibleBytes) === 0;
-  const [visible] = (isAllVisible ? register : decodeRegister(visibleBytes)).versions;
+  const [visible] = (visibleBytes.length === 0 ? register : decodeRegister(visibleBytes)).versions;
   return { register, visible, moves: reader.readVarint() };
 }
 
@@ -76,14 +72,16 @@ export function decodeTagRow(bytes: Uint8Array): TagRow {
 export function showsTag(row: Uint8Array): boolean {
   const reader = new ByteReader(row);
   reader.readBytes();
-  reader.readVarint();
-  return reader.readVarint() > 0;
+  return reader.readVarint() === 0 || reader.readVarint() > 0;
 }
 
 /** Decodes the register in the row of `key`. */
 export function registerIn(key: RegisterKey, row: Uint8Array | undefined): Register {
-  if (row === undefined) return EMPTY_REGISTER;
-  return decodeRegister(key.kind === "tag" ? new ByteReader(row).readBytes() : row);
+  return row === undefined ? EMPTY_REGISTER : decodeRegister(encodedRegisterIn(key, row));
+}
+
+export function encodedRegisterIn(key: RegisterKey, row: Uint8Array): Uint8Array {
+  return key.kind === "tag" ? new ByteReader(row).readBytes() : row;
 }
 
 /** A manifest's bytes. `isComplete`: they and those of every manifest below it are here. */
@@ -151,9 +149,8 @@ export const UNKNOWN_ORIGIN: OriginRow = {
 };
 
 export function encodeOrigin({ upto, beyond, chain, logFrom, base }: OriginRow): Uint8Array {
-  const writer = new ByteWriter().writeVarint(upto).writeVarint(logFrom).writeBytes(chain).writeVarint(beyond.length);
-  for (const { from, to } of beyond) writer.writeVarint(from).writeVarint(to);
-  return writer.writeBytes(base).finish();
+  const writer = new ByteWriter().writeVarint(upto).writeVarint(logFrom).writeBytes(chain);
+  return writer.append(encodeRanges(beyond)).writeBytes(base).finish();
 }
 
 export function decodeOrigin(bytes: Uint8Array): OriginRow {
@@ -161,23 +158,44 @@ export function decodeOrigin(bytes: Uint8Array): OriginRow {
   const upto = reader.readVarint();
   const logFrom = reader.readVarint();
   const chain = reader.readBytes();
-  const beyond: SeqRange[] = [];
-  for (let left = reader.readVarint(); left > 0; left -= 1) {
-    beyond.push({ from: reader.readVarint(), to: reader.readVarint() });
-  }
-  return { upto, beyond, chain, logFrom, base: reader.isAtEnd ? new Uint8Array() : reader.readBytes() };
+  const beyond = readRanges(reader);
+  return { upto, beyond, chain, logFrom, base: reader.isAtEnd ? NO_BYTES : reader.readBytes() };
+}
+
+/** Reads only `upto` of an origin's row, which may be long. */
+export function headIn(row: Uint8Array): number {
+  return new ByteReader(row).readVarint();
+}
+
+export function encodeRanges(ranges: readonly SeqRange[]): Uint8Array {
+  const writer = new ByteWriter().writeVarint(ranges.length);
+  for (const { from, to } of ranges) writer.writeVarint(from).writeVarint(to);
+  return writer.finish();
+}
+
+export function decodeRanges(bytes: Uint8Array): readonly SeqRange[] {
+  return readRanges(new ByteReader(bytes));
+}
+
+function readRanges(reader: ByteReader): readonly SeqRange[] {
+  return Array.from({ length: reader.readVarint() }, () => ({ from: reader.readVarint(), to: reader.readVarint() }));
 }
 
 /** One op as its origin wrote it, with the origin's hash chain after it. */
-export type LogRow = { readonly chain: Uint8Array; readonly op: Uint8Array };
+export type LogEntry = { readonly chain: Uint8Array; readonly op: Uint8Array };
 
-export function encodeLog({ chain, op }: LogRow): Uint8Array {
-  return new ByteWriter().writeBytes(chain).writeBytes(op).finish();
+/** A row of the log holds a *run*: one entry or more, of ops that follow one another. */
+export function encodeRun(entries: readonly LogEntry[]): Uint8Array {
+  const writer = new ByteWriter();
+  for (const { chain, op } of entries) writer.writeBytes(chain).writeBytes(op);
+  return writer.finish();
 }
 
-export function decodeLog(bytes: Uint8Array): LogRow {
+export function decodeRun(bytes: Uint8Array): readonly LogEntry[] {
   const reader = new ByteReader(bytes);
-  return { chain: reader.readBytes(), op: reader.readBytes() };
+  const entries: LogEntry[] = [];
+  while (!reader.isAtEnd) entries.push({ chain: reader.readBytes(), op: reader.readBytes() });
+  return entries;
 }
 
 export type CountersRow = {

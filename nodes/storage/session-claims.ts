@@ -21,7 +21,7 @@ import { type SeqRange, type VectorEntry, VersionVector } from "../../shared/ver
 import { chainAfter } from "./hash-chain.ts";
 import * as keys from "./keys.ts";
 import { MetadataReader } from "./metadata-reader.ts";
-import { readOrigin } from "./op-log.ts";
+import { readOrigin } from "./origins.ts";
 import type { ParkedRow } from "./parking.ts";
 import { unappliedReason } from "./unapplied.ts";
 import type { View } from "./view.ts";

@@ -29,7 +29,7 @@ import type { Remains } from "../ports/row-store.ts";
 import { isSealed, seal, unseal } from "./envelope.ts";
 import { decodeBatch, encodeBatch } from "./journal-record.ts";
 import * as keys from "./keys.ts";
-import { decodeBlob, decodeContent, decodeNumber, decodeOrigin, decodeSelf, encodeNumber, registerIn } from "./rows.ts";
+import { decodeBlob, decodeContent, decodeNumber, decodeSelf, encodeNumber, headIn, registerIn } from "./rows.ts";
 import { soundRow } from "./salvage.ts";
 import { StoredView } from "./view.ts";
 
@@ -57,7 +57,7 @@ export class Spares {
   /** Returns, for each origin, the number up to which all its ops are here. */
   async heads(): Promise<SparedUpto> {
     const rows = await Array.fromAsync(this.#view.rows(keys.origins()));
-    return new Map(rows.map(({ key, value }) => [keys.originPart(key, 0), decodeOrigin(value).upto]));
+    return new Map(rows.map(({ key, value }) => [keys.originPart(key, 0), headIn(value)]));
   }
 
   /** Returns the node that has written under `origin`; `undefined` if nothing of that still stands. */

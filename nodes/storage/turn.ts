@@ -2,12 +2,13 @@ import { encodeChange, opOf } from "../../shared/change.ts";
 import type { Digest } from "../../shared/digest.ts";
 import { type Hlc, hlcOf, nextHlc } from "../../shared/hlc.ts";
 import type { NodeId, NodeIdentity } from "../../shared/identity.ts";
-import { BLOB_INLINE_BYTES_MAX, MANIFEST_INLINE_BYTES_MAX } from "../../shared/limits.ts";
+import { BLOB_INLINE_BYTES_MAX } from "../../shared/limits.ts";
 import type { MemberNews } from "../../shared/member.ts";
 import { encodeMemberNews } from "../../shared/member-news.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
 import { type RegisterKey, type RegisterValue, winnerOf } from "../../shared/register.ts";
 import type { Dot } from "../../shared/version-vector.ts";
+import { travelling } from "./catch-up.ts";
 import * as keys from "./keys.ts";
 import type { MergeChange } from "./merge-change.ts";
 import { MetadataReader } from "./metadata-reader.ts";
@@ -86,6 +87,7 @@ export class Turn extends MetadataReader {
     const [only, ...siblings] = seen.versions;
     if (!isRenewed && only !== undefined && siblings.length === 0 && sameValue(only.value, value)) {
       if (content !== undefined && key.kind === "manifest") merge.storeContent(key.digest, content);
+      merge.finish();
       return { dot: only.dot, isNew: false };
     }
 
@@ -93,11 +95,11 @@ export class Turn extends MetadataReader {
     if (!this.#hasWritten) rate.expectRoom();
     const hlc = this.#tick();
     const author = { node: self.node, region: self.region, actor };
-    const travelling = content !== undefined && content.length <= MANIFEST_INLINE_BYTES_MAX ? content : undefined;
     const dot = log.next(self.origin);
-    const op = opOf(key, { dot, hlc, author, value }, seen.context, travelling);
+    const op = opOf(key, { dot, hlc, author, value }, seen.context, travelling(content));
     log.append(dot, encodeChange(op));
     merge.run({ ...op, content });
+    merge.finish();
     return { dot, isNew: true };
   }
 

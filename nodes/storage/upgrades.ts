@@ -14,7 +14,7 @@ import { soundRow, soundRows } from "./salvage.ts";
 type Upgrade = (kv: Kv) => AsyncIterable<KvWrite>;
 
 /** The first leads from format 1 to format 2, and so on. */
-export const UPGRADES: readonly Upgrade[] = [describeReferrers];
+export const UPGRADES: readonly Upgrade[] = [describeReferrers, keepRows];
 
 /** In format 1 the row of a referrer may be empty, and a list had to read the manifest. */
 async function* describeReferrers(kv: Kv): AsyncGenerator<KvWrite, void> {
@@ -32,3 +32,9 @@ async function describedReferrer(kv: Kv, key: Uint8Array): Promise<KvWrite> {
   const row = referrerRowOf(parseManifest(bytes, mediaType), digest, bytes.length);
   return { kind: "put", key, value: seal(key, encodeReferrer(row)) };
 }
+
+/**
+ * Every row of format 2 is one of format 3, which adds what earlier versions would misread: runs of ops, pages of dots,
+ * and tags whose shown version and first move are implied.
+ */
+async function* keepRows(): AsyncGenerator<KvWrite, void> {}

@@ -14,15 +14,13 @@ import type { Kv, KvEntries, KvWrite } from "../ports/kv.ts";
 import type { Replacement } from "./audit-lanes.ts";
 import { seal, unseal } from "./envelope.ts";
 import { bytesOf, hasTextKeys, type Key, type KeySpan, keyOf } from "./keys.ts";
+import { type Write, Writes } from "./writes.ts";
 
 export type Row = { readonly key: Uint8Array; readonly value: Uint8Array };
 export type RowsOptions = { readonly reverse?: boolean; readonly limit?: number };
 
 /** Maximum size of a row that is kept once read. Shared rows are smaller: counters, clocks, origins, registers. */
 const READ_BYTES_KEPT_MAX = 1024;
-
-/** Written rows by their keys; `undefined` for those that were deleted. */
-export type Written = ReadonlyMap<Key, Uint8Array | undefined>;
 
 export type View = {
   readonly get: (key: Key) => Promise<Uint8Array | undefined>;
@@ -36,6 +34,8 @@ export const ABSENT = Symbol("no such row");
 export type Store = View & {
   /** Like `get`, for all `wanted` at once, in their order. */
   readonly getMany: (wanted: readonly Key[]) => Promise<readonly (Uint8Array | undefined)[]>;
+  /** Like `rows`, as many at a time as the store reads at once. A damaged row fails its whole group. */
+  readonly groups: (span: KeySpan, options?: RowsOptions) => AsyncIterable<readonly Row[]>;
   /** Returns a row if it is in memory, `ABSENT` if there is none, and `undefined` if the store has to be asked. */
   readonly known: (key: Key) => Uint8Array | typeof ABSENT | undefined;
   /** Returns all rows of a span if they are in memory. */
@@ -90,7 +90,6 @@ export class StoredView implements Store {
     return unsealed(this.#entries(span, options));
   }
 
-  /** Like `rows`, as many at a time as the store reads at once. A damaged row fails its whole group. */
   groups(span: KeySpan, options: RowsOptions = {}): AsyncIterable<readonly Row[]> {
     const entries = this.#entries(span, options);
     return mapped(entries, (group) => group.map(({ key, value }) => ({ key, value: unseal(key, value) })));
@@ -177,64 +176,13 @@ class Reads {
   }
 }
 
-/** Writes on top of a store, by key; `undefined` hides a row that is there. */
-class Writes {
-  #rows = new Map<Key, Uint8Array | undefined>();
-  /**
-   * The written keys by their letter and their group (`groupOf`), so that a scan of one repository or digest skips the
-   * rest of a large batch. Only letters that were scanned are indexed, and most writes have others.
-   */
-  #names = new Map<string, Map<string, Set<Key>>>();
-
-  get rows(): ReadonlyMap<Key, Uint8Array | undefined> {
-    return this.#rows;
-  }
-
-  set(name: Key, value: Uint8Array | undefined): void {
-    this.#rows.set(name, value);
-    const groups = this.#names.get(name.charAt(0));
-    if (groups !== undefined) addTo(groups, name);
-  }
-
-  delete(name: Key): void {
-    this.#rows.delete(name);
-  }
-
-  absorb(above: Writes): void {
-    if (this.#rows.size === 0) [this.#rows, this.#names] = [above.#rows, above.#names];
-    else for (const [name, value] of above.#rows) this.set(name, value);
-  }
-
-  /** Returns the written keys in the span, in no order. */
-  namesIn({ from, to }: KeySpan): readonly Key[] {
-    const group = groupOf(from);
-    const candidates =
-      group !== undefined && groupOf(to) === group
-        ? (this.#groupsOf(from.charAt(0)).get(group) ?? [])
-        : this.#rows.keys();
-    // The key of an undone write may still be in the index.
-    return [...candidates].filter((name) => from <= name && name < to && this.#rows.has(name));
-  }
-
-  #groupsOf(letter: string): Map<string, Set<Key>> {
-    const known = this.#names.get(letter);
-    if (known !== undefined) return known;
-    const groups = new Map<string, Set<Key>>();
-    this.#names.set(letter, groups);
-    for (const name of this.#rows.keys()) if (name.startsWith(letter)) addTo(groups, name);
-    return groups;
-  }
-}
-
-/** What a decision has changed, with the values before; `UNWRITTEN` if there was no write. */
+/** What a decision has changed. */
 type Undo = {
-  readonly writes: [Key, Uint8Array | typeof UNWRITTEN | undefined][];
+  readonly writes: Write[];
   /** Number of registers that were replaced before the decision. */
   replaced: number;
   readonly others: (() => void)[];
 };
-
-const UNWRITTEN = Symbol("not written here");
 
 export class Overlay implements View {
   readonly #reads: Reads;
@@ -254,13 +202,12 @@ export class Overlay implements View {
   }
 
   get isEmpty(): boolean {
-    return this.#writes.rows.size === 0;
+    return this.#writes.isEmpty;
   }
 
   async get(key: Key): Promise<Uint8Array | undefined> {
-    // A loop, because overlays lie on overlays, and a promise for each would be most of the cost of a read.
-    for (const { rows } of this.#layers) if (rows.has(key)) return rows.get(key);
-    return await this.#reads.get(key);
+    const write = this.#lastWriteTo(key);
+    return write === undefined ? await this.#reads.get(key) : write.value;
   }
 
   /**
@@ -272,27 +219,27 @@ export class Overlay implements View {
   }
 
   async *rows(span: KeySpan, { reverse: isReverse = false, limit }: RowsOptions = {}): AsyncIterable<Row> {
-    const written = this.#writtenIn(span, isReverse);
+    const written = this.#lastWritesIn(span, isReverse);
     let left = limit ?? Number.POSITIVE_INFINITY;
     let next = 0;
 
     for await (const row of this.#reads.store.rows(span, { reverse: isReverse })) {
       const name = keyOf(row.key);
       let isHidden = false;
-      for (let own = written[next]; own !== undefined && comesBefore(own[0], name, isReverse); own = written[next]) {
+      for (let own = written[next]; own !== undefined && comesBefore(own.key, name, isReverse); own = written[next]) {
         next += 1;
-        isHidden = own[0] === name;
-        if (own[1] === undefined) continue;
+        isHidden = own.key === name;
+        if (own.value === undefined) continue;
         if (left <= 0) return;
         left -= 1;
-        yield { key: bytesOf(own[0]), value: own[1] };
+        yield { key: bytesOf(own.key), value: own.value };
       }
       if (isHidden) continue;
       if (left <= 0) return;
       left -= 1;
       yield row;
     }
-    for (const [name, value] of written.slice(next)) {
+    for (const { key: name, value } of written.slice(next)) {
       if (value === undefined) continue;
       if (left <= 0) return;
       left -= 1;
@@ -336,11 +283,8 @@ export class Overlay implements View {
 
   /** Like `get`, inside `decide`. */
   at(key: Key): Uint8Array | undefined {
-    for (const { rows } of this.#layers) {
-      const written = rows.get(key);
-      if (written !== undefined || rows.has(key)) return written;
-    }
-    return this.#reads.at(key);
+    const write = this.#lastWriteTo(key);
+    return write === undefined ? this.#reads.at(key) : write.value;
   }
 
   /** Inside `decide`: announces the rows that are needed next, or each missing one would repeat the decision. */
@@ -357,20 +301,21 @@ export class Overlay implements View {
 
   /** Like `rows`, inside `decide`, for spans of a few rows. */
   in(span: KeySpan): readonly Row[] {
-    const written = new Map(this.#writtenIn(span, false));
+    const writes = this.#lastWritesIn(span, false);
     const read = this.#reads.in(span);
-    if (written.size === 0) return read;
+    if (writes.length === 0) return read;
+    const written = new Set(writes.map(({ key }) => key));
     const rows = read.filter(({ key }) => !written.has(keyOf(key)));
-    for (const [name, value] of written) if (value !== undefined) rows.push({ key: bytesOf(name), value });
+    for (const { key, value } of writes) if (value !== undefined) rows.push({ key: bytesOf(key), value });
     return rows.toSorted((left, right) => Buffer.compare(left.key, right.key));
   }
 
   put(key: Key, value: Uint8Array): void {
-    this.#write(key, value);
+    this.#write({ key, value });
   }
 
   delete(key: Key): void {
-    this.#write(key, undefined);
+    this.#write({ key, value: undefined });
   }
 
   /** Records that a written row holds another register than before. */
@@ -391,74 +336,58 @@ export class Overlay implements View {
 
   /** Returns what was written to the row here; `undefined` also if it was deleted. */
   writtenTo(key: Key): Uint8Array | undefined {
-    return this.#writes.rows.get(key);
+    return this.#writes.to(key)?.value;
   }
 
-  /** Returns all rows that were written, in no order. */
-  written(): Written {
-    return this.#writes.rows;
+  /** Returns the last write here to each row of the span, in no order. */
+  writtenIn(span: KeySpan): readonly Write[] {
+    return this.#writes.in(span);
   }
 
-  /** Returns the sealed writes in the order in which their rows were first written: equal turns make equal batches. */
+  /** Returns all that was written here. Of two writes to one row the later holds. Equal turns make equal lists. */
+  written(): readonly Write[] {
+    return this.#writes.all();
+  }
+
+  /** Like `written`, for the store. */
   sealedWrites(): readonly KvWrite[] {
-    const writes: KvWrite[] = [];
-    for (const [name, value] of this.#writes.rows) {
+    return this.written().map(({ key: name, value }) => {
       const key = bytesOf(name);
-      writes.push(value === undefined ? { kind: "delete", key } : { kind: "put", key, value: seal(key, value) });
+      return value === undefined ? { kind: "delete", key } : { kind: "put", key, value: seal(key, value) };
+    });
+  }
+
+  /** Looks through this overlay and those below it. */
+  #lastWriteTo(key: Key): Write | undefined {
+    for (const writes of this.#layers) {
+      const write = writes.to(key);
+      if (write !== undefined) return write;
     }
-    return writes;
+    return undefined;
   }
 
   #isWritten(key: Key): boolean {
-    return this.#layers.some(({ rows }) => rows.has(key));
+    return this.#lastWriteTo(key) !== undefined;
   }
 
   /** Returns the writes in the span, of this overlay and those below, in order; for each row only the last one. */
-  #writtenIn(span: KeySpan, isReverse: boolean): readonly (readonly [Key, Uint8Array | undefined])[] {
-    const written = new Map<Key, Uint8Array | undefined>();
-    for (const writes of this.#layers.toReversed()) {
-      for (const name of writes.namesIn(span)) written.set(name, writes.rows.get(name));
-    }
-    const ordered = [...written].toSorted(([left], [right]) => (left < right ? -1 : 1));
+  #lastWritesIn(span: KeySpan, isReverse: boolean): readonly Write[] {
+    const written = new Map<Key, Write>();
+    for (const writes of this.#layers.toReversed()) for (const write of writes.in(span)) written.set(write.key, write);
+    const ordered = [...written.values()].toSorted((left, right) => (left.key < right.key ? -1 : 1));
     return isReverse ? ordered.toReversed() : ordered;
   }
 
   #takeBack({ writes, replaced, others }: Undo): void {
-    for (const [name, last] of writes.toReversed()) {
-      if (last === UNWRITTEN) this.#writes.delete(name);
-      else this.#writes.set(name, last);
-    }
+    for (const write of writes.toReversed()) this.#writes.takeBack(write);
     this.#replaced.length = replaced;
     for (const undo of others.toReversed()) undo();
   }
 
-  #write(name: Key, value: Uint8Array | undefined): void {
-    if (this.#undo !== undefined) {
-      const last = this.#writes.rows.get(name);
-      this.#undo.writes.push([name, last === undefined && !this.#writes.rows.has(name) ? UNWRITTEN : last]);
-    }
-    this.#writes.set(name, value);
+  #write(write: Write): void {
+    this.#undo?.writes.push(write);
+    this.#writes.add(write);
   }
-}
-
-/** Letters of rows of which each op has its own, and which are scanned only when a log starts again. */
-const UNGROUPED = ["o", "q"];
-
-/** Returns the letter and the first part of a key. */
-export function groupOf(name: Key): string | undefined {
-  if (UNGROUPED.includes(name.charAt(0))) return undefined;
-  // A span over a whole group ends in a 1 where its keys have the zero.
-  const zero = name.indexOf("\0");
-  if (zero >= 0) return name.slice(0, zero);
-  return name.endsWith("\u0001") ? name.slice(0, -1) : undefined;
-}
-
-function addTo(groups: Map<string, Set<Key>>, name: Key): void {
-  const group = groupOf(name);
-  if (group === undefined) return;
-  const names = groups.get(group);
-  if (names === undefined) groups.set(group, new Set([name]));
-  else names.add(name);
 }
 
 function comesBefore(own: Key, below: Key, isReverse: boolean): boolean {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { SimTimers } from "../../cluster-sim/sim-timers.ts";
 import type { Peers, PullFrame } from "../../nodes/ports/peers.ts";
-import { MANIFEST_INLINE_BYTES_MAX, PULL_COMMIT_BYTES_MAX, PULL_COMMIT_CHANGES_MIN } from "../../shared/limits.ts";
+import { MANIFEST_INLINE_BYTES_MAX, PULL_COMMIT_BYTES_MAX, PULL_COMMIT_CHANGES } from "../../shared/limits.ts";
 import { PeerError } from "../../shared/peer-error.ts";
 import { parseTag } from "../../shared/reference.ts";
 import { imageNamed, push } from "../support/metadata-fixture.ts";
@@ -16,7 +16,7 @@ const TAGS_PER_PUSH = 500;
 /** Number of frames after which a session is cut; they bring a fifth of the changes. */
 const FRAMES_UNTIL_CUT = 3;
 /** Received changes that a crash can lose: the commits in progress, and the one being gathered. */
-const LOST_IN_CRASH_MAX = 4 * PULL_COMMIT_CHANGES_MIN;
+const LOST_IN_CRASH_MAX = 4 * PULL_COMMIT_CHANGES;
 
 /** What the sessions of a newcomer have brought, and how many of them are still to be cut. */
 type Meter = { changes: number; sessions: number; cutsLeft: number };
@@ -139,7 +139,7 @@ test("a catch-up of large manifests commits its progress by size, however few th
   await cluster.world.runFor(5_000);
 
   expect(cluster.isLevel()).toBe(true);
-  expect(images).toBeLessThan(PULL_COMMIT_CHANGES_MIN);
+  expect(images).toBeLessThan(PULL_COMMIT_CHANGES);
   expect(heldAfter.some((dots) => dots > 0 && dots < images)).toBe(true);
   await end(cluster);
 });

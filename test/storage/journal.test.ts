@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-
 import { DamagedRowError, unseal } from "../../nodes/storage/envelope.ts";
+import { JOURNAL_OUTDATED_SHARE } from "../../shared/limits.ts";
 import { JournaledStore, putOf } from "../support/journaled-store.ts";
 import { openMetadata } from "../support/metadata-fixture.ts";
 
@@ -525,8 +525,27 @@ describe("a row that the store returns with other bytes than were written", () =
 });
 
 describe("the journal", () => {
+  test("is not compacted while rows are only added, but as soon as most of them are deleted", async () => {
+    const sizes = { segmentBytes: 2_000, checkpointBytesMin: 100_000, outdatedShare: JOURNAL_OUTDATED_SHARE };
+    const store = new JournaledStore(sizes);
+    await store.open();
+    const names = Array.from({ length: 1_500 }, (_, count) => `key ${count}`);
+    for (const name of names) await store.put({ [name]: "x".repeat(200) });
+    await store.world.runUntilIdle();
+    expect(store.filesOf("checkpoint")).toEqual([]);
+
+    for (const name of names.slice(500)) await store.kv.commit([{ kind: "delete", key: Buffer.from(name) }]);
+    await store.world.runUntilIdle();
+
+    expect(store.filesOf("checkpoint")).toHaveLength(1);
+  });
+
   test("stays below about twice the size of the live rows, and three times while a checkpoint is written", async () => {
-    const store = new JournaledStore({ segmentBytes: 2_000, checkpointBytesMin: 4_000 });
+    const store = new JournaledStore({
+      segmentBytes: 2_000,
+      checkpointBytesMin: 4_000,
+      outdatedShare: JOURNAL_OUTDATED_SHARE,
+    });
     await store.open();
     const live: Record<string, string> = {};
     for (let count = 0; count < 600; count += 1) {

@@ -9,8 +9,10 @@ import * as keys from "../../nodes/storage/keys.ts";
 import type { Referrer } from "../../nodes/storage/lists.ts";
 import type { Metadata } from "../../nodes/storage/metadata.ts";
 import { MetadataReader } from "../../nodes/storage/metadata-reader.ts";
-import { decodeMove, encodeMove } from "../../nodes/storage/rows.ts";
+import { decodeMove, decodeTagRow, encodeMove, showsTag } from "../../nodes/storage/rows.ts";
 import { StoredView } from "../../nodes/storage/view.ts";
+import { ByteWriter } from "../../shared/bytes.ts";
+import { encodeRegister } from "../../shared/change.ts";
 import { digestOf } from "../../shared/digest.ts";
 import { hlcAt } from "../../shared/hlc.ts";
 import { parseNodeId, parseOrigin, parseRegion } from "../../shared/identity.ts";
@@ -316,6 +318,18 @@ test("a tag that has moved on no longer waits for the manifest that it named", a
   expect(await kv.get(keys.bytesOf(waiting))).toBeUndefined();
 });
 
+test("the row of a tag is read as format 2 wrote it, with a copy of the version that is shown", async () => {
+  const eu = await openMetadata(new SimKv(), "eu");
+  await push(eu, imageNamed("one"));
+  const { register, visible } = await eu.reader.tagRow(REPO, LATEST);
+
+  const bytes = encodeRegister(register);
+  const earlier = new ByteWriter().writeBytes(bytes).writeBytes(bytes).writeVarint(1).finish();
+
+  expect(decodeTagRow(earlier)).toEqual({ register, visible, moves: 1 });
+  expect(showsTag(earlier)).toBe(true);
+});
+
 describe("the history of a tag", () => {
   test("is read from the rows of earlier versions, which do not say what the writer had seen", () => {
     const dot = { origin: parseOrigin("0000000000000001"), seq: 3 };
@@ -326,6 +340,23 @@ describe("the history of a tag", () => {
     const earlier = encodeMove({ ...move, seen: new Map() }).subarray(0, -1);
 
     expect(decodeMove(earlier)).toEqual({ ...move, hasLost: false, seen: undefined });
+  });
+
+  test("needs no row for the first push, which it shows all the same, and keeps when the tag moves", async () => {
+    const kv = new SimKv();
+    const clock = stillClock();
+    const eu = await openMetadata(kv, "eu", { clock });
+    const [one, two] = [imageNamed("one"), imageNamed("two")];
+    await push(eu, one);
+    const history = await eu.reader.history(REPO, LATEST);
+    const rows = kv.image().filter(({ name }) => name.startsWith("c"));
+
+    clock.move(1_000);
+    await push(eu, two);
+
+    expect(rows).toEqual([]);
+    expect(history).toMatchObject([{ from: undefined, to: one.digest, outcome: "current" }]);
+    expect((await eu.reader.history(REPO, LATEST)).slice(1)).toEqual([{ ...history[0], outcome: "replaced" }]);
   });
 
   test("lists every move and what it replaced, even when the moves of two nodes arrived one node after the other", async () => {
@@ -616,8 +647,8 @@ describe("data that arrives out of order", () => {
     await us.commit({ kind: "ops", batch });
 
     expect(batch.ops).toHaveLength(77);
-    // Reads of the origin, of what the ops touch, and of the media types that the two manifests are said to have.
-    expect(kv.reads - before).toBeLessThanOrEqual(4);
+    // Reads of the origin and its pages, of what the ops touch, and of the media types that the two manifests are said to have.
+    expect(kv.reads - before).toBeLessThanOrEqual(5);
     expect(us.stateHash()).toBe(eu.stateHash());
   });
 

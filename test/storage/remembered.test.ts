@@ -214,7 +214,7 @@ describe("a cached row", () => {
     const memory = await RowMemory.open(new StoredView(new SimKv()));
     const row = Buffer.alloc(65_536).subarray(100, 120);
 
-    memory.written(new Map([[CLOCK, row]]));
+    memory.written([{ key: CLOCK, value: row }]);
     const kept = await memory.get(CLOCK);
 
     expect(kept).toEqual(row);

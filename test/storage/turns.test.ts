@@ -216,7 +216,7 @@ describe("a decision that needs rows which are not in memory yet", () => {
 
     expect(read).toEqual([Buffer.from("stored"), []]);
     expect({ begun, counted }).toEqual({ begun: 3, counted: 1 });
-    expect([...rows.written()].map(([key]) => key)).toEqual(["settled", "try 3"]);
+    expect(rows.written().map(({ key }) => key)).toEqual(["settled", "try 3"]);
   });
 
   test("is repeated once for many rows that it requests together, and not for each", async () => {
@@ -275,6 +275,6 @@ describe("a decision that needs rows which are not in memory yet", () => {
     });
 
     await expect(deciding).rejects.toThrow("no");
-    expect([...rows.written()]).toEqual([["before", Buffer.from("one")]]);
+    expect(rows.written()).toEqual([{ key: "before", value: Buffer.from("one") }]);
   });
 });

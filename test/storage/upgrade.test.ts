@@ -40,8 +40,8 @@ async function claimFormat(format: number): Promise<void> {
 }
 
 /** Opens the directory without an upgrade, and leaves it in format 1. */
-async function openAsFormat2(): Promise<DataDirectory> {
-  await claimFormat(2);
+async function openAsPresent(): Promise<DataDirectory> {
+  await claimFormat(3);
   const data = await openDataDirectory(root, SILENT);
   await claimFormat(1);
   return data;
@@ -60,7 +60,7 @@ async function rowAfterGoingBack(): Promise<string> {
   for (const name of await readdir(join(root, BACKUP))) await rename(join(root, BACKUP, name), join(root, name));
   expect(await readFile(join(root, "format.json"), "utf8")).toBe('{"format":1}');
   // So that this version leaves it as it is.
-  await claimFormat(2);
+  await claimFormat(3);
   return await rowAfterStart();
 }
 
@@ -68,7 +68,7 @@ describe("a data directory of format 1", () => {
   test("is upgraded at the start", async () => {
     expect(await rowAfterStart()).toBe(described);
 
-    expect(JSON.parse(await readFile(join(root, "format.json"), "utf8"))).toEqual({ format: 2 });
+    expect(JSON.parse(await readFile(join(root, "format.json"), "utf8"))).toEqual({ format: 3 });
   });
 
   test("leaves a backup that leads back", async () => {
@@ -79,16 +79,16 @@ describe("a data directory of format 1", () => {
 
   test("goes on with an upgrade that was cut short, and keeps the backup from before it", async () => {
     await rowAfterStart();
-    await writeFile(join(root, "format.json"), '{"format":2,"upgradingFrom":1}');
+    await writeFile(join(root, "format.json"), '{"format":3,"upgradingFrom":1}');
 
     expect(await rowAfterStart()).toBe(described);
 
-    expect(JSON.parse(await readFile(join(root, "format.json"), "utf8"))).toEqual({ format: 2 });
+    expect(JSON.parse(await readFile(join(root, "format.json"), "utf8"))).toEqual({ format: 3 });
     expect(await rowAfterGoingBack()).toBe("");
   });
 
   test("says that it is being upgraded before any row is changed", async () => {
-    const { kv, close } = await openAsFormat2();
+    const { kv, close } = await openAsPresent();
     const { get, getMany, entries, onFailed } = kv;
     const broken = {
       get,
@@ -102,7 +102,7 @@ describe("a data directory of format 1", () => {
     await expect(upgrade(root, await formatOf(root), broken, SILENT)).rejects.toThrow("cut short");
     await close();
 
-    expect(JSON.parse(await readFile(join(root, "format.json"), "utf8"))).toEqual({ format: 2, upgradingFrom: 1 });
+    expect(JSON.parse(await readFile(join(root, "format.json"), "utf8"))).toEqual({ format: 3, upgradingFrom: 1 });
   });
 
   test("is backed up anew when it is upgraded a second time", async () => {
@@ -116,7 +116,7 @@ describe("a data directory of format 1", () => {
   });
 
   test("is upgraded although rows are damaged or missing", async () => {
-    const { kv, close } = await openAsFormat2();
+    const { kv, close } = await openAsPresent();
     await kv.commit([
       { kind: "put", key: bytesOf(referrerRow(REPO, digest, digest)), value: Buffer.from("damaged") },
       { kind: "delete", key: bytesOf(contentRow(REFERRER.digest)) },

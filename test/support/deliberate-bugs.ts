@@ -101,7 +101,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "lose those who wait for a manifest's bytes",
     file: MERGE,
-    correct: "if (isLinked) this.#rows.put(row, new Uint8Array());",
+    correct: "if (isLinked) this.#rows.put(row, NO_BYTES);",
     wrong: "if (isLinked) this.#rows.delete(row);",
   },
   {
@@ -142,7 +142,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: CATCH_UP,
     correct: '    yield { kind: "end", held: VersionVector.from(entries), chains };',
     wrong:
-      '    const late = await Array.fromAsync(stored.rows(keys.origins()), ({ key, value }) => ({ origin: keys.originPart(key, 0), ...decodeOrigin(value) }));\n    yield { kind: "end", held: VersionVector.from(late), chains };',
+      '    const late = await readOrigins(stored);\n    yield { kind: "end", held: VersionVector.from(late), chains };',
     scenario: "story-69",
   },
   {
@@ -160,11 +160,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: METADATA,
     correct: "    await this.#kv.commit(batch.sealedWrites());\n",
     wrong: [
-      "    const early = [];",
-      "    for (const [name, value] of batch.written()) {",
-      "      const origin = keys.originOfRow(name);",
-      "      if (origin !== undefined && value !== undefined) early.push({ origin, ...decodeOrigin(value) });",
-      "    }",
+      "    const early = originsWrittenIn(batch).rows;",
       "    this.#held.merge(VersionVector.from(early));",
       "    this.#early = batch;",
       "    for (const listener of this.#listeners) listener(VersionVector.from(early));",
@@ -220,9 +216,9 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "forget what a delete has seen",
     breaks: "I8 causality",
     file: TURN,
-    correct: "const op = opOf(key, { dot, hlc, author, value }, seen.context, travelling);",
+    correct: "const op = opOf(key, { dot, hlc, author, value }, seen.context, travelling(content));",
     wrong:
-      'const op = opOf(key, { dot, hlc, author, value }, value.kind === "removed" ? new Map() : seen.context, travelling);',
+      'const op = opOf(key, { dot, hlc, author, value }, value.kind === "removed" ? new Map() : seen.context, travelling(content));',
   },
   {
     name: "write over nothing but the winner",
@@ -381,9 +377,9 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "lose the history of a tag that is written over",
     breaks: "I3 no lost acknowledged op",
-    file: MERGE,
-    correct: "    for (const version of arrived.versions) {\n",
-    wrong: "    for (const version of before.versions.length > 0 ? [] : arrived.versions) {\n",
+    file: "nodes/storage/history.ts",
+    correct: "  if (before.context.size === 0) return undefined;\n",
+    wrong: "  if (before.context.size >= 0) return undefined;\n",
   },
   {
     name: "go on showing tags of a manifest that was deleted",
@@ -471,16 +467,17 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "forget the dots beyond the head (R2)",
     breaks: "I5 vector honesty",
     file: OP_LOG,
-    correct: "for (const dot of own) vector.add(dot);",
-    wrong: "for (const dot of own) if (dot.seq === row.upto + 1) vector.add(dot);",
+    correct: "for (const dot of own) added.add(dot);",
+    wrong:
+      "const head = (await readOrigin(this.#rows, origin)).upto;\nfor (const dot of own) if (dot.seq === head + 1) added.add(dot);",
     scenario: "story-68",
   },
   {
     name: "advance the vector with each live register, not at the session's end (R1)",
     breaks: "I5 vector honesty",
     file: OP_LOG,
-    correct: "for (const dot of own) vector.add(dot);",
-    wrong: "for (const dot of own) vector.advance(dot.origin, dot.seq);",
+    correct: "for (const dot of own) added.add(dot);",
+    wrong: "for (const dot of own) added.advance(dot.origin, dot.seq);",
     scenario: "story-44",
   },
   {

@@ -18,6 +18,8 @@ export type JournaledStoreOptions = {
   readonly pauseMs?: number;
   readonly segmentBytes?: number;
   readonly checkpointBytesMin?: number;
+  /** 0 by default, so that a few distinct rows lead to a checkpoint. */
+  readonly outdatedShare?: number;
 };
 
 export class JournaledStore {
@@ -36,12 +38,18 @@ export class JournaledStore {
     () => this.freeBytes,
     () => this.onReleased(),
   );
-  readonly #sizes: { readonly segmentBytes: number; readonly checkpointBytesMin: number };
+  readonly #sizes: Required<Omit<JournaledStoreOptions, "seed" | "pauseMs">>;
   #kv: JournaledKv | undefined;
   readonly #seed: number;
   #lives = 0;
 
-  constructor({ seed = 1, pauseMs = 0, segmentBytes = 400, checkpointBytesMin = 1_200 }: JournaledStoreOptions = {}) {
+  constructor({
+    seed = 1,
+    pauseMs = 0,
+    segmentBytes = 400,
+    checkpointBytesMin = 1_200,
+    outdatedShare = 0,
+  }: JournaledStoreOptions = {}) {
     this.#seed = seed;
     this.world = new World(seed);
     this.prng = new Prng(`workload ${seed}`);
@@ -50,7 +58,7 @@ export class JournaledStore {
     };
     this.files = new SimJournalFiles({ pause, prng: new Prng(`files ${seed}`) });
     this.rows = new SimRowStore({ pause, prng: new Prng(`rows ${seed}`) });
-    this.#sizes = { segmentBytes, checkpointBytesMin };
+    this.#sizes = { segmentBytes, checkpointBytesMin, outdatedShare };
   }
 
   get kv(): JournaledKv {

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Findings } from "../../cluster-sim/checkers/findings.ts";
 import { type Answered, judgeHistory } from "../../cluster-sim/checkers/history.ts";
 import type { Lab, LabNode } from "../../cluster-sim/lab/lab.ts";
-import { keyNameOf, Oracle, opInRow } from "../../cluster-sim/oracle.ts";
+import { keyNameOf, Oracle, opsInRow } from "../../cluster-sim/oracle.ts";
 import { Prng } from "../../cluster-sim/prng.ts";
 import { openDataDirectory } from "../../nodes/platform/data-directory.ts";
 import { parseRepositoryName, parseTag } from "../../shared/reference.ts";
@@ -173,10 +173,7 @@ async function learn(oracle: Oracle, directory: string): Promise<void> {
   try {
     const log = { from: Uint8Array.of(LOG_LETTER), to: Uint8Array.of(LOG_LETTER + 1) };
     for await (const group of kv.entries(log)) {
-      for (const { key, value } of group) {
-        const op = opInRow(key, value);
-        if (op !== undefined) oracle.learn(Uint8Array.from(op));
-      }
+      for (const op of group.flatMap(({ key, value }) => opsInRow(key, value))) oracle.learn(Uint8Array.from(op));
     }
   } finally {
     await close();
