@@ -291,7 +291,7 @@ export const RPC_WINDOW_BYTES = 16 * MIB;
 export const JOURNAL_SEGMENT_BYTES = 16 * MIB;
 /**
  * Minimum size of the journal's batches before a checkpoint replaces them. They must also be as long as the last
- * checkpoint.
+ * checkpoint, and `JOURNAL_OUTDATED_SHARE` must hold.
  */
 export const JOURNAL_CHECKPOINT_BYTES_MIN = 64 * MIB;
 /** Share of the journal that later batches must have replaced before a checkpoint is worth writing. */
@@ -346,7 +346,7 @@ export const MEND_RETRY_MS_MIN = 250;
 export const MEND_RETRY_MS_MAX = 60 * 1000;
 /** Turns of the writer that may share one synced batch. */
 export const TURNS_PER_COMMIT_MAX = 256;
-/** Ops kept per origin for cheap catch-up; a node that is further behind is served from the live index. */
+/** Ops kept per origin, at least, for cheap catch-up; a node that is further behind is served from the live index. */
 export const OP_LOG_OPS_MAX = 20_000;
 /** Moves kept for each tag. */
 export const TAG_HISTORY_MOVES_MAX = 50;

@@ -1,8 +1,9 @@
 /**
  * The history of a tag: one row for each of its latest moves. Most tags are written once and never move, and the
- * register then says all that such a row would. So the first change of a tag makes no rows: it is *implied* until a
- * second one comes, which writes the rows of both.
+ * register then says all that such a row would. So the first change of a tag makes no rows: it is *implied* until
+ * another one comes, which writes the rows of both.
  */
+import { encodeRegister } from "../../shared/change.ts";
 import type { Digest } from "../../shared/digest.ts";
 import type { Hlc } from "../../shared/hlc.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
@@ -56,6 +57,7 @@ export async function readHistory(view: View, { repo, tag }: TagName, row: TagRo
 export function recordMoves(rows: Overlay, name: TagName, row: TagRow, arrived: Register): number | undefined {
   const { register: before } = row;
   if (before.context.size === 0) return undefined;
+  if (row.moves === 0 && Buffer.compare(encodeRegister(before), encodeRegister(arrived)) === 0) return undefined;
   const rowOf = ({ at, dot }: NewMove): keys.Key => keys.moveRow(name.repo, name.tag, at, dot);
   const implied = impliedBy(row);
   for (const move of implied) rows.put(rowOf(move), encodeMove(move));

@@ -393,8 +393,8 @@ export class JournaledKv implements Kv {
 
   /** Replaces the whole journal by a checkpoint. Commits wait meanwhile, so that no batch is left in a damaged file. */
   async #rewrite(): Promise<void> {
-    const { hasGaps, sizes } = this.#journal;
-    this.#room.expectBeside(sizes.checkpoint);
+    const { hasGaps } = this.#journal;
+    this.#expectRoomForCheckpoint();
     await this.#turns.run(async () => {
       this.#expectWhole();
       await this.#journal.endSegment();
@@ -418,8 +418,7 @@ export class JournaledKv implements Kv {
     const outdated = Math.max(0, 1 - this.#live.estimate / (segments + checkpoint));
     if (outdated < this.#outdatedShare) return;
     try {
-      // The next checkpoint will be about as large as the last.
-      this.#room.expectBeside(checkpoint);
+      this.#expectRoomForCheckpoint();
       await this.#checkpoint();
     } catch (cause) {
       // A journal that is too long does no harm. The next full segment brings another try.
@@ -431,6 +430,11 @@ export class JournaledKv implements Kv {
     }
     await this.#journal.prune(needed);
     this.#telemetry.count("meridian_journal_checkpoints_total", {});
+  }
+
+  /** The next checkpoint will be about as large as the last, unless the store has grown. @throws {DiskFullError} */
+  #expectRoomForCheckpoint(): void {
+    this.#room.expectBeside(Math.max(this.#journal.sizes.checkpoint, this.#live.estimate));
   }
 
   /** Writes a checkpoint of the rows as they are now. */

@@ -434,7 +434,7 @@ export function justAfter(key: Key): Key {
   return `${key}\0`;
 }
 
-/** Letters of rows of which each op has its own, and which are scanned only when a log starts again. */
+/** Letters of rows that are numbered by their origin, of which a batch has few origins and no answer is remembered. */
 const UNGROUPED = ["o", "q"];
 
 /** Returns the letter and the first part of a key. */

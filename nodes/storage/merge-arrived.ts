@@ -84,15 +84,6 @@ export class MergeArrived {
 
   /** @throws as `Metadata.commit` does, {EquivocationError}, and {StumbleError} unless `isCareful` is set. */
   async merge(arrived: Arrived): Promise<void> {
-    await this.#mergeByKind(arrived);
-    await this.#finish();
-  }
-
-  async #finish(): Promise<void> {
-    await this.#deps.rows.decide(() => this.#merge.finish());
-  }
-
-  async #mergeByKind(arrived: Arrived): Promise<void> {
     switch (arrived.kind) {
       case "ops":
         return await this.#mergeOps(arrived.batch);
@@ -105,7 +96,10 @@ export class MergeArrived {
       case "end":
         return await this.#endSession(arrived);
       case "content":
-        return await this.#deps.rows.decide(() => this.#merge.storeContent(arrived.digest, arrived.bytes));
+        return await this.#deps.rows.decide(() => {
+          this.#merge.storeContent(arrived.digest, arrived.bytes);
+          this.#merge.finish();
+        });
     }
   }
 
@@ -149,7 +143,6 @@ export class MergeArrived {
     }
 
     const early = await this.#mergeUntilEarly(batch, isForced);
-    await this.#finish();
     // Not the origin's head, which may be further by registers from beyond, where no hash chain is known.
     const upto = early === undefined ? batch.from + batch.ops.length - 1 : early.dot.seq - 1;
     const chain = chainWithin(batch, upto);
@@ -279,7 +272,6 @@ export class MergeArrived {
     await this.#mergeAll([{ change, dot, bytes }]);
     if (dot === undefined) await this.#addDots(versions.map((version) => version.dot));
     deleteUnapplied(this.#deps.rows, held);
-    await this.#finish();
     return true;
   }
 
@@ -329,15 +321,18 @@ export class MergeArrived {
 
   /** Applies the changes in one decision. If one needs a row that has to be read first, only that one starts again. */
   async #applyAll(changes: readonly Change[]): Promise<void> {
-    const { rows, telemetry } = this.#deps;
+    const { rows, telemetry, isCareful } = this.#deps;
     const left = changes.values();
     let next = left.next();
     await rows.decide(() => {
       for (; next.done !== true; next = left.next()) {
         const { isNewConflict } = this.#merge.run(next.value);
+        // Counters that can't be written must undo the change that is to blame.
+        if (isCareful) this.#merge.finish();
         rows.settle();
         if (isNewConflict) telemetry.count("meridian_conflicts_total", {});
       }
+      this.#merge.finish();
     });
   }
 

@@ -15,6 +15,7 @@ import type { Origin } from "../../shared/identity.ts";
 import { OP_BATCH_BYTES_MAX, OP_BATCH_OPS_MAX } from "../../shared/limits.ts";
 import { type Dot, entryWithout, type SeqRange, type VectorEntry, VersionVector } from "../../shared/version-vector.ts";
 import type { OpBatch } from "../ports/peers.ts";
+import { DamagedRowError } from "./envelope.ts";
 import { chainAfter, chainWithin, expectChain, genesis } from "./hash-chain.ts";
 import * as keys from "./keys.ts";
 import { addPage, type HeldOrigin, originIn, putOrigin, readOrigin } from "./origins.ts";
@@ -24,7 +25,7 @@ import type { Overlay, Row, View } from "./view.ts";
 
 /** Maximum number of ops in a run: a follower that lacks the last one makes this node read them all. */
 const RUN_OPS_MAX = 64;
-/** The ring is trimmed so many times in each of its rounds, because that takes a scan. */
+/** The ring of another origin is trimmed so many times in each of its rounds, because that takes a scan. */
 const TRIMS_PER_ROUND = 20;
 
 /** An origin has written two different ops under one dot. Its ops cannot be trusted until a person has looked. */
@@ -128,7 +129,10 @@ export class OpLog {
     const row = this.#originAt(origin);
     const chain = chainAfter(row.upto === 0 ? genesis(origin) : row.chain, op);
     this.#rows.put(keys.logRow(dot), encodeRun([{ chain, op }]));
-    this.#lengthenRing(origin, { ...row, upto: seq, chain });
+    const logFrom = Math.max(row.logFrom, seq - this.#opsMax + 1);
+    // Own ops come one by one, so each has a row.
+    for (const key of rowsBefore(origin, row, logFrom)) this.#rows.delete(key);
+    putOrigin(this.#rows, origin, withRingFrom({ ...row, upto: seq, chain }, logFrom));
   }
 
   /** A node holds all of its own ops, so it has no pages of them. */
@@ -170,7 +174,7 @@ export class OpLog {
     // Registers of a live session are held beyond these ops, and never came as ops: the ring starts again behind them.
     if (entry.upto > upto) return await this.#restartRing(origin, { ...row, ...entry, chain: NO_BYTES });
     const last = taken.at(-1)?.chain ?? known;
-    await this.#rows.decide(() => this.#lengthenRing(origin, { ...row, ...entry, chain: last, base }));
+    putOrigin(this.#rows, origin, await this.#trimmed(origin, { ...row, ...entry, chain: last, base }));
   }
 
   /** Counts the dots of registers that came from a live index. */
@@ -230,15 +234,32 @@ export class OpLog {
     putOrigin(this.#rows, origin, { ...row, logFrom: row.upto + 1, base: row.chain });
   }
 
-  /** Inside `Overlay.decide`: writes the origin's row, and lets go of the oldest ops when there are too many. */
-  #lengthenRing(origin: Origin, row: HeldOrigin): void {
+  /** Deletes the oldest runs when the ring has too many ops. @returns the origin's row after that. */
+  async #trimmed(origin: Origin, row: HeldOrigin): Promise<HeldOrigin> {
     const logFrom = row.upto - this.#opsMax + 1;
-    if (logFrom - row.logFrom < this.#opsMax / TRIMS_PER_ROUND) return putOrigin(this.#rows, origin, row);
-    // The op before the ring's first is kept for its chain, which a peer needs together with the first op.
+    if (logFrom - row.logFrom < this.#opsMax / TRIMS_PER_ROUND) return row;
     const old = { from: keys.logRow({ origin, seq: row.logFrom - 1 }), to: keys.logRow({ origin, seq: logFrom - 1 }) };
-    for (const { key } of this.#rows.in(old)) this.#rows.delete(keys.keyOf(key));
-    putOrigin(this.#rows, origin, { ...row, logFrom });
+    const runs = await Array.fromAsync(this.#rows.rows(old), ({ key }) => keys.keyOf(key)).catch((cause: unknown) => {
+      if (!(cause instanceof DamagedRowError)) throw cause;
+      // A row that is about to go must not stop its origin.
+      return rowsBefore(origin, row, logFrom);
+    });
+    for (const key of runs) this.#rows.delete(key);
+    return withRingFrom(row, logFrom);
   }
+}
+
+/**
+ * Lists every row that may be in the ring, and is not when that begins at `logFrom`. The op before the first is kept for
+ * its chain, which a peer needs together with the first op.
+ */
+function rowsBefore(origin: Origin, row: OriginRow, logFrom: number): readonly keys.Key[] {
+  const first = Math.max(1, row.logFrom - 1);
+  return Array.from({ length: logFrom - 1 - first }, (_, index) => keys.logRow({ origin, seq: first + index }));
+}
+
+function withRingFrom(row: HeldOrigin, logFrom: number): HeldOrigin {
+  return logFrom === row.logFrom ? row : { ...row, logFrom, base: NO_BYTES };
 }
 
 function progressed(

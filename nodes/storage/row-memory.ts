@@ -19,7 +19,7 @@ import type { Write } from "./writes.ts";
 const ENTRY_BYTES = 320;
 
 /**
- * Letters of rows that are not cached. Each op has rows of its own in the log, the live index and the tag's history,
+ * Letters of rows that are not cached. Ops leave rows in the log, the live index and the tag's history,
  * and nobody reads them again soon. The others are indexes that are only scanned, and the bytes of small blobs, which
  * have a cache of their own.
  */

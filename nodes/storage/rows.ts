@@ -131,6 +131,7 @@ export function referrerRowOf(manifest: Manifest, digest: Digest, size: number):
 /** What is held of one origin. */
 export type OriginRow = {
   readonly upto: number;
+  /** More may be in pages: see `origins.ts`. */
   readonly beyond: readonly SeqRange[];
   /** The origin's hash chain at `upto`; empty when the ops up to there did not come one by one. */
   readonly chain: Uint8Array;

@@ -344,7 +344,7 @@ export class Overlay implements View {
     return this.#writes.in(span);
   }
 
-  /** Returns all that was written here. Of two writes to one row the later holds. Equal turns make equal lists. */
+  /** Returns the writes, as `Writes.all` does. Equal turns make equal lists. */
   written(): readonly Write[] {
     return this.#writes.all();
   }

@@ -1,5 +1,5 @@
 /** Writes get their index late, at any moment between two of them. That must never show. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
 import { type Write, Writes } from "../../nodes/storage/writes.ts";

@@ -2,6 +2,7 @@
 import { describe, expect, test } from "vitest";
 
 import { SimKv } from "../../cluster-sim/sim-kv.ts";
+import * as keys from "../../nodes/storage/keys.ts";
 import type { Metadata } from "../../nodes/storage/metadata.ts";
 import { parseTag } from "../../shared/reference.ts";
 import { imageNamed, openMetadata, push, sync } from "../support/metadata-fixture.ts";
@@ -50,6 +51,22 @@ describe("ops that come together", () => {
   });
 });
 
+test.for(["eu", "us"])("a damaged row of the log at %s does not stop its origin when it is to go", async (name) => {
+  const kvs = { eu: new SimKv(), us: new SimKv() };
+  const eu = await openMetadata(kvs.eu, "eu", { opLogOpsMax: 10 });
+  const us = await openMetadata(kvs.us, "us", { opLogOpsMax: 10 });
+  const kv = name === "eu" ? kvs.eu : kvs.us;
+  for (let round = 0; round < 10; round += 1) {
+    await push(eu, IMAGE, tags(3 * round, 3));
+    await sync(eu, us);
+    const key = keys.bytesOf(keys.logRow({ origin: eu.self.origin, seq: 4 }));
+    if (round === 1) kv.apply([{ kind: "put", key, value: Buffer.from("damaged") }]);
+  }
+
+  expect(us.upto(eu.self.origin)).toBe(31);
+  expect(rowsOf(kv, "q")).not.toContainEqual(Buffer.from("damaged"));
+});
+
 describe("a catch-up from the live index", () => {
   /** Returns a node whose log is short, and of whose first ops every other one is superseded. */
   async function gappy(count: number): Promise<Metadata> {
@@ -84,6 +101,16 @@ describe("a catch-up from the live index", () => {
     expect(us.held().entry(eu.self.origin).beyond).toHaveLength(14);
     expect(restarted.held().entries()).toEqual(us.held().entries());
     expect(ap.held().entries()).toEqual(us.held().entries());
+  });
+
+  test("moves the head as far as nothing is missing", async () => {
+    const eu = await openMetadata(new SimKv(), "eu", { opLogOpsMax: 4 });
+    const us = await openMetadata(new SimKv(), "us");
+    await push(eu, IMAGE, tags(0, 9));
+
+    await sync(eu, us, 5);
+
+    expect(us.held().entries()).toEqual([{ origin: eu.self.origin, upto: 5, beyond: [] }]);
   });
 
   test("leaves no pages behind its end", async () => {

@@ -4,12 +4,12 @@ import { SimKv } from "../../cluster-sim/sim-kv.ts";
 import { SimTelemetry } from "../../cluster-sim/sim-telemetry.ts";
 import type { Kv, KvEntries, KvRange, KvWrite } from "../../nodes/ports/kv.ts";
 import type { PullFrame } from "../../nodes/ports/peers.ts";
-import { DamagedRowError } from "../../nodes/storage/envelope.ts";
+import { DamagedRowError, seal } from "../../nodes/storage/envelope.ts";
 import * as keys from "../../nodes/storage/keys.ts";
 import type { Referrer } from "../../nodes/storage/lists.ts";
 import type { Metadata } from "../../nodes/storage/metadata.ts";
 import { MetadataReader } from "../../nodes/storage/metadata-reader.ts";
-import { decodeMove, decodeTagRow, encodeMove, showsTag } from "../../nodes/storage/rows.ts";
+import { decodeMove, decodeTagRow, encodeMove, encodeRepository, showsTag } from "../../nodes/storage/rows.ts";
 import { StoredView } from "../../nodes/storage/view.ts";
 import { ByteWriter } from "../../shared/bytes.ts";
 import { encodeRegister } from "../../shared/change.ts";
@@ -330,6 +330,26 @@ test("the row of a tag is read as format 2 wrote it, with a copy of the version 
   expect(showsTag(earlier)).toBe(true);
 });
 
+test("a change that would take a counter below zero is held without a trace, and its origin goes on", async () => {
+  const kv = new SimKv();
+  const eu = await openMetadata(new SimKv(), "eu");
+  const { digest } = imageNamed("one");
+  await push(eu, imageNamed("one"));
+  await sync(eu, await openMetadata(kv, "us"));
+  const key = keys.bytesOf(keys.repositoryRow(REPO));
+  kv.apply([{ kind: "put", key, value: seal(key, encodeRepository({ manifests: 0, tags: 5 })) }]);
+  await eu.record("tester", async (turn) => {
+    await turn.set({ kind: "manifest", repo: REPO, digest }, { kind: "removed" });
+    await turn.set({ kind: "tag", repo: REPO, tag: parseTag("later") }, { kind: "tag", digest });
+  });
+
+  await sync(eu, await openMetadata(kv, "us"));
+  const us = await openMetadata(kv, "us");
+
+  expect({ upto: us.upto(eu.self.origin), held: us.unapplied.size }).toEqual({ upto: 4, held: 1 });
+  expect(await us.reader.tag(REPO, parseTag("later"))).toMatchObject({ digest });
+});
+
 describe("the history of a tag", () => {
   test("is read from the rows of earlier versions, which do not say what the writer had seen", () => {
     const dot = { origin: parseOrigin("0000000000000001"), seq: 3 };
@@ -348,6 +368,7 @@ describe("the history of a tag", () => {
     const eu = await openMetadata(kv, "eu", { clock });
     const [one, two] = [imageNamed("one"), imageNamed("two")];
     await push(eu, one);
+    await eu.commit({ kind: "live", changes: await eu.lookup(REPO, { kind: "tag", tag: LATEST }) });
     const history = await eu.reader.history(REPO, LATEST);
     const rows = kv.image().filter(({ name }) => name.startsWith("c"));
 
