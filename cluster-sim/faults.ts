@@ -242,6 +242,8 @@ export type FaultsDeps = Omit<ProcessFaultsDeps & MemberFaultsDeps, "cutOff"> & 
 export class Faults {
   readonly #deps: FaultsDeps;
   readonly #cuts = new Map<string, number>();
+  /** Hosts that are being started after a fault of this file. The next crash need not wait until they are ready. */
+  readonly #starting = new Set<NodeHost>();
   readonly #processes: ProcessFaults;
   readonly #members: MemberFaults;
 
@@ -314,9 +316,11 @@ export class Faults {
   #takeDown({ kind, node, forMs, isSilent }: Fault & { readonly kind: "crash" | "exit" | "stop" }): void {
     const { world, hosts, onFailure } = this.#deps;
     const host = hosts.get(node);
-    if (host?.node === undefined) return;
+    if (host === undefined) return;
+    const isStruckAtStart = kind !== "stop" && this.#starting.has(host);
+    if (host.node === undefined && !isStruckAtStart) return;
     const startAgain = (): void => {
-      host.start().catch((cause: unknown) => onFailure(`${node} could not start`, cause));
+      this.#start(host).catch((cause: unknown) => onFailure(`${node} could not start`, cause));
     };
     if (kind === "stop") {
       const stopped = host.stop().then(() => world.after(forMs, startAgain));
@@ -326,6 +330,15 @@ export class Faults {
     if (kind === "exit") host.kill("exit");
     else host.kill(isSilent === true ? "silent power" : "power");
     world.after(forMs, startAgain);
+  }
+
+  async #start(host: NodeHost): Promise<void> {
+    this.#starting.add(host);
+    try {
+      await host.start();
+    } finally {
+      this.#starting.delete(host);
+    }
   }
 
   #changeVersion({ node, build, forMs }: Fault & { readonly kind: "version" }): void {

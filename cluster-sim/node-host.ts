@@ -55,6 +55,8 @@ export type HostDeps = {
   readonly onWrongTry: (holder: NodeHost) => void;
   /** Called when `holder`'s store says that the blob is durable. `kept` is the digest of what its disk has for it. */
   readonly onNamed: (blob: Digest, kept: Digest | undefined, holder: NodeHost) => void;
+  /** Called when `holder` begins to wait for its disk or its store: one step on the way to being durable. */
+  readonly onStep?: ((holder: NodeHost, forMs: number) => void) | undefined;
   readonly settings: Pick<
     Settings,
     "isJournaled" | "opLogOpsMax" | "blobInlineBytesMax" | "auditPeriodMs" | "commitMsMax" | "isChopped"
@@ -134,10 +136,11 @@ export class NodeHost {
     this.clock = new SimClock(deps.world, place.aheadMs);
     const prng = deps.world.chanceFor(`disk of ${place.name}`);
     const pause = async (): Promise<void> => {
-      await deps.world.delay(DISK_MS_MAX * prng.fraction());
+      await deps.world.delay(this.#step(DISK_MS_MAX * prng.fraction()));
       await this.#awake?.promise;
     };
-    const journalPause = async (): Promise<void> => await deps.world.delay(JOURNAL_MS_MAX * prng.fraction());
+    const journalPause = async (): Promise<void> =>
+      await deps.world.delay(this.#step(JOURNAL_MS_MAX * prng.fraction()));
     this.#store =
       deps.settings.isJournaled === true
         ? journaledStore(deps.world.chanceFor(`journal of ${place.name}`), journalPause)
@@ -445,6 +448,12 @@ export class NodeHost {
     this.#deps.footprints.running(this.name, this.#footprintOf(life, life.node), { peers, requests: this.#asked.size });
   }
 
+  /** Reports a step that takes `forMs`, and returns that. */
+  #step(forMs: number): number {
+    this.#deps.onStep?.(this, forMs);
+    return forMs;
+  }
+
   #footprintOf({ timers }: Life, { self }: Node): Footprint {
     return { timers: timers.pending, ...this.#deps.network.openBy(self) };
   }
@@ -473,7 +482,7 @@ export class NodeHost {
       rows: () => this.#store.image().rows,
       prng: world.chanceFor(`kv of ${this.name} life ${this.#lives}`),
       isDead: () => life.isDead,
-      sleep: async (ms: number) => await life.timers.sleep(ms),
+      sleep: async (ms: number) => await life.timers.sleep(this.#step(ms)),
       commitMsMax: settings.commitMsMax,
       ailment: () => this.#ailment,
       commit: async (writes: readonly KvWrite[]) => await this.#commit(kv, writes),

@@ -76,6 +76,8 @@ export type Telling = {
   readonly chronicle?: Chronicle | undefined;
   /** Copies or encodes the messages between nodes. */
   readonly wire?: Wire;
+  /** Called for each wait of a node for its disk or store while faults happen, with a fault's `atMs` that hits it. */
+  readonly onStep?: (node: NodeId, atMs: number) => void;
 };
 
 /** Runs a story. Never rejects because of what the nodes do: any failure in them is a finding. */
@@ -112,6 +114,8 @@ class Run {
   readonly #members: Members;
   readonly #auditSilence: AuditSilence;
   readonly #staleness: Staleness;
+  /** When the faults and the requests began, whose times count from there. */
+  #beganMs: number | undefined;
   #isSafetyOver = false;
   #isHealed = false;
   /** Whether a disk was lost, and with it what only it held. */
@@ -120,7 +124,7 @@ class Run {
   /** Requests of clients and operators that were still under way when the safety phase ended. */
   #unfinished: Promise<unknown> = Promise.resolve();
 
-  constructor(story: Story, { chronicle, wire }: Telling) {
+  constructor(story: Story, { chronicle, wire, onStep }: Telling) {
     this.#story = story;
     const { settings } = story;
     const world = new World(story.seed);
@@ -166,6 +170,9 @@ class Run {
       onPromised,
       onWrongTry,
       onNamed,
+      onStep: ({ name }: NodeHost, forMs: number): void => {
+        if (this.#beganMs !== undefined && !this.#isSafetyOver) onStep?.(name, world.nowMs + forMs / 2 - this.#beganMs);
+      },
       settings,
     };
     this.#hostDeps = deps;
@@ -247,6 +254,7 @@ class Run {
       onUnnoticed: ({ name }) =>
         this.#findings.add("I18 identity", `${name} and its copy have not both fenced themselves`),
     });
+    this.#beganMs = world.nowMs;
     faults.begin(this.#story.faults);
     const working = this.#workload.run(this.#story.work);
     const looking = this.#lookNowAndThen();

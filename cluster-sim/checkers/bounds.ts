@@ -1,7 +1,7 @@
 /**
  * Checks the part of I20 that concerns the wire: a publisher sends ops only while it has credit from its follower,
- * however slow that is; no batch is larger than a batch may be, and no frame larger than a message. It watches each
- * stream where the serving node hands it to the network, and counts for itself.
+ * however slow that is; no batch is larger than a batch may be, and no frame larger than a message; a node serves
+ * three bootstraps at most. It watches each stream where the serving node hands it to the network, and counts for itself.
  *
  * `footprint.ts` looks inside the node. No simulated run shows its bytes of memory, or how long a turn of the event
  * loop takes: the benches and the tests of hostile peers do.
@@ -12,6 +12,8 @@ import type { Findings } from "./findings.ts";
 
 /** Bytes that both ends count for a batch on top of its ops. */
 const BATCH_OVERHEAD_BYTES = 64;
+/** Sessions that may read one node's live index at the same time. Source: the failure catalogue, row 50. */
+const BOOTSTRAPS_MAX = 3;
 
 /** Bytes of ops on one stream: those that the follower has granted, and those sent. */
 type Account = { granted: number; sent: number };
@@ -25,6 +27,7 @@ export class Bounds {
 
   /** Wraps `service` to check what it sends. */
   watching(service: PeerService, holder: string): PeerService {
+    const bootstraps = new Set<AsyncIterable<PullFrame>>();
     return (caller) => {
       const calls = service(caller);
       const stream = `${holder} to ${caller.node}`;
@@ -34,7 +37,7 @@ export class Bounds {
           const account = { granted: OP_CREDIT_BYTES, sent: 0 };
           return this.#published(calls.replicate(granting(acks, account), signal), account, stream);
         },
-        pull: (have, signal) => this.#pulled(calls.pull(have, signal), stream),
+        pull: (have, signal) => this.#pulled(calls.pull(have, signal), bootstraps, stream),
       };
     };
   }
@@ -55,14 +58,26 @@ export class Bounds {
     }
   }
 
-  async *#pulled(frames: AsyncIterable<PullFrame>, stream: string): AsyncGenerator<PullFrame, void> {
+  async *#pulled(
+    frames: AsyncIterable<PullFrame>,
+    bootstraps: Set<AsyncIterable<PullFrame>>,
+    stream: string,
+  ): AsyncGenerator<PullFrame, void> {
+    using _ = { [Symbol.dispose]: () => void bootstraps.delete(frames) };
     for await (const frame of frames) {
       if (frame.kind === "ops") this.#sizeOfBatch(frame.batch.ops, stream);
       if (frame.kind === "live") {
         const bytes = sizeOf(frame.changes);
-        const what = (): string => `${stream}: a frame of ${bytes} bytes`;
-        this.#findings.expect(bytes <= RPC_MESSAGE_BYTES_MAX, "I20 bounds", what);
+        const { size } = bootstraps.add(frames);
+        this.#findings.expect(
+          bytes <= RPC_MESSAGE_BYTES_MAX,
+          "I20 bounds",
+          () => `${stream}: a frame of ${bytes} bytes`,
+        );
+        this.#findings.expect(size <= BOOTSTRAPS_MAX, "I20 bounds", () => `${stream}: one of ${size} bootstraps`);
       }
+      // Its source has nothing more to do for it, and counts it out a moment before this loop could.
+      if (frame.kind === "end") bootstraps.delete(frames);
       yield frame;
     }
   }

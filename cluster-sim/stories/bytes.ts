@@ -1,6 +1,6 @@
 /** Rows 76 to 95: blobs, and peers and processes that misbehave. */
 import { bothWays } from "../lines.ts";
-import { later, type Row, story, tested } from "./row.ts";
+import { alsoTested, later, type Row, story, tested } from "./row.ts";
 import { ask, every, N1, N2, N3, push, sees, THREE, told } from "./telling.ts";
 
 const PULLING = ["push-image", "push-large", "pull", "pull", "read-tag"] as const;
@@ -114,17 +114,20 @@ export const BYTES: readonly Row[] = [
       })),
     }),
   ),
-  story(94, "a node that stops serving in the middle of everything and is started by its supervisor", "I3", () =>
-    told(94, {
-      trafficMs: 200,
-      faults: every({ fromMs: 3_000, everyMs: 2_500, count: 5 }, (atMs) => ({
-        kind: "exit" as const,
-        atMs,
-        forMs: 1_000,
-        node: N2,
-      })),
-      work: [push(6_000, N1, 1), sees(18_500, N2, 1)],
-    }),
+  alsoTested(
+    story(94, "a node that stops serving in the middle of everything and is started by its supervisor", "I3", () =>
+      told(94, {
+        trafficMs: 200,
+        faults: every({ fromMs: 3_000, everyMs: 2_500, count: 5 }, (atMs) => ({
+          kind: "exit" as const,
+          atMs,
+          forMs: 1_000,
+          node: N2,
+        })),
+        work: [push(6_000, N1, 1), sees(18_500, N2, 1)],
+      }),
+    ),
+    ["test/integration/node-recovery.test.ts", "a node exits on an uncaught exception"],
   ),
   story(95, "one story, told twice", "I26", () =>
     told(95, {

@@ -1,7 +1,8 @@
 /** Rows 22 to 50: clocks, disks and crashes. */
+import { parseNodeId } from "../../shared/identity.ts";
 import type { Fault } from "../faults.ts";
 import { bothWays } from "../lines.ts";
-import { bug, later, type Row, story, tested } from "./row.ts";
+import { alsoTested, bug, later, type Row, story, tested } from "./row.ts";
 import { ask, every, FIVE, N1, N2, N3, push, sees, type Telling, THREE, told } from "./telling.ts";
 
 const YEAR_MS = 365 * 24 * 3_600_000;
@@ -110,18 +111,21 @@ export const MACHINES: readonly Row[] = [
       ],
     }),
   ),
-  story(30, "crashes at every step of everything", "I3 I4 I5", () =>
-    told(30, {
-      forMs: 30_000,
-      trafficMs: 100,
-      settings: { commitMsMax: 120, opLogOpsMax: 16, isChopped: true },
-      faults: every({ fromMs: 2_000, everyMs: 370, count: 70 }, (atMs, index) => ({
-        kind: "crash" as const,
-        atMs,
-        forMs: 40 + (index % 5) * 60,
-        node: THREE[index % 3] ?? N1,
-      })),
-    }),
+  alsoTested(
+    story(30, "crashes again and again, in the middle of everything", "I3 I4 I5", () =>
+      told(30, {
+        forMs: 30_000,
+        trafficMs: 100,
+        settings: { commitMsMax: 120, opLogOpsMax: 16, isChopped: true },
+        faults: every({ fromMs: 2_000, everyMs: 370, count: 70 }, (atMs, index) => ({
+          kind: "crash" as const,
+          atMs,
+          forMs: 40 + (index % 5) * 60,
+          node: THREE[index % 3] ?? N1,
+        })),
+      }),
+    ),
+    ["test/simulation/crash-sweep.test.ts", "may lose its power at every step"],
   ),
   bug(31, "an op is sent before it is durable, and the sender crashes", "I4", "send before the batch is synced"),
   tested(32, "a torn write at the end of the log", "I3", [
@@ -268,7 +272,19 @@ export const MACHINES: readonly Row[] = [
       faults: [N1, N2].map((node): Fault => ({ kind: "stop", atMs: 6_000, forMs: 1_000, node })),
     }),
   ),
-  story(50, "many nodes begin at once, with nothing", "I20 I22", () =>
-    told(50, { nodes: 10, forMs: 8_000, work: [push(500, N1, 1), sees(4_000, N3, 1)], trafficMs: 800 }),
+  story(50, "many nodes come at once with nothing, and one has everything", "I20 I22", () =>
+    told(50, {
+      nodes: ["eu-west", ...Array.from({ length: 11 }, () => "ap-south" as const)],
+      forMs: 14_000,
+      trafficMs: 0,
+      // Its log no longer reaches back, and a session has more frames than may be on their way.
+      settings: { opLogOpsMax: 16, isChopped: true },
+      work: every({ fromMs: 1_000, everyMs: 100, count: 30 }, (atMs, index) =>
+        push(atMs, N1, index, { tag: `v${index}` }),
+      ),
+      faults: Array.from({ length: 11 }, (_, index): Fault => {
+        return { kind: "exit", atMs: 500, forMs: 5_000, node: parseNodeId(`n${index + 2}`) };
+      }),
+    }),
   ),
 ];

@@ -1,7 +1,7 @@
 /** Rows 1 to 21: faults of the network. */
 import type { Fault } from "../faults.ts";
 import { bothWays, type Line, oneWay, type Span } from "../lines.ts";
-import { type Row, story } from "./row.ts";
+import { alsoTested, type Row, story } from "./row.ts";
 import { every, FIVE, misses, N1, N2, N3, N4, N5, push, sees, THREE, told } from "./telling.ts";
 
 const LONG: Span = { atMs: 2_000, forMs: 12_000 };
@@ -149,14 +149,23 @@ export const NETWORK: readonly Row[] = [
       work: [push(8_000, N1, 1), sees(12_000, N2, 1)],
     }),
   ),
-  story(17, "manifests that are too large for an op, on a line that is narrow", "I22", () =>
-    told(17, {
-      traffic: ["push-large", "push-large", "read-tag", "pull"],
-      trafficMs: 1_000,
-      faults: [
-        { kind: "weather", name: "narrow", ...LONG, lines: oneWay(THREE, THREE), quality: { bytesPerSecond: 50_000 } },
-      ],
-    }),
+  alsoTested(
+    story(17, "manifests that are too large for an op, on a line that is narrow", "I22", () =>
+      told(17, {
+        traffic: ["push-large", "push-large", "read-tag", "pull"],
+        trafficMs: 1_000,
+        faults: [
+          {
+            kind: "weather",
+            name: "narrow",
+            ...LONG,
+            lines: oneWay(THREE, THREE),
+            quality: { bytesPerSecond: 50_000 },
+          },
+        ],
+      }),
+    ),
+    ["test/integration/rpc.test.ts", "a request larger than the size limit is never sent"],
   ),
   story(18, "a node is cut off, and comes back under another address", "I18 I1", () =>
     told(18, {

@@ -12,12 +12,14 @@ export type LaterIssue =
   | "certificates"
   | "placement and write concerns";
 
+type Test = { readonly file: string; readonly title: string };
+
 export type How =
   | { readonly kind: "story"; readonly story: () => Story }
   /** The fault is a bug in the code, which `test/support/deliberate-bugs.ts` plants. */
   | { readonly kind: "bug"; readonly name: string }
   /** The row concerns code that no simulator runs, or a single machine. This test covers it. */
-  | { readonly kind: "test"; readonly file: string; readonly title: string }
+  | ({ readonly kind: "test" } & Test)
   | { readonly kind: "later"; readonly issue: LaterIssue };
 
 export type Row = {
@@ -26,6 +28,8 @@ export type Row = {
   /** Numbers of the invariants in section 8.2 that it is about; told with its name, for every checker looks at every story. */
   readonly holds: readonly string[];
   readonly how: How;
+  /** The test that holds the part of the row which no single story can tell. */
+  readonly also?: Test;
 };
 
 export function story(row: number, injects: string, holds: string, tell: () => Story): Row {
@@ -42,4 +46,8 @@ export function tested(row: number, injects: string, holds: string, [file, title
 
 export function later(row: number, injects: string, holds: string, issue: LaterIssue): Row {
   return { row, injects, holds: holds.split(" "), how: { kind: "later", issue } };
+}
+
+export function alsoTested(row: Row, [file, title]: readonly [string, string]): Row {
+  return { ...row, also: { file, title } };
 }

@@ -40,6 +40,8 @@ export type ReplicateDeps = {
 };
 
 const PULLS_SERVED_MAX = 8;
+/** How many of them may read the live index. A bootstrap takes minutes, and must leave room for gaps to be filled. */
+const BOOTSTRAPS_SERVED_MAX = 3;
 const GAUGES_PERIOD_MS = 1_000;
 /** How long a computed staleness is used. */
 const STALENESS_KEPT_MS = 10;
@@ -80,6 +82,7 @@ export class Replicate {
   /** What the current plan was made of. */
   #plannedFor: string | undefined;
   #pullsServed = 0;
+  readonly #bootstraps = new Set<symbol>();
   /** Staleness at some moment. Minus infinity for a node that is alone. */
   #staleness = { atMs: Number.NEGATIVE_INFINITY, ageMs: Number.NEGATIVE_INFINITY };
   #gaugesTimer: Timer | undefined;
@@ -143,14 +146,25 @@ export class Replicate {
       throw new RegistryError("TOOMANYREQUESTS", { sessionsMax: PULLS_SERVED_MAX });
     }
     this.#pullsServed += 1;
+    const session = Symbol("session");
     try {
       for await (const frame of this.#deps.metadata.missing(have)) {
         if (signal.aborted || this.#stopping.signal.aborted) return;
+        if (frame.kind === "live") this.#admitBootstrap(session);
         yield frame;
       }
     } finally {
       this.#pullsServed -= 1;
+      this.#bootstraps.delete(session);
     }
+  }
+
+  /** @throws {RegistryError} `TOOMANYREQUESTS` when too many other sessions read the live index. */
+  #admitBootstrap(session: symbol): void {
+    if (!this.#bootstraps.has(session) && this.#bootstraps.size >= BOOTSTRAPS_SERVED_MAX) {
+      throw new RegistryError("TOOMANYREQUESTS", { bootstrapsMax: BOOTSTRAPS_SERVED_MAX });
+    }
+    this.#bootstraps.add(session);
   }
 
   /** Returns what is known to be missing here, for each node that wrote it. */

@@ -33,10 +33,11 @@ describe("the failure catalogue", () => {
   });
 
   test("refers only to tests and deliberate bugs that exist", () => {
-    const missing = CATALOGUE.flatMap(({ row, how }) => {
+    const missing = CATALOGUE.flatMap(({ row, how, also }) => {
       if (how.kind === "bug") return DELIBERATE_BUGS.some(({ name }) => name === how.name) ? [] : [row];
-      if (how.kind !== "test") return [];
-      return readFileSync(fileURLToPath(new URL(how.file, ROOT)), "utf8").includes(how.title) ? [] : [row];
+      const named = how.kind === "test" ? how : also;
+      if (named === undefined) return [];
+      return readFileSync(fileURLToPath(new URL(named.file, ROOT)), "utf8").includes(named.title) ? [] : [row];
     });
 
     expect(missing).toEqual([]);

@@ -464,6 +464,14 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     scenario: "story-61",
   },
   {
+    name: "serve any number of bootstraps at once",
+    breaks: "I20 bounds",
+    file: "nodes/cluster/replicate.ts",
+    correct: '        if (frame.kind === "live") this.#admitBootstrap(session);\n',
+    wrong: "",
+    scenario: "story-50",
+  },
+  {
     name: "forget the dots beyond the head (R2)",
     breaks: "I5 vector honesty",
     file: OP_LOG,
