@@ -1,7 +1,8 @@
 /**
  * Checks the part of I20 that concerns the wire: a publisher sends ops only while it has credit from its follower,
  * however slow that is; no batch is larger than a batch may be, and no frame larger than a message; a node serves
- * three bootstraps at most. It watches each stream where the serving node hands it to the network, and counts for itself.
+ * three bootstraps at most. It watches each stream where the serving node hands it to the network, and counts for
+ * itself.
  *
  * `footprint.ts` looks inside the node. No simulated run shows its bytes of memory, or how long a turn of the event
  * loop takes: the benches and the tests of hostile peers do.

@@ -107,8 +107,8 @@ function trimmed(rows: Overlay, { repo, tag }: TagName, moves: number): number {
 }
 
 /**
- * Moves arrive in any order, so what each replaced is found among `rows`, newest first, and not by what stood here when it
- * came. One that was not replaced itself, and that a later one had not seen, has lost a conflict.
+ * Moves arrive in any order, so what each replaced is found among `rows`, newest first, and not by what stood here
+ * when it came. One that was not replaced itself, and that a later one had not seen, has lost a conflict.
  */
 function movesIn(rows: readonly MoveRow[], winner: Version | undefined): readonly Move[] {
   const replaced = rows.map(({ seen }, index) =>

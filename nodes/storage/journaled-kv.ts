@@ -67,7 +67,7 @@ export type JournaledKvDeps = {
   readonly segmentBytes?: number;
   /** Minimum bytes of batches for a checkpoint; `JOURNAL_CHECKPOINT_BYTES_MIN` unless a simulation draws another. */
   readonly checkpointBytesMin?: number;
-  /** Share of the journal that must be outdated for a checkpoint; `JOURNAL_OUTDATED_SHARE` unless a simulation differs. */
+  /** `JOURNAL_OUTDATED_SHARE`, unless a simulation wants checkpoints of a store that only grows. */
   readonly outdatedShare?: number;
 };
 

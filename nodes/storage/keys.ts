@@ -11,8 +11,6 @@
  *                                                 c repo tag hlc o seq    one move of a tag
  *   what is held of each origin                   k repo tag              a tag whose siblings disagree
  *   v origin              vector entry, chain     w digest waiter         what waits for a manifest
- *   d origin page         dots beyond the head
- *   D origin              how many such pages
  *   q origin seq          a run of the op log
  *   o origin seq          live index: dot → key   what exists on this node alone
  *   I                     name, origin, boot      b digest                a blob that is durable on this node
@@ -21,6 +19,7 @@
  *   C                     counters, state sum     u id                    an upload session
  *                                                 z digest                a lost blob, which has to be fetched again
  *                                                 B digest                the bytes of a small blob
+ *   d origin page         dots beyond the head    D origin                how many such pages there are
  *   P origin              why it is parked        p origin seq            an op of a parked origin
  *   y origin seq          an op that was not applied
  *   Y hash                a whole register that was not applied
@@ -434,7 +433,7 @@ export function justAfter(key: Key): Key {
   return `${key}\0`;
 }
 
-/** Letters of rows that are numbered by their origin, of which a batch has few origins and no answer is remembered. */
+/** Letters of the live index and the log. Their rows are many, and no cached answer depends on a scan of them. */
 const UNGROUPED = ["o", "q"];
 
 /** Returns the letter and the first part of a key. */

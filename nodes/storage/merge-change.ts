@@ -87,7 +87,7 @@ export class MergeChange {
     }
   }
 
-  /** Notes for the live index, the sum over the state and the audit that a register changes. @returns whether it does. */
+  /** Tells the live index, the state sum and the audit that a register changes. @returns whether it does. */
   #replace(name: RegisterKey, old: Register, merged: Register): boolean {
     const before = old.context.size === 0 ? undefined : encodeRegister(old);
     const after = encodeRegister(merged);
@@ -335,8 +335,8 @@ function isDisputed({ versions }: Register): boolean {
 }
 
 /**
- * Lists the rows that `MergeChange` reads in most cases, so that they can be fetched for many changes at once. Most tags
- * of a batch name a manifest that others name too, and making its keys again would cost more than remembering it.
+ * Lists the rows that `MergeChange` reads in most cases, so that they can be fetched for many changes at once. Most
+ * tags of a batch name a manifest that others name too, and making its keys again would cost more than remembering it.
  */
 export function rowsReadFor(changes: readonly Pick<Change, "key" | "register">[]): readonly keys.Key[] {
   const rows: keys.Key[] = [];

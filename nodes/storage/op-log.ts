@@ -250,8 +250,8 @@ export class OpLog {
 }
 
 /**
- * Lists every row that may be in the ring, and is not when that begins at `logFrom`. The op before the first is kept for
- * its chain, which a peer needs together with the first op.
+ * Lists every row that may be in the ring, and is not when that begins at `logFrom`. The op before the first is kept
+ * for its chain, which a peer needs together with the first op.
  */
 function rowsBefore(origin: Origin, row: OriginRow, logFrom: number): readonly keys.Key[] {
   const first = Math.max(1, row.logFrom - 1);

@@ -40,7 +40,7 @@ export function decodeSelf(bytes: Uint8Array): SelfRow {
 export type TagRow = {
   readonly register: Register;
   readonly visible: Version | undefined;
-  /** Number of rows of the tag's history, so that trimming need not count them. See `history.ts` for why it may be 0. */
+  /** Number of rows of the tag's history, so that trimming need not count them; 0 while it is implied. */
   readonly moves: number;
 };
 

@@ -74,7 +74,7 @@ class Section {
   /** For each write that is in the index so far, the one that it has replaced there. */
   readonly #replaced: (Write | undefined)[] = [];
   #index: Map<Key, Write> | undefined;
-  /** The indexed keys by `groupOf`, from the first scan on: a scan of one repository skips the rest of a large batch. */
+  /** The indexed keys by `groupOf`, from the first scan on: a scan of one repository skips the others. */
   #groups: Map<string | undefined, Set<Key>> | undefined;
 
   get isEmpty(): boolean {

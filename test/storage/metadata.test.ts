@@ -668,7 +668,7 @@ describe("data that arrives out of order", () => {
     await us.commit({ kind: "ops", batch });
 
     expect(batch.ops).toHaveLength(77);
-    // Reads of the origin and its pages, of what the ops touch, and of the media types that the two manifests are said to have.
+    // Reads of the origin and its pages, of what the ops touch, and of the two manifests' media types.
     expect(kv.reads - before).toBeLessThanOrEqual(5);
     expect(us.stateHash()).toBe(eu.stateHash());
   });
