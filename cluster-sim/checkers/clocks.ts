@@ -20,19 +20,31 @@ export function clocksMisjudged(hosts: readonly NodeHost[]): readonly string[] {
   });
 }
 
-/** `undefined` when either answer is acceptable: near the limit, or when it depends on whether lost nodes count. */
+/** `undefined` when either answer is acceptable: near the limit, or when it depends on which lost nodes count. */
 function isClockWrong(host: NodeHost, hosts: readonly NodeHost[]): boolean | undefined {
   if (host.clock.wallMs() < CLOCK_EARLIEST_MS) return true;
-  const all = hosts.map(({ clock }) => clock.aheadMs());
-  const present = hosts.flatMap(({ clock, isGone }) => (isGone ? [] : [clock.aheadMs()]));
-  // The clock of a lost node may have been right when it was last compared, and set afterwards.
-  const remembered = hosts.map(({ clock, isGone }) => (isGone ? 0 : clock.aheadMs()));
-  const verdicts = [all, present, remembered].map((counted) => {
+  const verdicts = clocksCounted(hosts).map((counted) => {
     const aheadMs = Math.abs(medianOf(counted.map((otherMs) => host.clock.aheadMs() - otherMs)));
     if (counted.length < 3) return false;
     return Math.abs(aheadMs - CLOCK_OFFSET_REFUSED_MS) < UNSURE_MS ? undefined : aheadMs > CLOCK_OFFSET_REFUSED_MS;
   });
   return new Set(verdicts).size === 1 ? verdicts[0] : undefined;
+}
+
+/**
+ * Lists the sets of clocks that a node may go by. It may never have compared its own with that of a node that is gone,
+ * or done so when that was still right.
+ */
+function clocksCounted(hosts: readonly NodeHost[]): readonly (readonly number[])[] {
+  let sets: readonly (readonly number[])[] = [[]];
+  for (const { clock, isGone } of hosts) {
+    const choices = isGone ? [[], [0], [clock.aheadMs()]] : [[clock.aheadMs()]];
+    const all = sets.flatMap((set) =>
+      choices.map((choice) => [...set, ...choice].toSorted((left, right) => left - right)),
+    );
+    sets = [...new Map(all.map((set) => [set.join(), set])).values()];
+  }
+  return sets;
 }
 
 /** The median; of an even number of values, the one of the middle two that is nearer to 0, as nodes compute it. */
