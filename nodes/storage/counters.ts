@@ -70,7 +70,7 @@ export class Counters {
       (sum, { manifests, tags }) => ({ manifests: sum.manifests + manifests, tags: sum.tags + tags }),
       row === undefined ? EMPTY_REPOSITORY : decodeRepository(row),
     );
-    const exists = after.manifests + after.tags > 0;
+    const exists = after.manifests !== 0 || after.tags !== 0;
     if (exists) this.#rows.put(key, encodeRepository(after));
     else this.#rows.delete(key);
     return Number(exists) - Number(row !== undefined);

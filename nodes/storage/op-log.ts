@@ -162,10 +162,6 @@ export class OpLog {
       if (isOpen) taken.push({ chain, op });
     }
     expectChain(batch, chain);
-    for (let at = 0; at < taken.length; at += RUN_OPS_MAX) {
-      const run = taken.slice(at, at + RUN_OPS_MAX);
-      this.#rows.put(keys.logRow({ origin, seq: row.upto + at + run.length }), encodeRun(run));
-    }
     const upto = row.upto + taken.length;
     const isKnown = row.chain.length > 0 || row.upto === 0;
     if (upto === row.upto && isKnown) return;
@@ -173,6 +169,10 @@ export class OpLog {
     const entry = progressed(origin, row, (vector) => vector.advance(origin, upto));
     // Registers of a live session are held beyond these ops, and never came as ops: the ring starts again behind them.
     if (entry.upto > upto) return await this.#restartRing(origin, { ...row, ...entry, chain: NO_BYTES });
+    for (let at = 0; at < taken.length; at += RUN_OPS_MAX) {
+      const run = taken.slice(at, at + RUN_OPS_MAX);
+      this.#rows.put(keys.logRow({ origin, seq: row.upto + at + run.length }), encodeRun(run));
+    }
     const last = taken.at(-1)?.chain ?? known;
     putOrigin(this.#rows, origin, await this.#trimmed(origin, { ...row, ...entry, chain: last, base }));
   }
@@ -228,9 +228,8 @@ export class OpLog {
   }
 
   async #restartRing(origin: Origin, row: HeldOrigin): Promise<void> {
-    const old: Uint8Array[] = [];
-    for await (const { key } of this.#rows.rows(keys.logFrom(origin, Math.max(1, row.logFrom - 1)))) old.push(key);
-    for (const key of old) this.#rows.delete(keys.keyOf(key));
+    const before = originIn(await this.#rows.get(keys.originRow(origin)));
+    await this.#deleteRuns(origin, before, before.upto + 2);
     putOrigin(this.#rows, origin, { ...row, logFrom: row.upto + 1, base: row.chain });
   }
 
@@ -238,6 +237,12 @@ export class OpLog {
   async #trimmed(origin: Origin, row: HeldOrigin): Promise<HeldOrigin> {
     const logFrom = row.upto - this.#opsMax + 1;
     if (logFrom - row.logFrom < this.#opsMax / TRIMS_PER_ROUND) return row;
+    await this.#deleteRuns(origin, row, logFrom);
+    return withRingFrom(row, logFrom);
+  }
+
+  /** Deletes those of `rowsBefore` that exist. */
+  async #deleteRuns(origin: Origin, row: OriginRow, logFrom: number): Promise<void> {
     const old = { from: keys.logRow({ origin, seq: row.logFrom - 1 }), to: keys.logRow({ origin, seq: logFrom - 1 }) };
     const runs = await Array.fromAsync(this.#rows.rows(old), ({ key }) => keys.keyOf(key)).catch((cause: unknown) => {
       if (!(cause instanceof DamagedRowError)) throw cause;
@@ -245,7 +250,6 @@ export class OpLog {
       return rowsBefore(origin, row, logFrom);
     });
     for (const key of runs) this.#rows.delete(key);
-    return withRingFrom(row, logFrom);
   }
 }
 

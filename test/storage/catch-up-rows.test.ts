@@ -113,6 +113,22 @@ describe("a catch-up from the live index", () => {
     expect(us.held().entries()).toEqual([{ origin: eu.self.origin, upto: 5, beyond: [] }]);
   });
 
+  test("is not stopped by a damaged row in the log that it replaces", async () => {
+    const kv = new SimKv();
+    const eu = await openMetadata(new SimKv(), "eu", { opLogOpsMax: 10 });
+    const us = await openMetadata(kv, "us");
+    await push(eu, IMAGE, tags(0, 3));
+    await sync(eu, us);
+    const key = keys.bytesOf(keys.logRow({ origin: eu.self.origin, seq: 4 }));
+    kv.apply([{ kind: "put", key, value: Buffer.from("damaged") }]);
+    await push(eu, IMAGE, tags(3, 30));
+
+    await sync(eu, us);
+
+    expect(us.upto(eu.self.origin)).toBe(34);
+    expect(rowsOf(kv, "q")).toEqual([]);
+  });
+
   test("leaves no pages behind its end", async () => {
     const eu = await gappy(20);
     const kv = new SimKv();

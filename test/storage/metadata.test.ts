@@ -337,7 +337,7 @@ test("a change that would take a counter below zero is held without a trace, and
   await push(eu, imageNamed("one"));
   await sync(eu, await openMetadata(kv, "us"));
   const key = keys.bytesOf(keys.repositoryRow(REPO));
-  kv.apply([{ kind: "put", key, value: seal(key, encodeRepository({ manifests: 0, tags: 5 })) }]);
+  kv.apply([{ kind: "put", key, value: seal(key, encodeRepository({ manifests: 0, tags: 1 })) }]);
   await eu.record("tester", async (turn) => {
     await turn.set({ kind: "manifest", repo: REPO, digest }, { kind: "removed" });
     await turn.set({ kind: "tag", repo: REPO, tag: parseTag("later") }, { kind: "tag", digest });
