@@ -13,7 +13,7 @@ import type { Findings } from "./findings.ts";
 
 /** Bytes that both ends count for a batch on top of its ops. */
 const BATCH_OVERHEAD_BYTES = 64;
-/** Sessions that may read one node's live index at the same time. Source: the failure catalogue, row 50. */
+/** Sessions that may read much of one node's live index at once. Source: the failure catalogue, row 50. */
 const BOOTSTRAPS_MAX = 3;
 
 /** Bytes of ops on one stream: those that the follower has granted, and those sent. */
@@ -65,11 +65,13 @@ export class Bounds {
     stream: string,
   ): AsyncGenerator<PullFrame, void> {
     using _ = { [Symbol.dispose]: () => void bootstraps.delete(frames) };
+    let liveBytes = 0;
     for await (const frame of frames) {
       if (frame.kind === "ops") this.#sizeOfBatch(frame.batch.ops, stream);
       if (frame.kind === "live") {
         const bytes = sizeOf(frame.changes);
-        const { size } = bootstraps.add(frames);
+        liveBytes += bytes;
+        const { size } = liveBytes < OP_BATCH_BYTES_MAX ? bootstraps : bootstraps.add(frames);
         this.#findings.expect(
           bytes <= RPC_MESSAGE_BYTES_MAX,
           "I20 bounds",

@@ -274,15 +274,15 @@ export const MACHINES: readonly Row[] = [
   ),
   story(50, "many nodes come at once with nothing, and one has everything", "I20 I22", () =>
     told(50, {
-      nodes: ["eu-west", ...Array.from({ length: 11 }, () => "ap-south" as const)],
+      nodes: ["eu-west", ...Array.from({ length: 9 }, () => "ap-south" as const)],
       forMs: 14_000,
       trafficMs: 0,
       // Its log no longer reaches back, and a session has more frames than may be on their way.
       settings: { opLogOpsMax: 16, isChopped: true },
-      work: every({ fromMs: 1_000, everyMs: 100, count: 30 }, (atMs, index) =>
+      work: every({ fromMs: 1_000, everyMs: 25, count: 110 }, (atMs, index) =>
         push(atMs, N1, index, { tag: `v${index}` }),
       ),
-      faults: Array.from({ length: 11 }, (_, index): Fault => {
+      faults: Array.from({ length: 9 }, (_, index): Fault => {
         return { kind: "exit", atMs: 500, forMs: 5_000, node: parseNodeId(`n${index + 2}`) };
       }),
     }),

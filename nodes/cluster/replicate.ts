@@ -16,9 +16,11 @@ import { MESH_NODES_MAX, planSpread, type SpreadPeer } from "../protocol/spread.
 import type { Rate } from "../protocol/token-bucket.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import { Alarm } from "./alarm.ts";
+import { BootstrapPlaces } from "./bootstrap-places.ts";
 import { CompareChains } from "./compare-chains.ts";
 import { Driver } from "./driver.ts";
 import { FollowedStream, type FollowedStreamDeps } from "./followed-stream.ts";
+import { sizeOfChanges } from "./keep-arrived.ts";
 import { goneMembers } from "./other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "./peer-directory.ts";
 import { Publish } from "./publish.ts";
@@ -40,8 +42,6 @@ export type ReplicateDeps = {
 };
 
 const PULLS_SERVED_MAX = 8;
-/** How many of them may read the live index. A bootstrap takes minutes, and must leave room for gaps to be filled. */
-const BOOTSTRAPS_SERVED_MAX = 3;
 const GAUGES_PERIOD_MS = 1_000;
 /** How long a computed staleness is used. */
 const STALENESS_KEPT_MS = 10;
@@ -82,7 +82,7 @@ export class Replicate {
   /** What the current plan was made of. */
   #plannedFor: string | undefined;
   #pullsServed = 0;
-  readonly #bootstraps = new Set<symbol>();
+  readonly #bootstraps: BootstrapPlaces;
   /** Staleness at some moment. Minus infinity for a node that is alone. */
   #staleness = { atMs: Number.NEGATIVE_INFINITY, ageMs: Number.NEGATIVE_INFINITY };
   #gaugesTimer: Timer | undefined;
@@ -92,6 +92,7 @@ export class Replicate {
   constructor(deps: ReplicateDeps) {
     this.#deps = deps;
     this.#chains = new CompareChains({ ...deps, tasks: this.#tasks });
+    this.#bootstraps = new BootstrapPlaces(deps.clock);
     this.#machine = new Replication(deps.metadata.self.origin, deps.metadata.held(), deps.receivedRate);
     this.#driver = new Driver(this.#machine, (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.#give({ kind: "woke", nowMs: this.#nowMs() }));
@@ -146,25 +147,17 @@ export class Replicate {
       throw new RegistryError("TOOMANYREQUESTS", { sessionsMax: PULLS_SERVED_MAX });
     }
     this.#pullsServed += 1;
-    const session = Symbol("session");
+    const session = { bytes: 0 };
     try {
       for await (const frame of this.#deps.metadata.missing(have)) {
         if (signal.aborted || this.#stopping.signal.aborted) return;
-        if (frame.kind === "live") this.#admitBootstrap(session);
+        if (frame.kind === "live") this.#bootstraps.read(session, sizeOfChanges(frame));
         yield frame;
       }
     } finally {
       this.#pullsServed -= 1;
-      this.#bootstraps.delete(session);
+      this.#bootstraps.leave(session);
     }
-  }
-
-  /** @throws {RegistryError} `TOOMANYREQUESTS` when too many other sessions read the live index. */
-  #admitBootstrap(session: symbol): void {
-    if (!this.#bootstraps.has(session) && this.#bootstraps.size >= BOOTSTRAPS_SERVED_MAX) {
-      throw new RegistryError("TOOMANYREQUESTS", { bootstrapsMax: BOOTSTRAPS_SERVED_MAX });
-    }
-    this.#bootstraps.add(session);
   }
 
   /** Returns what is known to be missing here, for each node that wrote it. */
