@@ -67,7 +67,7 @@ export function journaledStore(prng: Prng, pause: Pause): HostStore {
   return {
     open: async ({ random, telemetry, onRecovered }) => {
       if (prng.chance(DAMAGED_SHARE)) place.damage();
-      const sizes = { segmentBytes: SEGMENT_BYTES, checkpointBytesMin: CHECKPOINT_BYTES_MIN, outdatedShare: 0 };
+      const sizes = { segmentBytes: SEGMENT_BYTES, checkpointBytesMin: CHECKPOINT_BYTES_MIN, outdatedPercent: 0 };
       const reserve = plentyOfRoom();
       const kv = await JournaledKv.open({ files: files.connect(), place, random, telemetry, reserve, ...sizes });
       journaled = undefined;

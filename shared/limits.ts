@@ -291,11 +291,11 @@ export const RPC_WINDOW_BYTES = 16 * MIB;
 export const JOURNAL_SEGMENT_BYTES = 16 * MIB;
 /**
  * Minimum size of the journal's batches before a checkpoint replaces them. They must also be as long as the last
- * checkpoint, and `JOURNAL_OUTDATED_SHARE` must hold.
+ * checkpoint, and `JOURNAL_OUTDATED_PERCENT` must hold.
  */
 export const JOURNAL_CHECKPOINT_BYTES_MIN = 64 * MIB;
 /** Share of the journal that later batches must have replaced before a checkpoint is worth writing. */
-export const JOURNAL_OUTDATED_SHARE = 0.5;
+export const JOURNAL_OUTDATED_PERCENT = 50;
 /**
  * How much of the metadata store, newest tables first, is compared with its checksums before a start goes on. It takes
  * 0.3 s.

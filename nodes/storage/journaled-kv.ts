@@ -17,7 +17,7 @@ import { BoundedCache } from "../../shared/bounded-cache.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../shared/disk-errors.ts";
 import {
   JOURNAL_CHECKPOINT_BYTES_MIN,
-  JOURNAL_OUTDATED_SHARE,
+  JOURNAL_OUTDATED_PERCENT,
   JOURNAL_SEGMENT_BYTES,
   MANIFEST_BYTES_MAX,
 } from "../../shared/limits.ts";
@@ -67,8 +67,8 @@ export type JournaledKvDeps = {
   readonly segmentBytes?: number;
   /** Minimum bytes of batches for a checkpoint; `JOURNAL_CHECKPOINT_BYTES_MIN` unless a simulation draws another. */
   readonly checkpointBytesMin?: number;
-  /** `JOURNAL_OUTDATED_SHARE`, unless a simulation wants checkpoints of a store that only grows. */
-  readonly outdatedShare?: number;
+  /** `JOURNAL_OUTDATED_PERCENT`, unless a simulation wants checkpoints of a store that only grows. */
+  readonly outdatedPercent?: number;
 };
 
 export class JournaledKv implements Kv {
@@ -79,7 +79,7 @@ export class JournaledKv implements Kv {
   readonly #room: Room;
   readonly #segmentBytes: number;
   readonly #checkpointBytesMin: number;
-  readonly #outdatedShare: number;
+  readonly #outdatedPercent: number;
   readonly #live: LiveBytes;
   readonly #isSound: (key: Uint8Array, value: Uint8Array) => boolean;
   readonly #onDamaged: () => void;
@@ -109,7 +109,7 @@ export class JournaledKv implements Kv {
     this.#onDamaged = deps.onDamaged ?? (() => undefined);
     this.#segmentBytes = deps.segmentBytes ?? JOURNAL_SEGMENT_BYTES;
     this.#checkpointBytesMin = deps.checkpointBytesMin ?? JOURNAL_CHECKPOINT_BYTES_MIN;
-    this.#outdatedShare = deps.outdatedShare ?? JOURNAL_OUTDATED_SHARE;
+    this.#outdatedPercent = deps.outdatedPercent ?? JOURNAL_OUTDATED_PERCENT;
     this.#live = new LiveBytes(this.#checkpointBytesMin / SAMPLED_ROWS, end.id);
     this.#applied = end.seq;
     this.#flushed = end.seq;
@@ -416,7 +416,7 @@ export class JournaledKv implements Kv {
     const { segments, checkpoint } = this.#journal.sizes;
     if (segments < Math.max(checkpoint, this.#checkpointBytesMin)) return;
     const outdated = Math.max(0, 1 - this.#live.estimate / (segments + checkpoint));
-    if (outdated < this.#outdatedShare) return;
+    if (100 * outdated < this.#outdatedPercent) return;
     try {
       this.#expectRoomForCheckpoint();
       await this.#checkpoint();

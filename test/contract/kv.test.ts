@@ -54,7 +54,7 @@ async function openSimulatedJournal(): Promise<KvUnderTest> {
     isSound: () => true,
     segmentBytes: 300,
     checkpointBytesMin: 900,
-    outdatedShare: 0,
+    outdatedPercent: 0,
   };
   const reopen = async (): Promise<Kv> => await JournaledKv.open(deps);
   return { kv: await reopen(), reopen, dispose: async () => await Promise.resolve() };

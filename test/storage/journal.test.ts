@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { DamagedRowError, unseal } from "../../nodes/storage/envelope.ts";
-import { JOURNAL_OUTDATED_SHARE } from "../../shared/limits.ts";
+import { JOURNAL_OUTDATED_PERCENT } from "../../shared/limits.ts";
 import { JournaledStore, putOf } from "../support/journaled-store.ts";
 import { openMetadata } from "../support/metadata-fixture.ts";
 
@@ -526,7 +526,7 @@ describe("a row that the store returns with other bytes than were written", () =
 
 describe("the journal", () => {
   test("is not compacted while rows are only added, but as soon as most of them are deleted", async () => {
-    const sizes = { segmentBytes: 2_000, checkpointBytesMin: 100_000, outdatedShare: JOURNAL_OUTDATED_SHARE };
+    const sizes = { segmentBytes: 2_000, checkpointBytesMin: 100_000, outdatedPercent: JOURNAL_OUTDATED_PERCENT };
     const store = new JournaledStore(sizes);
     await store.open();
     const names = Array.from({ length: 1_500 }, (_, count) => `key ${count}`);
@@ -544,7 +544,7 @@ describe("the journal", () => {
     const store = new JournaledStore({
       segmentBytes: 2_000,
       checkpointBytesMin: 4_000,
-      outdatedShare: JOURNAL_OUTDATED_SHARE,
+      outdatedPercent: JOURNAL_OUTDATED_PERCENT,
     });
     await store.open();
     const live: Record<string, string> = {};

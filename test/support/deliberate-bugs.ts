@@ -352,12 +352,11 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     scenario: "twists",
   },
   {
-    name: "keep what a refused turn has written",
-    file: METADATA,
-    correct: "const rows = new Overlay(batch.rows);\n      try {",
-    wrong: "const rows = batch.rows;\n      try {",
-    also: [{ file: METADATA, correct: "        batch.rows.absorb(rows);\n", wrong: "" }],
-    scenario: "twists",
+    name: "lose the first move of a tag when the second comes",
+    breaks: "I3 no lost acknowledged op",
+    file: "nodes/storage/history.ts",
+    correct: "  for (const move of implied) rows.put(rowOf(move), encodeMove(move));\n",
+    wrong: "",
   },
   {
     name: "name a blob before its bytes are durable",

@@ -19,7 +19,7 @@ export type JournaledStoreOptions = {
   readonly segmentBytes?: number;
   readonly checkpointBytesMin?: number;
   /** 0 by default, so that a few distinct rows lead to a checkpoint. */
-  readonly outdatedShare?: number;
+  readonly outdatedPercent?: number;
 };
 
 export class JournaledStore {
@@ -48,7 +48,7 @@ export class JournaledStore {
     pauseMs = 0,
     segmentBytes = 400,
     checkpointBytesMin = 1_200,
-    outdatedShare = 0,
+    outdatedPercent = 0,
   }: JournaledStoreOptions = {}) {
     this.#seed = seed;
     this.world = new World(seed);
@@ -58,7 +58,7 @@ export class JournaledStore {
     };
     this.files = new SimJournalFiles({ pause, prng: new Prng(`files ${seed}`) });
     this.rows = new SimRowStore({ pause, prng: new Prng(`rows ${seed}`) });
-    this.#sizes = { segmentBytes, checkpointBytesMin, outdatedShare };
+    this.#sizes = { segmentBytes, checkpointBytesMin, outdatedPercent };
   }
 
   get kv(): JournaledKv {
