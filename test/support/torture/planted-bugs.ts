@@ -29,11 +29,16 @@ const SHORT_CHECKPOINTS = {
   correct: "export const JOURNAL_CHECKPOINT_BYTES_MIN = 64 * MIB;",
   wrong: "export const JOURNAL_CHECKPOINT_BYTES_MIN = 4 * KIB;",
 } as const satisfies SourceChange;
+const NEEDLESS_CHECKPOINTS = {
+  file: "shared/limits.ts",
+  correct: "export const JOURNAL_OUTDATED_PERCENT = 50;",
+  wrong: "export const JOURNAL_OUTDATED_PERCENT = 0;",
+} as const satisfies SourceChange;
 
 export const SHORT_JOURNAL: PlantedBug = {
   name: "a short journal",
   ...SHORT_SEGMENTS,
-  also: [SHORT_CHECKPOINTS],
+  also: [SHORT_CHECKPOINTS, NEEDLESS_CHECKPOINTS],
   fault: "",
 };
 
@@ -122,7 +127,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     file: FILE_JOURNAL,
     correct: "    await rename(this.#path(from), this.#path(to));\n    await syncFolder(this.#folder);\n",
     wrong: "    await rename(this.#path(from), this.#path(to));\n",
-    also: [SHORT_SEGMENTS, SHORT_CHECKPOINTS],
+    also: [SHORT_SEGMENTS, SHORT_CHECKPOINTS, NEEDLESS_CHECKPOINTS],
     fault: "went before the name of what replaces it was synced",
   },
 ];
