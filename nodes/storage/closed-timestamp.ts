@@ -42,7 +42,11 @@ export class ClosedTimestamp {
     return this.promiseForLife(closed < bound ? closed : bound);
   }
 
-  /** Like `promise`, for a process that makes no more ops: the ceiling does not limit it. */
+  /**
+   * Like `promise`, for a process that makes no more ops: the ceiling does not limit it, or one dead disk would make
+   * every node stale. But the next process breaks this promise if the clock was set back meanwhile; seed 1512686
+   * with `TICKS=8` shows it.
+   */
   promiseForLife(closed: Hlc): Hlc {
     if (closed > this.#promised) this.#promised = closed;
     return this.#promised;
