@@ -9,7 +9,7 @@ const BUCKETS = 256;
  * A queue of timed events, without promises. Of two events due at once, the one added first comes first.
  *
  * It is a calendar queue: a ring of short, sorted lists, one for each stretch of time. Events are never cancelled, and
- * most are due soon; a heap took a fifth of a run. Source: Brown, "Calendar Queues" (CACM 1988).
+ * most are due soon; a heap took a seventh of a run. Source: Brown, "Calendar Queues" (CACM 1988).
  */
 export class Events {
   readonly #buckets = Array.from<Event | undefined>({ length: BUCKETS });

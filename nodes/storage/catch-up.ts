@@ -11,8 +11,8 @@
  * The live index holds only keys, and their registers are scattered over the store. They are read a page at a time,
  * because one query for each would take most of the session.
  */
+import { NO_BYTES } from "../../shared/bytes.ts";
 import { decodeKey, encodeRegister, joinChange } from "../../shared/change.ts";
-import type { Digest } from "../../shared/digest.ts";
 import type { Origin } from "../../shared/identity.ts";
 import { MANIFEST_INLINE_BYTES_MAX, OP_BATCH_BYTES_MAX } from "../../shared/limits.ts";
 import { EMPTY_REGISTER, type RegisterKey } from "../../shared/register.ts";
@@ -20,9 +20,10 @@ import { type Dot, type VectorEntry, VersionVector } from "../../shared/version-
 import type { PullFrame } from "../ports/peers.ts";
 import { closeScans } from "./close-scans.ts";
 import * as keys from "./keys.ts";
+import { MetadataReader } from "./metadata-reader.ts";
 import { batchesOf, chainAt } from "./op-log.ts";
 import { readOrigins } from "./origins.ts";
-import { decodeContent, encodedRegisterIn } from "./rows.ts";
+import { encodedRegisterIn } from "./rows.ts";
 import { readUnapplied } from "./unapplied.ts";
 import type { Row, Store } from "./view.ts";
 
@@ -47,8 +48,6 @@ export type Scans = {
   readonly chains: ReadonlyMap<Origin, Uint8Array>;
 };
 
-const UNKNOWN = new Uint8Array();
-
 /**
  * Starts to read everything that `have` lacks. This happens inside a turn, while no batch is being written, so that
  * every scan sees the same rows. Otherwise an op that supersedes another between two scans would be in neither, and the
@@ -64,7 +63,7 @@ export async function scanMissing(stored: Store, have: VersionVector): Promise<S
     const { origin } = row;
     const from = have.upto(origin) + 1;
     const isInRing = row.logFrom <= from && row.beyond.length === 0;
-    const base = isInRing ? await chainAt(stored, { origin, seq: from - 1 }) : UNKNOWN;
+    const base = isInRing ? await chainAt(stored, { origin, seq: from - 1 }) : NO_BYTES;
     // Peers refuse ops that come without the hash chain before them.
     if (base.length > 0) {
       rings.push({ origin, from, base, log: stored.rows(keys.logFrom(origin, from)) });
@@ -104,6 +103,7 @@ export function travelling(content: Uint8Array | undefined): Uint8Array | undefi
 }
 
 async function* liveFrames(stored: Store, live: LiveIndex, have: VersionVector): AsyncGenerator<PullFrame> {
+  const reader = new MetadataReader(stored);
   let changes: Uint8Array[] = [];
   let bytes = 0;
   for await (const page of pagesOf(live, have)) {
@@ -113,7 +113,7 @@ async function* liveFrames(stored: Store, live: LiveIndex, have: VersionVector):
       // Passed on as it is stored, under its checksum: to decode it would be a tenth of the source's work.
       const register = row === undefined ? encodeRegister(EMPTY_REGISTER) : encodedRegisterIn(key, row);
       // One at a time, because a page of manifests may be of any size.
-      const content = key.kind === "manifest" ? await contentOf(stored, key.digest) : undefined;
+      const content = key.kind === "manifest" ? await reader.content(key.digest) : undefined;
       const change = joinChange(encoded, register, travelling(content));
       changes.push(change);
       bytes += change.length;
@@ -154,9 +154,4 @@ async function* pagesOf({ origin, groups }: LiveIndex, have: VersionVector): Asy
     page = [];
   }
   if (page.length > 0) yield page;
-}
-
-async function contentOf(stored: Store, digest: Digest): Promise<Uint8Array | undefined> {
-  const row = await stored.get(keys.contentRow(digest));
-  return row === undefined ? undefined : decodeContent(row).bytes;
 }

@@ -19,7 +19,7 @@ import {
   type OriginRow,
   UNKNOWN_ORIGIN,
 } from "./rows.ts";
-import type { Overlay, View } from "./view.ts";
+import type { Overlay, Row, View } from "./view.ts";
 
 /** Pages after which they are folded in any case: the same dots may come again and again. */
 const PAGES_MAX = 1_000;
@@ -30,18 +30,24 @@ export type HeldOrigin = OriginRow & { readonly pages: number };
 /** Reads several rows, so nothing may be written meanwhile. */
 export async function readOrigin(view: View, origin: Origin): Promise<HeldOrigin> {
   const row = originIn(await view.get(keys.originRow(origin)));
-  const pages = await pagesOf(view, origin);
-  if (pages === 0) return { ...row, pages };
-  const ranges = [row.beyond];
-  for await (const { value } of view.rows(keys.pages(origin))) ranges.push(decodeRanges(value));
-  const { beyond } = VersionVector.from([{ origin, upto: row.upto, beyond: ranges.flat() }]).entry(origin);
-  return { ...row, beyond, pages };
+  const hasPages = (await pagesOf(view, origin)) > 0;
+  return withPages(origin, row, hasPages ? await Array.fromAsync(view.rows(keys.pages(origin))) : []);
 }
 
-/** Like `readOrigin`, for all of which something is held. */
+/** Like `readOrigin`, for all of which something is held: by two scans, because there may be thousands. */
 export async function readOrigins(view: View): Promise<readonly (HeldOrigin & { readonly origin: Origin })[]> {
-  const origins = await Array.fromAsync(view.rows(keys.origins()), ({ key }) => keys.originPart(key, 0));
-  return await Array.fromAsync(origins, async (origin) => ({ origin, ...(await readOrigin(view, origin)) }));
+  const pages = Map.groupBy(await Array.fromAsync(view.rows(keys.allPages())), ({ key }) => keys.originPart(key, 0));
+  return await Array.fromAsync(view.rows(keys.origins()), ({ key, value }) => {
+    const origin = keys.originPart(key, 0);
+    return { origin, ...withPages(origin, decodeOrigin(value), pages.get(origin) ?? []) };
+  });
+}
+
+function withPages(origin: Origin, row: OriginRow, pages: readonly Row[]): HeldOrigin {
+  if (pages.length === 0) return { ...row, pages: 0 };
+  const ranges = row.beyond.concat(pages.flatMap(({ value }) => decodeRanges(value)));
+  const { beyond } = VersionVector.from([{ origin, upto: row.upto, beyond: ranges }]).entry(origin);
+  return { ...row, beyond, pages: pages.length };
 }
 
 /** Decodes an origin's row without its pages. */

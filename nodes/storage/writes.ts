@@ -1,7 +1,7 @@
 /**
  * Writes that are not in the store yet. Most rows of a batch are written and never read in it: the log, the live index,
  * the history. A map of all of them would be simpler, but V8 enters every string that a map is asked for in a table of
- * its own, and keeps it until the next full collection; that was a fifth of the cost of an op. So the writes are lists,
+ * its own, and keeps it until the next full collection, which is costly for every row. So the writes are lists,
  * one for each letter of the key space, and a list gets its index when somebody first reads from it.
  */
 import { groupOf, type Key, type KeySpan } from "./keys.ts";
