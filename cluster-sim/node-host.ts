@@ -245,7 +245,11 @@ export class NodeHost {
     const service = this.#deps.probes.watching(
       overheard(
         lying(honest, () => this.lie),
-        { origin: node.self.origin, wallMs: () => this.clock.wallMs() },
+        {
+          origin: node.self.origin,
+          wallMs: () => this.clock.wallMs(),
+          isFenced: () => node.writes.fenceReason() !== undefined,
+        },
         (closed) => this.#deps.onPromised(node.self.origin, closed),
       ),
       this.name,

@@ -191,12 +191,18 @@ export const MACHINES: readonly Row[] = [
           node: N1,
           ailment: { isReadOnly: true },
         },
+        // Seed 1512686: the fenced node tells a new follower its closed timestamp, which it can't make durable any more,
+        // and starts again with a clock that was set back.
+        { kind: "exit", atMs: 12_000, forMs: 100, node: N2 },
+        { kind: "clock", atMs: 15_900, node: N1, byMs: -60_000 },
+        { kind: "clock", atMs: 17_500, node: N1, byMs: 60_000 },
       ],
       work: [
         push(3_000, N1, 1),
         push(8_000, N1, 2, { ends: "ill" }),
         sees(9_000, N1, 1),
         push(10_000, N2, 3),
+        push(17_000, N1, 5),
         push(20_000, N1, 4),
         sees(24_000, N3, 4),
       ],

@@ -1,4 +1,3 @@
-import { wallMsOf } from "../../shared/hlc.ts";
 import type { NodeId, Origin, Region } from "../../shared/identity.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import { OP_CREDIT_BYTES, VECTOR_RANGES_TOLD_MAX } from "../../shared/limits.ts";
@@ -37,7 +36,10 @@ const ASKS_AGAIN_MS_MAX = 2 * REFUSED_RETRY_MS_MAX;
 const OP_BYTES_SMOOTHING = 1 / 16;
 
 export type PublishDeps = {
-  readonly metadata: Pick<Metadata, "self" | "held" | "upto" | "chain" | "closedHlc" | "onCommitted" | "opsFrom">;
+  readonly metadata: Pick<
+    Metadata,
+    "self" | "held" | "upto" | "chain" | "closedHlc" | "closedAgoMs" | "onCommitted" | "opsFrom"
+  >;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly telemetry: Telemetry;
@@ -314,14 +316,13 @@ export class Publish {
 
   /** Returns an age in ms: all older ops of the wanted origins were sent. `undefined` when that can't be promised. */
   #closedAgoMs(stream: Stream): number | undefined {
-    const { metadata, clock, closedAgoMs } = this.#deps;
+    const { metadata, closedAgoMs } = this.#deps;
     // Read before what is held, which must include all that the promise speaks of.
-    const closed = metadata.closedHlc();
+    const ownAgoMs = metadata.closedAgoMs();
     let oldestMs = 0;
     for (const [origin, next] of stream.next) {
       if (stream.lost.get(origin) === next) continue;
-      const isOwn = origin === metadata.self.origin;
-      const agoMs = isOwn ? Math.max(0, clock.wallMs() - wallMsOf(closed)) : closedAgoMs(origin);
+      const agoMs = origin === metadata.self.origin ? ownAgoMs : closedAgoMs(origin);
       if (agoMs === undefined || next <= metadata.upto(origin)) return undefined;
       oldestMs = Math.max(oldestMs, agoMs);
     }

@@ -39,16 +39,8 @@ export class ClosedTimestamp {
   /** Promises `closed`, or as much of it as holds even after a crash. `latest` is the timestamp of a durable op. */
   promise(closed: Hlc, latest: Hlc): Hlc {
     const bound = this.#ceiling > latest ? this.#ceiling : latest;
-    return this.promiseForLife(closed < bound ? closed : bound);
-  }
-
-  /**
-   * Like `promise`, for a process that makes no more ops: the ceiling does not limit it, or one dead disk would make
-   * every node stale. But the next process breaks this promise if the clock was set back meanwhile; seed 1512686
-   * with `TICKS=8` shows it.
-   */
-  promiseForLife(closed: Hlc): Hlc {
-    if (closed > this.#promised) this.#promised = closed;
+    const promised = closed < bound ? closed : bound;
+    if (promised > this.#promised) this.#promised = promised;
     return this.#promised;
   }
 

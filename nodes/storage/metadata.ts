@@ -481,15 +481,26 @@ export class Metadata {
 
   /** Promises that this node makes no more ops up to the returned timestamp. Source: closed timestamps, protocol.md. */
   closedHlc(): Hlc {
+    // No ceiling can be raised any more, and the ops of a batch that has failed may turn up at the next start.
+    if (this.#fence !== undefined) return this.#closed.promised;
     const wallMs = this.#clock.wallMs();
     const now = hlcOf(hlcAt(wallMs) - 1n);
     // Turns that are under way may be stamped anywhere after the last durable op.
     const closed = this.#turnsUnderWay > 0 || now < this.#lastHlc ? this.#lastHlc : now;
-    if (this.#fence !== undefined) return this.#closed.promiseForLife(closed);
     const promised = this.#closed.promise(closed, this.#lastHlc);
     const ceiling = this.#closed.toRaise(wallMs, this.#clock.monotonicMs());
     if (ceiling !== undefined) this.#raise(ceiling);
     return promised;
+  }
+
+  /**
+   * Returns an age in ms: every own op from longer ago is durable, or was refused. It is the age of the closed
+   * timestamp, but 0 for a fenced node, or one dead disk would make every node stale. That speaks only of the past, so
+   * unlike a timestamp it binds no later process.
+   */
+  closedAgoMs(): number {
+    if (this.#fence !== undefined && this.#turnsUnderWay === 0) return 0;
+    return Math.max(0, this.#clock.wallMs() - wallMsOf(this.closedHlc()));
   }
 
   /** Makes a higher ceiling durable. Until that succeeds, the promise stands still. */

@@ -23,6 +23,16 @@ describe("the possible staleness of an answer", () => {
     await cluster.stopAll();
   });
 
+  test("stays at that while a node is fenced, whose closed timestamp stands still", async () => {
+    const cluster = await ReplicatingCluster.start();
+    await cluster.world.runFor(3_000);
+    cluster.node(0).metadata.fence(new Error("the disk is read-only"));
+    await cluster.world.runFor(20_000);
+
+    for (const { view } of cluster.living) expect(view.stalenessMs()).toBeLessThan(1_500);
+    await cluster.stopAll();
+  });
+
   test("includes the network latency, even after that has grown", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
     const [writer, reader] = [cluster.node(0), cluster.node(1)];

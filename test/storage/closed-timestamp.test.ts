@@ -47,6 +47,18 @@ test("the closed timestamp does not advance beyond the durable ceiling, and cont
   expect(second).toBe(hlcAt(NOW_MS + 3_000) - 1n);
 });
 
+test("the closed timestamp of a fenced node stands still, even below its ceiling", async () => {
+  const clock = stillClock(NOW_MS);
+  const eu = await openMetadata(new SimKv(), "eu", { clock });
+  const promised = eu.closedHlc();
+
+  eu.fence(new Error("a sync has failed"));
+  clock.move(400);
+
+  expect(eu.closedHlc()).toBe(promised);
+  expect(eu.closedAgoMs()).toBe(0);
+});
+
 test("a closed timestamp from a clock that was far ahead is reported at each start, until other nodes accept it", async () => {
   const kv = new SimKv();
   const clock = stillClock(NOW_MS);

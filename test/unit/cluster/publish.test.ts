@@ -67,6 +67,7 @@ class Stream {
         self: metadata.self,
         held: () => metadata.held(),
         closedHlc: () => metadata.closedHlc(),
+        closedAgoMs: () => metadata.closedAgoMs(),
         upto: (origin) => metadata.upto(origin),
         chain: (origin) => metadata.chain(origin),
         opsFrom: async (origin, seq) => {
