@@ -19,12 +19,16 @@ import { Recorded } from "../support/pulling-node.ts";
 import { tagMoves } from "./tag-moves.ts";
 
 const OPS = Number(process.env["OPS"] ?? 200_000);
+/** Applied first, to another store, so that V8 has compiled the code. */
+const WARM_UP_OPS = 50_000;
 const OPS_PER_SECOND_MIN = 30_000;
 /** Number of batches that a follower commits at the same time. */
 const UNDER_WAY = 4;
 
-async function main(): Promise<void> {
-  const batches = [...tagMoves(OPS)];
+type Cost = { readonly seconds: number; readonly ownUs: number; readonly allUs: number; readonly tags: number };
+
+/** Applies the batches to a new store. */
+async function costOf(batches: readonly OpBatch[]): Promise<Cost> {
   const folder = await mkdtemp(join(tmpdir(), "meridian-apply-"));
   const telemetry = new Recorded();
   const files = await FileJournal.open(join(folder, "journal"));
@@ -48,17 +52,7 @@ async function main(): Promise<void> {
     const seconds = (performance.now() - startedMs) / 1000;
     const cpu = process.cpuUsage(cpuBefore);
     const own = process.threadCpuUsage(ownBefore);
-
-    const rate = Math.round(OPS / seconds);
-    const pass = rate >= OPS_PER_SECOND_MIN;
-    console.log(`apply-rate ${rate} op/s at least ${OPS_PER_SECOND_MIN} ${pass ? "pass" : "FAIL"}`);
-    const told = [
-      `${OPS} ops (${metadata.counts().tags} tags) in ${seconds.toFixed(1)} s`,
-      `${((own.user + own.system) / OPS).toFixed(1)} us of the main thread an op`,
-      `${((cpu.user + cpu.system) / OPS).toFixed(1)} us of all threads`,
-      `${availableParallelism()} cores`,
-    ];
-    console.log(`# ${told.join(", ")}`);
+    return { seconds, ownUs: own.user + own.system, allUs: cpu.user + cpu.system, tags: metadata.counts().tags };
   } finally {
     await kv.close();
     await rm(folder, { recursive: true, force: true });
@@ -72,6 +66,22 @@ async function applyAll(metadata: Metadata, batches: readonly OpBatch[]): Promis
     underWay.push(metadata.commit({ kind: "ops", batch }));
   }
   await Promise.all(underWay);
+}
+
+async function main(): Promise<void> {
+  await costOf([...tagMoves(WARM_UP_OPS)]);
+  const { seconds, ownUs, allUs, tags } = await costOf([...tagMoves(OPS)]);
+
+  const rate = Math.round(OPS / seconds);
+  const pass = rate >= OPS_PER_SECOND_MIN;
+  console.log(`apply-rate ${rate} op/s at least ${OPS_PER_SECOND_MIN} ${pass ? "pass" : "FAIL"}`);
+  const told = [
+    `${OPS} ops (${tags} tags) in ${seconds.toFixed(1)} s`,
+    `${(ownUs / OPS).toFixed(1)} us of the main thread an op`,
+    `${(allUs / OPS).toFixed(1)} us of all threads`,
+    `${availableParallelism()} cores`,
+  ];
+  console.log(`# ${told.join(", ")}`);
 }
 
 await main();
