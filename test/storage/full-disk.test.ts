@@ -101,6 +101,18 @@ describe("a metadata store on a disk that is full", () => {
     expect(store.telemetry.told.map(({ event }) => event)).toContain("could not compact the journal");
   });
 
+  test("starts no first checkpoint of more rows than there is room for", async () => {
+    const store = new JournaledStore({ segmentBytes: 500, checkpointBytesMin: 4_000 });
+    await store.open();
+    store.freeBytes = CHECKPOINT_LEAVES_BYTES + 1_000;
+
+    for (let count = 0; count < 40; count += 1) await store.put({ [`key ${count}`]: "x".repeat(100) });
+    await store.world.runUntilIdle();
+
+    expect(store.filesOf("checkpoint")).toEqual([]);
+    expect(store.telemetry.told.map(({ event }) => event)).toContain("could not compact the journal");
+  });
+
   test("abandons a checkpoint when others fill the disk in the meantime, and leaves nothing of it", async () => {
     const store = new JournaledStore({ pauseMs: 1, segmentBytes: 5_000, checkpointBytesMin: 5_000 });
     await store.open();
