@@ -11,7 +11,7 @@ import { isDigest } from "./digest.ts";
 import { hlcOf } from "./hlc.ts";
 import { isNodeId, isOrigin, isRegion, type Origin } from "./identity.ts";
 import { invariant, unreachable } from "./invariant.ts";
-import { ACTOR_LENGTH_MAX } from "./limits.ts";
+import { ACTOR_LENGTH_MAX, MANIFEST_INLINE_BYTES_MAX } from "./limits.ts";
 import { isMediaType } from "./media-types.ts";
 import { isRepositoryName, isTag } from "./reference.ts";
 import {
@@ -41,6 +41,11 @@ export type Op = Change;
 export function opOf(key: RegisterKey, version: Version, seen: Context, content?: Uint8Array): Op {
   const context = joinContexts(seen, new Map([[version.dot.origin, version.dot.seq]]));
   return { key, register: new EncodedRegister({ versions: [version], context }), content };
+}
+
+/** Returns a manifest's bytes if they are small enough to travel with its register. */
+export function travelling(content: Uint8Array | undefined): Uint8Array | undefined {
+  return content !== undefined && content.length <= MANIFEST_INLINE_BYTES_MAX ? content : undefined;
 }
 
 export function dotOf(op: Op): Dot {

@@ -12,9 +12,9 @@
  * because one query for each would take most of the session.
  */
 import { NO_BYTES } from "../../shared/bytes.ts";
-import { decodeKey, encodeRegister, joinChange } from "../../shared/change.ts";
+import { decodeKey, encodeRegister, joinChange, travelling } from "../../shared/change.ts";
 import type { Origin } from "../../shared/identity.ts";
-import { MANIFEST_INLINE_BYTES_MAX, OP_BATCH_BYTES_MAX } from "../../shared/limits.ts";
+import { OP_BATCH_BYTES_MAX } from "../../shared/limits.ts";
 import { EMPTY_REGISTER, type RegisterKey } from "../../shared/register.ts";
 import { type Dot, type VectorEntry, VersionVector } from "../../shared/version-vector.ts";
 import type { PullFrame } from "../ports/peers.ts";
@@ -95,11 +95,6 @@ export async function* sessionOf(stored: Store, scans: Scans, have: VersionVecto
   } finally {
     await closeScans([...rings.map(({ log }) => log), ...live.map(({ groups }) => groups), ...unapplied]);
   }
-}
-
-/** Returns a manifest's bytes if they are small enough to travel with its register. */
-export function travelling(content: Uint8Array | undefined): Uint8Array | undefined {
-  return content !== undefined && content.length <= MANIFEST_INLINE_BYTES_MAX ? content : undefined;
 }
 
 async function* liveFrames(stored: Store, live: LiveIndex, have: VersionVector): AsyncGenerator<PullFrame> {

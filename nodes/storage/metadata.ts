@@ -13,7 +13,7 @@
  * full refuses a batch as a whole, and its callers are told to try again.
  */
 import { type CausalToken, encodeCausalToken } from "../../shared/causal-token.ts";
-import { type Change, decodeChange, decodeRegister, encodeChange } from "../../shared/change.ts";
+import { type Change, decodeChange, decodeRegister, encodeChange, travelling } from "../../shared/change.ts";
 import type { Digest } from "../../shared/digest.ts";
 import { DiskFullError } from "../../shared/disk-errors.ts";
 import { RegistryError } from "../../shared/errors.ts";
@@ -43,7 +43,7 @@ import type { Random } from "../ports/random.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { Rate } from "../protocol/token-bucket.ts";
 import type { Replacement } from "./audit-lanes.ts";
-import { scanMissing, sessionOf, travelling } from "./catch-up.ts";
+import { scanMissing, sessionOf } from "./catch-up.ts";
 import { closeScans } from "./close-scans.ts";
 import { ClosedTimestamp, ceilingAt } from "./closed-timestamp.ts";
 import { diskFull } from "./disk-full.ts";

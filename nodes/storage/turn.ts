@@ -1,4 +1,4 @@
-import { encodeChange, opOf } from "../../shared/change.ts";
+import { encodeChange, opOf, travelling } from "../../shared/change.ts";
 import type { Digest } from "../../shared/digest.ts";
 import { type Hlc, hlcOf, nextHlc } from "../../shared/hlc.ts";
 import type { NodeId, NodeIdentity } from "../../shared/identity.ts";
@@ -8,7 +8,6 @@ import { encodeMemberNews } from "../../shared/member-news.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
 import { type RegisterKey, type RegisterValue, winnerOf } from "../../shared/register.ts";
 import type { Dot } from "../../shared/version-vector.ts";
-import { travelling } from "./catch-up.ts";
 import * as keys from "./keys.ts";
 import type { MergeChange } from "./merge-change.ts";
 import { MetadataReader } from "./metadata-reader.ts";
