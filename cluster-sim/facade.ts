@@ -45,15 +45,14 @@ export function lying(service: PeerService, lieNow: () => Lie | undefined): Peer
   };
 }
 
-type Promiser = { readonly origin: Origin; readonly wallMs: () => number; readonly isFenced: () => boolean };
-
 /**
- * Calls `onPromised` with each closed timestamp that a node sends for its own ops, as such or as the age in a pulse. The
- * age that a fenced node tells stands for no timestamp; `checkers/staleness.ts` checks what readers are told of it.
+ * Calls `onPromised` with each closed timestamp that the node with this `origin` and clock sends for its own ops, as
+ * such or as the age in a pulse. The age 0 stands for no timestamp: a node that can't write tells it
+ * (`Metadata.closedAgoMs`), and `checkers/staleness.ts` checks what readers make of it.
  */
 export function overheard(
   service: PeerService,
-  { origin, wallMs, isFenced }: Promiser,
+  { origin, wallMs }: { readonly origin: Origin; readonly wallMs: () => number },
   onPromised: (closed: Hlc) => void,
 ): PeerService {
   return (caller) => {
@@ -68,8 +67,8 @@ export function overheard(
       return mapped(calls.replicate(asked, signal), (frame) => {
         if (frame.kind === "heads") onPromised(frame.closed);
         if (frame.kind === "lost") isOwn = false;
-        const agoMs = frame.kind === "pulse" && isOwn && !isFenced() ? frame.closedAgoMs : undefined;
-        if (agoMs !== undefined) onPromised(hlcAt(wallMs() - agoMs));
+        const agoMs = frame.kind === "pulse" && isOwn ? frame.closedAgoMs : undefined;
+        if (agoMs !== undefined && agoMs > 0) onPromised(hlcAt(wallMs() - agoMs));
         return frame;
       });
     };

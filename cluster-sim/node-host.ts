@@ -245,11 +245,7 @@ export class NodeHost {
     const service = this.#deps.probes.watching(
       overheard(
         lying(honest, () => this.lie),
-        {
-          origin: node.self.origin,
-          wallMs: () => this.clock.wallMs(),
-          isFenced: () => node.writes.fenceReason() !== undefined,
-        },
+        { origin: node.self.origin, wallMs: () => this.clock.wallMs() },
         (closed) => this.#deps.onPromised(node.self.origin, closed),
       ),
       this.name,

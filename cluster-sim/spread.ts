@@ -293,7 +293,7 @@ function bytesPublished(frame: PublisherFrame): number {
     case "ops":
       return frame.batch.ops.reduce((bytes, op) => bytes + op.length + 3, 40);
     case "heads":
-      return encodeVersionVector(frame.held).length + 29;
+      return encodeVersionVector(frame.held).length + 32;
     case "pulse":
       return (frame.hash === undefined ? 0 : frame.hash.length + 2) + (frame.closedAgoMs === undefined ? 0 : 3) + 9;
     case "lost":

@@ -120,10 +120,9 @@ export class FollowedStream {
     const nowMs = this.#nowMs();
     switch (frame.kind) {
       case "heads": {
-        const { held, chains, closed, wallMs, sentMs } = frame;
+        const { held, chains, closed, wallMs, sentMs, closedAgoMs = Math.max(0, wallMs - wallMsOf(closed)) } = frame;
         this.#deps.chains.told(this.#member, held, chains);
-        const closedAgoMs = Math.max(0, wallMs - wallMsOf(closed)) + this.#travelledMs(sentMs);
-        give({ kind: "heads", peer, held, closedAgoMs, nowMs });
+        give({ kind: "heads", peer, held, closedAgoMs: closedAgoMs + this.#travelledMs(sentMs), nowMs });
         return;
       }
       case "pulse": {

@@ -237,7 +237,7 @@ export class Publish {
   #heads(stream: Stream): PublisherFrame {
     const { metadata, clock } = this.#deps;
     // Read before `held`, which must include all that the promise speaks of.
-    const closed = metadata.closedHlc();
+    const promise = { closedAgoMs: metadata.closedAgoMs(), closed: metadata.closedHlc() };
     const own = metadata.held().entry(metadata.self.origin);
     const rangesMax = this.#isInSession() ? RANGES_TOLD_IN_SESSION_MAX : VECTOR_RANGES_TOLD_MAX;
     const held = VersionVector.from([...this.#untold(stream), own]).tellable(rangesMax);
@@ -248,7 +248,7 @@ export class Publish {
       return chain.length === 0 ? [] : [[origin, chain] as const];
     });
     const at = { wallMs: clock.wallMs(), sentMs: clock.monotonicMs() };
-    return { kind: "heads", held, chains: new Map(chains), closed, ...at };
+    return { kind: "heads", held, chains: new Map(chains), ...promise, ...at };
   }
 
   /** Returns what is held here and was neither told nor sent on the stream. */

@@ -187,15 +187,13 @@ export function publisherFrameToMessage(frame: PublisherFrame): PublisherFrameMe
     case "ops":
       return { ops: batchToMessage(frame.batch) };
     case "heads": {
-      const { held, chains, closed, wallMs, sentMs } = frame;
-      const at = { closed: closed.toString(), wallMs, ...(sentMs === undefined ? {} : { sentMs }) };
+      const { held, chains, closed, wallMs } = frame;
+      const at = { closed: closed.toString(), wallMs, ...agesToMessage(frame) };
       return { heads: { held: encodeVersionVector(held), chains: chainsToMessages(chains), ...at } };
     }
     case "pulse": {
-      const { hash, closedAgoMs, sentMs } = frame;
-      const ago = closedAgoMs === undefined ? {} : { closedAgoMs: Math.min(Math.ceil(closedAgoMs), CLOSED_AGO_MS_MAX) };
-      const at = sentMs === undefined ? {} : { sentMs };
-      return { pulse: { ...(hash === undefined ? {} : { hash }), ...ago, ...at } };
+      const { hash } = frame;
+      return { pulse: { ...(hash === undefined ? {} : { hash }), ...agesToMessage(frame) } };
     }
     case "lost":
       return { lost: { origin: frame.origin } };
@@ -204,13 +202,20 @@ export function publisherFrameToMessage(frame: PublisherFrame): PublisherFrameMe
   }
 }
 
+type Ages = { readonly closedAgoMs: number | undefined; readonly sentMs: number | undefined };
+
+function agesToMessage({ closedAgoMs, sentMs }: Ages): { readonly closedAgoMs?: number; readonly sentMs?: number } {
+  const ago = closedAgoMs === undefined ? {} : { closedAgoMs: Math.min(Math.ceil(closedAgoMs), CLOSED_AGO_MS_MAX) };
+  return sentMs === undefined ? ago : { ...ago, sentMs };
+}
+
 export function publisherFrameFromMessage(message: PublisherFrame__Output): PublisherFrame {
   switch (message.frame) {
     case "ops":
       return { kind: "ops", batch: batchFromMessage(present(message.ops, "a frame holds no ops")) };
     case "heads": {
-      const { held, chains, closed, wallMs, sentMs } = present(message.heads, "a frame holds no heads");
-      const at = { closed: timestamp(closed), wallMs: milliseconds(wallMs), sentMs: sentFrom(sentMs) };
+      const { held, chains, closed, closedAgoMs, wallMs, sentMs } = present(message.heads, "a frame holds no heads");
+      const at = { closed: timestamp(closed), closedAgoMs, wallMs: milliseconds(wallMs), sentMs: sentFrom(sentMs) };
       return { kind: "heads", held: decodeVersionVector(held), chains: chainsFromMessages(chains), ...at };
     }
     case "pulse": {

@@ -7,7 +7,8 @@
  * The ceiling is raised at most once a second, and only while somebody asks: an idle node without followers writes
  * nothing. Between two raises the promise may stand still for half a second, which shows as that much staleness. A
  * ceiling further ahead would cost fewer writes, but after a crash the node's ops would be further ahead of its clock
- * than any honest clock is (`CLOCK_AHEAD_MS_MAX`).
+ * than any honest clock is (`CLOCK_AHEAD_MS_MAX`). While the disk takes no writes, the promise stands still;
+ * `Metadata.closedAgoMs` keeps that from making all other nodes stale.
  *
  * Source: CockroachDB's persisted upper bound of its hybrid logical clock.
  */
@@ -24,6 +25,7 @@ export class ClosedTimestamp {
   #promised: Hlc;
   #ceiling: Hlc;
   #raisedAtMs = Number.NEGATIVE_INFINITY;
+  #isStuck = false;
 
   /** `promised` may have been promised by an earlier process; `ceiling` is durable. */
   constructor(promised: Hlc, ceiling: Hlc) {
@@ -34,6 +36,11 @@ export class ClosedTimestamp {
   /** Every op must be stamped later than this. */
   get promised(): Hlc {
     return this.#promised;
+  }
+
+  /** Whether the last ceiling could not be written. */
+  get isStuck(): boolean {
+    return this.#isStuck;
   }
 
   /** Promises `closed`, or as much of it as holds even after a crash. `latest` is the timestamp of a durable op. */
@@ -55,5 +62,11 @@ export class ClosedTimestamp {
   /** Must be called when `ceiling` is durable. */
   raised(ceiling: Hlc): void {
     if (ceiling > this.#ceiling) this.#ceiling = ceiling;
+    this.#isStuck = false;
+  }
+
+  /** Must be called when a ceiling could not be written. */
+  refused(): void {
+    this.#isStuck = true;
   }
 }

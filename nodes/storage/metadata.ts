@@ -494,13 +494,15 @@ export class Metadata {
   }
 
   /**
-   * Returns an age in ms: every own op from longer ago is durable, or was refused. It is the age of the closed
-   * timestamp, but 0 for a fenced node, or one dead disk would make every node stale. That speaks only of the past, so
-   * unlike a timestamp it binds no later process.
+   * Returns an age in ms: no own op that was acknowledged longer ago is still to come. It is the age of the closed
+   * timestamp, but 0 while no ceiling can be written, or one dead or full disk would make every node stale. Unlike a
+   * timestamp, an age speaks only of the past, so a clock that is set back can't make it untrue.
    */
   closedAgoMs(): number {
-    if (this.#fence !== undefined && this.#turnsUnderWay === 0) return 0;
-    return Math.max(0, this.#clock.wallMs() - wallMsOf(this.closedHlc()));
+    const isStuck = this.#fence !== undefined || this.#closed.isStuck;
+    const isIdle = this.#turnsUnderWay === 0;
+    const closed = this.closedHlc();
+    return isStuck && isIdle ? 0 : Math.max(0, this.#clock.wallMs() - wallMsOf(closed));
   }
 
   /** Makes a higher ceiling durable. Until that succeeds, the promise stands still. */
@@ -514,6 +516,7 @@ export class Metadata {
       (cause: unknown) => {
         // A store that can't be written has fenced the node or is full, and the node has reported that.
         if (!(cause instanceof RegistryError)) throw cause;
+        this.#closed.refused();
       },
     );
   }

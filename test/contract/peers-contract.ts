@@ -35,7 +35,7 @@ export type PeersUnderTest = {
 
 const REPO = parseRepositoryName("shop/api");
 const US = greeting("us-1");
-const CLOSED = hlcOf(7n << 16n);
+const AT = { closed: hlcOf(7n << 16n), closedAgoMs: 0, wallMs: 1, sentMs: 1 };
 
 export function peersContract(name: string, makePair: () => Promise<PeersUnderTest>): void {
   describe(name, () => {
@@ -370,7 +370,7 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
           yield* PUBLISHED;
           for await (const frame of acks) {
             if (frame.kind !== "ack") continue;
-            yield { kind: "heads", held: frame.held, chains: new Map(), closed: CLOSED, wallMs: 1, sentMs: 1 };
+            yield { kind: "heads", held: frame.held, chains: new Map(), ...AT };
           }
         },
       });
@@ -391,14 +391,7 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
 
       expect(frames).toEqual([
         ...PUBLISHED,
-        ...acked.map((present) => ({
-          kind: "heads",
-          held: present,
-          chains: new Map(),
-          closed: CLOSED,
-          wallMs: 1,
-          sentMs: 1,
-        })),
+        ...acked.map((present) => ({ kind: "heads", held: present, chains: new Map(), ...AT })),
       ]);
     });
 

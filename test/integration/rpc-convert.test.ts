@@ -45,6 +45,7 @@ const vectors = fc
 const batches = fc.record({ origin: origins, from: sizes, ops: fc.array(bytes), chain: chains, base: chains });
 const ops = batches.map((batch) => ({ kind: "ops", batch }) as const);
 const sentMs = fc.option(fc.nat(), { nil: undefined });
+const agesMs = fc.option(fc.nat(), { nil: undefined });
 const heads: fc.Arbitrary<PublisherFrame> = fc
   .tuple(
     vectors,
@@ -52,17 +53,19 @@ const heads: fc.Arbitrary<PublisherFrame> = fc
     fc.double({ min: 0, max: 1e15, noNaN: true }),
     fc.array(fc.tuple(origins, chains)),
     sentMs,
+    agesMs,
   )
-  .map(([held, closed, wallMs, told, at]) => ({
+  .map(([held, closed, wallMs, told, at, closedAgoMs]) => ({
     kind: "heads",
     held,
     chains: new Map(told),
     closed: hlcOf(closed),
+    closedAgoMs,
     wallMs: wallMs + 0,
     sentMs: at,
   }));
 const pulses: fc.Arbitrary<PublisherFrame> = fc
-  .tuple(fc.option(chains, { nil: undefined }), fc.option(fc.nat(), { nil: undefined }), sentMs)
+  .tuple(fc.option(chains, { nil: undefined }), agesMs, sentMs)
   .map(([hash, closedAgoMs, at]) => ({ kind: "pulse", hash, closedAgoMs, sentMs: at }));
 const losses: fc.Arbitrary<PublisherFrame> = origins.map((origin) => ({ kind: "lost", origin }));
 const said: fc.Arbitrary<SubscriberFrame> = fc.oneof(

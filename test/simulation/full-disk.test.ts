@@ -46,8 +46,9 @@ async function startNode() {
   const kv = new FullKv(timers);
   await world.run(push(await world.run(openMetadata(kv, "eu")), imageNamed("one")));
   // Opened again, so that this process has not written anything yet.
-  const metadata = await world.run(openMetadata(kv, "eu"));
-  const deps = { metadata, directory: NOBODY, roster: NOBODY, clock: new SimClock(world), timers, telemetry: SILENT };
+  const clock = new SimClock(world);
+  const metadata = await world.run(openMetadata(kv, "eu", { clock }));
+  const deps = { metadata, directory: NOBODY, roster: NOBODY, clock, timers, telemetry: SILENT };
   return { world, kv, metadata, deps };
 }
 
@@ -67,6 +68,24 @@ test("a node whose data directory was restored from a backup takes a new origin 
   expect(metadata.self.origin).not.toBe(origin);
   expect(metadata.holds.reason("identity")).toBeUndefined();
   await world.run(recollect.stop());
+});
+
+test("a node that has no room to raise its closed timestamp still tells that nothing older is to come", async () => {
+  const { world, kv, metadata } = await startNode();
+  const pulse = async (): Promise<number> => {
+    await world.runFor(1_000);
+    return metadata.closedAgoMs();
+  };
+
+  kv.isFull = true;
+  for (let pulses = 0; pulses < 20; pulses += 1) expect(await pulse()).toBeLessThanOrEqual(1_000);
+  const whileFull = metadata.closedHlc();
+  kv.isFull = false;
+  await pulse();
+  await pulse();
+
+  expect(metadata.closedHlc()).toBeGreaterThan(whileFull);
+  expect(await pulse()).toBeGreaterThan(0);
 });
 
 test("an audit whose batch is refused by a full disk is repeated later, and stops nothing else", async () => {

@@ -33,6 +33,19 @@ describe("the possible staleness of an answer", () => {
     await cluster.stopAll();
   });
 
+  test("is that from the first moment at a node that starts while another is fenced", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 2 });
+    cluster.node(0).metadata.fence(new Error("the disk is read-only"));
+    cluster.crash(cluster.name(1));
+    await cluster.world.runFor(20_000);
+
+    const { view } = await cluster.start(cluster.name(1));
+    await cluster.world.runFor(500);
+
+    expect(view.stalenessMs()).toBeLessThan(1_500);
+    await cluster.stopAll();
+  });
+
   test("includes the network latency, even after that has grown", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
     const [writer, reader] = [cluster.node(0), cluster.node(1)];

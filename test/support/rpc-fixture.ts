@@ -50,6 +50,7 @@ export const PUBLISHED: readonly PublisherFrame[] = [
     held: held({ origin: EU_ORIGIN, seq: 1 }),
     chains: new Map([[EU_ORIGIN, new Uint8Array(16)]]),
     closed: hlcOf((1n << 64n) - 1n),
+    closedAgoMs: 89,
     wallMs: 1234.5,
     sentMs: 67.25,
   },

@@ -14,7 +14,7 @@ function fallingSilent({ node }: ListeningNode): PeerLink {
   let isHeard = false;
   const frames = async function* frames(signal: AbortSignal): AsyncGenerator<PublisherFrame, void> {
     const wallMs = systemClock.wallMs();
-    const at = { closed: hlcAt(wallMs), wallMs, sentMs: undefined };
+    const at = { closed: hlcAt(wallMs), closedAgoMs: undefined, wallMs, sentMs: undefined };
     if (!isHeard) yield { kind: "heads", held: new VersionVector(), chains: new Map(), ...at };
     isHeard = true;
     const { promise, resolve } = Promise.withResolvers<undefined>();

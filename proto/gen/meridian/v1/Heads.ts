@@ -9,7 +9,9 @@ export interface Heads {
   'wallMs'?: (number | string);
   'chains'?: (_meridian_v1_Chain)[];
   'sentMs'?: (number | string);
+  'closedAgoMs'?: (number);
   '_sentMs'?: "sentMs";
+  '_closedAgoMs'?: "closedAgoMs";
 }
 
 export interface Heads__Output {
@@ -18,5 +20,7 @@ export interface Heads__Output {
   'wallMs': (number);
   'chains': (_meridian_v1_Chain__Output)[];
   'sentMs'?: (number);
+  'closedAgoMs'?: (number);
   '_sentMs'?: "sentMs";
+  '_closedAgoMs'?: "closedAgoMs";
 }
