@@ -47,7 +47,7 @@ export function lying(service: PeerService, lieNow: () => Lie | undefined): Peer
 
 /**
  * Calls `onPromised` with each closed timestamp that the node with this `origin` and clock sends for its own ops, as
- * such or as the age in a pulse. The age 0 stands for no timestamp: a node that can't write tells it
+ * such or as an age. The age 0 stands for no timestamp: a node that can't write tells it
  * (`Metadata.closedAgoMs`), and `checkers/staleness.ts` checks what readers make of it.
  */
 export function overheard(
@@ -67,7 +67,7 @@ export function overheard(
       return mapped(calls.replicate(asked, signal), (frame) => {
         if (frame.kind === "heads") onPromised(frame.closed);
         if (frame.kind === "lost") isOwn = false;
-        const agoMs = frame.kind === "pulse" && isOwn ? frame.closedAgoMs : undefined;
+        const agoMs = frame.kind === "heads" || (frame.kind === "pulse" && isOwn) ? frame.closedAgoMs : undefined;
         if (agoMs !== undefined && agoMs > 0) onPromised(hlcAt(wallMs() - agoMs));
         return frame;
       });

@@ -136,7 +136,7 @@ export const METRICS = {
 
   meridian_replication_lag_seconds: {
     type: "gauge",
-    help: "Everything that the source wrote longer ago than this has reached the target; 0 when nothing is known to be missing.",
+    help: "Everything that the source acknowledged longer ago than this has reached the target; 0 when nothing is known to be missing.",
     labels: ["source", "target"],
   },
   meridian_replication_pending_items: {

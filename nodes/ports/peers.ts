@@ -70,7 +70,7 @@ export type PublisherFrame =
       /** The hash chains at the heads of `held`, where they are known. */
       readonly chains: ReadonlyMap<Origin, Uint8Array>;
       readonly closed: Hlc;
-      /** No own op that is older than this is missing in `held`; `undefined` from an older version. */
+      /** `held` has every op that the publisher acknowledged longer ago; `undefined` from an older version. */
       readonly closedAgoMs: number | undefined;
       readonly wallMs: number;
       /** When the frame was sent, by the publisher's monotonic clock; `undefined` from an older version. */

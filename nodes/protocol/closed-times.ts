@@ -1,7 +1,8 @@
 /**
  * Tracks up to which time this node holds all ops of each origin. An origin promises, and nodes that pass its ops on
  * repeat, that everything it wrote up to some moment has been sent. Once all of that is durable here, no op from before
- * that moment is missing. Source: CockroachDB's closed timestamps.
+ * that moment is missing. An op counts as written when it is acknowledged: one whose sync has failed may turn up at the
+ * origin's next start. Source: CockroachDB's closed timestamps.
  *
  * Times are of this node's monotonic clock: a promise arrives as an age, so two wall clocks are never compared.
  */

@@ -1,8 +1,8 @@
 /**
  * The closed timestamp of this node: its promise that no op with this timestamp or an earlier one is still to come from
- * it. Other nodes use it to tell readers how old an answer can be. So it must hold even after a crash, and even if the
- * clock is set back then. That is why the store holds a *ceiling*, a little ahead of the clock: no promise goes beyond
- * what is durable, and after a start all ops are stamped later than the ceiling that was found.
+ * it. Its age tells readers at other nodes how old an answer can be. It holds even after a crash, and even if the clock
+ * is set back then. That is why the store holds a *ceiling*, a little ahead of the clock: no promise goes beyond what is
+ * durable, and after a start all ops are stamped later than the ceiling that was found.
  *
  * The ceiling is raised at most once a second, and only while somebody asks: an idle node without followers writes
  * nothing. Between two raises the promise may stand still for half a second, which shows as that much staleness. A

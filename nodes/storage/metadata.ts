@@ -499,10 +499,10 @@ export class Metadata {
    * timestamp, an age speaks only of the past, so a clock that is set back can't make it untrue.
    */
   closedAgoMs(): number {
-    const isStuck = this.#fence !== undefined || this.#closed.isStuck;
-    const isIdle = this.#turnsUnderWay === 0;
+    // Asked in any case: it tries again to raise the ceiling.
     const closed = this.closedHlc();
-    return isStuck && isIdle ? 0 : Math.max(0, this.#clock.wallMs() - wallMsOf(closed));
+    if (this.#fence !== undefined || this.#closed.isStuck) return 0;
+    return Math.max(0, this.#clock.wallMs() - wallMsOf(closed));
   }
 
   /** Makes a higher ceiling durable. Until that succeeds, the promise stands still. */

@@ -73,8 +73,11 @@ test("a node whose data directory was restored from a backup takes a new origin 
 test("a node that has no room to raise its closed timestamp still tells that nothing older is to come", async () => {
   const { world, kv, metadata } = await startNode();
   const pulse = async (): Promise<number> => {
-    await world.runFor(1_000);
-    return metadata.closedAgoMs();
+    await world.runFor(995);
+    const first = metadata.closedAgoMs();
+    // A second follower's pulse comes while the raise that the first has begun is under way.
+    await world.runFor(5);
+    return Math.max(first, metadata.closedAgoMs());
   };
 
   kv.isFull = true;
