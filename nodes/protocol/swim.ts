@@ -249,10 +249,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   }
 
   #knockWhenDue(suspect: Subject, nowMs: number): void {
-    // After `STALL_MS` an open port gives no more time. A region that is cut off suspects all others until the cut
-    // heals, and would knock all the while.
-    if (nowMs >= suspect.suspectedAtMs + STALL_MS) return;
-    if (suspect.isHostUp || nowMs < suspect.nextKnockMs || isEvicted(suspect)) return;
+    if (nowMs < knockDueMs(suspect, nowMs)) return;
     suspect.nextKnockMs = nowMs + KNOCK_PERIOD_MS;
     this.#emit({ kind: "knock", target: suspect.node });
   }
@@ -443,7 +440,8 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     let atMs = Math.min(this.#nextProbeMs, this.#nextCompareMs, this.#gossip.nextMs, this.#probes.nextMs);
     for (const suspect of this.#table.suspects()) {
       // While there is a suspect, the wakes stay close together: a pause between two distant ones would go unnoticed.
-      atMs = Math.min(atMs, nowMs + PULSE_MS);
+      // Every input puts that wake off, so the next knock needs one of its own.
+      atMs = Math.min(atMs, nowMs + PULSE_MS, knockDueMs(suspect, nowMs));
       // A suspect with too few accusers waits for another one, not for its deadline.
       if (!this.#table.areEnough(suspect.accusers)) continue;
       const deadlineMs = this.#table.deadlineOf(suspect);
@@ -459,6 +457,15 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   #emit(...effects: readonly SwimEffect[]): void {
     this.#effects.push(...effects);
   }
+}
+
+/**
+ * Returns when to knock at the suspect's host next; infinite when never. After `STALL_MS` an open port gives no more
+ * time. A region that is cut off suspects all others until the cut heals, and would knock all the while.
+ */
+function knockDueMs(suspect: Subject, nowMs: number): number {
+  const isUseless = suspect.isHostUp || isEvicted(suspect) || nowMs >= suspect.suspectedAtMs + STALL_MS;
+  return isUseless ? Number.POSITIVE_INFINITY : suspect.nextKnockMs;
 }
 
 /** News from another node. `isList`: it is everything that the node knows, however old. */

@@ -204,6 +204,22 @@ describe("suspicion", () => {
     expect(knocks).toHaveLength(STALL_MS / KNOCK_PERIOD_MS - 1);
   });
 
+  // Seed 1101 of `NODES=10`: gossip put the knocks off, the five that were left got lost, and a paused node was buried.
+  test("is knocked at on time, however many messages come in between", () => {
+    const swim = eu();
+    const knockedAtMs: number[] = [];
+    let wakeAtMs = 0;
+
+    for (let nowMs = 0; nowMs <= 7_000; nowMs += 100) {
+      const woken = nowMs >= wakeAtMs ? swim.step({ kind: "woke", nowMs }) : [];
+      const effects = [...woken, ...tell(swim, nowMs, accusation("ap-1", ["us-1"]))];
+      wakeAtMs = effects.findLast((effect) => effect.kind === "wake")?.atMs ?? wakeAtMs;
+      if (effects.some((effect) => effect.kind === "knock" && effect.target === AP)) knockedAtMs.push(nowMs);
+    }
+
+    expect(knockedAtMs).toEqual([1, 2, 3, 4, 5, 6, 7].map((count) => count * KNOCK_PERIOD_MS));
+  });
+
   test("from a single region never ends in death in a cluster of three: that region may be the one that is cut off", () => {
     const swim = eu([...OTHERS, newsOf("us-2"), newsOf("us-3")]);
     tell(swim, 0, accusation("ap-1", ["us-1", "us-2", "us-3"]));
