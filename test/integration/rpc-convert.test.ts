@@ -44,16 +44,15 @@ const vectors = fc
   });
 const batches = fc.record({ origin: origins, from: sizes, ops: fc.array(bytes), chain: chains, base: chains });
 const ops = batches.map((batch) => ({ kind: "ops", batch }) as const);
-const sentMs = fc.option(fc.nat(), { nil: undefined });
-const agesMs = fc.option(fc.nat(), { nil: undefined });
+const optionalMs = fc.option(fc.nat(), { nil: undefined });
 const heads: fc.Arbitrary<PublisherFrame> = fc
   .tuple(
     vectors,
     fc.bigInt({ min: 0n, max: (1n << 64n) - 1n }),
     fc.double({ min: 0, max: 1e15, noNaN: true }),
     fc.array(fc.tuple(origins, chains)),
-    sentMs,
-    agesMs,
+    optionalMs,
+    optionalMs,
   )
   .map(([held, closed, wallMs, told, at, closedAgoMs]) => ({
     kind: "heads",
@@ -65,7 +64,7 @@ const heads: fc.Arbitrary<PublisherFrame> = fc
     sentMs: at,
   }));
 const pulses: fc.Arbitrary<PublisherFrame> = fc
-  .tuple(fc.option(chains, { nil: undefined }), agesMs, sentMs)
+  .tuple(fc.option(chains, { nil: undefined }), optionalMs, optionalMs)
   .map(([hash, closedAgoMs, at]) => ({ kind: "pulse", hash, closedAgoMs, sentMs: at }));
 const losses: fc.Arbitrary<PublisherFrame> = origins.map((origin) => ({ kind: "lost", origin }));
 const said: fc.Arbitrary<SubscriberFrame> = fc.oneof(
