@@ -239,8 +239,7 @@ export class Publish {
     // Read before `held`, which must include all that the promise speaks of.
     const promise = { closedAgoMs: metadata.closedAgoMs(), closed: metadata.closedHlc() };
     const own = metadata.held().entry(metadata.self.origin);
-    const rangesMax = this.#isInSession() ? RANGES_TOLD_IN_SESSION_MAX : VECTOR_RANGES_TOLD_MAX;
-    const held = VersionVector.from([...this.#untold(stream), own]).tellable(rangesMax);
+    const held = VersionVector.from([...this.#untold(stream), own]).tellable(this.#rangesMax());
     stream.told.merge(held);
     // Read at the same moment as `held`.
     const chains = held.entries().flatMap(({ origin }) => {
@@ -253,15 +252,16 @@ export class Publish {
 
   /** Returns what is held here and was neither told nor sent on the stream. */
   #untold({ told }: Stream): readonly VectorEntry[] {
+    const rangesMax = this.#rangesMax();
     const held = this.#deps.metadata.held().entries();
-    const isInSession = this.#isInSession();
-    // During a session a long entry changes all the time, so it is told again without a comparison.
-    const isLong = ({ beyond }: VectorEntry): boolean => isInSession && beyond.length > RANGES_TOLD_IN_SESSION_MAX;
-    return held.filter((entry) => isLong(entry) || !told.coversEntry(entry));
+    // Cut first: to compare and merge all ranges four times a second would make a long session slower as it goes.
+    const tellable = held.map((entry) => ({ ...entry, beyond: entry.beyond.slice(-rangesMax) }));
+    return tellable.filter((entry) => !told.coversEntry(entry));
   }
 
-  #isInSession(): boolean {
-    return this.#deps.clock.monotonicMs() - this.#committedAtMs < SESSION_PAUSE_MS;
+  #rangesMax(): number {
+    const isInSession = this.#deps.clock.monotonicMs() - this.#committedAtMs < SESSION_PAUSE_MS;
+    return isInSession ? RANGES_TOLD_IN_SESSION_MAX : VECTOR_RANGES_TOLD_MAX;
   }
 
   /** Returns one batch that the follower lacks, or says that it has to pull. The wanted origins take turns. */

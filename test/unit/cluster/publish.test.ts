@@ -155,8 +155,10 @@ class Stream {
 
   #inWords(frame: PublisherFrame): string {
     switch (frame.kind) {
-      case "heads":
-        return `heads ${frame.held.upto(this.metadata.self.origin)}`;
+      case "heads": {
+        const ranges = frame.held.entries().flatMap(({ beyond }) => beyond).length;
+        return `heads ${frame.held.upto(this.metadata.self.origin)}${ranges === 0 ? "" : ` and ${ranges} ranges`}`;
+      }
       case "pulse": {
         const hash = frame.hash === undefined ? "" : " with hash";
         return `pulse of ${frame.closedAgoMs === undefined ? "?" : Math.round(frame.closedAgoMs)} ms${hash}`;
@@ -225,6 +227,23 @@ describe("a publisher", () => {
     await stream.world.runFor(10);
 
     expect(stream.news).toEqual(["heads 2", "ops 3 to 4", "heads 4"]);
+  });
+
+  test("tells only the last of many ranges while commits come, and only once, and all when they pause", async () => {
+    const stream = await Stream.open(0);
+    stream.acknowledge(0);
+    stream.follow();
+    await stream.world.runFor(10);
+    const beyond = Array.from({ length: 1_500 }, (_, index) => ({ from: 2 * index + 2, to: 2 * index + 2 }));
+    const held = VersionVector.from([{ origin: parseOrigin("cccccccccccccccc"), upto: 0, beyond }]);
+
+    await stream.world.run(stream.metadata.commit({ kind: "end", held, chains: new Map() }));
+    await stream.world.runFor(900);
+    const whileCommitsCome = stream.news;
+    await stream.world.runFor(900);
+
+    expect(whileCommitsCome).toEqual(["heads 0", "heads 0 and 1000 ranges"]);
+    expect(stream.news).toEqual([...whileCommitsCome, "heads 0 and 1500 ranges"]);
   });
 
   test("says once that its log no longer has what the follower needs, and continues when the follower has caught up", async () => {
