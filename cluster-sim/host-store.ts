@@ -10,7 +10,7 @@ import type { Random } from "../nodes/ports/random.ts";
 import type { Telemetry } from "../nodes/ports/telemetry.ts";
 import type { Prng } from "./prng.ts";
 import { type JournalImage, SimJournalFiles } from "./sim-journal-files.ts";
-import { type KvImage, type Pause, SimKv } from "./sim-kv.ts";
+import { type KvImage, type Pause, SimKv, type Watcher } from "./sim-kv.ts";
 import { plentyOfRoom } from "./sim-reserve.ts";
 import { SimRowStore } from "./sim-row-store.ts";
 
@@ -22,6 +22,8 @@ export type StoreLife = {
   readonly telemetry: Telemetry;
   /** Called with what the recovery of the journal found and did. */
   readonly onRecovered: (report: RecoveryReport) => void;
+  /** Called with each batch as soon as it can be read. Its commit may end later, when a segment has to be closed. */
+  readonly onDurable: Watcher;
 };
 
 export type HostStore = {
@@ -49,7 +51,10 @@ const DAMAGED_SHARE = 0.05;
 export function plainStore(): HostStore {
   const kv = new SimKv();
   return {
-    open: async () => await Promise.resolve(kv),
+    open: async ({ onDurable }) => {
+      kv.watch(onDurable);
+      return await Promise.resolve(kv);
+    },
     end: () => kv.crash(),
     peek: (key) => kv.peek(key),
     image: () => ({ rows: kv.image(), journal: new Map() }),
@@ -65,12 +70,13 @@ export function journaledStore(prng: Prng, pause: Pause): HostStore {
   /** The rows as they were when the power failed. They are in the journal, but not in the store until it is opened. */
   let journaled: SimKv | undefined;
   return {
-    open: async ({ random, telemetry, onRecovered }) => {
+    open: async ({ random, telemetry, onRecovered, onDurable }) => {
       if (prng.chance(DAMAGED_SHARE)) place.damage();
       const sizes = { segmentBytes: SEGMENT_BYTES, checkpointBytesMin: CHECKPOINT_BYTES_MIN, outdatedPercent: 0 };
       const reserve = plentyOfRoom();
       const kv = await JournaledKv.open({ files: files.connect(), place, random, telemetry, reserve, ...sizes });
       journaled = undefined;
+      place.watch(onDurable);
       onRecovered(kv.report);
       return kv;
     },

@@ -473,7 +473,12 @@ export class NodeHost {
    */
   async #kvOf(life: Life, random: Random): Promise<Kv> {
     const { world, settings, probes } = this.#deps;
-    const kv = await this.#store.open({ random, telemetry: life.telemetry, onRecovered: probes.recovered });
+    const kv = await this.#store.open({
+      random,
+      telemetry: life.telemetry,
+      onRecovered: probes.recovered,
+      onDurable: (writes) => this.#tellHeld(writes),
+    });
     if (this.#store.mayHoldMore) {
       for await (const { key, value } of everyRowOf(kv)) this.#tellHeld([{ kind: "put", key, value }]);
     }
@@ -496,7 +501,6 @@ export class NodeHost {
 
   async #commit(kv: Kv, writes: readonly KvWrite[]): Promise<void> {
     await kv.commit(writes);
-    this.#tellHeld(writes);
     for (const write of writes) {
       const blob = write.kind === "put" ? blobInRow(write.key) : undefined;
       // A blob may rot between its commit and this row. The node finds that out when it opens the blob.

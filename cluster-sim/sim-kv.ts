@@ -12,6 +12,9 @@ import { DiskFullError } from "../shared/disk-errors.ts";
 /** Awaited twice in every call: on its way to the store and on its way back. */
 export type Pause = () => Promise<void>;
 
+/** Hears of a batch at the moment from which reads show it. */
+export type Watcher = (writes: readonly KvWrite[]) => void;
+
 /** Everything that a store holds; never changed. */
 export type KvImage = readonly Entry[];
 
@@ -29,6 +32,7 @@ export class SimKv implements Kv {
   #life = 1;
   #commits = 0;
   #hasRoom: () => boolean = () => true;
+  #watcher: Watcher | undefined;
 
   /** Without `pause` every call takes effect at once. */
   constructor(pause?: Pause) {
@@ -84,6 +88,7 @@ export class SimKv implements Kv {
     await this.#call(() => {
       if (!this.#hasRoom()) throw new DiskFullError("no space left for the metadata");
       this.apply(writes);
+      this.#watcher?.(writes);
     });
   };
 
@@ -111,9 +116,15 @@ export class SimKv implements Kv {
     this.#hasRoom = hasRoom;
   }
 
+  /** Calls `watcher` with every batch that the present process commits from now on. */
+  watch(watcher: Watcher): void {
+    this.#watcher = watcher;
+  }
+
   /** The process dies, and another one opens the store. */
   crash(): void {
     this.#life += 1;
+    this.#watcher = undefined;
     this.#isOpen = true;
   }
 

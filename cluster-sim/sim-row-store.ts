@@ -7,7 +7,7 @@ import type { KvEntries, KvWrite } from "../nodes/ports/kv.ts";
 import type { Remains, RowStore, RowStorePlace } from "../nodes/ports/row-store.ts";
 import { DiskFullError } from "../shared/disk-errors.ts";
 import { Prng } from "./prng.ts";
-import { type KvImage, type Pause, SimKv } from "./sim-kv.ts";
+import { type KvImage, type Pause, SimKv, type Watcher } from "./sim-kv.ts";
 
 const AT_ONCE: Pause = async () => await Promise.resolve();
 
@@ -68,6 +68,11 @@ export class SimRowStore implements RowStorePlace {
   /** Scans that have not ended, including those that have not begun. */
   get snapshots(): number {
     return this.#snapshots.size;
+  }
+
+  /** Like `SimKv.watch`, for a store that is open. */
+  watch(watcher: Watcher): void {
+    this.#rows.watch(watcher);
   }
 
   /** Ends the process. What it had written can still be lost, but only by a power cut. */
