@@ -177,6 +177,19 @@ export class ByteReader {
     }
   }
 
+  /** Passes over the next string if it is `text`, but never one that is long or not ASCII. Reports whether it did. */
+  skipStringIf(text: string): boolean {
+    const bytes = this.#bytes;
+    const start = this.#at + 1;
+    if (text.length > SHORT_TEXT_MAX || bytes[this.#at] !== text.length) return false;
+    for (let at = 0; at < text.length; at += 1) {
+      const code = text.charCodeAt(at);
+      if (code > 0x7f || bytes[start + at] !== code) return false;
+    }
+    this.#at = start + text.length;
+    return true;
+  }
+
   /** Checks that nothing follows the value that was read. */
   expectEnd(): void {
     if (!this.isAtEnd) throw new MalformedBytesError(`${this.#bytes.length - this.#at} bytes follow the value`);

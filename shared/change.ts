@@ -65,6 +65,31 @@ export class UnknownKindError extends MalformedBytesError {
 const KEY_KINDS = ["tag", "manifest", "blob"] as const;
 const VALUE_KINDS = ["removed", "tag", "manifest", "linked"] as const;
 
+/**
+ * Returns a function that reads a name, or throws `refusal`. In the changes of one writer most names repeat, and to
+ * compare them costs a fraction of making, checking and later hashing another string. So it remembers the last one,
+ * which changes no result.
+ */
+function nameReader<Name extends string>(
+  isName: (text: string) => text is Name,
+  refusal: string,
+): (reader: ByteReader) => Name {
+  let last: Name | undefined;
+  return (reader) => {
+    if (last !== undefined && reader.skipStringIf(last)) return last;
+    const text = reader.readString();
+    if (!isName(text)) throw new MalformedBytesError(refusal);
+    last = text;
+    return text;
+  };
+}
+
+const readRepository = nameReader(isRepositoryName, "a key names no repository");
+const readOrigin = nameReader(isOrigin, "a dot names no origin");
+const readNode = nameReader(isNodeId, "an author names no node");
+const readRegion = nameReader(isRegion, "an author names no region");
+const readActor = nameReader((text): text is string => text.length <= ACTOR_LENGTH_MAX, "an actor's name is too long");
+
 export function encodeChange({ key, register, content }: Change): Uint8Array {
   return joinChange(encodeKey(key), encodeRegister(register), content);
 }
@@ -178,9 +203,8 @@ function writeKey(writer: ByteWriter, key: RegisterKey): void {
 function readKey(reader: ByteReader): RegisterKey {
   const kind = KEY_KINDS[reader.readVarint()];
   if (kind === undefined) throw new UnknownKindError("an unknown kind of register");
-  const repo = reader.readString();
+  const repo = readRepository(reader);
   const name = reader.readString();
-  if (!isRepositoryName(repo)) throw new MalformedBytesError("a key names no repository");
   if (kind === "tag") {
     if (!isTag(name)) throw new MalformedBytesError("a key names no tag");
     return { kind, repo, tag: name };
@@ -221,8 +245,11 @@ function readRegister(reader: ByteReader): Register {
  * Reads versions, which must be in strict dot order: later merges would keep both of two versions with the same dot.
  */
 function readVersions(reader: ByteReader): readonly Version[] {
+  const count = reader.readVarint();
+  // Nearly always so, and V8 gives a list that grows room for seventeen.
+  if (count === 1) return [readVersion(reader)];
   const versions: Version[] = [];
-  for (let left = reader.readVarint(); left > 0; left -= 1) {
+  for (let left = count; left > 0; left -= 1) {
     const version = readVersion(reader);
     const last = versions.at(-1);
     if (last !== undefined && compareDots(last.dot, version.dot) >= 0) {
@@ -281,19 +308,8 @@ function readVersion(reader: ByteReader): Version {
   return { dot, hlc: hlcOf(reader.readUint64()), author: readAuthor(reader), value: readValue(reader) };
 }
 
-function readOrigin(reader: ByteReader): Origin {
-  const origin = reader.readString();
-  if (!isOrigin(origin)) throw new MalformedBytesError("a dot names no origin");
-  return origin;
-}
-
 function readAuthor(reader: ByteReader): Author {
-  const node = reader.readString();
-  const region = reader.readString();
-  const actor = reader.readString();
-  if (!isNodeId(node) || !isRegion(region)) throw new MalformedBytesError("an author names no node or no region");
-  if (actor.length > ACTOR_LENGTH_MAX) throw new MalformedBytesError("an actor's name is too long");
-  return { node, region, actor };
+  return { node: readNode(reader), region: readRegion(reader), actor: readActor(reader) };
 }
 
 function writeValue(writer: ByteWriter, value: RegisterValue): void {

@@ -38,6 +38,24 @@ describe("the binary encoding", () => {
     expect(reader.isAtEnd).toBe(true);
   });
 
+  test("passes over a string that is the one expected", () => {
+    const reader = new ByteReader(new ByteWriter().writeString("eu").writeVarint(7).finish());
+
+    expect([reader.skipStringIf("eu"), reader.readVarint()]).toEqual([true, 7]);
+  });
+
+  test.each([
+    ["another string", bytesOf(2, 0x65, 0x76), "eu"],
+    ["a longer string", bytesOf(3, 0x65, 0x75, 0x31), "eu"],
+    ["a string that ends early", bytesOf(2, 0x65), "eu"],
+    ["Latin-1, which is not UTF-8", bytesOf(1, 0xe9), "é"],
+    ["a length that goes on in the next byte", bytesOf(0x80, ...Buffer.alloc(128, "a")), "a".repeat(128)],
+  ])("stays where it is when it expects a string and meets %s", (_, bytes, expected) => {
+    const reader = new ByteReader(bytes);
+
+    expect([reader.skipStringIf(expected), reader.at]).toEqual([false, 0]);
+  });
+
   test("keeps a byte order mark, which a text decoder would drop", () => {
     const bytes = new ByteWriter().writeString("\uFEFFa").finish();
 

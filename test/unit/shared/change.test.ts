@@ -204,9 +204,10 @@ describe("a register's bytes", () => {
   ])("are refused with %s", (_, { node, region, value }) => {
     const writer = new ByteWriter().writeVarint(1).writeString(EU).writeVarint(1).writeUint64(0n);
     writer.writeString(node).writeString(region).writeString("ada").writeVarint(value);
-    writer.writeVarint(1).writeString(EU).writeVarint(1);
+    const bytes = writer.writeVarint(1).writeString(EU).writeVarint(1).finish();
 
-    expect(() => decodeRegister(writer.finish())).toThrow(MalformedBytesError);
+    expect(() => decodeRegister(bytes)).toThrow(MalformedBytesError);
+    expect(() => decodeRegister(bytes), "a second time").toThrow(MalformedBytesError);
   });
 
   test("are refused when a tag names no digest", () => {
