@@ -84,7 +84,7 @@ export function mergeRegisters(left: Register, right: Register): Register {
   if (left === EMPTY_REGISTER) return right;
   const kept = [
     ...left.versions.filter((version) => survives(version, right)).map((version) => greaterTwin(version, right)),
-    ...right.versions.filter((version) => survives(version, left) && !holds(left, version.dot)),
+    ...right.versions.filter((version) => survives(version, left) && !hasDot(left, version.dot)),
   ];
   const merged = { versions: kept.toSorted(byDot), context: joinContexts(left.context, right.context) };
   // A write nearly always replaces everything that was there. `right` is then the result, and its encoded form is
@@ -100,15 +100,20 @@ function isSame(left: Register, right: Register): boolean {
 }
 
 function survives(version: Version, other: Register): boolean {
-  return holds(other, version.dot) || !isCovered(version.dot, other.context);
+  return hasDot(other, version.dot) || !isCovered(version.dot, other.context);
 }
 
-function holds(register: Register, dot: Dot): boolean {
-  return register.versions.some((version) => sameDot(version.dot, dot));
+export function hasDot(register: Register, dot: Dot): boolean {
+  return versionAt(register, dot) !== undefined;
 }
 
-function greaterTwin(version: Version, { versions }: Register): Version {
-  const twin = versions.find(({ dot }) => sameDot(dot, version.dot));
+export function versionAt({ versions }: Register, dot: Dot): Version | undefined {
+  for (const version of versions) if (sameDot(version.dot, dot)) return version;
+  return undefined;
+}
+
+function greaterTwin(version: Version, other: Register): Version {
+  const twin = versionAt(other, version.dot);
   return twin === undefined || !isGreater(twin, version) ? version : twin;
 }
 

@@ -59,19 +59,27 @@ function foreign(letter: string, ...parts: readonly string[]): Key {
   return NOT_ASCII.test(key) ? Buffer.from(key, "utf8").toString("latin1") : key;
 }
 
-const BYTE = 0x100;
 const WORD = 2 ** 32;
 
 function number(value: number): Key {
-  return word(Math.floor(value / WORD)) + word(value % WORD);
+  return words(Math.floor(value / WORD), value % WORD);
 }
 
-function word(value: number): Key {
-  return String.fromCharCode(value >>> 24, (value >>> 16) % BYTE, (value >>> 8) % BYTE, value % BYTE);
+function words(high: number, low: number): Key {
+  return String.fromCharCode(
+    high >>> 24,
+    (high >>> 16) & 0xff,
+    (high >>> 8) & 0xff,
+    high & 0xff,
+    low >>> 24,
+    (low >>> 16) & 0xff,
+    (low >>> 8) & 0xff,
+    low & 0xff,
+  );
 }
 
 function timestamp(value: Hlc): Key {
-  return word(Number(value >> 32n)) + word(Number(value & 0xffff_ffffn));
+  return words(Number(value >> 32n), Number(value & 0xffff_ffffn));
 }
 
 export function bytesOf(key: Key): Buffer {
@@ -170,9 +178,14 @@ export function registerRow(key: RegisterKey): Key {
   }
 }
 
+/** Spans every row of a letter. */
+export function allOf(letter: string): KeySpan {
+  return under(text(letter));
+}
+
 /** Spans every register, kind by kind. */
 export function allRegisters(): readonly KeySpan[] {
-  return ["t", "m", "x"].map((letter) => under(text(letter)));
+  return ["t", "m", "x"].map((letter) => allOf(letter));
 }
 
 export function manifestRegisters(): KeySpan {
@@ -397,7 +410,7 @@ export function blobBytesRow(digest: Digest): Key {
 
 /** Spans the blobs that are durable here, the bytes of small ones, and the repositories that were given a blob. */
 export function smallBlobs(): readonly KeySpan[] {
-  return ["b", "B", "l"].map((letter) => under(text(letter)));
+  return ["b", "B", "l"].map((letter) => allOf(letter));
 }
 
 export function lostBlobRow(digest: Digest): Key {

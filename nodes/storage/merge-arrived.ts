@@ -15,7 +15,7 @@ import type { OpBatch, PullFrame } from "../ports/peers.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import { chainWithin } from "./hash-chain.ts";
 import * as keys from "./keys.ts";
-import { MergeChange, rowsReadFor } from "./merge-change.ts";
+import { type KeyedChange, keyed, MergeChange, rowsReadFor } from "./merge-change.ts";
 import { chainAt, type EquivocationError, type OpLog } from "./op-log.ts";
 import { readOrigin } from "./origins.ts";
 import { type ParkedRow, Parking, type Proof } from "./parking.ts";
@@ -306,7 +306,7 @@ export class MergeArrived {
   }
 
   async #mergeSome(readable: readonly Readable[]): Promise<void> {
-    const changes = readable.map(({ change }) => change);
+    const changes = readable.map(({ change }) => keyed(change));
     await this.#deps.rows.fetch(rowsReadFor(changes));
     if (this.#deps.isCareful) {
       for (const one of readable) await this.#applyAlone(one);
@@ -320,7 +320,7 @@ export class MergeArrived {
   }
 
   /** Applies the changes in one decision. If one needs a row that has to be read first, only that one starts again. */
-  async #applyAll(changes: readonly Change[]): Promise<void> {
+  async #applyAll(changes: readonly KeyedChange[]): Promise<void> {
     const { rows, telemetry, isCareful } = this.#deps;
     const left = changes.values();
     let next = left.next();
@@ -339,7 +339,7 @@ export class MergeArrived {
   /** Applies one change, and holds it if that throws. What it had written by then is undone. */
   async #applyAlone({ change, dot, bytes }: Readable): Promise<void> {
     try {
-      await this.#applyAll([change]);
+      await this.#applyAll([keyed(change)]);
     } catch (cause) {
       this.#hold({ dot, bytes }, cause);
     }

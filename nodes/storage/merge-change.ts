@@ -15,14 +15,15 @@ import { unreachable } from "../../shared/invariant.ts";
 import { type Manifest, mediaTypeByShape, readManifest } from "../../shared/manifest.ts";
 import type { RepositoryName, Tag } from "../../shared/reference.ts";
 import {
+  hasDot,
   isLater,
   latestFirst,
   mergeRegisters,
   type Register,
   type RegisterKey,
-  sameDot,
   targetOf,
   type Version,
+  versionAt,
   winnerOf,
 } from "../../shared/register.ts";
 import { sha128 } from "../../shared/sha256.ts";
@@ -35,6 +36,13 @@ import type { Overlay } from "./view.ts";
 
 /** Effects of a merge that the caller reports. */
 export type MergeOutcome = { readonly isChanged: boolean; readonly isNewConflict: boolean };
+
+/** A change with the key of its register's row, which is passed on: V8 would hash and look up every copy anew. */
+export type KeyedChange = { readonly change: Change; readonly rowKey: keys.Key };
+
+export function keyed(change: Change): KeyedChange {
+  return { change, rowKey: keys.registerRow(change.key) };
+}
 
 /** All methods must be called inside `Overlay.decide`. */
 export class MergeChange {
@@ -55,8 +63,8 @@ export class MergeChange {
   /**
    * @throws {MalformedBytesError} when the content is not what the key names: nothing else can be wrong with a change.
    */
-  run(change: Change): MergeOutcome {
-    const row = change.key.kind === "tag" ? this.#reader.tagRow(change.key.repo, change.key.tag) : undefined;
+  run({ change, rowKey }: KeyedChange): MergeOutcome {
+    const row = change.key.kind === "tag" ? this.#reader.tagRow(rowKey) : undefined;
     const before = row?.register ?? this.#reader.register(change.key);
     const after = mergeRegisters(before, change.register);
     const isChanged = this.#replace(change.key, before, after);
@@ -68,7 +76,7 @@ export class MergeChange {
         const moves = recordMoves(this.#rows, change.key, row, change.register);
         if (!isChanged && moves === undefined) return { isChanged, isNewConflict: false };
         const written = { register: after, visible: row.visible, moves: moves ?? row.moves };
-        return { isChanged, isNewConflict: this.#tagWritten(change.key, row, written) };
+        return { isChanged, isNewConflict: this.#tagWritten(change.key, rowKey, row, written) };
       }
       case "manifest": {
         const { key, content } = change;
@@ -221,14 +229,15 @@ export class MergeChange {
     const tags = this.#reader.tagsNaming(repo, digest);
     this.#rows.expect(tags.map((tag) => keys.registerRow({ kind: "tag", repo, tag })));
     for (const tag of tags) {
-      const row = this.#reader.tagRow(repo, tag);
-      this.#putTag(repo, tag, row, row);
+      const rowKey = keys.registerRow({ kind: "tag", repo, tag });
+      const row = this.#reader.tagRow(rowKey);
+      this.#putTag({ repo, tag }, rowKey, row, row);
     }
   }
 
   /** Writes the tag, and reports whether concurrent writes have begun to disagree about it. */
-  #tagWritten({ repo, tag }: TagName, before: TagRow, after: TagRow): boolean {
-    this.#putTag(repo, tag, before, after);
+  #tagWritten({ repo, tag }: TagName, rowKey: keys.Key, before: TagRow, after: TagRow): boolean {
+    this.#putTag({ repo, tag }, rowKey, before, after);
 
     const wasDisputed = isDisputed(before.register);
     const isNowDisputed = isDisputed(after.register);
@@ -237,24 +246,25 @@ export class MergeChange {
     return isNowDisputed && !wasDisputed;
   }
 
-  #putTag(repo: RepositoryName, tag: Tag, before: TagRow, after: TagRow): void {
+  #putTag({ repo, tag }: TagName, rowKey: keys.Key, before: TagRow, after: TagRow): void {
     const visible = this.#visibleOf(repo, after);
     // If the shown version is not in the register, every version there is later, whatever the timestamps say.
-    const shown = after.register.versions.find(({ dot }) => visible !== undefined && sameDot(dot, visible.dot));
+    const shown = visible === undefined ? undefined : versionAt(after.register, visible.dot);
     for (const version of after.register.versions) {
       const awaited = shown === undefined || isLater(version, shown) ? targetOf(version) : undefined;
       if (awaited !== undefined) this.#rows.put(keys.waitRow(awaited, { kind: "tags", repo }), NO_BYTES);
     }
     const row = { register: after.register, visible, moves: after.moves };
     this.#indexTag(repo, tag, before, row);
-    this.#rows.put(keys.registerRow({ kind: "tag", repo, tag }), encodeTagRow(row));
+    this.#rows.put(rowKey, encodeTagRow(row));
     const more = (visible === undefined ? 0 : 1) - (before.visible === undefined ? 0 : 1);
     if (more !== 0) this.#counters.add({ repo, manifests: 0, tags: more });
   }
 
   /** Indexes the tag under each manifest that it may show, so that it is updated when that one comes or goes. */
   #indexTag(repo: RepositoryName, tag: Tag, before: TagRow, after: TagRow): void {
-    const [old, present] = [digestsOf(before), digestsOf(after)];
+    const old = digestsOf(before);
+    const present = digestsOf(after);
     for (const digest of old) {
       if (present.includes(digest)) continue;
       this.#rows.delete(keys.tagAtRow(repo, digest, tag));
@@ -292,14 +302,8 @@ export class MergeChange {
   }
 
   #indexLive(key: Uint8Array, before: Register, after: Register): void {
-    for (const { dot } of before.versions) {
-      if (!after.versions.some((version) => sameDot(version.dot, dot))) this.#rows.delete(keys.liveRow(dot));
-    }
-    for (const { dot } of after.versions) {
-      if (!before.versions.some((version) => sameDot(version.dot, dot))) {
-        this.#rows.put(keys.liveRow(dot), key);
-      }
-    }
+    for (const { dot } of before.versions) if (!hasDot(after, dot)) this.#rows.delete(keys.liveRow(dot));
+    for (const { dot } of after.versions) if (!hasDot(before, dot)) this.#rows.put(keys.liveRow(dot), key);
   }
 
   /** Returns `undefined` also for a manifest that can't be read here: it names nothing. */
@@ -321,8 +325,9 @@ function namesOf(manifest: Manifest | undefined): ReadonlySet<string> {
 }
 
 function digestsOf({ register, visible }: TagRow): readonly Digest[] {
-  const digests: Digest[] = [];
-  for (const version of [visible, ...register.versions]) {
+  const shown = targetOf(visible);
+  const digests = shown === undefined ? [] : [shown];
+  for (const version of register.versions) {
     const digest = targetOf(version);
     if (digest !== undefined && !digests.includes(digest)) digests.push(digest);
   }
@@ -338,11 +343,12 @@ function isDisputed({ versions }: Register): boolean {
  * Lists the rows that `MergeChange` reads in most cases, so that they can be fetched for many changes at once. Most
  * tags of a batch name a manifest that others name too, and making its keys again would cost more than remembering it.
  */
-export function rowsReadFor(changes: readonly Pick<Change, "key" | "register">[]): readonly keys.Key[] {
+export function rowsReadFor(changes: readonly KeyedChange[]): readonly keys.Key[] {
   const rows: keys.Key[] = [];
   const named = new Map<RepositoryName, Set<Digest>>();
-  for (const { key, register } of changes) {
-    rows.push(keys.registerRow(key));
+  for (const { change, rowKey } of changes) {
+    const { key, register } = change;
+    rows.push(rowKey);
     if (key.kind === "blob") continue;
     if (key.kind === "manifest") rows.push(keys.contentRow(key.digest));
     const digests = named.getOrInsertComputed(key.repo, () => new Set());

@@ -50,7 +50,7 @@ import { diskFull } from "./disk-full.ts";
 import * as keys from "./keys.ts";
 import { Lists } from "./lists.ts";
 import { type Arrived, MergeArrived } from "./merge-arrived.ts";
-import { MergeChange, rowsReadFor } from "./merge-change.ts";
+import { keyed, MergeChange, rowsReadFor } from "./merge-change.ts";
 import { MetadataReader } from "./metadata-reader.ts";
 
 import { chainAt, EquivocationError, OpLog, readBatch } from "./op-log.ts";
@@ -273,7 +273,7 @@ export class Metadata {
     decide: (turn: Turn) => Promise<Result>,
     expected: readonly RegisterKey[] = [],
   ): Promise<Recorded<Result>> {
-    const reads = rowsReadFor(expected.map((key) => ({ key, register: EMPTY_REGISTER })));
+    const reads = rowsReadFor(expected.map((key) => keyed({ key, register: EMPTY_REGISTER, content: undefined })));
     return await this.#takeTurn(
       async (rows) => {
         const turn = new Turn({
@@ -713,12 +713,12 @@ export class Metadata {
 
   /** @returns the news, as for `onCommitted`. */
   async #commitRows(batch: Overlay, turns: number): Promise<VersionVector> {
+    const written = batch.written();
     const startedMs = this.#clock.monotonicMs();
     await this.#kv.commit(batch.sealedWrites());
     this.#telemetry.observe("meridian_kv_commit_duration_seconds", {}, (this.#clock.monotonicMs() - startedMs) / 1000);
     this.#telemetry.observe("meridian_kv_commit_turns", NO_LABELS, turns);
     // Before the turns are answered: nobody who was told of a write may be shown what was there before it.
-    const written = batch.written();
     this.#stored.written(written);
     for (const listener of this.#writeListeners) listener(written);
 

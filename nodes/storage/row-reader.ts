@@ -34,8 +34,8 @@ export class RowReader {
       : registerIn(key, row);
   }
 
-  tagRow(repo: RepositoryName, tag: Tag): TagRow {
-    const row = this.#rows.at(keys.registerRow({ kind: "tag", repo, tag }));
+  tagRow(rowKey: keys.Key): TagRow {
+    const row = this.#rows.at(rowKey);
     return row === undefined ? EMPTY_TAG : decodeTagRow(row);
   }
 

@@ -82,7 +82,8 @@ export class Turn extends MetadataReader {
   #write(key: RegisterKey, value: RegisterValue, content: Uint8Array | undefined, isRenewed: boolean): WrittenOp {
     const { rows, log, merge, actor, holds, rate } = this.#deps;
     const self = this.#deps.self();
-    const seen = registerIn(key, rows.at(keys.registerRow(key)));
+    const rowKey = keys.registerRow(key);
+    const seen = registerIn(key, rows.at(rowKey));
     const [only, ...siblings] = seen.versions;
     if (!isRenewed && only !== undefined && siblings.length === 0 && sameValue(only.value, value)) {
       if (content !== undefined && key.kind === "manifest") merge.storeContent(key.digest, content);
@@ -97,7 +98,7 @@ export class Turn extends MetadataReader {
     const dot = log.next(self.origin);
     const op = opOf(key, { dot, hlc, author, value }, seen.context, travelling(content));
     log.append(dot, encodeChange(op));
-    merge.run({ ...op, content });
+    merge.run({ change: { ...op, content }, rowKey });
     merge.finish();
     return { dot, isNew: true };
   }

@@ -176,12 +176,13 @@ class Reads {
   }
 }
 
-/** What a decision has changed. */
+/** What a decision has changed: its writes, and how to revert the rest. */
 type Undo = {
-  readonly writes: Write[];
-  /** Number of registers that were replaced before the decision. */
+  readonly steps: (Write | (() => void))[];
+  /** Number of steps that are not undone. Emptying the list instead would make it grow again for every op. */
+  settled: number;
+  /** Number of replaced registers that are not undone. */
   replaced: number;
-  readonly others: (() => void)[];
 };
 
 export class Overlay implements View {
@@ -255,7 +256,7 @@ export class Overlay implements View {
   async decide<Result>(decide: () => Result): Promise<Result> {
     invariant(this.#undo === undefined, "decisions over the same rows follow one another");
     while (true) {
-      this.#undo = { writes: [], replaced: this.#replaced.length, others: [] };
+      this.#undo = { steps: [], settled: 0, replaced: this.#replaced.length };
       try {
         return decide();
       } catch (cause) {
@@ -270,15 +271,14 @@ export class Overlay implements View {
 
   /** Inside `decide`: `undo` reverts a change that belongs to the writes but is kept elsewhere. */
   onUndone(undo: () => void): void {
-    this.#undo?.others.push(undo);
+    this.#undo?.steps.push(undo);
   }
 
   /** Inside `decide`: what was written so far is kept, even if the decision is made again. */
   settle(): void {
     if (this.#undo === undefined) return;
-    this.#undo.writes.length = 0;
+    this.#undo.settled = this.#undo.steps.length;
     this.#undo.replaced = this.#replaced.length;
-    this.#undo.others.length = 0;
   }
 
   /** Like `get`, inside `decide`. */
@@ -378,14 +378,16 @@ export class Overlay implements View {
     return isReverse ? ordered.toReversed() : ordered;
   }
 
-  #takeBack({ writes, replaced, others }: Undo): void {
-    for (const write of writes.toReversed()) this.#writes.takeBack(write);
+  #takeBack({ steps, settled, replaced }: Undo): void {
+    for (const step of steps.slice(settled).toReversed()) {
+      if (typeof step === "function") step();
+      else this.#writes.takeBack(step);
+    }
     this.#replaced.length = replaced;
-    for (const undo of others.toReversed()) undo();
   }
 
   #write(write: Write): void {
-    this.#undo?.writes.push(write);
+    this.#undo?.steps.push(write);
     this.#writes.add(write);
   }
 }

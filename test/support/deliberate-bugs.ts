@@ -60,7 +60,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "keep a version that a known context covers (R4)",
     file: REGISTER,
-    correct: "return holds(other, version.dot) || !isCovered(version.dot, other.context);",
+    correct: "return hasDot(other, version.dot) || !isCovered(version.dot, other.context);",
     wrong: "return true;",
   },
   {
@@ -224,9 +224,9 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "write over nothing but the winner",
     breaks: "I8 causality",
     file: TURN,
-    correct: "const seen = registerIn(key, rows.at(keys.registerRow(key)));",
+    correct: "const seen = registerIn(key, rows.at(rowKey));",
     wrong:
-      "const all = registerIn(key, rows.at(keys.registerRow(key)));\n    const best = winnerOf(all);\n    const seen = best === undefined ? all : { versions: [best], context: new Map([[best.dot.origin, best.dot.seq]]) };",
+      "const all = registerIn(key, rows.at(rowKey));\n    const best = winnerOf(all);\n    const seen = best === undefined ? all : { versions: [best], context: new Map([[best.dot.origin, best.dot.seq]]) };",
   },
   {
     name: "apply past a gap",
