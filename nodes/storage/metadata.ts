@@ -408,8 +408,9 @@ export class Metadata {
    * last the end frame, which lets the caller move its heads. All of it is as of one moment between two batches.
    */
   async *missing(have: VersionVector): AsyncGenerator<PullFrame> {
-    const scans = await this.#takeReadingTurn(async () => await scanMissing(this.#stored, have));
-    yield* sessionOf(this.#stored, scans, have);
+    const stored = new StoredView(this.#kv);
+    const scans = await this.#takeReadingTurn(async () => await scanMissing(stored, have));
+    yield* sessionOf({ stored, reader: this.reader }, scans, have);
   }
 
   /** Encodes the registers behind a reference, with the manifest's bytes, for a peer that lacks them. */
