@@ -205,6 +205,8 @@ export const SENT_BY_SYSTEM_MAX = 1_024;
 
 /** Cache of rows of the metadata store that were read or written lately. */
 export const ROW_MEMORY_BYTES_MAX = 16 * MIB;
+/** Filter of the tags and manifests that a new node writes. Beyond some millions it saves little, and does no harm. */
+export const ROW_FILTER_BYTES = 2 * MIB;
 /** Rows that say what waits for a manifest; all are kept in memory while there are no more than this. */
 export const WAITERS_REMEMBERED_MAX = 20_000;
 /** Cache of manifests that were pulled lately, with their bytes. */

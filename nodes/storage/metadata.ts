@@ -715,6 +715,7 @@ export class Metadata {
   /** @returns the news, as for `onCommitted`. */
   async #commitRows(batch: Overlay, turns: number): Promise<VersionVector> {
     const written = batch.written();
+    this.#stored.writing(written);
     const startedMs = this.#clock.monotonicMs();
     await this.#kv.commit(batch.sealedWrites());
     this.#telemetry.observe("meridian_kv_commit_duration_seconds", {}, (this.#clock.monotonicMs() - startedMs) / 1000);

@@ -5,10 +5,14 @@
  * The single writer makes this safe. Only its batches change rows, and it tells what it wrote once that is durable,
  * before anybody else hears of it. A read that was under way at that moment may have seen the old row, so its result
  * goes to its caller but is not cached.
+ *
+ * A node that bootstraps reads every register before it writes it, and finds none. Such misses cost time, and set off
+ * LevelDB's seek compactions. So a node that starts without tags and manifests keeps a filter of those that it writes.
  */
+import { BloomFilter } from "../../shared/bloom-filter.ts";
 import { BoundedCache } from "../../shared/bounded-cache.ts";
 import { FairQueue } from "../../shared/fair-queue.ts";
-import { ROW_MEMORY_BYTES_MAX, WAITERS_REMEMBERED_MAX } from "../../shared/limits.ts";
+import { ROW_FILTER_BYTES, ROW_MEMORY_BYTES_MAX, WAITERS_REMEMBERED_MAX } from "../../shared/limits.ts";
 import { DamagedRowError } from "./envelope.ts";
 import type { Key, KeySpan } from "./keys.ts";
 import * as keys from "./keys.ts";
@@ -32,6 +36,8 @@ const ROWS_KEPT_MAX = 1_000;
 const WAITER = "w";
 /** Letter of the bytes of manifests, which may be mebibytes. */
 const CONTENT = "M";
+/** Letters of the rows in the filter: the registers of tags and manifests, and the bytes of manifests. */
+const FILTERED = ["t", "m", CONTENT];
 
 export class RowMemory implements Store {
   readonly #below: Store;
@@ -42,14 +48,17 @@ export class RowMemory implements Store {
   /** All rows of the letter `WAITER`, by the digest that they wait for; `undefined` when there are too many. */
   #waiters: Map<string, Map<Key, Uint8Array>> | undefined = new Map();
   #waitersCount = 0;
+  /** Has every row of the letters `FILTERED`; `undefined` when there were some at the start. */
+  readonly #filter: BloomFilter | undefined;
 
-  private constructor(below: Store) {
+  private constructor(below: Store, filter: BloomFilter | undefined) {
     this.#below = below;
+    this.#filter = filter;
   }
 
   /** Reads the rows that are cached completely. */
   static async open(below: Store): Promise<RowMemory> {
-    const memory = new RowMemory(below);
+    const memory = new RowMemory(below, (await isNew(below)) ? new BloomFilter(ROW_FILTER_BYTES) : undefined);
     try {
       for await (const { key, value } of below.rows(keys.allWaiters())) {
         memory.#keepWaiter(keys.keyOf(key), value);
@@ -121,6 +130,11 @@ export class RowMemory implements Store {
       : undefined;
   }
 
+  /** Must be called before the rows go to the store, which may show them early, or even though their batch fails. */
+  writing(rows: readonly Write[]): void {
+    for (const { key } of rows) if (FILTERED.includes(key.charAt(0))) this.#filter?.add(key);
+  }
+
   /** Must be called when the rows are durable, before anybody else is told. */
   written(rows: readonly Write[]): void {
     const isLarge = rows.length > ROWS_KEPT_MAX;
@@ -133,6 +147,7 @@ export class RowMemory implements Store {
   }
 
   known(name: Key): Uint8Array | typeof ABSENT | undefined {
+    if (FILTERED.includes(name.charAt(0)) && this.#filter?.mayHave(name) === false) return ABSENT;
     if (this.#waiters === undefined || !name.startsWith(WAITER)) return this.#rows.get(name);
     return this.#waiters.get(keys.groupOf(name) ?? name)?.get(name) ?? ABSENT;
   }
@@ -154,6 +169,19 @@ export class RowMemory implements Store {
     else this.#waiters.delete(group);
     // A node that catches up may wait for very many manifests. From then on the store is asked.
     if (this.#waitersCount > WAITERS_REMEMBERED_MAX) this.#waiters = undefined;
+  }
+}
+
+/** Reports whether the store has no row of the letters `FILTERED`, not even a damaged one. */
+async function isNew(store: Store): Promise<boolean> {
+  try {
+    for (const letter of FILTERED) {
+      if ((await Array.fromAsync(store.rows(keys.allOf(letter), { limit: 1 }))).length > 0) return false;
+    }
+    return true;
+  } catch (cause) {
+    if (cause instanceof DamagedRowError) return false;
+    throw cause;
   }
 }
 

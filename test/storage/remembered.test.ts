@@ -2,12 +2,14 @@ import { describe, expect, test } from "vitest";
 
 import { SimKv } from "../../cluster-sim/sim-kv.ts";
 import type { KvEntries, KvRange } from "../../nodes/ports/kv.ts";
-import { CLOCK, contentRow } from "../../nodes/storage/keys.ts";
+import { DamagedRowError } from "../../nodes/storage/envelope.ts";
+import { bytesOf, CLOCK, contentRow, registerRow } from "../../nodes/storage/keys.ts";
 import type { Metadata } from "../../nodes/storage/metadata.ts";
 import type { MetadataReader } from "../../nodes/storage/metadata-reader.ts";
 import { Remembered } from "../../nodes/storage/remembered.ts";
 import { RowMemory } from "../../nodes/storage/row-memory.ts";
-import { StoredView } from "../../nodes/storage/view.ts";
+import { ABSENT, Overlay, StoredView } from "../../nodes/storage/view.ts";
+import { NO_BYTES } from "../../shared/bytes.ts";
 import { type Digest, digestOf } from "../../shared/digest.ts";
 import { parseRepositoryName, parseTag } from "../../shared/reference.ts";
 import { fetchContents, imageNamed, LATEST, openMetadata, push, REPO, sync } from "../support/metadata-fixture.ts";
@@ -15,6 +17,11 @@ import { fetchContents, imageNamed, LATEST, openMetadata, push, REPO, sync } fro
 const OTHER = parseRepositoryName("other/app");
 const BLOB = digestOf(Buffer.from("layer"));
 const [OLD, NEW] = [imageNamed("old"), imageNamed("new")];
+const OF_IMAGES = [
+  { what: "a tag", key: registerRow({ kind: "tag", repo: REPO, tag: LATEST }) },
+  { what: "a manifest", key: registerRow({ kind: "manifest", repo: REPO, digest: OLD.digest }) },
+  { what: "a manifest's bytes", key: contentRow(OLD.digest) },
+];
 
 /** A store that counts its reads, and can be made to answer late. */
 class CountedKv extends SimKv {
@@ -202,12 +209,44 @@ describe("a cached row", () => {
   });
 
   test("with the bytes of a manifest is read once, however many ask at the same moment", async () => {
-    const kv = new CountedKv();
+    const { kv, metadata } = await openNode();
+    await push(metadata, OLD);
     const memory = await RowMemory.open(new StoredView(kv));
+    const askedBefore = kv.asked;
 
     await Promise.all(Array.from({ length: 100 }, async () => await memory.get(contentRow(OLD.digest))));
 
-    expect(kv.asked).toBe(1);
+    expect(kv.asked - askedBefore).toBe(1);
+  });
+
+  test.for(OF_IMAGES)("of $what is known to be absent from a new store, until it is being written", async ({ key }) => {
+    const memory = await RowMemory.open(new StoredView(new SimKv()));
+    const before = memory.known(key);
+
+    memory.writing([{ key, value: NO_BYTES }]);
+
+    expect([before, memory.known(key)]).toEqual([ABSENT, undefined]);
+  });
+
+  test.for(OF_IMAGES)("of $what is found if it was there at the start, even alone", async ({ key }) => {
+    const kv = new SimKv();
+    const rows = new Overlay(new StoredView(kv));
+    rows.put(key, Buffer.from("there"));
+    await kv.commit(rows.sealedWrites());
+
+    const memory = await RowMemory.open(new StoredView(kv));
+
+    expect(Buffer.from((await memory.get(key)) ?? []).toString()).toBe("there");
+  });
+
+  test("that was damaged at the start is not taken for absent", async () => {
+    const key = contentRow(OLD.digest);
+    const kv = new SimKv();
+    await kv.commit([{ kind: "put", key: bytesOf(key), value: Buffer.from("not sealed") }]);
+
+    const memory = await RowMemory.open(new StoredView(kv));
+
+    await expect(memory.get(key)).rejects.toThrow(DamagedRowError);
   });
 
   test("is copied, and does not keep alive the buffer that it was sliced from", async () => {
@@ -222,7 +261,9 @@ describe("a cached row", () => {
   });
 
   test("that did not exist is seen once it does", async () => {
-    const { metadata } = await openNode();
+    const { kv, metadata: earlier } = await openNode();
+    await push(earlier, NEW, []);
+    const metadata = await openMetadata(kv, "eu");
     expect(await metadata.reader.tag(REPO, LATEST)).toBeUndefined();
 
     await push(metadata, OLD);
