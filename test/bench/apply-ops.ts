@@ -1,6 +1,8 @@
 /**
  * Measures how fast a node applies the ops of another: batches like those of a stream go through `Metadata.commit` into
  * a store on this machine's disk, which syncs each. Run `node test/bench/apply-ops.ts`; OPS=n sets the number of ops.
+ *
+ * A new node knows without reading which registers it lacks, so one that has restarted is measured as well.
  */
 import { mkdtemp, rm } from "node:fs/promises";
 import { availableParallelism, tmpdir } from "node:os";
@@ -15,7 +17,9 @@ import type { OpBatch } from "../../nodes/ports/peers.ts";
 import { JournaledKv } from "../../nodes/storage/journaled-kv.ts";
 import { Metadata } from "../../nodes/storage/metadata.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../shared/identity.ts";
+import { imageNamed, push } from "../support/metadata-fixture.ts";
 import { Recorded } from "../support/pulling-node.ts";
+import { stolenSeconds } from "./processes.ts";
 import { tagMoves } from "./tag-moves.ts";
 
 const OPS = Number(process.env["OPS"] ?? 200_000);
@@ -25,10 +29,18 @@ const OPS_PER_SECOND_MIN = 30_000;
 /** Number of batches that a follower commits at the same time. */
 const UNDER_WAY = 4;
 
-type Cost = { readonly seconds: number; readonly ownUs: number; readonly allUs: number; readonly tags: number };
+const NODES = ["new", "restarted"] as const;
+
+type Cost = {
+  readonly stolen: number;
+  readonly seconds: number;
+  readonly ownUs: number;
+  readonly allUs: number;
+  readonly tags: number;
+};
 
 /** Applies the batches to a new store. */
-async function costOf(batches: readonly OpBatch[]): Promise<Cost> {
+async function costOf(batches: readonly OpBatch[], node: (typeof NODES)[number]): Promise<Cost> {
   const folder = await mkdtemp(join(tmpdir(), "meridian-apply-"));
   const telemetry = new Recorded();
   const files = await FileJournal.open(join(folder, "journal"));
@@ -43,8 +55,11 @@ async function costOf(batches: readonly OpBatch[]): Promise<Cost> {
   try {
     const name = { cluster: parseClusterId("bench"), node: parseNodeId("us-1"), region: parseRegion("us") };
     const clock = { wallMs: () => Date.now(), monotonicMs: () => performance.now() };
-    const metadata = await Metadata.open({ kv, clock, random: systemRandom, telemetry }, name);
+    const deps = { kv, clock, random: systemRandom, telemetry };
+    if (node === "restarted") await push(await Metadata.open(deps, name), imageNamed("earlier"));
+    const metadata = await Metadata.open(deps, name);
 
+    const stolenBefore = await stolenSeconds();
     const cpuBefore = process.cpuUsage();
     const ownBefore = process.threadCpuUsage();
     const startedMs = performance.now();
@@ -52,7 +67,14 @@ async function costOf(batches: readonly OpBatch[]): Promise<Cost> {
     const seconds = (performance.now() - startedMs) / 1000;
     const cpu = process.cpuUsage(cpuBefore);
     const own = process.threadCpuUsage(ownBefore);
-    return { seconds, ownUs: own.user + own.system, allUs: cpu.user + cpu.system, tags: metadata.counts().tags };
+    const stolen = (await stolenSeconds()) - stolenBefore;
+    return {
+      seconds,
+      stolen,
+      ownUs: own.user + own.system,
+      allUs: cpu.user + cpu.system,
+      tags: metadata.counts().tags,
+    };
   } finally {
     await kv.close();
     await rm(folder, { recursive: true, force: true });
@@ -68,20 +90,20 @@ async function applyAll(metadata: Metadata, batches: readonly OpBatch[]): Promis
   await Promise.all(underWay);
 }
 
-async function main(): Promise<void> {
-  await costOf([...tagMoves(WARM_UP_OPS)]);
-  const { seconds, ownUs, allUs, tags } = await costOf([...tagMoves(OPS)]);
-
+function tell(node: string, { seconds, stolen, ownUs, allUs, tags }: Cost): void {
   const rate = Math.round(OPS / seconds);
   const pass = rate >= OPS_PER_SECOND_MIN;
-  console.log(`apply-rate ${rate} op/s at least ${OPS_PER_SECOND_MIN} ${pass ? "pass" : "FAIL"}`);
+  console.log(`apply-rate-of-${node}-node ${rate} op/s at least ${OPS_PER_SECOND_MIN} ${pass ? "pass" : "FAIL"}`);
   const told = [
     `${OPS} ops (${tags} tags) in ${seconds.toFixed(1)} s`,
     `${(ownUs / OPS).toFixed(1)} us of the main thread an op`,
     `${(allUs / OPS).toFixed(1)} us of all threads`,
     `${availableParallelism()} cores`,
+    `${stolen.toFixed(1)} s stolen`,
   ];
   console.log(`# ${told.join(", ")}`);
 }
 
-await main();
+const all = [...tagMoves(OPS)];
+await costOf([...tagMoves(WARM_UP_OPS)], "restarted");
+for (const node of NODES) tell(node, await costOf(all, node));

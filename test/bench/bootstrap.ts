@@ -21,7 +21,7 @@ import { systemRandom } from "../../nodes/platform/system-random.ts";
 import { Metadata } from "../../nodes/storage/metadata.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../shared/identity.ts";
 import { Recorded } from "../support/pulling-node.ts";
-import { cpuSeconds, residentMiB } from "./processes.ts";
+import { cpuSeconds, residentMiB, stolenSeconds } from "./processes.ts";
 import { tagMoves } from "./tag-moves.ts";
 
 const TAGS = Number(process.env["TAGS"] ?? 1_000_000);
@@ -76,6 +76,7 @@ async function measure(lab: Lab): Promise<boolean> {
   const wanted = await accountOf(source);
   if (wanted === undefined) throw new Error("the source says nothing of itself");
   const sourceCpuBefore = await cpuSeconds(source.pid() ?? 0);
+  const stolenBefore = await stolenSeconds();
 
   const beganMs = performance.now();
   await target.restart();
@@ -92,6 +93,7 @@ async function measure(lab: Lab): Promise<boolean> {
     `ready after ${(readyMs / 1000).toFixed(1)} s`,
     `source ${((await cpuSeconds(source.pid() ?? 0)) - sourceCpuBefore).toFixed(1)} s of CPU`,
     `target ${(await cpuSeconds(target.pid() ?? 0)).toFixed(1)} s`,
+    `stolen ${((await stolenSeconds()) - stolenBefore).toFixed(1)} s`,
     `source ${Math.round(await residentMiB(source.pid() ?? 0))} MiB`,
     `target ${Math.round(await residentMiB(target.pid() ?? 0))} MiB`,
   ];
