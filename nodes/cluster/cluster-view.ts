@@ -98,10 +98,12 @@ export class ClusterView {
   /** Returns this node's report on itself. */
   report(): NodeReport {
     const { self, metadata, replicate, clock } = this.#deps;
+    const parked = VersionVector.from(metadata.parked().map(({ origin, upto }) => ({ origin, upto, beyond: [] })));
+    parked.merge(metadata.failedBatch()?.ops ?? new VersionVector());
     return {
       greeting: self(),
       held: metadata.held(),
-      parked: VersionVector.from(metadata.parked().map(({ origin, upto }) => ({ origin, upto, beyond: [] }))),
+      parked,
       uptimeMs: clock.monotonicMs() - this.#startedMs,
       ...metadata.counts(),
       stateHash: metadata.stateHash(),

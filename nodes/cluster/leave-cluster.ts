@@ -135,9 +135,13 @@ export class LeaveCluster {
       return `changes of origin ${orphan} are held back here, and its node cannot be reached; ${gone}`;
     }
     await handOver.advance(signal);
-    if (handOver.isOver) return undefined;
-    const { blobs, bytes } = handOver.left;
-    return `not yet verified on any other node: ${blobs} ${blobs === 1 ? "blob" : "blobs"}, ${formatSize(bytes)}`;
+    if (!handOver.isOver) {
+      const { blobs, bytes } = handOver.left;
+      return `not yet verified on any other node: ${blobs} ${blobs === 1 ? "blob" : "blobs"}, ${formatSize(bytes)}`;
+    }
+    // The others do not know of such a delete, and still need the blobs that it may have hidden from the hand-over.
+    const isInDoubt = this.#deps.metadata.failedBatch()?.hasDeletes === true;
+    return isInDoubt ? "its disk has failed during a delete, so restart it first" : undefined;
   }
 
   /**

@@ -141,7 +141,10 @@ export type ImageState = {
 export type NodeReport = {
   readonly greeting: Greeting;
   readonly held: VersionVector;
-  /** For each parked origin, the ops up to the last that is kept aside. Their numbers are taken, like those of `held`. */
+  /**
+   * For each origin, the ops up to the last that is kept aside: parked, or in a batch that has failed. Their numbers are
+   * taken, like those of `held`.
+   */
   readonly parked: VersionVector;
   readonly uptimeMs: number;
   readonly repositories: number;

@@ -9,8 +9,7 @@
  * position in this node's index would work only here, and only until a restart.
  *
  * The live index holds only keys, and their registers are scattered over the store. They are read a page at a time,
- * because one query for each would take most of the session. And they are read from the store itself, like the index: a
- * batch that has failed may be there and not in a cache, and the end frame would vouch for changes that were not sent.
+ * because one query for each would take most of the session.
  */
 import { NO_BYTES } from "../../shared/bytes.ts";
 import { decodeKey, encodeRegister, joinChange, travelling } from "../../shared/change.ts";
@@ -21,12 +20,12 @@ import { type Dot, type VectorEntry, VersionVector } from "../../shared/version-
 import type { PullFrame } from "../ports/peers.ts";
 import { closeScans } from "./close-scans.ts";
 import * as keys from "./keys.ts";
-import type { MetadataReader } from "./metadata-reader.ts";
+import { MetadataReader } from "./metadata-reader.ts";
 import { batchesOf, chainAt } from "./op-log.ts";
 import { readOrigins } from "./origins.ts";
 import { encodedRegisterIn } from "./rows.ts";
 import { readUnapplied } from "./unapplied.ts";
-import type { Row, StoredView } from "./view.ts";
+import type { Row, Store } from "./view.ts";
 
 /** Registers that are read at once, at least. */
 const PAGE_REGISTERS = 500;
@@ -39,9 +38,6 @@ type Ring = {
 };
 
 type LiveIndex = { readonly origin: Origin; readonly groups: AsyncIterable<readonly Row[]> };
-
-/** `reader` gives the bytes of manifests, which never change and may come from a cache. */
-type Source = { readonly stored: StoredView; readonly reader: Pick<MetadataReader, "content"> };
 
 export type Scans = {
   readonly rings: readonly Ring[];
@@ -57,7 +53,7 @@ export type Scans = {
  * every scan sees the same rows. Otherwise an op that supersedes another between two scans would be in neither, and the
  * end frame would vouch for both.
  */
-export async function scanMissing(stored: StoredView, have: VersionVector): Promise<Scans> {
+export async function scanMissing(stored: Store, have: VersionVector): Promise<Scans> {
   const behind = (await readOrigins(stored)).filter((entry) => !have.coversEntry(entry));
 
   const rings: Ring[] = [];
@@ -87,13 +83,13 @@ export async function scanMissing(stored: StoredView, have: VersionVector): Prom
 }
 
 /** Yields the frames of one session. Closes the scans even if the reader stops early. */
-export async function* sessionOf(source: Source, scans: Scans, have: VersionVector): AsyncGenerator<PullFrame> {
+export async function* sessionOf(stored: Store, scans: Scans, have: VersionVector): AsyncGenerator<PullFrame> {
   const { rings, live, unapplied, entries, chains } = scans;
   try {
     for (const { origin, from, base, log } of rings) {
       for await (const batch of batchesOf(log, { origin, from, base })) yield { kind: "ops", batch };
     }
-    for (const index of live) yield* liveFrames(source, index, have);
+    for (const index of live) yield* liveFrames(stored, index, have);
     for (const rows of unapplied) yield* unappliedFrames(rows, have);
     yield { kind: "end", held: VersionVector.from(entries), chains };
   } finally {
@@ -101,11 +97,8 @@ export async function* sessionOf(source: Source, scans: Scans, have: VersionVect
   }
 }
 
-async function* liveFrames(
-  { stored, reader }: Source,
-  live: LiveIndex,
-  have: VersionVector,
-): AsyncGenerator<PullFrame> {
+async function* liveFrames(stored: Store, live: LiveIndex, have: VersionVector): AsyncGenerator<PullFrame> {
+  const reader = new MetadataReader(stored);
   let changes: Uint8Array[] = [];
   let bytes = 0;
   for await (const page of pagesOf(live, have)) {

@@ -47,6 +47,7 @@ import { scanMissing, sessionOf } from "./catch-up.ts";
 import { closeScans } from "./close-scans.ts";
 import { ClosedTimestamp, ceilingAt } from "./closed-timestamp.ts";
 import { diskFull } from "./disk-full.ts";
+import { type FailedBatch, failedBatchOf } from "./failed-batch.ts";
 import * as keys from "./keys.ts";
 import { Lists } from "./lists.ts";
 import { type Arrived, MergeArrived } from "./merge-arrived.ts";
@@ -165,6 +166,7 @@ export class Metadata {
   #lastHlc: Hlc;
   readonly #closed: ClosedTimestamp;
   #fence: Error | undefined;
+  #failedBatch: FailedBatch | undefined;
   #parked: ReadonlyMap<Origin, Parked>;
   readonly #parkedListeners = new Set<() => void>();
   #isParkingWritten = false;
@@ -408,9 +410,8 @@ export class Metadata {
    * last the end frame, which lets the caller move its heads. All of it is as of one moment between two batches.
    */
   async *missing(have: VersionVector): AsyncGenerator<PullFrame> {
-    const stored = new StoredView(this.#kv);
-    const scans = await this.#takeReadingTurn(async () => await scanMissing(stored, have));
-    yield* sessionOf({ stored, reader: this.reader }, scans, have);
+    const scans = await this.#takeReadingTurn(async () => await scanMissing(this.#stored, have));
+    yield* sessionOf(this.#stored, scans, have);
   }
 
   /** Encodes the registers behind a reference, with the manifest's bytes, for a peer that lacks them. */
@@ -525,6 +526,11 @@ export class Metadata {
   /** Why this node may not write any more; `undefined` while it may. */
   fenceReason(): Error | undefined {
     return this.#fence;
+  }
+
+  /** Returns the batch that has fenced the node, if one has. */
+  failedBatch(): FailedBatch | undefined {
+    return this.#failedBatch;
   }
 
   /** Ends the right to write, for good. Only the first reason is kept. */
@@ -717,7 +723,12 @@ export class Metadata {
     const written = batch.written();
     this.#stored.writing(written);
     const startedMs = this.#clock.monotonicMs();
-    await this.#kv.commit(batch.sealedWrites());
+    try {
+      await this.#kv.commit(batch.sealedWrites());
+    } catch (cause) {
+      if (!(cause instanceof DiskFullError)) this.#doubt(batch);
+      throw cause;
+    }
     this.#telemetry.observe("meridian_kv_commit_duration_seconds", {}, (this.#clock.monotonicMs() - startedMs) / 1000);
     this.#telemetry.observe("meridian_kv_commit_turns", NO_LABELS, turns);
     // Before the turns are answered: nobody who was told of a write may be shown what was there before it.
@@ -740,6 +751,14 @@ export class Metadata {
     this.#held.merge(news);
     for (const listener of this.#auditors) for (const replacement of batch.replacements()) listener(replacement);
     return news;
+  }
+
+  /** The store may have the batch. Reads ask it from now on, or they would mix its rows with those before them. */
+  #doubt(batch: Overlay): void {
+    const written = batch.written();
+    this.#stored.forget(written);
+    for (const listener of this.#writeListeners) listener(written);
+    this.#failedBatch = failedBatchOf(batch);
   }
 }
 

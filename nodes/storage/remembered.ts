@@ -17,7 +17,7 @@ import type { Write } from "./writes.ts";
 /** Where rows come from, and how to hear that they have changed. */
 export type RowSource = {
   readonly view: View;
-  /** Calls `listener` with every batch once it is durable, before anybody else hears of it. */
+  /** Calls `listener` with every batch once it is durable or has failed, before anybody else hears of it. */
   readonly onWritten: (listener: (rows: readonly Write[]) => void) => void;
 };
 

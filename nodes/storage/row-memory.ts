@@ -146,6 +146,15 @@ export class RowMemory implements Store {
     }
   }
 
+  /** Must be called instead of `written` when it is not known whether the store has the rows. */
+  forget(rows: readonly Write[]): void {
+    for (const { key } of rows) {
+      this.#reading.delete(key);
+      this.#rows.delete(key);
+      if (key.startsWith(WAITER)) this.#waiters = undefined;
+    }
+  }
+
   known(name: Key): Uint8Array | typeof ABSENT | undefined {
     if (FILTERED.includes(name.charAt(0)) && this.#filter?.mayHave(name) === false) return ABSENT;
     if (this.#waiters === undefined || !name.startsWith(WAITER)) return this.#rows.get(name);

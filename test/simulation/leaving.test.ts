@@ -4,6 +4,7 @@ import { LeaveCluster } from "../../nodes/cluster/leave-cluster.ts";
 import { type Digest, digestOf } from "../../shared/digest.ts";
 import { parseRepositoryName } from "../../shared/reference.ts";
 import type { RegisterKey } from "../../shared/register.ts";
+import { LateFailingKv } from "../support/late-failing-kv.ts";
 import { imageNamed, indexOf, LATEST, push, REPO } from "../support/metadata-fixture.ts";
 import { type ClusterOptions, ReplicatingCluster } from "../support/replicating-cluster.ts";
 
@@ -361,6 +362,52 @@ describe("a member that leaves", () => {
     expect(await cluster.world.run(refusalOf(leaveOf(cluster, 2).run(60_000, NEVER)))).toMatchObject({
       message: expect.stringContaining("no other node can be reached"),
     });
+    await cluster.stopAll();
+  });
+});
+
+describe("a member whose last batch has failed in its store", () => {
+  /** Returns a cluster whose second node alone has the blob of an image, and fails at its next batch. */
+  async function failingNext(): Promise<{ readonly cluster: ReplicatingCluster; readonly blob: Digest }> {
+    const cluster = await ReplicatingCluster.start({ nodes: 2 });
+    const kv = new LateFailingKv();
+    await cluster.stop(cluster.name(1));
+    cluster.putBack(cluster.name(1), kv);
+    await cluster.start(cluster.name(1));
+    await cluster.world.runFor(10_000);
+    const blob = await pushWhole(cluster, 1, "api");
+    kv.isFailing = true;
+    return { cluster, blob };
+  }
+
+  test("leaves after a push, and hands over its blobs", async () => {
+    const { cluster, blob } = await failingNext();
+    await cluster.world.run(refusalOf(push(cluster.node(1).metadata, imageNamed("next"))));
+
+    await cluster.world.run(leaveOf(cluster, 1).run(60_000, NEVER));
+
+    expect(await holdersOf(cluster, blob)).toEqual(["n1", "n2"]);
+    await cluster.stopAll();
+  });
+
+  test("stays after a delete, which the others do not know and which hides a blob that they need", async () => {
+    const { cluster } = await failingNext();
+    await refusalOf(remove(cluster, 1, { kind: "manifest", repo: REPO, digest: imageNamed("api").digest }));
+
+    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER)));
+
+    expect(String(refusal)).toContain("restart it first");
+    await cluster.stopAll();
+  });
+
+  test("tells who asks that the numbers of those ops are taken, but not that it holds them", async () => {
+    const { cluster } = await failingNext();
+    const { metadata, view } = cluster.node(1);
+    await cluster.world.run(refusalOf(push(metadata, imageNamed("next"))));
+
+    const { held, parked } = view.report();
+
+    expect([held.upto(metadata.self.origin), parked.upto(metadata.self.origin)]).toEqual([2, 4]);
     await cluster.stopAll();
   });
 });

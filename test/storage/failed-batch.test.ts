@@ -2,48 +2,72 @@
 import { describe, expect, test } from "vitest";
 
 import { SimKv } from "../../cluster-sim/sim-kv.ts";
-import type { KvWrite } from "../../nodes/ports/kv.ts";
 import type { Metadata } from "../../nodes/storage/metadata.ts";
-import { parseTag } from "../../shared/reference.ts";
+import { Remembered } from "../../nodes/storage/remembered.ts";
+import type { Digest } from "../../shared/digest.ts";
+import { parseTag, type Tag } from "../../shared/reference.ts";
+import { LateFailingKv } from "../support/late-failing-kv.ts";
 import { imageNamed, LATEST, openMetadata, push, REPO, sync } from "../support/metadata-fixture.ts";
 
 const [OLD, NEW] = [imageNamed("old"), imageNamed("new")];
-const NEXT = parseTag("next");
+const TAGS = [LATEST, parseTag("next")];
 
-/** A store that can be told to fail after it has written. */
-class LateFailingKv extends SimKv {
-  isFailing = false;
-
-  override readonly commit = async (writes: readonly KvWrite[]): Promise<void> => {
-    this.apply(writes);
-    if (this.isFailing) await Promise.reject(new Error("EIO"));
-  };
-}
-
-/** Returns a node whose second push has failed. Its log is so short that peers are served from the live index. */
-async function fenced(): Promise<Metadata> {
+/** Returns a node that has one image. Its log is so short that peers are served from the live index. */
+async function openNode(isRestarted: boolean): Promise<{ readonly eu: Metadata; readonly fail: () => Promise<void> }> {
   const kv = new LateFailingKv();
-  const eu = await openMetadata(kv, "eu", { opLogOpsMax: 1 });
-  await push(eu, OLD);
-  kv.isFailing = true;
-  await expect(push(eu, NEW, [LATEST, NEXT])).rejects.toMatchObject({ code: "UNAVAILABLE" });
-  return eu;
+  const first = await openMetadata(kv, "eu", { opLogOpsMax: 1 });
+  await push(first, OLD);
+  const eu = isRestarted ? await openMetadata(kv, "eu", { opLogOpsMax: 1 }) : first;
+  const fail = async (): Promise<void> => {
+    kv.isFailing = true;
+    await expect(push(eu, NEW, TAGS)).rejects.toMatchObject({ code: "UNAVAILABLE" });
+  };
+  return { eu, fail };
 }
 
-describe("a node whose batch has failed in the store", () => {
+async function shownAt({ reader }: Metadata): Promise<readonly (Digest | undefined)[]> {
+  return await Promise.all(TAGS.map(async (tag) => (await reader.tag(REPO, tag))?.digest));
+}
+
+describe.for([
+  { node: "a new node", isRestarted: false },
+  { node: "a restarted node", isRestarted: true },
+])("$node whose batch has failed in the store", ({ isRestarted }) => {
   test("sends a peer every change that the end of the session vouches for", async () => {
-    const eu = await fenced();
+    const { eu, fail } = await openNode(isRestarted);
     const us = await openMetadata(new SimKv(), "us");
+    await Promise.all([shownAt(eu), eu.reader.content(NEW.digest)]);
+    await fail();
 
     await sync(eu, us);
 
-    const shown = [await us.reader.tag(REPO, LATEST), await us.reader.tag(REPO, NEXT)];
-    expect([us.upto(eu.self.origin), ...shown.map((tag) => tag?.digest)]).toEqual([5, NEW.digest, NEW.digest]);
+    expect([us.upto(eu.self.origin), await shownAt(us)]).toEqual([5, [NEW.digest, NEW.digest]]);
   });
 
-  test("finds the rows of that batch, as its lists do", async () => {
-    const eu = await fenced();
+  test("shows what the store has, whatever it had cached", async () => {
+    const { eu, fail } = await openNode(isRestarted);
+    const answers = new Remembered<Digest>(eu.rowSource(), { bytesMax: 1024 * 1024, bytesOf: () => 0 });
+    const ask = async (tag: Tag): Promise<Digest | undefined> =>
+      await answers.get(tag, async (reader) => (await reader.tag(REPO, tag))?.digest);
+    await Promise.all(TAGS.map(ask));
 
-    expect((await eu.reader.tag(REPO, NEXT))?.digest).toBe(NEW.digest);
+    await fail();
+
+    expect(await Promise.all(TAGS.map(ask))).toEqual([NEW.digest, NEW.digest]);
   });
+});
+
+test("a node whose batch has failed in the store knows which manifests that batch waits for", async () => {
+  const kv = new LateFailingKv();
+  const eu = await openMetadata(kv, "eu");
+  const link = { kind: "manifest", mediaType: NEW.mediaType, size: NEW.bytes.length } as const;
+  kv.isFailing = true;
+
+  const linking = eu.record(
+    "tester",
+    async (turn) => await turn.set({ kind: "manifest", repo: REPO, digest: NEW.digest }, link),
+  );
+
+  await expect(linking).rejects.toMatchObject({ code: "UNAVAILABLE" });
+  expect(await eu.wantedContents()).toMatchObject([{ digest: NEW.digest }]);
 });
