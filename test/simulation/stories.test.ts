@@ -8,6 +8,8 @@ import { simulate } from "../support/simulate.ts";
 
 const ROOT = new URL("../..", import.meta.url);
 const ROWS = 95;
+/** Generous: the stories take a minute and a half, and twice that on a busy host. */
+const STORIES_MS_MAX = 900_000;
 
 /** Rows that wait for a feature. Remove those that can be simulated, and add none without a reason. */
 const WAITING = {
@@ -43,8 +45,8 @@ describe("the failure catalogue", () => {
     expect(missing).toEqual([]);
   });
 
-  test("runs from end to end without a violation", async () => {
-    const { code, told } = await simulate(["--scenario", "stories"]);
+  test("runs from end to end without a violation", { timeout: STORIES_MS_MAX }, async () => {
+    const { code, told } = await simulate(["--scenario", "stories"], undefined, STORIES_MS_MAX);
 
     expect(told).toMatch(/^\d+ stories, 0 failed$/m);
     expect(code).toBe(0);
