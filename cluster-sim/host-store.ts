@@ -22,7 +22,7 @@ export type StoreLife = {
   readonly telemetry: Telemetry;
   /** Called with what the recovery of the journal found and did. */
   readonly onRecovered: (report: RecoveryReport) => void;
-  /** Called with each batch as soon as it can be read. Its commit may end later, when a segment has to be closed. */
+  /** Called with each batch as soon as it can be read, which is before its commit ends. */
   readonly onDurable: Watcher;
 };
 

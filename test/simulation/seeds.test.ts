@@ -49,7 +49,7 @@ const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; re
   { seed: 814_077, what: "a blob rots after it was promised to a node that is still leaving" },
   { seed: 1_101_714, what: "two nodes move while both are down, and the third is lost" },
   { seed: 1_406_108, what: "a wiped node compares its clock with one node that leaves, and not with another" },
-  { seed: 1_812_502, what: "a tag is read while its commit still closes a segment of the journal" },
+  { seed: 1_812_502, what: "a tag is read before its commit has ended" },
 ];
 
 describe("whole nodes under faults", () => {
