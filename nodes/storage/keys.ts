@@ -189,7 +189,7 @@ export function allRegisters(): readonly KeySpan[] {
 }
 
 export function manifestRegisters(): KeySpan {
-  return under(text("m"));
+  return allOf("m");
 }
 
 /** Returns the key of the register that is in this row. */
@@ -227,7 +227,7 @@ export function repositoryRow(repo: RepositoryName): Key {
 }
 
 export function repositories(after: string | undefined): KeySpan {
-  const all = under(text("R"));
+  const all = allOf("R");
   return after === undefined ? all : { from: justAfter(foreign("R", after)), to: all.to };
 }
 
@@ -249,7 +249,7 @@ export function referrerRow(repo: RepositoryName, subject: string, digest: Diges
 }
 
 export function allReferrers(): KeySpan {
-  return under(text("f"));
+  return allOf("f");
 }
 
 export function referrersOf(repo: RepositoryName, subject: string, after: string | undefined): KeySpan {
@@ -271,7 +271,7 @@ export function conflictRow(repo: RepositoryName, tag: Tag): Key {
 
 /** `after` is the `repo:tag` at which the last page ended. */
 export function conflicts(after: string | undefined): KeySpan {
-  const all = under(text("k"));
+  const all = allOf("k");
   return after === undefined ? all : { from: justAfter(foreign("k", ...after.split(":"))), to: all.to };
 }
 
@@ -300,7 +300,7 @@ export function waiters(digest: Digest): KeySpan {
 }
 
 export function allWaiters(): KeySpan {
-  return under(text("w"));
+  return allOf("w");
 }
 
 export function originRow(origin: Origin): Key {
@@ -308,7 +308,7 @@ export function originRow(origin: Origin): Key {
 }
 
 export function origins(): KeySpan {
-  return under(text("v"));
+  return allOf("v");
 }
 
 export function pageRow(origin: Origin, page: number): Key {
@@ -320,7 +320,7 @@ export function pages(origin: Origin): KeySpan {
 }
 
 export function allPages(): KeySpan {
-  return under(text("d"));
+  return allOf("d");
 }
 
 export function pageCountRow(origin: Origin): Key {
@@ -332,7 +332,7 @@ export function parkedRow(origin: Origin): Key {
 }
 
 export function parkedOrigins(): KeySpan {
-  return under(text("P"));
+  return allOf("P");
 }
 
 export function parkedOpRow(dot: Dot): Key {
@@ -349,7 +349,7 @@ export function unappliedOpRow(dot: Dot): Key {
 }
 
 export function unappliedOps(): KeySpan {
-  return under(text("y"));
+  return allOf("y");
 }
 
 /** Spans the unapplied ops of `origin` from `seq` on. */
@@ -369,7 +369,7 @@ export function unappliedRegisterRow(hash: string): Key {
 }
 
 export function unappliedRegisters(): KeySpan {
-  return under(text("Y"));
+  return allOf("Y");
 }
 
 export function logRow(dot: Dot): Key {
@@ -400,7 +400,7 @@ export function blobRow(digest: Digest): Key {
 
 /** The blobs after `after` that are durable here. */
 export function blobs(after: Digest | undefined): KeySpan {
-  const all = under(text("b"));
+  const all = allOf("b");
   return after === undefined ? all : { from: justAfter(text("b", after)), to: all.to };
 }
 
@@ -418,7 +418,7 @@ export function lostBlobRow(digest: Digest): Key {
 }
 
 export function lostBlobs(): KeySpan {
-  return under(text("z"));
+  return allOf("z");
 }
 
 export function blobLinkRow(repo: RepositoryName, digest: Digest): Key {
@@ -430,7 +430,7 @@ export function uploadRow(id: string): Key {
 }
 
 export function allUploads(): KeySpan {
-  return under(text("u"));
+  return allOf("u");
 }
 
 export function memberRow(node: NodeId): Key {
@@ -438,7 +438,7 @@ export function memberRow(node: NodeId): Key {
 }
 
 export function allMembers(): KeySpan {
-  return under(text("n"));
+  return allOf("n");
 }
 
 /** The first key that can follow `key`. */
