@@ -313,7 +313,8 @@ export class Replicate {
         this.#alarm.setTo(effect.atMs);
         return;
       case "contradict":
-        this.#deps.onContradicted(effect.origin, effect.seq);
+        // The machine knows only of commits that have ended.
+        if (effect.seq > this.#deps.metadata.ownHead()) this.#deps.onContradicted(effect.origin, effect.seq);
         return;
       default:
         unreachable(effect);

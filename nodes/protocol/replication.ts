@@ -219,7 +219,8 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   readonly #rates: OriginRates;
   #plan: SpreadPlan | undefined;
   #wakeAtMs: number | undefined;
-  #isContradicted = false;
+  /** The highest number of an own op that was reported as a contradiction. */
+  #contradictedSeq = 0;
 
   /** `rate` limits the ops that are taken from streams, for each origin. */
   constructor(self: Origin, held: VersionVector, rate: Rate = RECEIVED_RATE) {
@@ -500,7 +501,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
    */
   #begunAgain({ self, nowMs }: InputOf<"begun-again">): readonly ReplicationEffect[] {
     this.#self = self;
-    this.#isContradicted = false;
+    this.#contradictedSeq = 0;
     for (const peer of this.#peers.values()) this.#noteMissing(peer, peer.known.entries());
     return [...this.#peers.values()].flatMap((peer) => {
       const effects = leave(peer);
@@ -542,12 +543,13 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   }
 
   /**
-   * Reports a contradiction when a peer holds more of this node's own ops than are durable here. That happens only if
-   * the data directory was put back to an earlier state, and the next op would reuse a number.
+   * Reports a contradiction when a peer holds more of this node's own ops than were committed here, once for each
+   * number. Unless their commit is about to end, the data directory was put back to an earlier state, and the next op
+   * would reuse a number.
    */
   #contradictIfBehind({ key }: Peer, seq: number): readonly ReplicationEffect[] {
-    if (this.#isContradicted || seq <= this.#held.upto(this.#self)) return [];
-    this.#isContradicted = true;
+    if (seq <= Math.max(this.#contradictedSeq, this.#held.upto(this.#self))) return [];
+    this.#contradictedSeq = seq;
     return [{ kind: "contradict", peer: key, origin: this.#self, seq }];
   }
 

@@ -1,7 +1,6 @@
 import { decodeRegister } from "../../shared/change.ts";
 import { winnerOf } from "../../shared/register.ts";
 import { VersionVector } from "../../shared/version-vector.ts";
-import { originsWrittenIn } from "./origins.ts";
 import type { Overlay } from "./view.ts";
 
 /**
@@ -14,11 +13,10 @@ export type FailedBatch = {
   readonly hasDeletes: boolean;
 };
 
-export function failedBatchOf(batch: Overlay): FailedBatch {
-  const { rows, pages } = originsWrittenIn(batch);
-  const dots = VersionVector.from([...rows, ...pages.map((page) => ({ ...page, upto: 0 }))]);
+/** `news` are the dots that the batch would have added. */
+export function failedBatchOf(batch: Overlay, news: VersionVector): FailedBatch {
   return {
-    ops: VersionVector.from(dots.entries().map(({ origin }) => ({ origin, upto: dots.highest(origin), beyond: [] }))),
+    ops: VersionVector.from(news.entries().map(({ origin }) => ({ origin, upto: news.highest(origin), beyond: [] }))),
     hasDeletes: batch.replacements().some(({ after }) => winnerOf(decodeRegister(after))?.value.kind === "removed"),
   };
 }

@@ -44,7 +44,7 @@ export class OwnPastError extends Error {
 export type MergeArrivedDeps = {
   readonly rows: Overlay;
   readonly log: OpLog;
-  /** The own origin, and the number of its last op that is durable here. */
+  /** The own origin, and the number of its last op that a peer may hold. */
   readonly self: Origin;
   readonly ownHead: number;
   readonly wallMs: number;

@@ -149,6 +149,8 @@ export class Metadata {
   readonly #read: (bytes: Uint8Array) => Change;
   readonly #writeRate: WriteRate;
   readonly #held: VersionVector;
+  /** The news of the batch that is being written, or has failed. */
+  #unconfirmed: VersionVector | undefined;
   readonly #chains: Map<Origin, Uint8Array>;
   readonly #random: Random;
   readonly #listeners = new Set<(news: VersionVector) => void>();
@@ -381,6 +383,15 @@ export class Metadata {
     return this.#held.upto(origin);
   }
 
+  /**
+   * Returns the number of the last own op that a peer may hold. That can be more than `upto`: the store shows a batch
+   * before its commit ends, and peers are served meanwhile.
+   */
+  ownHead(): number {
+    const { origin } = this.#self;
+    return Math.max(this.upto(origin), this.#unconfirmed?.upto(origin) ?? 0);
+  }
+
   /** Returns the hash chain of `origin` at `upto`; empty when it is not known here. */
   chain(origin: Origin): Uint8Array {
     return this.#chains.get(origin) ?? new Uint8Array();
@@ -595,7 +606,7 @@ export class Metadata {
       rows,
       log: new OpLog(rows, this.#opLogOpsMax),
       self: this.#self.origin,
-      ownHead: this.#held.upto(this.#self.origin),
+      ownHead: this.ownHead(),
       wallMs: this.#clock.wallMs(),
       telemetry: this.#telemetry,
       isReleasedSince: (origin, releases) => (this.#releasedAt.get(origin) ?? 0) > releases,
@@ -721,12 +732,16 @@ export class Metadata {
   /** @returns the news, as for `onCommitted`. */
   async #commitRows(batch: Overlay, turns: number): Promise<VersionVector> {
     const written = batch.written();
+    const { rows, pages } = originsWrittenIn(batch);
+    const news = VersionVector.from([...rows, ...pages.map((page) => ({ ...page, upto: this.upto(page.origin) }))]);
+    this.#unconfirmed = news;
     this.#stored.writing(written);
     const startedMs = this.#clock.monotonicMs();
     try {
       await this.#kv.commit(batch.sealedWrites());
     } catch (cause) {
-      if (!(cause instanceof DiskFullError)) this.#doubt(batch);
+      if (cause instanceof DiskFullError) this.#unconfirmed = undefined;
+      else this.#doubt(written, failedBatchOf(batch, news));
       throw cause;
     }
     this.#telemetry.observe("meridian_kv_commit_duration_seconds", {}, (this.#clock.monotonicMs() - startedMs) / 1000);
@@ -736,9 +751,7 @@ export class Metadata {
     for (const listener of this.#writeListeners) listener(written);
 
     this.#isParkingWritten ||= batch.writtenIn(keys.parkedOrigins()).length > 0;
-    const { rows, pages } = originsWrittenIn(batch);
     for (const { origin, chain } of rows) this.#chains.set(origin, chain);
-    const news = VersionVector.from([...rows, ...pages.map((page) => ({ ...page, upto: this.upto(page.origin) }))]);
     const counters = batch.writtenTo(keys.COUNTERS);
     if (counters !== undefined) {
       this.#counters = decodeCounters(counters);
@@ -749,16 +762,16 @@ export class Metadata {
 
     // Both change at the same moment, or an audit would take the ops in between for a difference.
     this.#held.merge(news);
+    this.#unconfirmed = undefined;
     for (const listener of this.#auditors) for (const replacement of batch.replacements()) listener(replacement);
     return news;
   }
 
   /** The store may have the batch. Reads ask it from now on, or they would mix its rows with those before them. */
-  #doubt(batch: Overlay): void {
-    const written = batch.written();
+  #doubt(written: readonly Write[], batch: FailedBatch): void {
     this.#stored.forget(written);
     for (const listener of this.#writeListeners) listener(written);
-    this.#failedBatch = failedBatchOf(batch);
+    this.#failedBatch = batch;
   }
 }
 

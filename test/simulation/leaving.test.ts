@@ -4,7 +4,7 @@ import { LeaveCluster } from "../../nodes/cluster/leave-cluster.ts";
 import { type Digest, digestOf } from "../../shared/digest.ts";
 import { parseRepositoryName } from "../../shared/reference.ts";
 import type { RegisterKey } from "../../shared/register.ts";
-import { LateFailingKv } from "../support/late-failing-kv.ts";
+import { LateKv } from "../support/late-kv.ts";
 import { imageNamed, indexOf, LATEST, push, REPO } from "../support/metadata-fixture.ts";
 import { type ClusterOptions, ReplicatingCluster } from "../support/replicating-cluster.ts";
 
@@ -370,7 +370,7 @@ describe("a member whose last batch has failed in its store", () => {
   /** Returns a cluster whose second node alone has the blob of an image, and fails at its next batch. */
   async function failingNext(): Promise<{ readonly cluster: ReplicatingCluster; readonly blob: Digest }> {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
-    const kv = new LateFailingKv();
+    const kv = new LateKv();
     await cluster.stop(cluster.name(1));
     cluster.putBack(cluster.name(1), kv);
     await cluster.start(cluster.name(1));

@@ -5,6 +5,7 @@ import type { Digest } from "../../shared/digest.ts";
 import type { NodeId } from "../../shared/identity.ts";
 import { OP_CREDIT_BYTES } from "../../shared/limits.ts";
 import { PeerError } from "../../shared/peer-error.ts";
+import { LateKv } from "../support/late-kv.ts";
 import { imageNamed, LATEST, type MadeManifest, push, REPO } from "../support/metadata-fixture.ts";
 import { type LivingNode, ReplicatingCluster } from "../support/replicating-cluster.ts";
 
@@ -348,6 +349,54 @@ describe("when a process dies", () => {
     await cluster.world.runFor(1_000);
 
     expect(cluster.node(0).metadata.fenceReason()?.message).toBe("its data directory was restored from an older copy");
+    await end(cluster);
+  });
+});
+
+describe("while a commit stalls after the store shows its batch", () => {
+  /** Returns a cluster whose second node has learnt of a push that the first has not counted as held yet. */
+  async function aheadOfWriter(): Promise<{
+    readonly cluster: ReplicatingCluster;
+    readonly goOn: () => Promise<void>;
+  }> {
+    const cluster = await ReplicatingCluster.start({ nodes: 2 });
+    const kv = new LateKv();
+    await cluster.stop(cluster.name(0));
+    cluster.putBack(cluster.name(0), kv);
+    await cluster.start(cluster.name(0));
+    await cluster.world.runFor(10_000);
+    const stall = Promise.withResolvers<undefined>();
+    kv.stall = stall.promise;
+    const pushed = push(cluster.node(0).metadata, imageNamed("early"));
+    await cluster.world.runFor(100);
+    await cluster.world.run(cluster.node(1).probeMiss.manifest(REPO, { kind: "tag", tag: LATEST }));
+    await cluster.world.runFor(2_000);
+    expect(cluster.living.map(({ metadata }) => metadata.upto(cluster.node(0).self.origin))).toEqual([0, 2]);
+    const goOn = async (): Promise<void> => {
+      stall.resolve(undefined);
+      await cluster.world.run(pushed);
+    };
+    return { cluster, goOn };
+  }
+
+  test("a peer that holds its ops does not make the writer take itself for restored", async () => {
+    const { cluster, goOn } = await aheadOfWriter();
+
+    await goOn();
+
+    expect(cluster.node(0).metadata.fenceReason()).toBeUndefined();
+    await end(cluster);
+  });
+
+  test("its ops may come back to the writer", async () => {
+    const { cluster, goOn } = await aheadOfWriter();
+    const changes = await cluster.node(1).metadata.lookup(REPO, { kind: "tag", tag: LATEST });
+
+    const echoed = cluster.node(0).metadata.commit({ kind: "live", changes });
+    await cluster.world.runFor(100);
+    await goOn();
+
+    await expect(cluster.world.run(echoed)).resolves.toBeUndefined();
     await end(cluster);
   });
 });

@@ -6,7 +6,7 @@ import type { Metadata } from "../../nodes/storage/metadata.ts";
 import { Remembered } from "../../nodes/storage/remembered.ts";
 import type { Digest } from "../../shared/digest.ts";
 import { parseTag, type Tag } from "../../shared/reference.ts";
-import { LateFailingKv } from "../support/late-failing-kv.ts";
+import { LateKv } from "../support/late-kv.ts";
 import { imageNamed, LATEST, openMetadata, push, REPO, sync } from "../support/metadata-fixture.ts";
 
 const [OLD, NEW] = [imageNamed("old"), imageNamed("new")];
@@ -14,7 +14,7 @@ const TAGS = [LATEST, parseTag("next")];
 
 /** Returns a node that has one image. Its log is so short that peers are served from the live index. */
 async function openNode(isRestarted: boolean): Promise<{ readonly eu: Metadata; readonly fail: () => Promise<void> }> {
-  const kv = new LateFailingKv();
+  const kv = new LateKv();
   const first = await openMetadata(kv, "eu", { opLogOpsMax: 1 });
   await push(first, OLD);
   const eu = isRestarted ? await openMetadata(kv, "eu", { opLogOpsMax: 1 }) : first;
@@ -58,7 +58,7 @@ describe.for([
 });
 
 test("a node whose batch has failed in the store knows which manifests that batch waits for", async () => {
-  const kv = new LateFailingKv();
+  const kv = new LateKv();
   const eu = await openMetadata(kv, "eu");
   const link = { kind: "manifest", mediaType: NEW.mediaType, size: NEW.bytes.length } as const;
   kv.isFailing = true;

@@ -536,6 +536,16 @@ describe("a data directory that was restored from a backup", () => {
     expect(fra.step(input)).toEqual([]);
   });
 
+  test("is reported again for a higher number: the first report may have been of a commit under way", () => {
+    const fra = new Replication(FRA, held([FRA, 5]));
+    fra.step({ kind: "appeared", peer: "iad", origin: IAD, boot: 1, roundTripMs: 80, nowMs: 0 });
+    fra.step({ kind: "heads", peer: "iad", held: held([FRA, 6]), closedAgoMs: 0, nowMs: 1 });
+
+    expect(fra.step({ kind: "heads", peer: "iad", held: held([FRA, 9]), closedAgoMs: 0, nowMs: 2 })).toEqual([
+      { kind: "contradict", peer: "iad", origin: FRA, seq: 9 },
+    ]);
+  });
+
   test("restarts every stream and pull, and the node's earlier ops are pulled like any others", () => {
     const fra = new Replication(FRA, held([FRA, 5]));
     fra.step({ kind: "appeared", peer: "iad", origin: IAD, boot: 1, roundTripMs: 80, nowMs: 0 });
