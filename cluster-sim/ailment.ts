@@ -14,6 +14,8 @@ export type Ailment = {
   /** Share of reads that return something other than what was written. */
   readonly kvMisreads: number;
   readonly kvWriteErrors: number;
+  /** Share of the failed batches that the store has all the same. */
+  readonly kvFailedKept: number;
   readonly blobReadErrors: number;
   readonly blobWriteErrors: number;
 };
@@ -25,9 +27,16 @@ export const WELL: Ailment = {
   kvReadErrors: 0,
   kvMisreads: 0,
   kvWriteErrors: 0,
+  kvFailedKept: 0.5,
   blobReadErrors: 0,
   blobWriteErrors: 0,
 };
+
+/** Whether a node may fence itself over the ailment. It must outlast a disk that is only slow or full. */
+export function mayFence(ill: Ailment): boolean {
+  const errors = ill.kvReadErrors + ill.kvMisreads + ill.kvWriteErrors + ill.blobReadErrors + ill.blobWriteErrors;
+  return ill.isReadOnly || errors > 0;
+}
 
 /** Returns the error with which an operation on the disk fails, if it does. */
 export function diskError(operation: DiskOperation, ill: Ailment | undefined, prng: Prng): Error | undefined {

@@ -76,6 +76,14 @@ export function drawDiskFault(prng: Prng, kind: DiskFaultKind, node: NodeId, { a
   }
 }
 
+/** An ailment that lasts so long that others come to depend on a node whose store is ahead of what it counts as held. */
+export function drawLateStore(prng: Prng, node: NodeId, span: Span): DiskFault {
+  const lasting = { kind: "ailment", ...span, node } as const;
+  return prng.chance(0.7)
+    ? { ...lasting, name: "unwritable store", ailment: { kvWriteErrors: 1 } }
+    : { ...lasting, name: "slow sync", ailment: { syncMs: 2_000 } };
+}
+
 export function tellDiskFault(fault: DiskFault): string {
   switch (fault.kind) {
     case "ailment":

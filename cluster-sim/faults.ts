@@ -9,7 +9,14 @@ import type { NodeId } from "../shared/identity.ts";
 import { unreachable } from "../shared/invariant.ts";
 import type { Build } from "./builds.ts";
 import { CUT_SHAPES, type Cut, drawCut, tellCut } from "./cuts.ts";
-import { AILMENT_NAMES, type DiskFault, drawDiskFault, strikeDisk, tellDiskFault } from "./disk-faults.ts";
+import {
+  AILMENT_NAMES,
+  type DiskFault,
+  drawDiskFault,
+  drawLateStore,
+  strikeDisk,
+  tellDiskFault,
+} from "./disk-faults.ts";
 import type { Lie } from "./facade.ts";
 import { bothWays, type Line, type Span, shuffled } from "./lines.ts";
 import {
@@ -137,6 +144,8 @@ function drawFault(prng: Prng, kind: FaultKind, names: readonly NodeId[], span: 
     case "ailment":
     case "rot":
       return [drawDiskFault(prng, kind, prng.pick(names), span)];
+    case "late store":
+      return [drawLateStore(prng, prng.pick(names), span)];
     case "weather":
     case "stall":
     case "reset":

@@ -7,7 +7,7 @@
  */
 import type { Kv, KvEntries, KvWrite } from "../nodes/ports/kv.ts";
 import { DiskFullError, DurabilityError } from "../shared/disk-errors.ts";
-import type { Ailment } from "./ailment.ts";
+import { type Ailment, WELL } from "./ailment.ts";
 import type { Prng } from "./prng.ts";
 import type { KvImage } from "./sim-kv.ts";
 
@@ -65,16 +65,16 @@ export function hostKv(deps: HostKvDeps, underWay: (more: 1 | -1) => void): Kv {
     commit: async (writes) => {
       if (hasFailed) deps.onWrongTry();
       underWay(1);
-      const { syncMs = 0, kvWriteErrors = 0, isFull = false, isReadOnly = false } = ailment() ?? {};
+      const { syncMs, kvWriteErrors, kvFailedKept, isFull, isReadOnly } = ailment() ?? WELL;
       await living(async () => await sleep((commitMsMax + syncMs) * prng.fraction()));
       if (isFull && prng.chance(REFUSED_WHEN_FULL)) {
         underWay(-1);
         throw new DiskFullError("ENOSPC: no space left for the metadata");
       }
       const isFailing = isReadOnly || (kvWriteErrors > 0 && prng.chance(kvWriteErrors));
-      if (!isFailing || (!isReadOnly && prng.chance(0.5))) await living(async () => await deps.commit(writes));
+      if (!isFailing || (!isReadOnly && prng.chance(kvFailedKept))) await living(async () => await deps.commit(writes));
       // The batch is durable but not acknowledged yet: a crash here leaves writes that no client was told of.
-      await living(async () => await sleep((commitMsMax / 4) * prng.fraction()));
+      await living(async () => await sleep(((commitMsMax + syncMs) / 4) * prng.fraction()));
       underWay(-1);
       if (!isFailing) return;
       hasFailed = true;

@@ -8,6 +8,7 @@
 import { RegistryError } from "../shared/errors.ts";
 import type { NodeId } from "../shared/identity.ts";
 import { InvariantError, unreachable } from "../shared/invariant.ts";
+import type { VersionVector } from "../shared/version-vector.ts";
 import type { Span } from "./lines.ts";
 import { type NodeHost, ProcessGoneError } from "./node-host.ts";
 import type { Prng } from "./prng.ts";
@@ -85,6 +86,8 @@ export type MemberFaultsDeps = {
   readonly note: (subject: string, event: string) => void;
   /** Called when `host` has been told that it has left, while its process still runs. */
   readonly onLeft: (host: NodeHost) => Promise<void>;
+  /** Called just before `host` takes its disk away. `held` is what its process counted as held at its end. */
+  readonly onRetiring: (host: NodeHost, held: VersionVector) => void;
   readonly onFailure: (what: string, cause: unknown) => void;
 };
 
@@ -138,15 +141,20 @@ export class MemberFaults {
   }
 
   async #leave(host: NodeHost, { forMs, isForGood }: MemberFault & { readonly kind: "leave" }): Promise<void> {
-    const { world, hosts, note, onLeft } = this.#deps;
+    const { world, hosts, note, onLeft, onRetiring } = this.#deps;
     const remaining = [...hosts.values()].filter((other) => other !== host && !other.isGone);
     // Two nodes must remain: one alone has nobody to disagree with.
     const isLast = isForGood === true && remaining.length < 2;
     const status = isLast ? undefined : await decided(host, host.name, "leave");
-    if (status === undefined || host.node === undefined) return note(host.name, "does not leave");
+    const { node } = host;
+    if (status === undefined || node === undefined) return note(host.name, "does not leave");
     await onLeft(host);
     await host.stop();
-    if (isForGood === true) host.retire();
+    if (isForGood === true) {
+      const { held } = await node.peerService(node.self).report(new AbortController().signal);
+      onRetiring(host, held);
+      host.retire();
+    }
     note(host.name, isForGood === true ? "has left for good" : "has left");
     await world.delay(forMs);
     await host.start();

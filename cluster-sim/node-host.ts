@@ -14,7 +14,7 @@ import type { Digest } from "../shared/digest.ts";
 import type { NodeId } from "../shared/identity.ts";
 import { InvariantError, invariant } from "../shared/invariant.ts";
 import type { Dot } from "../shared/version-vector.ts";
-import { type Ailment, diskError } from "./ailment.ts";
+import { type Ailment, diskError, mayFence } from "./ailment.ts";
 import { BUILDS, type Build } from "./builds.ts";
 import type { Bounds } from "./checkers/bounds.ts";
 import type { Footprint, Footprints } from "./checkers/footprint.ts";
@@ -120,6 +120,8 @@ export class NodeHost {
   #isGone = false;
   #ailment: Ailment | undefined;
   #hasBeenIll = false;
+  /** Whether any ailment so far was a reason for the node to fence itself. */
+  #mayBeFenced = false;
   #illnesses = 0;
   #life: Life | undefined;
   #lives = 0;
@@ -297,6 +299,7 @@ export class NodeHost {
   fallIll(ailment: Ailment): void {
     this.#ailment = ailment;
     this.#hasBeenIll = true;
+    this.#mayBeFenced ||= mayFence(ailment);
     this.#illnesses += 1;
   }
 
@@ -309,7 +312,7 @@ export class NodeHost {
     // A batch that met the fault may fail later still: its answer takes time, and the process may be suspended.
     while (this.#life?.hasIllBatch === true) await world.delay(1);
     const isFenced = this.node?.health().checks.some(({ name, isPassing }) => name === "writes" && !isPassing) === true;
-    if (isFenced) this.kill("exit");
+    if (isFenced && this.#mayBeFenced) this.kill("exit");
     this.#hasBeenIll = false;
     await this.start();
   }

@@ -16,6 +16,7 @@ export const SCENARIOS = [
   "cuts",
   "weather",
   "disks",
+  "fences",
   "crashes",
   "clocks",
   "lies",
@@ -51,6 +52,7 @@ export type FaultKind =
   | "lie"
   | "twist"
   | "ailment"
+  | "late store"
   | "rot"
   | "version"
   | NetworkFaultKind
@@ -112,6 +114,8 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   cuts: ["cut", "slow"],
   weather: ["weather", "stall", "reset", "cut"],
   disks: ["ailment", "ailment", "rot", "crash"],
+  // Others catch up from a node whose last batch stalls or has failed, or let it leave.
+  fences: ["late store", "late store", "cut", "exit", "leave"],
   crashes: ["crash", "exit", "stop"],
   clocks: ["clock", "cut", "drift", "strobe", "crash"],
   lies: ["lie", "lie", "exit", "cut"],
@@ -165,7 +169,7 @@ const DELETING: readonly WorkKind[] = ["push-image", "move-tag", "delete-manifes
 
 export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): Settings {
   const hasWrongClocks = scenario === "clocks" || (scenario === "swarm" && prng.chance(0.4));
-  const isOfSessions = scenario === "sessions";
+  const isOfSessions = scenario === "sessions" || scenario === "fences";
   const isOfDisks = scenario === "disks" || scenario === "crashes";
   const few = prng.integer(3, 5);
   const wide = prng.branch("wide");

@@ -1,9 +1,9 @@
 /** Rows 22 to 50: clocks, disks and crashes. */
-import { parseNodeId } from "../../shared/identity.ts";
+import { type NodeId, parseNodeId } from "../../shared/identity.ts";
 import type { Fault } from "../faults.ts";
 import { bothWays } from "../lines.ts";
 import { alsoTested, bug, later, type Row, story, tested } from "./row.ts";
-import { ask, every, FIVE, N1, N2, N3, push, sees, type Telling, THREE, told } from "./telling.ts";
+import { ask, every, FIVE, misses, N1, N2, N3, push, sees, type Telling, THREE, told } from "./telling.ts";
 
 const YEAR_MS = 365 * 24 * 3_600_000;
 /** Time from 1970 to the beginning of a simulated world, roughly. */
@@ -23,6 +23,12 @@ const AGING = {
     ...THREE.map((node) => ask("pull", 22_000, node, { client: `puller at ${node}`, ends: "ok" })),
   ],
 } as const satisfies Telling;
+
+/** The next batch of the node fails, although its store has it. */
+function failsLate(atMs: number, forMs: number, node: NodeId): Fault {
+  const ailment = { kvWriteErrors: 1, kvFailedKept: 1 };
+  return { kind: "ailment", name: "unwritable store", atMs, forMs, node, ailment };
+}
 
 function exits(span: { readonly fromMs: number; readonly everyMs: number; readonly count: number }): readonly Fault[] {
   return every(span, (atMs, index) => ({ kind: "exit", atMs, forMs: 100, node: THREE[index % 3] ?? N1 }));
@@ -145,10 +151,32 @@ export const MACHINES: readonly Row[] = [
       })),
     }),
   ),
-  tested(34, "a sync that fails once", "I3", [
-    "test/contract/disk.test.ts",
-    "never commits an upload whose sync has failed once",
-  ]),
+  alsoTested(
+    story(34, "a sync that fails once, while the store shows its batch", "I3 I5 I14", () =>
+      told(34, {
+        forMs: 30_000,
+        trafficMs: 0,
+        settings: { opLogOpsMax: 4 },
+        faults: [
+          // The third node can only catch up from the fenced one, and from its live index.
+          { kind: "exit", atMs: 2_000, forMs: 6_000, node: N3 },
+          { kind: "cut", shape: "one line", atMs: 2_000, forMs: 11_000, lines: bothWays([N2], [N3]) },
+          failsLate(6_999, 7_000, N1),
+          // The second is to leave with blobs that only it has, and that its failed delete hides.
+          failsLate(19_999, 9_000, N2),
+          { kind: "leave", atMs: 21_000, forMs: 0, node: N2, isForGood: true },
+        ],
+        work: [
+          ...every({ fromMs: 3_000, everyMs: 500, count: 4 }, (atMs, index) => push(atMs, N1, 1 + index)),
+          ask("delete-tag", 7_000, N1, { ends: "ill" }),
+          misses(12_000, N3),
+          push(18_000, N2, 5, { tag: "alone" }),
+          ask("delete-manifest", 20_000, N2, { number: 5, ends: "ill" }),
+        ],
+      }),
+    ),
+    ["test/contract/disk.test.ts", "never commits an upload whose sync has failed once"],
+  ),
   story(35, "bits that turn over, in blobs at rest and in rows that are read", "I12 I6", () =>
     told(35, {
       ...AGING,
@@ -176,8 +204,14 @@ export const MACHINES: readonly Row[] = [
     "test/storage/uploads.test.ts",
     "that does not fit on the disk is refused, and the session continues when there is room again",
   ]),
-  story(38, "a disk that takes seconds for every sync", "I16 I20", () =>
-    told(38, { forMs: 40_000, trafficMs: 1_500, settings: { commitMsMax: 5_000 } }),
+  alsoTested(
+    story(38, "a disk that takes seconds for every sync", "I16 I20", () =>
+      told(38, { forMs: 40_000, trafficMs: 1_500, settings: { commitMsMax: 5_000 } }),
+    ),
+    [
+      "test/simulation/replication.test.ts",
+      "a peer that holds its ops does not make the writer take itself for restored",
+    ],
   ),
   story(39, "a disk that has become read-only", "I21 I3", () =>
     told(39, {

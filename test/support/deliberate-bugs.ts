@@ -558,4 +558,20 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     wrong: "log.advance(entry, chains.get(entry.origin));",
     scenario: "story-23",
   },
+  {
+    name: "keep cached rows after a batch has failed",
+    breaks: "I5 vector honesty",
+    file: METADATA,
+    correct: "    this.#stored.forget(written);\n",
+    wrong: "",
+    scenario: "story-34",
+  },
+  {
+    name: "leave after a delete has failed",
+    breaks: "I9 visibility closure",
+    file: "nodes/cluster/leave-cluster.ts",
+    correct: "return isInDoubt ?",
+    wrong: "return isInDoubt && false ?",
+    scenario: "story-34",
+  },
 ];
