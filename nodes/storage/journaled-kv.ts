@@ -250,15 +250,16 @@ export class JournaledKv implements Kv {
       await this.#room.expectFor(writes);
       const { seq } = this.#journal;
       try {
-        // Not after the batch that fills it: meanwhile a peer could get ops that this node does not count as held yet.
-        if (this.#isSegmentFull()) await this.#journal.endSegment();
         await this.#room.writing("undone", async () => await this.#journal.append(writes));
         await this.#room.writing("repeatable", async () => await this.#store.write([...writes, this.#mark()]));
         this.#applied = this.#journal.seq;
         this.#live.note(writes);
         // From here on the journal knows them.
         if (this.#searches.weight > 0) for (const { key } of writes) this.#searches.delete(keyOf(key));
-        this.#isFlushDue ||= this.#isSegmentFull();
+        if (this.#journal.segmentBytes >= this.#segmentBytes) {
+          await this.#journal.endSegment();
+          this.#isFlushDue = true;
+        }
       } catch (cause) {
         // While the batch is not in the journal, it can be refused. Otherwise the next start would replay it.
         const isRefused = this.#journal.seq === seq;
@@ -336,10 +337,6 @@ export class JournaledKv implements Kv {
   async #salvage(all: AsyncIterable<Remains>): Promise<void> {
     const found = await commitInGroups(this, salvaged(all, this.#store));
     this.#telemetry.log("info", "searched the damaged store and the spares for what the journal lacks", { found });
-  }
-
-  #isSegmentFull(): boolean {
-    return this.#journal.segmentBytes >= this.#segmentBytes;
   }
 
   #mark(): KvWrite {

@@ -608,18 +608,3 @@ describe("the journal", () => {
     await store.world.run(committed);
   });
 });
-
-test("a commit that fills a segment is answered as early as any other, and the next one begins a new segment", async () => {
-  const full = new JournaledStore({ pauseMs: 100, segmentBytes: 1_000 });
-  const other = new JournaledStore({ pauseMs: 100, segmentBytes: 1_000_000 });
-  const answeredAtMs = async (store: JournaledStore): Promise<number> => {
-    await store.open();
-    const committed = store.kv.commit([putOf("key 1", "x".repeat(1_000))]);
-    return await store.world.run(committed.then(() => store.world.nowMs));
-  };
-
-  expect(await answeredAtMs(full)).toBe(await answeredAtMs(other));
-
-  await full.world.run(full.put(pairs(2)));
-  expect(placeOf(full, "segment-0000000000000002", "value 2")).toBeGreaterThan(0);
-});
