@@ -14,6 +14,13 @@ import { fileURLToPath } from "node:url";
 import { PATIENCE_MS } from "../../nodes/protocol/recollection.ts";
 
 const MAIN = fileURLToPath(new URL("../../nodes/main.ts", import.meta.url));
+/** Those of the launcher, `nodes/cli/meridian`, which gives the reasons. */
+const NODE_OPTIONS = [
+  "--disable-warning=ExperimentalWarning",
+  "--max-semi-space-size=8",
+  "--initial-old-space-size=64",
+  "--no-memory-reducer",
+];
 const POLL_MS = 25;
 const STARTED_WITHIN_MS = 30_000;
 /** A node takes writes at the latest `PATIENCE_MS` after its start, unless it can reach nobody. */
@@ -61,7 +68,8 @@ export class NodeProcess {
     this.#isPaused = false;
     const log = await open(this.#files.log, "a", 0o600);
     try {
-      this.#child = spawn(process.execPath, [MAIN, "serve", "--config", this.#files.config, "--stop-with-input"], {
+      const serve = [MAIN, "serve", "--config", this.#files.config, "--stop-with-input"];
+      this.#child = spawn(process.execPath, [...NODE_OPTIONS, ...serve], {
         stdio: ["pipe", log.fd, log.fd],
         detached: true,
         env: { ...environmentOfNode(), NODE_NO_WARNINGS: "1" },

@@ -40,7 +40,7 @@ test("the package runs where npm installs it, including its worker threads", asy
   await remove();
 });
 
-test("the container image gives Node the same options as the launcher", async () => {
+test("the container image and the lab give Node the same options as the launcher", async () => {
   const optionsIn = async (file: string, command: RegExp): Promise<readonly string[] | undefined> =>
     command.exec(await readFile(join(ROOT, file), "utf8"))?.[0].match(/--[\w=-]+/g) ?? undefined;
 
@@ -48,4 +48,5 @@ test("the container image gives Node the same options as the launcher", async ()
 
   expect(launched).toContain("--no-memory-reducer");
   expect(await optionsIn("deploy/Dockerfile", /^ENTRYPOINT .*/m)).toEqual(launched);
+  expect(await optionsIn("cluster-sim/lab/node-process.ts", /^const NODE_OPTIONS [^;]*/m)).toEqual(launched);
 });
