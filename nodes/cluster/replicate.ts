@@ -313,12 +313,22 @@ export class Replicate {
         this.#alarm.setTo(effect.atMs);
         return;
       case "contradict":
-        // The machine knows only of commits that have ended.
-        if (effect.seq > this.#deps.metadata.ownHead()) this.#deps.onContradicted(effect.origin, effect.seq);
+        this.#tasks.begin(async () => await this.#contradict(effect.origin, effect.seq));
         return;
       default:
         unreachable(effect);
     }
+  }
+
+  /** The machine knows only of commits that have ended. One that is under way explains the op, unless it is refused. */
+  async #contradict(origin: Origin, seq: number): Promise<void> {
+    const { metadata, onContradicted } = this.#deps;
+    try {
+      if (seq <= metadata.ownHead()) await metadata.settled();
+    } catch (cause) {
+      if (!(cause instanceof RegistryError)) throw cause;
+    }
+    if (seq > metadata.ownHead() && !this.#stopping.signal.aborted) onContradicted(origin, seq);
   }
 
   #begin(peer: string, work: (member: ReachablePeer) => Promise<void>): void {

@@ -353,7 +353,7 @@ describe("when a process dies", () => {
   });
 });
 
-describe("while a commit stalls after the store shows its batch", () => {
+describe("while a commit stalls", () => {
   /** Returns a cluster whose second node has learnt of a push that the first has not counted as held yet. */
   async function aheadOfWriter(): Promise<{
     readonly cluster: ReplicatingCluster;
@@ -385,6 +385,34 @@ describe("while a commit stalls after the store shows its batch", () => {
     await goOn();
 
     expect(cluster.node(0).metadata.fenceReason()).toBeUndefined();
+    await end(cluster);
+  });
+
+  test("a peer's word is judged again when the commit is over: a batch that was refused explains nothing", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 2 });
+    const [restored, peer] = [cluster.name(0), cluster.name(1)];
+    const backup = await cluster.world.run(cluster.backUp(restored));
+    await pushAt(cluster, 0, imageNamed("forgotten"));
+    await cluster.world.runFor(1_000);
+    await cluster.stop(restored);
+    const kv = new LateKv();
+    kv.restore(backup.image());
+    cluster.putBack(restored, kv);
+    cluster.network.cut(restored, peer);
+    await cluster.start(restored);
+    const stall = Promise.withResolvers<undefined>();
+    kv.stall = stall.promise;
+    kv.isFull = true;
+    const pushed = push(cluster.node(0).metadata, imageNamed("new")).catch(() => undefined);
+    cluster.healAll();
+    await cluster.world.runFor(10_000);
+    expect(cluster.node(0).metadata.fenceReason()).toBeUndefined();
+
+    stall.resolve(undefined);
+    await cluster.world.run(pushed);
+    await cluster.world.runFor(100);
+
+    expect(cluster.node(0).metadata.fenceReason()?.message).toBe("its data directory was restored from an older copy");
     await end(cluster);
   });
 
