@@ -5,10 +5,10 @@
  * A node may refuse to leave while it alone holds something; then it stays, which is right. Once it has left, the
  * others must hold everything. So the disk of a node that leaves for good is taken away, and nothing may be missing.
  */
+import type { NodeReport } from "../nodes/ports/peers.ts";
 import { RegistryError } from "../shared/errors.ts";
 import type { NodeId } from "../shared/identity.ts";
 import { InvariantError, unreachable } from "../shared/invariant.ts";
-import type { VersionVector } from "../shared/version-vector.ts";
 import type { Span } from "./lines.ts";
 import { type NodeHost, ProcessGoneError } from "./node-host.ts";
 import type { Prng } from "./prng.ts";
@@ -86,8 +86,8 @@ export type MemberFaultsDeps = {
   readonly note: (subject: string, event: string) => void;
   /** Called when `host` has been told that it has left, while its process still runs. */
   readonly onLeft: (host: NodeHost) => Promise<void>;
-  /** Called just before `host` takes its disk away. `held` is what its process counted as held at its end. */
-  readonly onRetiring: (host: NodeHost, held: VersionVector) => void;
+  /** Called just before `host` takes its disk away, with the last report of its process. */
+  readonly onRetiring: (host: NodeHost, report: NodeReport) => void;
   readonly onFailure: (what: string, cause: unknown) => void;
 };
 
@@ -151,8 +151,7 @@ export class MemberFaults {
     await onLeft(host);
     await host.stop();
     if (isForGood === true) {
-      const { held } = await node.peerService(node.self).report(new AbortController().signal);
-      onRetiring(host, held);
+      onRetiring(host, await node.peerService(node.self).report(new AbortController().signal));
       host.retire();
     }
     note(host.name, isForGood === true ? "has left for good" : "has left");

@@ -119,8 +119,9 @@ export class NodeHost {
   #awake: PromiseWithResolvers<undefined> | undefined;
   #isGone = false;
   #ailment: Ailment | undefined;
-  #hasBeenIll = false;
-  /** Whether any ailment so far was a reason for the node to fence itself. */
+  /** Number of ailments from which the machine has not recovered yet. */
+  #unrecovered = 0;
+  /** Whether an ailment has given the process a reason to fence itself. */
   #mayBeFenced = false;
   #illnesses = 0;
   #life: Life | undefined;
@@ -200,6 +201,7 @@ export class NodeHost {
     const { opLogOpsMax, blobInlineBytesMax = 0, auditPeriodMs, isChopped } = this.#deps.settings;
     this.#lives += 1;
     this.#commits = 0;
+    this.#mayBeFenced = this.#ailment !== undefined && mayFence(this.#ailment);
     const life: Life = {
       timers: new SimTimers(world),
       telemetry: new SimTelemetry(this.#deps.probes),
@@ -286,7 +288,7 @@ export class NodeHost {
 
   /** Whether the disk or the store is faulty, or was and the process has not recovered yet. */
   get isIll(): boolean {
-    return this.#ailment !== undefined || this.#hasBeenIll;
+    return this.#unrecovered > 0;
   }
 
   /** Returns a function that tells whether the machine has been ill at any time since this call. */
@@ -298,7 +300,7 @@ export class NodeHost {
   /** Makes the disk or the store faulty until `recover`. */
   fallIll(ailment: Ailment): void {
     this.#ailment = ailment;
-    this.#hasBeenIll = true;
+    this.#unrecovered += 1;
     this.#mayBeFenced ||= mayFence(ailment);
     this.#illnesses += 1;
   }
@@ -313,7 +315,7 @@ export class NodeHost {
     while (this.#life?.hasIllBatch === true) await world.delay(1);
     const isFenced = this.node?.health().checks.some(({ name, isPassing }) => name === "writes" && !isPassing) === true;
     if (isFenced && this.#mayBeFenced) this.kill("exit");
-    this.#hasBeenIll = false;
+    this.#unrecovered -= 1;
     await this.start();
   }
 

@@ -10,10 +10,10 @@
  * Sources: FoundationDB's simulator; TigerBeetle's VOPR, for swarms and the two phases.
  */
 import process from "node:process";
+import type { NodeReport } from "../nodes/ports/peers.ts";
 import { HEALTH_MAX, PROBE_PERIOD_MS } from "../nodes/protocol/suspicion.ts";
 import type { Digest } from "../shared/digest.ts";
 import type { NodeId } from "../shared/identity.ts";
-import type { VersionVector } from "../shared/version-vector.ts";
 import { AuditSilence } from "./checkers/audit-silence.ts";
 import { Bounds } from "./checkers/bounds.ts";
 import { clocksMisjudged } from "./checkers/clocks.ts";
@@ -251,7 +251,7 @@ class Run {
       copyOf: (host, image) => this.#copyOf(host, image),
       onLost: (host) => this.#lost(host),
       onLeft: async (host) => await this.#departures.check(host, this.#hasLost),
-      onRetiring: (host, held) => this.#retiring(host, held),
+      onRetiring: (host, report) => this.#retiring(host, report),
       onRepeated: (host) => this.#durability.repeated(host.origin),
       onUnnoticed: ({ name }) =>
         this.#findings.add("I18 identity", `${name} and its copy have not both fenced themselves`),
@@ -280,10 +280,13 @@ class Run {
     this.#note(host.name, `lost its disk, and everybody ${lost} ops`);
   }
 
-  /** Makes the checkers forget the ops of a failed batch that only `host` has: it owes the others no more than `held`. */
-  #retiring(host: NodeHost, held: VersionVector): void {
+  /** Makes the checkers forget the ops of a failed batch that only `host` has: nobody was told that they are durable. */
+  #retiring(host: NodeHost, { held, parked }: NodeReport): void {
     const others = [...this.#hosts.values()].filter((other) => other !== host);
-    this.#oracle.lose((dot) => !host.holds(dot) || held.includes(dot) || others.some((one) => one.holds(dot)));
+    this.#oracle.lose((dot) => {
+      const hasFailed = host.holds(dot) && parked.includes(dot) && !held.includes(dot);
+      return !hasFailed || others.some((other) => other.holds(dot));
+    });
   }
 
   #copyOf({ name }: NodeHost, image: HostImage): NodeHost {
