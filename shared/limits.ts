@@ -292,6 +292,13 @@ export const RPC_WINDOW_BYTES = 16 * MIB;
  */
 export const JOURNAL_SEGMENT_BYTES = 16 * MIB;
 /**
+ * A segment may be so many times as long while its batches average `JOURNAL_BULK_BATCH_BYTES`, as in a catch-up, and
+ * the disk is far from full. Each segment ends in a flush, after which LevelDB rewrites tens of megabytes of a large
+ * store, however little was flushed.
+ */
+export const JOURNAL_BULK_FACTOR = 3;
+export const JOURNAL_BULK_BATCH_BYTES = 256 * KIB;
+/**
  * Minimum size of the journal's batches before a checkpoint replaces them. They must also be as long as the last
  * checkpoint, and `JOURNAL_OUTDATED_PERCENT` must hold.
  */
@@ -315,7 +322,7 @@ export const SPARE_PAUSE_MS = 50;
 /** How long after a start the checksums of all tables are verified; from then on once a day. */
 export const TABLES_WATCH_START_MS = 10 * 1000;
 export const TABLES_WATCH_MS = 24 * 60 * 60 * 1000;
-/** Pause between the checks of two tables, which have about two megabytes each. */
+/** Pause between the checks of two tables, most of which have about two megabytes each. */
 export const TABLES_WATCH_PAUSE_MS = 100;
 /** A table that is still being written looks damaged; it is checked again after this. */
 export const TABLES_WATCH_AGAIN_MS = 10 * 1000;
@@ -521,6 +528,10 @@ invariant(
 );
 invariant(RESERVE_PARTS > FREE_FILES_MIN, "a reserve that is given up leaves as many names as a batch needs");
 invariant(COMMIT_ROOM_BYTES < RESERVE_BYTES, "a reserve that is given up makes room for batches");
+invariant(
+  4 * JOURNAL_BULK_FACTOR * JOURNAL_SEGMENT_BYTES < UPLOAD_FREE_BYTES_MIN,
+  "a disk that takes uploads has room to replay two long segments, and for their tables",
+);
 invariant(RESERVE_BYTES < UPLOAD_FREE_BYTES_MIN, "uploads end before the reserve is needed");
 invariant(READ_FORWARD_MS_MAX > 2 * VERSION_WAIT_MS_MAX, "a node that is asked to answer has the time to wait itself");
 invariant(FORWARDED_READ_BYTES_MAX >= 2 * REFERRERS_PAGE_BYTES_MAX, "whatever a read answers can be passed on");

@@ -26,7 +26,7 @@ import { Level } from "level";
 import { bufferOf } from "../../shared/bytes.ts";
 import { DiskFullError, TooManyFilesError } from "../../shared/disk-errors.ts";
 import { invariant } from "../../shared/invariant.ts";
-import { JOURNAL_SEGMENT_BYTES, TABLES_CHECKED_BYTES_MAX } from "../../shared/limits.ts";
+import { JOURNAL_BULK_FACTOR, JOURNAL_SEGMENT_BYTES, TABLES_CHECKED_BYTES_MAX } from "../../shared/limits.ts";
 import type { KvEntries, KvEntry, KvRange, KvWrite } from "../ports/kv.ts";
 import type { Remains, RowStore, RowStorePlace } from "../ports/row-store.ts";
 import { DamagedRowError } from "../storage/envelope.ts";
@@ -51,10 +51,11 @@ const OPTIONS = {
   /** Size of the cache for uncompressed blocks of tables. The metadata of 100,000 tags fits. */
   cacheSize: 64 * MIB,
   /**
-   * A segment of the journal fits, with LevelDB's own bytes, so it makes one table: a full buffer shortly before each
-   * flush would make a second, and twice the compactions. Up to two segments are in memory.
+   * The longest segment of the journal fits, with LevelDB's own bytes, so it makes one table: a full buffer shortly
+   * before each flush would make a second, and twice the compactions. Only what is filled takes memory: up to two
+   * segments, or two whole buffers while the store is rebuilt.
    */
-  writeBufferSize: 2 * JOURNAL_SEGMENT_BYTES,
+  writeBufferSize: 1.5 * JOURNAL_BULK_FACTOR * JOURNAL_SEGMENT_BYTES,
 } as const;
 /** Takes keys from LevelDB as strings: a buffer made by native code has memory of its own, and is half of a scan's cost. */
 const AS_TEXT = {

@@ -89,8 +89,8 @@ function numberOf(name: string): number {
 }
 
 /**
- * Reads all of a table. Tables are up to two megabytes long, and a little longer when one row is. Returns `undefined`
- * when the disk can't return everything.
+ * Reads all of a table. Most have about two megabytes; one that was just flushed has a whole segment of the journal,
+ * compressed. Returns `undefined` when the disk can't return everything.
  */
 async function readTable(path: string, bytesMax: number): Promise<Buffer | "too long" | "gone" | undefined> {
   let file: FileHandle;

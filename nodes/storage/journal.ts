@@ -73,9 +73,10 @@ export class Journal {
     return this.#seq;
   }
 
-  /** Size in bytes of the segment that is being written. */
-  get segmentBytes(): number {
-    return this.#file === undefined ? 0 : (this.#segments.at(-1)?.size ?? 0);
+  /** Size of the segment that is being written. */
+  get segment(): { readonly bytes: number; readonly batches: number } {
+    const last = this.#file === undefined ? undefined : this.#segments.at(-1);
+    return last === undefined ? { bytes: 0, batches: 0 } : { bytes: last.size, batches: this.#seq - last.number + 1 };
   }
 
   /** Sizes in bytes of all segments together, and of the last checkpoint. */

@@ -16,6 +16,8 @@
 import { BoundedCache } from "../../shared/bounded-cache.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../shared/disk-errors.ts";
 import {
+  JOURNAL_BULK_BATCH_BYTES,
+  JOURNAL_BULK_FACTOR,
   JOURNAL_CHECKPOINT_BYTES_MIN,
   JOURNAL_OUTDATED_PERCENT,
   JOURNAL_SEGMENT_BYTES,
@@ -63,7 +65,7 @@ export type JournaledKvDeps = {
   readonly isSound?: (key: Uint8Array, value: Uint8Array) => boolean;
   /** Called when the store has returned a damaged row: others may be gone from it without a trace. */
   readonly onDamaged?: () => void;
-  /** Size at which a segment is full; `JOURNAL_SEGMENT_BYTES` unless a simulation draws another. */
+  /** `JOURNAL_SEGMENT_BYTES`, unless a simulation draws another size. */
   readonly segmentBytes?: number;
   /** Minimum bytes of batches for a checkpoint; `JOURNAL_CHECKPOINT_BYTES_MIN` unless a simulation draws another. */
   readonly checkpointBytesMin?: number;
@@ -256,7 +258,7 @@ export class JournaledKv implements Kv {
         this.#live.note(writes);
         // From here on the journal knows them.
         if (this.#searches.weight > 0) for (const { key } of writes) this.#searches.delete(keyOf(key));
-        if (this.#journal.segmentBytes >= this.#segmentBytes) {
+        if (this.#isSegmentFull()) {
           await this.#journal.endSegment();
           this.#isFlushDue = true;
         }
@@ -337,6 +339,14 @@ export class JournaledKv implements Kv {
   async #salvage(all: AsyncIterable<Remains>): Promise<void> {
     const found = await commitInGroups(this, salvaged(all, this.#store));
     this.#telemetry.log("info", "searched the damaged store and the spares for what the journal lacks", { found });
+  }
+
+  #isSegmentFull(): boolean {
+    const { bytes, batches } = this.#journal.segment;
+    if (bytes < this.#segmentBytes) return false;
+    // A longer segment takes more room to flush, and to replay.
+    const isBulk = bytes >= batches * JOURNAL_BULK_BATCH_BYTES && this.#room.isAmple;
+    return !isBulk || bytes >= JOURNAL_BULK_FACTOR * this.#segmentBytes;
   }
 
   #mark(): KvWrite {

@@ -6,7 +6,7 @@
  * write fails, the reserve is given up, and the write is tried once more.
  */
 import { DiskFullError } from "../../shared/disk-errors.ts";
-import { CHECKPOINT_LEAVES_BYTES, COMMIT_ROOM_BYTES } from "../../shared/limits.ts";
+import { CHECKPOINT_LEAVES_BYTES, COMMIT_ROOM_BYTES, UPLOAD_FREE_BYTES_MIN } from "../../shared/limits.ts";
 import type { KvWrite } from "../ports/kv.ts";
 import type { Reserve } from "../ports/reserve.ts";
 
@@ -23,6 +23,11 @@ export class Room {
     if (this.#has(bytes)) return;
     await this.#reserve.release();
     if (!this.#has(bytes)) throw new DiskFullError("no space left for the metadata");
+  }
+
+  /** Whether the disk is far from full. */
+  get isAmple(): boolean {
+    return this.#reserve.freeBytes() >= UPLOAD_FREE_BYTES_MIN;
   }
 
   /**

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { DamagedRowError, unseal } from "../../nodes/storage/envelope.ts";
-import { JOURNAL_OUTDATED_PERCENT } from "../../shared/limits.ts";
+import { JOURNAL_BULK_BATCH_BYTES, JOURNAL_OUTDATED_PERCENT, UPLOAD_FREE_BYTES_MIN } from "../../shared/limits.ts";
 import { JournaledStore, putOf } from "../support/journaled-store.ts";
 import { openMetadata } from "../support/metadata-fixture.ts";
 
@@ -606,5 +606,26 @@ describe("the journal", () => {
 
     expect(placeOf(store, SEGMENT, "value 1")).toBeGreaterThan(0);
     await store.world.run(committed);
+  });
+});
+
+describe("a segment that has the size of two large batches", () => {
+  const LARGE = "x".repeat(JOURNAL_BULK_BATCH_BYTES);
+
+  test.for([
+    { what: "takes six of them", values: Array.from({ length: 7 }, () => LARGE), next: 7 },
+    { what: "ends when the batches get smaller", values: [LARGE, LARGE, LARGE, "small", "small"], next: 5 },
+    { what: "ends there on a disk that is nearly full", values: [LARGE, LARGE, LARGE], next: 3, isTight: true },
+  ])("$what, and is replayed after a power cut", async ({ values, next, isTight = false }) => {
+    const store = new JournaledStore({ segmentBytes: 2 * LARGE.length, checkpointBytesMin: 100 * LARGE.length });
+    if (isTight) store.freeBytes = UPLOAD_FREE_BYTES_MIN - 1;
+    await store.open();
+
+    for (const [index, value] of values.entries()) await store.put({ [index]: value });
+    store.end("power");
+    await store.open();
+
+    expect(store.filesOf("segment")).toEqual([SEGMENT, `segment-000000000000000${next}`]);
+    expect(Object.values(await store.contents())).toEqual(values);
   });
 });
