@@ -351,8 +351,8 @@ export class MergeArrived {
   }
 
   /**
-   * @throws {OwnPastError} when the own op `seq` is beyond `ownHead`. A session that brings such ops must not end as if they
-   * had been stored; it is repeated under the node's next origin.
+   * @throws {OwnPastError} when the own op `seq` is beyond `ownHead`. A session that brings such ops must not end as
+   * if they had been stored; it is repeated under the node's next origin.
    */
   #expectEcho(seq: number): void {
     if (seq <= this.#deps.ownHead) return;

@@ -354,11 +354,7 @@ describe("when a process dies", () => {
 });
 
 describe("while a commit stalls", () => {
-  /** Returns a cluster whose second node has learnt of a push that the first has not counted as held yet. */
-  async function aheadOfWriter(): Promise<{
-    readonly cluster: ReplicatingCluster;
-    readonly goOn: () => Promise<void>;
-  }> {
+  test("a peer that holds its ops does not make the writer take itself for restored", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
     const kv = new LateKv();
     await cluster.stop(cluster.name(0));
@@ -372,17 +368,10 @@ describe("while a commit stalls", () => {
     await cluster.world.run(cluster.node(1).probeMiss.manifest(REPO, { kind: "tag", tag: LATEST }));
     await cluster.world.runFor(2_000);
     expect(cluster.living.map(({ metadata }) => metadata.upto(cluster.node(0).self.origin))).toEqual([0, 2]);
-    const goOn = async (): Promise<void> => {
-      stall.resolve(undefined);
-      await cluster.world.run(pushed);
-    };
-    return { cluster, goOn };
-  }
 
-  test("a peer that holds its ops does not make the writer take itself for restored", async () => {
-    const { cluster, goOn } = await aheadOfWriter();
-
-    await goOn();
+    stall.resolve(undefined);
+    await cluster.world.run(pushed);
+    await cluster.world.runFor(100);
 
     expect(cluster.node(0).metadata.fenceReason()).toBeUndefined();
     await end(cluster);
@@ -413,18 +402,6 @@ describe("while a commit stalls", () => {
     await cluster.world.runFor(100);
 
     expect(cluster.node(0).metadata.fenceReason()?.message).toBe("its data directory was restored from an older copy");
-    await end(cluster);
-  });
-
-  test("its ops may come back to the writer", async () => {
-    const { cluster, goOn } = await aheadOfWriter();
-    const changes = await cluster.node(1).metadata.lookup(REPO, { kind: "tag", tag: LATEST });
-
-    const echoed = cluster.node(0).metadata.commit({ kind: "live", changes });
-    await cluster.world.runFor(100);
-    await goOn();
-
-    await expect(cluster.world.run(echoed)).resolves.toBeUndefined();
     await end(cluster);
   });
 });

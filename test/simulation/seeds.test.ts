@@ -14,6 +14,7 @@ const SEEDS_MS_MAX = 900_000;
 const SEEDS_OF_BUG = 200;
 /** Seeds that run for a minute, which is long enough for a cut to end in a death, and for two restores. */
 const LONG_SEEDS = 30;
+const FENCE_SEEDS = 20;
 /** Further runs that once failed. Most have a test of their own too, since a seed changes with the code. */
 const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; readonly what: string }[] = [
   { seed: 20, ticks: 20, what: "a node stops while it raises the ceiling of its closed timestamp" },
@@ -78,6 +79,12 @@ describe("whole nodes under faults", () => {
     );
 
     expect(told).toContain(`${LONG_SEEDS} seeds, 0 failed`);
+  });
+
+  test(`keep every promise over ${FENCE_SEEDS} seeds in which others depend on a node whose store is ahead of it`, async () => {
+    const { told } = await simulate(["--count", `${FENCE_SEEDS}`, "--ticks", "12", "--scenario", "fences"]);
+
+    expect(told).toContain(`${FENCE_SEEDS} seeds, 0 failed`);
   });
 
   test.for(ONCE_FAILED)("keep every promise when $what (seed $seed)", async ({ seed, ticks = 8 }) => {
