@@ -200,10 +200,25 @@ export const MACHINES: readonly Row[] = [
       ],
     }),
   ),
-  tested(37, "a disk that is full, and has room again", "I21", [
-    "test/storage/uploads.test.ts",
-    "that does not fit on the disk is refused, and the session continues when there is room again",
-  ]),
+  alsoTested(
+    story(37, "a disk that is full, and has room again", "I21", () =>
+      told(37, {
+        faults: [{ kind: "ailment", name: "full", atMs: 5_000, forMs: 8_000, node: N1, ailment: { isFull: true } }],
+        work: [
+          push(3_000, N1, 1),
+          push(7_000, N1, 2, { ends: "ill" }),
+          sees(8_000, N1, 1),
+          push(9_000, N2, 3),
+          push(15_000, N1, 4),
+          sees(17_000, N3, 4),
+        ],
+      }),
+    ),
+    [
+      "test/storage/uploads.test.ts",
+      "that does not fit on the disk is refused, and the session continues when there is room again",
+    ],
+  ),
   alsoTested(
     story(38, "a disk that takes seconds for every sync", "I16 I20", () =>
       told(38, { forMs: 40_000, trafficMs: 1_500, settings: { commitMsMax: 5_000 } }),

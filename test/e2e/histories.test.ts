@@ -47,6 +47,7 @@ test(
     console.log(`lab_heal_to_equal_ms_p99 ${percentile(agreedMs, 0.99)} - -`);
     expect(findings.all).toEqual([]);
     expect(cycles).toBe(CYCLES);
+    expect(kills).toBeGreaterThan(0);
     expect(ops).toBeGreaterThan(CYCLES);
   },
   60_000 + CYCLES * CYCLE_MS_MAX,
