@@ -323,12 +323,15 @@ export class Replicate {
   /** The machine knows only of commits that have ended. One that is under way explains the op, unless it is refused. */
   async #contradict(origin: Origin, seq: number): Promise<void> {
     const { metadata, onContradicted } = this.#deps;
+    const judge = (): void => {
+      if (seq > metadata.ownHead() && !this.#stopping.signal.aborted) onContradicted(origin, seq);
+    };
+    if (seq > metadata.ownHead()) return judge();
     try {
-      if (seq <= metadata.ownHead()) await metadata.settled();
+      await metadata.settled(judge);
     } catch (cause) {
       if (!(cause instanceof RegistryError)) throw cause;
     }
-    if (seq > metadata.ownHead() && !this.#stopping.signal.aborted) onContradicted(origin, seq);
   }
 
   #begin(peer: string, work: (member: ReachablePeer) => Promise<void>): void {

@@ -357,9 +357,16 @@ export class Metadata {
     this.unapplied.add([held]);
   }
 
-  /** Resolves when all turns that were asked for so far are durable, or refused. @throws {RegistryError} as a turn may. */
-  async settled(): Promise<void> {
-    await this.#takeReadingTurn(async () => await Promise.resolve());
+  /**
+   * Resolves when all turns that were asked for so far are durable, or refused. `onSettled` is called before any later
+   * turn runs.
+   * @throws {RegistryError} as a turn may.
+   */
+  async settled(onSettled: () => void = () => {}): Promise<void> {
+    await this.#takeReadingTurn(async () => {
+      onSettled();
+      await Promise.resolve();
+    });
   }
 
   /** Closes the store once the writer has paused: no caller waits for a raised ceiling. */

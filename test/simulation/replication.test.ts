@@ -377,7 +377,7 @@ describe("while a commit stalls", () => {
     await end(cluster);
   });
 
-  test("a peer's word is judged again when the commit is over: a batch that was refused explains nothing", async () => {
+  test("a batch that is then refused explains nothing, and a peer's word is judged before the next write", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
     const [restored, peer] = [cluster.name(0), cluster.name(1)];
     const backup = await cluster.world.run(cluster.backUp(restored));
@@ -397,10 +397,12 @@ describe("while a commit stalls", () => {
     await cluster.world.runFor(10_000);
     expect(cluster.node(0).metadata.fenceReason()).toBeUndefined();
 
+    kv.isFull = false;
+    const next = push(cluster.node(0).metadata, imageNamed("next")).catch(() => undefined);
     stall.resolve(undefined);
-    await cluster.world.run(pushed);
-    await cluster.world.runFor(100);
+    await cluster.world.run(Promise.all([pushed, next]));
 
+    expect(cluster.node(0).metadata.upto(cluster.node(0).self.origin)).toBe(0);
     expect(cluster.node(0).metadata.fenceReason()?.message).toBe("its data directory was restored from an older copy");
     await end(cluster);
   });
