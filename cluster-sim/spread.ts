@@ -63,8 +63,8 @@ const STEP_MS = 20;
 const OPS_KEPT = 20_000;
 const LOSS = 0.05;
 const DEAD_SHARE = 0.1;
-/** Bytes that gRPC puts before a message, and those of a tag and a length inside it. */
-const FRAME_BYTES = 5 + 2;
+/** Bytes that HTTP/2 and gRPC put before a message, and those of a tag and a length inside it. */
+const FRAME_BYTES = 9 + 5 + 2;
 const NO_CONDITION = { oneOf: undefined, noneOf: undefined };
 
 /** @throws when an op does not become known. */

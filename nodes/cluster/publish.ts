@@ -15,8 +15,11 @@ import { Tasks } from "./tasks.ts";
 
 /** Time between two pulses to a follower, unless there are many followers. */
 export const PULSE_PERIOD_MS = 1_000;
-/** Time between any two pulses, so that what an idle node sends does not grow with its followers, up to a point. */
-const PULSE_MS_EACH = 60;
+/**
+ * Time between any two pulses, so that what an idle node sends does not grow with its followers, up to a point. A pulse
+ * takes some 32 bytes with its framing, and the budget is 400 a second.
+ */
+const PULSE_MS_EACH = 90;
 /** Maximum time between two pulses to a follower, which would take a node that is silent for much longer for dead. */
 export const PULSE_PERIOD_MS_MAX = 5_000;
 /**

@@ -382,7 +382,7 @@ describe("a publisher", () => {
     await stream.world.run(others);
 
     expect(stream.told.map(({ frame }) => frame)).toContain("pulse of 1 ms with hash");
-    expect(new Set(stream.pausesMs.slice(1))).toEqual(new Set([2_400]));
+    expect(new Set(stream.pausesMs.slice(1))).toEqual(new Set([3_600]));
   });
 
   test.each<{ readonly what: string; readonly change: (stream: Stream) => void; readonly pending: number }>([
