@@ -10,7 +10,7 @@ import { RegistryError } from "../shared/errors.ts";
 import type { NodeId } from "../shared/identity.ts";
 import { InvariantError, unreachable } from "../shared/invariant.ts";
 import type { Span } from "./lines.ts";
-import { type NodeHost, ProcessGoneError } from "./node-host.ts";
+import { type NodeHost, ProcessGoneError, reportOf } from "./node-host.ts";
 import type { Prng } from "./prng.ts";
 import { MEMBER_FAULT_KINDS, type MemberFaultKind } from "./settings.ts";
 import type { World } from "./world.ts";
@@ -151,7 +151,7 @@ export class MemberFaults {
     await onLeft(host);
     await host.stop();
     if (isForGood === true) {
-      onRetiring(host, await node.peerService(node.self).report(new AbortController().signal));
+      onRetiring(host, await reportOf(node));
       host.retire();
     }
     note(host.name, isForGood === true ? "has left for good" : "has left");

@@ -8,6 +8,7 @@
  */
 import { createNode, type Node } from "../nodes/node.ts";
 import type { Kv, KvWrite } from "../nodes/ports/kv.ts";
+import type { NodeReport } from "../nodes/ports/peers.ts";
 import type { Random } from "../nodes/ports/random.ts";
 import { type NodeConfig, parseNodeConfig } from "../shared/config.ts";
 import type { Digest } from "../shared/digest.ts";
@@ -530,4 +531,9 @@ export class NodeHost {
     const row = this.#store.peek(inlineRowOf(blob));
     return row === undefined ? this.#disk.digestKept(blob) : digestInRow(blob, row);
   }
+}
+
+/** Returns what the node would report of itself to a peer. */
+export async function reportOf(node: Node): Promise<NodeReport> {
+  return await node.peerService(node.self).report(new AbortController().signal);
 }

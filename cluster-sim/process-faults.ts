@@ -15,7 +15,7 @@ import type { NodeId } from "../shared/identity.ts";
 import { unreachable } from "../shared/invariant.ts";
 import { OriginInUseError } from "../shared/peer-error.ts";
 import type { Span } from "./lines.ts";
-import type { HostImage, NodeHost } from "./node-host.ts";
+import { type HostImage, type NodeHost, reportOf } from "./node-host.ts";
 import type { Prng } from "./prng.ts";
 import { PROCESS_FAULT_KINDS, type ProcessFaultKind } from "./settings.ts";
 import type { World } from "./world.ts";
@@ -267,7 +267,7 @@ export class ProcessFaults {
 }
 
 async function reaches({ node }: NodeHost, { name }: NodeHost): Promise<boolean> {
-  const report = await node?.peerService(node.self).report(new AbortController().signal);
+  const report = node === undefined ? undefined : await reportOf(node);
   return report?.lag.some(({ source, isReachable }) => source === name && isReachable) === true;
 }
 

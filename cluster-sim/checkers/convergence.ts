@@ -16,7 +16,7 @@ import { TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
 import { type Manifest, parseManifest } from "../../shared/manifest.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
 import type { RegisterKey } from "../../shared/register.ts";
-import type { NodeHost } from "../node-host.ts";
+import { type NodeHost, reportOf } from "../node-host.ts";
 import { keyNameOf, nameOf, type Oracle } from "../oracle.ts";
 import type { World } from "../world.ts";
 import type { Findings } from "./findings.ts";
@@ -276,8 +276,4 @@ export async function pulledBlob(
   } finally {
     await blob.close();
   }
-}
-
-async function reportOf(node: Node) {
-  return await node.peerService(node.self).report(new AbortController().signal);
 }

@@ -12,7 +12,7 @@ import type { Digest } from "../../shared/digest.ts";
 import { isCovered, type Register, type RegisterKey } from "../../shared/register.ts";
 import type { VersionVector } from "../../shared/version-vector.ts";
 import type { Fault } from "../faults.ts";
-import type { NodeHost } from "../node-host.ts";
+import { type NodeHost, reportOf } from "../node-host.ts";
 import { keyNameOf, nameOf, type Oracle } from "../oracle.ts";
 import type { Findings } from "./findings.ts";
 import { EVERYTHING, manifestAt } from "./shown-images.ts";
@@ -39,15 +39,11 @@ export class Honesty {
     if (!host.isCopied && fault !== undefined) {
       this.#findings.add("I21 availability", `${host.name}: ${fault.reason ?? fault.name}`);
     }
-    const { held } = await this.#reportOf(node);
+    const { held } = await reportOf(node);
     if (isHealed || !this.#isDeceived) {
       for (const key of this.#oracle.keys()) await this.#checkEffects(host, node, key, held);
     }
     await this.#checkShown(host, node);
-  }
-
-  async #reportOf(node: Node) {
-    return await node.peerService(node.self).report(new AbortController().signal);
   }
 
   async #checkEffects(host: NodeHost, node: Node, key: RegisterKey, held: VersionVector): Promise<void> {
@@ -79,7 +75,7 @@ export class Honesty {
         }
       }
     }
-    const report = await this.#reportOf(node);
+    const report = await reportOf(node);
     this.#findings.expect(
       report.tags === tags && report.repositories === repos.length,
       "counters agree",
