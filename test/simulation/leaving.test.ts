@@ -371,9 +371,7 @@ describe("a member whose last batch has failed in its store", () => {
   async function failingNext(): Promise<{ readonly cluster: ReplicatingCluster; readonly blob: Digest }> {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
     const kv = new LateKv();
-    await cluster.stop(cluster.name(1));
-    cluster.putBack(cluster.name(1), kv);
-    await cluster.start(cluster.name(1));
+    await cluster.restartOn(cluster.name(1), kv);
     await cluster.world.runFor(10_000);
     const blob = await pushWhole(cluster, 1, "api");
     kv.isFailing = true;

@@ -343,9 +343,7 @@ describe("when a process dies", () => {
     await pushAt(cluster, 0, imageNamed("today"));
     await cluster.world.runFor(1_000);
 
-    await cluster.stop(name);
-    cluster.putBack(name, backup);
-    await cluster.start(name);
+    await cluster.restartOn(name, backup);
     await cluster.world.runFor(1_000);
 
     expect(cluster.node(0).metadata.fenceReason()?.message).toBe("its data directory was restored from an older copy");
@@ -357,9 +355,7 @@ describe("while a commit stalls", () => {
   test("a peer that holds its ops does not make the writer take itself for restored", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
     const kv = new LateKv();
-    await cluster.stop(cluster.name(0));
-    cluster.putBack(cluster.name(0), kv);
-    await cluster.start(cluster.name(0));
+    await cluster.restartOn(cluster.name(0), kv);
     await cluster.world.runFor(10_000);
     const stall = Promise.withResolvers<undefined>();
     kv.stall = stall.promise;

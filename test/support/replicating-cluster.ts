@@ -160,6 +160,13 @@ export class ReplicatingCluster {
     this.#machine(name).kv = kv;
   }
 
+  /** Stops the node, and starts it on another store. */
+  async restartOn(name: NodeId, kv: SimKv): Promise<void> {
+    await this.stop(name);
+    this.putBack(name, kv);
+    await this.start(name);
+  }
+
   /** Changes the address on which the node listens from its next start on. */
   move(name: NodeId, address: string): void {
     this.#machine(name).address = address;
