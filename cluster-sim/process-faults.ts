@@ -7,8 +7,8 @@
  * Whatever a remaining disk holds must survive; each disk's own version vector says what that is.
  *
  * A node notices that its directory was restored or copied by asking its peers. When it reaches no peer that knows
- * better, it can't notice, and may use sequence numbers twice. That is a known limit, which has a test of its own. So
- * such a fault gets a quiet time in which nothing else goes wrong (see `withQuietTimes`).
+ * better, it may use sequence numbers twice, and notices only when it meets that peer (`replication.test.ts`). The
+ * checkers allow no such thing, so the fault gets a quiet time in which nothing else goes wrong (`withQuietTimes`).
  */
 import { RegistryError } from "../shared/errors.ts";
 import type { NodeId } from "../shared/identity.ts";

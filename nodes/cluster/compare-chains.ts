@@ -3,7 +3,8 @@
  * follow on what it holds. But an origin, or a node on the way, may tell one history to one half of the nodes and
  * another to the rest, and then fall silent. So heads carry the origin's hash chain at the number that they tell: two
  * nodes that know different chains at one number hold different ops. A chain that comes before its ops is compared when
- * they are here.
+ * they are here. If the origin is this node's own, its data directory was restored, and it has since written at least as
+ * many ops as the peer remembers, so that the numbers do not show it.
  *
  * The hash in a pulse covers the version vector alone. A node that has caught up without ops knows no chain for a
  * while, and would differ from all others until the origin writes again.
@@ -22,6 +23,8 @@ export type CompareChainsDeps = {
   readonly metadata: Metadata;
   readonly telemetry: Telemetry;
   readonly tasks: Pick<Tasks, "begin">;
+  /** Called when a peer's first `head` ops of `origin`, this node's own, are not those that are here. */
+  readonly onContradicted: (origin: Origin, head: number) => void;
 };
 
 export class CompareChains {
@@ -38,7 +41,7 @@ export class CompareChains {
     const { metadata } = this.#deps;
     for (const [origin, chain] of chains) {
       const told = { by, origin, seq: held.upto(origin), chain };
-      if (origin === metadata.self.origin || told.seq === 0) continue;
+      if (told.seq === 0) continue;
       if (metadata.upto(origin) >= told.seq) this.#begin(told);
       else this.#remember(told);
     }
@@ -78,6 +81,7 @@ export class CompareChains {
     }
     const event = "a peer has a different history of an origin than this node";
     this.#deps.telemetry.log("error", event, { peer: by.greeting.node, origin, seq });
-    await keepArrived(this.#deps, by, { kind: "dispute", dot: { origin, seq }, told: chain });
+    if (origin === metadata.self.origin) this.#deps.onContradicted(origin, seq);
+    else await keepArrived(this.#deps, by, { kind: "dispute", dot: { origin, seq }, told: chain });
   }
 }

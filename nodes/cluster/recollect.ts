@@ -80,7 +80,7 @@ export class Recollect {
     await this.#tasks.ended();
   }
 
-  /** Called when a peer holds `head` ops of `origin`, this node's own, and fewer are here. */
+  /** Called when a peer holds `head` ops of `origin`, this node's own, and fewer or other ones are here. */
   contradicted(origin: Origin, head: number): void {
     if (this.#hasBegunAgain || origin !== this.#origin) return;
     this.#hasBegunAgain = true;

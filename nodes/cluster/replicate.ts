@@ -37,7 +37,7 @@ export type ReplicateDeps = {
   readonly telemetry: Telemetry;
   /** Maximum rate at which each origin's ops are taken from streams; `RECEIVED_CHANGES_PER_SECOND` by default. */
   readonly receivedRate?: Rate;
-  /** Called when a peer holds `head` ops of `origin`, this node's own, and fewer are here. */
+  /** Called when a peer holds `head` ops of `origin`, this node's own, and fewer or other ones are here. */
   readonly onContradicted: (origin: Origin, head: number) => void;
 };
 

@@ -11,7 +11,7 @@
  * than `PATIENCE_MS`. After that one answer is enough, or a node could not be restarted while another is away for good.
  * Without any answer it goes on waiting, until an operator says that it is alone (`forceSolo`) or evicts the missing
  * nodes. What slips through, because the only holder of the lost ops was away, shows later, as a peer that holds more
- * of this origin than this node.
+ * of this origin than this node, or knows another hash chain of it.
  *
  * The alternative, comparing with a number kept outside of the directory, only moves the problem: that place is
  * restored, wiped or copied as well.
@@ -61,15 +61,15 @@ export const ASK_RETRY_MS = 500;
 type Peer = { state: "idle" | "asked" | "told"; askAtMs: number };
 
 export class Recollection implements Machine<RecollectionInput, RecollectionEffect> {
-  readonly #ownHead: number;
+  readonly #durableHead: number;
   readonly #startedMs: number;
   readonly #peers = new Map<RememberingPeer, Peer>();
   #members: readonly RememberingMember[] | undefined;
   #isSettled = false;
 
-  /** `ownHead` is the highest number of an own op that is durable here. */
-  constructor(ownHead: number, startedMs: number) {
-    this.#ownHead = ownHead;
+  /** `durableHead` is the highest number of an own op that is durable here. */
+  constructor(durableHead: number, startedMs: number) {
+    this.#durableHead = durableHead;
     this.#startedMs = startedMs;
   }
 
@@ -80,7 +80,7 @@ export class Recollection implements Machine<RecollectionInput, RecollectionEffe
         this.#members = input.members;
         break;
       case "told":
-        if (input.head > this.#ownHead) return this.#settle(true, input.head);
+        if (input.head > this.#durableHead) return this.#settle(true, input.head);
         this.#peer(input.peer, input.nowMs).state = "told";
         break;
       case "failed": {
@@ -94,7 +94,7 @@ export class Recollection implements Machine<RecollectionInput, RecollectionEffe
       default:
         return unreachable(input);
     }
-    if (this.#hasHeardEnough(input.nowMs)) return this.#settle(false, this.#ownHead);
+    if (this.#hasHeardEnough(input.nowMs)) return this.#settle(false, this.#durableHead);
     return [...this.#askWhenDue(input.nowMs), ...this.#wake(input.nowMs)];
   }
 

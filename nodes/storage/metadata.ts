@@ -252,15 +252,15 @@ export class Metadata {
   /**
    * Seals `sealed`, the present origin, and goes on under a new one. From then on the sealed origin's ops are treated
    * like another node's. Durable when it resolves.
-   * @returns the new origin; `undefined` when an op was written under the sealed one since this start.
+   * @returns the new origin; `undefined` when an op was written under the sealed one since this start. Then only the
+   * next start goes on under the new one, even if it meets no peer that remembers the other history.
    */
   async beginAgain(sealed: Origin): Promise<Origin | undefined> {
     const origin = newOrigin(this.#random);
     const self: NodeIdentity = { ...this.#self, origin };
     const hasBegun = await this.#takeTurn(async (rows) => {
-      if ((await readOrigin(rows, sealed)).upto !== this.#headAtStart) return false;
       rows.put(keys.SELF, encodeSelf(self));
-      return true;
+      return (await readOrigin(rows, sealed)).upto === this.#headAtStart;
     });
     if (hasBegun) this.#self = self;
     return hasBegun ? origin : undefined;

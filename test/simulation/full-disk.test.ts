@@ -70,6 +70,22 @@ test("a node whose data directory was restored from a backup takes a new origin 
   await world.run(recollect.stop());
 });
 
+test("a restored node that has reused sequence numbers holds its writes while it has no room, and then fences itself", async () => {
+  const { world, kv, metadata, deps } = await startNode();
+  const recollect = new Recollect({ ...deps, onNewOrigin: () => undefined });
+  await world.run(push(metadata, imageNamed("two")));
+
+  kv.isFull = true;
+  recollect.contradicted(metadata.self.origin, 3);
+  await world.runFor(60_000);
+  expect([metadata.fenceReason(), metadata.holds.reason("identity")]).toEqual([undefined, expect.any(String)]);
+  kv.isFull = false;
+  await world.runFor(60_000);
+
+  expect(metadata.fenceReason()?.message).toMatch(/restored from an older copy/);
+  await world.run(recollect.stop());
+});
+
 test("a node that has no room to raise its closed timestamp still tells that nothing older is to come", async () => {
   const { world, kv, metadata } = await startNode();
   const pulse = async (): Promise<number> => {

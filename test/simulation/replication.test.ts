@@ -349,6 +349,32 @@ describe("when a process dies", () => {
     expect(cluster.node(0).metadata.fenceReason()?.message).toBe("its data directory was restored from an older copy");
     await end(cluster);
   });
+
+  test.for([
+    { many: "fewer ops than", images: ["a"] },
+    { many: "as many ops as", images: ["a", "b"] },
+    { many: "more ops than", images: ["a", "b", "c"] },
+  ])(
+    "a restored node that has written $many it lost notices when it meets a peer that has those",
+    async ({ images }) => {
+      const cluster = await ReplicatingCluster.start({ nodes: 2 });
+      const name = cluster.name(0);
+      const backup = await cluster.world.run(cluster.backUp(name));
+      for (const lost of ["y", "z"]) await pushAt(cluster, 0, imageNamed(lost));
+      await cluster.world.runFor(1_000);
+      cluster.network.cut(name, cluster.name(1));
+      await cluster.restartOn(name, backup);
+      for (const image of images) await pushAt(cluster, 0, imageNamed(image));
+
+      cluster.healAll();
+      await cluster.world.runFor(10_000);
+
+      expect(cluster.node(0).metadata.fenceReason()?.message).toBe(
+        "its data directory was restored from an older copy",
+      );
+      await end(cluster);
+    },
+  );
 });
 
 describe("while a commit stalls", () => {

@@ -71,13 +71,14 @@ describe("a data directory that was restored from a backup", () => {
     expect(eu.held()).toEqual(held);
   });
 
-  test("cannot take a new origin once it has reused sequence numbers", async () => {
-    const { eu } = await putBack();
+  test("takes a new origin only at its next start once it has reused sequence numbers", async () => {
+    const { eu, euKv } = await putBack();
     const { origin } = eu.self;
     await push(eu, imageNamed("four"));
 
     expect(await eu.beginAgain(origin)).toBeUndefined();
     expect(eu.self.origin).toBe(origin);
+    expect((await openMetadata(euKv, "eu")).self.origin).not.toBe(origin);
   });
 });
 

@@ -23,7 +23,7 @@ async function twins(): Promise<{ readonly first: Metadata; readonly second: Met
 async function heard(us: Metadata, from: Metadata): Promise<void> {
   const tasks = new Tasks();
   const { origin } = from.self;
-  const chains = new CompareChains({ metadata: us, telemetry: SILENT, tasks });
+  const chains = new CompareChains({ metadata: us, telemetry: SILENT, tasks, onContradicted: () => undefined });
   chains.told(AP, from.held(), new Map([[origin, from.chain(origin)]]));
   await tasks.ended();
 }
@@ -49,7 +49,7 @@ describe("heads with another hash chain than this node knows", () => {
     const us = await openMetadata(new SimKv(), "us");
     const tasks = new Tasks();
     const { origin } = first.self;
-    const chains = new CompareChains({ metadata: us, telemetry: SILENT, tasks });
+    const chains = new CompareChains({ metadata: us, telemetry: SILENT, tasks, onContradicted: () => undefined });
     chains.told(AP, second.held(), new Map([[origin, second.chain(origin)]]));
     const before = us.parked().length;
     us.onCommitted((news) => chains.arrived(news));
