@@ -111,9 +111,12 @@ export class VersionVector {
     return VersionVector.from(told);
   }
 
-  clone(): VersionVector {
+  /** Returns a copy, with only the last `rangesMax` ranges beyond each head. */
+  clone(rangesMax: number = Number.POSITIVE_INFINITY): VersionVector {
     const copy = new VersionVector();
-    for (const [origin, { upto, beyond }] of this.#progress) copy.#progress.set(origin, { upto, beyond: [...beyond] });
+    for (const [origin, { upto, beyond }] of this.#progress) {
+      copy.#progress.set(origin, { upto, beyond: beyond.slice(Math.max(0, beyond.length - rangesMax)) });
+    }
     return copy;
   }
 

@@ -76,7 +76,7 @@ export class LeaveCluster {
     try {
       await this.#finishWrites(timeoutMs, signal);
       // What others write from here on, they hold themselves.
-      const owed = metadata.held().clone();
+      const owed = metadata.held();
       await this.#handOver(owed, beganMs + timeoutMs, signal);
       await timers.sleep(beganMs + SETTLING_MS - clock.monotonicMs(), signal);
       await this.#handOver(owed, beganMs + SETTLING_MS + timeoutMs, signal);

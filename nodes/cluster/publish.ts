@@ -241,7 +241,7 @@ export class Publish {
     const { metadata, clock } = this.#deps;
     // Read before `held`, which must include all that the promise speaks of.
     const promise = { closedAgoMs: metadata.closedAgoMs(), closed: metadata.closedHlc() };
-    const own = metadata.held().entry(metadata.self.origin);
+    const own = metadata.held(this.#rangesMax()).entry(metadata.self.origin);
     const held = VersionVector.from([...this.#untold(stream), own]).tellable(this.#rangesMax());
     stream.told.merge(held);
     // Read at the same moment as `held`.
@@ -255,11 +255,9 @@ export class Publish {
 
   /** Returns what is held here and was neither told nor sent on the stream. */
   #untold({ told }: Stream): readonly VectorEntry[] {
-    const rangesMax = this.#rangesMax();
-    const held = this.#deps.metadata.held().entries();
-    // Cut first: to compare and merge all ranges four times a second would make a long session slower as it goes.
-    const tellable = held.map((entry) => ({ ...entry, beyond: entry.beyond.slice(-rangesMax) }));
-    return tellable.filter((entry) => !told.coversEntry(entry));
+    // Cut first: to copy and compare all ranges four times a second would make a long session slower as it goes.
+    const held = this.#deps.metadata.held(this.#rangesMax());
+    return held.entries().filter((entry) => !told.coversEntry(entry));
   }
 
   #rangesMax(): number {

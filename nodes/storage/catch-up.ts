@@ -20,7 +20,7 @@ import { type Dot, type VectorEntry, VersionVector } from "../../shared/version-
 import type { PullFrame } from "../ports/peers.ts";
 import { closeScans } from "./close-scans.ts";
 import * as keys from "./keys.ts";
-import { MetadataReader } from "./metadata-reader.ts";
+import type { MetadataReader } from "./metadata-reader.ts";
 import { batchesOf, chainAt } from "./op-log.ts";
 import { readOrigins } from "./origins.ts";
 import { encodedRegisterIn } from "./rows.ts";
@@ -38,6 +38,9 @@ type Ring = {
 };
 
 type LiveIndex = { readonly origin: Origin; readonly groups: AsyncIterable<readonly Row[]> };
+
+/** Where a session reads registers, and the bytes of manifests. */
+type Source = { readonly stored: Store; readonly reader: MetadataReader };
 
 export type Scans = {
   readonly rings: readonly Ring[];
@@ -83,13 +86,13 @@ export async function scanMissing(stored: Store, have: VersionVector): Promise<S
 }
 
 /** Yields the frames of one session. Closes the scans even if the reader stops early. */
-export async function* sessionOf(stored: Store, scans: Scans, have: VersionVector): AsyncGenerator<PullFrame> {
+export async function* sessionOf(source: Source, scans: Scans, have: VersionVector): AsyncGenerator<PullFrame> {
   const { rings, live, unapplied, entries, chains } = scans;
   try {
     for (const { origin, from, base, log } of rings) {
       for await (const batch of batchesOf(log, { origin, from, base })) yield { kind: "ops", batch };
     }
-    for (const index of live) yield* liveFrames(stored, index, have);
+    for (const index of live) yield* liveFrames(source, index, have);
     for (const rows of unapplied) yield* unappliedFrames(rows, have);
     yield { kind: "end", held: VersionVector.from(entries), chains };
   } finally {
@@ -97,8 +100,11 @@ export async function* sessionOf(stored: Store, scans: Scans, have: VersionVecto
   }
 }
 
-async function* liveFrames(stored: Store, live: LiveIndex, have: VersionVector): AsyncGenerator<PullFrame> {
-  const reader = new MetadataReader(stored);
+async function* liveFrames(
+  { stored, reader }: Source,
+  live: LiveIndex,
+  have: VersionVector,
+): AsyncGenerator<PullFrame> {
   let changes: Uint8Array[] = [];
   let bytes = 0;
   for await (const page of pagesOf(live, have)) {

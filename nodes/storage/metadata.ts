@@ -380,9 +380,9 @@ export class Metadata {
     return { view: this.#stored, onWritten: (listener) => void this.#writeListeners.add(listener) };
   }
 
-  /** Returns a copy of the version vector of what is durable here. */
-  held(): VersionVector {
-    return this.#held.clone();
+  /** Returns a copy of the version vector of what is durable here, cut as by `VersionVector.clone`. */
+  held(rangesMax?: number): VersionVector {
+    return this.#held.clone(rangesMax);
   }
 
   /** Returns the number up to which everything of `origin` is durable here. */
@@ -429,7 +429,8 @@ export class Metadata {
    */
   async *missing(have: VersionVector): AsyncGenerator<PullFrame> {
     const scans = await this.#takeReadingTurn(async () => await scanMissing(this.#stored, have));
-    yield* sessionOf(this.#stored, scans, have);
+    // Past the cache of rows: each register is read once, and asking the cache for all would be a tenth of the work.
+    yield* sessionOf({ stored: new StoredView(this.#kv), reader: this.reader }, scans, have);
   }
 
   /** Encodes the registers behind a reference, with the manifest's bytes, for a peer that lacks them. */

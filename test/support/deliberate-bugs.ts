@@ -142,7 +142,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: CATCH_UP,
     correct: '    yield { kind: "end", held: VersionVector.from(entries), chains };',
     wrong:
-      '    const late = await readOrigins(stored);\n    yield { kind: "end", held: VersionVector.from(late), chains };',
+      '    const late = await readOrigins(source.stored);\n    yield { kind: "end", held: VersionVector.from(late), chains };',
     scenario: "story-69",
   },
   {

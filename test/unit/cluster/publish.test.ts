@@ -65,7 +65,7 @@ class Stream {
     stream.#publish = new Publish({
       metadata: {
         self: metadata.self,
-        held: () => metadata.held(),
+        held: (rangesMax) => metadata.held(rangesMax),
         closedHlc: () => metadata.closedHlc(),
         closedAgoMs: () => metadata.closedAgoMs(),
         upto: (origin) => metadata.upto(origin),

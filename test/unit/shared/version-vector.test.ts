@@ -318,3 +318,11 @@ describe("an entry without holes", () => {
     });
   });
 });
+
+test("a copy can be cut to the last ranges of each origin", () => {
+  const beyond = [3, 5, 7].map((seq) => ({ from: seq, to: seq }));
+  const held = VersionVector.from([EU, US].map((origin) => ({ origin, upto: 1, beyond })));
+
+  expect(held.clone(2).entries()).toEqual([EU, US].map((origin) => ({ origin, upto: 1, beyond: beyond.slice(1) })));
+  expect(held.clone(4).entries()).toEqual(held.entries());
+});
