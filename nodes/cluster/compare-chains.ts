@@ -3,8 +3,8 @@
  * follow on what it holds. But an origin, or a node on the way, may tell one history to one half of the nodes and
  * another to the rest, and then fall silent. So heads carry the origin's hash chain at the number that they tell: two
  * nodes that know different chains at one number hold different ops. A chain that comes before its ops is compared when
- * they are here. If the origin is this node's own, its data directory was restored, and it has since written at least as
- * many ops as the peer remembers, so that the numbers do not show it.
+ * they are here. If the origin is this node's own, its data directory was restored or copied, and it has since written
+ * at least as many ops as the peer remembers, so that the numbers do not show it.
  *
  * The hash in a pulse covers the version vector alone. A node that has caught up without ops knows no chain for a
  * while, and would differ from all others until the origin writes again.

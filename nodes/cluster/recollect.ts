@@ -17,8 +17,9 @@ import { Tasks } from "./tasks.ts";
 
 const ASK_TIMEOUT_MS = 2_000;
 const BEGIN_AGAIN_RETRY_MS = 10_000;
-const REASON =
+const UNCONFIRMED =
   "no other node has confirmed yet that this node's data is up to date; if the others are gone for good, evict them, or start this node with --force-solo";
+const CONTRADICTED = "its data directory was restored or copied, and it has not yet stored a new origin";
 
 export type RecollectDeps = {
   readonly metadata: Metadata;
@@ -59,7 +60,7 @@ export class Recollect {
 
   /** Holds all writes. To be called before anything can be written. */
   hold(): void {
-    this.#deps.metadata.holds.hold("identity", REASON);
+    this.#deps.metadata.holds.hold("identity", UNCONFIRMED);
   }
 
   start(): void {
@@ -121,7 +122,7 @@ export class Recollect {
         this.#alarm.cancel();
         this.#stopListening();
         if (effect.isBehind) this.contradicted(this.#origin, effect.head);
-        else this.#deps.metadata.holds.lift("identity");
+        else if (!this.#hasBegunAgain) this.#deps.metadata.holds.lift("identity");
     }
   }
 
@@ -146,7 +147,7 @@ export class Recollect {
     const held = metadata.held().upto(sealed);
     if (metadata.fenceReason() !== undefined) return;
     // Writes are not held any more if the contradiction comes up after the question was settled.
-    this.hold();
+    metadata.holds.hold("identity", CONTRADICTED);
     let origin: Origin | undefined;
     try {
       origin = await metadata.beginAgain(sealed);
@@ -162,7 +163,7 @@ export class Recollect {
     }
     if (origin === undefined) {
       const problem = `a peer holds ${remembered} changes of this node, which has written different ones under the same numbers`;
-      metadata.fence(new Error(`${problem}: its data directory was restored from an older copy`));
+      metadata.fence(new Error(`${problem}: its data directory was restored or copied`));
       return;
     }
     telemetry.count("meridian_origins_sealed_total", {});

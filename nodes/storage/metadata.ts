@@ -250,8 +250,8 @@ export class Metadata {
   }
 
   /**
-   * Seals `sealed`, the present origin, and goes on under a new one. From then on the sealed origin's ops are treated
-   * like another node's. Durable when it resolves.
+   * Seals `sealed`, the present origin, and stores a new one, after which the sealed origin's ops are treated like
+   * another node's. Durable when it resolves.
    * @returns the new origin; `undefined` when an op was written under the sealed one since this start. Then only the
    * next start goes on under the new one, even if it meets no peer that remembers the other history.
    */

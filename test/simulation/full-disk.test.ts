@@ -70,6 +70,20 @@ test("a node whose data directory was restored from a backup takes a new origin 
   await world.run(recollect.stop());
 });
 
+test("a restored node holds its writes until it has a new origin, even if no peer remembers more ops than it has", async () => {
+  const { world, kv, metadata, deps } = await startNode();
+  const recollect = new Recollect({ ...deps, onNewOrigin: () => undefined });
+  recollect.hold();
+
+  kv.isFull = true;
+  recollect.contradicted(metadata.self.origin, 1);
+  recollect.start();
+  await world.runFor(1_000);
+
+  expect(metadata.holds.reason("identity")).toMatch(/restored or copied/);
+  await world.run(recollect.stop());
+});
+
 test("a restored node that has reused sequence numbers holds its writes while it has no room, and then fences itself", async () => {
   const { world, kv, metadata, deps } = await startNode();
   const recollect = new Recollect({ ...deps, onNewOrigin: () => undefined });
@@ -82,7 +96,7 @@ test("a restored node that has reused sequence numbers holds its writes while it
   kv.isFull = false;
   await world.runFor(60_000);
 
-  expect(metadata.fenceReason()?.message).toMatch(/restored from an older copy/);
+  expect(metadata.fenceReason()?.message).toMatch(/restored or copied/);
   await world.run(recollect.stop());
 });
 
