@@ -302,7 +302,7 @@ export const VerifyOutcomeSchema = object({
           there: list(HELD_VALUE, { description: "What this node holds." }),
         }),
       ),
-      more: boolean({ description: "Whether there are more differences than are listed." }),
+      more: boolean({ description: "Whether there may be more differences than are listed." }),
     }),
   ),
 });

@@ -218,7 +218,7 @@ export class AuditState {
   }
 
   async #repairLane(member: ReachablePeer, lane: number): Promise<void> {
-    const own = await this.#state.registersIn(lane, this.pause);
+    const { keys: own } = await this.#state.registersIn(lane, this.pause);
     for await (const frame of member.link.auditLane(lane, [...own.keys()], this.#stopping.signal)) {
       if (frame.kind === "changes") await this.#merge(member, frame.changes);
     }
@@ -233,7 +233,7 @@ export class AuditState {
     }
     if (!(await keepArrived(this.#deps, member, { kind: "live", changes }))) return;
     for (const row of before) {
-      if (!(await this.#state.hasChanged(row))) continue;
+      if (!(await this.#state.differsFrom(row))) continue;
       telemetry.count("meridian_audit_repairs_total", {});
       telemetry.log("error", "repaired diverged metadata from a peer", { peer: member.greeting.node, ...row.key });
     }

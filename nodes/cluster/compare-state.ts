@@ -3,6 +3,7 @@ import { AUDIT_GROUPS, AUDIT_LANES_PER_GROUP, VERIFY_DIFFERENCES_TOLD_MAX } from
 import { EMPTY_REGISTER, type Register, type RegisterKey } from "../../shared/register.ts";
 import type { PeerCalls } from "../ports/peers.ts";
 import type { LaneSums, Sighting } from "../protocol/audit.ts";
+import type { RegisterRow } from "../storage/metadata.ts";
 import type { MetadataReader } from "../storage/metadata-reader.ts";
 import type { StateSums } from "../storage/state-sums.ts";
 
@@ -54,22 +55,21 @@ export type LaneDeps = {
 /**
  * Returns the registers of one lane that differ between this node and the peer, in the order of the keys. Stops reading
  * as soon as there are more than `VERIFY_DIFFERENCES_TOLD_MAX`, whatever the peer sends.
- * @throws Error when the lane holds more than `AUDIT_LANE_REGISTERS_MAX` registers here.
+ * `isAll` is false for a lane of more than `AUDIT_LANE_REGISTERS_MAX` registers: some that only this node has may be
+ * left out.
  */
 export async function differencesIn(
   lane: number,
   { state, reader, pause }: LaneDeps,
   peer: Pick<PeerCalls, "auditLane">,
   signal: AbortSignal,
-): Promise<readonly StateDifference[]> {
-  const own = await state.registersIn(lane, pause);
-  const there = new Map<string, { readonly key: RegisterKey; readonly register: Register }>();
+): Promise<{ readonly named: readonly StateDifference[]; readonly isAll: boolean }> {
+  const { keys: own, isAll } = await state.registersIn(lane, pause);
+  const there = new Map<string, RegisterRow>();
   for await (const frame of peer.auditLane(lane, [...own.keys()], signal)) {
     if (frame.kind === "changes") {
-      for (const bytes of frame.changes) {
-        const { key, register } = decodeChange(bytes);
-        there.set(nameOf(key), { key, register });
-      }
+      const sent = frame.changes.map((bytes) => decodeChange(bytes));
+      for (const row of isAll ? sent : await differing(sent, state)) there.set(nameOf(row.key), row);
       if (there.size > VERIFY_DIFFERENCES_TOLD_MAX) break;
       continue;
     }
@@ -78,10 +78,17 @@ export async function differencesIn(
       if (key !== undefined && !there.has(nameOf(key))) there.set(nameOf(key), { key, register: EMPTY_REGISTER });
     }
   }
-  const named = [...there].toSorted(([left], [right]) => (left < right ? -1 : 1));
-  return await Promise.all(
-    named.map(async ([, { key, register }]) => ({ key, here: await reader.register(key), there: register })),
+  const inOrder = [...there].toSorted(([left], [right]) => (left < right ? -1 : 1));
+  const named = await Promise.all(
+    inOrder.map(async ([, { key, register }]) => ({ key, here: await reader.register(key), there: register })),
   );
+  return { named, isAll };
+}
+
+/** Leaves out the registers that a peer has sent only because the question had no room for them. */
+async function differing(rows: readonly RegisterRow[], state: StateSums): Promise<readonly RegisterRow[]> {
+  const differs = await Promise.all(rows.map(async (row) => await state.differsFrom(row)));
+  return rows.filter((_, index) => differs[index] === true);
 }
 
 function nameOf(key: RegisterKey): string {

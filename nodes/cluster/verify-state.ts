@@ -33,7 +33,7 @@ export type NodeVerified = {
   readonly verdict: Verdict;
   /** At most `VERIFY_DIFFERENCES_TOLD_MAX`. */
   readonly differences: readonly StateDifference[];
-  /** Whether there are more. */
+  /** Whether there may be more. */
   readonly hasMore: boolean;
 };
 
@@ -94,15 +94,20 @@ export class VerifyState {
     const { audit, metadata } = this.#deps;
     const deps = { state: audit.state, reader: metadata.reader, pause: audit.pause };
     const found: StateDifference[] = [];
-    for (const lane of lanes) {
-      if (found.length > VERIFY_DIFFERENCES_TOLD_MAX) break;
-      found.push(...(await differencesIn(lane, deps, member.link, signal)));
+    let hasMore = false;
+    try {
+      for (const lane of lanes) {
+        const { named, isAll } = await differencesIn(lane, deps, member.link, signal);
+        found.push(...named);
+        hasMore ||= !isAll || found.length > VERIFY_DIFFERENCES_TOLD_MAX;
+        if (found.length > VERIFY_DIFFERENCES_TOLD_MAX) break;
+      }
+    } catch (cause) {
+      if (cause instanceof InvariantError) throw cause;
+      // The peer is busy with another lane, or gone. That the two differ is proven all the same.
+      hasMore = true;
     }
-    return {
-      verdict: "different",
-      differences: found.slice(0, VERIFY_DIFFERENCES_TOLD_MAX),
-      hasMore: found.length > VERIFY_DIFFERENCES_TOLD_MAX,
-    };
+    return { verdict: "different", differences: found.slice(0, VERIFY_DIFFERENCES_TOLD_MAX), hasMore };
   }
 }
 

@@ -16,13 +16,18 @@ type Pause = () => Promise<void>;
 /** The sums and the ops that they include, as of one moment. */
 export type Sums = { readonly lanes: AuditLanes; readonly held: VersionVector };
 
+type LaneRegisters = { readonly keys: ReadonlyMap<bigint, RegisterKey>; readonly isAll: boolean };
+
 export class StateSums {
   readonly #metadata: Metadata;
+  readonly #registersMax: number;
   #lanes: AuditLanes | undefined;
   #stopFollowing: (() => void) | undefined;
 
-  constructor(metadata: Metadata) {
+  /** `registersMax` is the number of fingerprints that one question may name. */
+  constructor(metadata: Metadata, registersMax: number = AUDIT_LANE_REGISTERS_MAX) {
     this.#metadata = metadata;
+    this.#registersMax = registersMax;
   }
 
   /** Returns `undefined` until {@link sum} has ended once, and while held changes are missing from the registers. */
@@ -54,16 +59,16 @@ export class StateSums {
   }
 
   /**
-   * Returns the registers of one lane by their fingerprints.
-   * @throws Error when there are more than `AUDIT_LANE_REGISTERS_MAX`, because one question could not name them all.
+   * Returns the registers of one lane by their fingerprints, as many as one question can name. A peer then sends the
+   * others as if they were missing, which takes longer and does no harm.
    */
-  async registersIn(lane: number, pause: Pause): Promise<ReadonlyMap<bigint, RegisterKey>> {
-    const found = new Map<bigint, RegisterKey>();
+  async registersIn(lane: number, pause: Pause): Promise<LaneRegisters> {
+    const keys = new Map<bigint, RegisterKey>();
     for await (const { fingerprint, row } of this.#lane(lane, pause)) {
-      if (found.size === AUDIT_LANE_REGISTERS_MAX) throw new Error(`lane ${lane} holds too many registers to compare`);
-      found.set(fingerprint, row.key);
+      if (keys.size === this.#registersMax) return { keys, isAll: false };
+      keys.set(fingerprint, row.key);
     }
-    return found;
+    return { keys, isAll: true };
   }
 
   /** Yields the registers of `lane` that `known` lacks, then those of `known` that are not here, all at one moment. */
@@ -85,10 +90,10 @@ export class StateSums {
     yield { kind: "unknown", fingerprints: [...unknown] };
   }
 
-  /** Reports whether merging has changed the register since it was `before`. */
-  async hasChanged({ key, register: before }: RegisterRow): Promise<boolean> {
-    const after = await this.#metadata.reader.register(key);
-    return Buffer.compare(encodeRegister(before), encodeRegister(after)) !== 0;
+  /** Reports whether this node has another register under that key. */
+  async differsFrom({ key, register }: RegisterRow): Promise<boolean> {
+    const here = await this.#metadata.reader.register(key);
+    return Buffer.compare(encodeRegister(register), encodeRegister(here)) !== 0;
   }
 
   async *#lane(

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { differencesIn } from "../../nodes/cluster/compare-state.ts";
 import type { LaneFrame } from "../../nodes/ports/peers.ts";
+import { AuditLanes } from "../../nodes/storage/audit-lanes.ts";
 import { bytesOf, registerRow } from "../../nodes/storage/keys.ts";
 import { StateSums } from "../../nodes/storage/state-sums.ts";
 import { AUDIT_PERIOD_MS, VERIFY_DIFFERENCES_TOLD_MAX } from "../../shared/limits.ts";
@@ -149,6 +150,31 @@ describe("verifying the state", () => {
     await cluster.stopAll();
   });
 
+  test("says that a node differs even if it is too busy to tell in what", async () => {
+    const cluster = await clusterThatLostARow();
+    for (const node of cluster.living) await cluster.world.run(node.verifyState.run(0, NEVER));
+
+    const lane = cluster.node(1).service(cluster.node(2).self).auditLane(0, [], NEVER)[Symbol.asyncIterator]();
+    await cluster.world.run(lane.next());
+
+    const [verified] = await cluster.world.run(cluster.node(0).verifyState.run(30 * SECONDS, NEVER));
+
+    expect(verified).toMatchObject({ node: "n2", verdict: "different", differences: [], hasMore: true });
+    await cluster.stopAll();
+  });
+
+  test("names what is missing in a lane with more registers than one question can name, and nothing else", async () => {
+    const cluster = await clusterThatLostARow();
+    const [whole, { metadata }] = [cluster.node(0), cluster.node(1)];
+    const deps = { state: new StateSums(metadata, 1), reader: metadata.reader, pause: () => Promise.resolve() };
+    const lane = new AuditLanes(metadata.self.cluster).laneOf(REPO);
+
+    const found = await cluster.world.run(differencesIn(lane, deps, whole.service(cluster.node(1).self), NEVER));
+
+    expect(found).toMatchObject({ named: [{ key: { tag: LOST_TAG }, here: { versions: [] } }], isAll: false });
+    await cluster.stopAll();
+  });
+
   test("does not report a change that is still in transit as a difference", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
     for (const node of cluster.living) await cluster.world.run(node.verifyState.run(0, NEVER));
@@ -180,7 +206,7 @@ describe("verifying the state", () => {
 
     const found = await cluster.world.run(differencesIn(0, deps, endless, NEVER));
 
-    expect({ found: found.length, frames }).toEqual({
+    expect({ found: found.named.length, frames }).toEqual({
       found: VERIFY_DIFFERENCES_TOLD_MAX + 1,
       frames: VERIFY_DIFFERENCES_TOLD_MAX,
     });
