@@ -98,10 +98,10 @@ export function drawCut(prng: Prng, names: readonly NodeId[], span: Span): reado
   }
 }
 
-/** All nodes except `order[index]` and its neighbours in the ring. Of fewer than five, only the next is a neighbour. */
+/** All nodes except `order[index]` and its neighbours in the ring. Of three, only the next is a neighbour. */
 function beyondNeighbours(order: readonly NodeId[], index: number): readonly NodeId[] {
   const count = order.length;
-  const near = count < 5 ? [0, 1] : [0, 1, count - 1];
+  const near = count < 4 ? [0, 1] : [0, 1, count - 1];
   return order.filter((_, other) => !near.includes((other - index + count) % count));
 }
 

@@ -90,6 +90,8 @@ export type Fault =
 
 /** No fault begins before the nodes have met once. */
 const BEGIN_MS = 2_000;
+/** Longer than a core may take to agree. The run heals the cut when it has. */
+const OUTSIDE_MS_MAX = 60_000;
 /** Time from the end of one version to the start of the other. */
 const UPGRADE_MS = 100;
 /** Without `stricter` and `stumbling`, which fail only at a tag that no drawn request names. */
@@ -97,14 +99,24 @@ const DRAWN_BUILDS: readonly Build[] = ["older", "older", "newer", "newest"];
 /** Maximum downtimes to choose from. They are short, because a process that is down meets no other fault. */
 const DOWN_MS = [50, 700, 4_000, 15_000] as const;
 
-/** Draws the faults of a run, in the order in which they begin. Each is over when the safety phase ends. */
-export function planFaults(prng: Prng, { places, faults, faultEveryMs, safetyMs }: Settings): readonly Fault[] {
+/**
+ * Draws the faults of a run, in the order in which they begin. Each is over when the safety phase ends, but for the cut
+ * around an outsider.
+ */
+export function planFaults(
+  prng: Prng,
+  { places, faults, outsider, faultEveryMs, safetyMs }: Settings,
+): readonly Fault[] {
   const plan: Fault[] = [];
   if (faults.length === 0) return plan;
   const names = places.map(({ name }) => name);
   for (let atMs = BEGIN_MS; atMs < safetyMs; atMs += 2 * faultEveryMs * prng.fraction()) {
     const forMs = Math.min(prng.pick([300, 2_000, 8_000, 20_000, 45_000]) * (0.5 + prng.fraction()), safetyMs - atMs);
     plan.push(...drawFault(prng, prng.pick(faults), names, { atMs, forMs }));
+  }
+  if (outsider !== undefined) {
+    const span = { atMs: safetyMs * (1 - prng.fraction() / 4), forMs: safetyMs + OUTSIDE_MS_MAX };
+    plan.push({ kind: "cut", shape: "isolated", ...span, lines: bothWays([outsider], names) });
   }
   return withQuietTimes(plan, safetyMs);
 }

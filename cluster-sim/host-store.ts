@@ -69,13 +69,16 @@ export function journaledStore(prng: Prng, pause: Pause): HostStore {
   const place = new SimRowStore({ prng: prng.branch("rows") });
   /** The rows as they were when the power failed. They are in the journal, but not in the store until it is opened. */
   let journaled: SimKv | undefined;
+  /** Whether there is certainly a journal, without which a damaged store would be a loss. */
+  let hasJournal = false;
   return {
     open: async ({ random, telemetry, onRecovered, onDurable }) => {
-      if (prng.chance(DAMAGED_SHARE)) place.damage();
+      if (prng.chance(DAMAGED_SHARE) && hasJournal) place.damage();
       const sizes = { segmentBytes: SEGMENT_BYTES, checkpointBytesMin: CHECKPOINT_BYTES_MIN, outdatedPercent: 0 };
       const reserve = plentyOfRoom();
       const kv = await JournaledKv.open({ files: files.connect(), place, random, telemetry, reserve, ...sizes });
       journaled = undefined;
+      hasJournal = true;
       place.watch(onDurable);
       onRecovered(kv.report);
       return kv;
@@ -94,6 +97,7 @@ export function journaledStore(prng: Prng, pause: Pause): HostStore {
     image: () => ({ rows: place.image(), journal: files.image() }),
     restore: (image) => {
       journaled = undefined;
+      hasJournal = false;
       place.restore(image.rows);
       files.restore(image.journal);
     },

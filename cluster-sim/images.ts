@@ -44,6 +44,14 @@ export function imageOf(number: number, size: "small" | "large"): Image {
   return image;
 }
 
+/** An index that names nothing, so that a single request pushes it. */
+export const EMPTY_INDEX: Image = made(
+  "empty",
+  { schemaVersion: 2, mediaType: OCI_IMAGE_INDEX, manifests: [] },
+  [],
+  [],
+);
+
 /** An index of two images. */
 export function indexOf(number: number, images: number): Image {
   const children = [imageOf(number, "small"), imageOf((number + 1) % images, number % 3 === 0 ? "large" : "small")];

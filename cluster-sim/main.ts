@@ -31,12 +31,12 @@ function commit(): string {
   }
 }
 
-function complain({ name, again }: Play, { story, findings, lines }: RunOutcome, { isVerbose }: Order): void {
+function complain({ name, again }: Play, { story, findings, lines }: RunOutcome, { isVerbose, isTwice }: Order): void {
   console.log(`${name}: FAILED with ${findings.length} findings, at commit ${commit()}`);
   for (const { invariant, what } of findings) console.log(`  ${invariant}: ${what}`);
   console.log(`  settings: ${JSON.stringify(story.settings)}`);
   for (const line of isVerbose ? lines : lines.slice(-LINES_TOLD)) console.log(`  ${line}`);
-  console.log(`  play it again: make sim ${again} VERBOSE=1`);
+  console.log(`  play it again: make sim ${again}${isTwice ? " TWICE=1" : ""} VERBOSE=1`);
 }
 
 async function makeSmall({ name }: Play, story: Story, out: string): Promise<void> {

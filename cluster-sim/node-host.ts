@@ -52,8 +52,8 @@ export type HostDeps = {
   readonly onStarted: (started: Started) => void;
   /** Called when the node has promised that no further op of `origin` will have this timestamp or an earlier one. */
   readonly onPromised: (origin: string, closed: bigint) => void;
-  /** Called when a process commits to its store after a failed batch. */
-  readonly onWrongTry: (holder: NodeHost) => void;
+  /** Called when a process has put acknowledged ops at risk, whether or not any is lost. */
+  readonly onRisk: (what: string) => void;
   /** Called when `holder`'s store says that the blob is durable. `kept` is the digest of what its disk has for it. */
   readonly onNamed: (blob: Digest, kept: Digest | undefined, holder: NodeHost) => void;
   /** Called when `holder` begins to wait for its disk or its store: one step on the way to being durable. */
@@ -253,7 +253,7 @@ export class NodeHost {
         { origin: node.self.origin, wallMs: () => this.clock.wallMs() },
         (closed) => this.#deps.onPromised(node.self.origin, closed),
       ),
-      this.name,
+      node.self,
     );
     life.stopListening = network.listen(node.self, isChopped ? chopped(service) : service);
     node.start();
@@ -482,7 +482,12 @@ export class NodeHost {
     const kv = await this.#store.open({
       random,
       telemetry: life.telemetry,
-      onRecovered: probes.recovered,
+      onRecovered: (report) => {
+        probes.recovered(report);
+        // No fault of a run damages a journal: they only tear its last append.
+        const damage = report.lost ?? report.journalDamage;
+        if (damage !== undefined) this.#deps.onRisk(`${this.name} has damaged its journal: ${damage}`);
+      },
       onDurable: (writes) => this.#tellHeld(writes),
     });
     if (this.#store.mayHoldMore) {
@@ -497,7 +502,7 @@ export class NodeHost {
       commitMsMax: settings.commitMsMax,
       ailment: () => this.#ailment,
       commit: async (writes: readonly KvWrite[]) => await this.#commit(kv, writes),
-      onWrongTry: () => this.#deps.onWrongTry(this),
+      onWrongTry: () => this.#deps.onRisk(`${this.name} wrote again after a batch had failed`),
     };
     return hostKv(deps, (more) => {
       this.#commits += more;

@@ -7,7 +7,7 @@
  * production needs no code for them, and a log message that was reworded shows up as a probe that is never hit.
  */
 import type { RecoveryReport } from "../nodes/node.ts";
-import type { PeerService, PullFrame } from "../nodes/ports/peers.ts";
+import type { Greeting, PeerService, PullFrame } from "../nodes/ports/peers.ts";
 import { mapped } from "../shared/mapped.ts";
 
 /** Probes by the message that a node logs. */
@@ -17,6 +17,7 @@ const LOGGED = {
   "fenced: this node accepts no more writes until it is restarted": "a fence",
   "a peer sent wrong bytes for a blob": "a wrong copy dropped",
   "could not fetch a blob": "a blob not to be had",
+  "changes of an origin are held back and not merged": "an origin parked",
   "this node's clock is off": "a wrong clock refused",
   "this version cannot apply a change: it is stored, passed on, and tried again at each start":
     "a change held by a version that does not know it",
@@ -42,6 +43,8 @@ const SEEN = [
   "a read held back by a token",
   "batches of a journal written to the store again",
   "a store filled anew from its journal",
+  "a core that has to agree without an outsider",
+  "an op passed on by a relay",
 ] as const;
 
 export type Probe =
@@ -49,13 +52,11 @@ export type Probe =
   | (typeof LOGGED)[keyof typeof LOGGED]
   | (typeof COUNTED)[keyof typeof COUNTED];
 
-/** Probes that are reported but not required: sessions are so short that hundreds of seeds may miss them. */
-const RARE: ReadonlySet<Probe> = new Set<Probe>(["a crash during a catch-up"]);
+/** Probes that are not required: sessions are so short that hundreds of seeds may miss them. */
+export const RARE_PROBES: readonly Probe[] = ["a crash during a catch-up"];
 
-/** Probes each of which at least one seed of a long list must hit. */
-export const PROBES: readonly Probe[] = [...SEEN, ...Object.values(LOGGED), ...Object.values(COUNTED)].filter(
-  (probe) => !RARE.has(probe),
-);
+/** A long list of seeds must hit each of these, unless it is rare. */
+export const PROBES: readonly Probe[] = [...SEEN, ...Object.values(LOGGED), ...Object.values(COUNTED)];
 
 /** How often each probe was hit, and how often each kind of fault struck, as `fault …`. */
 export type ProbeCounts = { readonly [probe: string]: number };
@@ -104,16 +105,21 @@ export class Probes {
     if ((this.#sessions.get(node) ?? 0) > 0) this.hit("a crash during a catch-up");
   }
 
-  /** Wraps `service` to watch its catch-up sessions. */
-  watching(service: PeerService, holder: string): PeerService {
+  /** Wraps the `service` of `holder` to watch its streams and catch-up sessions. */
+  watching(service: PeerService, holder: Pick<Greeting, "node" | "origin">): PeerService {
     return (caller) => {
       const calls = service(caller);
       const pull = (have: Parameters<typeof calls.pull>[0], signal: AbortSignal): AsyncIterable<PullFrame> =>
         this.#watched(
           mapped(calls.pull(have, signal), (frame) => this.#framed(frame)),
-          [caller.node, holder],
+          [caller.node, holder.node],
         );
-      return { ...calls, pull };
+      const replicate: typeof calls.replicate = (acks, signal) =>
+        mapped(calls.replicate(acks, signal), (frame) => {
+          if (frame.kind === "ops" && frame.batch.origin !== holder.origin) this.hit("an op passed on by a relay");
+          return frame;
+        });
+      return { ...calls, pull, replicate };
     };
   }
 

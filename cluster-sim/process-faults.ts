@@ -14,8 +14,10 @@ import { RegistryError } from "../shared/errors.ts";
 import type { NodeId } from "../shared/identity.ts";
 import { unreachable } from "../shared/invariant.ts";
 import { OriginInUseError } from "../shared/peer-error.ts";
+import { parseRepositoryName } from "../shared/reference.ts";
+import { EMPTY_INDEX } from "./images.ts";
 import type { Span } from "./lines.ts";
-import { type HostImage, type NodeHost, reportOf } from "./node-host.ts";
+import { type HostImage, type NodeHost, ProcessGoneError, reportOf } from "./node-host.ts";
 import type { Prng } from "./prng.ts";
 import { PROCESS_FAULT_KINDS, type ProcessFaultKind } from "./settings.ts";
 import type { World } from "./world.ts";
@@ -60,6 +62,9 @@ const RESTORE_MS_MIN = 1_000;
 const QUIET_MS = 14_000;
 /** How long a copy runs beside its original. Both must notice each other within this time. */
 const CLONE_MS = 4_000;
+/** How often a client tries to push to a copy, and where. */
+const PUSH_EVERY_MS = 20;
+const COPIED = parseRepositoryName("shop/copied");
 
 export function drawProcessFault(
   prng: Prng,
@@ -156,8 +161,8 @@ export type ProcessFaultsDeps = {
   readonly onLost: (host: NodeHost) => void;
   /** Called when `host` may announce boot numbers that it has announced before. */
   readonly onRepeated: (host: NodeHost) => void;
-  /** Called when a copy and its original both ran, and at least one of them may still write. */
-  readonly onUnnoticed: (host: NodeHost) => void;
+  /** Called when a copy and its original both ran, and at least one of them could write. */
+  readonly onUnnoticed: (what: string) => void;
   readonly cutOff: (node: NodeId, more: 1 | -1) => void;
   /** Called when a process could not be started. */
   readonly onFailure: (what: string, cause: unknown) => void;
@@ -228,12 +233,14 @@ export class ProcessFaults {
     const copy = copyOf(host, host.image());
     host.isCopied = true;
     this.#startIn(copy, 0);
+    const isWritten = takesPush(copy, world);
     const strangers: NodeHost[] = [];
     for (const peer of hosts.values()) if (peer !== host && !(await reaches(peer, host))) strangers.push(peer);
     await world.delay(forMs);
 
     const areBothUp = [host, copy].every(({ node }) => node !== undefined);
-    if (areBothUp && !(isFenced(host) && isFenced(copy))) onUnnoticed(host);
+    const areBothFenced = isFenced(host) && isFenced(copy);
+    if (areBothUp && !areBothFenced) onUnnoticed(`${host.name} and its copy have not both fenced themselves`);
     // A peer that met the copy first rightly keeps the name for it, for longer than a run lasts, unless it is restarted.
     // One that reached the original must not have given the name away, and gets no such help.
     const misled = strangers.filter((peer) => refuses(peer, host));
@@ -247,6 +254,7 @@ export class ProcessFaults {
       peer.kill("exit");
       this.#startIn(peer, 0);
     }
+    if (await isWritten) onUnnoticed(`a copy of ${host.name} has taken a push`);
   }
 
   #pause(host: NodeHost, forMs: number): void {
@@ -264,6 +272,27 @@ export class ProcessFaults {
       host.start().catch((cause: unknown) => this.#deps.onFailure(`${host.name} could not start`, cause));
     });
   }
+}
+
+/** Pushes to `host` again and again until it is gone. Reports whether it has taken the push. */
+async function takesPush(host: NodeHost, world: World): Promise<boolean> {
+  const { bytes, digest } = EMPTY_INDEX;
+  const precondition = { oneOf: undefined, noneOf: undefined };
+  const request = { repo: COPIED, tags: [], contentType: undefined, bytes, precondition, actor: "client" };
+  const { signal } = new AbortController();
+  while (!host.isGone) {
+    try {
+      await host.ask(async ({ operations }) => {
+        await operations.pushManifest.run({ ...request, reference: { kind: "digest", digest } }, signal);
+      });
+      return true;
+    } catch (cause) {
+      const isRefusal = cause instanceof RegistryError && cause.code === "UNAVAILABLE";
+      if (!isRefusal && !(cause instanceof ProcessGoneError)) throw cause;
+    }
+    await world.delay(PUSH_EVERY_MS);
+  }
+  return false;
 }
 
 async function reaches({ node }: NodeHost, { name }: NodeHost): Promise<boolean> {

@@ -156,8 +156,7 @@ class Run {
     const onPromised: HostDeps["onPromised"] = (origin, closed) => durability.promised(origin, closed);
     const onStarted = (started: Started): void => durability.started(started);
     const onNamed: HostDeps["onNamed"] = (blob, kept, holder) => durability.named(blob, kept, holder);
-    const onWrongTry = ({ name }: NodeHost): void =>
-      findings.add("I3 no lost acknowledged op", `${name} wrote again after a batch had failed`);
+    const onRisk = (what: string): void => findings.add("I3 no lost acknowledged op", what);
     const deps = {
       world,
       network: this.#network,
@@ -169,7 +168,7 @@ class Run {
       onHeld,
       onStarted,
       onPromised,
-      onWrongTry,
+      onRisk,
       onNamed,
       onStep: ({ name }: NodeHost, forMs: number): void => {
         if (this.#beganMs !== undefined && !this.#isSafetyOver) onStep?.(name, world.nowMs + forMs / 2 - this.#beganMs);
@@ -209,6 +208,7 @@ class Run {
     try {
       await this.#safety();
       // One violation causes many others, so a run does not go on after its first finding.
+      if (this.#isClean()) await this.#awaitCore();
       if (this.#isClean()) {
         await this.#healAll();
         agreedAfterMs = await this.#liveness();
@@ -253,8 +253,7 @@ class Run {
       onLeft: async (host) => await this.#departures.check(host, this.#hasLost),
       onRetiring: (host, report) => this.#retiring(host, report),
       onRepeated: (host) => this.#durability.repeated(host.origin),
-      onUnnoticed: ({ name }) =>
-        this.#findings.add("I18 identity", `${name} and its copy have not both fenced themselves`),
+      onUnnoticed: (what) => this.#findings.add("I18 identity", what),
     });
     this.#beganMs = world.nowMs;
     faults.begin(this.#story.faults);
@@ -314,6 +313,13 @@ class Run {
     } catch (cause) {
       this.mistake(`${host.name} could not be looked at`, cause);
     }
+  }
+
+  async #awaitCore(): Promise<void> {
+    const { outsider } = this.#story.settings;
+    if (outsider === undefined) return;
+    await this.#world.run(this.#within(END_MS_MAX, this.#convergence.reachedWithout(outsider, LIVENESS_MS_MAX)));
+    this.#probes.hit("a core that has to agree without an outsider");
   }
 
   async #liveness(): Promise<number | undefined> {

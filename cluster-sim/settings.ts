@@ -78,6 +78,8 @@ export type Settings = {
   /** Length of the phase in which faults happen. */
   readonly safetyMs: number;
   readonly faults: readonly FaultKind[];
+  /** A node that stays cut off when the faults are over, until the others, the *core*, have agreed without it. */
+  readonly outsider?: NodeId;
   /** Mean time between two faults. */
   readonly faultEveryMs: number;
   readonly clients: number;
@@ -160,6 +162,8 @@ const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
 
 /** Share of the swarm's seeds that have so many nodes that ops go through relays. */
 const WIDE_SHARE = 0.02;
+/** Share of the swarm's seeds with an outsider, among those that can have one. */
+const OUTSIDER_SHARE = 0.3;
 
 /** Work that every run has: without it there is nothing to disagree about. */
 const WORK_ALWAYS: readonly WorkKind[] = ["push-image", "push-image", "read-tag"];
@@ -207,7 +211,13 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
     blobInlineBytesMax: prng.pick([0, 0, BLOB_INLINE_BYTES_MAX]),
     auditPeriodMs: prng.branch("audit").pick([500, 5_000, AUDIT_PERIOD_MS]),
   };
-  return { ...drawn, ...FIXED[scenario] };
+  return { ...drawn, ...(scenario === "swarm" ? drawOutsider(prng.branch("core"), drawn) : {}), ...FIXED[scenario] };
+}
+
+/** Draws none where a node has to reach all others: to learn that it was restored or copied, or to come and go. */
+function drawOutsider(prng: Prng, { places, faults }: Settings): Pick<Settings, "outsider"> {
+  const needsAll = (["restore", "clone", ...MEMBER_FAULT_KINDS] as const).some((kind) => faults.includes(kind));
+  return !needsAll && prng.chance(OUTSIDER_SHARE) ? { outsider: prng.pick(places).name } : {};
 }
 
 function drawWork(prng: Prng, isLossy: boolean): readonly WorkKind[] {

@@ -110,7 +110,7 @@ class SpreadRun {
       probes: new Probes(),
       bounds: { watching: (service: PeerService): PeerService => service },
       footprints: { running: () => undefined, stopped: () => undefined },
-      onWrongTry: () => undefined,
+      onRisk: () => undefined,
       onDurable: (op: Uint8Array, holder: NodeHost) => this.#durable(op, holder),
       onHeld: () => undefined,
       onStarted: () => undefined,

@@ -7,8 +7,8 @@ import { isJsonArray, isJsonObject, type JsonObject } from "../shared/json.ts";
 import { isRepositoryName, isTag } from "../shared/reference.ts";
 import type { Finding } from "./checkers/findings.ts";
 import { REGION_NAMES } from "./regions.ts";
-import { WORK_KINDS } from "./settings.ts";
 import type { Story } from "./story.ts";
+import { STEP_KINDS } from "./work-plan.ts";
 
 const FORMAT = "meridian story 1";
 
@@ -104,8 +104,7 @@ function faultProblem({ kind, atMs }: JsonObject): string | undefined {
 
 function stepProblem(step: JsonObject, names: ReadonlySet<unknown>): string | undefined {
   const { client, atMs, kind, node, repo, tag, number, skipsKnown } = step;
-  const isKnown = kind === "look" || WORK_KINDS.some((one) => one === kind);
-  if (!isKnown) return `has none of the kinds ${WORK_KINDS.join(", ")}`;
+  if (!STEP_KINDS.some((one) => one === kind)) return `has none of the kinds ${STEP_KINDS.join(", ")}`;
   if (!names.has(node)) return "names no node of the story";
   if (typeof repo !== "string" || !isRepositoryName(repo)) return "names no repository";
   if (typeof tag !== "string" || !isTag(tag)) return "names no tag";

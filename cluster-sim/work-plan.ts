@@ -4,16 +4,23 @@
  */
 import type { NodeId } from "../shared/identity.ts";
 import { parseRepositoryName, parseTag, type RepositoryName, type Tag } from "../shared/reference.ts";
-import type { Settings, WorkKind } from "./settings.ts";
+import { type Settings, WORK_KINDS } from "./settings.ts";
 import type { World } from "./world.ts";
+
+/**
+ * Kinds of steps: those that a seed draws, and those that only stories have. `push-wrong` sends other bytes than their
+ * digest says. `push-roaming` tries to continue each upload at all other nodes. `look` sends no request: the checkers
+ * examine the node at that moment.
+ */
+export const STEP_KINDS = [...WORK_KINDS, "push-wrong", "push-roaming", "look"] as const;
+export type RequestKind = Exclude<(typeof STEP_KINDS)[number], "look">;
 
 /** One request of one client. A client does its requests in order, each when it is due and the one before has ended. */
 export type WorkStep = {
   readonly client: string;
   /** Milliseconds since the safety phase began. */
   readonly atMs: number;
-  /** `look` sends no request: the checkers examine the node at that moment. */
-  readonly kind: WorkKind | "look";
+  readonly kind: RequestKind | "look";
   readonly node: NodeId;
   readonly repo: RepositoryName;
   readonly tag: Tag;

@@ -20,8 +20,8 @@ import { type Image, imageOf, indexOf } from "./images.ts";
 import { type NodeHost, ProcessGoneError } from "./node-host.ts";
 import type { Written } from "./oracle.ts";
 import type { Probes } from "./probes.ts";
-import type { Settings, WorkKind } from "./settings.ts";
-import type { WorkStep } from "./work-plan.ts";
+import type { Settings } from "./settings.ts";
+import type { RequestKind, WorkStep } from "./work-plan.ts";
 import type { World } from "./world.ts";
 
 const NO_CONDITION = { oneOf: undefined, noneOf: undefined };
@@ -30,10 +30,12 @@ const PATIENCE_MS = 90_000;
 const END_MS_MAX = 30_000;
 
 /** Codes with which a request may be refused because other clients delete or lines are cut. */
-const FAIR: Readonly<Record<WorkKind, readonly RegistryErrorCode[]>> = {
+const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
   "push-image": ["MANIFEST_BLOB_UNKNOWN"],
   "push-index": ["MANIFEST_BLOB_UNKNOWN"],
   "push-large": ["MANIFEST_BLOB_UNKNOWN"],
+  "push-wrong": ["DIGEST_INVALID"],
+  "push-roaming": ["MANIFEST_BLOB_UNKNOWN"],
   "move-tag": ["MANIFEST_BLOB_UNKNOWN", "MANIFEST_UNKNOWN", "UNAVAILABLE"],
   "delete-tag": ["MANIFEST_UNKNOWN"],
   "delete-manifest": ["MANIFEST_UNKNOWN"],
@@ -113,7 +115,7 @@ export class Workload {
   }
 
   /** Never rejects. @returns `ok`, `gone`, `ill`, `failed` or the code of the refusal. */
-  async #request(kind: WorkKind, target: Target, skipsKnown: boolean): Promise<string> {
+  async #request(kind: RequestKind, target: Target, skipsKnown: boolean): Promise<string> {
     const { world, findings } = this.#deps;
     const ending = new AbortController();
     const what = `${kind} of ${target.repo}:${target.tag} at ${target.host.name}`;
@@ -144,7 +146,7 @@ export class Workload {
     }
   }
 
-  async #work(kind: WorkKind, target: Target, request: Request): Promise<void> {
+  async #work(kind: RequestKind, target: Target, request: Request): Promise<void> {
     const { number } = target;
     switch (kind) {
       case "push-image":
@@ -155,6 +157,12 @@ export class Workload {
         return;
       case "push-index":
         await this.#pushIndex(target, request);
+        return;
+      case "push-wrong":
+        await pushWrongBytes(target, request);
+        return;
+      case "push-roaming":
+        await this.#pushRoaming(target, request);
         return;
       case "move-tag":
         await this.#moveTag(target, request);
@@ -194,6 +202,24 @@ export class Workload {
       await this.#pushManifest(target, child.bytes, undefined, request);
     }
     await this.#pushManifest(target, index.bytes, target.tag, request);
+  }
+
+  async #pushRoaming(target: Target, request: Request): Promise<void> {
+    const { host, repo, number, tag } = target;
+    const { node, signal } = request;
+    const image = imageOf(number, "small");
+    for (const bytes of image.blobs) {
+      const { id } = await node.operations.uploads.start(repo, "client");
+      const upload = { repo, id, range: undefined, signal };
+      const [first, rest] = [bytes.subarray(0, bytes.length >> 1), bytes.subarray(bytes.length >> 1)];
+      await node.operations.uploads.append({ ...upload, body: once(first) });
+      for (const other of this.#deps.hosts) {
+        const isTaken = other !== host && (await takes(other, { ...upload, body: once(rest) }));
+        this.#deps.findings.expect(!isTaken, "I12 blob integrity", () => `${other.name} continues upload ${id}`);
+      }
+      await node.operations.uploads.finish({ ...upload, body: once(rest), digest: digestOf(bytes), actor: "client" });
+    }
+    await this.#pushManifest(target, image.bytes, tag, request);
   }
 
   async #pushManifest(
@@ -240,13 +266,13 @@ export class Workload {
     this.#told({ client, host, token }, { kind: "blob", repo, digest }, { kind: "removed" }, []);
   }
 
-  async #readTag({ client, host, repo, tag, shows }: Target, { node }: Request): Promise<void> {
+  async #readTag(target: Target, { node }: Request): Promise<void> {
+    const { client, host, repo, tag, shows } = target;
     const { sessions, staleness, findings } = this.#deps;
     const key: RegisterKey = { kind: "tag", repo, tag };
     const before = sessions.before(host.name, key);
     staleness.check(host);
-    const { digest, bytes, token } = await node.operations.pullManifest.run(repo, { kind: "tag", tag });
-    host.expectAlive(node);
+    const { digest, bytes, token } = await this.#pullTag(host.name, target, node, before);
     findings.expect(
       digestOf(bytes) === digest,
       "I12 blob integrity",
@@ -266,11 +292,23 @@ export class Workload {
     const key: RegisterKey = { kind: "tag", repo, tag };
     const before = sessions.before(client, key);
     const seen = sessions.seenBy(client);
-    const { awaitVersion, pullManifest } = request.node.operations;
+    const { awaitVersion } = request.node.operations;
     if (seen !== undefined) await awaitVersion.run({ token: seen, tag: { repo, tag } }, request.signal);
-    const { token } = await pullManifest.run(repo, { kind: "tag", tag });
-    target.host.expectAlive(request.node);
+    const { token } = await this.#pullTag(client, target, request.node, before);
     if (token !== undefined) sessions.read(client, key, token, before);
+  }
+
+  /** Has a miss checked against `before`, which `who` had shown or seen. */
+  async #pullTag(who: string, { host, repo, tag }: Target, node: Node, before: readonly Written[]) {
+    try {
+      const pulled = await node.operations.pullManifest.run(repo, { kind: "tag", tag });
+      host.expectAlive(node);
+      return pulled;
+    } catch (cause) {
+      const isMiss = cause instanceof RegistryError && cause.code === "MANIFEST_UNKNOWN" && host.node === node;
+      if (isMiss) this.#deps.sessions.missed(who, { kind: "tag", repo, tag }, before);
+      throw cause;
+    }
   }
 
   async #pull(target: Target, { node, signal }: Request): Promise<void> {
@@ -303,6 +341,25 @@ async function pushBlob({ repo }: Target, bytes: Uint8Array, { node, skipsKnown,
   const digest = digestOf(bytes);
   if (skipsKnown && (await hasBlob(node, repo, digest, signal))) return;
   await node.operations.pushBlob.run({ repo, digest, body: once(bytes), actor: "client" }, signal);
+}
+
+/** Sends the last layer of the image backwards. */
+async function pushWrongBytes({ repo, number }: Target, { node, signal }: Request): Promise<void> {
+  for (const bytes of imageOf(number, "small").blobs.slice(-1)) {
+    const body = once(Uint8Array.from(bytes).toReversed());
+    await node.operations.pushBlob.run({ repo, digest: digestOf(bytes), body, actor: "client" }, signal);
+  }
+}
+
+/** Reports whether `host` takes bytes for an upload, instead of saying that it knows of none. */
+async function takes(host: NodeHost, chunk: Parameters<Node["operations"]["uploads"]["append"]>[0]): Promise<boolean> {
+  try {
+    await host.ask(async ({ operations }) => await operations.uploads.append(chunk));
+    return true;
+  } catch (cause) {
+    if (cause instanceof RegistryError && cause.code === "BLOB_UPLOAD_UNKNOWN") return false;
+    throw cause;
+  }
 }
 
 async function hasBlob(node: Node, repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<boolean> {

@@ -1,6 +1,6 @@
 /**
  * Checks all nodes at the end of a run, when everything is healed:
- * - I1: all show the same, within a bounded time.
+ * - I1: all show the same, within a bounded time; and before that the core, while an outsider is still cut off.
  * - I2 and I3: they show what the oracle derives from all durable ops, in whatever order each node received them. An
  *   acknowledged op is there, or overwritten by one that had seen it, or listed as a sibling; and it is in the tag's
  *   history at the node where it was written.
@@ -12,6 +12,7 @@ import type { Node } from "../../nodes/node.ts";
 import { encodeRegister } from "../../shared/change.ts";
 import { type Digest, digestOf } from "../../shared/digest.ts";
 import { RegistryError } from "../../shared/errors.ts";
+import type { NodeId } from "../../shared/identity.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
 import { type Manifest, parseManifest } from "../../shared/manifest.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
@@ -66,6 +67,19 @@ export class Convergence {
       }
     }
     return undefined;
+  }
+
+  /** Waits until all running nodes but `outsider` hold the same. The oracle can't say what: it knows the outsider's ops. */
+  async reachedWithout(outsider: NodeId, withinMs: number): Promise<void> {
+    const { world, hosts, findings } = this.#deps;
+    const core = hosts.filter(({ name }) => name !== outsider);
+    for (let waitedMs = 0; waitedMs <= withinMs; waitedMs += LOOK_EVERY_MS) {
+      await this.#releaseParked();
+      const reports = await Promise.all(core.flatMap(({ node }) => (node === undefined ? [] : [reportOf(node)])));
+      if (new Set(reports.map(({ stateHash }) => stateHash)).size <= 1) return;
+      await world.delay(LOOK_EVERY_MS);
+    }
+    findings.add("I1 convergence", `the others do not agree while ${outsider} is cut off`);
   }
 
   /** Compares every register, list and image. */

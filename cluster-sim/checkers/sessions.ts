@@ -3,7 +3,7 @@
  * shown or acknowledged for a tag. A read that begins after a write was acknowledged shows that write, one that had
  * seen it, or a concurrent one. After a delete the tag does not come back with a value that the delete had seen. A
  * write has seen everything that the node had shown. With causal tokens the same holds for one client across all nodes:
- * a read with a token is answered with no less than what its client has seen.
+ * a read with a token is answered with no less than what its client has seen. Only a delete makes a tag unknown again.
  */
 import { type CausalToken, encodeCausalToken, parseCausalToken } from "../../shared/causal-token.ts";
 import type { Origin } from "../../shared/identity.ts";
@@ -95,5 +95,25 @@ export class Sessions {
     }
     this.told(who, key, written);
     return written;
+  }
+
+  /**
+   * Checks a read that found no such tag. If `who` had shown or seen a write of it, there must be a delete that this
+   * write had not seen: of the tag, or of a manifest that the tag has named since.
+   */
+  missed(who: string, key: RegisterKey, before: readonly Written[]): void {
+    for (const earlier of before) {
+      const since = this.#oracle.writesTo(key).filter(({ version }) => !hasSeen(earlier, version.dot));
+      // Without any, even `earlier` was lost with its disk while the read was under way.
+      if (since.length === 0 || since.some((written) => this.#mayHide(written))) continue;
+      const what = `${keyNameOf(key)} is unknown after ${nameOf(earlier.version.dot)}, and nobody has deleted it`;
+      this.#findings.add("I8 causality", `${who}: ${what}`);
+    }
+  }
+
+  #mayHide({ key: { repo }, version: { value } }: Written): boolean {
+    if (value.kind !== "tag") return true;
+    const links = this.#oracle.writesTo({ kind: "manifest", repo, digest: value.digest });
+    return links.some(({ version }) => version.value.kind === "removed");
   }
 }

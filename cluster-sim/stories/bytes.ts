@@ -45,14 +45,28 @@ export const BYTES: readonly Row[] = [
       ],
     }),
   ),
-  tested(83, "an upload that goes on in another region", "I12", [
-    "test/registry-api/hostile-questions.test.ts",
-    "an upload session that does not exist, or belongs to another repository, is 404",
-  ]),
-  tested(84, "two clients send different bytes under one digest", "I12", [
-    "test/registry-api/uploads.test.ts",
-    "is refused by POST when the digest does not match, and is not kept (oci end-4b)",
-  ]),
+  story(83, "an upload that goes on in another region", "I12", () =>
+    told(83, {
+      forMs: 6_000,
+      work: [
+        ...THREE.map((node) => ask("push-roaming", 2_000, node, { ends: "ok" })),
+        ...THREE.map((node) => ask("pull", 4_000, node, { ends: "ok" })),
+      ],
+    }),
+  ),
+  story(84, "two clients send different bytes under one digest", "I12", () =>
+    told(84, {
+      forMs: 6_000,
+      work: [
+        // Before the right bytes, beside them and after them; and where they never come.
+        ...[1_000, 2_000, 2_005, 2_010, 3_000].flatMap((atMs) =>
+          [N1, N2].map((node) => ask("push-wrong", atMs, node, { client: `liar at ${node}`, ends: "DIGEST_INVALID" })),
+        ),
+        push(2_000, N1, 1),
+        ...THREE.map((node) => ask("pull", 4_000, node, { ends: "ok" })),
+      ],
+    }),
+  ),
   story(85, "everybody in one region pulls a layer that is not there", "I20 I12", () =>
     told(85, {
       trafficMs: 0,

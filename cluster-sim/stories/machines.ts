@@ -2,7 +2,7 @@
 import { type NodeId, parseNodeId } from "../../shared/identity.ts";
 import type { Fault } from "../faults.ts";
 import { bothWays } from "../lines.ts";
-import { alsoTested, bug, later, type Row, story, tested } from "./row.ts";
+import { alsoTested, bug, later, type Row, story } from "./row.ts";
 import { ask, every, FIVE, misses, N1, N2, N3, push, sees, type Telling, THREE, told } from "./telling.ts";
 
 const YEAR_MS = 365 * 24 * 3_600_000;
@@ -34,6 +34,9 @@ function exits(span: { readonly fromMs: number; readonly everyMs: number; readon
   return every(span, (atMs, index) => ({ kind: "exit", atMs, forMs: 100, node: THREE[index % 3] ?? N1 }));
 }
 
+/** Moments of story 32, far enough apart for a restarted node to take writes again. */
+const TORN = { fromMs: 2_000, everyMs: 1_000, count: 12 };
+
 export const MACHINES: readonly Row[] = [
   story(22, "clocks that are wrong by a little, by hours and by years", "I8 I19 I21", () =>
     told(22, { nodes: 5, aheadMs: [100, -100, 10_000, -3_600_000, 10 * YEAR_MS] }),
@@ -57,6 +60,8 @@ export const MACHINES: readonly Row[] = [
           push(atMs, N2, 2, { tag: `next${index}` }),
         ),
         push(5_001, N1, 3),
+        push(5_001, N1, 3, { client: "hasty", tag: "new" }),
+        ask("read-after", 7_000, N3, { client: "hasty", tag: "new", ends: "UNAVAILABLE" }),
         ask("read-after", 7_000, N3, { client: `teller at ${N2}`, ends: "UNAVAILABLE" }),
       ],
     }),
@@ -134,10 +139,21 @@ export const MACHINES: readonly Row[] = [
     ["test/simulation/crash-sweep.test.ts", "may lose its power at every step"],
   ),
   bug(31, "an op is sent before it is durable, and the sender crashes", "I4", "send before the batch is synced"),
-  tested(32, "a torn write at the end of the log", "I3", [
-    "test/storage/journal.test.ts",
-    "that tore its last record marks the end of the acknowledged batches, and is cut off",
-  ]),
+  story(32, "a torn write at the end of the log", "I3", () =>
+    told(32, {
+      forMs: 16_000,
+      trafficMs: 0,
+      settings: { commitMsMax: 0, isJournaled: true },
+      // Each move of the tag is on its way into the journal when the power fails.
+      work: [
+        push(500, N1, 1, { tag: "v3" }),
+        ...every(TORN, (atMs) => ask("move-tag", atMs, N1)),
+        ask("move-tag", 14_500, N1, { ends: "ok" }),
+        sees(15_500, N2, 1),
+      ],
+      faults: every(TORN, (atMs) => ({ kind: "crash" as const, atMs: atMs + 0.3, forMs: 10, node: N1 })),
+    }),
+  ),
   story(33, "the power goes, and with it what was not synced", "I3 I5", () =>
     told(33, {
       trafficMs: 120,

@@ -3,6 +3,7 @@
  * found, each within some seeds, to prove that the simulator would notice.
  */
 import { describe, expect, test } from "vitest";
+import { RARE_PROBES } from "../../cluster-sim/probes.ts";
 import { DELIBERATE_BUGS } from "../support/deliberate-bugs.ts";
 import { simulate } from "../support/simulate.ts";
 
@@ -12,9 +13,13 @@ const SEEDS = 500;
 const SEEDS_MS_MAX = 900_000;
 /** Number of seeds, counted from the first, within which a bug must be found. */
 const SEEDS_OF_BUG = 200;
+/** A finding of any checker. A crash is none: it may only mean that the bug was planted badly. */
+const ANY_PROMISE = /^ {2}(?:I\d+ |counters agree|staleness as told|as the story says)/m;
 /** Seeds that run for a minute, which is long enough for a cut to end in a death, and for two restores. */
 const LONG_SEEDS = 30;
 const FENCE_SEEDS = 20;
+/** Seeds that run twice. All of the fixed list would take three minutes more. */
+const TWICE_SEEDS = 30;
 /** Further runs that once failed. Most have a test of their own too, since a seed changes with the code. */
 const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; readonly what: string }[] = [
   { seed: 20, ticks: 20, what: "a node stops while it raises the ceiling of its closed timestamp" },
@@ -65,7 +70,7 @@ describe("whole nodes under faults", () => {
 
     expect(told).toContain(`${SEEDS} seeds, 0 failed`);
     const never = [...told.matchAll(/^ +0 {2}(.*)$/gm)].map(([, probe]) => probe);
-    expect(never).toEqual([]);
+    expect(never.filter((probe) => !RARE_PROBES.some((rare) => rare === probe))).toEqual([]);
     expect(code).toBe(0);
   });
 
@@ -93,24 +98,28 @@ describe("whole nodes under faults", () => {
     expect(told).toContain("1 seeds, 0 failed");
   });
 
-  test("replay one seed to the same history every time", async () => {
-    const { code, told } = await simulate(["--seed", "500", "--count", "4", "--ticks", "8", "--twice"]);
+  test(`replay each of ${TWICE_SEEDS} seeds to the same history`, async () => {
+    const seeds = ["--seed", `${SEEDS + 1}`, "--count", `${TWICE_SEEDS}`];
+    const { code, told } = await simulate([...seeds, "--ticks", "8", "--jobs", "2", "--twice"]);
 
-    expect(told).toContain("4 seeds, 0 failed");
+    expect(told).toContain(`${TWICE_SEEDS} seeds, 0 failed`);
     expect(code).toBe(0);
   });
 });
 
 describe("the simulator finds a planted bug", () => {
   test.concurrent.for(DELIBERATE_BUGS)("$name", async (bug, { expect: expectHere }) => {
-    const { name, breaks = "", scenario = "swarm" } = bug;
-    const hunt = ["--count", `${SEEDS_OF_BUG}`, "--ticks", "12", "--scenario", scenario, "--first"];
-    const { code, told } = await simulate(hunt, name);
+    const { name, breaks, scenario = "swarm" } = bug;
+    const runs = ["--ticks", "12", "--scenario", scenario];
+    const { code, told } = await simulate([...runs, "--count", `${SEEDS_OF_BUG}`, "--first"], name);
 
     expectHere(told).toMatch(/^(?:seed|story) \d+.*: FAILED with \d+ findings, at commit \S+$/m);
-    expectHere(told).toContain(`\n  ${breaks}`);
-    expectHere(told).toMatch(/^ {2}play it again: make sim (?:SEED=\d+ (?:TICKS=12 )?)?SCENARIO=[\w-]+ VERBOSE=1$/m);
+    expectHere(told).toMatch(breaks === undefined ? ANY_PROMISE : `\n  ${breaks}`);
+    const again = /^ {2}play it again: make sim (?:SEED=(\d+) (?:TICKS=12 )?)?SCENARIO=[\w-]+ VERBOSE=1$/m.exec(told);
+    expectHere(again).not.toBeNull();
     expectHere(code).toBe(1);
+    const withoutBug = await simulate([...runs, "--seed", again?.[1] ?? "1"]);
+    expectHere(withoutBug.told).toMatch(/^1 \w+, 0 failed$/m);
   });
 
   test("and refuses the name of an unknown bug", async () => {

@@ -134,8 +134,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "never pull what a stream does not bring",
     file: REPLICATION,
-    correct: "      ...this.#pullWhatIsMissing(input.nowMs),\n",
-    wrong: "",
+    correct: "    return holders;\n",
+    wrong: "    return new Map();\n",
   },
   {
     name: "end a session with what is held then, not when it began",
@@ -207,10 +207,11 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     wrong: "const merged = { versions: kept.toSorted(byDot).slice(-1),",
   },
   {
-    name: "truncate a context to its newest origins",
+    name: "truncate a context to the origins of its versions",
     file: REGISTER,
-    correct: "  return joined;\n",
-    wrong: "  return new Map([...joined].slice(-2));\n",
+    correct: "context: joinContexts(left.context, right.context) };",
+    wrong:
+      "context: new Map([...joinContexts(left.context, right.context)].filter(([one]) => kept.some(({ dot }) => dot.origin === one))) };",
   },
   {
     name: "forget what a delete has seen",
@@ -299,6 +300,28 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     correct: "    for (const rows of unapplied) yield* unappliedFrames(rows, have);\n",
     wrong: "",
     scenario: "story-56",
+  },
+  {
+    name: "append to a journal behind its torn end",
+    file: "nodes/storage/journal-recovery.ts",
+    correct: "  await tail.cutTorn();\n",
+    wrong: "",
+    scenario: "story-32",
+  },
+  {
+    name: "say that a tag is unknown without waiting for the token",
+    file: AWAIT_VERSION,
+    correct: "    if (await isHere()) return;\n",
+    wrong: "    if ((await isHere()) || (tag && !(await metadata.reader.tag(tag.repo, tag.tag)))) return;\n",
+    also: [
+      {
+        file: "nodes/registry/pull-manifest.ts",
+        correct: "    await this.#deps.probeMiss.manifest(repo, reference);\n",
+        wrong: "",
+      },
+    ],
+    breaks: "I8 causality",
+    scenario: "story-23",
   },
   {
     name: "never try again what was not applied",
@@ -559,11 +582,12 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     scenario: "story-23",
   },
   {
-    name: "keep cached rows after a batch has failed",
+    name: "serve a catch-up from rows that were cached before a batch failed",
     breaks: "I5 vector honesty",
     file: METADATA,
     correct: "    this.#stored.forget(written);\n",
     wrong: "",
+    also: [{ file: METADATA, correct: "stored: new StoredView(this.#kv)", wrong: "stored: this.#stored" }],
     scenario: "story-34",
   },
   {
