@@ -83,6 +83,7 @@ type NodeJson = VerifyOutcomeJson["nodes"][number];
 type HeldJson = NodeJson["differences"][number]["here"][number];
 
 function countOf({ verdict, differences, more }: NodeJson): string {
+  if (differences.length === 0 && more) return "unknown; try again";
   return verdict === "equal" || verdict === "different" ? `${differences.length}${more ? "+" : ""}` : "";
 }
 

@@ -28,6 +28,8 @@ export type AuditStateDeps = {
   readonly telemetry: Telemetry;
   /** `AUDIT_PERIOD_MS` unless a simulation draws another. */
   readonly periodMs?: number | undefined;
+  /** `AUDIT_LANE_REGISTERS_MAX` unless a simulation chooses another. */
+  readonly laneRegistersMax?: number | undefined;
 };
 
 /**
@@ -48,7 +50,7 @@ export class AuditState {
 
   constructor(deps: AuditStateDeps) {
     this.#deps = deps;
-    this.#state = new StateSums(deps.metadata);
+    this.#state = new StateSums(deps.metadata, deps.laneRegistersMax);
     this.#periodMs = deps.periodMs ?? AUDIT_PERIOD_MS;
     this.#driver = new Driver(new Audit(this.#periodMs), (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.#tasks.begin(async () => await this.#wake()));
@@ -226,14 +228,12 @@ export class AuditState {
 
   async #merge(member: ReachablePeer, changes: readonly Uint8Array[]): Promise<void> {
     const { metadata, telemetry } = this.#deps;
+    const sent = await this.#state.differing(changes.map((bytes) => ({ ...decodeChange(bytes), bytes })));
+    if (sent.length === 0) return;
     const before: RegisterRow[] = [];
-    for (const bytes of changes) {
-      const { key } = decodeChange(bytes);
-      before.push({ key, register: await metadata.reader.register(key) });
-    }
-    if (!(await keepArrived(this.#deps, member, { kind: "live", changes }))) return;
-    for (const row of before) {
-      if (!(await this.#state.differsFrom(row))) continue;
+    for (const { key } of sent) before.push({ key, register: await metadata.reader.register(key) });
+    if (!(await keepArrived(this.#deps, member, { kind: "live", changes: sent.map(({ bytes }) => bytes) }))) return;
+    for (const row of await this.#state.differing(before)) {
       telemetry.count("meridian_audit_repairs_total", {});
       telemetry.log("error", "repaired diverged metadata from a peer", { peer: member.greeting.node, ...row.key });
     }

@@ -55,7 +55,7 @@ export type LaneDeps = {
 /**
  * Returns the registers of one lane that differ between this node and the peer, in the order of the keys. Stops reading
  * as soon as there are more than `VERIFY_DIFFERENCES_TOLD_MAX`, whatever the peer sends.
- * `isAll` is false for a lane of more than `AUDIT_LANE_REGISTERS_MAX` registers: some that only this node has may be
+ * `isWhole` is false for a lane of more than `AUDIT_LANE_REGISTERS_MAX` registers: some that only this node has may be
  * left out.
  */
 export async function differencesIn(
@@ -63,13 +63,13 @@ export async function differencesIn(
   { state, reader, pause }: LaneDeps,
   peer: Pick<PeerCalls, "auditLane">,
   signal: AbortSignal,
-): Promise<{ readonly named: readonly StateDifference[]; readonly isAll: boolean }> {
-  const { keys: own, isAll } = await state.registersIn(lane, pause);
+): Promise<{ readonly named: readonly StateDifference[]; readonly isWhole: boolean }> {
+  const { keys: own, isWhole } = await state.registersIn(lane, pause);
   const there = new Map<string, RegisterRow>();
   for await (const frame of peer.auditLane(lane, [...own.keys()], signal)) {
     if (frame.kind === "changes") {
       const sent = frame.changes.map((bytes) => decodeChange(bytes));
-      for (const row of isAll ? sent : await differing(sent, state)) there.set(nameOf(row.key), row);
+      for (const row of isWhole ? sent : await state.differing(sent)) there.set(nameOf(row.key), row);
       if (there.size > VERIFY_DIFFERENCES_TOLD_MAX) break;
       continue;
     }
@@ -82,13 +82,7 @@ export async function differencesIn(
   const named = await Promise.all(
     inOrder.map(async ([, { key, register }]) => ({ key, here: await reader.register(key), there: register })),
   );
-  return { named, isAll };
-}
-
-/** Leaves out the registers that a peer has sent only because the question had no room for them. */
-async function differing(rows: readonly RegisterRow[], state: StateSums): Promise<readonly RegisterRow[]> {
-  const differs = await Promise.all(rows.map(async (row) => await state.differsFrom(row)));
-  return rows.filter((_, index) => differs[index] === true);
+  return { named, isWhole };
 }
 
 function nameOf(key: RegisterKey): string {

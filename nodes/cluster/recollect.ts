@@ -19,7 +19,7 @@ const ASK_TIMEOUT_MS = 2_000;
 const BEGIN_AGAIN_RETRY_MS = 10_000;
 const UNCONFIRMED =
   "no other node has confirmed yet that this node's data is up to date; if the others are gone for good, evict them, or start this node with --force-solo";
-const CONTRADICTED = "its data directory was restored or copied, and it has not yet stored a new origin";
+const CONTRADICTED = "its data directory was restored or copied, and it can't write under a new origin yet";
 
 export type RecollectDeps = {
   readonly metadata: Metadata;

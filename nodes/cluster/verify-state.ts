@@ -97,14 +97,14 @@ export class VerifyState {
     let hasMore = false;
     try {
       for (const lane of lanes) {
-        const { named, isAll } = await differencesIn(lane, deps, member.link, signal);
+        const { named, isWhole } = await differencesIn(lane, deps, member.link, signal);
         found.push(...named);
-        hasMore ||= !isAll || found.length > VERIFY_DIFFERENCES_TOLD_MAX;
+        hasMore ||= !isWhole || found.length > VERIFY_DIFFERENCES_TOLD_MAX;
         if (found.length > VERIFY_DIFFERENCES_TOLD_MAX) break;
       }
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
-      // The peer is busy with another lane, or gone. That the two differ is proven all the same.
+      // One of the two can't read the lane now, mostly because it reads another. That they differ is proven already.
       hasMore = true;
     }
     return { verdict: "different", differences: found.slice(0, VERIFY_DIFFERENCES_TOLD_MAX), hasMore };

@@ -240,7 +240,7 @@ export type PeerCalls = {
   readonly audit: (question: AuditQuestion, signal: AbortSignal) => Promise<AuditAnswer>;
   /**
    * Returns the differences in one lane. The callee reads its whole state for this, so call it only when the sums of
-   * the lane differ although both nodes hold the same ops.
+   * the lane differ although both nodes hold the same ops. Registers that `known` has no room for come back too.
    */
   readonly auditLane: (lane: number, known: readonly bigint[], signal: AbortSignal) => AsyncIterable<LaneFrame>;
   /** Returns which of `digests` are durable at the callee, those of manifests included. */

@@ -16,7 +16,7 @@ type Pause = () => Promise<void>;
 /** The sums and the ops that they include, as of one moment. */
 export type Sums = { readonly lanes: AuditLanes; readonly held: VersionVector };
 
-type LaneRegisters = { readonly keys: ReadonlyMap<bigint, RegisterKey>; readonly isAll: boolean };
+type LaneRegisters = { readonly keys: ReadonlyMap<bigint, RegisterKey>; readonly isWhole: boolean };
 
 export class StateSums {
   readonly #metadata: Metadata;
@@ -24,7 +24,7 @@ export class StateSums {
   #lanes: AuditLanes | undefined;
   #stopFollowing: (() => void) | undefined;
 
-  /** `registersMax` is the number of fingerprints that one question may name. */
+  /** `registersMax` is the number of fingerprints that one question names; a simulation may choose fewer. */
   constructor(metadata: Metadata, registersMax: number = AUDIT_LANE_REGISTERS_MAX) {
     this.#metadata = metadata;
     this.#registersMax = registersMax;
@@ -65,10 +65,10 @@ export class StateSums {
   async registersIn(lane: number, pause: Pause): Promise<LaneRegisters> {
     const keys = new Map<bigint, RegisterKey>();
     for await (const { fingerprint, row } of this.#lane(lane, pause)) {
-      if (keys.size === this.#registersMax) return { keys, isAll: false };
+      if (keys.size === this.#registersMax) return { keys, isWhole: false };
       keys.set(fingerprint, row.key);
     }
-    return { keys, isAll: true };
+    return { keys, isWhole: true };
   }
 
   /** Yields the registers of `lane` that `known` lacks, then those of `known` that are not here, all at one moment. */
@@ -90,10 +90,14 @@ export class StateSums {
     yield { kind: "unknown", fingerprints: [...unknown] };
   }
 
-  /** Reports whether this node has another register under that key. */
-  async differsFrom({ key, register }: RegisterRow): Promise<boolean> {
-    const here = await this.#metadata.reader.register(key);
-    return Buffer.compare(encodeRegister(register), encodeRegister(here)) !== 0;
+  /** Returns those of `rows` under whose keys this node has other registers. */
+  async differing<Row extends RegisterRow>(rows: readonly Row[]): Promise<readonly Row[]> {
+    const differing: Row[] = [];
+    for (const row of rows) {
+      const here = await this.#metadata.reader.register(row.key);
+      if (Buffer.compare(encodeRegister(row.register), encodeRegister(here)) !== 0) differing.push(row);
+    }
+    return differing;
   }
 
   async *#lane(

@@ -1,14 +1,13 @@
 import { describe, expect, test } from "vitest";
 import { differencesIn } from "../../nodes/cluster/compare-state.ts";
 import type { LaneFrame } from "../../nodes/ports/peers.ts";
-import { AuditLanes } from "../../nodes/storage/audit-lanes.ts";
 import { bytesOf, registerRow } from "../../nodes/storage/keys.ts";
 import { StateSums } from "../../nodes/storage/state-sums.ts";
 import { AUDIT_PERIOD_MS, VERIFY_DIFFERENCES_TOLD_MAX } from "../../shared/limits.ts";
 import { parseRepositoryName, parseTag } from "../../shared/reference.ts";
 import { EMPTY_REGISTER } from "../../shared/register.ts";
 import { imageNamed, LATEST, push, REPO } from "../support/metadata-fixture.ts";
-import { ReplicatingCluster } from "../support/replicating-cluster.ts";
+import { type ClusterOptions, ReplicatingCluster } from "../support/replicating-cluster.ts";
 
 /** Enough for several audits of every node, with sums made after its last start. */
 const AUDITS_MS = 10 * AUDIT_PERIOD_MS;
@@ -17,8 +16,8 @@ const NEVER = new AbortController().signal;
 const LOST_TAG = parseTag("lost");
 
 /** Three nodes that agree on a few tags; then the second node's disk loses the row of one. */
-async function clusterThatLostARow(): Promise<ReplicatingCluster> {
-  const cluster = await ReplicatingCluster.start();
+async function clusterThatLostARow(options: ClusterOptions = {}): Promise<ReplicatingCluster> {
+  const cluster = await ReplicatingCluster.start(options);
   await cluster.world.run(push(cluster.node(0).metadata, imageNamed("one"), [LATEST, LOST_TAG]));
   await cluster.world.run(push(cluster.node(2).metadata, imageNamed("two"), [parseTag("v2")]));
   await cluster.world.runFor(5 * SECONDS);
@@ -40,8 +39,11 @@ function repairsOf(cluster: ReplicatingCluster): readonly number[] {
 }
 
 describe("the audit", () => {
-  test("finds a register that one node's disk has lost, restores it from a peer, and reports the repair", async () => {
-    const cluster = await clusterThatLostARow();
+  test.for([
+    { lane: "a small lane", options: {} },
+    { lane: "a lane too large for one question", options: { laneRegistersMax: 1 } },
+  ])("restores from a peer what a disk has lost in $lane, and reports the repair", async ({ options }) => {
+    const cluster = await clusterThatLostARow(options);
     expect(await cluster.world.run(cluster.node(1).metadata.reader.tag(REPO, LOST_TAG))).toBeUndefined();
 
     await cluster.world.runFor(AUDITS_MS);
@@ -164,14 +166,14 @@ describe("verifying the state", () => {
   });
 
   test("names what is missing in a lane with more registers than one question can name, and nothing else", async () => {
-    const cluster = await clusterThatLostARow();
-    const [whole, { metadata }] = [cluster.node(0), cluster.node(1)];
-    const deps = { state: new StateSums(metadata, 1), reader: metadata.reader, pause: () => Promise.resolve() };
-    const lane = new AuditLanes(metadata.self.cluster).laneOf(REPO);
+    const cluster = await clusterThatLostARow({ laneRegistersMax: 1 });
 
-    const found = await cluster.world.run(differencesIn(lane, deps, whole.service(cluster.node(1).self), NEVER));
+    const [verified] = await cluster.world.run(cluster.node(1).verifyState.run(30 * SECONDS, NEVER));
 
-    expect(found).toMatchObject({ named: [{ key: { tag: LOST_TAG }, here: { versions: [] } }], isAll: false });
+    expect(verified).toMatchObject({
+      differences: [{ key: { tag: LOST_TAG }, here: { versions: [] } }],
+      hasMore: true,
+    });
     await cluster.stopAll();
   });
 

@@ -37,6 +37,8 @@ export type ClusterOptions = {
   readonly regions?: number;
   /** Number of ops that the log keeps of each origin. */
   readonly opLogOpsMax?: number;
+  /** Number of registers that an audit names in one question. */
+  readonly laneRegistersMax?: number;
   /** Limit on the rate at which a node takes the ops of each origin from streams. */
   readonly receivedRate?: Rate;
   /** Milliseconds that committing a batch takes. */
@@ -216,7 +218,15 @@ function newMachine(world: World, name: NodeId, { diskFault }: ClusterOptions): 
 async function startNode(
   { name, clock, kv: stored, disk, address }: Machine,
   { world, network, names }: Pick<ReplicatingCluster, "world" | "network" | "names">,
-  { opLogOpsMax, regions, receivedRate, commitMs = 2, seeds, meddle = (peers) => peers }: ClusterOptions,
+  {
+    opLogOpsMax,
+    laneRegistersMax,
+    regions,
+    receivedRate,
+    commitMs = 2,
+    seeds,
+    meddle = (peers) => peers,
+  }: ClusterOptions,
 ): Promise<LivingNode> {
   const timers = new SimTimers(world);
   const kv: Kv = {
@@ -260,7 +270,7 @@ async function startNode(
   const fetchContent = new FetchContent({ metadata, directory, ...ports });
   const probeMiss = new ProbeMiss({ metadata, directory, ...ports });
   const view = new ClusterView({ self: () => self, metadata, directory, roster, replicate, clock, timers });
-  const audit = new AuditState({ metadata, directory, ...ports });
+  const audit = new AuditState({ metadata, directory, laneRegistersMax, ...ports });
   const verifyState = new VerifyState({ metadata, directory, roster, audit, clock, timers });
   const fetchBlob = new FetchBlob({ metadata, blobs, directory, ...ports });
   const keepBlobs = new KeepBlobs({ metadata, blobs, fetchBlob, clock, timers, telemetry });
