@@ -53,7 +53,7 @@ type Bar = { readonly fault: Fault; readonly row: number; readonly fromMs: numbe
 export function diagramOf(story: Story, chronicle: Chronicle, outcome: RunOutcome): string {
   const { places } = story.settings;
   const endMs = Math.max(1, outcome.virtualMs);
-  const bars = barsOf(story.faults, endMs);
+  const bars = barsOf(story.faults, endMs, healedAt(chronicle) ?? endMs);
   const rows = Math.max(1, ...bars.map(({ row }) => row + 1));
   const top = TOP + rows * BAR + 24;
   const bottom = top + places.length * LANE;
@@ -110,11 +110,11 @@ function head({ seed, settings, faults, work }: Story, { findings, virtualMs }: 
 }
 
 /** Faults as bars, each in the first row that is free. */
-function barsOf(faults: readonly Fault[], endMs: number): readonly Bar[] {
+function barsOf(faults: readonly Fault[], endMs: number, healedMs: number): readonly Bar[] {
   const freeAtMs: number[] = [];
   return faults.flatMap((fault) => {
     const fromMs = MEET_MS + fault.atMs;
-    const toMs = Math.min(endMs, fromMs + ("forMs" in fault ? fault.forMs : 0));
+    const toMs = Math.min(healedMs, fromMs + ("forMs" in fault ? fault.forMs : 0));
     const free = freeAtMs.findIndex((atMs) => atMs <= fromMs);
     const row = free === -1 ? freeAtMs.length : free;
     if (row >= FAULT_ROWS_MAX || fromMs > endMs) return [];

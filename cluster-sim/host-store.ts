@@ -78,8 +78,10 @@ export function journaledStore(prng: Prng, pause: Pause): HostStore {
       const reserve = plentyOfRoom();
       const kv = await JournaledKv.open({ files: files.connect(), place, random, telemetry, reserve, ...sizes });
       journaled = undefined;
-      hasJournal = true;
-      place.watch(onDurable);
+      place.watch((writes) => {
+        hasJournal = true;
+        onDurable(writes);
+      });
       onRecovered(kv.report);
       return kv;
     },

@@ -253,7 +253,7 @@ export class NodeHost {
         { origin: node.self.origin, wallMs: () => this.clock.wallMs() },
         (closed) => this.#deps.onPromised(node.self.origin, closed),
       ),
-      node.self,
+      node,
     );
     life.stopListening = network.listen(node.self, isChopped ? chopped(service) : service);
     node.start();

@@ -106,17 +106,17 @@ export class Probes {
   }
 
   /** Wraps the `service` of `holder` to watch its streams and catch-up sessions. */
-  watching(service: PeerService, holder: Pick<Greeting, "node" | "origin">): PeerService {
+  watching(service: PeerService, holder: { readonly self: Pick<Greeting, "node" | "origin"> }): PeerService {
     return (caller) => {
       const calls = service(caller);
       const pull = (have: Parameters<typeof calls.pull>[0], signal: AbortSignal): AsyncIterable<PullFrame> =>
         this.#watched(
           mapped(calls.pull(have, signal), (frame) => this.#framed(frame)),
-          [caller.node, holder.node],
+          [caller.node, holder.self.node],
         );
       const replicate: typeof calls.replicate = (acks, signal) =>
         mapped(calls.replicate(acks, signal), (frame) => {
-          if (frame.kind === "ops" && frame.batch.origin !== holder.origin) this.hit("an op passed on by a relay");
+          if (frame.kind === "ops" && frame.batch.origin !== holder.self.origin) this.hit("an op passed on by a relay");
           return frame;
         });
       return { ...calls, pull, replicate };

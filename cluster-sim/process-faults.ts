@@ -63,7 +63,7 @@ const QUIET_MS = 14_000;
 /** How long a copy runs beside its original. Both must notice each other within this time. */
 const CLONE_MS = 4_000;
 /** How often a client tries to push to a copy, and where. */
-const PUSH_EVERY_MS = 20;
+const PUSH_EVERY_MS = 50;
 const COPIED = parseRepositoryName("shop/copied");
 
 export function drawProcessFault(
@@ -232,8 +232,7 @@ export class ProcessFaults {
     if (host.node === undefined) return;
     const copy = copyOf(host, host.image());
     host.isCopied = true;
-    this.#startIn(copy, 0);
-    const isWritten = takesPush(copy, world);
+    this.#runCopy(copy).catch((cause: unknown) => this.#deps.onFailure(`the copy of ${host.name}`, cause));
     const strangers: NodeHost[] = [];
     for (const peer of hosts.values()) if (peer !== host && !(await reaches(peer, host))) strangers.push(peer);
     await world.delay(forMs);
@@ -254,7 +253,15 @@ export class ProcessFaults {
       peer.kill("exit");
       this.#startIn(peer, 0);
     }
-    if (await isWritten) onUnnoticed(`a copy of ${host.name} has taken a push`);
+  }
+
+  /** Starts a copy, and pushes to it from its first moment to its end. It must take nothing. */
+  async #runCopy(copy: NodeHost): Promise<void> {
+    await copy.start();
+    while (!copy.isGone) {
+      if (await takesPush(copy)) return this.#deps.onUnnoticed(`a copy of ${copy.name} has taken a push`);
+      await this.#deps.world.delay(PUSH_EVERY_MS);
+    }
   }
 
   #pause(host: NodeHost, forMs: number): void {
@@ -274,25 +281,20 @@ export class ProcessFaults {
   }
 }
 
-/** Pushes to `host` again and again until it is gone. Reports whether it has taken the push. */
-async function takesPush(host: NodeHost, world: World): Promise<boolean> {
+/** Reports whether `host` takes a push, instead of refusing it for now or being down. */
+async function takesPush(host: NodeHost): Promise<boolean> {
   const { bytes, digest } = EMPTY_INDEX;
   const precondition = { oneOf: undefined, noneOf: undefined };
-  const request = { repo: COPIED, tags: [], contentType: undefined, bytes, precondition, actor: "client" };
-  const { signal } = new AbortController();
-  while (!host.isGone) {
-    try {
-      await host.ask(async ({ operations }) => {
-        await operations.pushManifest.run({ ...request, reference: { kind: "digest", digest } }, signal);
-      });
-      return true;
-    } catch (cause) {
-      const isRefusal = cause instanceof RegistryError && cause.code === "UNAVAILABLE";
-      if (!isRefusal && !(cause instanceof ProcessGoneError)) throw cause;
-    }
-    await world.delay(PUSH_EVERY_MS);
+  const where = { repo: COPIED, reference: { kind: "digest", digest }, tags: [] } as const;
+  const request = { ...where, contentType: undefined, bytes, precondition, actor: "client" };
+  try {
+    await host.ask(async ({ operations }) => await operations.pushManifest.run(request, new AbortController().signal));
+    return true;
+  } catch (cause) {
+    const isRefusal = cause instanceof RegistryError && cause.code === "UNAVAILABLE";
+    if (isRefusal || cause instanceof ProcessGoneError) return false;
+    throw cause;
   }
-  return false;
 }
 
 async function reaches({ node }: NodeHost, { name }: NodeHost): Promise<boolean> {

@@ -316,8 +316,10 @@ class Run {
   }
 
   async #awaitCore(): Promise<void> {
-    const { outsider } = this.#story.settings;
-    if (outsider === undefined) return;
+    const { outsider, safetyMs } = this.#story.settings;
+    // A story that was made smaller may have lost the cut.
+    const isCut = this.#story.faults.some((fault) => fault.kind === "cut" && fault.forMs > safetyMs);
+    if (outsider === undefined || !isCut) return;
     await this.#world.run(this.#within(END_MS_MAX, this.#convergence.reachedWithout(outsider, LIVENESS_MS_MAX)));
     this.#probes.hit("a core that has to agree without an outsider");
   }

@@ -214,7 +214,7 @@ export class Workload {
       const [first, rest] = [bytes.subarray(0, bytes.length >> 1), bytes.subarray(bytes.length >> 1)];
       await node.operations.uploads.append({ ...upload, body: once(first) });
       for (const other of this.#deps.hosts) {
-        const isTaken = other !== host && (await takes(other, { ...upload, body: once(rest) }));
+        const isTaken = other !== host && (await continuesUpload(other, { ...upload, body: once(rest) }));
         this.#deps.findings.expect(!isTaken, "I12 blob integrity", () => `${other.name} continues upload ${id}`);
       }
       await node.operations.uploads.finish({ ...upload, body: once(rest), digest: digestOf(bytes), actor: "client" });
@@ -352,7 +352,10 @@ async function pushWrongBytes({ repo, number }: Target, { node, signal }: Reques
 }
 
 /** Reports whether `host` takes bytes for an upload, instead of saying that it knows of none. */
-async function takes(host: NodeHost, chunk: Parameters<Node["operations"]["uploads"]["append"]>[0]): Promise<boolean> {
+async function continuesUpload(
+  host: NodeHost,
+  chunk: Parameters<Node["operations"]["uploads"]["append"]>[0],
+): Promise<boolean> {
   try {
     await host.ask(async ({ operations }) => await operations.uploads.append(chunk));
     return true;

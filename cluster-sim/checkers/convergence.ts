@@ -9,6 +9,7 @@
  * - I22, in part: nothing stays pending for ever.
  */
 import type { Node } from "../../nodes/node.ts";
+import type { NodeReport } from "../../nodes/ports/peers.ts";
 import { encodeRegister } from "../../shared/change.ts";
 import { type Digest, digestOf } from "../../shared/digest.ts";
 import { RegistryError } from "../../shared/errors.ts";
@@ -73,13 +74,15 @@ export class Convergence {
   async reachedWithout(outsider: NodeId, withinMs: number): Promise<void> {
     const { world, hosts, findings } = this.#deps;
     const core = hosts.filter(({ name }) => name !== outsider);
+    let reports: readonly NodeReport[] = [];
     for (let waitedMs = 0; waitedMs <= withinMs; waitedMs += LOOK_EVERY_MS) {
       await this.#releaseParked();
-      const reports = await Promise.all(core.flatMap(({ node }) => (node === undefined ? [] : [reportOf(node)])));
+      reports = await Promise.all(core.flatMap(({ node }) => (node === undefined ? [] : [reportOf(node)])));
       if (new Set(reports.map(({ stateHash }) => stateHash)).size <= 1) return;
       await world.delay(LOOK_EVERY_MS);
     }
-    findings.add("I1 convergence", `the others do not agree while ${outsider} is cut off`);
+    const held = reports.map(({ greeting, stateHash }) => `${greeting.node} holds ${stateHash}`);
+    findings.add("I1 convergence", `while ${outsider} is cut off, ${held.join(", ")}`);
   }
 
   /** Compares every register, list and image. */

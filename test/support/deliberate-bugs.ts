@@ -324,6 +324,22 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     scenario: "story-23",
   },
   {
+    name: "take pushes before a peer has said what it remembers",
+    breaks: "I18 identity",
+    file: "nodes/node.ts",
+    correct: "if (!isAlone && !metadata.isNewborn && !forceSolo) recollect.hold();",
+    wrong: "if (!isAlone && !metadata.isNewborn && forceSolo) recollect.hold();",
+    scenario: "story-43",
+  },
+  {
+    name: "pull the ops of a known peer only from that peer",
+    breaks: "I1 convergence",
+    file: REPLICATION,
+    correct: "      for (const origin of peer.missing) {\n",
+    wrong:
+      "      for (const origin of peer.missing) {\n        if (this.#peers.values().some((one) => one !== peer && one.origin === origin)) continue;\n",
+  },
+  {
     name: "never try again what was not applied",
     file: METADATA,
     correct: "    await metadata.#tryUnapplied();\n",
