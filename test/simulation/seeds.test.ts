@@ -56,6 +56,7 @@ const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; re
   { seed: 1_101_714, what: "two nodes move while both are down, and the third is lost" },
   { seed: 1_406_108, what: "a wiped node compares its clock with one node that leaves, and not with another" },
   { seed: 1_812_502, what: "a tag is read before its commit has ended" },
+  { seed: 2_200_172, what: "a node with parked ops is still fenced when everything is healed" },
 ];
 
 describe("whole nodes under faults", () => {
