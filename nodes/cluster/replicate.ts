@@ -22,7 +22,7 @@ import { Driver } from "./driver.ts";
 import { FollowedStream, type FollowedStreamDeps } from "./followed-stream.ts";
 import { sizeOfChanges } from "./keep-arrived.ts";
 import { goneMembers } from "./other-members.ts";
-import type { PeerDirectory, ReachablePeer } from "./peer-directory.ts";
+import type { Peer, PeerDirectory, ReachablePeer } from "./peer-directory.ts";
 import { Publish } from "./publish.ts";
 import { PullSession } from "./pull-session.ts";
 import type { Roster } from "./roster.ts";
@@ -184,8 +184,9 @@ export class Replicate {
       const ages = others.map(({ origin }) => this.#machine.closedAgoMs(origin, nowMs) ?? Number.POSITIVE_INFINITY);
       // The first node that is met tells of all the others, unless it is new itself. Each seed stands for a member.
       const seeds = this.#deps.directory.seeds();
-      const isAnyUnknown =
-        members.length <= seeds.length && (members.length <= 1 || seeds.some(({ greeting }) => greeting === undefined));
+      // A seed that has only called may be gone again before it is listed.
+      const isListed = ({ greeting }: Peer): boolean => members.some(({ node }) => node === greeting?.node);
+      const isAnyUnknown = members.length <= seeds.length && (members.length <= 1 || !seeds.every(isListed));
       this.#staleness = { atMs: nowMs, ageMs: isAnyUnknown ? Number.POSITIVE_INFINITY : Math.max(...ages) };
     }
     return Math.max(0, this.#staleness.ageMs + nowMs - this.#staleness.atMs);

@@ -57,6 +57,7 @@ const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; re
   { seed: 1_406_108, what: "a wiped node compares its clock with one node that leaves, and not with another" },
   { seed: 1_812_502, what: "a tag is read before its commit has ended" },
   { seed: 2_200_172, what: "a node with parked ops is still fenced when everything is healed" },
+  { seed: 2_201_936, what: "a wiped node is called by a seed that exits at once, and meets only another wiped node" },
 ];
 
 describe("whole nodes under faults", () => {
