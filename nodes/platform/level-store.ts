@@ -75,6 +75,8 @@ const NEW_SUFFIX = ".new";
 const WANTED = "WANTED";
 /** Sorts before every row. */
 const NO_KEY = Uint8Array.of(0);
+/** Sorts even before `NO_KEY`, whose deletion is in every table that follows a flush. */
+const NOWHERE = new Uint8Array();
 /** Codes of LevelDB's errors when it can't read or write its files. */
 const UNREADABLE: ReadonlySet<string> = new Set(["LEVEL_CORRUPTION", "LEVEL_IO_ERROR"]);
 
@@ -320,7 +322,7 @@ export class LevelStore implements RowStore {
 async function compactNothing(store: Store): Promise<void> {
   const compactRange: unknown = Reflect.get(store, "compactRange");
   invariant(typeof compactRange === "function", "LevelDB can compact a range");
-  const compacted: unknown = Reflect.apply(compactRange, store, [NO_KEY, NO_KEY]);
+  const compacted: unknown = Reflect.apply(compactRange, store, [NOWHERE, NOWHERE]);
   await compacted;
 }
 

@@ -153,6 +153,23 @@ test("a LevelDB store that is replaced repeatedly leaves only one copy beside it
   }
 });
 
+test("a flush of a LevelDB store adds a table, and rewrites none of the others", async () => {
+  const path = await storePath();
+  const store = await openedAt(levelStoreAt(path, () => "2026-01-31"));
+  const tablesAfterFlush = async (value: string): Promise<readonly string[]> => {
+    await store.write([put("a", value), put("z", value)]);
+    await store.flush();
+    return (await readdir(path)).filter((name) => name.endsWith(".ldb"));
+  };
+
+  const before = await tablesAfterFlush("1");
+  const after = await tablesAfterFlush("2");
+
+  expect(after).toEqual(expect.arrayContaining([...before]));
+  expect(after).toHaveLength(before.length + 1);
+  await store.close();
+});
+
 describe("a LevelDB store that cannot flush its memory", () => {
   /** Opens a store with one row. */
   async function watchedStore(): Promise<{
