@@ -42,6 +42,11 @@ export class VersionVector {
     return vector;
   }
 
+  /** Number of origins that it has an entry for. */
+  get size(): number {
+    return this.#progress.size;
+  }
+
   /** Returns the highest number up to which nothing of `origin` is missing; 0 when there is none. */
   upto(origin: Origin): number {
     return this.#progress.get(origin)?.upto ?? 0;

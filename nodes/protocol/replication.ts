@@ -27,7 +27,7 @@
  */
 import type { Origin } from "../../shared/identity.ts";
 import { unreachable } from "../../shared/invariant.ts";
-import { RECEIVED_CHANGES_BURST, RECEIVED_CHANGES_PER_SECOND } from "../../shared/limits.ts";
+import { RECEIVED_CHANGES_BURST, RECEIVED_CHANGES_PER_SECOND, VECTOR_ORIGINS_MAX } from "../../shared/limits.ts";
 import { type VectorEntry, VersionVector } from "../../shared/version-vector.ts";
 import { ClosedTimes } from "./closed-times.ts";
 import type { Machine } from "./machine.ts";
@@ -198,6 +198,9 @@ type Peer = {
   readonly appearedAtMs: number;
 };
 
+/** The reachable peers that hold missing ops, by the origin of those. */
+type Holders = ReadonlyMap<Origin, readonly Peer[]>;
+
 type Gap = { readonly upto: number; readonly sinceMs: number };
 
 export class Replication implements Machine<ReplicationInput, ReplicationEffect> {
@@ -231,12 +234,10 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   }
 
   step(input: ReplicationInput): readonly ReplicationEffect[] {
-    const effects = [
-      ...this.#judge(input),
-      ...this.#followWhenDue(input.nowMs),
-      ...this.#pullWhatIsMissing(input.nowMs),
-    ];
-    const wakeAtMs = this.#nextWakeMs(input.nowMs);
+    const judged = [...this.#judge(input), ...this.#followWhenDue(input.nowMs)];
+    const holders = this.#holdersOfMissing();
+    const effects = [...judged, ...this.#pullWhatIsMissing(holders, input.nowMs)];
+    const wakeAtMs = this.#nextWakeMs(holders, input.nowMs);
     if (wakeAtMs === this.#wakeAtMs || wakeAtMs === undefined) return effects;
     this.#wakeAtMs = wakeAtMs;
     return [...effects, { kind: "wake", atMs: wakeAtMs }];
@@ -408,6 +409,11 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     if (peer?.isFollowed !== true) return [];
     peer.streamFailures = 0;
     peer.known.merge(held);
+    if (peer.known.size > VECTOR_ORIGINS_MAX) {
+      // Each frame is within the limit, but they add up.
+      this.#forgetKnown(peer);
+      return this.#stopTrusting(peer, nowMs);
+    }
     this.#noteMissing(peer, held.entries());
     this.#promised(peer.origin, held.upto(peer.origin), nowMs - closedAgoMs);
     return this.#contradictIfBehind(peer, held.highest(this.#self));
@@ -592,8 +598,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     this.#ahead.delete(peer);
   }
 
-  #pullWhatIsMissing(nowMs: number): readonly ReplicationEffect[] {
-    const holders = this.#holdersOfMissing();
+  #pullWhatIsMissing(holders: Holders, nowMs: number): readonly ReplicationEffect[] {
     for (const origin of this.#gaps.keys()) if (!holders.has(origin)) this.#gaps.delete(origin);
 
     const effects: ReplicationEffect[] = [];
@@ -611,7 +616,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     return effects;
   }
 
-  #holdersOfMissing(): ReadonlyMap<Origin, readonly Peer[]> {
+  #holdersOfMissing(): Holders {
     const holders = new Map<Origin, Peer[]>();
     for (const peer of this.#ahead) {
       if (!peer.isReachable) continue;
@@ -643,11 +648,12 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
 
   /** Returns until when pulls under way are relied on for ops of `origin`; minus infinity when there are none. */
   #promisedUntilMs(origin: Origin): number {
-    const pulled = [...this.#ahead].filter(({ promised }) => {
+    let untilMs = Number.NEGATIVE_INFINITY;
+    for (const { promised, overdueAtMs } of this.#ahead) {
       const entry = promised?.get(origin);
-      return entry !== undefined && !this.#have.coversEntry(entry);
-    });
-    return Math.max(...pulled.map(({ overdueAtMs }) => overdueAtMs));
+      if (entry !== undefined && !this.#have.coversEntry(entry)) untilMs = Math.max(untilMs, overdueAtMs);
+    }
+    return untilMs;
   }
 
   /** Returns the peer whose stream should bring the ops of `origin`. */
@@ -679,19 +685,17 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   }
 
   /** Returns when the next stream or pull is due. */
-  #nextWakeMs(nowMs: number): number | undefined {
-    const times: number[] = [];
-    for (const peer of this.#sources) {
-      if (canBeFollowed(peer)) times.push(peer.followAtMs);
+  #nextWakeMs(holders: Holders, nowMs: number): number | undefined {
+    let next = Number.POSITIVE_INFINITY;
+    for (const peer of this.#sources) if (canBeFollowed(peer)) next = Math.min(next, peer.followAtMs);
+    const mayPull = holders.size > 0 && this.#pullsUnderWay() < PULLS_MAX;
+    for (const [origin, peers] of mayPull ? holders : []) {
+      const promisedUntilMs = this.#promisedUntilMs(origin);
+      if (promisedUntilMs >= next) continue;
+      const gap = this.#gapOf(origin, nowMs);
+      const pullableAtMs = Math.min(...peers.map((peer) => this.#pullableAtMs(peer, origin, gap)));
+      next = Math.min(next, Math.max(promisedUntilMs, pullableAtMs));
     }
-    if (this.#ahead.size > 0 && this.#pullsUnderWay() < PULLS_MAX) {
-      for (const [origin, peers] of this.#holdersOfMissing()) {
-        const promisedUntilMs = this.#promisedUntilMs(origin);
-        const gap = this.#gapOf(origin, nowMs);
-        for (const peer of peers) times.push(Math.max(promisedUntilMs, this.#pullableAtMs(peer, origin, gap)));
-      }
-    }
-    const next = Math.min(...times);
     return Number.isFinite(next) ? next : undefined;
   }
 }

@@ -14,6 +14,7 @@ import {
   STREAM_STALLED_MS,
 } from "../../../nodes/protocol/replication.ts";
 import { type Origin, parseOrigin } from "../../../shared/identity.ts";
+import { VECTOR_ORIGINS_MAX } from "../../../shared/limits.ts";
 import { VersionVector } from "../../../shared/version-vector.ts";
 
 const FRA = parseOrigin("aaaaaaaaaaaaaaaa");
@@ -653,5 +654,37 @@ describe("an origin that exceeds its rate limit", () => {
     expect(deeds(fra.step({ kind: "woke", nowMs: 3_100 + STREAM_STALLED_MS }))).toEqual([
       { kind: "pull", peer: "sin" },
     ]);
+  });
+});
+
+describe("very many origins", () => {
+  function firstOpsOf(from: number, count: number): VersionVector {
+    const originOf = (index: number): Origin => parseOrigin((from + index).toString(16).padStart(16, "0"));
+    return VersionVector.from(
+      Array.from({ length: count }, (_, at) => ({ origin: originOf(at), upto: 1, beyond: [] })),
+    );
+  }
+
+  test("that all peers hold are pulled from one of them", () => {
+    const fra = new Replication(FRA, held());
+    const missing = firstOpsOf(1_000, 10_000);
+
+    const effects = Array.from({ length: 16 }, (_, index) => {
+      const [peer, origin] = [`peer ${index}`, parseOrigin(index.toString(16).padStart(16, "0"))];
+      fra.step({ kind: "appeared", peer, origin, boot: 1, roundTripMs: 80, nowMs: 0 });
+      return deeds(fra.step({ kind: "heads", peer, held: missing, closedAgoMs: 0, nowMs: 0 }));
+    });
+
+    expect(effects.flat()).toEqual([{ kind: "pull", peer: "peer 0" }]);
+  });
+
+  test("end the stream of a peer that names more of them than a vector can have", () => {
+    const fra = fraThatFollowsIad();
+    const heads = { kind: "heads", peer: "iad", closedAgoMs: 0, nowMs: 10 } as const;
+    fra.step({ ...heads, held: firstOpsOf(0, VECTOR_ORIGINS_MAX) });
+
+    const effects = fra.step({ ...heads, held: firstOpsOf(VECTOR_ORIGINS_MAX, 1) });
+
+    expect(deeds(effects)).toEqual([{ kind: "unfollow", peer: "iad" }]);
   });
 });
