@@ -11,8 +11,8 @@ import { ByteReader, ByteWriter, MalformedBytesError } from "../../shared/bytes.
 import { OP_BATCH_BYTES_MAX, RPC_MESSAGE_BYTES_MAX } from "../../shared/limits.ts";
 
 /**
- * Maximum number of changes in a pack: its sender stops at `OP_BATCH_BYTES_MAX`, and a change has at least the eight
- * bytes of its origin.
+ * Maximum number of changes in a pack: its sender stops at `OP_BATCH_BYTES_MAX`, and a sound change has at least the
+ * eight bytes of its origin.
  */
 const CHANGES_MAX = OP_BATCH_BYTES_MAX / 8;
 /** Packs are one per cent larger than at zlib's default of 6, and take 40 % less time. */
@@ -25,20 +25,14 @@ export function pack(changes: readonly Uint8Array[]): Uint8Array {
 }
 
 /**
- * @throws {MalformedBytesError} when `packed` is not a pack, is larger than any message when unpacked, or has empty
- * changes or too many. Millions of empty changes would fit into a few kilobytes, and block the event loop for half a
- * minute.
+ * @throws {MalformedBytesError} when `packed` is not a pack, is larger than any message when unpacked, or has too
+ * many changes. Millions of empty ones would fit into a few kilobytes, and block the event loop for half a minute.
  */
 export function unpack(packed: Uint8Array): readonly Uint8Array[] {
   const reader = new ByteReader(inflated(packed));
-  const changes: Uint8Array[] = [];
   const count = reader.readVarint();
   if (count > CHANGES_MAX) throw new MalformedBytesError(`a pack has more than ${CHANGES_MAX} changes`);
-  for (let left = count; left > 0; left -= 1) {
-    const change = reader.readBytes();
-    if (change.length === 0) throw new MalformedBytesError("a change has no bytes");
-    changes.push(change);
-  }
+  const changes = Array.from({ length: count }, () => reader.readBytes());
   reader.expectEnd();
   return changes;
 }

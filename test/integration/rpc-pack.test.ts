@@ -22,12 +22,15 @@ describe("packed changes", () => {
     expect(unpack(pack([]))).toEqual([]);
   });
 
+  test("may be empty, because an unreadable op is held and passed on like any other", () => {
+    expect(unpack(pack([new Uint8Array()]))).toEqual([new Uint8Array()]);
+  });
+
   test.each([
     ["bytes that are no pack", Buffer.from("not packed")],
     ["a pack that ends early", pack([new Uint8Array(500).fill(7)]).subarray(0, -3)],
     ["a count without changes", deflateRawSync(Uint8Array.of(5))],
     ["something after the last change", deflateRawSync(Uint8Array.of(1, 1, 9, 9))],
-    ["a change without bytes", deflateRawSync(Uint8Array.of(1, 0))],
     ["more changes than anybody packs", pack(Array.from({ length: 8_193 }, () => Uint8Array.of(1)))],
   ])("are refused when they are %s", (_what, packed) => {
     expect(() => unpack(packed)).toThrow(MalformedBytesError);
