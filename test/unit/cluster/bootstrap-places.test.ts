@@ -2,16 +2,14 @@ import { describe, expect, test } from "vitest";
 
 import { BootstrapPlaces } from "../../../nodes/cluster/bootstrap-places.ts";
 import { OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
-import { stillClock } from "../../support/metadata-fixture.ts";
 
 const REFUSED = expect.objectContaining({ code: "TOOMANYREQUESTS" });
 
 function full() {
-  const clock = stillClock();
-  const places = new BootstrapPlaces(clock);
+  const places = new BootstrapPlaces();
   const sessions = [{ bytes: 0 }, { bytes: 0 }, { bytes: 0 }] as const;
   for (const session of sessions) places.read(session, OP_BATCH_BYTES_MAX);
-  return { clock, places, sessions };
+  return { places, sessions };
 }
 
 describe("a node that serves three bootstraps", () => {
@@ -30,16 +28,5 @@ describe("a node that serves three bootstraps", () => {
     places.leave(sessions[0]);
 
     expect(() => places.read({ bytes: 0 }, OP_BATCH_BYTES_MAX)).not.toThrow();
-  });
-
-  test("gives away the place of one that has read nothing for a minute", () => {
-    const { clock, places, sessions } = full();
-    const [idle, ...busy] = sessions;
-    clock.move(60_000);
-    for (const session of busy) places.read(session, 1);
-
-    places.read({ bytes: 0 }, OP_BATCH_BYTES_MAX);
-
-    expect(() => places.read(idle, 1)).toThrow(REFUSED);
   });
 });

@@ -98,6 +98,22 @@ test("catch-up sessions beyond the eighth have to wait until one ends", async ()
   await cluster.stopAll();
 });
 
+test("a catch-up session that is not read for a minute loses its place, and vouches for nothing", async () => {
+  const cluster = await ReplicatingCluster.start({ nodes: 2 });
+  const [eu, us] = [cluster.node(0), cluster.node(1)];
+  await cluster.world.run(push(eu.metadata, imageNamed("one")));
+  const calls = eu.service(us.self);
+  const open = (): AsyncIterator<unknown> => calls.pull(new VersionVector(), NEVER)[Symbol.asyncIterator]();
+  const stalled = open();
+  for (const session of [stalled, ...Array.from({ length: 7 }, open)]) await cluster.world.run(session.next());
+
+  await cluster.world.runFor(61_000);
+
+  expect((await cluster.world.run(open().next())).done).toBe(false);
+  expect((await cluster.world.run(stalled.next())).done).toBe(true);
+  await cluster.stopAll();
+});
+
 test("a second node of the same name is refused, even while the first restarts, and accepted when that is gone for long", async () => {
   const cluster = await ReplicatingCluster.start({ nodes: 3 });
   const [eu, us] = [cluster.node(0), cluster.node(1)];
