@@ -165,6 +165,7 @@ export class Fleet {
         if (subject === undefined || status === undefined || status === effect.from) return;
         return this.#onBelief({ atMs: this.nowMs, observer: resident.index, subject, status });
       }
+      case "rivalled":
       case "report":
         return;
       default:

@@ -63,6 +63,7 @@ const TROUBLES: Readonly<Record<MembershipTrouble, string>> = {
   "same-name": "another node has this node's name",
   "name-taken": "a node was refused, because another node already has its name",
   moved: "another node answers at a peer's address",
+  "own-address": "a member's address leads to this node: if that member is running, it needs `advertise.peer`",
   "own-origin-elsewhere": "this node's data directory is in use elsewhere: it was copied",
 };
 
@@ -114,9 +115,9 @@ export class PeerDirectory {
     return this.#linked(this.#membership.members());
   }
 
-  /** Returns the peers whose addresses the configuration names. */
+  /** Returns the peers whose addresses the configuration names, even those that are now reached at another. */
   seeds(): readonly Peer[] {
-    return this.peers().filter(({ address }) => this.#deps.join.includes(address));
+    return this.#linked([...new Set(this.#deps.join)].flatMap((address) => this.#viewOf(address) ?? []));
   }
 
   /** Returns each reachable node once: those of the own region first, then the nearest. */
@@ -176,6 +177,11 @@ export class PeerDirectory {
   /** Reports that the peer called this node, so it is there. */
   reportHeard(said: Greeting): void {
     this.#give({ kind: "heard", said, nowMs: this.#nowMs() });
+  }
+
+  /** Reports that others know this node's name under another origin. */
+  reportRival(): void {
+    this.#give({ kind: "rivalled", nowMs: this.#nowMs() });
   }
 
   #linked(views: readonly AddressView<Greeting>[]): readonly Peer[] {
@@ -262,18 +268,30 @@ export class PeerDirectory {
     }
 
     const nowMs = this.#nowMs();
-    if (said !== undefined || nowMs - this.#deniedAtMs > NAME_KEPT_MS) this.#deps.holds.lift("name");
+    this.#holdOrLiftName(said !== undefined, nowMs);
     if (said === undefined) return this.#give({ kind: "failed", address, greetingNumber, nowMs });
     this.#refusals.delete(address);
     this.#give({ kind: "answered", address, greetingNumber, said, roundTripMs: nowMs - startedMs, nowMs });
     this.#tellRoundTrip(address);
   }
 
+  #holdOrLiftName(isAccepted: boolean, nowMs: number): void {
+    const { holds } = this.#deps;
+    if (this.#membership.hasTwin(nowMs)) {
+      const { node, advertise } = this.#self;
+      holds.hold(
+        "name",
+        `another node called ${node} answers at ${advertise.peer}; give this one its own name and address`,
+      );
+    } else if (isAccepted || nowMs - this.#deniedAtMs > NAME_KEPT_MS) holds.lift("name");
+  }
+
   async #seek({ address, timeoutMs }: MembershipEffect & { readonly kind: "seek" }): Promise<void> {
     const link = this.#peers.dial(address);
     const greet = async (signal: AbortSignal): Promise<Greeting> => await link.greet(this.#self, signal);
     try {
-      this.#give({ kind: "found", said: await within(this.#deps.timers, timeoutMs, greet, this.#stopping.signal) });
+      const said = await within(this.#deps.timers, timeoutMs, greet, this.#stopping.signal);
+      this.#give({ kind: "found", address, said, nowMs: this.#nowMs() });
     } catch (cause) {
       if (!(cause instanceof PeerError)) throw cause;
     } finally {

@@ -270,6 +270,8 @@ export class Roster {
         return this.#alarm.setTo(effect.atMs);
       case "changed":
         return this.#changed(effect.node, effect.from);
+      case "rivalled":
+        return this.#deps.directory.reportRival();
       case "report":
         return this.#report(effect.trouble, effect.node);
       default:

@@ -46,8 +46,10 @@ export type MembershipInput<Said extends Introduction> =
   | { readonly kind: "known"; readonly addresses: readonly Address[]; readonly nowMs: number }
   /** A peer refused this node, because it knows this node's origin at another address. */
   | { readonly kind: "warned"; readonly address: Address; readonly nowMs: number }
+  /** Others know this node's name under another origin. */
+  | { readonly kind: "rivalled"; readonly nowMs: number }
   /** The answer to a `seek`. */
-  | { readonly kind: "found"; readonly said: Said }
+  | { readonly kind: "found"; readonly address: Address; readonly said: Said; readonly nowMs: number }
   /** The peer called this node. */
   | { readonly kind: "heard"; readonly said: Said; readonly nowMs: number };
 
@@ -57,6 +59,7 @@ export type MembershipTrouble =
   | "same-name"
   | "name-taken"
   | "moved"
+  | "own-address"
   | "own-origin-elsewhere";
 
 export type MembershipEffect =
@@ -80,7 +83,7 @@ export type MembershipEffect =
   | { readonly kind: "dial"; readonly address: Address }
   /** Forget the address: it is this node's own, or that of no member. */
   | { readonly kind: "drop"; readonly address: Address }
-  /** Greet once, on a link of its own, where a copy of this node may run. `found` follows if anybody answers. */
+  /** Greet once, on a link of its own, where a copy or a twin of this node may run. `found` follows if anybody answers. */
   | { readonly kind: "seek"; readonly address: Address; readonly timeoutMs: number }
   /** End this node's right to write. */
   | { readonly kind: "fence"; readonly trouble: MembershipTrouble; readonly said: Introduction }

@@ -24,7 +24,9 @@
  * If two nodes had one name, the others would follow only one of them, and nobody would hear of what is pushed to the
  * other. A name belongs to the node that answered to it first, also after its restarts. A second node gets it only when
  * the first has been away for long. A node that has moved looks like a second one until its old address falls silent.
- * So does a copy of its data directory, but then the old address goes on answering.
+ * So does a copy of its data directory, but then the old address goes on answering. A *twin* has the same name and
+ * advertises the same address, as after a configuration was copied. To the others it looks like a node that has lost its
+ * disk, so the one at which that address does not arrive has to find out by itself.
  *
  * Source: SWIM (Das et al., 2002) for the second chance; consul's serf for the conflict of names.
  */
@@ -89,6 +91,10 @@ export class Membership<Said extends Introduction> implements Machine<Membership
   readonly #own: Set<Address>;
   /** Contests by the name that a second node has claimed. */
   readonly #contested = new Map<string, Contest<Said>>();
+  /** Addresses of the cluster's members. */
+  #known: readonly Address[] = [];
+  /** When a twin last answered at this node's address, unless this node has answered there since. */
+  #twinSeenMs = Number.NEGATIVE_INFINITY;
   #wakeAtMs: number | undefined;
   #echoFirstMs: number | undefined;
   #soughtAtMs = Number.NEGATIVE_INFINITY;
@@ -144,8 +150,17 @@ export class Membership<Said extends Introduction> implements Machine<Membership
     return holder;
   }
 
+  /** Reports whether this node's address leads to a twin, so that nobody would hear of what is pushed here. */
+  hasTwin(nowMs: number): boolean {
+    return nowMs - this.#twinSeenMs < NAME_KEPT_MS;
+  }
+
   step(input: MembershipInput<Said>): readonly MembershipEffect[] {
-    const effects = this.#judge(input);
+    const judged = this.#judge(input);
+    const isSeedChanged = judged.some(
+      (one) => one.kind === "changed" && this.#members.at(one.address)?.isSeed === true,
+    );
+    const effects = isSeedChanged ? [...judged, ...this.#dialKnown(input.nowMs)] : judged;
     let wakeAtMs = Number.POSITIVE_INFINITY;
     for (const { nextGreetingMs } of this.#members.all()) wakeAtMs = Math.min(wakeAtMs, nextGreetingMs);
     if (wakeAtMs === this.#wakeAtMs || !Number.isFinite(wakeAtMs)) return effects;
@@ -157,10 +172,13 @@ export class Membership<Said extends Introduction> implements Machine<Membership
     switch (input.kind) {
       case "woke":
         this.#wakeAtMs = undefined;
-        return this.#members
-          .all()
-          .filter(({ nextGreetingMs }) => nextGreetingMs <= input.nowMs)
-          .flatMap((member) => greet(member, input, this.#rarity()));
+        return [
+          ...this.#members
+            .all()
+            .filter(({ nextGreetingMs }) => nextGreetingMs <= input.nowMs)
+            .flatMap((member) => greet(member, input, this.#rarity())),
+          ...(this.hasTwin(input.nowMs) ? this.#seekTwin(input.nowMs) : []),
+        ];
       case "answered":
         return this.#answered(input);
       case "failed":
@@ -168,12 +186,16 @@ export class Membership<Said extends Introduction> implements Machine<Membership
       case "broken":
         return this.#broken(input);
       case "known":
-        return this.#known(input.addresses, input.nowMs);
+        this.#known = input.addresses;
+        return this.#dialKnown(input.nowMs);
       case "heard":
         return this.#heard(input);
       case "warned":
         return this.#seekCopy(input.address, input.nowMs);
+      case "rivalled":
+        return this.#seekTwin(input.nowMs);
       case "found":
+        this.#noteTwin(input);
         return this.#found(input.said);
       case "renamed":
         this.#self = input.self;
@@ -194,8 +216,10 @@ export class Membership<Said extends Introduction> implements Machine<Membership
     if (isSameLife(said, this.#self)) {
       this.#own.add(address);
       this.#members.remove(member);
-      return [{ kind: "drop", address }];
+      const told = member.isSeed ? [] : reportOnce(member, "own-address", said);
+      return [...told, { kind: "drop", address }];
     }
+    this.#noteTwin(input);
     const trouble =
       this.#troubleWith(said) ?? (this.holderOfName(said, nowMs, address) === undefined ? undefined : "name-taken");
     if (trouble !== undefined) {
@@ -260,15 +284,15 @@ export class Membership<Said extends Introduction> implements Machine<Membership
     return lose(member, nowMs);
   }
 
-  /** Seeds are always dialled. A node that was met at a seed's address is not dialled again at its own. */
-  #known(addresses: readonly Address[], nowMs: number): readonly MembershipEffect[] {
-    const seeds = this.#members.all().filter(({ isSeed }) => isSeed);
-    const aliases = new Set(
-      seeds.flatMap(({ address, said }) =>
-        said !== undefined && said.advertise.peer !== address ? said.advertise.peer : [],
-      ),
-    );
-    const wanted = new Set(addresses.filter((address) => !this.#own.has(address) && !aliases.has(address)));
+  /**
+   * Seeds are always dialled. A node is not dialled at its own address while it is reached at a seed's, but a link that
+   * works is kept: behind a load balancer, another node may answer there each time.
+   */
+  #dialKnown(nowMs: number): readonly MembershipEffect[] {
+    const reached = this.#members.all().filter(({ reachability }) => reachability === "reachable");
+    const aliases = new Set(reached.filter(({ isSeed }) => isSeed).map(({ said }) => said?.advertise.peer));
+    for (const { address } of reached) aliases.delete(address);
+    const wanted = new Set(this.#known.filter((address) => !this.#own.has(address) && !aliases.has(address)));
     const dropped = this.#members.all().filter(({ address, isSeed }) => !isSeed && !wanted.has(address));
     for (const member of dropped) this.#members.remove(member);
     const added = [...wanted].filter((address) => this.#members.at(address) === undefined);
@@ -312,9 +336,23 @@ export class Membership<Said extends Introduction> implements Machine<Membership
   }
 
   #seekCopy(address: Address, nowMs: number): readonly MembershipEffect[] {
-    if (this.#own.has(address) || nowMs - this.#soughtAtMs < GREET_PERIOD_MS) return [];
+    return this.#own.has(address) ? [] : this.#seek(address, nowMs);
+  }
+
+  #seekTwin(nowMs: number): readonly MembershipEffect[] {
+    return this.#seek(this.#self.advertise.peer, nowMs);
+  }
+
+  #seek(address: Address, nowMs: number): readonly MembershipEffect[] {
+    if (nowMs - this.#soughtAtMs < GREET_PERIOD_MS) return [];
     this.#soughtAtMs = nowMs;
     return [{ kind: "seek", address, timeoutMs: GREET_TIMEOUT_MS_MAX }];
+  }
+
+  /** Notes who has answered at this node's own address. A twin that is met elsewhere is the one that is not heard. */
+  #noteTwin({ address, said, nowMs }: MembershipInput<Said> & { readonly kind: "answered" | "found" }): void {
+    if (address !== this.#self.advertise.peer || said.node !== this.#self.node) return;
+    this.#twinSeenMs = said.nonce === this.#self.nonce ? Number.NEGATIVE_INFINITY : nowMs;
   }
 
   /** Judges a node that is known to run now. */

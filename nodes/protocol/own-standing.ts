@@ -96,10 +96,11 @@ export class OwnStanding {
     if (incarnation < this.#wanted && this.#wanted > this.#reservedUpto) return effects;
     // The news comes from before a restart, or from another node with this name. Two such nodes would outbid each other
     // for ever, as fast as the network is, so the second time within a period is only reported.
+    const told: OwnEffects = isOther && description.origin !== origin ? [...effects, { kind: "rivalled" }] : effects;
     const isRival = nowMs - this.#rivalAtMs < PROBE_PERIOD_MS;
-    if (isRival) return [...effects, { kind: "report", trouble: "same-name", node: this.node }];
+    if (isRival) return [...told, { kind: "report", trouble: "same-name", node: this.node }];
     this.#rivalAtMs = nowMs;
-    return [...effects, ...this.#rise(incarnation + 1)];
+    return [...told, ...this.#rise(incarnation + 1)];
   }
 
   /** Takes note that incarnations up to `upto` are reserved. */

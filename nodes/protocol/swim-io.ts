@@ -96,6 +96,8 @@ export type SwimEffect =
    * status.
    */
   | { readonly kind: "changed"; readonly node: NodeId; readonly from: MemberStatus | undefined }
+  /** Others know this node's name under another origin: its disk was replaced, or a second node has that name. */
+  | { readonly kind: "rivalled" }
   /** Log a problem for the operator. Nothing else follows from it. */
   | { readonly kind: "report"; readonly trouble: SwimTrouble; readonly node: NodeId };
 

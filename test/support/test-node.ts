@@ -20,7 +20,8 @@ import type { Clock } from "../../nodes/ports/clock.ts";
 import type { Labels, LogFields, Telemetry } from "../../nodes/ports/telemetry.ts";
 import { GrpcAtFirstUse } from "../../nodes/rpc/grpc-at-first-use.ts";
 import { startPeerServer } from "../../nodes/rpc/server.ts";
-import { type NodeConfig, parseNodeConfig } from "../../shared/config.ts";
+import { advertisedBy, type NodeConfig, parseNodeConfig } from "../../shared/config.ts";
+import { formatHostPort } from "../../shared/host-port.ts";
 import type { CounterName, GaugeName } from "../../shared/metrics.ts";
 import { eventually } from "./eventually.ts";
 import { RegistryClient } from "./registry-client.ts";
@@ -37,6 +38,8 @@ type Place = {
   readonly ports: Ports;
   /** Peer listeners of all members, its own among them. */
   readonly join: readonly string[];
+  /** Peer address that it tells the others; by default, that of its listener. */
+  readonly advertised?: string;
   readonly refuseDeletes?: boolean;
 };
 
@@ -70,6 +73,13 @@ export class TestNode {
 
   get port(): number {
     return this.client.port;
+  }
+
+  /** Starts a second node with this one's name and peer address, and an empty disk. It joins only `seed`. */
+  async startTwin(seed: TestNode): Promise<TestNode> {
+    const { cluster, region, listen } = this.#config;
+    const [advertised, join] = [formatHostPort(listen.peer), [formatHostPort(seed.#config.listen.peer)]];
+    return await TestNode.start({ cluster, region, ports: await freePorts(), join, advertised });
   }
 
   /** Returns the total of a counter, over all labels and all starts of the node. */
@@ -154,13 +164,21 @@ export async function startTestCluster(cluster: string, inEu: Pick<Place, "refus
   return { eu, us, ap, [Symbol.asyncDispose]: async () => await nodes.disposeAsync() };
 }
 
-async function configFor({ cluster, region, ports, join, refuseDeletes = false }: Place): Promise<NodeConfig> {
+async function configFor({
+  cluster,
+  region,
+  ports,
+  join,
+  advertised,
+  refuseDeletes = false,
+}: Place): Promise<NodeConfig> {
   const parsed = parseNodeConfig({
     cluster,
     node: `${region}-1`,
     region,
     data: await mkdtemp(path.join(tmpdir(), `meridian-${region}-`)),
     listen: { registry: `${HOST}:${ports.registry}`, peer: `${HOST}:${ports.peer}`, ops: `${HOST}:0` },
+    advertise: advertised === undefined ? {} : { peer: advertised },
     join,
     refuseDeletes,
   });
@@ -172,15 +190,20 @@ async function configFor({ cluster, region, ports, join, refuseDeletes = false }
 async function run(config: NodeConfig, clock: Clock, telemetry: Telemetry, patience: Patience): Promise<Running> {
   const { disk, kv } = await openDataDirectory(config.data, telemetry);
   const timers = new SystemTimers();
-  const { registry, peer } = config.listen;
-  const advertise = { registry: `http://${HOST}:${registry.port}`, peer: `${HOST}:${peer.port}` };
+  const advertise = advertisedBy(config, config.listen);
   const grpc = new GrpcAtFirstUse(telemetry);
   await grpc.load();
   const { peers } = grpc;
   const node = await createNode(config, advertise, { clock, timers, random: systemRandom, disk, kv, peers, telemetry });
 
   const { self, operations, health, peerService } = node;
-  const rpc = await startPeerServer({ listen: advertise.peer, grpc, self, service: peerService, telemetry });
+  const rpc = await startPeerServer({
+    listen: formatHostPort(config.listen.peer),
+    grpc,
+    self,
+    service: peerService,
+    telemetry,
+  });
   const http = await startHttp({
     listen: config.listen,
     self,

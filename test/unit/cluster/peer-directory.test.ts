@@ -5,7 +5,7 @@ import { SimTelemetry } from "../../../cluster-sim/sim-telemetry.ts";
 import { SimTimers } from "../../../cluster-sim/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { PeerDirectory } from "../../../nodes/cluster/peer-directory.ts";
-import type { PeerCalls } from "../../../nodes/ports/peers.ts";
+import type { Greeting } from "../../../nodes/ports/peers.ts";
 import { NAME_KEPT_MS } from "../../../nodes/protocol/membership.ts";
 import { WriteHolds } from "../../../nodes/storage/write-holds.ts";
 import { PeerError } from "../../../shared/peer-error.ts";
@@ -14,7 +14,7 @@ import { greeting, linkTo } from "../../support/rpc-fixture.ts";
 const ADDRESS = "us-1.example:7000";
 const REFUSAL = "us-1 belongs to cluster theirs, eu-1 to ours";
 
-function directoryWith(greet: PeerCalls["greet"]): {
+function directoryWith(greet: (address: string) => Promise<Greeting>): {
   readonly world: World;
   readonly telemetry: SimTelemetry;
   readonly holds: WriteHolds;
@@ -23,11 +23,10 @@ function directoryWith(greet: PeerCalls["greet"]): {
   const world = new World(1);
   const telemetry = new SimTelemetry();
   const holds = new WriteHolds(telemetry);
-  const link = linkTo({ greet });
   const directory = new PeerDirectory({
     self: greeting("eu-1"),
     join: [ADDRESS],
-    peers: { dial: () => link },
+    peers: { dial: (address) => linkTo({ greet: async () => await greet(address) }) },
     clock: new SimClock(world),
     timers: new SimTimers(world),
     random: world.chanceFor("random"),
@@ -93,4 +92,23 @@ test("a node whose name is taken accepts no writes until the other nodes accept 
     expect([reason, holds.reason("name")]).toEqual([problem, undefined]);
     await world.run(directory.stop());
   }
+});
+
+test("a seed still counts when its node is reached at its own address instead", async () => {
+  const us = greeting("us-1");
+  let isSeedGone = false;
+  const { world, directory } = directoryWith(async (address) => {
+    if (isSeedGone && address === ADDRESS) throw new PeerError("unreachable", "it is gone");
+    return await Promise.resolve({ ...us, advertise: { ...us.advertise, peer: "us:7000" } });
+  });
+  directory.start();
+  await world.runFor(1_000);
+  directory.know(["us:7000"]);
+
+  isSeedGone = true;
+  await world.runFor(5_000);
+
+  expect(directory.reachable()).toMatchObject([{ address: "us:7000" }]);
+  expect(directory.seeds()).toMatchObject([{ address: ADDRESS }]);
+  await world.run(directory.stop());
 });

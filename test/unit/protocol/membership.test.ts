@@ -278,7 +278,9 @@ describe("membership", () => {
   test("is fenced by a copy that it finds, but not when its old address leads to itself or to another node", () => {
     const machine = fraThatReachesIad();
 
-    const effects = [FRA, SIN, { ...FRA, boot: 2 }].map((said) => kinds(machine.step({ kind: "found", said })));
+    const effects = [FRA, SIN, { ...FRA, boot: 2 }].map((said) =>
+      kinds(machine.step({ kind: "found", address: "copy:7000", said, nowMs: 0 })),
+    );
 
     expect(effects).toEqual([[], [], ["fence"]]);
   });
@@ -452,5 +454,83 @@ describe("membership", () => {
     expect(machine.step({ kind: "failed", address: "fra:7000", greetingNumber: 1, nowMs: 2 })).toEqual([]);
     expect(machine.step({ kind: "broken", address: "fra:7000", nowMs: 2 })).toEqual([]);
     expect(machine.step({ kind: "woke", nowMs: 3, jitter: 0 })).toEqual([]);
+  });
+});
+
+describe("a member's own address", () => {
+  const answered = { kind: "answered", greetingNumber: 1, roundTripMs: 80, nowMs: 100 } as const;
+
+  test("is dialled while the seed at which it was met is out of reach", () => {
+    const machine = fra("10.0.0.5:7000");
+    machine.step({ kind: "woke", nowMs: 0, jitter: 0 });
+    machine.step({ ...answered, address: "10.0.0.5:7000", said: IAD });
+
+    const known = machine.step({ kind: "known", addresses: ["iad:7000"], nowMs: 200 });
+    const broken = machine.step({ kind: "broken", address: "10.0.0.5:7000", nowMs: 300 });
+    const back = machine.step({ ...answered, address: "10.0.0.5:7000", said: IAD, greetingNumber: 2, nowMs: 400 });
+
+    expect(kinds(known)).not.toContain("dial");
+    expect(broken).toContainEqual({ kind: "dial", address: "iad:7000" });
+    expect(back).toContainEqual({ kind: "drop", address: "iad:7000" });
+  });
+
+  test("is kept while it works, even if a seed begins to lead to the same node", () => {
+    const machine = fra("balancer:7000");
+    machine.step({ kind: "known", addresses: ["iad:7000"], nowMs: 0 });
+    machine.step({ kind: "woke", nowMs: 0, jitter: 0 });
+    machine.step({ ...answered, address: "iad:7000", said: IAD });
+
+    expect(kinds(machine.step({ ...answered, address: "balancer:7000", said: IAD }))).not.toContain("drop");
+  });
+
+  test("is reported if it leads to this node, as when the member advertises loopback", () => {
+    const [machine, address] = [fra(), "127.0.0.1:7000"];
+    machine.step({ kind: "known", addresses: [address], nowMs: 0 });
+    machine.step({ kind: "woke", nowMs: 0, jitter: 0 });
+
+    expect(machine.step({ ...answered, address, said: FRA })).toContainEqual(
+      expect.objectContaining({ kind: "report", trouble: "own-address", address }),
+    );
+  });
+});
+
+describe("a twin, which has this node's name and address", () => {
+  const TWIN = introduction("fra", "dddddddddddddddd", { nonce: "00000000000000f1" });
+  const SEEK = { kind: "seek", address: "fra:7000", timeoutMs: GREET_TIMEOUT_MS_MAX };
+
+  test("is sought when others speak of it, and then until this node answers at the address", () => {
+    const machine = fraThatReachesIad();
+
+    expect(machine.step({ kind: "rivalled", nowMs: 200 })).toContainEqual(SEEK);
+    machine.step({ kind: "found", address: "fra:7000", said: TWIN, nowMs: 300 });
+    expect(machine.hasTwin(300)).toBe(true);
+    expect(machine.step({ kind: "woke", nowMs: 2_000, jitter: 0 })).toContainEqual(SEEK);
+    machine.step({ kind: "found", address: "fra:7000", said: FRA, nowMs: 2_100 });
+    expect(machine.hasTwin(2_100)).toBe(false);
+  });
+
+  test("does not stop the node at which the address arrives", () => {
+    const machine = fra("10.0.0.9:7000");
+    machine.step({ kind: "woke", nowMs: 0, jitter: 0 });
+
+    machine.step({
+      kind: "answered",
+      address: "10.0.0.9:7000",
+      greetingNumber: 1,
+      said: TWIN,
+      roundTripMs: 1,
+      nowMs: 0,
+    });
+
+    expect(machine.hasTwin(0)).toBe(false);
+  });
+
+  test("is noticed at a seed too, and forgotten when it has not answered for long", () => {
+    const machine = fra("fra:7000");
+    machine.step({ kind: "woke", nowMs: 0, jitter: 0 });
+
+    machine.step({ kind: "answered", address: "fra:7000", greetingNumber: 1, said: TWIN, roundTripMs: 1, nowMs: 0 });
+
+    expect([machine.hasTwin(NAME_KEPT_MS - 1), machine.hasTwin(NAME_KEPT_MS)]).toEqual([true, false]);
   });
 });
