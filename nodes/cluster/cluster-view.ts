@@ -162,10 +162,11 @@ export class ClusterView {
 
   /**
    * Returns an age in ms: everything that any node of the cluster wrote longer ago is here. Infinite until every node
-   * has vouched for that.
+   * has vouched for that, and while changes are held that this version can't apply.
    */
   stalenessMs(): number {
-    return this.#deps.replicate.stalenessMs();
+    const { metadata, replicate } = this.#deps;
+    return metadata.unapplied.size > 0 ? Number.POSITIVE_INFINITY : replicate.stalenessMs();
   }
 
   /** Returns how far every known node is behind every other. */

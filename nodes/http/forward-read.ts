@@ -13,8 +13,8 @@ import { RegistryError } from "../../shared/errors.ts";
 import { FORWARDED_READ_BYTES_MAX, READ_FORWARD_MS_MAX } from "../../shared/limits.ts";
 import { isRepositoryName, isTag } from "../../shared/reference.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
-import type { VersionRequest } from "../registry/await-version.ts";
 import type { ReadPlace } from "../registry/nodes-ahead.ts";
+import type { Read } from "../registry/read-behind.ts";
 import { type Call, type HandlerDeps, headerOf, type Route } from "./call.ts";
 import type { MemoryBudget } from "./memory-budget.ts";
 import { MAX_STALENESS, MIN_VERSION } from "./meridian-headers.ts";
@@ -71,18 +71,16 @@ export async function answeredElsewhere(
 
 /** @throws {RegistryError} `UNAVAILABLE` when this node can't answer in time. */
 async function awaitHere(call: Call, path: string, { operations }: HandlerDeps): Promise<void> {
-  const maxStalenessMs = headerOf(call, MAX_STALENESS);
-  if (maxStalenessMs !== undefined) await operations.awaitFreshness.run(maxStalenessMs, call.signal);
-  const token = headerOf(call, MIN_VERSION);
-  if (token === undefined) return;
-  await operations.awaitVersion.run({ token, ...whatIsRead(call, path) }, call.signal);
+  const [maxMs, token] = [headerOf(call, MAX_STALENESS), headerOf(call, MIN_VERSION)];
+  if (maxMs !== undefined) await operations.awaitFreshness.run({ maxMs, ...whatIsRead(call, path) }, call.signal);
+  if (token !== undefined) await operations.awaitVersion.run({ token, ...whatIsRead(call, path) }, call.signal);
 }
 
 /**
  * Returns the tag or list that is read, because only these can be out of date: a digest has one content, and content
  * that is not here yet is refused anyway.
  */
-function whatIsRead({ placeholders }: Call, path: string): Omit<VersionRequest, "token"> {
+function whatIsRead({ placeholders }: Call, path: string): Read {
   const [repo, reference] = [placeholders.get("name"), placeholders.get("reference")];
   if (repo === undefined || !isRepositoryName(repo) || path.includes("/blobs/")) return { tag: undefined };
   if (reference === undefined) return { tag: undefined, listOf: repo };

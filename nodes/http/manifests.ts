@@ -45,7 +45,7 @@ export async function headManifest(call: Call, desk: HandlerDeps): Promise<Reply
   return replyWith(await operations.pullManifest.head(repo, reference), call, operations.clusterView);
 }
 
-export function manifestAtHand(read: PlainRead, { operations }: HandlerDeps): Reply | undefined {
+export function manifestAtHand(read: PlainRead, { operations }: Pick<HandlerDeps, "operations">): Reply | undefined {
   const repo = parseRepositoryName(placeholder(read, "name"));
   const reference = referenceToRead(placeholder(read, "reference"));
   const pulled = operations.pullManifest.atHand(repo, reference);
@@ -53,12 +53,12 @@ export function manifestAtHand(read: PlainRead, { operations }: HandlerDeps): Re
 }
 
 function replyWith(
-  { digest, mediaType, bytes, token }: PulledManifest,
+  { digest, mediaType, bytes, token, isBehind }: PulledManifest,
   { headers }: Pick<Call, "headers">,
   view: Pick<HandlerDeps["operations"]["clusterView"], "stalenessMs">,
 ): Reply {
   // What a digest names never changes, so it cannot be old.
-  const age = token === undefined ? {} : stalenessHeaders(view.stalenessMs());
+  const age = token === undefined ? {} : stalenessHeaders(isBehind ? Number.POSITIVE_INFINITY : view.stalenessMs());
   const validators = { "Docker-Content-Digest": digest, ETag: entityTagOf(digest), ...versionHeader(token), ...age };
   switch (judgeRead(headers, digest)) {
     case "failed":

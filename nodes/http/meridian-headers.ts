@@ -18,5 +18,5 @@ export function versionHeader(token: CausalToken | undefined): Headers {
 export function stalenessHeaders(stalenessMs: number): Headers {
   const told: Headers = Number.isFinite(stalenessMs) ? { "Meridian-Staleness-Ms": String(Math.ceil(stalenessMs)) } : {};
   if (stalenessMs <= STALENESS_WARNING_MS) return told;
-  return { ...told, Warning: '299 - "this may be stale: parts of the cluster have not been heard from for a while"' };
+  return { ...told, Warning: '299 - "this may be stale: changes from parts of the cluster may not have arrived"' };
 }

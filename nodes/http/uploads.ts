@@ -7,11 +7,12 @@ import { formatUploadProgress, parseUploadRange, type UploadRange } from "../../
 import { type Digest, isDigest, parseDigest, parseDigestAlgorithm } from "../../shared/digest.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import { isRepositoryName, parseRepositoryName, type RepositoryName } from "../../shared/reference.ts";
-import type { UploadStatus } from "../storage/uploads.ts";
+import type { LinkedBlob, UploadStatus } from "../storage/uploads.ts";
 import { blobLocation } from "./blobs.ts";
 import { type Call, type HandlerDeps, placeholder } from "./call.ts";
 import { expectNoEncoding } from "./content-encoding.ts";
 import { forwardUpload } from "./forward-upload.ts";
+import { versionHeader } from "./meridian-headers.ts";
 import { isForwarded } from "./pass-on.ts";
 import { emptyReply, type Headers, type Reply, withHeaders } from "./reply.ts";
 import { replyToError } from "./reply-error.ts";
@@ -123,8 +124,8 @@ async function mount(repo: RepositoryName, { target, actor, signal }: Call, { op
   const digest = target.query.first("mount") ?? "";
   const from = target.query.first("from");
   if (!isDigest(digest) || (from !== undefined && !isRepositoryName(from))) return undefined;
-  const isMounted = await operations.mountBlob.run({ repo, digest, from, actor }, signal);
-  return isMounted ? created(repo, digest) : undefined;
+  const mounted = await operations.mountBlob.run({ repo, digest, from, actor }, signal);
+  return mounted === undefined ? undefined : created(repo, mounted);
 }
 
 async function pushWhole(repo: RepositoryName, call: Call, { operations }: HandlerDeps): Promise<Reply> {
@@ -142,8 +143,12 @@ function digestParameter({ target }: Call): Digest {
   throw new RegistryError("DIGEST_INVALID", undefined, { message });
 }
 
-function created(repo: RepositoryName, digest: Digest): Reply {
-  return emptyReply(201, { Location: blobLocation(repo, digest), "Docker-Content-Digest": digest });
+function created(repo: RepositoryName, { digest, token }: LinkedBlob): Reply {
+  return emptyReply(201, {
+    Location: blobLocation(repo, digest),
+    "Docker-Content-Digest": digest,
+    ...versionHeader(token),
+  });
 }
 
 function headersOf(repo: RepositoryName, { id, offset }: UploadStatus): Headers {

@@ -2,19 +2,24 @@ import { RegistryError } from "../../shared/errors.ts";
 import { VERSION_RETRY_AFTER_SECONDS, VERSION_WAIT_MS_MAX } from "../../shared/limits.ts";
 import type { ClusterView } from "../cluster/cluster-view.ts";
 import type { Timers } from "../ports/timers.ts";
+import type { MetadataReader } from "../storage/metadata-reader.ts";
+import { isReadBehind, type Read } from "./read-behind.ts";
 
 const MAX_STALENESS = /^(0|[1-9]\d{0,9})$/;
 const LOOK_MS = 50;
 
 export type AwaitFreshnessDeps = {
   readonly clusterView: Pick<ClusterView, "stalenessMs">;
+  readonly reader: MetadataReader;
   readonly timers: Timers;
 };
+
+export type FreshnessRequest = Read & { readonly maxMs: string };
 
 /**
  * Delays a read whose client limits its age, until this node's state is recent enough. A causal token names the writes
  * that must be here; this asks instead that every node that may have written has lately confirmed that all its writes
- * are.
+ * are. A write that is here and does not show yet may be of any age, so the read waits for that too.
  */
 export class AwaitFreshness {
   readonly #deps: AwaitFreshnessDeps;
@@ -24,15 +29,20 @@ export class AwaitFreshness {
   }
 
   /** @throws {RegistryError} `UNAVAILABLE` when the state stays too old; `UNSUPPORTED` (400) for an invalid `maxMs`. */
-  async run(maxMs: string, signal: AbortSignal): Promise<void> {
+  async run({ maxMs, ...read }: FreshnessRequest, signal: AbortSignal): Promise<void> {
     if (!MAX_STALENESS.test(maxMs)) {
       const message = "Meridian-Max-Staleness-Ms must be a number of milliseconds";
       throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
     }
-    const { clusterView, timers } = this.#deps;
-    for (let waitedMs = 0; clusterView.stalenessMs() > Number(maxMs); waitedMs += LOOK_MS) {
+    const { reader, timers } = this.#deps;
+    const ageMs = async (): Promise<number> => {
+      const heldMs = this.#deps.clusterView.stalenessMs();
+      return (await isReadBehind(reader, read, () => true)) ? Number.POSITIVE_INFINITY : heldMs;
+    };
+    for (let waitedMs = 0; ; waitedMs += LOOK_MS) {
+      const stalenessMs = Math.ceil(await ageMs());
+      if (stalenessMs <= Number(maxMs)) return;
       if (waitedMs >= VERSION_WAIT_MS_MAX) {
-        const stalenessMs = Math.round(clusterView.stalenessMs());
         throw new RegistryError("UNAVAILABLE", Number.isFinite(stalenessMs) ? { stalenessMs } : undefined, {
           message: "this node may be more out of date than Meridian-Max-Staleness-Ms allows",
           retryAfterSeconds: VERSION_RETRY_AFTER_SECONDS,

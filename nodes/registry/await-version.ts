@@ -1,31 +1,25 @@
 import { isSeen, parseCausalToken } from "../../shared/causal-token.ts";
 import { RegistryError } from "../../shared/errors.ts";
+import type { Origin } from "../../shared/identity.ts";
 import { VERSION_RETRY_AFTER_SECONDS, VERSION_WAIT_MS_MAX } from "../../shared/limits.ts";
-import type { RepositoryName, Tag } from "../../shared/reference.ts";
 import type { Dot } from "../../shared/version-vector.ts";
 import { Bell } from "../cluster/bell.ts";
 import { within } from "../cluster/deadline.ts";
 import type { Timers } from "../ports/timers.ts";
 import type { Metadata } from "../storage/metadata.ts";
+import { isReadBehind, type Read } from "./read-behind.ts";
 
 export type AwaitVersionDeps = {
-  readonly metadata: Pick<Metadata, "held" | "onCommitted" | "reader" | "unapplied">;
+  readonly metadata: Pick<Metadata, "held" | "onCommitted" | "reader" | "self" | "unapplied">;
   readonly timers: Timers;
 };
 
-export type VersionRequest = {
-  readonly token: string;
-  /** The tag that will be read, when it is one. */
-  readonly tag: { readonly repo: RepositoryName; readonly tag: Tag } | undefined;
-  /** The repository whose content will be listed, when a list is read. */
-  readonly listOf?: RepositoryName;
-};
+export type VersionRequest = Read & { readonly token: string };
 
 /**
  * Delays a read until this node shows at least what the client has seen elsewhere, so that nobody reads backwards. It
- * is not enough to hold the op. While the manifest of a tag's latest write is still on its way, the tag and the lists
- * show what they showed before it, which may be older than what the client has seen. And an op that is held but not
- * applied (`storage/unapplied.ts`) shows nothing at all.
+ * is not enough to hold the ops: one whose manifest is on its way does not show yet (`read-behind.ts`), and one that is
+ * held but not applied (`storage/unapplied.ts`) shows nothing at all.
  */
 export class AwaitVersion {
   readonly #deps: AwaitVersionDeps;
@@ -38,16 +32,14 @@ export class AwaitVersion {
    * @throws {RegistryError} `UNAVAILABLE` when the version comes too late; `UNSUPPORTED` (400) for an invalid
    *   `token`.
    */
-  async run({ token, tag, listOf }: VersionRequest, signal: AbortSignal): Promise<void> {
+  async run({ token, ...read }: VersionRequest, signal: AbortSignal): Promise<void> {
     const { metadata, timers } = this.#deps;
     const dots = parseCausalToken(token);
-    const isMeant = (write: Dot): boolean =>
-      dots.some(({ origin, seq }) => write.origin === origin && write.seq <= seq);
+    const isMeant = (origin: Origin): boolean => dots.some((dot) => dot.origin === origin);
     const isHere = async (): Promise<boolean> =>
       isSeen(dots, metadata.held()) &&
-      !dots.some((dot) => metadata.unapplied.includes(dot)) &&
-      (tag === undefined || !(await metadata.reader.isBehind(tag.repo, tag.tag))) &&
-      (listOf === undefined || !(await metadata.reader.listsLack(listOf, isMeant)));
+      !this.#isUnapplied(dots) &&
+      !(await isReadBehind(metadata.reader, read, isMeant));
     if (await isHere()) return;
 
     const bell = new Bell();
@@ -69,5 +61,11 @@ export class AwaitVersion {
       message: "this node does not have the version in Meridian-Min-Version yet",
       retryAfterSeconds: VERSION_RETRY_AFTER_SECONDS,
     });
+  }
+
+  /** Reports whether a write up to `dots` may be held without having been applied. Own writes never are. */
+  #isUnapplied(dots: readonly Dot[]): boolean {
+    const { unapplied, self } = this.#deps.metadata;
+    return dots.some((dot) => dot.origin !== self.origin && unapplied.mayHaveUpto(dot));
   }
 }

@@ -1,6 +1,7 @@
 import type { Digest } from "../../shared/digest.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
 import type { Metadata } from "../storage/metadata.ts";
+import type { LinkedBlob } from "../storage/uploads.ts";
 import type { AskPeers } from "./ask-peers.ts";
 import { standingOf } from "./blob-standing.ts";
 
@@ -22,15 +23,18 @@ export class MountBlob {
     this.#deps = deps;
   }
 
-  /** Whether the repository has the blob now, durably. `false` is no error: the client uploads it instead. */
-  async run({ repo, digest, from = repo, actor }: MountBlobRequest, signal: AbortSignal): Promise<boolean> {
+  /** Durable when it resolves. `undefined` is no error: the client uploads the blob instead. */
+  async run(
+    { repo, digest, from = repo, actor }: MountBlobRequest,
+    signal: AbortSignal,
+  ): Promise<LinkedBlob | undefined> {
     const { metadata, askPeers } = this.#deps;
     const standing = await standingOf(metadata.reader, from, digest);
-    if (standing === "removed") return false;
+    if (standing === "removed") return undefined;
     const isHere = standing === "linked" && (await metadata.reader.blobSize(digest)) !== undefined;
     const there = isHere ? undefined : (await askPeers.near(from, [digest], signal)).get(digest);
 
-    const { result } = await metadata.record(actor, async (turn) => {
+    const { result: isMounted, token } = await metadata.record(actor, async (turn) => {
       const standingNow = await standingOf(turn, from, digest);
       const isLinked = standingNow === "linked" || (standingNow === "unknown" && there?.isLinked === true);
       const isHereNow = (await turn.blobSize(digest)) !== undefined;
@@ -40,6 +44,6 @@ export class MountBlob {
       else await turn.set({ kind: "blob", repo, digest }, { kind: "linked" }, undefined, true);
       return true;
     });
-    return result;
+    return isMounted ? { digest, token } : undefined;
   }
 }

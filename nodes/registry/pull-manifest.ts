@@ -16,6 +16,8 @@ export type PulledManifest = {
   readonly bytes: Uint8Array;
   /** Names the write that the requested tag shows. */
   readonly token: CausalToken | undefined;
+  /** Whether the requested tag has a later write, whose manifest has not arrived. */
+  readonly isBehind: boolean;
 };
 
 export type PullManifestDeps = {
@@ -89,12 +91,14 @@ async function readFrom(
 ): Promise<PulledManifest | undefined> {
   if (reference.kind === "digest") {
     const record = await reader.manifest(repo, reference.digest);
-    return record === undefined ? undefined : { ...record, token: undefined };
+    return record === undefined ? undefined : { ...record, token: undefined, isBehind: false };
   }
+  // First, so that a write in between makes the answer newer than it says, and not older.
+  const isBehind = await reader.isBehind(repo, reference.tag);
   const tag = await reader.tag(repo, reference.tag);
   const record = tag === undefined ? undefined : await reader.manifest(repo, tag.digest);
   if (tag === undefined || record === undefined) return undefined;
-  return { ...record, token: encodeCausalToken([tag.version.dot]) };
+  return { ...record, token: encodeCausalToken([tag.version.dot]), isBehind };
 }
 
 /** Returns a unique key: every digest contains a colon, no tag does, and no repository name contains a space. */

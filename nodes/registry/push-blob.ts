@@ -1,6 +1,6 @@
 import type { Digest } from "../../shared/digest.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
-import type { Uploads } from "../storage/uploads.ts";
+import type { LinkedBlob, Uploads } from "../storage/uploads.ts";
 
 export type PushBlobRequest = {
   readonly repo: RepositoryName;
@@ -20,7 +20,7 @@ export class PushBlob {
   }
 
   /** Durable when it resolves. @throws {RegistryError} as `Uploads.finish` does. */
-  async run({ repo, digest, body, actor, client }: PushBlobRequest, signal: AbortSignal): Promise<Digest> {
+  async run({ repo, digest, body, actor, client }: PushBlobRequest, signal: AbortSignal): Promise<LinkedBlob> {
     const { id } = await this.#uploads.start(repo, actor, client);
     try {
       return await this.#uploads.finish({ repo, id, digest, body, range: undefined, actor, signal });

@@ -16,6 +16,7 @@
  * Files without a name are hashed and get their name again. Mostly a crash or a refused turn has left them, but after a
  * loss of the metadata they may be the last copies of all images.
  */
+import type { CausalToken } from "../../shared/causal-token.ts";
 import { algorithmOf, type Digest, hasDigest } from "../../shared/digest.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../shared/disk-errors.ts";
 import { InvariantError, invariant } from "../../shared/invariant.ts";
@@ -319,14 +320,15 @@ export class Blobs {
     await this.commitWith(staging, digest, { repo, actor: actor ?? this.#deps.metadata.self.node });
   }
 
-  /** Like `commit`. */
-  async commitWith(staging: IncomingBytes, digest: Digest, naming: Naming): Promise<void> {
-    await this.#inTurn(digest, async () => {
+  /** Like `commit`. Returns the token of the op that has brought a deleted blob back; no other commit makes one. */
+  async commitWith(staging: IncomingBytes, digest: Digest, naming: Naming): Promise<CausalToken | undefined> {
+    return await this.#inTurn(digest, async () => {
       const few = staging.few();
       // The last check before the bytes get their name, even if the caller has checked them.
       invariant((await staging.digest(algorithmOf(digest))) === digest, "only bytes of the digest are stored under it");
+      let token: CausalToken | undefined;
       try {
-        await this.#store(staging, digest, naming);
+        token = await this.#store(staging, digest, naming);
       } catch (cause) {
         // The file may be in its place by now, and may become the last copy.
         if (few === undefined && (await this.size(digest)) === undefined) this.#addUnnamed(digest);
@@ -336,10 +338,15 @@ export class Blobs {
       if (few !== undefined) this.#memory.keepHashed(digest, few);
       await this.#letGo(staging);
       await this.#recovered(digest);
+      return token;
     });
   }
 
-  async #store(staging: IncomingBytes, digest: Digest, { repo, actor, also }: Naming): Promise<void> {
+  async #store(
+    staging: IncomingBytes,
+    digest: Digest,
+    { repo, actor, also }: Naming,
+  ): Promise<CausalToken | undefined> {
     const size = staging.size();
     const few = staging.few();
     if (few !== undefined) await this.room.expect(BLOB_INLINE_COPIES * size);
@@ -353,7 +360,7 @@ export class Blobs {
     };
     // These rows are read together with those that the other turns of the batch need.
     const expected = repo === undefined ? [] : [{ kind: "blob", repo, digest } as const];
-    await this.#deps.metadata.record(actor, name, expected);
+    return (await this.#deps.metadata.record(actor, name, expected)).token;
   }
 
   async #recovered(digest: Digest): Promise<void> {
@@ -489,11 +496,11 @@ export class Blobs {
   }
 
   /** Runs `task` while nobody else changes what is stored under `digest`. */
-  async #inTurn(digest: Digest, task: () => Promise<void>): Promise<void> {
+  async #inTurn<Result>(digest: Digest, task: () => Promise<Result>): Promise<Result> {
     const turns = this.#turns.get(digest) ?? new OneAtATime();
     this.#turns.set(digest, turns);
     try {
-      await turns.run(task);
+      return await turns.run(task);
     } finally {
       if (turns.pending === 0) this.#turns.delete(digest);
     }

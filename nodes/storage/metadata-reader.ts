@@ -3,6 +3,7 @@
  * methods, and sees its own writes.
  */
 import type { Digest } from "../../shared/digest.ts";
+import type { Origin } from "../../shared/identity.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { AUTHORS_SAMPLED_MAX } from "../../shared/limits.ts";
 import type { MemberNews } from "../../shared/member.ts";
@@ -17,7 +18,6 @@ import {
   type Version,
   winnerOf,
 } from "../../shared/register.ts";
-import type { Dot } from "../../shared/version-vector.ts";
 import { DamagedRowError } from "./envelope.ts";
 import { type Move, readHistory } from "./history.ts";
 import * as keys from "./keys.ts";
@@ -80,21 +80,26 @@ export class MetadataReader {
 
   /** Reports whether the tag does not show its last write yet, because the manifest has not arrived. */
   async isBehind(repo: RepositoryName, tag: Tag): Promise<boolean> {
-    const last = await this.lastWrittenTo(repo, tag);
-    const { visible } = await this.tagRow(repo, tag);
-    return last !== undefined && (visible === undefined || !sameDot(last.version.dot, visible.dot));
+    const { register, visible } = await this.tagRow(repo, tag);
+    const winner = winnerOf(register);
+    if (winner !== undefined && visible !== undefined && sameDot(winner.dot, visible.dot)) return false;
+    return (await this.lastWrittenTo(repo, tag)) !== undefined;
   }
 
-  /** Reports whether lists of `repo` lack writes that `isMeant` selects, because the manifests have not arrived. */
-  async listsLack(repo: RepositoryName, isMeant: (write: Dot) => boolean): Promise<boolean> {
+  /**
+   * Reports whether lists of `repo` may lack a write of an origin that `isMeant`, because a manifest has not arrived.
+   * The number of the write that waits says nothing: it may have replaced earlier ones that were never shown here.
+   */
+  async listsLack(repo: RepositoryName, isMeant: (origin: Origin) => boolean): Promise<boolean> {
+    const isWrittenBy = ({ context }: Register): boolean => context.keys().some(isMeant);
     for await (const { key } of this.view.rows(keys.allWaiters())) {
       const waiter = keys.waiterOf(key);
       if (waiter.kind !== "repository" || waiter.repo !== repo) continue;
       const digest = keys.digestPart(key, 0);
-      const tags = await this.tagsAt(repo, digest);
-      const behind = await Promise.all(tags.map(async (tag) => await this.lastWrittenTo(repo, tag)));
-      const link = await this.manifestLink(repo, digest);
-      if ([link, ...behind].some((written) => written !== undefined && isMeant(written.version.dot))) return true;
+      if (isWrittenBy(await this.register({ kind: "manifest", repo, digest }))) return true;
+      for (const tag of await this.tagsAt(repo, digest)) {
+        if (isWrittenBy((await this.tagRow(repo, tag)).register)) return true;
+      }
     }
     return false;
   }

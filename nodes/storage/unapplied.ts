@@ -112,8 +112,11 @@ export class UnappliedChanges {
     return [...this.#held.values()];
   }
 
-  includes(dot: Dot): boolean {
-    return this.#held.has(keys.unappliedOpRow(dot));
+  /** Reports whether `last`, or an earlier op of its origin, may be held. A whole register may stand for any op. */
+  mayHaveUpto(last: Dot): boolean {
+    return this.#held
+      .values()
+      .some(({ dot }) => dot === undefined || (dot.origin === last.origin && dot.seq <= last.seq));
   }
 
   /** Adds changes that are durable. */

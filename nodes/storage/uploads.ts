@@ -16,6 +16,7 @@
  */
 import { BoundedCache } from "../../shared/bounded-cache.ts";
 import type { UploadRange } from "../../shared/byte-range.ts";
+import type { CausalToken } from "../../shared/causal-token.ts";
 import { algorithmOf, type Digest } from "../../shared/digest.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import {
@@ -72,6 +73,9 @@ export type AppendRequest = {
   readonly range: UploadRange | undefined;
   readonly signal: AbortSignal;
 };
+
+/** A blob that a repository has got. It has a token only if that took an op, as after a delete. */
+export type LinkedBlob = { readonly digest: Digest; readonly token: CausalToken | undefined };
 
 export type FinishRequest = AppendRequest & { readonly digest: Digest; readonly actor: string };
 
@@ -176,7 +180,7 @@ export class Uploads {
    * @throws {RegistryError} as `append` does, and `DIGEST_INVALID` when the bytes are not those of the digest: then the
    *   session is as it was before.
    */
-  async finish(request: FinishRequest): Promise<Digest> {
+  async finish(request: FinishRequest): Promise<LinkedBlob> {
     const { repo, id, digest, actor } = request;
     return await this.#turn(request, async (session) => {
       const staging = await this.#receive(session, request);
@@ -185,17 +189,18 @@ export class Uploads {
 
       // From here on the bytes belong to the commit: if it fails, none of them is left.
       session.staging = undefined;
+      let token: CausalToken | undefined;
       try {
         const also = (turn: Turn): void => {
           if (session.isRecorded) turn.dropUpload(id);
         };
-        await this.#deps.blobs.commitWith(staging, digest, { repo, actor, also });
+        token = await this.#deps.blobs.commitWith(staging, digest, { repo, actor, also });
       } catch (cause) {
         await this.#undo(async () => await discard(session, staging));
         throw cause;
       }
       this.#end(session, "finished");
-      return digest;
+      return { digest, token };
     });
   }
 

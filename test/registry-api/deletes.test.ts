@@ -172,6 +172,24 @@ describe("deleting a blob", () => {
     expect(back.body).toEqual(part.bytes);
   });
 
+  test("is undone by an upload or a mount, whose answer names that write", async ({ client, repo }) => {
+    const bytes = noise(200, "back again");
+    const digest = await client.pushBlob(`${repo}/source`, bytes);
+    const uploads = `/v2/${repo}/blobs/uploads/`;
+    const first = await client.post(`${uploads}?digest=${digest}`, { body: bytes });
+
+    await client.delete(`/v2/${repo}/blobs/${digest}`);
+    const uploaded = await client.finishUpload(await client.startUpload(repo), digest, { body: bytes });
+    await client.delete(`/v2/${repo}/blobs/${digest}`);
+    const mounted = await client.post(`${uploads}?mount=${digest}&from=${repo}/source`);
+
+    expect([first, uploaded, mounted].map(({ status, headers }) => [status, "meridian-version" in headers])).toEqual([
+      [201, false],
+      [201, true],
+      [201, true],
+    ]);
+  });
+
   test("prevents new manifests from naming it until it is pushed again (oci 8)", async ({ client, repo }) => {
     const part = layer("deleted before it was named");
     await client.pushBlob(repo, part.bytes);

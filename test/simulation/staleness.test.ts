@@ -1,5 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { AwaitFreshness } from "../../nodes/registry/await-freshness.ts";
+import { AwaitVersion } from "../../nodes/registry/await-version.ts";
+import { encodeCausalToken } from "../../shared/causal-token.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import { imageNamed, push } from "../support/metadata-fixture.ts";
 import { ReplicatingCluster } from "../support/replicating-cluster.ts";
@@ -159,15 +161,40 @@ test("the staleness of a restarted node is unknown until every other node has vo
   await cluster.stopAll();
 });
 
+test("a node that holds a register which it can't apply is of unknown age, and vouches only for its own writes", async () => {
+  const cluster = await ReplicatingCluster.start({ nodes: 2 });
+  const { world } = cluster;
+  const { metadata, view, timers } = cluster.node(0);
+  const writers = [cluster.node(1).metadata, metadata];
+  for (const writer of writers) await world.run(push(writer, imageNamed(writer.self.node)));
+  await world.runFor(5_000);
+  const ofLaterKind = Uint8Array.of(9);
+
+  await world.run(metadata.commit({ kind: "live", changes: [ofLaterKind] }));
+  const reads = writers.map(async ({ self: { origin } }) => {
+    const token = encodeCausalToken([{ origin, seq: 1 }]);
+    await new AwaitVersion({ metadata, timers }).run({ token, tag: undefined }, NEVER);
+  });
+
+  expect(await world.run(Promise.allSettled(reads))).toMatchObject([{ status: "rejected" }, { status: "fulfilled" }]);
+  expect(view.stalenessMs()).toBe(Number.POSITIVE_INFINITY);
+  await cluster.stopAll();
+});
+
 describe("a read with a staleness bound", () => {
   test("waits until the data here is known to be fresh enough", async () => {
     const cluster = await cutOff();
     await cluster.world.runFor(6_000);
-    const { view, timers } = cluster.node(0);
+    const { view, metadata, timers } = cluster.node(0);
     cluster.network.heal(cluster.name(0), cluster.name(2));
     cluster.network.heal(cluster.name(1), cluster.name(2));
 
-    await cluster.world.run(new AwaitFreshness({ clusterView: view, timers }).run("3000", NEVER));
+    await cluster.world.run(
+      new AwaitFreshness({ clusterView: view, reader: metadata.reader, timers }).run(
+        { maxMs: "3000", tag: undefined },
+        NEVER,
+      ),
+    );
 
     expect(view.stalenessMs()).toBeLessThanOrEqual(3_000);
     await cluster.stopAll();
@@ -182,10 +209,12 @@ describe("a read with a staleness bound", () => {
     async ({ maxMs, code, retryAfterSeconds }) => {
       const cluster = await cutOff();
       await cluster.world.runFor(6_000);
-      const { view, timers } = cluster.node(0);
+      const { view, metadata, timers } = cluster.node(0);
 
       const refusal = await cluster.world.run(
-        new AwaitFreshness({ clusterView: view, timers }).run(maxMs, NEVER).catch((cause: unknown) => cause),
+        new AwaitFreshness({ clusterView: view, reader: metadata.reader, timers })
+          .run({ maxMs, tag: undefined }, NEVER)
+          .catch((cause: unknown) => cause),
       );
 
       expect(refusal).toBeInstanceOf(RegistryError);

@@ -27,7 +27,7 @@ async function push(node: StoredNode, bytes: Uint8Array, isPatched = false): Pro
   const asked = { repo: REPO, id, range: undefined, signal: NEVER };
   if (isPatched) await node.uploads.append({ ...asked, body: body(bytes) });
   const rest = isPatched ? body() : body(bytes);
-  return await node.uploads.finish({ ...asked, body: rest, digest: digestOf(bytes), actor: "tester" });
+  return (await node.uploads.finish({ ...asked, body: rest, digest: digestOf(bytes), actor: "tester" })).digest;
 }
 
 async function restarted(node: StoredNode): Promise<StoredNode> {

@@ -61,6 +61,20 @@ describe("an op of a kind that this version does not know", () => {
     ]);
   });
 
+  test("counts for every token from its own on", async () => {
+    const eu = await twoImages();
+    const us = await openMetadata(new SimKv(), "us");
+
+    await us.commit({ kind: "ops", batch: await writtenLater(eu, [2]) });
+
+    expect([1, 2, 4].map((seq) => us.unapplied.mayHaveUpto({ origin: eu.self.origin, seq }))).toEqual([
+      false,
+      true,
+      true,
+    ]);
+    expect(us.unapplied.mayHaveUpto({ origin: us.self.origin, seq: 4 })).toBe(false);
+  });
+
   test("is passed on unchanged, even after a restart", async () => {
     const eu = await twoImages();
     const kv = new SimKv();

@@ -59,7 +59,8 @@ async function finish(
   digest: Digest,
   { chunks = body(), range }: Last = {},
 ): Promise<Digest> {
-  return await node.uploads.finish({ repo: REPO, id, digest, body: chunks, range, signal: NEVER, actor: "tester" });
+  const request = { repo: REPO, id, digest, body: chunks, range, signal: NEVER, actor: "tester" };
+  return (await node.uploads.finish(request)).digest;
 }
 
 async function started(node: StoredNode): Promise<string> {

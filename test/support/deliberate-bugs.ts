@@ -504,9 +504,9 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "let a read wait for the op alone, and not for the manifest behind it",
     breaks: "I8 causality",
-    file: AWAIT_VERSION,
-    correct: "tag === undefined || !(await metadata.reader.isBehind(tag.repo, tag.tag))",
-    wrong: "tag === undefined || tag.tag.length > 0",
+    file: "nodes/registry/read-behind.ts",
+    correct: "(await reader.isBehind(tag.repo, tag.tag))",
+    wrong: "tag.tag.length === 0",
     scenario: "story-61",
   },
   {

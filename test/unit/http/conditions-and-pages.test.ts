@@ -94,7 +94,7 @@ describe("a page", () => {
 });
 
 describe("the staleness of an answer", () => {
-  const warning = { Warning: '299 - "this may be stale: parts of the cluster have not been heard from for a while"' };
+  const warning = { Warning: '299 - "this may be stale: changes from parts of the cluster may not have arrived"' };
 
   test.each([
     [1_200.4, { "Meridian-Staleness-Ms": "1201" }],

@@ -63,6 +63,6 @@ test("a read of a tag reports how stale its answer may be, and warns when that i
   expect(soon.headers.get("warning")).toBeNull();
   expect(Number(late.headers.get("meridian-staleness-ms"))).toBeGreaterThan(STALENESS_WARNING_MS);
   expect(late.headers.get("warning")).toBe(
-    '299 - "this may be stale: parts of the cluster have not been heard from for a while"',
+    '299 - "this may be stale: changes from parts of the cluster may not have arrived"',
   );
 });

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { manifestAtHand } from "../../../nodes/http/manifests.ts";
 
 import { digestOf } from "../../../shared/digest.ts";
 import { MANIFEST_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
@@ -428,17 +429,60 @@ describe("a read that requires what its client has already seen, while a manifes
     });
   });
 
-  test("does not wait in a list for later writes", async () => {
+  test("waits in a list for later writes of the token's origin too, which may hide what they replace", async () => {
     await inTwoRegions(async ({ eu, us, cut, settle }) => {
-      const token = await tokenOf(eu, "v1");
+      const tokens = [await tokenOf(eu, "v1"), await tokenOf(us, "v0")];
       cut(["blobs"]);
-      await eu.push("v2", imageOf([], undefined, "x".repeat(MANIFEST_INLINE_BYTES_MAX)));
+      await eu.push("v1", imageOf([], undefined, "x".repeat(MANIFEST_INLINE_BYTES_MAX)));
+      await settle();
+      const { awaitVersion } = us.node.operations;
+
+      const held = Promise.allSettled(
+        tokens.map(async (token) => await awaitVersion.run({ token, tag: undefined, listOf: REPO }, NEVER)),
+      );
       await settle();
 
-      const read = us.node.operations.awaitVersion.run({ token, tag: undefined, listOf: REPO }, NEVER);
-
-      await expect(read).resolves.toBeUndefined();
+      expect((await held).map(({ status }) => status)).toEqual(["rejected", "fulfilled"]);
     });
+  });
+});
+
+test("a tag whose latest manifest is still on its way is of unknown age, and so are the lists", async () => {
+  await inTwoRegions(async ({ eu, us, cut, heal, settle }) => {
+    for (const tag of ["v1", "v2"]) await tokenOf(eu, tag);
+    await settle();
+    const { awaitFreshness, pullManifest } = us.node.operations;
+    const reads = [
+      ...["v1", "v2"].map((tag) => ({ tag: { repo: REPO, tag: parseTag(tag) } })),
+      { tag: undefined, listOf: REPO },
+    ];
+    const outcomes = async (): Promise<readonly unknown[]> => {
+      const held = Promise.allSettled(
+        reads.map(async (read) => await awaitFreshness.run({ maxMs: "3000", ...read }, NEVER)),
+      );
+      await settle();
+      await pullManifest.run(REPO, V1);
+      const read = {
+        placeholders: new Map([
+          ["name", REPO],
+          ["reference", "v1"],
+        ]),
+        headers: {},
+        bytesMax: 0,
+      };
+      const { headers = {} } = manifestAtHand(read, us.node) ?? {};
+      return ["Meridian-Staleness-Ms" in headers ? "aged" : "unknown", ...(await held).map(({ status }) => status)];
+    };
+    expect(await outcomes()).toEqual(["aged", "fulfilled", "fulfilled", "fulfilled"]);
+
+    cut(["blobs"]);
+    await eu.push("v1", imageOf([], undefined, "x".repeat(MANIFEST_INLINE_BYTES_MAX)));
+    await settle();
+    expect(await outcomes()).toEqual(["unknown", "rejected", "fulfilled", "rejected"]);
+
+    heal();
+    await settle();
+    expect(await outcomes()).toEqual(["aged", "fulfilled", "fulfilled", "fulfilled"]);
   });
 });
 

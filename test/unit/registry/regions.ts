@@ -140,7 +140,7 @@ function regionOf(world: World, node: Node): Region {
     const bytes = Buffer.from(text);
     const digest = digestOf(bytes);
     const request = { repo: parseRepositoryName(repo), digest, body: once(bytes), actor };
-    return await world.run(operations.pushBlob.run(request, NEVER));
+    return (await world.run(operations.pushBlob.run(request, NEVER))).digest;
   };
   const push = async (tag: string, bytes: Buffer, { tags = [], ...precondition }: PushOptions = {}) => {
     const request = {
@@ -174,7 +174,7 @@ function regionOf(world: World, node: Node): Region {
     mount: async (digest, from, to) => {
       const source = from === undefined ? undefined : parseRepositoryName(from);
       const request = { repo: parseRepositoryName(to), digest, from: source, actor };
-      return await world.run(operations.mountBlob.run(request, NEVER));
+      return (await world.run(operations.mountBlob.run(request, NEVER))) !== undefined;
     },
     pullTag: async (tag) =>
       await told(world.run(operations.pullManifest.run(REPO, parseReference(tag))).then(({ digest }) => digest)),

@@ -68,7 +68,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   );
   const other = parseRepositoryName("other/app");
   const mount = new MountBlob({ metadata, askPeers });
-  expect(await mount.run({ repo: other, digest, from: REPO, actor }, NEVER)).toBe(false);
+  expect(await mount.run({ repo: other, digest, from: REPO, actor }, NEVER)).toBeUndefined();
 });
 
 test("a manifest cannot name a deleted blob before it is pushed again", async () => {
