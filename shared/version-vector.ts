@@ -42,9 +42,11 @@ export class VersionVector {
     return vector;
   }
 
-  /** Number of origins that it has an entry for. */
-  get size(): number {
-    return this.#progress.size;
+  /** Whether it has more origins or ranges than a vector that is decoded may have. */
+  get isOversized(): boolean {
+    let ranges = 0;
+    for (const { beyond } of this.#progress.values()) ranges += beyond.length;
+    return this.#progress.size > VECTOR_ORIGINS_MAX || ranges > VECTOR_RANGES_MAX;
   }
 
   /** Returns the highest number up to which nothing of `origin` is missing; 0 when there is none. */

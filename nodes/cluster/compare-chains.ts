@@ -9,8 +9,9 @@
  * The hash in a pulse covers the version vector alone. A node that has caught up without ops knows no chain for a
  * while, and would differ from all others until the origin writes again.
  */
-import type { Origin } from "../../shared/identity.ts";
+import type { NodeId, Origin } from "../../shared/identity.ts";
 import { InvariantError } from "../../shared/invariant.ts";
+import { VECTOR_ORIGINS_MAX } from "../../shared/limits.ts";
 import type { VersionVector } from "../../shared/version-vector.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { Metadata } from "../storage/metadata.ts";
@@ -30,7 +31,7 @@ export type CompareChainsDeps = {
 export class CompareChains {
   readonly #deps: CompareChainsDeps;
   /** The newest chain that each node has told of each origin, for ops that are not here yet. */
-  readonly #waiting = new Map<Origin, Map<string, Told>>();
+  readonly #waiting = new Map<NodeId, Map<Origin, Told>>();
 
   constructor(deps: CompareChainsDeps) {
     this.#deps = deps;
@@ -49,20 +50,22 @@ export class CompareChains {
 
   /** Compares the waiting chains whose ops have become durable here. */
   arrived(news: VersionVector): void {
-    for (const { origin, upto } of news.entries()) {
-      const waiting = this.#waiting.get(origin);
-      for (const [node, told] of waiting ?? []) {
-        if (told.seq > upto) continue;
-        waiting?.delete(node);
+    const entries = news.entries();
+    for (const [node, waiting] of this.#waiting) {
+      for (const { origin, upto } of entries) {
+        const told = waiting.get(origin);
+        if (told === undefined || told.seq > upto) continue;
+        waiting.delete(origin);
         this.#begin(told);
       }
-      if (waiting?.size === 0) this.#waiting.delete(origin);
+      if (waiting.size === 0) this.#waiting.delete(node);
     }
   }
 
+  /** Ignores more origins than a node can hold: ops of invented ones never come. */
   #remember(told: Told): void {
-    const waiting = this.#waiting.get(told.origin) ?? new Map<string, Told>();
-    this.#waiting.set(told.origin, waiting.set(told.by.greeting.node, told));
+    const waiting = this.#waiting.getOrInsertComputed(told.by.greeting.node, () => new Map());
+    if (waiting.size < VECTOR_ORIGINS_MAX || waiting.has(told.origin)) waiting.set(told.origin, told);
   }
 
   #begin(told: Told): void {

@@ -27,7 +27,7 @@
  */
 import type { Origin } from "../../shared/identity.ts";
 import { unreachable } from "../../shared/invariant.ts";
-import { RECEIVED_CHANGES_BURST, RECEIVED_CHANGES_PER_SECOND, VECTOR_ORIGINS_MAX } from "../../shared/limits.ts";
+import { RECEIVED_CHANGES_BURST, RECEIVED_CHANGES_PER_SECOND } from "../../shared/limits.ts";
 import { type VectorEntry, VersionVector } from "../../shared/version-vector.ts";
 import { ClosedTimes } from "./closed-times.ts";
 import type { Machine } from "./machine.ts";
@@ -409,8 +409,8 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     if (peer?.isFollowed !== true) return [];
     peer.streamFailures = 0;
     peer.known.merge(held);
-    if (peer.known.size > VECTOR_ORIGINS_MAX) {
-      // Each frame is within the limit, but they add up.
+    if (peer.known.isOversized) {
+      // Each frame is within the limits, but they add up.
       this.#forgetKnown(peer);
       return this.#stopTrusting(peer, nowMs);
     }

@@ -37,7 +37,14 @@ import { type Digest, isDigest } from "../../shared/digest.ts";
 import { type Hlc, isHlc } from "../../shared/hlc.ts";
 import { isClusterId, isNodeId, isOrigin, isRegion, type Origin } from "../../shared/identity.ts";
 import { unreachable } from "../../shared/invariant.ts";
-import { AUDIT_GROUPS, AUDIT_LANES, MANIFEST_DESCRIPTORS_MAX, VECTOR_ORIGINS_MAX } from "../../shared/limits.ts";
+import {
+  AUDIT_GROUPS,
+  AUDIT_LANES,
+  MANIFEST_DESCRIPTORS_MAX,
+  OP_BATCH_OPS_MAX,
+  UNAPPLIED_MAX,
+  VECTOR_ORIGINS_MAX,
+} from "../../shared/limits.ts";
 import { isRepositoryName, isTag, type Reference, type RepositoryName } from "../../shared/reference.ts";
 import {
   type Dot,
@@ -275,6 +282,7 @@ export function pullFrameFromMessage(message: PullFrame__Output): PullFrame {
     }
     case "unapplied": {
       const { ops, registers } = present(message.unapplied, "a frame holds nothing unapplied");
+      if (ops.length + registers.length > UNAPPLIED_MAX) throw new MalformedMessageError("too much is unapplied");
       return {
         kind: "unapplied",
         ops: ops.map(({ origin, seq, op }) => ({ dot: dotFromMessage(origin, seq), bytes: bytes(op) })),
@@ -303,6 +311,7 @@ function batchToMessage(batch: OpBatch): NonNullable<PullFrameMessage["ops"]> {
 function batchFromMessage(message: OpBatch__Output): OpBatch {
   const from = integer(message.from);
   if (from < 1) throw new MalformedMessageError("ops are numbered from 1");
+  if (message.ops.length > OP_BATCH_OPS_MAX) throw new MalformedMessageError("a batch has too many ops");
   return {
     origin: parsedOrigin(message.origin),
     from,

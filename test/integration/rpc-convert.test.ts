@@ -180,6 +180,16 @@ describe("a message is refused", () => {
     ["a batch of no origin", published({ ops: { origin: "x", from: 1, chain: CHAIN } }), "a message names no origin"],
     ["a batch from op 0", published({ ops: { origin: ORIGIN, from: 0, chain: CHAIN } }), "ops are numbered from 1"],
     [
+      "a batch of more ops than anybody sends",
+      published({ ops: { origin: ORIGIN, from: 1, ops: Array.from({ length: 1_001 }, () => new Uint8Array()) } }),
+      "a batch has too many ops",
+    ],
+    [
+      "more unapplied changes than anybody holds",
+      pulled({ unapplied: { registers: Array.from({ length: 10_001 }, () => new Uint8Array()) } }),
+      "too much is unapplied",
+    ],
+    [
       "a batch with half a chain",
       published({ ops: { origin: ORIGIN, from: 1, chain: CHAIN.subarray(8) } }),
       "a hash chain has 16 bytes",

@@ -5,7 +5,8 @@ import { CompareChains } from "../../../nodes/cluster/compare-chains.ts";
 import { Tasks } from "../../../nodes/cluster/tasks.ts";
 import type { Kv } from "../../../nodes/ports/kv.ts";
 import type { Metadata } from "../../../nodes/storage/metadata.ts";
-import { parseNodeId, parseRegion } from "../../../shared/identity.ts";
+import { parseNodeId, parseOrigin, parseRegion } from "../../../shared/identity.ts";
+import { VECTOR_ORIGINS_MAX } from "../../../shared/limits.ts";
 import { VersionVector } from "../../../shared/version-vector.ts";
 import { imageNamed, openMetadata, push, SILENT, sync } from "../../support/metadata-fixture.ts";
 
@@ -59,6 +60,33 @@ describe("heads with another hash chain than this node knows", () => {
 
     expect([before, us.parked().length]).toEqual([0, 1]);
   });
+
+  test.each([
+    { by: "ap-1", parked: 0 },
+    { by: "sa-1", parked: 1 },
+  ])(
+    "are kept only for so many origins of each peer: after a flood by ap-1, $by parks $parked",
+    async ({ by, parked }) => {
+      const { first, second } = await twins();
+      const us = await openMetadata(new SimKv(), "us");
+      const tasks = new Tasks();
+      const { origin } = first.self;
+      const chains = new CompareChains({ metadata: us, telemetry: SILENT, tasks, onContradicted: () => undefined });
+      us.onCommitted((news) => chains.arrived(news));
+      const invented = Array.from({ length: VECTOR_ORIGINS_MAX }, (_, at) =>
+        parseOrigin(at.toString(16).padStart(16, "0")),
+      );
+      const held = VersionVector.from(invented.map((one) => ({ origin: one, upto: 1, beyond: [] })));
+      chains.told(AP, held, new Map(invented.map((one) => [one, second.chain(origin)])));
+
+      const sender = { greeting: { ...AP.greeting, node: parseNodeId(by) } };
+      chains.told(sender, second.held(), new Map([[origin, second.chain(origin)]]));
+      await sync(first, us);
+      await tasks.ended();
+
+      expect(us.parked()).toHaveLength(parked);
+    },
+  );
 
   test("are ignored where the chains agree, where the ops are unknown, and where an operator has released the origin", async () => {
     const { first, second } = await twins();

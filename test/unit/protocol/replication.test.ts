@@ -14,7 +14,7 @@ import {
   STREAM_STALLED_MS,
 } from "../../../nodes/protocol/replication.ts";
 import { type Origin, parseOrigin } from "../../../shared/identity.ts";
-import { VECTOR_ORIGINS_MAX } from "../../../shared/limits.ts";
+import { VECTOR_ORIGINS_MAX, VECTOR_RANGES_MAX } from "../../../shared/limits.ts";
 import { VersionVector } from "../../../shared/version-vector.ts";
 
 const FRA = parseOrigin("aaaaaaaaaaaaaaaa");
@@ -687,4 +687,16 @@ describe("very many origins", () => {
 
     expect(deeds(effects)).toEqual([{ kind: "unfollow", peer: "iad" }]);
   });
+});
+
+test("the stream of a peer ends when its heads add up to more ranges than a vector can have", () => {
+  const fra = fraThatFollowsIad();
+  const tell = (origin: Origin, count: number): readonly ReplicationEffect[] => {
+    const beyond = Array.from({ length: count }, (_, at) => ({ from: 2 * at + 2, to: 2 * at + 2 }));
+    const told = VersionVector.from([{ origin, upto: 0, beyond }]);
+    return deeds(fra.step({ kind: "heads", peer: "iad", held: told, closedAgoMs: 0, nowMs: 10 }));
+  };
+
+  expect(tell(SIN, VECTOR_RANGES_MAX)).toEqual([{ kind: "pull", peer: "iad" }]);
+  expect(tell(GRU, 1)).toEqual([{ kind: "unfollow", peer: "iad" }]);
 });
