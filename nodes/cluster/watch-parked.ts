@@ -1,4 +1,6 @@
-import { RegistryError } from "../../shared/errors.ts";
+import { messageOf, RegistryError } from "../../shared/errors.ts";
+import type { Origin } from "../../shared/identity.ts";
+import { InvariantError } from "../../shared/invariant.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { Timer, Timers } from "../ports/timers.ts";
@@ -20,6 +22,8 @@ export class WatchParked {
   readonly #deps: WatchParkedDeps;
   readonly #tasks = new Tasks();
   readonly #told = new Set<string>();
+  /** Origins whose release has failed, which is logged once. */
+  readonly #stuck = new Set<Origin>();
   #timer: Timer | undefined;
   #isReleasing = false;
   #stopListening = (): void => undefined;
@@ -64,22 +68,30 @@ export class WatchParked {
     const due = this.#deps.metadata.parked().filter((one) => this.#isDue(one));
     if (due.length === 0 || this.#isReleasing || this.#deps.metadata.fenceReason() !== undefined) return;
     this.#isReleasing = true;
-    this.#tasks.begin(async () => await this.#release(due));
+    this.#tasks.begin(async () => await this.#releaseAll(due));
   }
 
   #isDue({ reason, untilMs }: Parked): boolean {
     return reason === "clock" && untilMs <= this.#deps.clock.wallMs();
   }
 
-  async #release(due: readonly Parked[]): Promise<void> {
+  async #releaseAll(due: readonly Parked[]): Promise<void> {
+    for (const { origin } of due) await this.#release(origin);
+    this.#isReleasing = false;
+  }
+
+  /** After a failure the origin stays parked, and the next look tries again. */
+  async #release(origin: Origin): Promise<void> {
+    const { metadata, telemetry } = this.#deps;
     try {
-      for (const { origin } of due) await this.#deps.metadata.release(origin, false);
+      await metadata.release(origin, false);
+      this.#stuck.delete(origin);
     } catch (cause) {
-      // A store that can't be written has fenced the node, which was logged. If there is no room, the next look tries
-      // again.
-      if (!(cause instanceof RegistryError)) throw cause;
-    } finally {
-      this.#isReleasing = false;
+      if (cause instanceof InvariantError) throw cause;
+      // A store that is full or can't be written has told so itself.
+      if (cause instanceof RegistryError || this.#stuck.has(origin)) return;
+      this.#stuck.add(origin);
+      telemetry.log("error", "changes that were held back can't be merged", { origin, problem: messageOf(cause) });
     }
   }
 }

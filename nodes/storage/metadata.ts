@@ -427,7 +427,7 @@ export class Metadata {
    * Yields everything that is held here and not in `have`: ops if the log still has them, otherwise the live index, and
    * last the end frame, which lets the caller move its heads. All of it is as of one moment between two batches.
    */
-  async *missing(have: VersionVector): AsyncGenerator<PullFrame> {
+  async *missing(have: VersionVector): AsyncGenerator<PullFrame, void> {
     const scans = await this.#takeReadingTurn(async () => await scanMissing(this.#stored, have));
     // Past the cache of rows: each register is read once, and asking the cache for all would be a tenth of the work.
     yield* sessionOf({ stored: new StoredView(this.#kv), reader: this.reader }, scans, have);
@@ -572,7 +572,7 @@ export class Metadata {
     return this.#releases;
   }
 
-  /** Calls `listener` when the set of parked origins has changed. Returns how to stop that. */
+  /** Calls `listener` when the set of parked origins has changed, or the reason of one. Returns how to stop that. */
   onParked(listener: () => void): () => void {
     this.#parkedListeners.add(listener);
     return () => this.#parkedListeners.delete(listener);
@@ -581,9 +581,14 @@ export class Metadata {
   async #lookAtParked(): Promise<void> {
     if (!this.#isParkingWritten) return;
     this.#isParkingWritten = false;
-    const before = [...this.#parked.keys()].toSorted().join();
+    const told = (): string =>
+      this.parked()
+        .map(({ origin, reason }) => `${origin} ${reason}`)
+        .toSorted()
+        .join();
+    const before = told();
     this.#parked = new Map((await readParked(this.#stored)).map((one) => [one.origin, one]));
-    if ([...this.#parked.keys()].toSorted().join() === before) return;
+    if (told() === before) return;
     for (const listener of this.#parkedListeners) listener();
   }
 

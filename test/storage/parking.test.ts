@@ -113,10 +113,13 @@ describe("an origin whose clock is an hour ahead", () => {
     await push(eu, imageNamed("one"));
     await push(twin, imageNamed("another"));
     await push(twin, imageNamed("more"));
+    const heard: unknown[] = [];
+    us.onParked(() => heard.push(us.parked()[0]?.reason));
     await us.commit({ kind: "ops", batch: await opsOf(eu, 1) });
 
     await us.commit({ kind: "ops", batch: await opsOf(twin, 3) });
 
+    expect(heard).toEqual(["clock", "equivocation"]);
     expect(us.parked()).toMatchObject([{ reason: "equivocation", at: 1, upto: 2, untilMs: 0, proof: { seq: 2 } }]);
   });
 
