@@ -18,6 +18,7 @@ import { Driver } from "./driver.ts";
 import { keepArrived } from "./keep-arrived.ts";
 import type { PeerDirectory, ReachablePeer } from "./peer-directory.ts";
 import { Tasks } from "./tasks.ts";
+import { whileRead } from "./while-read.ts";
 
 export type AuditStateDeps = {
   readonly metadata: Metadata;
@@ -116,13 +117,12 @@ export class AuditState {
   ): AsyncGenerator<LaneFrame, void, void> {
     if (this.#isLaneBeingRead) throw new RegistryError("TOOMANYREQUESTS", { lanesMax: 1 });
     this.#isLaneBeingRead = true;
-    try {
-      for await (const frame of this.#state.beside(lane, known, this.pause)) {
-        if (signal.aborted || this.#stopping.signal.aborted) return;
-        yield frame;
-      }
-    } finally {
+    const release = (): void => {
       this.#isLaneBeingRead = false;
+    };
+    for await (const frame of whileRead(this.#deps, this.#state.beside(lane, known, this.pause), release)) {
+      if (signal.aborted || this.#stopping.signal.aborted) return;
+      yield frame;
     }
   }
 

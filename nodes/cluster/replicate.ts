@@ -16,7 +16,7 @@ import { MESH_NODES_MAX, planSpread, type SpreadPeer } from "../protocol/spread.
 import type { Rate } from "../protocol/token-bucket.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import { Alarm } from "./alarm.ts";
-import { BootstrapPlaces, type LiveSession } from "./bootstrap-places.ts";
+import { BootstrapPlaces } from "./bootstrap-places.ts";
 import { CompareChains } from "./compare-chains.ts";
 import { Driver } from "./driver.ts";
 import { FollowedStream, type FollowedStreamDeps } from "./followed-stream.ts";
@@ -26,8 +26,8 @@ import type { Peer, PeerDirectory, ReachablePeer } from "./peer-directory.ts";
 import { Publish } from "./publish.ts";
 import { PullSession } from "./pull-session.ts";
 import type { Roster } from "./roster.ts";
-import { Silence } from "./silence.ts";
 import { Tasks } from "./tasks.ts";
+import { whileRead } from "./while-read.ts";
 
 export type ReplicateDeps = {
   readonly metadata: Metadata;
@@ -43,8 +43,6 @@ export type ReplicateDeps = {
 };
 
 const PULLS_SERVED_MAX = 8;
-/** Time after which a caller that reads nothing loses its session, whose scans keep old tables on the disk. */
-const PULL_UNREAD_MS_MAX = 60_000;
 const GAUGES_PERIOD_MS = 1_000;
 /** How long a computed staleness is used. */
 const STALENESS_KEPT_MS = 10;
@@ -84,7 +82,7 @@ export class Replicate {
   #hash: Uint8Array | undefined;
   /** What the current plan was made of. */
   #plannedFor: string | undefined;
-  readonly #pullsServed = new Set<LiveSession>();
+  #pullsServed = 0;
   readonly #bootstraps = new BootstrapPlaces();
   /** Staleness at some moment. Minus infinity for a node that is alone. */
   #staleness = { atMs: Number.NEGATIVE_INFINITY, ageMs: Number.NEGATIVE_INFINITY };
@@ -145,35 +143,20 @@ export class Replicate {
    * @throws {RegistryError} `TOOMANYREQUESTS`: the caller tries another peer, or again.
    */
   async *missing(have: VersionVector, signal: AbortSignal): AsyncGenerator<PullFrame, void, void> {
-    if (this.#pullsServed.size >= PULLS_SERVED_MAX) {
+    if (this.#pullsServed >= PULLS_SERVED_MAX) {
       throw new RegistryError("TOOMANYREQUESTS", { sessionsMax: PULLS_SERVED_MAX });
     }
+    this.#pullsServed += 1;
     const session = { bytes: 0 };
-    this.#pullsServed.add(session);
-    const frames = this.#deps.metadata.missing(have);
-    const unread = new Silence(this.#deps, PULL_UNREAD_MS_MAX, () => {
-      this.#endSession(session);
-      // To close a scan reads from it, and what goes wrong there concerns nobody any more.
-      this.#tasks.begin(async () => void (await frames.return(undefined).catch(() => undefined)));
-    });
-    try {
-      unread.pause();
-      for await (const frame of frames) {
-        if (signal.aborted || this.#stopping.signal.aborted) return;
-        if (frame.kind === "live") this.#bootstraps.read(session, sizeOfChanges(frame));
-        unread.heard();
-        yield frame;
-        unread.pause();
-      }
-    } finally {
-      unread.cancel();
-      this.#endSession(session);
+    const release = (): void => {
+      this.#pullsServed -= 1;
+      this.#bootstraps.leave(session);
+    };
+    for await (const frame of whileRead(this.#deps, this.#deps.metadata.missing(have), release)) {
+      if (signal.aborted || this.#stopping.signal.aborted) return;
+      if (frame.kind === "live") this.#bootstraps.read(session, sizeOfChanges(frame));
+      yield frame;
     }
-  }
-
-  #endSession(session: LiveSession): void {
-    this.#pullsServed.delete(session);
-    this.#bootstraps.leave(session);
   }
 
   /** Returns what is known to be missing here, for each node that wrote it. */

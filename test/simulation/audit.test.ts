@@ -165,6 +165,18 @@ describe("verifying the state", () => {
     await cluster.stopAll();
   });
 
+  test("is not kept from the details by a caller that has stopped reading a minute ago", async () => {
+    const cluster = await clusterThatLostARow();
+    const calls = cluster.node(1).service(cluster.node(2).self);
+    const open = (): AsyncIterator<unknown> => calls.auditLane(0, [], NEVER)[Symbol.asyncIterator]();
+    await cluster.world.run(open().next());
+
+    await cluster.world.runFor(61 * SECONDS);
+
+    expect((await cluster.world.run(open().next())).done).toBe(false);
+    await cluster.stopAll();
+  });
+
   test("names what is missing in a lane with more registers than one question can name, and nothing else", async () => {
     const cluster = await clusterThatLostARow({ laneRegistersMax: 1 });
 

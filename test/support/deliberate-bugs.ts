@@ -513,7 +513,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "serve any number of bootstraps at once",
     breaks: "I20 bounds",
     file: "nodes/cluster/replicate.ts",
-    correct: '        if (frame.kind === "live") this.#bootstraps.read(session, sizeOfChanges(frame));\n',
+    correct: '      if (frame.kind === "live") this.#bootstraps.read(session, sizeOfChanges(frame));\n',
     wrong: "",
     scenario: "story-50",
   },

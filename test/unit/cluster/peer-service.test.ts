@@ -110,7 +110,7 @@ test("a catch-up session that is not read for a minute loses its place, and vouc
   await cluster.world.runFor(61_000);
 
   expect((await cluster.world.run(open().next())).done).toBe(false);
-  expect((await cluster.world.run(stalled.next())).done).toBe(true);
+  await expect(cluster.world.run(stalled.next())).rejects.toMatchObject({ code: "TOOMANYREQUESTS" });
   await cluster.stopAll();
 });
 
