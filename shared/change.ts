@@ -185,6 +185,16 @@ export function decodeKey(bytes: Uint8Array): RegisterKey {
   return key;
 }
 
+/** Returns the key of a change, even if the rest can't be read; `undefined` when the key can't be read either. */
+export function keyOfChange(bytes: Uint8Array): RegisterKey | undefined {
+  try {
+    return readKey(new ByteReader(bytes));
+  } catch (cause) {
+    if (cause instanceof MalformedBytesError) return undefined;
+    throw cause;
+  }
+}
+
 function writeKey(writer: ByteWriter, key: RegisterKey): void {
   writer.writeVarint(KEY_KINDS.indexOf(key.kind)).writeString(key.repo);
   switch (key.kind) {

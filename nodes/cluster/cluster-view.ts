@@ -6,7 +6,7 @@
 import { FairQueue } from "../../shared/fair-queue.ts";
 import type { NodeId, Region } from "../../shared/identity.ts";
 import type { ClusterMember, MemberLabels, MemberStatus } from "../../shared/member.ts";
-import type { Reference, RepositoryName } from "../../shared/reference.ts";
+import type { Reference, RepositoryName, Tag } from "../../shared/reference.ts";
 import { VersionVector } from "../../shared/version-vector.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Greeting, ImageState, NodeReport, PeerCalls } from "../ports/peers.ts";
@@ -162,11 +162,12 @@ export class ClusterView {
 
   /**
    * Returns an age in ms: everything that any node of the cluster wrote longer ago is here. Infinite until every node
-   * has vouched for that, and while changes are held that this version can't apply.
+   * has vouched for that, and for the read of a `tag` with a change that this version can't apply.
    */
-  stalenessMs(): number {
+  stalenessMs(tag?: { readonly repo: RepositoryName; readonly tag: Tag }): number {
     const { metadata, replicate } = this.#deps;
-    return metadata.unapplied.size > 0 ? Number.POSITIVE_INFINITY : replicate.stalenessMs();
+    const isUnapplied = tag !== undefined && metadata.unapplied.concern(tag.repo, tag.tag);
+    return isUnapplied ? Number.POSITIVE_INFINITY : replicate.stalenessMs();
   }
 
   /** Returns how far every known node is behind every other. */

@@ -53,12 +53,13 @@ export function manifestAtHand(read: PlainRead, { operations }: Pick<HandlerDeps
 }
 
 function replyWith(
-  { digest, mediaType, bytes, token, isBehind }: PulledManifest,
+  { digest, mediaType, bytes, token, tag }: PulledManifest,
   { headers }: Pick<Call, "headers">,
   view: Pick<HandlerDeps["operations"]["clusterView"], "stalenessMs">,
 ): Reply {
   // What a digest names never changes, so it cannot be old.
-  const age = token === undefined ? {} : stalenessHeaders(isBehind ? Number.POSITIVE_INFINITY : view.stalenessMs());
+  const age =
+    tag === undefined ? {} : stalenessHeaders(tag.isBehind ? Number.POSITIVE_INFINITY : view.stalenessMs(tag));
   const validators = { "Docker-Content-Digest": digest, ETag: entityTagOf(digest), ...versionHeader(token), ...age };
   switch (judgeRead(headers, digest)) {
     case "failed":

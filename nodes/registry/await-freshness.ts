@@ -2,7 +2,7 @@ import { RegistryError } from "../../shared/errors.ts";
 import { VERSION_RETRY_AFTER_SECONDS, VERSION_WAIT_MS_MAX } from "../../shared/limits.ts";
 import type { ClusterView } from "../cluster/cluster-view.ts";
 import type { Timers } from "../ports/timers.ts";
-import type { MetadataReader } from "../storage/metadata-reader.ts";
+import type { Metadata } from "../storage/metadata.ts";
 import { isReadBehind, type Read } from "./read-behind.ts";
 
 const MAX_STALENESS = /^(0|[1-9]\d{0,9})$/;
@@ -10,7 +10,7 @@ const LOOK_MS = 50;
 
 export type AwaitFreshnessDeps = {
   readonly clusterView: Pick<ClusterView, "stalenessMs">;
-  readonly reader: MetadataReader;
+  readonly metadata: Pick<Metadata, "reader" | "unapplied">;
   readonly timers: Timers;
 };
 
@@ -34,10 +34,10 @@ export class AwaitFreshness {
       const message = "Meridian-Max-Staleness-Ms must be a number of milliseconds";
       throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
     }
-    const { reader, timers } = this.#deps;
+    const { clusterView, metadata, timers } = this.#deps;
     const ageMs = async (): Promise<number> => {
-      const heldMs = this.#deps.clusterView.stalenessMs();
-      return (await isReadBehind(reader, read, () => true)) ? Number.POSITIVE_INFINITY : heldMs;
+      const heldMs = clusterView.stalenessMs();
+      return (await isReadBehind(metadata, read, () => true)) ? Number.POSITIVE_INFINITY : heldMs;
     };
     for (let waitedMs = 0; ; waitedMs += LOOK_MS) {
       const stalenessMs = Math.ceil(await ageMs());

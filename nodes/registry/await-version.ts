@@ -2,7 +2,6 @@ import { isSeen, parseCausalToken } from "../../shared/causal-token.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import type { Origin } from "../../shared/identity.ts";
 import { VERSION_RETRY_AFTER_SECONDS, VERSION_WAIT_MS_MAX } from "../../shared/limits.ts";
-import type { Dot } from "../../shared/version-vector.ts";
 import { Bell } from "../cluster/bell.ts";
 import { within } from "../cluster/deadline.ts";
 import type { Timers } from "../ports/timers.ts";
@@ -10,7 +9,7 @@ import type { Metadata } from "../storage/metadata.ts";
 import { isReadBehind, type Read } from "./read-behind.ts";
 
 export type AwaitVersionDeps = {
-  readonly metadata: Pick<Metadata, "held" | "onCommitted" | "reader" | "self" | "unapplied">;
+  readonly metadata: Pick<Metadata, "held" | "onCommitted" | "reader" | "unapplied">;
   readonly timers: Timers;
 };
 
@@ -18,8 +17,7 @@ export type VersionRequest = Read & { readonly token: string };
 
 /**
  * Delays a read until this node shows at least what the client has seen elsewhere, so that nobody reads backwards. It
- * is not enough to hold the ops: one whose manifest is on its way does not show yet (`read-behind.ts`), and one that is
- * held but not applied (`storage/unapplied.ts`) shows nothing at all.
+ * is not enough to hold the ops: see `read-behind.ts`.
  */
 export class AwaitVersion {
   readonly #deps: AwaitVersionDeps;
@@ -38,8 +36,8 @@ export class AwaitVersion {
     const isMeant = (origin: Origin): boolean => dots.some((dot) => dot.origin === origin);
     const isHere = async (): Promise<boolean> =>
       isSeen(dots, metadata.held()) &&
-      !this.#isUnapplied(dots) &&
-      !(await isReadBehind(metadata.reader, read, isMeant));
+      !dots.some((dot) => metadata.unapplied.includes(dot)) &&
+      !(await isReadBehind(metadata, read, isMeant));
     if (await isHere()) return;
 
     const bell = new Bell();
@@ -61,11 +59,5 @@ export class AwaitVersion {
       message: "this node does not have the version in Meridian-Min-Version yet",
       retryAfterSeconds: VERSION_RETRY_AFTER_SECONDS,
     });
-  }
-
-  /** Reports whether a write up to `dots` may be held without having been applied. Own writes never are. */
-  #isUnapplied(dots: readonly Dot[]): boolean {
-    const { unapplied, self } = this.#deps.metadata;
-    return dots.some((dot) => dot.origin !== self.origin && unapplied.mayHaveUpto(dot));
   }
 }

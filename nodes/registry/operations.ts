@@ -130,7 +130,7 @@ export function createOperations(deps: OperationsDeps): Operations {
     listConflicts: new ListConflicts({ reader }),
 
     awaitVersion: new AwaitVersion({ metadata, timers }),
-    awaitFreshness: new AwaitFreshness({ clusterView, reader, timers }),
+    awaitFreshness: new AwaitFreshness({ clusterView, metadata, timers }),
     nodesAhead: new NodesAhead({ directory }),
 
     describeCluster: new DescribeCluster({ view: clusterView }),

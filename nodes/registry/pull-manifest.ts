@@ -2,7 +2,7 @@ import { type CausalToken, encodeCausalToken } from "../../shared/causal-token.t
 import type { Digest } from "../../shared/digest.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import { MANIFEST_MEMORY_BYTES_MAX } from "../../shared/limits.ts";
-import type { Reference, RepositoryName } from "../../shared/reference.ts";
+import type { Reference, RepositoryName, Tag } from "../../shared/reference.ts";
 import type { Version } from "../../shared/register.ts";
 import type { ProbeMiss } from "../cluster/probe-miss.ts";
 import type { MetadataReader } from "../storage/metadata-reader.ts";
@@ -16,8 +16,8 @@ export type PulledManifest = {
   readonly bytes: Uint8Array;
   /** Names the write that the requested tag shows. */
   readonly token: CausalToken | undefined;
-  /** Whether the requested tag has a later write, whose manifest has not arrived. */
-  readonly isBehind: boolean;
+  /** The requested tag, and whether it has a later write whose manifest has not arrived. */
+  readonly tag: { readonly repo: RepositoryName; readonly tag: Tag; readonly isBehind: boolean } | undefined;
 };
 
 export type PullManifestDeps = {
@@ -91,14 +91,14 @@ async function readFrom(
 ): Promise<PulledManifest | undefined> {
   if (reference.kind === "digest") {
     const record = await reader.manifest(repo, reference.digest);
-    return record === undefined ? undefined : { ...record, token: undefined, isBehind: false };
+    return record === undefined ? undefined : { ...record, token: undefined, tag: undefined };
   }
   // First, so that a write in between makes the answer newer than it says, and not older.
   const isBehind = await reader.isBehind(repo, reference.tag);
   const tag = await reader.tag(repo, reference.tag);
   const record = tag === undefined ? undefined : await reader.manifest(repo, tag.digest);
   if (tag === undefined || record === undefined) return undefined;
-  return { ...record, token: encodeCausalToken([tag.version.dot]), isBehind };
+  return { ...record, token: encodeCausalToken([tag.version.dot]), tag: { repo, tag: reference.tag, isBehind } };
 }
 
 /** Returns a unique key: every digest contains a colon, no tag does, and no repository name contains a space. */

@@ -1,6 +1,6 @@
 import type { Origin } from "../../shared/identity.ts";
 import type { RepositoryName, Tag } from "../../shared/reference.ts";
-import type { MetadataReader } from "../storage/metadata-reader.ts";
+import type { Metadata } from "../storage/metadata.ts";
 
 /** What a client reads, as far as it can be out of date. */
 export type Read = {
@@ -12,13 +12,17 @@ export type Read = {
 
 /**
  * Reports whether the read may miss a write that this node holds. While the manifest of a tag's latest write is on its
- * way, the tag and the lists show what they showed before it. For a list, only the origins that `isMeant` count.
+ * way, the tag and the lists show what they showed before it, and a write that is held but not applied
+ * (`storage/unapplied.ts`) shows nothing at all. Writes of origins that are not meant may be missed.
  */
 export async function isReadBehind(
-  reader: MetadataReader,
+  { reader, unapplied }: Pick<Metadata, "reader" | "unapplied">,
   { tag, listOf }: Read,
   isMeant: (origin: Origin) => boolean,
 ): Promise<boolean> {
-  if (tag !== undefined && (await reader.isBehind(tag.repo, tag.tag))) return true;
-  return listOf !== undefined && (await reader.listsLack(listOf, isMeant));
+  if (tag !== undefined) {
+    return unapplied.concern(tag.repo, tag.tag, isMeant) || (await reader.isBehind(tag.repo, tag.tag));
+  }
+  if (listOf === undefined) return false;
+  return unapplied.concern(listOf, undefined, isMeant) || (await reader.listsLack(listOf, isMeant));
 }

@@ -23,9 +23,12 @@
  */
 import { hash } from "node:crypto";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../shared/bytes.ts";
-import { UnknownKindError } from "../../shared/change.ts";
+import { keyOfChange, UnknownKindError } from "../../shared/change.ts";
 import { messageOf, RegistryError } from "../../shared/errors.ts";
+import type { Origin } from "../../shared/identity.ts";
 import { InvariantError } from "../../shared/invariant.ts";
+import type { RepositoryName, Tag } from "../../shared/reference.ts";
+import type { RegisterKey } from "../../shared/register.ts";
 import type { Dot } from "../../shared/version-vector.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import * as keys from "./keys.ts";
@@ -99,6 +102,8 @@ export async function* readUnapplied(rows: AsyncIterable<Row>): AsyncGenerator<U
 export class UnappliedChanges {
   readonly #telemetry: Pick<Telemetry, "set" | "log">;
   readonly #held = new Map<keys.Key, Held>();
+  /** Those that change a tag or a manifest, by their repository. */
+  readonly #ofImages = new Map<RepositoryName, { readonly key: RegisterKey; readonly dot: Dot | undefined }[]>();
 
   constructor(telemetry: Pick<Telemetry, "set" | "log">) {
     this.#telemetry = telemetry;
@@ -112,20 +117,31 @@ export class UnappliedChanges {
     return [...this.#held.values()];
   }
 
-  /** Reports whether `last`, or an earlier op of its origin, may be held. A whole register may stand for any op. */
-  mayHaveUpto(last: Dot): boolean {
-    return this.#held
-      .values()
-      .some(({ dot }) => dot === undefined || (dot.origin === last.origin && dot.seq <= last.seq));
+  includes(dot: Dot): boolean {
+    return this.#held.has(keys.unappliedOpRow(dot));
+  }
+
+  /**
+   * Reports whether a change of `tag` is held, or without one, of any tag or manifest of `repo`. An op counts only if
+   * its origin `isMeant`. Changes whose keys can't be read concern nothing that this version could be asked for.
+   */
+  concern(repo: RepositoryName, tag: Tag | undefined, isMeant: (origin: Origin) => boolean = () => true): boolean {
+    const isRead = (key: RegisterKey): boolean => tag === undefined || (key.kind === "tag" && key.tag === tag);
+    return (
+      this.#ofImages.get(repo)?.some(({ key, dot }) => isRead(key) && (dot === undefined || isMeant(dot.origin))) ??
+      false
+    );
   }
 
   /** Adds changes that are durable. */
   add(changes: readonly Unapplied[]): void {
     for (const change of changes) {
-      const { bytes: _, ...held } = change;
+      const { bytes, ...held } = change;
       if (this.#held.has(rowOf(change))) continue;
       this.#held.set(rowOf(change), held);
       const { dot, reason } = held;
+      const key = keyOfChange(bytes);
+      if (key !== undefined && key.kind !== "blob") this.#ofImages.getOrInsert(key.repo, []).push({ key, dot });
       const event = "this version cannot apply a change: it is stored, passed on, and tried again at each start";
       const level = reason === "unknown" ? "warn" : "error";
       this.#telemetry.log(level, event, { origin: dot?.origin, seq: dot?.seq, reason });

@@ -1,9 +1,12 @@
 import { describe, expect, test } from "vitest";
 import { AwaitFreshness } from "../../nodes/registry/await-freshness.ts";
 import { AwaitVersion } from "../../nodes/registry/await-version.ts";
+import { ByteWriter } from "../../shared/bytes.ts";
 import { encodeCausalToken } from "../../shared/causal-token.ts";
+import { encodeKey } from "../../shared/change.ts";
 import { RegistryError } from "../../shared/errors.ts";
-import { imageNamed, push } from "../support/metadata-fixture.ts";
+import { parseTag } from "../../shared/reference.ts";
+import { imageNamed, push, REPO } from "../support/metadata-fixture.ts";
 import { ReplicatingCluster } from "../support/replicating-cluster.ts";
 
 const NEVER = new AbortController().signal;
@@ -161,23 +164,31 @@ test("the staleness of a restarted node is unknown until every other node has vo
   await cluster.stopAll();
 });
 
-test("a node that holds a register which it can't apply is of unknown age, and vouches only for its own writes", async () => {
+test("a tag with a change that can't be applied is of unknown age, and so are the lists, but not other tags", async () => {
   const cluster = await ReplicatingCluster.start({ nodes: 2 });
   const { world } = cluster;
   const { metadata, view, timers } = cluster.node(0);
-  const writers = [cluster.node(1).metadata, metadata];
-  for (const writer of writers) await world.run(push(writer, imageNamed(writer.self.node)));
+  const writer = cluster.node(1).metadata;
+  await world.run(push(writer, imageNamed("one")));
   await world.runFor(5_000);
-  const ofLaterKind = Uint8Array.of(9);
+  const token = encodeCausalToken([{ origin: writer.self.origin, seq: 1 }]);
+  const [held, other] = [
+    { repo: REPO, tag: parseTag("held") },
+    { repo: REPO, tag: parseTag("other") },
+  ];
+  const key = encodeKey({ kind: "tag", ...held });
+  const version = new ByteWriter().writeString(writer.self.origin).writeVarint(1).writeUint64(1n);
+  const ofLaterKind = version.writeString("n2").writeString("us").writeString("ci").writeVarint(9).finish();
 
-  await world.run(metadata.commit({ kind: "live", changes: [ofLaterKind] }));
-  const reads = writers.map(async ({ self: { origin } }) => {
-    const token = encodeCausalToken([{ origin, seq: 1 }]);
-    await new AwaitVersion({ metadata, timers }).run({ token, tag: undefined }, NEVER);
-  });
+  await world.run(metadata.commit({ kind: "live", changes: [Uint8Array.of(...key, 1, ...ofLaterKind)] }));
 
-  expect(await world.run(Promise.allSettled(reads))).toMatchObject([{ status: "rejected" }, { status: "fulfilled" }]);
-  expect(view.stalenessMs()).toBe(Number.POSITIVE_INFINITY);
+  const awaitVersion = new AwaitVersion({ metadata, timers });
+  const reads = [{ tag: held }, { tag: undefined, listOf: REPO }, { tag: other }, { tag: undefined }];
+  const outcomes = await world.run(
+    Promise.allSettled(reads.map(async (read) => await awaitVersion.run({ token, ...read }, NEVER))),
+  );
+  expect(outcomes.map(({ status }) => status)).toEqual(["rejected", "rejected", "fulfilled", "fulfilled"]);
+  expect([held, other].map((tag) => Number.isFinite(view.stalenessMs(tag)))).toEqual([false, true]);
   await cluster.stopAll();
 });
 
@@ -190,10 +201,7 @@ describe("a read with a staleness bound", () => {
     cluster.network.heal(cluster.name(1), cluster.name(2));
 
     await cluster.world.run(
-      new AwaitFreshness({ clusterView: view, reader: metadata.reader, timers }).run(
-        { maxMs: "3000", tag: undefined },
-        NEVER,
-      ),
+      new AwaitFreshness({ clusterView: view, metadata, timers }).run({ maxMs: "3000", tag: undefined }, NEVER),
     );
 
     expect(view.stalenessMs()).toBeLessThanOrEqual(3_000);
@@ -212,7 +220,7 @@ describe("a read with a staleness bound", () => {
       const { view, metadata, timers } = cluster.node(0);
 
       const refusal = await cluster.world.run(
-        new AwaitFreshness({ clusterView: view, reader: metadata.reader, timers })
+        new AwaitFreshness({ clusterView: view, metadata, timers })
           .run({ maxMs, tag: undefined }, NEVER)
           .catch((cause: unknown) => cause),
       );

@@ -61,20 +61,6 @@ describe("an op of a kind that this version does not know", () => {
     ]);
   });
 
-  test("counts for every token from its own on", async () => {
-    const eu = await twoImages();
-    const us = await openMetadata(new SimKv(), "us");
-
-    await us.commit({ kind: "ops", batch: await writtenLater(eu, [2]) });
-
-    expect([1, 2, 4].map((seq) => us.unapplied.mayHaveUpto({ origin: eu.self.origin, seq }))).toEqual([
-      false,
-      true,
-      true,
-    ]);
-    expect(us.unapplied.mayHaveUpto({ origin: us.self.origin, seq: 4 })).toBe(false);
-  });
-
   test("is passed on unchanged, even after a restart", async () => {
     const eu = await twoImages();
     const kv = new SimKv();
@@ -183,6 +169,16 @@ describe("an op that this version fails to apply", () => {
       },
     };
   }
+
+  test("concerns the reads of its tag and of the lists, by clients that have seen its origin", async () => {
+    const eu = await twoImages();
+    const us = await openMetadata(new SimKv(), "us", { read: refusing(FIRST) });
+
+    await sync(eu, us);
+
+    expect([FIRST, SECOND, undefined].map((tag) => us.unapplied.concern(REPO, tag))).toEqual([true, false, true]);
+    expect(us.unapplied.concern(REPO, FIRST, (origin) => origin !== eu.self.origin)).toBe(false);
+  });
 
   /** Reads changes as a version with stricter rules does. */
   function refusing(tag: Tag): (bytes: Uint8Array) => Change {

@@ -312,7 +312,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "say that a tag is unknown without waiting for the token",
     file: AWAIT_VERSION,
     correct: "    if (await isHere()) return;\n",
-    wrong: "    if ((await isHere()) || (tag && !(await metadata.reader.tag(tag.repo, tag.tag)))) return;\n",
+    wrong:
+      "    if ((await isHere()) || (read.tag && !(await metadata.reader.tag(read.tag.repo, read.tag.tag)))) return;\n",
     also: [
       {
         file: "nodes/registry/pull-manifest.ts",
