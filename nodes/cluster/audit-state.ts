@@ -120,7 +120,8 @@ export class AuditState {
     const release = (): void => {
       this.#isLaneBeingRead = false;
     };
-    for await (const frame of whileRead(this.#deps, this.#state.beside(lane, known, this.pause), release)) {
+    const frames = this.#state.beside(lane, known, this.pause);
+    for await (const frame of whileRead(this.#deps, frames, release, this.#stopping.signal)) {
       if (signal.aborted || this.#stopping.signal.aborted) return;
       yield frame;
     }

@@ -152,7 +152,8 @@ export class Replicate {
       this.#pullsServed -= 1;
       this.#bootstraps.leave(session);
     };
-    for await (const frame of whileRead(this.#deps, this.#deps.metadata.missing(have), release)) {
+    const frames = this.#deps.metadata.missing(have);
+    for await (const frame of whileRead(this.#deps, frames, release, this.#stopping.signal)) {
       if (signal.aborted || this.#stopping.signal.aborted) return;
       if (frame.kind === "live") this.#bootstraps.read(session, sizeOfChanges(frame));
       yield frame;

@@ -16,6 +16,7 @@ export async function* whileRead<Frame>(
   deps: { readonly clock: Clock; readonly timers: Timers },
   frames: AsyncGenerator<Frame, void>,
   release: () => void,
+  stopping: AbortSignal,
 ): AsyncGenerator<Frame, void, void> {
   const session = { isGivenUp: false };
   const unread = new Silence(deps, UNREAD_MS_MAX, () => {
@@ -24,6 +25,9 @@ export async function* whileRead<Frame>(
     // To close a scan reads from it, and what goes wrong there concerns nobody any more.
     frames.return().catch(() => undefined);
   });
+  // The node may stop while the caller is not reading.
+  const cancel = (): void => unread.cancel();
+  stopping.addEventListener("abort", cancel);
   try {
     unread.pause();
     for await (const frame of frames) {
@@ -33,7 +37,8 @@ export async function* whileRead<Frame>(
       if (session.isGivenUp) throw new RegistryError("TOOMANYREQUESTS", { unreadMsMax: UNREAD_MS_MAX });
     }
   } finally {
-    unread.cancel();
+    stopping.removeEventListener("abort", cancel);
+    cancel();
     if (!session.isGivenUp) release();
   }
 }

@@ -58,6 +58,7 @@ const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; re
   { seed: 1_812_502, what: "a tag is read before its commit has ended" },
   { seed: 2_200_172, what: "a node with parked ops is still fenced when everything is healed" },
   { seed: 2_201_936, what: "a wiped node is called by a seed that exits at once, and meets only another wiped node" },
+  { seed: 2_501_537, what: "a node stops while a peer does not read its catch-up session" },
 ];
 
 describe("whole nodes under faults", () => {
