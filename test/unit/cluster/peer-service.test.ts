@@ -82,35 +82,35 @@ test("a peer's request to probe an unknown address fails without dialing it (Dra
   await cluster.stopAll();
 });
 
-test("catch-up sessions beyond the eighth have to wait until one ends", async () => {
+/** A node with eight catch-up sessions, of each of which one frame was read. `open` asks it for another. */
+async function servingEightSessions() {
   const cluster = await ReplicatingCluster.start({ nodes: 2 });
   const [eu, us] = [cluster.node(0), cluster.node(1)];
   await cluster.world.run(push(eu.metadata, imageNamed("one")));
   const calls = eu.service(us.self);
   const open = (): AsyncIterator<unknown> => calls.pull(new VersionVector(), NEVER)[Symbol.asyncIterator]();
-  const sessions = Array.from({ length: 8 }, open);
-  for (const session of sessions) await cluster.world.run(session.next());
+  const first = open();
+  for (const session of [first, ...Array.from({ length: 7 }, open)]) await cluster.world.run(session.next());
+  return { cluster, open, first };
+}
+
+test("catch-up sessions beyond the eighth have to wait until one ends", async () => {
+  const { cluster, open, first } = await servingEightSessions();
 
   await expect(cluster.world.run(open().next())).rejects.toMatchObject({ code: "TOOMANYREQUESTS" });
-  await sessions[0]?.return?.();
+  await first.return?.();
 
   expect((await cluster.world.run(open().next())).done).toBe(false);
   await cluster.stopAll();
 });
 
 test("a catch-up session that is not read for a minute loses its place, and vouches for nothing", async () => {
-  const cluster = await ReplicatingCluster.start({ nodes: 2 });
-  const [eu, us] = [cluster.node(0), cluster.node(1)];
-  await cluster.world.run(push(eu.metadata, imageNamed("one")));
-  const calls = eu.service(us.self);
-  const open = (): AsyncIterator<unknown> => calls.pull(new VersionVector(), NEVER)[Symbol.asyncIterator]();
-  const stalled = open();
-  for (const session of [stalled, ...Array.from({ length: 7 }, open)]) await cluster.world.run(session.next());
+  const { cluster, open, first } = await servingEightSessions();
 
   await cluster.world.runFor(61_000);
 
   expect((await cluster.world.run(open().next())).done).toBe(false);
-  await expect(cluster.world.run(stalled.next())).rejects.toMatchObject({ code: "TOOMANYREQUESTS" });
+  await expect(cluster.world.run(first.next())).rejects.toMatchObject({ code: "TOOMANYREQUESTS" });
   await cluster.stopAll();
 });
 
