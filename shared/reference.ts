@@ -11,6 +11,7 @@ import { REPOSITORY_NAME_LENGTH_MAX, TAG_LENGTH_MAX } from "./limits.ts";
 export type RepositoryName = Brand<string, "RepositoryName">;
 /** `[a-zA-Z0-9_][a-zA-Z0-9._-]{0,127}`. Source: the same, `<reference>` as a tag. */
 export type Tag = Brand<string, "Tag">;
+export type TagName = { readonly repo: RepositoryName; readonly tag: Tag };
 
 export type Reference =
   | { readonly kind: "tag"; readonly tag: Tag }

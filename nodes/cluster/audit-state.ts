@@ -121,10 +121,7 @@ export class AuditState {
       this.#isLaneBeingRead = false;
     };
     const frames = this.#state.beside(lane, known, this.pause);
-    for await (const frame of whileRead(this.#deps, frames, release, this.#stopping.signal)) {
-      if (signal.aborted || this.#stopping.signal.aborted) return;
-      yield frame;
-    }
+    yield* whileRead(this.#deps, frames, release, { signal, stopping: this.#stopping.signal });
   }
 
   #nowMs(): number {

@@ -6,7 +6,7 @@
 import { FairQueue } from "../../shared/fair-queue.ts";
 import type { NodeId, Region } from "../../shared/identity.ts";
 import type { ClusterMember, MemberLabels, MemberStatus } from "../../shared/member.ts";
-import type { Reference, RepositoryName, Tag } from "../../shared/reference.ts";
+import type { Reference, RepositoryName, TagName } from "../../shared/reference.ts";
 import { VersionVector } from "../../shared/version-vector.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Greeting, ImageState, NodeReport, PeerCalls } from "../ports/peers.ts";
@@ -162,12 +162,12 @@ export class ClusterView {
 
   /**
    * Returns an age in ms: everything that any node of the cluster wrote longer ago is here. Infinite until every node
-   * has vouched for that, and for the read of a `tag` with a change that this version can't apply.
+   * has vouched for that, and for a `tag` that was read while it was behind, or has a change that can't be applied.
    */
-  stalenessMs(tag?: { readonly repo: RepositoryName; readonly tag: Tag }): number {
+  stalenessMs(tag?: TagName & { readonly isBehind: boolean }): number {
     const { metadata, replicate } = this.#deps;
-    const isUnapplied = tag !== undefined && metadata.unapplied.concern(tag.repo, tag.tag);
-    return isUnapplied ? Number.POSITIVE_INFINITY : replicate.stalenessMs();
+    const isUnknown = tag !== undefined && (tag.isBehind || metadata.unapplied.concern(tag.repo, tag.tag));
+    return isUnknown ? Number.POSITIVE_INFINITY : replicate.stalenessMs();
   }
 
   /** Returns how far every known node is behind every other. */

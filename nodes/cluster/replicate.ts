@@ -153,8 +153,7 @@ export class Replicate {
       this.#bootstraps.leave(session);
     };
     const frames = this.#deps.metadata.missing(have);
-    for await (const frame of whileRead(this.#deps, frames, release, this.#stopping.signal)) {
-      if (signal.aborted || this.#stopping.signal.aborted) return;
+    for await (const frame of whileRead(this.#deps, frames, release, { signal, stopping: this.#stopping.signal })) {
       if (frame.kind === "live") this.#bootstraps.read(session, sizeOfChanges(frame));
       yield frame;
     }

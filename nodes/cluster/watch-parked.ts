@@ -5,7 +5,7 @@ import type { Clock } from "../ports/clock.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { Timer, Timers } from "../ports/timers.ts";
 import type { Metadata } from "../storage/metadata.ts";
-import { PARKED_REASONS, type Parked } from "../storage/parking.ts";
+import { nameOfParked, PARKED_REASONS, type Parked } from "../storage/parking.ts";
 import { Tasks } from "./tasks.ts";
 
 const LOOK_PERIOD_MS = 1_000;
@@ -51,9 +51,9 @@ export class WatchParked {
       const count = parked.filter((one) => one.reason === reason).length;
       telemetry.set("meridian_parked_origins", { reason }, count);
     }
-    for (const one of parked) if (!this.#told.has(nameOf(one)) && !this.#isDue(one)) this.#alarm(one);
+    for (const one of parked) if (!this.#told.has(nameOfParked(one)) && !this.#isDue(one)) this.#alarm(one);
     this.#told.clear();
-    for (const one of parked) this.#told.add(nameOf(one));
+    for (const one of parked) this.#told.add(nameOfParked(one));
   }
 
   #alarm({ origin, reason, at, untilMs, proof }: Parked): void {
@@ -94,10 +94,6 @@ export class WatchParked {
       telemetry.log("error", "changes that were held back can't be merged", { origin, problem: messageOf(cause) });
     }
   }
-}
-
-function nameOf({ origin, reason }: Parked): string {
-  return `${origin} ${reason}`;
 }
 
 function hex(bytes: Uint8Array): string {

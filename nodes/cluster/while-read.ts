@@ -7,16 +7,16 @@ import { Silence } from "./silence.ts";
 const UNREAD_MS_MAX = 60_000;
 
 /**
- * Yields `frames` for as long as the caller reads them. One that stops reading and stays connected would keep its place
- * among the few sessions for ever, and with its scans old tables on the disk. `release` is called once, when the frames
- * have ended or were left unread for too long.
+ * Yields `frames` for as long as the caller reads them, has not hung up (`signal`), and the node runs. One that stops
+ * reading and stays connected would keep its place among the few sessions for ever, and with its scans old tables on
+ * the disk. `release` is called once, when the frames have ended or were left unread for too long.
  * @throws {RegistryError} `TOOMANYREQUESTS` to a caller that reads on after that: it may try again.
  */
 export async function* whileRead<Frame>(
   deps: { readonly clock: Clock; readonly timers: Timers },
   frames: AsyncGenerator<Frame, void>,
   release: () => void,
-  stopping: AbortSignal,
+  { signal, stopping }: { readonly signal: AbortSignal; readonly stopping: AbortSignal },
 ): AsyncGenerator<Frame, void, void> {
   const session = { isGivenUp: false };
   const unread = new Silence(deps, UNREAD_MS_MAX, () => {
@@ -31,6 +31,7 @@ export async function* whileRead<Frame>(
   try {
     unread.pause();
     for await (const frame of frames) {
+      if (signal.aborted || stopping.aborted) return;
       unread.heard();
       yield frame;
       unread.pause();

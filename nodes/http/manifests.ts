@@ -58,8 +58,7 @@ function replyWith(
   view: Pick<HandlerDeps["operations"]["clusterView"], "stalenessMs">,
 ): Reply {
   // What a digest names never changes, so it cannot be old.
-  const age =
-    tag === undefined ? {} : stalenessHeaders(tag.isBehind ? Number.POSITIVE_INFINITY : view.stalenessMs(tag));
+  const age = tag === undefined ? {} : stalenessHeaders(view.stalenessMs(tag));
   const validators = { "Docker-Content-Digest": digest, ETag: entityTagOf(digest), ...versionHeader(token), ...age };
   switch (judgeRead(headers, digest)) {
     case "failed":

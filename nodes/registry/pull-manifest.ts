@@ -2,7 +2,7 @@ import { type CausalToken, encodeCausalToken } from "../../shared/causal-token.t
 import type { Digest } from "../../shared/digest.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import { MANIFEST_MEMORY_BYTES_MAX } from "../../shared/limits.ts";
-import type { Reference, RepositoryName, Tag } from "../../shared/reference.ts";
+import type { Reference, RepositoryName, TagName } from "../../shared/reference.ts";
 import type { Version } from "../../shared/register.ts";
 import type { ProbeMiss } from "../cluster/probe-miss.ts";
 import type { MetadataReader } from "../storage/metadata-reader.ts";
@@ -17,7 +17,7 @@ export type PulledManifest = {
   /** Names the write that the requested tag shows. */
   readonly token: CausalToken | undefined;
   /** The requested tag, and whether it has a later write whose manifest has not arrived. */
-  readonly tag: { readonly repo: RepositoryName; readonly tag: Tag; readonly isBehind: boolean } | undefined;
+  readonly tag: (TagName & { readonly isBehind: boolean }) | undefined;
 };
 
 export type PullManifestDeps = {

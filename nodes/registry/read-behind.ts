@@ -1,11 +1,11 @@
 import type { Origin } from "../../shared/identity.ts";
-import type { RepositoryName, Tag } from "../../shared/reference.ts";
+import type { RepositoryName, TagName } from "../../shared/reference.ts";
 import type { Metadata } from "../storage/metadata.ts";
 
 /** What a client reads, as far as it can be out of date. */
 export type Read = {
   /** The tag that will be read, when it is one. */
-  readonly tag: { readonly repo: RepositoryName; readonly tag: Tag } | undefined;
+  readonly tag: TagName | undefined;
   /** The repository whose content will be listed, when a list is read. */
   readonly listOf?: RepositoryName;
 };

@@ -7,7 +7,7 @@ import { encodeRegister } from "../../shared/change.ts";
 import type { Digest } from "../../shared/digest.ts";
 import type { Hlc } from "../../shared/hlc.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
-import type { RepositoryName, Tag } from "../../shared/reference.ts";
+import type { TagName } from "../../shared/reference.ts";
 import {
   type Author,
   type Context,
@@ -28,8 +28,6 @@ import type { Overlay, View } from "./view.ts";
 const MOVES_KEPT = TAG_HISTORY_MOVES_MAX + 1;
 /** How many moves may gather beyond the limit before the oldest are removed, so that most writes trim nothing. */
 const HISTORY_SLACK = 14;
-
-export type TagName = { readonly repo: RepositoryName; readonly tag: Tag };
 
 export type Move = {
   readonly at: Hlc;

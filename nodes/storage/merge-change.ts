@@ -13,7 +13,7 @@ import { type Change, encodeKey, encodeRegister } from "../../shared/change.ts";
 import { type Digest, hasDigest } from "../../shared/digest.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import { type Manifest, mediaTypeByShape, readManifest } from "../../shared/manifest.ts";
-import type { RepositoryName, Tag } from "../../shared/reference.ts";
+import type { RepositoryName, Tag, TagName } from "../../shared/reference.ts";
 import {
   hasDot,
   isLater,
@@ -28,7 +28,7 @@ import {
 } from "../../shared/register.ts";
 import { sha128 } from "../../shared/sha256.ts";
 import { Counters } from "./counters.ts";
-import { recordMoves, type TagName } from "./history.ts";
+import { recordMoves } from "./history.ts";
 import * as keys from "./keys.ts";
 import { mediaTypeOf, RowReader } from "./row-reader.ts";
 import { encodeContent, encodeReferrer, encodeTagRow, referrerRowOf, type TagRow } from "./rows.ts";

@@ -56,7 +56,7 @@ import { MetadataReader } from "./metadata-reader.ts";
 
 import { chainAt, EquivocationError, OpLog, readBatch } from "./op-log.ts";
 import { originsWrittenIn, readOrigin, readOrigins } from "./origins.ts";
-import { type Parked, readParked } from "./parking.ts";
+import { nameOfParked, type Parked, readParked } from "./parking.ts";
 import { recount } from "./recount.ts";
 import type { RowSource } from "./remembered.ts";
 import { RowMemory } from "./row-memory.ts";
@@ -581,11 +581,7 @@ export class Metadata {
   async #lookAtParked(): Promise<void> {
     if (!this.#isParkingWritten) return;
     this.#isParkingWritten = false;
-    const told = (): string =>
-      this.parked()
-        .map(({ origin, reason }) => `${origin} ${reason}`)
-        .toSorted()
-        .join();
+    const told = (): string => this.parked().map(nameOfParked).toSorted().join();
     const before = told();
     this.#parked = new Map((await readParked(this.#stored)).map((one) => [one.origin, one]));
     if (told() === before) return;

@@ -195,3 +195,8 @@ export class Parking {
     else this.#rows.put(keys.parkedRow(origin), pardon);
   }
 }
+
+/** Returns a name that changes when an origin is parked for another reason, and not when more of its ops are. */
+export function nameOfParked({ origin, reason }: Parked): string {
+  return `${origin} ${reason}`;
+}

@@ -188,7 +188,10 @@ test("a tag with a change that can't be applied is of unknown age, and so are th
     Promise.allSettled(reads.map(async (read) => await awaitVersion.run({ token, ...read }, NEVER))),
   );
   expect(outcomes.map(({ status }) => status)).toEqual(["rejected", "rejected", "fulfilled", "fulfilled"]);
-  expect([held, other].map((tag) => Number.isFinite(view.stalenessMs(tag)))).toEqual([false, true]);
+  expect([held, other].map((tag) => Number.isFinite(view.stalenessMs({ ...tag, isBehind: false })))).toEqual([
+    false,
+    true,
+  ]);
   await cluster.stopAll();
 });
 
