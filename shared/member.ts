@@ -102,22 +102,18 @@ export function isEvicted({ evictions }: Pick<MemberNews, "evictions">): boolean
   return evictions % 2 === 1;
 }
 
-/**
- * How far a member's counters can have risen since it was last heard of. They rise by one at a time, and by a few at a
- * start.
- */
-const COUNTED_SINCE_MAX = 2 ** 32;
+/** Counters rise by one at a time, and by a few at a start. No honest one gets this high, so no clock is asked. */
+const COUNTED_HONESTLY_MAX = 2 ** 32;
 
 /**
- * Reports whether a counter in `news` is higher than it can be. If such news were believed, its node would have no
- * higher number left to refute it with.
+ * Reports whether the counters in `news` may be believed at `wallMs`. A false claim is refuted with a higher number, so
+ * there must always be a higher one that others believe. The limit therefore rises by one each millisecond. With a
+ * fixed limit, a liar would name the limit itself; with one above the last known number, it would climb in steps until
+ * the victim no longer believes what it has to refute.
  */
-export function isLeap(known: Counted, news: Counted): boolean {
-  const leap = Math.max(news.incarnation - known.incarnation, news.evictions - known.evictions);
-  return leap > COUNTED_SINCE_MAX;
+export function isCredible({ incarnation, evictions }: MemberNews, wallMs: number): boolean {
+  return Math.max(incarnation, evictions) <= Math.max(COUNTED_HONESTLY_MAX, wallMs);
 }
-
-type Counted = Pick<MemberNews, "incarnation" | "evictions">;
 
 /** Returns a number below 0 when `left` is older news of the node than `right`, and 0 when neither is newer. */
 export function compareNews(

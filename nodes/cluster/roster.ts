@@ -9,6 +9,7 @@ import { unreachable } from "../../shared/invariant.ts";
 import { PEERS_MAX } from "../../shared/limits.ts";
 import {
   type ClusterMember,
+  isCredible,
   isEvicted,
   isOfCluster,
   MEMBER_STATUSES,
@@ -467,13 +468,19 @@ export class Roster {
 
   #give(input: SwimInput): void {
     if (this.#stopping.signal.aborted) return;
-    this.#driver.give(input);
+    this.#driver.give(this.#credibleOf(input));
     // Once for all changes: a node that joins learns of a thousand others at once.
     if (!this.#hasNews) return;
     this.#hasNews = false;
     this.#holdWhileEvicted();
     this.#tellMetrics();
     for (const listener of this.#listeners) listener();
+  }
+
+  #credibleOf(input: SwimInput): SwimInput {
+    if (!("news" in input) || input.news === undefined) return input;
+    const wallMs = this.#deps.clock.wallMs();
+    return { ...input, news: input.news.filter((news) => isCredible(news, wallMs)) };
   }
 
   #nowMs(): number {

@@ -26,7 +26,7 @@
 import type { NodeId } from "../../shared/identity.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import { NEWS_PER_MESSAGE_MAX } from "../../shared/limits.ts";
-import { compareNews, isEvicted, isLeap, type MemberNews, type MemberStatus } from "../../shared/member.ts";
+import { compareNews, isEvicted, type MemberNews, type MemberStatus } from "../../shared/member.ts";
 import { digestOfMembers } from "../../shared/member-news.ts";
 import { Chance } from "./chance.ts";
 import { Gossip } from "./gossip.ts";
@@ -281,8 +281,6 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   }
 
   #learnOne(news: MemberNews, isList: boolean, nowMs: number): void {
-    const known = this.newsOf(news.node);
-    if (known !== undefined && isLeap(known, news)) return;
     if (news.node === this.#own.node) return this.#say(this.#own.hear(news, nowMs));
     const subject = this.#table.get(news.node) ?? this.#introduce(news, nowMs);
     if (subject === undefined) return;

@@ -90,6 +90,22 @@ describe("the members of a cluster", () => {
     await cluster.stopAll();
   });
 
+  test.each([
+    ["one number that can't be outbid", () => [Number.MAX_SAFE_INTEGER]],
+    ["ever higher numbers", () => [2 ** 32, 2 ** 33, 3 * 2 ** 32]],
+    ["the highest number that is believed", (wallMs: number) => [Math.floor(wallMs)]],
+  ])("stay in it when a liar says with %s that one has left", async (_how, incarnationsAt) => {
+    const cluster = await ReplicatingCluster.start({ nodes: 4 });
+    const lies = incarnationsAt(new SimClock(cluster.world).wallMs()).map((incarnation) =>
+      newsOf("n4", { incarnation, standing: "left", description: undefined }),
+    );
+    cluster.node(0).roster.hear(cluster.name(1), lies);
+    await cluster.world.runFor(90_000);
+
+    expect(notAlive(cluster)).toEqual(NOBODY);
+    await cluster.stopAll();
+  });
+
   test("of a partitioned region declare nobody dead, and are not declared dead; after the heal, all are alive", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 4 });
     cutOff(cluster, 0, "whole");

@@ -301,16 +301,6 @@ describe("what other nodes claim about this one", () => {
     expect(swim.members()[0]?.incarnation).toBe(11);
   });
 
-  test("is ignored when its incarnation leaves no number to refute it with, as are such claims about other nodes", () => {
-    const swim = eu();
-
-    const accused = ["eu-1", "ap-1"].map((node) => accusation(node, ["us-1"], Number.MAX_SAFE_INTEGER));
-    const effects = tell(swim, 0, ...accused);
-
-    expect(effects.filter(({ kind }) => kind !== "wake")).toEqual([]);
-    expect(statusOf(swim, "ap-1")).toBe("alive");
-  });
-
   test("is about an earlier start when its nonce differs: this start takes a higher incarnation", () => {
     const swim = eu();
     tell(swim, 0, newsOf("eu-1", { incarnation: 7, description: describedAs("eu", { nonce: "00000000000000ff" }) }));
