@@ -85,6 +85,8 @@ export type Settings = {
   readonly clients: number;
   /** Mean time between two requests of one client. */
   readonly thinkMs: number;
+  /** Mean time between two requests of the *watcher*, a further client that only reads; there is none when left out. */
+  readonly watchMs?: number;
   /** Share of a client's requests that go to its home node. */
   readonly loyalty: number;
   readonly work: readonly WorkKind[];
@@ -145,6 +147,7 @@ const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
     faultEveryMs: 5_000,
     clients: 4,
     thinkMs: 1_000,
+    watchMs: 1_000,
     loyalty: 0.9,
     work: WORK_KINDS,
     repos: 2,
@@ -195,6 +198,7 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
     faultEveryMs: Math.min(prng.pick(isOfSessions ? [800, 1_500] : [1_500, 4_000, 10_000]), safetyMs / 4),
     clients: prng.integer(2, 5),
     thinkMs: prng.pick(isOfSessions ? [200] : [200, 600, 1_500]),
+    watchMs: prng.branch("watcher").pick([100, 400, 1_500]),
     loyalty: prng.pick([0.5, 0.9, 1]),
     work: scenario === "deletes" ? DELETING : drawWork(prng, isLossy),
     repos: prng.integer(1, 2),

@@ -8,11 +8,17 @@ import { type Settings, WORK_KINDS } from "./settings.ts";
 import type { World } from "./world.ts";
 
 /**
+ * What the watcher asks, each time at another node. `-after` carries a causal token of all that it has seen, and
+ * `-fresh` limits the age of the answer to `number` half seconds.
+ */
+const WATCH_KINDS = ["read-tag", "read-tag", "read-after", "read-fresh", "list-after", "list-fresh"] as const;
+
+/**
  * Kinds of steps: those that a seed draws, and those that only stories have. `push-wrong` sends other bytes than their
  * digest says. `push-roaming` tries to continue each upload at all other nodes. `look` sends no request: the checkers
  * examine the node at that moment.
  */
-export const STEP_KINDS = [...WORK_KINDS, "push-wrong", "push-roaming", "look"] as const;
+export const STEP_KINDS = [...new Set([...WORK_KINDS, ...WATCH_KINDS, "push-wrong", "push-roaming", "look"] as const)];
 export type RequestKind = Exclude<(typeof STEP_KINDS)[number], "look">;
 
 /** One request of one client. A client does its requests in order, each when it is due and the one before has ended. */
@@ -34,21 +40,27 @@ export type WorkStep = {
   readonly shows?: number;
 };
 
+type Habits = Pick<Settings, "thinkMs" | "loyalty"> & { readonly work: readonly RequestKind[] };
+
 /** Every request of a run, client by client. */
 export function planWork(chanceFor: World["chanceFor"], settings: Settings): readonly WorkStep[] {
+  const { clients, watchMs } = settings;
+  const habits = new Map<string, Habits>();
+  for (let number = 1; number <= clients; number += 1) habits.set(`client ${number}`, settings);
+  if (watchMs !== undefined) habits.set("watcher", { thinkMs: watchMs, loyalty: 0, work: WATCH_KINDS });
+
   const nodes = settings.places.map(({ name }) => name);
-  const clients = Array.from({ length: settings.clients }, (_, index) => `client ${index + 1}`);
-  return clients.flatMap((client) => {
+  return [...habits].flatMap(([client, { thinkMs, loyalty, work }]) => {
     const prng = chanceFor(client);
     const home = prng.pick(nodes);
     const steps: WorkStep[] = [];
-    const pauseMs = (): number => Math.round(2 * settings.thinkMs * prng.fraction());
+    const pauseMs = (): number => Math.round(2 * thinkMs * prng.fraction());
     for (let atMs = pauseMs(); atMs < settings.safetyMs; atMs += pauseMs() + 1) {
       steps.push({
         client,
         atMs,
-        kind: prng.pick(settings.work),
-        node: prng.chance(settings.loyalty) ? home : prng.pick(nodes),
+        kind: prng.pick(work),
+        node: prng.chance(loyalty) ? home : prng.pick(nodes),
         repo: parseRepositoryName(`shop/app${prng.integer(1, settings.repos)}`),
         tag: parseTag(`v${prng.integer(1, settings.tags)}`),
         number: prng.integer(1, settings.images),

@@ -28,6 +28,8 @@ const NO_CONDITION = { oneOf: undefined, noneOf: undefined };
 /** Time after which a client gives up. `END_MS_MAX` later, everything done for it must have ended. */
 const PATIENCE_MS = 90_000;
 const END_MS_MAX = 30_000;
+const FRESH_STEP_MS = 500;
+const LISTED_MAX = 1_000;
 
 /** Codes with which a request may be refused because other clients delete or lines are cut. */
 const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
@@ -42,6 +44,9 @@ const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
   "delete-blob": ["BLOB_UNKNOWN"],
   "read-tag": ["MANIFEST_UNKNOWN", "UNAVAILABLE"],
   "read-after": ["MANIFEST_UNKNOWN", "UNAVAILABLE"],
+  "read-fresh": ["MANIFEST_UNKNOWN", "UNAVAILABLE"],
+  "list-after": ["UNAVAILABLE"],
+  "list-fresh": ["UNAVAILABLE"],
   pull: ["MANIFEST_UNKNOWN", "BLOB_UNKNOWN", "UNAVAILABLE"],
 };
 
@@ -180,7 +185,12 @@ export class Workload {
         await this.#readTag(target, request);
         return;
       case "read-after":
-        await this.#readAfter(target, request);
+      case "read-fresh":
+        await this.#readPromised(target, await this.#await(kind, target, request), request);
+        return;
+      case "list-after":
+      case "list-fresh":
+        await this.#listPromised(target, await this.#await(kind, target, request), request);
         return;
       case "pull":
         await this.#pull(target, request);
@@ -272,7 +282,9 @@ export class Workload {
     const key: RegisterKey = { kind: "tag", repo, tag };
     const before = sessions.before(host.name, key);
     staleness.check(host);
-    const { digest, bytes, token } = await this.#pullTag(host.name, target, node, before);
+    const { digest, bytes, token, tag: shown } = await this.#pullTag(host.name, target, node, before);
+    const ageMs = node.operations.clusterView.stalenessMs(shown);
+    if (token !== undefined) sessions.read(`a reader at ${host.name}`, key, token, staleness.owed(host, key, ageMs));
     findings.expect(
       digestOf(bytes) === digest,
       "I12 blob integrity",
@@ -285,17 +297,39 @@ export class Workload {
     findings.expect(isAsTold, "as the story says", () => `${host.name} shows ${digest} for ${tag}, and not ${shows}`);
   }
 
-  /** Reads with a causal token of everything that the client has seen, so that no node may answer with less. */
-  async #readAfter(target: Target, request: Request): Promise<void> {
-    const { sessions } = this.#deps;
-    const { client, repo, tag } = target;
+  /**
+   * Waits as the node does for a read with a header: a causal token of everything that the client has seen, or a limit
+   * of the answer's age. @returns the writes of the tag that the answer must not fall behind.
+   */
+  async #await(kind: RequestKind, target: Target, { node, signal }: Request): Promise<readonly Written[]> {
+    const { sessions, staleness } = this.#deps;
+    const { client, host, repo, tag, number } = target;
     const key: RegisterKey = { kind: "tag", repo, tag };
-    const before = sessions.before(client, key);
-    const seen = sessions.seenBy(client);
-    const { awaitVersion } = request.node.operations;
-    if (seen !== undefined) await awaitVersion.run({ token: seen, tag: { repo, tag } }, request.signal);
-    const { token } = await this.#pullTag(client, target, request.node, before);
-    if (token !== undefined) sessions.read(client, key, token, before);
+    const read = kind.startsWith("list-") ? { tag: undefined, listOf: repo } : { tag: { repo, tag } };
+    if (kind.endsWith("-fresh")) {
+      const maxMs = number * FRESH_STEP_MS;
+      const owed = staleness.owed(host, key, maxMs);
+      await node.operations.awaitFreshness.run({ ...read, maxMs: String(maxMs) }, signal);
+      return owed;
+    }
+    const [before, token] = [sessions.before(client, key), sessions.seenBy(client)];
+    if (token !== undefined) await node.operations.awaitVersion.run({ ...read, token }, signal);
+    return before;
+  }
+
+  async #readPromised(target: Target, owed: readonly Written[], { node }: Request): Promise<void> {
+    const { client, repo, tag } = target;
+    const { token } = await this.#pullTag(client, target, node, owed);
+    if (token !== undefined) this.#deps.sessions.read(client, { kind: "tag", repo, tag }, token, owed);
+  }
+
+  async #listPromised({ client, host, repo, tag }: Target, owed: readonly Written[], { node }: Request): Promise<void> {
+    const { sessions } = this.#deps;
+    const tags = await tagsOf(node, repo);
+    host.expectAlive(node);
+    const [who, key] = [`${client}, in a list of ${host.name}`, { kind: "tag", repo, tag } as const];
+    if (tags.includes(tag)) sessions.listed(who, key, owed);
+    else sessions.missed(who, key, owed);
   }
 
   /** Has a miss checked against `before`, which `who` had shown or seen. */
@@ -361,6 +395,15 @@ async function continuesUpload(
     return true;
   } catch (cause) {
     if (cause instanceof RegistryError && cause.code === "BLOB_UPLOAD_UNKNOWN") return false;
+    throw cause;
+  }
+}
+
+async function tagsOf(node: Node, repo: RepositoryName): Promise<readonly Tag[]> {
+  try {
+    return (await node.operations.listTags.run(repo, { limit: LISTED_MAX })).entries;
+  } catch (cause) {
+    if (cause instanceof RegistryError && cause.code === "NAME_UNKNOWN") return [];
     throw cause;
   }
 }

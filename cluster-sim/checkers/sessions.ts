@@ -111,6 +111,14 @@ export class Sessions {
     }
   }
 
+  /** Checks a list that has the tag: some write that nothing in `before` had seen must have set it. */
+  listed(who: string, key: RegisterKey, before: readonly Written[]): void {
+    const isSince = ({ version }: Written): boolean => !before.some((earlier) => hasSeen(earlier, version.dot));
+    const since = this.#oracle.writesTo(key).filter(isSince);
+    if (since.length === 0 || since.some(({ version }) => version.value.kind === "tag")) return;
+    this.#findings.add("I7 no resurrection", `${who}: ${keyNameOf(key)} is listed after it was deleted`);
+  }
+
   #mayHide({ key: { repo }, version: { value } }: Written): boolean {
     if (value.kind !== "tag") return true;
     const links = this.#oracle.writesTo({ kind: "manifest", repo, digest: value.digest });

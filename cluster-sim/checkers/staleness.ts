@@ -1,11 +1,12 @@
 /**
  * Checks `Meridian-Staleness-Ms`, by which a node says how far behind it may be: it lacks no write, of whatever origin,
- * that was acknowledged longer ago.
+ * that was acknowledged longer ago. That must hold for what the node has stored, and for what a read shows.
  */
 import type { NodeId } from "../../shared/identity.ts";
+import type { RegisterKey } from "../../shared/register.ts";
 import type { Fault } from "../faults.ts";
 import type { NodeHost } from "../node-host.ts";
-import { nameOf, type Oracle, type Written } from "../oracle.ts";
+import { keyNameOf, nameOf, type Oracle, type Written } from "../oracle.ts";
 import type { World } from "../world.ts";
 import type { Findings } from "./findings.ts";
 
@@ -38,22 +39,32 @@ export class Staleness {
     if (!this.#acknowledgedMs.has(written)) this.#acknowledgedMs.set(written, this.#deps.world.nowMs);
   }
 
+  /** Checks what `host` has stored. */
   check(host: NodeHost): void {
-    const { world, oracle, findings } = this.#deps;
-    const { node } = host;
-    if (node === undefined || host.isPaused || host.isIll || host.isCopied) return;
-    const toldMs = node.operations.clusterView.stalenessMs();
+    const toldMs = host.node?.operations.clusterView.stalenessMs() ?? Number.POSITIVE_INFINITY;
+    const lacked = this.#olderThan(toldMs, host).find(({ version }) => !host.holds(version.dot));
+    if (lacked === undefined) return;
+    const agoMs = this.#deps.world.nowMs - (this.#acknowledgedMs.get(lacked) ?? 0);
+    const what = `${host.name} says ${toldMs} ms, and lacks ${nameOf(lacked.version.dot)}, acknowledged ${agoMs} ms ago`;
+    this.#deps.findings.add("staleness as told", what);
+  }
+
+  /** Returns the writes of `key` that an answer of `host` must not fall behind, if it is `ageMs` old by now. */
+  owed(host: NodeHost, key: RegisterKey, ageMs: number): readonly Written[] {
+    return this.#olderThan(ageMs, host).filter((written) => keyNameOf(written.key) === keyNameOf(key));
+  }
+
+  #olderThan(ageMs: number, host: NodeHost): readonly Written[] {
+    const { world, oracle } = this.#deps;
+    if (host.isPaused || host.isIll || host.isCopied) return [];
     const origins = this.#originsBeside(host);
-    for (const [written, atMs] of this.#acknowledgedMs) {
+    return [...this.#acknowledgedMs].flatMap(([written, atMs]) => {
       const { dot } = written.version;
-      const agoMs = world.nowMs - atMs;
-      if (agoMs <= toldMs + UNSURE_MS || !origins.has(dot.origin) || host.holds(dot)) continue;
       // An op that was lost with the only disk that held it is missing everywhere.
-      if (oracle.at(dot) !== written) continue;
-      const what = `${host.name} says ${toldMs} ms, and lacks ${nameOf(dot)}, acknowledged ${agoMs} ms ago`;
-      findings.add("staleness as told", what);
-      return;
-    }
+      return world.nowMs - atMs > ageMs + UNSURE_MS && origins.has(dot.origin) && oracle.at(dot) === written
+        ? [written]
+        : [];
+    });
   }
 
   /** The present origins of the other members. A node whose directory was restored writes under a new one. */
