@@ -9,7 +9,7 @@ import type { World } from "./world.ts";
 
 /**
  * What the watcher asks, each time at another node. `-after` carries a causal token of all that it has seen, and
- * `-fresh` limits the age of the answer to `number` half seconds.
+ * `-fresh` limits the age of the answer.
  */
 const WATCH_KINDS = ["read-tag", "read-tag", "read-after", "read-fresh", "list-after", "list-fresh"] as const;
 

@@ -28,7 +28,9 @@ const NO_CONDITION = { oneOf: undefined, noneOf: undefined };
 /** Time after which a client gives up. `END_MS_MAX` later, everything done for it must have ended. */
 const PATIENCE_MS = 90_000;
 const END_MS_MAX = 30_000;
-const FRESH_STEP_MS = 500;
+/** A read limits the age of its answer to a number of steps that follows from its `number`. */
+const FRESH_STEP_MS = 750;
+const FRESH_STEPS = 8;
 const LISTED_MAX = 1_000;
 
 /** Codes with which a request may be refused because other clients delete or lines are cut. */
@@ -307,7 +309,7 @@ export class Workload {
     const key: RegisterKey = { kind: "tag", repo, tag };
     const read = kind.startsWith("list-") ? { tag: undefined, listOf: repo } : { tag: { repo, tag } };
     if (kind.endsWith("-fresh")) {
-      const maxMs = number * FRESH_STEP_MS;
+      const maxMs = (number % FRESH_STEPS) * FRESH_STEP_MS;
       const owed = staleness.owed(host, key, maxMs);
       await node.operations.awaitFreshness.run({ ...read, maxMs: String(maxMs) }, signal);
       return owed;
