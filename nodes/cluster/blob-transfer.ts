@@ -9,7 +9,12 @@ import { algorithmOf, type Digest } from "../../shared/digest.ts";
 import { messageOf, RegistryError } from "../../shared/errors.ts";
 import type { NodeId, NodeIdentity, Region } from "../../shared/identity.ts";
 import { invariant, unreachable } from "../../shared/invariant.ts";
-import { HOLDERS_ASKED_MAX, HOLDERS_TOLD_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../shared/limits.ts";
+import {
+  HOLDERS_ASKED_MAX,
+  HOLDERS_TOLD_MAX,
+  UNAVAILABLE_RETRY_AFTER_SECONDS,
+  UPLOAD_ROOM_CHECK_BYTES,
+} from "../../shared/limits.ts";
 import { OneAtATime } from "../../shared/one-at-a-time.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
 import type { Clock } from "../ports/clock.ts";
@@ -32,7 +37,7 @@ import { countWanBytes } from "./wan-bytes.ts";
 
 export type BlobTransferDeps = {
   readonly self: Pick<NodeIdentity, "node" | "region">;
-  readonly blobs: Pick<Blobs, "open" | "stage" | "commit" | "refusalOf">;
+  readonly blobs: Pick<Blobs, "open" | "stage" | "commit" | "refusalOf" | "room">;
   readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
   readonly reader: Pick<MetadataReader, "blobAuthors">;
   readonly clock: Clock;
@@ -82,6 +87,7 @@ export class BlobTransfer implements PlacedTransfer {
   #staging: IncomingBytes | undefined;
   #blob: GrowingBlob | undefined;
   #source: Region | undefined;
+  #uncheckedBytes = 0;
   #readers = 0;
   #isOver = false;
   #cleared = Promise.resolve();
@@ -312,8 +318,16 @@ export class BlobTransfer implements PlacedTransfer {
     }
   }
 
+  /** Looks at the free space again and again, as uploads do: other transfers have counted on the same. */
   #keep(chunk: Uint8Array): void {
-    this.#onDisk(async (blob) => await blob.append(chunk));
+    this.#onDisk(async (blob) => {
+      this.#uncheckedBytes += chunk.length;
+      if (this.#uncheckedBytes >= UPLOAD_ROOM_CHECK_BYTES) {
+        this.#uncheckedBytes = 0;
+        await this.#deps.blobs.room.expect(UPLOAD_ROOM_CHECK_BYTES);
+      }
+      await blob.append(chunk);
+    });
   }
 
   /** Resolves when the chunk's memory may be used again. */

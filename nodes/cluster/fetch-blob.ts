@@ -20,7 +20,7 @@ import { TransferPlaces } from "./transfer-places.ts";
 
 export type FetchBlobDeps = {
   readonly metadata: Pick<Metadata, "self" | "reader">;
-  readonly blobs: Pick<Blobs, "open" | "stage" | "commit" | "refusalOf">;
+  readonly blobs: Pick<Blobs, "open" | "stage" | "commit" | "refusalOf" | "room">;
   readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
   readonly clock: Clock;
   readonly timers: Timers;

@@ -4,7 +4,14 @@ import type { FetchedBlob } from "../../nodes/cluster/fetch-blob.ts";
 import { digestOf } from "../../shared/digest.ts";
 import { DiskFullError, DurabilityError } from "../../shared/disk-errors.ts";
 import { RegistryError } from "../../shared/errors.ts";
-import { BLOB_FETCH_STALL_MS, BLOB_FETCHES_MAX, BLOB_READ_CHUNK_BYTES, BODY_IDLE_MS_MAX } from "../../shared/limits.ts";
+import {
+  BLOB_FETCH_STALL_MS,
+  BLOB_FETCHES_MAX,
+  BLOB_READ_CHUNK_BYTES,
+  BODY_IDLE_MS_MAX,
+  UPLOAD_FREE_BYTES_MIN,
+  UPLOAD_ROOM_CHECK_BYTES,
+} from "../../shared/limits.ts";
 import { parseRepositoryName } from "../../shared/reference.ts";
 import { imageNamed, push, REPO } from "../support/metadata-fixture.ts";
 import { bytesIn, bytesOf, type Holder, PullingNode, wholeOf } from "../support/pulling-node.ts";
@@ -782,6 +789,18 @@ describe("the node's own limits", () => {
     expect(node.holder("us").reads).toEqual([]);
     isFull = false;
     expect((await node.pull(digest)).equals(BLOB)).toBe(true);
+  });
+
+  test("a transfer ends before it takes the space of the metadata, even if there was room when it began", async () => {
+    const large = Buffer.alloc(2 * UPLOAD_ROOM_CHECK_BYTES);
+    let takenBytes = 0;
+    const capacityBytes = UPLOAD_FREE_BYTES_MIN + 2 * large.length;
+    const node = await PullingNode.start({ disk: { capacityBytes, takenBytes: () => takenBytes } });
+    const blob = await node.open(await node.know(large, ["eu"]));
+
+    takenBytes = 2 * large.length;
+
+    expect(refusal(await node.world.run(outcomeOf(wholeOf(blob)))).code).toBe("UNAVAILABLE");
   });
 
   test("a disk that fails to read the staged bytes fences the node", async () => {
