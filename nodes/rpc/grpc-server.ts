@@ -35,7 +35,8 @@ const OPTIONS: ServerOptions = {
   "grpc.max_send_message_length": RPC_MESSAGE_BYTES_MAX,
   "grpc.max_concurrent_streams": STREAMS_PER_CONNECTION_MAX,
   "grpc.keepalive_time_ms": 10_000,
-  "grpc.keepalive_timeout_ms": 5_000,
+  // On a slow link the ping waits behind the chunks of all running reads. Callers find dead connections sooner.
+  "grpc.keepalive_timeout_ms": 60_000,
   "grpc.enable_channelz": 0,
 };
 

@@ -31,7 +31,7 @@ export function openLeanCarrier(address: PeerAddress): LeanCarrier {
     // The setting above widens only the windows of the streams. The connection has one of its own, for everything that
     // its streams have not read.
     session.setLocalWindowSize(RPC_WINDOW_BYTES);
-    keepAlive(session);
+    keepAlive(session, socket);
   });
   return {
     session,
@@ -65,12 +65,17 @@ async function settled(session: ClientHttp2Session): Promise<void> {
   }
 }
 
-function keepAlive(session: ClientHttp2Session): void {
+/** Any byte counts as an answer: on a slow link the real one waits behind the chunks of all running reads. */
+function keepAlive(session: ClientHttp2Session, socket: Socket): void {
   const period = setInterval(() => {
     // A session throws when it is used after its end, which may be before the event that reports the end.
     if (session.destroyed) return;
-    const timer = setTimeout(() => session.destroy(new Error("a ping was not answered")), PING_TIMEOUT_MS);
-    session.ping(() => clearTimeout(timer));
+    const { bytesRead } = socket;
+    session.ping(() => undefined);
+    const expectAnswer = (): void => {
+      if (socket.bytesRead === bytesRead) session.destroy(new Error("a ping was not answered"));
+    };
+    setTimeout(expectAnswer, PING_TIMEOUT_MS).unref();
   }, PING_PERIOD_MS);
   period.unref();
   session.once("close", () => clearInterval(period));
