@@ -89,7 +89,7 @@ function dataOver({ ask, stream }: Connections, wire: Wire): Omit<PeerLink, keyo
         signal,
       ),
     report: async (signal) =>
-      await ask("metadata", async (calls, remote) => wire.report(await calls.report(remote)), signal),
+      await ask("control", async (calls, remote) => wire.report(await calls.report(remote)), signal),
     audit: async (question, signal) =>
       await ask("metadata", async (calls, remote) => wire.audit(await calls.audit(question, remote)), signal),
     auditLane: (lane, known, signal) =>
@@ -101,6 +101,8 @@ function dataOver({ ask, stream }: Connections, wire: Wire): Omit<PeerLink, keyo
       ),
     have: async (repo, digests, signal) =>
       await ask("metadata", async (calls, remote) => wire.found(await calls.have(repo, [...digests], remote)), signal),
+    named: async (digests, signal) =>
+      await ask("metadata", async (calls, remote) => [...(await calls.named([...digests], remote))], signal),
     keep: async (digests, signal) =>
       await ask("blobs", async (calls, remote) => wire.found(await calls.keep([...digests], remote)), signal),
     readBlob: (digest, offset, signal) =>

@@ -397,8 +397,8 @@ export const CAUSAL_TOKEN_LENGTH_MAX = 2 * KIB;
 export const CAUSAL_TOKEN_DOTS_MAX: number = TAG_PARAMETERS_MAX + 2;
 
 export const PEERS_MAX = 300;
-/** Connections to the peer listener: three for each peer, twice that while it opens new ones, and some for probes. */
-export const PEER_CONNECTIONS_MAX = 2 * 3 * PEERS_MAX + 64;
+/** Connections to the peer listener: four for each peer, twice that while it opens new ones, and some for probes. */
+export const PEER_CONNECTIONS_MAX = 2 * 4 * PEERS_MAX + 64;
 /** Members that are remembered, including those that left or were evicted, because an old rumour may still name them. */
 export const MEMBERS_MAX = 1_024;
 /** Accusers that are named with a suspicion; two regions among them are enough. */

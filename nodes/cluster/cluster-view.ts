@@ -104,6 +104,7 @@ export class ClusterView {
       greeting: self(),
       held: metadata.held(),
       parked,
+      isLeaving: metadata.holds.reason("leaving") !== undefined,
       uptimeMs: clock.monotonicMs() - this.#startedMs,
       ...metadata.counts(),
       stateHash: metadata.stateHash(),
@@ -183,12 +184,16 @@ export class ClusterView {
   /** Returns how far the image has come in each region. */
   async replication(repo: RepositoryName, reference: Reference, signal?: AbortSignal): Promise<ImageReplication> {
     const accounts = await this.#accounts({ repo, reference }, signal);
+    return { ...replicationOf(accounts), unheard: this.unheard() };
+  }
+
+  /** Returns the addresses at which no node has ever answered. Members that nobody here knows of may live there. */
+  unheard(): readonly string[] {
     const { directory, roster } = this.#deps;
     const byAddress = roster.membersByAddress();
-    const unheard = directory
+    return directory
       .peers()
-      .filter(({ greeting, address }) => greeting === undefined && !byAddress.has(address));
-    return { ...replicationOf(accounts), unheard: unheard.map(({ address }) => address) };
+      .flatMap(({ greeting, address }) => (greeting === undefined && !byAddress.has(address) ? [address] : []));
   }
 
   /** Resolves when all `regions` have reached `level`, or after `timeoutMs` with how far they have come by then. */

@@ -192,21 +192,21 @@ export class FetchContent {
   async #read({ link }: ReachablePeer, digest: Digest, signal: AbortSignal): Promise<Uint8Array | undefined> {
     const ending = new AbortController();
     const silence = new Silence(this.#deps, READ_SILENCE_MS_MAX, () => ending.abort(new Error("fell silent")));
-    const chunks: Uint8Array[] = [];
-    let size = 0;
+    // One buffer: a list of chunks would cost two hundred times their size if each had one byte.
+    const bytes = new ArrayBuffer(0, { maxByteLength: MANIFEST_BYTES_MAX });
     let heardSize = 0;
     try {
-      for await (const chunk of link.readBlob(digest, 0, AbortSignal.any([signal, ending.signal]))) {
-        size += chunk.length;
+      for await (const chunk of link.readBlob(digest, 0, AbortSignal.any([signal, ending.signal]), "manifest")) {
+        const size = bytes.byteLength + chunk.length;
+        if (size > MANIFEST_BYTES_MAX) return undefined;
+        bytes.resize(size);
+        new Uint8Array(bytes).set(chunk, size - chunk.length);
         if (size >= heardSize + MANIFEST_PIECE_BYTES) {
           silence.heard();
           heardSize = size;
         }
-        if (size > MANIFEST_BYTES_MAX) return undefined;
-        // A chunk is only valid until the next is asked for.
-        chunks.push(Uint8Array.from(chunk));
       }
-      return Buffer.concat(chunks);
+      return new Uint8Array(bytes.transferToFixedLength());
     } finally {
       silence.cancel();
     }

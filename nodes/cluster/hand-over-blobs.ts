@@ -4,6 +4,9 @@
  * node merely *has* it is not enough: its copy may have rotted, and two nodes may leave at once and each rely on the
  * other. So a node hashes what it promises, and never promises while it is leaving itself (`keep-blobs.ts`).
  *
+ * A blob counts as named if any node that stays says so. This node may not know yet, or ever: it may lag, hold an origin
+ * back, or be unable to store anything.
+ *
  * The bytes are not pushed. The nodes that will keep them pull them, like all bytes, so a hand-over that is not
  * finished in time goes on by itself, and the next attempt to leave finds less to do.
  */
@@ -14,6 +17,7 @@ import { PeerError } from "../../shared/peer-error.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { PeerLink } from "../ports/peers.ts";
 import type { Timers } from "../ports/timers.ts";
+import type { Blobs } from "../storage/blobs.ts";
 import type { MetadataReader } from "../storage/metadata-reader.ts";
 import { within } from "./deadline.ts";
 import type { PeerDirectory, ReachablePeer } from "./peer-directory.ts";
@@ -24,27 +28,28 @@ const KEEPER_PATIENCE_MS = 20_000;
 
 export type HandOverBlobsDeps = {
   readonly reader: Pick<MetadataReader, "blobs" | "repositoryOfBlob" | "largeManifests">;
+  readonly blobs: Pick<Blobs, "unnamed">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly clock: Clock;
   readonly timers: Timers;
 };
 
-type Held = { readonly digest: Digest; readonly size: number };
-type Call = (link: PeerLink, limit: AbortSignal) => Promise<readonly Held[]>;
+type Held = { readonly digest: Digest; readonly size: number; readonly isManifest?: true };
+type Call = (link: PeerLink, limit: AbortSignal) => Promise<readonly Digest[]>;
 
 export class HandOverBlobs {
   readonly #deps: HandOverBlobsDeps;
   /** What has not been looked at yet, in batches. */
   readonly #batches: AsyncGenerator<readonly Held[], void>;
-  /** Sizes in bytes of what was looked at and no node that stays has promised to keep. */
-  readonly #left = new Map<Digest, number>();
+  /** What was looked at, may be needed, and no node that stays has promised to keep. */
+  readonly #left = new Map<Digest, Held>();
   /** The monotonic time from which each node is passed over, unless it promises something before. */
   readonly #deadlines = new Map<NodeId, number>();
   #isAllSeen = false;
 
   constructor(deps: HandOverBlobsDeps) {
     this.#deps = deps;
-    this.#batches = batchesOf(named(deps.reader));
+    this.#batches = batchesOf(everything(deps));
   }
 
   get isOver(): boolean {
@@ -53,7 +58,7 @@ export class HandOverBlobs {
 
   /** What no other node has promised to keep yet. */
   get left(): { readonly blobs: number; readonly bytes: number } {
-    return { blobs: this.#left.size, bytes: [...this.#left.values()].reduce((sum, size) => sum + size, 0) };
+    return { blobs: this.#left.size, bytes: [...this.#left.values()].reduce((sum, { size }) => sum + size, 0) };
   }
 
   /**
@@ -61,7 +66,7 @@ export class HandOverBlobs {
    * aborts.
    */
   async advance(signal: AbortSignal): Promise<void> {
-    const left = [...this.#left].map(([digest, size]) => ({ digest, size }));
+    const left = [...this.#left.values()];
     for (let at = 0; at < left.length && !signal.aborted; at += DIGESTS_ASKED_MAX) {
       await this.#ask(left.slice(at, at + DIGESTS_ASKED_MAX), signal);
     }
@@ -70,7 +75,7 @@ export class HandOverBlobs {
       const { done, value: batch } = await this.#batches.next();
       this.#isAllSeen = done === true;
       if (batch === undefined) continue;
-      for (const { digest, size } of batch) this.#left.set(digest, size);
+      for (const held of batch) this.#left.set(held.digest, held);
       await this.#ask(batch, signal);
     }
   }
@@ -82,9 +87,14 @@ export class HandOverBlobs {
 
   async #ask(batch: readonly Held[], signal: AbortSignal): Promise<void> {
     const members = this.#deps.directory.reachable();
-    const digests = batch.map(({ digest }) => digest);
-    const have: Call = (link, limit) => link.have(undefined, digests, limit);
-    const looking = members.map(async (member) => [member, await this.#answered(member, have, signal)] as const);
+    for (const digest of await this.#unnamedIn(batch, members, signal)) this.#left.delete(digest);
+    const digests = digestsOf(batch).filter((digest) => this.#left.has(digest));
+    if (digests.length === 0) return;
+
+    const have: Call = async (link, limit) => digestsOf(await link.have(undefined, digests, limit));
+    const looking = members.map(
+      async (member) => [member, new Set(await this.#answered(member, have, signal))] as const,
+    );
     const held = new Map(await Promise.all(looking));
 
     const candidates = this.#candidatesAmong(members);
@@ -100,11 +110,28 @@ export class HandOverBlobs {
     await Promise.all(asking);
   }
 
+  /** Returns the blobs that nobody can miss. A node that does not answer may name any. */
+  async #unnamedIn(
+    batch: readonly Held[],
+    members: readonly ReachablePeer[],
+    signal: AbortSignal,
+  ): Promise<readonly Digest[]> {
+    const blobs = digestsOf(batch.filter(({ isManifest }) => isManifest !== true));
+    const namedHere = new Set(await namedAmong(this.#deps.reader, blobs));
+    const others = blobs.filter((digest) => !namedHere.has(digest));
+    if (others.length === 0 || members.length === 0) return [];
+    const named: Call = async (link, limit) => await link.named(others, limit);
+    const answers = await Promise.all(members.map(async (member) => await this.#answered(member, named, signal)));
+    const namedThere = new Set(answers.flatMap((answer) => answer ?? others));
+    return others.filter((digest) => !namedThere.has(digest));
+  }
+
   async #askToKeep(keeper: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<void> {
     const { node } = keeper.greeting;
-    const promised = await this.#answered(keeper, (link, limit) => link.keep(digests, limit), signal);
+    const keep: Call = async (link, limit) => digestsOf(await link.keep(digests, limit));
+    const promised = (await this.#answered(keeper, keep, signal)) ?? [];
     for (const digest of promised) this.#left.delete(digest);
-    if (promised.size > 0) this.#deadlines.delete(node);
+    if (promised.length > 0) this.#deadlines.delete(node);
     else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + KEEPER_PATIENCE_MS);
   }
 
@@ -117,15 +144,18 @@ export class HandOverBlobs {
     return members.filter(isCandidate).toSorted((left, right) => (left.greeting.node < right.greeting.node ? -1 : 1));
   }
 
-  /** Returns nothing when the call fails. A node that refuses it is passed over at once. */
-  async #answered({ link, greeting }: ReachablePeer, call: Call, signal: AbortSignal): Promise<ReadonlySet<Digest>> {
+  /** Returns `undefined` when the call fails. A node that refuses it is passed over at once. */
+  async #answered(
+    { link, greeting }: ReachablePeer,
+    call: Call,
+    signal: AbortSignal,
+  ): Promise<readonly Digest[] | undefined> {
     try {
-      const found = await within(this.#deps.timers, ASK_TIMEOUT_MS, async (limit) => await call(link, limit), signal);
-      return new Set(found.map(({ digest }) => digest));
+      return await within(this.#deps.timers, ASK_TIMEOUT_MS, async (limit) => await call(link, limit), signal);
     } catch (cause) {
       if (!(cause instanceof PeerError)) throw cause;
       if (cause.kind === "refused") this.#deadlines.set(greeting.node, Number.NEGATIVE_INFINITY);
-      return new Set();
+      return undefined;
     }
   }
 }
@@ -135,12 +165,27 @@ function keeperAmong(members: readonly ReachablePeer[], digest: Digest): Reachab
   return members[Number.parseInt(digest.slice(-4), 16) % members.length];
 }
 
-/** Yields what is durable here and named by a manifest: nobody can miss the rest. */
-async function* named(reader: HandOverBlobsDeps["reader"]): AsyncGenerator<Held, void> {
-  for await (const blob of reader.blobs()) {
-    if ((await reader.repositoryOfBlob(blob.digest)) !== undefined) yield blob;
+/** Returns those of `digests` that a manifest names, as this node knows it. */
+export async function namedAmong(
+  reader: Pick<MetadataReader, "repositoryOfBlob">,
+  digests: readonly Digest[],
+): Promise<readonly Digest[]> {
+  const named: Digest[] = [];
+  for (const digest of digests) if ((await reader.repositoryOfBlob(digest)) !== undefined) named.push(digest);
+  return named;
+}
+
+function digestsOf(all: readonly { readonly digest: Digest }[]): readonly Digest[] {
+  return all.map(({ digest }) => digest);
+}
+
+async function* everything({ reader, blobs }: HandOverBlobsDeps): AsyncGenerator<Held, void> {
+  // Files without a row come first, because they get one meanwhile. Their size is not known before that.
+  yield* [...blobs.unnamed].map((digest) => ({ digest, size: 0 }));
+  yield* reader.blobs();
+  for await (const manifest of reader.largeManifests(MANIFEST_INLINE_BYTES_MAX)) {
+    yield { ...manifest, isManifest: true };
   }
-  yield* reader.largeManifests(MANIFEST_INLINE_BYTES_MAX);
 }
 
 async function* batchesOf(all: AsyncIterable<Held>): AsyncGenerator<readonly Held[], void> {

@@ -6,14 +6,16 @@
  * again.
  */
 import { RegistryError } from "../../shared/errors.ts";
-import type { Origin, Region } from "../../shared/identity.ts";
+import type { Origin } from "../../shared/identity.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../shared/limits.ts";
 import { type ClusterMember, isBelievedAlive } from "../../shared/member.ts";
 import { PeerError } from "../../shared/peer-error.ts";
 import { formatSize } from "../../shared/units.ts";
 import type { VersionVector } from "../../shared/version-vector.ts";
 import type { Clock } from "../ports/clock.ts";
+import type { NodeReport } from "../ports/peers.ts";
 import type { Timers } from "../ports/timers.ts";
+import type { Blobs } from "../storage/blobs.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import { unlessAborted, within } from "./deadline.ts";
 import { HandOverBlobs } from "./hand-over-blobs.ts";
@@ -24,7 +26,7 @@ const ASK_TIMEOUT_MS = 1_000;
 const ASK_PERIOD_MS = 250;
 /**
  * Time after which this node looks a second time for blobs that it alone holds. Others may still name a blob because
- * this node said, before it began to leave, that it has it; by the second look, what they named has come here.
+ * this node said, before it began to leave, that it has it; by the second look, they have named it.
  */
 const SETTLING_MS = 3_000;
 /** Time in which this node still answers the last probes, by nodes that have not heard the farewell. */
@@ -32,6 +34,7 @@ const FAREWELL_MS = 1_000;
 
 export type LeaveClusterDeps = {
   readonly metadata: Metadata;
+  readonly blobs: Pick<Blobs, "unnamed">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly roster: Pick<Roster, "members" | "sayFarewell">;
   readonly clock: Clock;
@@ -105,9 +108,9 @@ export class LeaveCluster {
 
   /** @throws {RegistryError} `UNAVAILABLE` when something is still only here at `endMs`. */
   async #handOver(owed: VersionVector, endMs: number, signal: AbortSignal): Promise<void> {
-    const { metadata, clock, timers } = this.#deps;
+    const { metadata, blobs, clock, timers } = this.#deps;
     const directory = { reachable: () => this.#staying() };
-    const handOver = new HandOverBlobs({ reader: metadata.reader, directory, clock, timers });
+    const handOver = new HandOverBlobs({ reader: metadata.reader, blobs, directory, clock, timers });
     try {
       for (let why = await this.#whyNot(owed, handOver, signal); why !== undefined; ) {
         // When the caller has gone away, its signal ended the questions, so the answers say nothing about the others.
@@ -126,10 +129,21 @@ export class LeaveCluster {
    * their manifests name.
    */
   async #whyNot(owed: VersionVector, handOver: HandOverBlobs, signal: AbortSignal): Promise<string | undefined> {
-    const lacking = await this.#lacking(owed, signal);
-    if (lacking === undefined) return "no other node can be reached";
-    if (lacking.length > 0) return `not all changes have reached ${lacking.join(", ")} yet`;
-    const orphan = this.#orphanKeptAside();
+    const asking = this.#staying().map(async (member) => ({
+      ...member.greeting,
+      report: await this.#reportOf(member, signal),
+    }));
+    const reachable = await Promise.all(asking);
+    if (reachable.length === 0) return "no other node can be reached";
+    // Two that leave at once must not rely on each other.
+    const heirs = reachable.filter(({ report }) => report?.isLeaving !== true);
+    if (heirs.length === 0) return "all nodes that can be reached are leaving too";
+    const holding = new Set(
+      heirs.filter(({ report }) => report?.held.covers(owed) === true).map(({ region }) => region),
+    );
+    const lacking = new Set(heirs.map(({ region }) => region)).difference(holding);
+    if (lacking.size > 0) return `not all changes have reached ${[...lacking].join(", ")} yet`;
+    const orphan = this.#orphanKeptAside(new Set(heirs.map(({ origin }) => origin)));
     if (orphan !== undefined) {
       const gone = `if it is gone for good, meridian release ${orphan} merges them`;
       return `changes of origin ${orphan} are held back here, and its node cannot be reached; ${gone}`;
@@ -145,24 +159,10 @@ export class LeaveCluster {
   }
 
   /**
-   * Returns the regions in which no node holds all that this one does; `undefined` when no other node can be reached.
+   * Returns an origin whose parked ops may be here alone. Only its own node is sure to have them, and that is none of
+   * the `origins` that stay.
    */
-  async #lacking(owed: VersionVector, signal: AbortSignal): Promise<readonly Region[] | undefined> {
-    const members = this.#staying();
-    if (members.length === 0) return undefined;
-    const holding = new Set<Region>();
-    const asking = members.map(async (member) => {
-      if (await this.#holdsAll(member, owed, signal)) holding.add(member.greeting.region);
-    });
-    await Promise.all(asking);
-    return [...new Set(members.map(({ greeting }) => greeting.region))].filter((region) => !holding.has(region));
-  }
-
-  /**
-   * Returns an origin whose parked ops may be here alone. Only its own node is sure to have them, and does not stay.
-   */
-  #orphanKeptAside(): Origin | undefined {
-    const origins = new Set(this.#staying().map(({ greeting }) => greeting.origin));
+  #orphanKeptAside(origins: ReadonlySet<Origin>): Origin | undefined {
     return this.#deps.metadata.parked().find(({ origin, at, upto }) => upto >= at && !origins.has(origin))?.origin;
   }
 
@@ -182,16 +182,13 @@ export class LeaveCluster {
     return directory.reachable().filter(({ greeting }) => staying.has(greeting.node));
   }
 
-  /** Reports whether a node holds all ops in `owed`. */
-  async #holdsAll({ link }: ReachablePeer, owed: VersionVector, signal: AbortSignal): Promise<boolean> {
-    const { timers } = this.#deps;
+  /** Returns `undefined` when the node does not answer. */
+  async #reportOf({ link }: ReachablePeer, signal: AbortSignal): Promise<NodeReport | undefined> {
     try {
-      const ask = async (limit: AbortSignal): ReturnType<typeof link.report> => await link.report(limit);
-      const { held } = await within(timers, ASK_TIMEOUT_MS, ask, signal);
-      return held.covers(owed);
+      return await within(this.#deps.timers, ASK_TIMEOUT_MS, async (limit) => await link.report(limit), signal);
     } catch (cause) {
       if (!(cause instanceof PeerError)) throw cause;
-      return false;
+      return undefined;
     }
   }
 }

@@ -9,6 +9,7 @@ import type { Blobs } from "../storage/blobs.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import type { AuditState } from "./audit-state.ts";
 import type { ClusterView } from "./cluster-view.ts";
+import { namedAmong } from "./hand-over-blobs.ts";
 import type { KeepBlobs } from "./keep-blobs.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
 import type { Replicate } from "./replicate.ts";
@@ -70,6 +71,7 @@ function callsFor(deps: PeerServiceDeps, caller: Greeting): PeerCalls {
     auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),
     // While leaving, this node serves blobs but confirms none for a repository: others would name what is soon gone.
     have: async (repo, digests) => await held(metadata, keepBlobs.isStaying() ? repo : undefined, digests),
+    named: async (digests) => await namedAmong(metadata.reader, digests.slice(0, DIGESTS_ASKED_MAX)),
     keep: async (digests) => await keepBlobs.promise(digests.slice(0, DIGESTS_ASKED_MAX)),
     readBlob: (digest, offset, signal) => readBlob(deps, digest, offset, signal),
   };

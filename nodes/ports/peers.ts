@@ -146,6 +146,8 @@ export type NodeReport = {
    * taken, like those of `held`.
    */
   readonly parked: VersionVector;
+  /** Whether the node is leaving the cluster, or has left: nobody may rely on what it holds. */
+  readonly isLeaving: boolean;
   readonly uptimeMs: number;
   readonly repositories: number;
   readonly tags: number;
@@ -249,6 +251,8 @@ export type PeerCalls = {
     digests: readonly Digest[],
     signal: AbortSignal,
   ) => Promise<readonly BlobFound[]>;
+  /** Returns which of `digests` a manifest names, as the callee knows it. */
+  readonly named: (digests: readonly Digest[], signal: AbortSignal) => Promise<readonly Digest[]>;
   /**
    * Asks the callee to keep these blobs, because the caller is leaving the cluster. The callee begins to hash those
    * that it has, and to fetch those that it lacks and that its manifests name. Returns the blobs that it has found
@@ -257,12 +261,17 @@ export type PeerCalls = {
   readonly keep: (digests: readonly Digest[], signal: AbortSignal) => Promise<readonly BlobFound[]>;
   /**
    * Reads a blob or manifest from `offset` to its end, each chunk valid until the next is asked for. The bytes are not
-   * verified: the caller must hash them.
+   * verified: the caller must hash them. What is announced as a `manifest` does not wait behind layers.
    */
-  readonly readBlob: (digest: Digest, offset: number, signal: AbortSignal) => AsyncIterable<Uint8Array>;
+  readonly readBlob: (
+    digest: Digest,
+    offset: number,
+    signal: AbortSignal,
+    what?: "manifest",
+  ) => AsyncIterable<Uint8Array>;
 };
 
-/** Connections to one peer. There are three, so that a layer never delays a probe or an op. */
+/** Connections to one peer. There are several, so that a layer never delays a probe, an op or a manifest. */
 export type PeerLink = PeerCalls & {
   /**
    * Reports whether the peer's host accepts a connection. It does while a process listens there, even one that is

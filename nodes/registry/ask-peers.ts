@@ -10,7 +10,9 @@ import { DIGESTS_ASKED_MAX, HOLDERS_ASKED_MAX, MISS_PROBE_PEERS, MISS_PROBE_TIME
 import type { RepositoryName } from "../../shared/reference.ts";
 import { within } from "../cluster/deadline.ts";
 import { nearPeers } from "../cluster/near-peers.ts";
+import { goneMembers } from "../cluster/other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../cluster/peer-directory.ts";
+import type { Roster } from "../cluster/roster.ts";
 import type { BlobFound } from "../ports/peers.ts";
 import type { Timers } from "../ports/timers.ts";
 import type { MetadataReader } from "../storage/metadata-reader.ts";
@@ -27,6 +29,7 @@ export type HeldElsewhere = {
 export type AskPeersDeps = {
   readonly self: { readonly region: Region };
   readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly roster: Pick<Roster, "members">;
   readonly reader: Pick<MetadataReader, "blobAuthors">;
   readonly timers: Timers;
 };
@@ -78,7 +81,7 @@ export class AskPeers {
 
   /** Chooses the near peers and, for a single blob, those who pushed what names it: they have held it once. */
   async #choose(repo: RepositoryName, digests: readonly Digest[]): Promise<readonly ReachablePeer[]> {
-    const reachable = this.#deps.directory.reachable();
+    const reachable = this.#reachable();
     const near = nearPeers(reachable, this.#deps.self.region);
     const [only, ...others] = digests;
     const authors = only === undefined || others.length > 0 ? [] : await this.#deps.reader.blobAuthors(repo, only);
@@ -87,9 +90,15 @@ export class AskPeers {
   }
 
   #all(): readonly ReachablePeer[] {
-    const reachable = this.#deps.directory.reachable();
+    const reachable = this.#reachable();
     const near = nearPeers(reachable, this.#deps.self.region);
     return [...near, ...reachable.filter((peer) => !near.includes(peer)).slice(0, HOLDERS_ASKED_MAX)];
+  }
+
+  /** Leaves out nodes that have left or were evicted. They may still answer, but no push may rest on what they hold. */
+  #reachable(): readonly ReachablePeer[] {
+    const gone = goneMembers(this.#deps.roster);
+    return this.#deps.directory.reachable().filter(({ greeting }) => !gone.has(greeting.node));
   }
 }
 

@@ -77,7 +77,7 @@ export type Operations = {
   readonly releaseOrigin: ReleaseOrigin;
   readonly listUnapplied: ListUnapplied;
   /** How far nodes are behind each other, and how far images have been replicated; asks all nodes at each call. */
-  readonly clusterView: Pick<ClusterView, "lag" | "replication" | "wait" | "stalenessMs">;
+  readonly clusterView: Pick<ClusterView, "lag" | "unheard" | "replication" | "wait" | "stalenessMs">;
   /** Whether all nodes hold the same; asks all of them, within the time that the client allows. */
   readonly verifyState: Pick<VerifyState, "run">;
   readonly changeMember: ChangeMember;
@@ -107,8 +107,8 @@ export function createOperations(deps: OperationsDeps): Operations {
   const self: NodeIdentity = metadata.self;
   const rows = metadata.rowSource();
   const held = new HeldBlobs({ rows, lost: blobs.lost });
-  const leaveCluster = new LeaveCluster({ metadata, directory, roster, clock, timers });
-  const askPeers = new AskPeers({ self: metadata.self, directory, reader, timers });
+  const leaveCluster = new LeaveCluster({ metadata, blobs, directory, roster, clock, timers });
+  const askPeers = new AskPeers({ self: metadata.self, directory, roster, reader, timers });
   return {
     pullManifest: new PullManifest({ reader, rows, probeMiss }),
     pushManifest: new PushManifest({ metadata, askPeers, probeMiss }),

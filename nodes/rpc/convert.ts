@@ -120,11 +120,12 @@ export function greetingFromMessage(message: Greeting__Output): Greeting {
 }
 
 export function reportToMessage(report: NodeReport): NodeReportMessage {
-  const { greeting, held, parked, uptimeMs, repositories, tags, stateHash, lag } = report;
+  const { greeting, held, parked, isLeaving, uptimeMs, repositories, tags, stateHash, lag } = report;
   return {
     greeting: greetingToMessage(greeting),
     held: encodeVersionVector(held),
     parked: encodeVersionVector(parked),
+    isLeaving,
     uptimeMs,
     repositories,
     tags,
@@ -140,6 +141,7 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
     greeting: greetingFromMessage(present(message.greeting, "a report has no greeting")),
     held: decodeVersionVector(message.held),
     parked: message.parked.length === 0 ? new VersionVector() : decodeVersionVector(message.parked),
+    isLeaving: message.isLeaving,
     uptimeMs: milliseconds(message.uptimeMs),
     repositories: integer(message.repositories),
     tags: integer(message.tags),
@@ -480,7 +482,7 @@ function present<Value>(value: Value | null | undefined, complaint: string): Val
   return value;
 }
 
-function parsedDigest(text: string): Digest {
+export function parsedDigest(text: string): Digest {
   if (isDigest(text)) return text;
   throw new MalformedMessageError("a message names no digest that this node supports");
 }

@@ -2,10 +2,11 @@
  * The peers port over gRPC: the calls that a node can make to another.
  *
  * There are three connections to each peer, because the HTTP/2 streams of one connection share its bandwidth: behind a
- * layer of a gigabyte a probe would wait for seconds, and the peer would look dead. grpc-js joins channels of equal
- * address and options into one connection unless each has its own subchannel pool.
+ * layer of a gigabyte a probe would wait for seconds, and the peer would look dead. A fourth is opened when a manifest
+ * is too large for its op, because a tag waits for it. grpc-js joins channels of equal address and options into one
+ * connection unless each has its own subchannel pool.
  *
- * The two connections for bulk data announce a flow-control window as large as what is in transit on a long line. The
+ * The connections for bulk data announce a flow-control window as large as what is in transit on a long line. The
  * window belongs to the connection as well as to each stream, so a stream that nobody reads takes it from the others: a
  * caller that pulls must keep reading, or cancel.
  */
@@ -30,6 +31,7 @@ import {
   imageRequestToMessage,
   imageStateFromMessage,
   laneFrameFromMessage,
+  parsedDigest,
   publisherFrameFromMessage,
   pullFrameFromMessage,
   pullRequestToMessage,
@@ -88,10 +90,17 @@ export function createGrpcPeers({ proto, telemetry }: GrpcPeersDeps): (self: Gre
           const carry = { address, open: () => openGrpcCarrier({ address, owners, options }) };
           return new Calls({ connection: new Connection(carry), metadata, telemetry });
         };
-        const bulk = new Connection({ address, open: () => openLeanCarrier(address) });
-        const blobs = new LeanCalls({ connection: bulk, metadata, telemetry });
+        const openLean = (): LeanCalls => {
+          const connection = new Connection({ address, open: () => openLeanCarrier(address) });
+          return new LeanCalls({ connection, metadata, telemetry });
+        };
         return {
-          ...linkOver(proto, { control: open(OPTIONS), metadata: open(BULK_OPTIONS), blobs }),
+          ...linkOver(proto, {
+            control: open(OPTIONS),
+            metadata: open(BULK_OPTIONS),
+            blobs: openLean(),
+            manifests: openLean(),
+          }),
           knock: async (signal) => await knock(address, signal),
         };
       },
@@ -99,9 +108,15 @@ export function createGrpcPeers({ proto, telemetry }: GrpcPeersDeps): (self: Gre
   };
 }
 
-type Lines = { readonly control: Calls; readonly metadata: Calls; readonly blobs: LeanCalls };
+type Lines = {
+  readonly control: Calls;
+  readonly metadata: Calls;
+  readonly blobs: LeanCalls;
+  readonly manifests: LeanCalls;
+};
 
-function linkOver(proto: Proto, { control, metadata, blobs }: Lines): Omit<PeerLink, "knock"> {
+function linkOver(proto: Proto, lines: Lines): Omit<PeerLink, "knock"> {
+  const { control, metadata, blobs } = lines;
   return {
     greet: async (greeting, signal) => {
       const theirs = await control.ask(proto.control.Greet, greetingToMessage(greeting), greetingFromMessage, signal);
@@ -145,6 +160,18 @@ function linkOver(proto: Proto, { control, metadata, blobs }: Lines): Omit<PeerL
       await metadata.ask(proto.metadata.Audit, auditRequestToMessage(question), auditAnswerFromMessage, signal),
     auditLane: (lane, known, signal) =>
       metadata.stream(proto.metadata.AuditLane, auditLaneRequestToMessage(lane, known), laneFrameFromMessage, signal),
+    ...blobCallsOver(proto, lines),
+    close: () => {
+      for (const line of Object.values(lines)) line.close();
+    },
+  };
+}
+
+function blobCallsOver(
+  proto: Proto,
+  { metadata, blobs, manifests }: Lines,
+): Pick<PeerLink, "have" | "named" | "keep" | "readBlob"> {
+  return {
     have: async (repo, digests, signal) =>
       // Not over the connection for blobs: a client waits for this answer, which would have to wait behind a layer that
       // is being sent.
@@ -154,6 +181,13 @@ function linkOver(proto: Proto, { control, metadata, blobs }: Lines): Omit<PeerL
         ({ found }) => found.map((blob) => blobFoundFromMessage(blob)),
         signal,
       ),
+    named: async (digests, signal) =>
+      await metadata.ask(
+        proto.blobs.Named,
+        haveRequestToMessage(undefined, digests),
+        (answer) => answer.digests.map((text) => parsedDigest(text)),
+        signal,
+      ),
     keep: async (digests, signal) =>
       await blobs.ask(
         proto.blobs.Keep,
@@ -161,15 +195,12 @@ function linkOver(proto: Proto, { control, metadata, blobs }: Lines): Omit<PeerL
         ({ found }) => found.map((blob) => blobFoundFromMessage(blob)),
         signal,
       ),
-    readBlob: (digest, offset, signal) =>
-      blobs.stream(
+    readBlob: (digest, offset, signal, what) =>
+      (what === "manifest" ? manifests : blobs).stream(
         { ...proto.blobs.Read, bytesMax: CHUNK_MESSAGE_BYTES_MAX },
         readRequestToMessage(digest, offset),
         chunkData,
         signal,
       ),
-    close: () => {
-      for (const line of [control, metadata, blobs]) line.close();
-    },
   };
 }

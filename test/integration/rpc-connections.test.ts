@@ -1,9 +1,10 @@
 import { once } from "node:events";
-import { connect, createServer, type Server } from "node:net";
+import { connect, createServer, type Server, type Socket } from "node:net";
 import { describe, expect, test, vi } from "vitest";
 import { LinkDirection } from "../../cluster-sim/lab/link-direction.ts";
 import { LinkProxy } from "../../cluster-sim/lab/link-proxy.ts";
 import type { PeerLink } from "../../nodes/ports/peers.ts";
+import { openLeanCarrier } from "../../nodes/rpc/lean-carrier.ts";
 import { parseHostPort } from "../../shared/host-port.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../shared/limits.ts";
 import { parseRepositoryName, parseTag } from "../../shared/reference.ts";
@@ -78,8 +79,36 @@ describe("a link to a peer", () => {
     counts.push(line.proxy.connectionCount);
     await link.have(undefined, [], NEVER);
     counts.push(line.proxy.connectionCount);
+    for (const what of [undefined, "manifest"] as const) {
+      await collect(link.readBlob(LAYER, 0, NEVER, what));
+      counts.push(line.proxy.connectionCount);
+    }
 
-    expect(counts).toEqual([0, 2, 3, 3]);
+    expect(counts).toEqual([0, 2, 3, 3, 3, 4]);
+  });
+
+  test("keeps a connection whose pings are not answered while other bytes arrive, and no longer", async () => {
+    const EMPTY_SETTINGS = Buffer.from("000000040000000000", "hex");
+    await using listener = createServer().listen(0, "127.0.0.1");
+    await once(listener, "listening");
+    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "setInterval", "clearInterval"] });
+    using undo = new DisposableStack();
+    undo.defer(() => vi.useRealTimers());
+    const carrier = openLeanCarrier(`127.0.0.1:${portOf(listener)}`);
+    const [socket]: readonly Socket[] = await once(listener, "connection");
+    undo.defer(() => socket?.destroy());
+    undo.defer(carrier.abandon);
+    socket?.write(EMPTY_SETTINGS);
+    await carrier.opened;
+
+    vi.advanceTimersByTime(10_000);
+    socket?.write(EMPTY_SETTINGS);
+    await once(carrier.session, "remoteSettings");
+    vi.advanceTimersByTime(10_000);
+    expect(carrier.isReady()).toBe(true);
+
+    vi.advanceTimersByTime(5_000);
+    expect(carrier.isReady()).toBe(false);
   });
 
   test("opens none for blobs while the peer does not answer, and none at all after it was closed", async () => {

@@ -1,7 +1,11 @@
 /** A node that leaves for good takes nothing with it that the others need. */
 import { describe, expect, test } from "vitest";
+import { SimClock } from "../../cluster-sim/sim-clock.ts";
 import { LeaveCluster } from "../../nodes/cluster/leave-cluster.ts";
+import { AskPeers } from "../../nodes/registry/ask-peers.ts";
+import { Blobs } from "../../nodes/storage/blobs.ts";
 import { type Digest, digestOf } from "../../shared/digest.ts";
+import { PeerError } from "../../shared/peer-error.ts";
 import { parseRepositoryName } from "../../shared/reference.ts";
 import type { RegisterKey } from "../../shared/register.ts";
 import { LateKv } from "../support/late-kv.ts";
@@ -12,10 +16,21 @@ const LARGE = imageNamed("large", { annotations: { note: "x".repeat(40_000) } })
 const NEVER = new AbortController().signal;
 
 /** Returns the operation by which the node leaves. */
-function leaveOf(cluster: ReplicatingCluster, index: number): LeaveCluster {
+function leaveOf(cluster: ReplicatingCluster, index: number, blobs = cluster.node(index).blobs): LeaveCluster {
   const { metadata, directory, roster, timers } = cluster.node(index);
   const clock = { monotonicMs: () => cluster.world.nowMs, wallMs: () => 0 };
-  return new LeaveCluster({ metadata, directory, roster, clock, timers });
+  return new LeaveCluster({ metadata, blobs, directory, roster, clock, timers });
+}
+
+/** Uploads a blob to the node. */
+async function upload(cluster: ReplicatingCluster, index: number, name: string): Promise<Digest> {
+  const { world } = cluster;
+  const { blobs } = cluster.node(index);
+  const digest = digestOf(Buffer.from(name));
+  const staging = await world.run(blobs.stage());
+  await world.run(staging.append(Buffer.from(name)));
+  await world.run(blobs.commit(staging, digest, REPO));
+  return digest;
 }
 
 /** Pushes an image at the node, with the one blob it names. */
@@ -25,13 +40,8 @@ async function pushWhole(
   name: string,
   extra: object = {},
 ): Promise<Digest> {
-  const { world } = cluster;
-  const { blobs, metadata } = cluster.node(index);
-  const digest = digestOf(Buffer.from(name));
-  const staging = await world.run(blobs.stage());
-  await world.run(staging.append(Buffer.from(name)));
-  await world.run(blobs.commit(staging, digest, REPO));
-  await world.run(push(metadata, imageNamed(name, extra)));
+  const digest = await upload(cluster, index, name);
+  await cluster.world.run(push(cluster.node(index).metadata, imageNamed(name, extra)));
   return digest;
 }
 
@@ -227,6 +237,57 @@ describe("a member that leaves", () => {
     await cluster.stopAll();
   });
 
+  test("does not count on the ops of a node that is leaving at the same time", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 3 });
+    cutOff(cluster, 0);
+    await cluster.world.runFor(10_000);
+    await cluster.world.run(push(cluster.node(2).metadata, imageNamed("api")));
+
+    const leaving = [1, 2].map(async (index) => String(await refusalOf(leaveOf(cluster, index).run(5_000, NEVER))));
+
+    expect(await cluster.world.run(Promise.all(leaving))).toContainEqual(expect.stringContaining("are leaving too"));
+    await cluster.stopAll();
+  });
+
+  test("hands over a blob whose manifest only the others know", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 3 });
+    const digest = await upload(cluster, 2, "api");
+    cluster.node(2).metadata.fence(new Error("the disk is failing"));
+    await cluster.world.run(push(cluster.node(0).metadata, imageNamed("api")));
+
+    await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
+
+    await cluster.stop(cluster.name(2));
+    expect(await holdersOf(cluster, digest)).toHaveLength(1);
+    await cluster.stopAll();
+  });
+
+  test("stays while a node that may know a manifest for one of its blobs does not say", async () => {
+    const named = async (): Promise<never> => await Promise.reject(new PeerError("unreachable", "no answer"));
+    const meddle: ClusterOptions["meddle"] = (peers) => ({ dial: (address) => ({ ...peers.dial(address), named }) });
+    const cluster = await ReplicatingCluster.start({ nodes: 2, meddle });
+    await upload(cluster, 1, "api");
+
+    expect(String(await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER))))).toContain("1 blob");
+    await cluster.stopAll();
+  });
+
+  test("stays while the only copy of a blob is a file that its store has not listed yet", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 2 });
+    const { world } = cluster;
+    const { metadata, telemetry, name } = cluster.node(1);
+    const disk = cluster.disk(name);
+    const staging = await world.run(disk.stage("left"));
+    await world.run(staging.append(Buffer.from("api")));
+    await world.run(staging.commit(digestOf(Buffer.from("api"))));
+    await world.run(push(metadata, imageNamed("api")));
+    const ports = { disk, telemetry, clock: new SimClock(world), random: world.chanceFor("again") };
+    const blobs = await world.run(Blobs.open({ metadata, ...ports }));
+
+    expect(String(await world.run(refusalOf(leaveOf(cluster, 1, blobs).run(5_000, NEVER))))).toContain("1 blob");
+    await cluster.stopAll();
+  });
+
   test.each(["before", "after"])("does not count on a copy that has rotted %s it was first promised", async (when) => {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
     const digest = await pushWhole(cluster, 0, "api");
@@ -364,6 +425,23 @@ describe("a member that leaves", () => {
     });
     await cluster.stopAll();
   });
+});
+
+test("no push rests on the blobs of an evicted node, even if that still answers", async () => {
+  const cluster = await ReplicatingCluster.start({ nodes: 2 });
+  const digest = await pushWhole(cluster, 1, "api");
+  const node = cluster.node(0);
+  const askPeers = new AskPeers({ ...node, reader: node.metadata.reader });
+  const isFound = async (): Promise<readonly boolean[]> => {
+    const answers = Promise.all([askPeers.near(REPO, [digest], NEVER), askPeers.everybody(REPO, [digest], NEVER)]);
+    return (await cluster.world.run(answers)).map((found) => found.has(digest));
+  };
+  expect(await isFound()).toEqual([true, true]);
+
+  await cluster.world.run(node.roster.decide(cluster.name(1), true));
+
+  expect(await isFound()).toEqual([false, false]);
+  await cluster.stopAll();
 });
 
 describe("a member whose last batch has failed in its store", () => {

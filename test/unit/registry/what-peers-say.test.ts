@@ -118,7 +118,13 @@ test("a peer that becomes one of the nearest between two rounds of questions is 
   };
   const { metadata } = await openNode();
   const timers = new SimTimers(new World());
-  const ask = new AskPeers({ self: metadata.self, directory: cluster, reader: metadata.reader, timers });
+  const ask = new AskPeers({
+    self: metadata.self,
+    directory: cluster,
+    roster: { members: () => [] },
+    reader: metadata.reader,
+    timers,
+  });
 
   const near = await ask.near(REPO, [digest], NEVER);
   const all = await ask.everybody(REPO, [digest], NEVER);

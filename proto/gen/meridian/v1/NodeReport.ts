@@ -13,6 +13,7 @@ export interface NodeReport {
   'stateHash'?: (string);
   'lag'?: (_meridian_v1_LagFrom)[];
   'parked'?: (Buffer | Uint8Array | string);
+  'isLeaving'?: (boolean);
 }
 
 export interface NodeReport__Output {
@@ -24,4 +25,5 @@ export interface NodeReport__Output {
   'stateHash': (string);
   'lag': (_meridian_v1_LagFrom__Output)[];
   'parked': (Buffer);
+  'isLeaving': (boolean);
 }
