@@ -9,9 +9,9 @@ import { codeOf } from "./platform/system-error.ts";
 const COLUMNS_DEFAULT = 100;
 const REMARKS_MS_MAX = 1_000;
 
-/** A reader that closes the pipe early, such as `head`, is no failure; a result that cannot be written is one. */
+/** A reader that closes the pipe early, such as `head`, changes no exit code; a result that cannot be written does. */
 process.stdout.on("error", (cause) => {
-  if (codeOf(cause) === "EPIPE") process.exit(EXIT.done);
+  if (codeOf(cause) === "EPIPE") return;
   process.stderr.write(`meridian: the result could not be written: ${codeOf(cause) ?? cause.message}\n`);
   process.exit(EXIT.failed);
 });

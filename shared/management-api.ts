@@ -305,6 +305,7 @@ export const VerifyOutcomeSchema = object({
       more: boolean({ description: "Whether there may be more differences than are listed." }),
     }),
   ),
+  unheard: list(string(), { description: "Addresses at which no node has ever answered." }),
 });
 export type VerifyOutcomeJson = ValueOf<typeof VerifyOutcomeSchema>;
 

@@ -24,7 +24,7 @@ const COLUMNS: readonly Column[] = [
   { title: "VERSION" },
 ];
 
-/** A node that leaves answers only when it has handed over what only it has. */
+/** A node that leaves answers only when it has handed over what only it has. `--timeout` may allow more. */
 const LEAVE_ANSWER_MS_MAX = 90_000;
 
 export function define(program: Command, session: Session): void {
@@ -40,6 +40,7 @@ export function define(program: Command, session: Session): void {
       examples([
         ["meridian members --format json", "for scripts"],
         ["meridian members leave ap-1", "before you decommission its machine; not needed for a restart"],
+        ["meridian members leave ap-1 --timeout 1h", "when it holds some 100,000 blobs or more"],
         ["meridian members evict ap-1", "when it is lost for good: nothing waits for it any more"],
       ]),
     )
@@ -88,11 +89,13 @@ async function change(action: MemberAction, node: string, options: ServerOptions
   note(session, options.quiet, `${outcome.node} ${now}`);
 }
 
-/** Only the node itself can leave, so it is asked at the registry that it advertises. */
+/** Only the node itself can leave, so unless it is the queried one, it is asked at the registry that it advertises. */
 async function toNode(node: string, options: ServerOptions, session: Session): Promise<ServerOptions> {
   const { members } = await (await findServer(options, session)).cluster(session.signal);
-  const registry = members.find((member) => member.node === node)?.registry;
-  if (registry !== undefined) return { ...options, server: registry, timeout: LEAVE_ANSWER_MS_MAX };
+  const member = members.find((one) => one.node === node);
+  const timeout = Math.max(options.timeout, LEAVE_ANSWER_MS_MAX);
+  if (member?.self === true) return { ...options, timeout };
+  if (member?.registry !== undefined) return { ...options, server: member.registry, timeout };
   throw new CliError({
     exitCode: EXIT.notFound,
     what: `no member called ${node}, or its registry's address is unknown`,

@@ -26,7 +26,7 @@ export function plainHttpOption(): Option {
 export function withWireOptions(command: Command): Command {
   return command
     .addOption(plainHttpOption())
-    .addOption(timeoutOption("give up after receiving nothing for this long", IDLE_MS_DEFAULT));
+    .addOption(timeoutOption("give up after receiving nothing for this long", IDLE_MS_DEFAULT).argParser(idleMsOf));
 }
 
 export function withServerOption(command: Command): Command {
@@ -46,6 +46,13 @@ export function timeoutOption(description: string, defaultMs: number): Option {
 function durationOf(text: string): number {
   const ms = parseDuration(text);
   if (ms === undefined) throw new InvalidArgumentError("Write a number with a unit, such as 300ms, 30s or 5m.");
+  return ms;
+}
+
+/** Refuses 0, which would mean for ever to a socket. */
+function idleMsOf(text: string): number {
+  const ms = durationOf(text);
+  if (ms === 0) throw new InvalidArgumentError("No server answers in no time.");
   return ms;
 }
 

@@ -58,14 +58,20 @@ async function verify(options: ServerOptions, session: Session): Promise<void> {
 
   const different = outcome.nodes.filter(({ verdict }) => verdict === "different");
   if (different.length > 0) throw differ(outcome.node, different);
-  const undecided = outcome.nodes.filter(({ verdict }) => verdict !== "equal");
+  const undecided = [
+    ...outcome.nodes.filter(({ verdict }) => verdict !== "equal").map(({ node, verdict }) => `${node} (${verdict})`),
+    ...outcome.unheard.map((address) => `${address} (never answered)`),
+  ];
   if (undecided.length > 0) throw notCompared(client.host, undecided, options.timeout);
   note(session, options.quiet, `${outcome.nodes.length + 1} nodes hold the same`);
 }
 
-export function verifyText({ node, nodes }: VerifyOutcomeJson): string {
-  if (nodes.length === 0) return `${node} is the only node: there is nothing to compare\n`;
-  const rows = nodes.map((one) => [one.node, one.region, one.verdict, countOf(one)]);
+export function verifyText({ node, nodes, unheard }: VerifyOutcomeJson): string {
+  const rows = [
+    ...nodes.map((one) => [one.node, one.region, one.verdict, countOf(one)]),
+    ...unheard.map((address) => [address, "", "never answered"]),
+  ];
+  if (rows.length === 0) return `${node} is the only node: there is nothing to compare\n`;
   const differences = nodes.flatMap((one) =>
     one.differences.map(({ kind, name, reference, here, there }) => [
       one.node,
@@ -105,10 +111,10 @@ function differ(node: string, nodes: readonly NodeJson[]): CliError {
   });
 }
 
-function notCompared(host: string, nodes: readonly NodeJson[], timeoutMs: number): CliError {
+function notCompared(host: string, undecided: readonly string[], timeoutMs: number): CliError {
   return new CliError({
     exitCode: EXIT.partial,
-    what: `not compared: ${nodes.map(({ node, verdict }) => `${node} (${verdict})`).join(", ")} after ${formatDuration(timeoutMs)}`,
+    what: `not compared: ${undecided.join(", ")} after ${formatDuration(timeoutMs)}`,
     where: host,
     hint: "meridian lag shows what is on its way; a longer --timeout waits for it",
   });

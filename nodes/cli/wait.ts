@@ -35,6 +35,8 @@ type WaitOptions = OutputOptions & {
 const WAIT_MS_DEFAULT = 5 * 60 * 1000;
 /** The longest single request: a node that dies meanwhile is noticed, and its successor asked. */
 const QUESTION_MS_MAX = 20_000;
+/** Time that a node may take beyond `--timeout`: it asks the others once more. */
+const ANSWER_MS_MAX = 5_000;
 const LEVEL_DEFAULT: Level = "pullable";
 
 export function define(program: Command, session: Session): void {
@@ -57,7 +59,8 @@ export function define(program: Command, session: Session): void {
 }
 
 async function wait(text: string, options: WaitOptions, session: Session): Promise<void> {
-  const { client, image } = await findManagedImage(text, { ...options, timeout: IDLE_MS_DEFAULT }, session);
+  const timeout = Math.min(IDLE_MS_DEFAULT, options.timeout + ANSWER_MS_MAX);
+  const { client, image } = await findManagedImage(text, { ...options, timeout }, session);
   const asked = {
     image: formatImageName(image.name),
     regions: parseRegions(options.regions),

@@ -1,3 +1,4 @@
+import { RegistryError } from "../../shared/errors.ts";
 import type { NodeId, Region } from "../../shared/identity.ts";
 import { InvariantError } from "../../shared/invariant.ts";
 import { AUDIT_TIMEOUT_MS, VERIFY_DIFFERENCES_TOLD_MAX } from "../../shared/limits.ts";
@@ -50,9 +51,14 @@ export class VerifyState {
   /**
    * Resolves when everything is decided, or soon after `timeoutMs`. That time begins when this node's own sums are
    * ready.
+   * @throws {RegistryError} `UNSUPPORTED` (409) while this node holds changes that it can't apply.
    */
   async run(timeoutMs: number, signal: AbortSignal): Promise<readonly NodeVerified[]> {
-    const { audit, clock, directory, roster } = this.#deps;
+    const { metadata, audit, clock, directory, roster } = this.#deps;
+    if (metadata.unapplied.size > 0) {
+      const message = `${metadata.self.node} holds changes that it can't apply (see meridian status); ask another node`;
+      throw new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
+    }
     await audit.prepare();
     const endMs = clock.monotonicMs() + timeoutMs;
     const reachable = new Map(directory.reachable().map((member) => [member.greeting.node, member]));
@@ -82,7 +88,7 @@ export class VerifyState {
       const now = await within(timers, AUDIT_TIMEOUT_MS, compare, signal);
       if (now?.lanes.size === 0) return decided("equal");
       const lanes = first === undefined || now === undefined ? [] : unexplained(first, now);
-      if (lanes.length > 0) return await this.#name(member, lanes, signal);
+      if (lanes.length > 0) return await this.#name(member, lanes, endMs, signal);
       if (clock.monotonicMs() >= endMs) return decided(now === undefined ? "unprepared" : "pending");
       // The first look is kept until everything that was on its way then has arrived.
       first = first !== undefined && now !== undefined && !hasArrived(first, now) ? first : now;
@@ -90,8 +96,9 @@ export class VerifyState {
     }
   }
 
-  async #name(member: ReachablePeer, lanes: readonly number[], signal: AbortSignal): Promise<Outcome> {
-    const { audit, metadata } = this.#deps;
+  /** Each lane takes a scan of both stores, so only the first is read whatever the time. */
+  async #name(member: ReachablePeer, lanes: readonly number[], endMs: number, signal: AbortSignal): Promise<Outcome> {
+    const { audit, metadata, clock } = this.#deps;
     const deps = { state: audit.state, reader: metadata.reader, pause: audit.pause };
     const found: StateDifference[] = [];
     let hasMore = false;
@@ -99,8 +106,10 @@ export class VerifyState {
       for (const lane of lanes) {
         const { named, isWhole } = await differencesIn(lane, deps, member.link, signal);
         found.push(...named);
-        hasMore ||= !isWhole || found.length > VERIFY_DIFFERENCES_TOLD_MAX;
-        if (found.length > VERIFY_DIFFERENCES_TOLD_MAX) break;
+        const isCutShort =
+          found.length > VERIFY_DIFFERENCES_TOLD_MAX || (lane !== lanes.at(-1) && clock.monotonicMs() >= endMs);
+        hasMore ||= !isWhole || isCutShort;
+        if (isCutShort) break;
       }
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;

@@ -126,7 +126,8 @@ export async function postVerify(call: Call, { operations, self }: HandlerDeps):
     differences: differences.map(differenceTold),
     more: hasMore,
   }));
-  return jsonReply(200, { node: self.node, nodes } satisfies VerifyOutcomeJson);
+  const unheard = [...operations.clusterView.unheard()];
+  return jsonReply(200, { node: self.node, nodes, unheard } satisfies VerifyOutcomeJson);
 }
 
 export async function getRepositories({ target }: Call, { operations }: HandlerDeps): Promise<Reply> {

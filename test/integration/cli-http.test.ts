@@ -11,6 +11,7 @@ import { CliError } from "../../nodes/cli/terminal/cli-error.ts";
 import type { SupportedDescriptor } from "../../shared/descriptor.ts";
 import { digestOf } from "../../shared/digest.ts";
 import { parseRepositoryName, parseTag } from "../../shared/reference.ts";
+import { type } from "../support/cli-session.ts";
 import { rejectionOf } from "../support/thrown-by.ts";
 
 const NEVER = new AbortController().signal;
@@ -172,6 +173,54 @@ describe("a server that stops responding", () => {
     expect((await slow.bytes(20)).length).toBe(15);
     const silent = await patient.send({ method: "GET", url: new URL("/silent", url) }, NEVER);
     expect(await failureOf(silent.bytes(20))).toMatchObject({ exitCode: 7 });
+  });
+});
+
+describe("a command for the cluster", () => {
+  /** Serves the management API with these answers, by method and last part of the path. */
+  async function answering(answers: Readonly<Record<string, object>>): Promise<string> {
+    const url = await serve(({ method, url: path = "" }, response) => {
+      response.writeHead(200, { "content-type": "application/json" });
+      response.end(JSON.stringify(answers[`${method} ${path.split("/").at(-1)}`]));
+    });
+    return url.href;
+  }
+
+  const SELF = { node: "eu-1", address: "eu-1:7000", self: true, reachability: "reachable", forMs: 0 };
+  const CLUSTER = { cluster: "test", node: "eu-1", region: "eu", converged: true };
+
+  test("lets the queried node leave, even if the address that it advertises can't be reached from here", async () => {
+    const server = await answering({
+      "GET cluster": { ...CLUSTER, members: [{ ...SELF, registry: "http://127.0.0.1:1" }] },
+      "POST members": { node: "eu-1", status: "left" },
+    });
+
+    expect(await type(["members", "leave", "eu-1", "--server", server])).toMatchObject({
+      exitCode: 0,
+      out: "eu-1 left\n",
+    });
+  });
+
+  test.each(["json", "yaml"])("escapes what a terminal would obey, also in %s", async (format) => {
+    const server = await answering({ "GET cluster": { ...CLUSTER, members: [{ ...SELF, version: "\u009b2J" }] } });
+
+    const { out } = await type(["members", "--server", server, "--format", format]);
+
+    expect(out).toContain(String.raw`"\u009b2J"`);
+  });
+
+  test("does not call a cluster verified of which a seed has never answered", async () => {
+    const server = await answering({ "POST verify": { node: "eu-1", nodes: [], unheard: ["us-1:7000"] } });
+
+    const { exitCode, err } = await type(["verify", "--server", server]);
+
+    expect([exitCode, err]).toEqual([6, expect.stringContaining("not compared: us-1:7000 (never answered)")]);
+  });
+
+  test("waits for a silent node only a little longer than it was told to", { timeout: 20_000 }, async () => {
+    const { host } = await serve(() => undefined);
+
+    expect(await type(["wait", `${host}/app:v1`, "--timeout", "0s"])).toMatchObject({ exitCode: 7 });
   });
 });
 

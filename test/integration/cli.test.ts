@@ -70,6 +70,15 @@ describe("a command as a process", () => {
     expect([out.length, code]).toEqual([long.length, 0]);
   });
 
+  test("keeps its exit code when nobody reads its result", async () => {
+    await done("push", "sample:hello", `${eu}/unread:v1`);
+    const words = ["wait", `${eu}/unread:v1`, "--regions", "moon", "--timeout", "0s"];
+    const child = spawn(process.execPath, [MAIN, ...words], { stdio: ["ignore", "pipe", "ignore"] });
+    child.stdout.destroy();
+
+    expect(await once(child, "exit")).toEqual([7, null]);
+  });
+
   test("continues when its messages cannot be written, and fails when its result cannot", async () => {
     await using full = await open("/dev/full", "w");
 

@@ -4,7 +4,7 @@ import type { LaneFrame } from "../../nodes/ports/peers.ts";
 import { bytesOf, registerRow } from "../../nodes/storage/keys.ts";
 import { StateSums } from "../../nodes/storage/state-sums.ts";
 import { AUDIT_PERIOD_MS, VERIFY_DIFFERENCES_TOLD_MAX } from "../../shared/limits.ts";
-import { parseRepositoryName, parseTag } from "../../shared/reference.ts";
+import { parseRepositoryName, parseTag, type RepositoryName } from "../../shared/reference.ts";
 import { EMPTY_REGISTER } from "../../shared/register.ts";
 import { imageNamed, LATEST, push, REPO } from "../support/metadata-fixture.ts";
 import { type ClusterOptions, ReplicatingCluster } from "../support/replicating-cluster.ts";
@@ -20,18 +20,21 @@ async function clusterThatLostARow(options: ClusterOptions = {}): Promise<Replic
   const cluster = await ReplicatingCluster.start(options);
   await cluster.world.run(push(cluster.node(0).metadata, imageNamed("one"), [LATEST, LOST_TAG]));
   await cluster.world.run(push(cluster.node(2).metadata, imageNamed("two"), [parseTag("v2")]));
-  await cluster.world.runFor(5 * SECONDS);
+  await loseTags(cluster, [REPO]);
+  return cluster;
+}
 
+/** Lets the nodes agree; then the second node's disk loses the row of `LOST_TAG` in each of `repos`. */
+async function loseTags(cluster: ReplicatingCluster, repos: readonly RepositoryName[]): Promise<void> {
+  await cluster.world.runFor(5 * SECONDS);
   const damaged = cluster.name(1);
   await cluster.stop(damaged);
   const kv = await cluster.world.run(cluster.backUp(damaged));
-  await cluster.world.run(
-    kv.commit([{ kind: "delete", key: bytesOf(registerRow({ kind: "tag", repo: REPO, tag: LOST_TAG })) }]),
-  );
+  const rows = repos.map((repo) => bytesOf(registerRow({ kind: "tag", repo, tag: LOST_TAG })));
+  await cluster.world.run(kv.commit(rows.map((key) => ({ kind: "delete", key }))));
   cluster.putBack(damaged, kv);
   await cluster.start(damaged);
   await cluster.world.runFor(5 * SECONDS);
-  return cluster;
 }
 
 function repairsOf(cluster: ReplicatingCluster): readonly number[] {
@@ -149,6 +152,23 @@ describe("verifying the state", () => {
     expect(fromWhole).toMatchObject({ node: "n2", verdict: "different", hasMore: false });
     expect(fromWhole?.differences).toMatchObject([{ key, here: { versions: [{}] }, there: { versions: [] } }]);
     expect(repairsOf(cluster)).toEqual([0, 0, 0]);
+    await cluster.stopAll();
+  });
+
+  test("names no further lanes when its time is over, and says that there may be more", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 2 });
+    const repos = Array.from({ length: 20 }, (_, index) => parseRepositoryName(`shop/r${index}`));
+    for (const repo of repos) {
+      await cluster.world.run(push(cluster.node(0).metadata, imageNamed("one"), [LOST_TAG], repo));
+    }
+    await loseTags(cluster, repos);
+    for (const node of cluster.living) await cluster.world.run(node.verifyState.run(0, NEVER));
+    cluster.network.set(cluster.name(0), cluster.name(1), { latencyMs: 100 });
+
+    const [verified] = await cluster.world.run(cluster.node(0).verifyState.run(2 * SECONDS, NEVER));
+
+    expect(verified).toMatchObject({ verdict: "different", hasMore: true });
+    expect(verified?.differences.length).toBeLessThan(repos.length);
     await cluster.stopAll();
   });
 

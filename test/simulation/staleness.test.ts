@@ -192,6 +192,7 @@ test("a tag with a change that can't be applied is of unknown age, and so are th
     false,
     true,
   ]);
+  await expect(cluster.node(0).verifyState.run(0, NEVER)).rejects.toThrow("n1 holds changes that it can't apply");
   await cluster.stopAll();
 });
 

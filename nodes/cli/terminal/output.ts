@@ -21,14 +21,19 @@ async function formatted(format: Format, value: unknown, text: string): Promise<
     case "table":
       return text;
     case "json":
-      return `${JSON.stringify(value, undefined, 2)}\n`;
+      return escaped(`${JSON.stringify(value, undefined, 2)}\n`);
     case "yaml": {
       const { stringify } = await import("yaml");
-      return stringify(value);
+      return escaped(stringify(value));
     }
     default:
       return unreachable(format);
   }
+}
+
+/** Escapes the control characters that JSON and YAML leave as they are in a quoted string, and that a terminal obeys. */
+function escaped(text: string): string {
+  return text.replaceAll(/[\u007f-\u009f]/g, (control) => `\\u00${control.charCodeAt(0).toString(16)}`);
 }
 
 /** Writes a line for the user to standard error, unless `--quiet` is set. */
