@@ -6,7 +6,10 @@ import { mapped } from "../shared/mapped.ts";
 import type { Ask, Question } from "./sim-call.ts";
 import type { Wire } from "./sim-message.ts";
 
-/** Each kind of traffic has a connection of its own, and may be the only one that gets through. */
+/**
+ * Each kind of traffic has a connection of its own, and may be the only one that gets through. Large manifests count as
+ * blobs here, so that one cut holds back all bytes.
+ */
 export const PLANES = ["control", "metadata", "blobs"] as const;
 export type Plane = (typeof PLANES)[number];
 

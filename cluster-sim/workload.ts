@@ -304,15 +304,15 @@ export class Workload {
    * of the answer's age. @returns the writes of the tag that the answer must not fall behind.
    */
   async #await(kind: RequestKind, target: Target, { node, signal }: Request): Promise<readonly Written[]> {
-    const { sessions, staleness } = this.#deps;
+    const { world, sessions, staleness } = this.#deps;
     const { client, host, repo, tag, number } = target;
     const key: RegisterKey = { kind: "tag", repo, tag };
     const read = kind.startsWith("list-") ? { tag: undefined, listOf: repo } : { tag: { repo, tag } };
     if (kind.endsWith("-fresh")) {
       const maxMs = (number % FRESH_STEPS) * FRESH_STEP_MS;
-      const owed = staleness.owed(host, key, maxMs);
+      const beganMs = world.nowMs;
       await node.operations.awaitFreshness.run({ ...read, maxMs: String(maxMs) }, signal);
-      return owed;
+      return staleness.owed(host, key, maxMs + world.nowMs - beganMs);
     }
     const [before, token] = [sessions.before(client, key), sessions.seenBy(client)];
     if (token !== undefined) await node.operations.awaitVersion.run({ ...read, token }, signal);

@@ -109,7 +109,7 @@ const COUNTED_HONESTLY_MAX = 2 ** 32;
  * Reports whether the counters in `news` may be believed at `wallMs`. A false claim is refuted with a higher number, so
  * there must always be a higher one that others believe. The limit therefore rises by one each millisecond. With a
  * fixed limit, a liar would name the limit itself; with one above the last known number, it would climb in steps until
- * the victim no longer believes what it has to refute.
+ * the victim no longer believes what it has to refute. Where clocks differ, a refutation is late by as much.
  */
 export function isCredible({ incarnation, evictions }: MemberNews, wallMs: number): boolean {
   return Math.max(incarnation, evictions) <= Math.max(COUNTED_HONESTLY_MAX, wallMs);

@@ -24,7 +24,7 @@ const COLUMNS: readonly Column[] = [
   { title: "VERSION" },
 ];
 
-/** A node that leaves answers only when it has handed over what only it has. `--timeout` may allow more. */
+/** A node that leaves tries for a minute. One that needs longer to list its blobs needs a longer `--timeout`. */
 const LEAVE_ANSWER_MS_MAX = 90_000;
 
 export function define(program: Command, session: Session): void {
@@ -40,7 +40,6 @@ export function define(program: Command, session: Session): void {
       examples([
         ["meridian members --format json", "for scripts"],
         ["meridian members leave ap-1", "before you decommission its machine; not needed for a restart"],
-        ["meridian members leave ap-1 --timeout 1h", "when it holds some 100,000 blobs or more"],
         ["meridian members evict ap-1", "when it is lost for good: nothing waits for it any more"],
       ]),
     )

@@ -44,7 +44,7 @@ export function define(program: Command, session: Session): void {
     .addHelpText(
       "after",
       examples([
-        ["meridian verify", "exit code 0: all the same; 1: they differ; 6: some could not be compared"],
+        ["meridian verify", "exit code 0: all the same; 1: they differ; 5, 6: not all could be compared"],
         ["meridian verify --timeout 1m --format json", "while clients push"],
       ]),
     )
@@ -58,11 +58,9 @@ async function verify(options: ServerOptions, session: Session): Promise<void> {
 
   const different = outcome.nodes.filter(({ verdict }) => verdict === "different");
   if (different.length > 0) throw differ(outcome.node, different);
-  const undecided = [
-    ...outcome.nodes.filter(({ verdict }) => verdict !== "equal").map(({ node, verdict }) => `${node} (${verdict})`),
-    ...outcome.unheard.map((address) => `${address} (never answered)`),
-  ];
+  const undecided = outcome.nodes.filter(({ verdict }) => verdict !== "equal");
   if (undecided.length > 0) throw notCompared(client.host, undecided, options.timeout);
+  if (outcome.unheard.length > 0) throw neverHeard(client.host, outcome.unheard);
   note(session, options.quiet, `${outcome.nodes.length + 1} nodes hold the same`);
 }
 
@@ -111,11 +109,20 @@ function differ(node: string, nodes: readonly NodeJson[]): CliError {
   });
 }
 
-function notCompared(host: string, undecided: readonly string[], timeoutMs: number): CliError {
+function notCompared(host: string, nodes: readonly NodeJson[], timeoutMs: number): CliError {
   return new CliError({
     exitCode: EXIT.partial,
-    what: `not compared: ${undecided.join(", ")} after ${formatDuration(timeoutMs)}`,
+    what: `not compared: ${nodes.map(({ node, verdict }) => `${node} (${verdict})`).join(", ")} after ${formatDuration(timeoutMs)}`,
     where: host,
     hint: "meridian lag shows what is on its way; a longer --timeout waits for it",
+  });
+}
+
+function neverHeard(host: string, addresses: readonly string[]): CliError {
+  return new CliError({
+    exitCode: EXIT.partial,
+    what: `not compared: no node has ever answered at ${addresses.join(", ")}`,
+    where: host,
+    hint: "start that node, or remove its address from `join`",
   });
 }

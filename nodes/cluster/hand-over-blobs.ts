@@ -4,8 +4,8 @@
  * node merely *has* it is not enough: its copy may have rotted, and two nodes may leave at once and each rely on the
  * other. So a node hashes what it promises, and never promises while it is leaving itself (`keep-blobs.ts`).
  *
- * A blob counts as named if any node that stays says so. This node may not know yet, or ever: it may lag, hold an origin
- * back, or be unable to store anything.
+ * A blob counts as named if any node that stays says so. This node may not know yet, or ever: it may lag, hold an
+ * origin back, or be unable to store anything.
  *
  * The bytes are not pushed. The nodes that will keep them pull them, like all bytes, so a hand-over that is not
  * finished in time goes on by itself, and the next attempt to leave finds less to do.
@@ -34,7 +34,13 @@ export type HandOverBlobsDeps = {
   readonly timers: Timers;
 };
 
-type Held = { readonly digest: Digest; readonly size: number; readonly isManifest?: true };
+type Held = {
+  readonly digest: Digest;
+  readonly size: number;
+  readonly isManifest?: true;
+  /** For a blob that no manifest here names: the nodes that know of one, or may, because they have not answered. */
+  readonly namers?: readonly NodeId[];
+};
 type Call = (link: PeerLink, limit: AbortSignal) => Promise<readonly Digest[]>;
 
 export class HandOverBlobs {
@@ -56,9 +62,11 @@ export class HandOverBlobs {
     return this.#isAllSeen && this.#left.size === 0;
   }
 
-  /** What no other node has promised to keep yet. */
-  get left(): { readonly blobs: number; readonly bytes: number } {
-    return { blobs: this.#left.size, bytes: [...this.#left.values()].reduce((sum, { size }) => sum + size, 0) };
+  /** What no other node has promised to keep yet, and the nodes on whose word alone some of it is needed. */
+  get left(): { readonly blobs: number; readonly bytes: number; readonly namers: readonly NodeId[] } {
+    const left = [...this.#left.values()];
+    const namers = [...new Set(left.flatMap((held) => held.namers ?? []))];
+    return { blobs: left.length, bytes: left.reduce((sum, { size }) => sum + size, 0), namers };
   }
 
   /**
@@ -87,7 +95,8 @@ export class HandOverBlobs {
 
   async #ask(batch: readonly Held[], signal: AbortSignal): Promise<void> {
     const members = this.#deps.directory.reachable();
-    for (const digest of await this.#unnamedIn(batch, members, signal)) this.#left.delete(digest);
+    if (members.length === 0) return;
+    await this.#dropUnnamed(batch, members, signal);
     const digests = digestsOf(batch).filter((digest) => this.#left.has(digest));
     if (digests.length === 0) return;
 
@@ -100,7 +109,11 @@ export class HandOverBlobs {
     const candidates = this.#candidatesAmong(members);
     const shares = Map.groupBy(digests, (digest) => {
       const holders = candidates.filter((member) => held.get(member)?.has(digest) === true);
-      return keeperAmong(holders.length > 0 ? holders : candidates, digest);
+      // A node fetches only what its own manifests name.
+      const namers = candidates.filter(
+        ({ greeting }) => this.#left.get(digest)?.namers?.includes(greeting.node) === true,
+      );
+      return keeperAmong([holders, namers].find(({ length }) => length > 0) ?? candidates, digest);
     });
     const asking = [...held].map(async ([member, itsOwn]) => {
       // A node that was passed over may only have been slow, so it is still asked for what it has.
@@ -110,20 +123,24 @@ export class HandOverBlobs {
     await Promise.all(asking);
   }
 
-  /** Returns the blobs that nobody can miss. A node that does not answer may name any. */
-  async #unnamedIn(
-    batch: readonly Held[],
-    members: readonly ReachablePeer[],
-    signal: AbortSignal,
-  ): Promise<readonly Digest[]> {
-    const blobs = digestsOf(batch.filter(({ isManifest }) => isManifest !== true));
-    const namedHere = new Set(await namedAmong(this.#deps.reader, blobs));
-    const others = blobs.filter((digest) => !namedHere.has(digest));
-    if (others.length === 0 || members.length === 0) return [];
-    const named: Call = async (link, limit) => await link.named(others, limit);
-    const answers = await Promise.all(members.map(async (member) => await this.#answered(member, named, signal)));
-    const namedThere = new Set(answers.flatMap((answer) => answer ?? others));
-    return others.filter((digest) => !namedThere.has(digest));
+  /** Forgets the blobs of `batch` that nobody can miss, and notes who names those that this node does not. */
+  async #dropUnnamed(batch: readonly Held[], members: readonly ReachablePeer[], signal: AbortSignal): Promise<void> {
+    const blobs = batch.filter(({ isManifest }) => isManifest !== true);
+    const namedHere = new Set(await namedAmong(this.#deps.reader, digestsOf(blobs)));
+    const others = blobs.filter(({ digest }) => !namedHere.has(digest));
+    if (others.length === 0) return;
+    const digests = digestsOf(others);
+    const named: Call = async (link, limit) => await link.named(digests, limit);
+    const asking = members.map(async (member) => ({
+      node: member.greeting.node,
+      named: new Set((await this.#answered(member, named, signal)) ?? digests),
+    }));
+    const answers = await Promise.all(asking);
+    for (const held of others) {
+      const namers = answers.filter((answer) => answer.named.has(held.digest)).map(({ node }) => node);
+      if (namers.length === 0) this.#left.delete(held.digest);
+      else this.#left.set(held.digest, { ...held, namers });
+    }
   }
 
   async #askToKeep(keeper: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<void> {

@@ -146,14 +146,15 @@ export class LeaveCluster {
     const orphan = this.#orphanKeptAside(new Set(heirs.map(({ origin }) => origin)));
     if (orphan !== undefined) {
       const gone = `if it is gone for good, meridian release ${orphan} merges them`;
-      return `changes of origin ${orphan} are held back here, and its node cannot be reached; ${gone}`;
+      return `changes of origin ${orphan} are held back here, and its node cannot be reached, or leaves; ${gone}`;
     }
     await handOver.advance(signal);
     if (!handOver.isOver) {
-      const { blobs, bytes } = handOver.left;
-      return `not yet verified on any other node: ${blobs} ${blobs === 1 ? "blob" : "blobs"}, ${formatSize(bytes)}`;
+      const { blobs, bytes, namers } = handOver.left;
+      const whose = namers.length === 0 ? "" : ` (only ${namers.join(", ")} may still need some: see meridian status)`;
+      return `not yet verified on any other node: ${blobs} ${blobs === 1 ? "blob" : "blobs"}, ${formatSize(bytes)}${whose}`;
     }
-    // The others do not know of such a delete, and still need the blobs that it may have hidden from the hand-over.
+    // The others do not know of such a delete, and still need a large manifest that it may have hidden.
     const isInDoubt = this.#deps.metadata.failedBatch()?.hasDeletes === true;
     return isInDoubt ? "its disk has failed during a delete, so restart it first" : undefined;
   }

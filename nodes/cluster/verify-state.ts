@@ -56,7 +56,7 @@ export class VerifyState {
   async run(timeoutMs: number, signal: AbortSignal): Promise<readonly NodeVerified[]> {
     const { metadata, audit, clock, directory, roster } = this.#deps;
     if (metadata.unapplied.size > 0) {
-      const message = `${metadata.self.node} holds changes that it can't apply (see meridian status); ask another node`;
+      const message = `${metadata.self.node} holds changes that it can't apply, and so can't compare; see meridian status`;
       throw new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
     }
     await audit.prepare();

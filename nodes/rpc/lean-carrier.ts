@@ -68,8 +68,9 @@ async function settled(session: ClientHttp2Session): Promise<void> {
 /** Any byte counts as an answer: on a slow link the real one waits behind the chunks of all running reads. */
 function keepAlive(session: ClientHttp2Session, socket: Socket): void {
   const period = setInterval(() => {
-    // A session throws when it is used after its end, which may be before the event that reports the end.
-    if (session.destroyed) return;
+    // A session throws when it is used after its end, which may be before the event that reports the end. One that is
+    // closing sends no pings.
+    if (session.destroyed || session.closed) return;
     const { bytesRead } = socket;
     session.ping(() => undefined);
     const expectAnswer = (): void => {

@@ -214,7 +214,7 @@ describe("a command for the cluster", () => {
 
     const { exitCode, err } = await type(["verify", "--server", server]);
 
-    expect([exitCode, err]).toEqual([6, expect.stringContaining("not compared: us-1:7000 (never answered)")]);
+    expect([exitCode, err]).toEqual([6, expect.stringContaining("no node has ever answered at us-1:7000")]);
   });
 
   test("waits for a silent node only a little longer than it was told to", { timeout: 20_000 }, async () => {

@@ -249,18 +249,22 @@ describe("a member that leaves", () => {
     await cluster.stopAll();
   });
 
-  test("hands over a blob whose manifest only the others know", async () => {
-    const cluster = await ReplicatingCluster.start({ nodes: 3 });
-    const digest = await upload(cluster, 2, "api");
-    cluster.node(2).metadata.fence(new Error("the disk is failing"));
-    await cluster.world.run(push(cluster.node(0).metadata, imageNamed("api")));
+  test.each([0, 1])(
+    "hands over a blob whose manifest only node %i knows, without trying others first",
+    async (knower) => {
+      const cluster = await ReplicatingCluster.start({ nodes: 3 });
+      const digest = await upload(cluster, 2, "api");
+      cluster.node(2).metadata.fence(new Error("the disk is failing"));
+      cluster.network.cut(cluster.name(0), cluster.name(1));
+      await cluster.world.run(push(cluster.node(knower).metadata, imageNamed("api")));
 
-    await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
+      await cluster.world.run(leaveOf(cluster, 2).run(5_000, NEVER));
 
-    await cluster.stop(cluster.name(2));
-    expect(await holdersOf(cluster, digest)).toHaveLength(1);
-    await cluster.stopAll();
-  });
+      await cluster.stop(cluster.name(2));
+      expect(await holdersOf(cluster, digest)).toHaveLength(1);
+      await cluster.stopAll();
+    },
+  );
 
   test("stays while a node that may know a manifest for one of its blobs does not say", async () => {
     const named = async (): Promise<never> => await Promise.reject(new PeerError("unreachable", "no answer"));
@@ -268,7 +272,9 @@ describe("a member that leaves", () => {
     const cluster = await ReplicatingCluster.start({ nodes: 2, meddle });
     await upload(cluster, 1, "api");
 
-    expect(String(await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER))))).toContain("1 blob");
+    expect(String(await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER))))).toContain(
+      "only n1 may still need",
+    );
     await cluster.stopAll();
   });
 

@@ -85,7 +85,9 @@ function meaningOf(
 
 function hintForConflict({ url }: Request, detail: unknown): string {
   if (isJsonObject(detail) && detail["status"] === "left") return "restart its process, and it joins again";
-  if (url.pathname === "/api/v1/members") return "ask another node with --server; meridian members lists them";
+  if (url.pathname === "/api/v1/members" || url.pathname === "/api/v1/verify") {
+    return "ask another node with --server; meridian members lists them";
+  }
   return "somebody else changed it first; check the current state and try again";
 }
 

@@ -31,7 +31,7 @@ async function formatted(format: Format, value: unknown, text: string): Promise<
   }
 }
 
-/** Escapes the control characters that JSON and YAML leave as they are in a quoted string, and that a terminal obeys. */
+/** Escapes the control characters that a terminal obeys, and that JSON and YAML leave in a quoted string. */
 function escaped(text: string): string {
   return text.replaceAll(/[\u007f-\u009f]/g, (control) => `\\u00${control.charCodeAt(0).toString(16)}`);
 }
