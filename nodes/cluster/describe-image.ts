@@ -2,6 +2,7 @@ import { isSupported, type SupportedDescriptor } from "../../shared/descriptor.t
 import type { Digest } from "../../shared/digest.ts";
 import { readManifest } from "../../shared/manifest.ts";
 import type { Reference, RepositoryName } from "../../shared/reference.ts";
+import { VersionVector } from "../../shared/version-vector.ts";
 import type { ImageState } from "../ports/peers.ts";
 import type { Timers } from "../ports/timers.ts";
 import type { MetadataReader } from "../storage/metadata-reader.ts";
@@ -21,13 +22,19 @@ export async function describeImage(
   repo: RepositoryName,
   reference: Reference,
 ): Promise<ImageState> {
-  const { reader } = deps;
-  const digest = reference.kind === "digest" ? reference.digest : (await reader.tag(repo, reference.tag))?.digest;
-  const record = digest === undefined ? undefined : await reader.manifest(repo, digest);
+  if (reference.kind === "digest") return await describeDigest(deps, repo, reference.digest);
+  const { context } = await deps.reader.register({ kind: "tag", repo, tag: reference.tag });
+  const seen = VersionVector.from([...context].map(([origin, upto]) => ({ origin, upto, beyond: [] })));
+  const written = await deps.reader.lastWrittenTo(repo, reference.tag);
+  return { ...(written === undefined ? NOTHING : await describeDigest(deps, repo, written.digest)), seen };
+}
+
+async function describeDigest(deps: DescribeImageDeps, repo: RepositoryName, digest: Digest): Promise<ImageState> {
+  const record = await deps.reader.manifest(repo, digest);
   if (record === undefined) return { ...NOTHING, digest };
 
   const parts = new Map<Digest, Part & { readonly isHeld: boolean }>();
-  await walk(deps, repo, { digest: record.digest, mediaType: record.mediaType, size: record.bytes.length }, parts);
+  await walk(deps, repo, { digest, size: record.bytes.length }, parts);
   const all = [...parts.values()];
   const held = all.filter(({ isHeld }) => isHeld);
   const missing = all.filter(({ isHeld }) => !isHeld).map(({ digest: part, size }) => ({ digest: part, size }));
@@ -56,7 +63,7 @@ const NOTHING: ImageState = {
 async function walk(
   { reader, timers }: DescribeImageDeps,
   repo: RepositoryName,
-  root: Part & { readonly mediaType: string },
+  root: Part,
   parts: Map<Digest, Part & { readonly isHeld: boolean }>,
 ): Promise<void> {
   const open = [root];
@@ -69,7 +76,7 @@ async function walk(
     const record = await reader.manifest(repo, next.digest);
     parts.set(next.digest, { digest: next.digest, size: next.size, isHeld: record !== undefined });
     // A child may turn out not to be a manifest. Then it has no parts, and its index was accepted like that.
-    const manifest = record === undefined ? undefined : readManifest(record.bytes, next.mediaType);
+    const manifest = record === undefined ? undefined : readManifest(record.bytes, record.mediaType);
     if (manifest === undefined || walked >= MANIFESTS_WALKED_MAX) continue;
     walked += 1;
 
@@ -82,7 +89,7 @@ async function walk(
       const isHeld = await reader.holdsPart(repo, blob.digest);
       parts.set(blob.digest, { digest: blob.digest, size: blob.size, isHeld });
     }
-    for (const { digest, mediaType, size } of manifest.children) open.push({ digest, mediaType, size });
+    for (const child of manifest.children) open.push(child);
   }
 }
 

@@ -141,7 +141,10 @@ export class FetchContent {
     for (const member of reachable.filter(({ greeting }) => names.has(greeting.node))) {
       if (await this.#fetchFrom(member, digest)) return true;
     }
-    const others = reachable.filter(({ greeting }) => !names.has(greeting.node)).slice(0, OTHERS_ASKED_MAX);
+    const all = reachable.filter(({ greeting }) => !names.has(greeting.node));
+    // Each attempt asks the next few: the nearest may all lack it.
+    const round = (this.#attempts.get(digest)?.failures ?? 0) % Math.ceil(all.length / OTHERS_ASKED_MAX);
+    const others = all.slice(round * OTHERS_ASKED_MAX, (round + 1) * OTHERS_ASKED_MAX);
     const holders = await Promise.all(others.map(async (member) => await this.#holds(member, digest)));
     for (const [index, member] of others.entries()) {
       if (holders[index] === true && (await this.#fetchFrom(member, digest))) return true;

@@ -41,11 +41,11 @@ export type Account = {
 type Knowing = Account & { readonly image: ImageState };
 
 /**
- * Judges the accounts. The first one that knows the image decides which digest the reference stands for. A region knows
- * the image only when all its living nodes do: a client that pulls there may ask any of them.
+ * Judges the accounts. A region knows the image only when all its living nodes do: a client that pulls there may ask
+ * any of them.
  */
 export function replicationOf(accounts: readonly Account[]): Omit<ImageReplication, "unheard"> {
-  const digest = accounts.find(({ image }) => image?.isKnown === true)?.image?.digest;
+  const digest = digestMeant(accounts.flatMap(({ image }) => image ?? []));
   const regions = [...new Set(accounts.map(({ region }) => region))];
   return { digest, regions: regions.map((region) => judgeRegion(region, digest, accounts)) };
 }
@@ -67,9 +67,28 @@ export function hasReached(
   });
 }
 
+/**
+ * Returns what the reference stands for at the first node that no other is ahead of. The asked node itself may be
+ * behind: a load balancer chose it, and the push went to its neighbour.
+ */
+function digestMeant(images: readonly ImageState[]): Digest | undefined {
+  // A tag counts from its write on, even if nobody has its manifest yet.
+  const isSet = ({ digest, isKnown, seen }: ImageState): boolean =>
+    isKnown || (seen !== undefined && digest !== undefined);
+  const isOvertaken = ({ seen }: ImageState): boolean =>
+    seen !== undefined && images.some((other) => other.seen?.covers(seen) === true && !seen.covers(other.seen));
+  return images.find((image) => isSet(image) && !isOvertaken(image))?.digest;
+}
+
+/** A node that lacks a child of an index does not know its layers, and would seem to lack none of them. */
+function withMostParts(nodes: readonly Knowing[]): readonly Knowing[] {
+  const most = Math.max(...nodes.map(({ image }) => image.blobsTotal));
+  return nodes.filter(({ image }) => image.blobsTotal === most);
+}
+
 function judgeRegion(region: Region, digest: Digest | undefined, accounts: readonly Account[]): RegionReplication {
   const here = accounts.filter((account) => account.region === region);
-  const knowing = here.filter((account) => knows(account, digest));
+  const knowing = withMostParts(here.filter((account) => knows(account, digest)));
   const [first] = knowing;
   if (first === undefined) return { ...unknownIn(region), why: whyUnknown(here, digest) };
   const behind = here.find((account) => !account.isDead && !knows(account, digest));
@@ -80,7 +99,7 @@ function judgeRegion(region: Region, digest: Digest | undefined, accounts: reado
   const about = { region, partsMissing: missing.parts, bytesMissing: missing.bytes, bytesTotal };
   if (missing.parts === 0) return { ...about, level: "resident", why: undefined };
 
-  const knowers = accounts.filter((account) => knows(account, digest));
+  const knowers = withMostParts(accounts.filter((account) => knows(account, digest)));
   const holders = knowers.filter((account) => canBeReached(account, here));
   const isNamed = missing.parts === missing.listed.length;
   if (!isNamed && holders.every(({ image }) => partsMissingAt(image) > 0)) {

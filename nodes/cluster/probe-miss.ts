@@ -36,7 +36,7 @@ export class ProbeMiss {
   }
 
   /**
-   * Reports whether a peer knew the tag or manifest. If so, it is durable here, and the caller looks again.
+   * Reports whether a peer had the tag or manifest. If so, it is durable here, and the caller looks again.
    * @throws {RegistryError} `UNAVAILABLE` when a peer has it and this node takes no writes.
    */
   async manifest(repo: RepositoryName, reference: Reference): Promise<boolean> {
@@ -85,11 +85,21 @@ export class ProbeMiss {
   ): Promise<boolean> {
     const changes = await member.link.lookup(repo, reference, signal);
     if (changes.length === 0) return false;
-    const refusal = await refusalOf(this.#deps, member, { kind: "live", changes });
-    if (refusal === undefined) return true;
+    // Clients may keep asking for what was deleted, and that must not cost a sync each time.
+    const own = await this.#deps.metadata.lookup(repo, reference);
+    const isNews = !Buffer.concat(changes).equals(Buffer.concat(own));
+    const refusal = isNews ? await refusalOf(this.#deps, member, { kind: "live", changes }) : undefined;
+    if (refusal === undefined) return await this.#isShown(repo, reference);
     // The peer has the image even if this node can't write down what it knows of it.
-    if (refusalReason(refusal) === undefined && changes.every(isStanding)) throw refusedHere(member, refusal);
+    if (refusalReason(refusal) === undefined && isStanding(changes)) throw refusedHere(member, refusal);
     return false;
+  }
+
+  /** A peer that knows only of an earlier delete, or lacks the bytes, must not end the question to the others. */
+  async #isShown(repo: RepositoryName, reference: Reference): Promise<boolean> {
+    const { reader } = this.#deps.metadata;
+    const shown = reference.kind === "tag" ? reader.tag(repo, reference.tag) : reader.manifest(repo, reference.digest);
+    return (await shown) !== undefined;
   }
 }
 
@@ -97,8 +107,11 @@ class UnknownThereError extends Error {
   override readonly name = "UnknownThereError";
 }
 
-function isStanding(bytes: Uint8Array): boolean {
-  return winnerOf(decodeChange(bytes).register)?.value.kind !== "removed";
+/** Reports whether neither the manifest, which comes first, nor the tag is deleted. A child of an index may be. */
+function isStanding(changes: readonly Uint8Array[]): boolean {
+  return changes
+    .map((bytes) => decodeChange(bytes))
+    .every(({ key, register }, at) => (at > 0 && key.kind !== "tag") || winnerOf(register)?.value.kind !== "removed");
 }
 
 function refusedHere({ greeting: { node, region } }: ReachablePeer, refusal: Error): RegistryError {

@@ -126,7 +126,10 @@ export type BlobFound = {
 
 /** How much of an image one node holds. */
 export type ImageState = {
+  /** For a tag: what it was last set to, even while it does not show that yet. */
   readonly digest: Digest | undefined;
+  /** For a tag: its writes that the node has seen. */
+  readonly seen?: VersionVector;
   readonly isKnown: boolean;
   /** Number of blobs and manifests that the image consists of, and how many of them are durable here. */
   readonly blobsTotal: number;

@@ -352,13 +352,19 @@ export function imageRequestFromMessage({ repository: repo, reference }: ImageRe
 }
 
 export function imageStateToMessage(state: ImageState): ImageStateMessage {
-  const { digest, missing, ...rest } = state;
-  return { ...rest, ...(digest === undefined ? {} : { digest }), missing: [...missing] };
+  const { digest, seen, missing, ...rest } = state;
+  return {
+    ...rest,
+    ...(seen === undefined ? {} : { seen: encodeVersionVector(seen) }),
+    ...(digest === undefined ? {} : { digest }),
+    missing: [...missing],
+  };
 }
 
 export function imageStateFromMessage(message: ImageState__Output): ImageState {
   return {
     digest: message.digest === undefined ? undefined : parsedDigest(message.digest),
+    ...(message.seen.length === 0 ? {} : { seen: decodeVersionVector(message.seen) }),
     isKnown: message.isKnown,
     blobsTotal: integer(message.blobsTotal),
     blobsHeld: integer(message.blobsHeld),

@@ -34,7 +34,7 @@ import {
 } from "../../shared/limits.ts";
 import { NO_LABELS } from "../../shared/metrics.ts";
 import type { Reference, RepositoryName } from "../../shared/reference.ts";
-import { type Author, EMPTY_REGISTER, type Register, type RegisterKey, winnerOf } from "../../shared/register.ts";
+import { type Author, EMPTY_REGISTER, type Register, type RegisterKey } from "../../shared/register.ts";
 import { type Dot, VersionVector } from "../../shared/version-vector.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Kv } from "../ports/kv.ts";
@@ -50,10 +50,10 @@ import { diskFull } from "./disk-full.ts";
 import { type FailedBatch, failedBatchOf } from "./failed-batch.ts";
 import * as keys from "./keys.ts";
 import { Lists } from "./lists.ts";
+import { lookUp } from "./lookup.ts";
 import { type Arrived, MergeArrived } from "./merge-arrived.ts";
 import { keyed, MergeChange, rowsReadFor } from "./merge-change.ts";
 import { MetadataReader } from "./metadata-reader.ts";
-
 import { chainAt, EquivocationError, OpLog, readBatch } from "./op-log.ts";
 import { originsWrittenIn, readOrigin, readOrigins } from "./origins.ts";
 import { nameOfParked, type Parked, readParked } from "./parking.ts";
@@ -433,15 +433,9 @@ export class Metadata {
     yield* sessionOf({ stored: new StoredView(this.#kv), reader: this.reader }, scans, have);
   }
 
-  /** Encodes the registers behind a reference, with the manifest's bytes, for a peer that lacks them. */
+  /** Encodes the registers behind a reference, with the manifests' bytes, for a peer that lacks them. */
   async lookup(repo: RepositoryName, reference: Reference): Promise<readonly Uint8Array[]> {
-    if (reference.kind === "digest") return await this.#lookupManifest(repo, reference.digest);
-    const key: RegisterKey = { kind: "tag", repo, tag: reference.tag };
-    const register = await this.reader.register(key);
-    if (register.versions.length === 0) return [];
-    const winner = winnerOf(register)?.value;
-    const manifest = winner?.kind === "tag" ? await this.#lookupManifest(repo, winner.digest) : [];
-    return [...manifest, encodeChange({ key, register, content: undefined })];
+    return await lookUp(this.reader, repo, reference);
   }
 
   /** Lists the manifests that are linked here while their bytes are elsewhere, with those who pushed them. */
@@ -620,13 +614,6 @@ export class Metadata {
       telemetry: this.#telemetry,
       isReleasedSince: (origin, releases) => (this.#releasedAt.get(origin) ?? 0) > releases,
     });
-  }
-
-  async #lookupManifest(repo: RepositoryName, digest: Digest): Promise<readonly Uint8Array[]> {
-    const key: RegisterKey = { kind: "manifest", repo, digest };
-    const register = await this.reader.register(key);
-    if (register.versions.length === 0) return [];
-    return [encodeChange({ key, register, content: await this.reader.content(digest) })];
   }
 
   async #takeTurn<Result>(

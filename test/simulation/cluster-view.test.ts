@@ -333,6 +333,42 @@ describe("the replication of an image", () => {
     await cluster.stopAll();
   });
 
+  test.each(["metadata", "blobs"] as const)(
+    "is the latest of its tag, even if the asked node gets no %s",
+    async (plane) => {
+      const { cluster } = await clusterWithImage();
+      const large = imageNamed("large", { annotations: { note: "x".repeat(40_000) } });
+      const { view } = cluster.node(1);
+      if (plane === "metadata") cluster.node(1).metadata.fence(new Error("its disk has failed"));
+      else for (const other of [0, 2]) cluster.network.cutOneWay(cluster.name(other), cluster.name(1), [plane]);
+      await cluster.world.run(push(cluster.node(0).metadata, large));
+      await cluster.world.runFor(1_000);
+
+      const { digest, regions } = await cluster.world.run(view.replication(REPO, LATEST_TAG));
+
+      expect([digest, regions[0]]).toMatchObject([large.digest, { region: "r-n2", level: "unknown" }]);
+      await cluster.stopAll();
+    },
+  );
+
+  test("is not resident because a node that lacks a platform misses none of its layers", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 2, regions: 1 });
+    const platform = imageWithLayer();
+    await cluster.world.run(push(cluster.node(0).metadata, platform, []));
+    await cluster.world.run(push(cluster.node(0).metadata, indexOf([platform])));
+    await cluster.world.runFor(1_000);
+    cluster.node(1).metadata.fence(new Error("its disk has failed"));
+    const key = { kind: "manifest", repo: REPO, digest: platform.digest } as const;
+    await cluster.world.run(
+      cluster.node(0).metadata.record("tester", async (turn) => await turn.set(key, { kind: "removed" })),
+    );
+
+    const { regions } = await cluster.world.run(cluster.node(0).view.replication(REPO, LATEST_TAG));
+
+    expect(regions).toMatchObject([{ level: "known", partsMissing: 2 }]);
+    await cluster.stopAll();
+  });
+
   test("that no node knows has no digest", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
 

@@ -616,6 +616,22 @@ describe("a manifest that is too large for its op", () => {
     return cluster;
   }
 
+  test("comes from the one node that can send it, however many nearer ones lack it", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 11 });
+    const [author, holder] = [cluster.name(0), cluster.name(1)];
+    for (const other of cluster.names.slice(2)) {
+      cluster.network.cutOneWay(author, other, ["blobs"]);
+      cluster.network.set(holder, other, { latencyMs: 200 });
+    }
+    await cluster.world.runFor(60_000);
+
+    await pushAt(cluster, 0, LARGE);
+    await cluster.world.runFor(60_000);
+
+    expect(await cluster.world.run(cluster.node(10).metadata.reader.content(LARGE.digest))).toBeDefined();
+    await cluster.stopAll();
+  });
+
   async function* flipped(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
     for await (const chunk of chunks) yield chunk.with(0, (chunk[0] ?? 0) ^ 1);
   }

@@ -8,20 +8,26 @@ import { ProbeMiss, type ProbeMissDeps } from "../../../nodes/cluster/probe-miss
 import type { PeerCalls } from "../../../nodes/ports/peers.ts";
 import { PullManifest } from "../../../nodes/registry/pull-manifest.ts";
 import type { Metadata } from "../../../nodes/storage/metadata.ts";
-import { imageNamed, LATEST, openMetadata, push, REPO } from "../../support/metadata-fixture.ts";
+import { imageNamed, indexOf, LATEST, openMetadata, push, REPO, sync } from "../../support/metadata-fixture.ts";
 import { greeting, linkTo } from "../../support/rpc-fixture.ts";
 
 const TAG = { kind: "tag", tag: LATEST } as const;
 
-/** Dependencies of a node whose only peer answers by `lookup`. */
+/** Dependencies of a node whose peers answer by `lookups`. */
 function probing(
   world: World,
   metadata: Metadata,
-  lookup: PeerCalls["lookup"],
+  ...lookups: readonly PeerCalls["lookup"][]
 ): ProbeMissDeps & { readonly telemetry: SimTelemetry } {
-  const link = linkTo({ lookup });
-  const peer = { greeting: greeting("us-1"), address: "us-1.example:7000", link, roundTripMs: 9, sinceMs: 0 };
-  const directory = { reachable: () => [{ ...peer, reachability: "reachable" as const }] };
+  const peers = lookups.map((lookup, index) => ({
+    greeting: greeting(`us-${index + 1}`),
+    address: `us-${index + 1}.example:7000`,
+    link: linkTo({ lookup }),
+    roundTripMs: 9,
+    sinceMs: 0,
+    reachability: "reachable" as const,
+  }));
+  const directory = { reachable: () => peers };
   return { metadata, directory, timers: new SimTimers(world), telemetry: new SimTelemetry() };
 }
 
@@ -82,4 +88,56 @@ test("a node that cannot record what a peer has answers 503 instead of 404, unle
   );
 
   expect(await probe()).toBe(false);
+});
+
+/** Returns the lookup of a peer that answers from `metadata` after `delayMs`. */
+function answering(world: World, metadata: Metadata, delayMs = 0): PeerCalls["lookup"] {
+  return async (repo, reference) => {
+    await world.delay(delayMs);
+    return await metadata.lookup(repo, reference);
+  };
+}
+
+test("a near peer that knows only of a delete costs no write, and does not end the question to the others", async () => {
+  const world = new World(1);
+  const [eu, us] = [await openMetadata(new SimKv(), "eu"), await openMetadata(new SimKv(), "us")];
+  await push(us, imageNamed("old"));
+  await us.record("test", async (turn) => await turn.set({ ...TAG, repo: REPO }, { kind: "removed" }));
+  const near = await openMetadata(new SimKv(), "ap");
+  for (const other of [eu, near]) await sync(us, other);
+  await push(us, imageNamed("new"));
+  let commits = 0;
+  eu.onCommitted(() => (commits += 1));
+
+  await world.run(
+    new ProbeMiss(probing(world, eu, answering(world, near), answering(world, us, 80))).manifest(REPO, TAG),
+  );
+
+  expect([(await eu.reader.tag(REPO, LATEST))?.digest, commits]).toEqual([imageNamed("new").digest, 1]);
+});
+
+test("an index is found with its children, at any depth, even if one was deleted", async () => {
+  const world = new World(1);
+  const [eu, us] = [await openMetadata(new SimKv(), "eu"), await openMetadata(new SimKv(), "us")];
+  const inner = indexOf([imageNamed("arm")]);
+  for (const manifest of [imageNamed("arm"), inner, indexOf([inner])]) await push(us, manifest);
+  const child = { kind: "manifest", repo: REPO, digest: imageNamed("arm").digest } as const;
+  await us.record("test", async (turn) => await turn.set(child, { kind: "removed" }));
+
+  await world.run(new ProbeMiss(probing(world, eu, answering(world, us))).manifest(REPO, TAG));
+
+  expect((await eu.reader.tag(REPO, LATEST))?.digest).toBe(indexOf([inner]).digest);
+});
+
+test("the bytes of a deleted manifest are not sent", async () => {
+  const us = await openMetadata(new SimKv(), "us");
+  const large = imageNamed("large", { annotations: { note: "x".repeat(40_000) } });
+  const reference = { kind: "digest", digest: large.digest } as const;
+  await push(us, large);
+  await us.record(
+    "test",
+    async (turn) => await turn.set({ ...reference, kind: "manifest", repo: REPO }, { kind: "removed" }),
+  );
+
+  expect(Buffer.concat(await us.lookup(REPO, reference)).length).toBeLessThan(1_000);
 });

@@ -11,6 +11,7 @@ export interface ImageState {
   'bytesTotal'?: (number | string | Long);
   'bytesHeld'?: (number | string | Long);
   'missing'?: (_meridian_v1_MissingBlob)[];
+  'seen'?: (Buffer | Uint8Array | string);
   '_digest'?: "digest";
 }
 
@@ -22,5 +23,6 @@ export interface ImageState__Output {
   'bytesTotal': (string);
   'bytesHeld': (string);
   'missing': (_meridian_v1_MissingBlob__Output)[];
+  'seen': (Buffer);
   '_digest'?: "digest";
 }
