@@ -43,7 +43,7 @@ const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
   "move-tag": ["MANIFEST_BLOB_UNKNOWN", "MANIFEST_UNKNOWN", "UNAVAILABLE"],
   "delete-tag": ["MANIFEST_UNKNOWN"],
   "delete-manifest": ["MANIFEST_UNKNOWN"],
-  "delete-blob": ["BLOB_UNKNOWN"],
+  "delete-blob": ["BLOB_UNKNOWN", "UNAVAILABLE"],
   "read-tag": ["MANIFEST_UNKNOWN", "UNAVAILABLE"],
   "read-after": ["MANIFEST_UNKNOWN", "UNAVAILABLE"],
   "read-fresh": ["MANIFEST_UNKNOWN", "UNAVAILABLE"],

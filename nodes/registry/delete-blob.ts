@@ -1,6 +1,7 @@
 import type { CausalToken } from "../../shared/causal-token.ts";
 import type { Digest } from "../../shared/digest.ts";
 import { RegistryError } from "../../shared/errors.ts";
+import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../shared/limits.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import type { AskPeers } from "./ask-peers.ts";
@@ -26,7 +27,10 @@ export class DeleteBlob {
     this.#deps = deps;
   }
 
-  /** Durable when it resolves. @throws {RegistryError} `BLOB_UNKNOWN` */
+  /**
+   * Durable when it resolves.
+   * @throws {RegistryError} `BLOB_UNKNOWN`; `UNAVAILABLE` while a push has a later timestamp, and would undo the delete.
+   */
   async run({ repo, digest, actor }: DeleteBlobRequest, signal: AbortSignal): Promise<CausalToken | undefined> {
     const { metadata, askPeers } = this.#deps;
     const standing = await standingOf(metadata.reader, repo, digest);
@@ -39,6 +43,13 @@ export class DeleteBlob {
       if (!isLinked) throw new RegistryError("BLOB_UNKNOWN", { digest });
       // Written even if the blob was deleted before: a later push may have brought it back without an op of its own.
       await turn.set({ kind: "blob", repo, digest }, { kind: "removed" }, undefined, true);
+      if (!(await turn.linksBlob(repo, digest))) return;
+      const message = "a manifest that names this blob was pushed at a node whose clock is ahead; try again shortly";
+      throw new RegistryError(
+        "UNAVAILABLE",
+        { digest },
+        { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS },
+      );
     });
     return token;
   }

@@ -188,7 +188,9 @@ async function expectChildrenAtHand(
   elsewhere: Elsewhere,
 ): Promise<void> {
   for (const { digest } of manifest.children) {
-    if (elsewhere.has(digest) || (await turn.manifest(repo, digest)) !== undefined) continue;
+    if ((await turn.manifest(repo, digest)) !== undefined) continue;
+    // A peer vouches only for the child's own bytes. If those are here, it is an index that lacks a child itself.
+    if (elsewhere.has(digest) && (await turn.content(digest)) === undefined) continue;
     const link = await turn.manifestLink(repo, digest);
     if (link !== undefined) throw outOfReach({ digest }, link.version);
   }
@@ -213,7 +215,7 @@ async function renewChildren(turn: Turn, { repo, digest, manifest }: Pushed): Pr
 }
 
 async function lacksBlob(turn: Turn, repo: RepositoryName, manifest: Manifest | undefined): Promise<boolean> {
-  for (const { digest } of manifest?.blobs ?? []) {
+  for (const { digest } of [...(manifest?.blobs ?? []), ...(manifest?.others ?? [])]) {
     if ((await standingOf(turn, repo, digest)) === "removed") return true;
   }
   return false;

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { type Digest, digestOf } from "../../../shared/digest.ts";
+import { OCI_IMAGE_INDEX } from "../../../shared/media-types.ts";
 import { parseRepositoryName } from "../../../shared/reference.ts";
 import { imageOf, indexOf, inRegions, inTwoRegions, REPO } from "./regions.ts";
 
@@ -161,6 +162,21 @@ describe("a blob that was deleted on one side of a partition", () => {
       for (let times = 0; times < 3; times += 1) await settle();
 
       await eu.push("multi", indexOf([child]));
+
+      expect(await eu.pullBlob(layer)).toEqual(UNKNOWN);
+    });
+  });
+
+  test("stays deleted when an index names a build cache that has it as an entry", async () => {
+    await inTwoRegions(async ({ eu, settle }) => {
+      const layer = await eu.pushBlob("layer");
+      const manifests = [{ mediaType: "application/vnd.oci.image.layer.v1.tar", digest: layer, size: 5 }];
+      const cache = Buffer.from(JSON.stringify({ schemaVersion: 2, mediaType: OCI_IMAGE_INDEX, manifests }));
+      await eu.push("cache", cache);
+      await eu.deleteBlob(layer);
+      for (let times = 0; times < 3; times += 1) await settle();
+
+      await eu.push("multi", indexOf([digestOf(cache)]));
 
       expect(await eu.pullBlob(layer)).toEqual(UNKNOWN);
     });

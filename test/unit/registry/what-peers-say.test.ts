@@ -16,8 +16,9 @@ import { PushManifest } from "../../../nodes/registry/push-manifest.ts";
 import { Metadata } from "../../../nodes/storage/metadata.ts";
 import { type Digest, digestOf } from "../../../shared/digest.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../../shared/identity.ts";
-import { OCI_IMAGE_MANIFEST } from "../../../shared/media-types.ts";
+import { OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST } from "../../../shared/media-types.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/reference.ts";
+import { imageNamed, openMetadata, push as pushAt, stillClock, sync } from "../../support/metadata-fixture.ts";
 import { greeting, linkTo } from "../../support/rpc-fixture.ts";
 import { imageOf, indexOf, REPO } from "./regions.ts";
 
@@ -106,6 +107,40 @@ test("a child that only a peer has is fetched before its index is validated", as
   await push.run({ ...REQUEST, bytes: indexOf([childDigest]) }, NEVER);
 
   expect((await metadata.reader.tag(REPO, parseTag("v1")))?.digest).toBe(digestOf(indexOf([childDigest])));
+});
+
+test("an index is refused while an index below it lacks a child, even if a peer has that inner index", async () => {
+  const { metadata } = await openNode();
+  const inner = indexOf([digestOf(imageOf([], digest))]);
+  const key = { kind: "manifest", repo: REPO, digest: digestOf(inner) } as const;
+  const value = { kind: "manifest", mediaType: OCI_IMAGE_INDEX, size: inner.length } as const;
+  await metadata.record(actor, async (turn) => await turn.set(key, value, inner));
+  const held = { size: inner.length, region: parseRegion("us"), isLinked: true };
+  const say = async () => await Promise.resolve(new Map([[key.digest, held]]));
+  const probeMiss = { manifest: async () => await Promise.resolve(false) };
+  const push = new PushManifest({ metadata, askPeers: { near: say, everybody: say }, probeMiss });
+
+  await expect(push.run({ ...REQUEST, bytes: indexOf([key.digest]) }, NEVER)).rejects.toMatchObject({
+    code: "UNAVAILABLE",
+  });
+});
+
+test("a delete of a blob is refused while a push from a clock that is ahead would undo it", async () => {
+  const clock = stillClock();
+  const eu = await openMetadata(new SimKv(), "eu", { clock });
+  const us = await openMetadata(new SimKv(), "us", { clock: stillClock(clock.wallMs() + 2_000) });
+  await pushAt(us, imageNamed("hello"), [], REPO);
+  await sync(us, eu);
+  const deleteBlob = new DeleteBlob({
+    metadata: eu,
+    askPeers: { everybody: async () => await Promise.resolve(new Map()) },
+  });
+
+  await expect(deleteBlob.run({ repo: REPO, digest, actor }, NEVER)).rejects.toMatchObject({ code: "UNAVAILABLE" });
+  clock.move(3_000);
+  await deleteBlob.run({ repo: REPO, digest, actor }, NEVER);
+
+  expect(await eu.reader.linksBlob(REPO, digest)).toBe(false);
 });
 
 test("a peer that becomes one of the nearest between two rounds of questions is asked in the second", async () => {
