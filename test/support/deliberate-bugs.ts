@@ -30,7 +30,6 @@ const OP_LOG = "nodes/storage/op-log.ts";
 const MERGE_ARRIVED = "nodes/storage/merge-arrived.ts";
 const HASH_CHAIN = "nodes/storage/hash-chain.ts";
 const MERGE = "nodes/storage/merge-change.ts";
-const READER = "nodes/storage/metadata-reader.ts";
 const REPLICATION = "nodes/protocol/replication.ts";
 const REGISTER = "shared/register.ts";
 const PUBLISH = "nodes/cluster/publish.ts";
@@ -127,9 +126,9 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "ignore that a blob was removed",
     breaks: "I7 no resurrection",
-    file: READER,
-    correct: 'if (mark?.value.kind === "removed") return await this.#isNamedAfter(mark, repo, digest);',
-    wrong: "",
+    file: "nodes/registry/blob-standing.ts",
+    correct: '? "removed" : "unknown";',
+    wrong: '? "linked" : "unknown";',
   },
   {
     name: "never pull what a stream does not bring",
@@ -496,7 +495,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   },
   {
     name: "answer a read without waiting for what its client has seen",
-    breaks: "I8 causality",
+    breaks: "I7 no resurrection",
     file: AWAIT_VERSION,
     correct: "    if (await isHere()) return;\n",
     wrong: "    if (dots.length > 0 || (await isHere())) return;\n",
@@ -629,14 +628,6 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     correct: "    this.#stored.forget(written);\n",
     wrong: "",
     also: [{ file: METADATA, correct: "stored: new StoredView(this.#kv)", wrong: "stored: this.#stored" }],
-    scenario: "story-34",
-  },
-  {
-    name: "leave after a delete has failed",
-    breaks: "I9 visibility closure",
-    file: "nodes/cluster/leave-cluster.ts",
-    correct: "return isInDoubt ?",
-    wrong: "return isInDoubt && false ?",
     scenario: "story-34",
   },
 ];

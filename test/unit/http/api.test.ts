@@ -124,7 +124,7 @@ describe("the management API", () => {
   test("verifies a single node against no others, and refuses invalid requests", async () => {
     await using node = await listen();
 
-    expect(await askBy(VerifyOutcomeSchema, node, "verify", {})).toEqual({ node: "eu-1", nodes: [] });
+    expect(await askBy(VerifyOutcomeSchema, node, "verify", {})).toEqual({ node: "eu-1", nodes: [], unheard: [] });
     expect((await ask(node, "verify", { timeoutMs: -1 })).status).toBe(400);
     expect((await ask(node, "verify", { timeoutMs: 300_001 })).status).toBe(400);
     expect((await ask(node, "verify", { deadline: 1 })).status).toBe(400);
