@@ -29,6 +29,7 @@ export async function* whileRead<Frame>(
   const cancel = (): void => unread.cancel();
   stopping.addEventListener("abort", cancel);
   try {
+    if (stopping.aborted) return;
     unread.pause();
     for await (const frame of frames) {
       if (signal.aborted || stopping.aborted) return;

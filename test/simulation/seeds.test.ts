@@ -59,6 +59,7 @@ const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; re
   { seed: 2_200_172, what: "a node with parked ops is still fenced when everything is healed" },
   { seed: 2_201_936, what: "a wiped node is called by a seed that exits at once, and meets only another wiped node" },
   { seed: 2_501_537, what: "a node stops while a peer does not read its catch-up session" },
+  { seed: 2_806_837, what: "a peer begins a catch-up session while a node stops" },
 ];
 
 describe("whole nodes under faults", () => {
