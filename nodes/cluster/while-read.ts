@@ -18,6 +18,7 @@ export async function* whileRead<Frame>(
   release: () => void,
   { signal, stopping }: { readonly signal: AbortSignal; readonly stopping: AbortSignal },
 ): AsyncGenerator<Frame, void, void> {
+  const isOver = (): boolean => signal.aborted || stopping.aborted;
   const session = { isGivenUp: false };
   const unread = new Silence(deps, UNREAD_MS_MAX, () => {
     session.isGivenUp = true;
@@ -29,10 +30,10 @@ export async function* whileRead<Frame>(
   const cancel = (): void => unread.cancel();
   stopping.addEventListener("abort", cancel);
   try {
-    if (stopping.aborted) return;
+    if (isOver()) return;
     unread.pause();
     for await (const frame of frames) {
-      if (signal.aborted || stopping.aborted) return;
+      if (isOver()) return;
       unread.heard();
       yield frame;
       unread.pause();
