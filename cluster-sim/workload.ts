@@ -15,6 +15,7 @@ import { pulledBlob } from "./checkers/convergence.ts";
 import type { Durability } from "./checkers/durability.ts";
 import type { Findings } from "./checkers/findings.ts";
 import type { Sessions } from "./checkers/sessions.ts";
+import { EVERYTHING } from "./checkers/shown-images.ts";
 import type { Staleness } from "./checkers/staleness.ts";
 import { type Image, imageOf, indexOf } from "./images.ts";
 import { type NodeHost, ProcessGoneError } from "./node-host.ts";
@@ -31,7 +32,6 @@ const END_MS_MAX = 30_000;
 /** A read limits the age of its answer to a number of steps that follows from its `number`. */
 const FRESH_STEP_MS = 750;
 const FRESH_STEPS = 8;
-const LISTED_MAX = 1_000;
 
 /** Codes with which a request may be refused because other clients delete or lines are cut. */
 const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
@@ -43,7 +43,7 @@ const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
   "move-tag": ["MANIFEST_BLOB_UNKNOWN", "MANIFEST_UNKNOWN", "UNAVAILABLE"],
   "delete-tag": ["MANIFEST_UNKNOWN"],
   "delete-manifest": ["MANIFEST_UNKNOWN"],
-  "delete-blob": ["BLOB_UNKNOWN", "UNAVAILABLE"],
+  "delete-blob": ["BLOB_UNKNOWN"],
   "read-tag": ["MANIFEST_UNKNOWN", "UNAVAILABLE"],
   "read-after": ["MANIFEST_UNKNOWN", "UNAVAILABLE"],
   "read-fresh": ["MANIFEST_UNKNOWN", "UNAVAILABLE"],
@@ -52,8 +52,8 @@ const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
   pull: ["MANIFEST_UNKNOWN", "BLOB_UNKNOWN", "UNAVAILABLE"],
 };
 
-/** Beginning of the message of a refusal that ends by itself. */
-const HELD = "this node accepts no writes for now";
+/** Beginnings of the messages of refusals that end by themselves. */
+const PASSING = ["this node accepts no writes for now", "a manifest that names this blob was pushed at a node whose"];
 
 export type WorkloadDeps = {
   readonly world: World;
@@ -141,7 +141,8 @@ export class Workload {
       if (cause instanceof RegistryError) {
         const isFenced = cause.code === "UNAVAILABLE" && target.host.isCopied;
         // How long a node may hold its writes is judged elsewhere: see `checkers/honesty.ts`.
-        const isFair = FAIR[kind].includes(cause.code) || cause.message.startsWith(HELD) || isFenced;
+        const isPassing = PASSING.some((beginning) => cause.message.startsWith(beginning));
+        const isFair = FAIR[kind].includes(cause.code) || isPassing || isFenced;
         findings.expect(isFair, "I21 availability", () => `${what}: ${cause.code} ${cause.message}`);
         return cause.code;
       }
@@ -403,7 +404,7 @@ async function continuesUpload(
 
 async function tagsOf(node: Node, repo: RepositoryName): Promise<readonly Tag[]> {
   try {
-    return (await node.operations.listTags.run(repo, { limit: LISTED_MAX })).entries;
+    return (await node.operations.listTags.run(repo, EVERYTHING)).entries;
   } catch (cause) {
     if (cause instanceof RegistryError && cause.code === "NAME_UNKNOWN") return [];
     throw cause;

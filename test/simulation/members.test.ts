@@ -106,6 +106,18 @@ describe("the members of a cluster", () => {
     await cluster.stopAll();
   });
 
+  test("ignore a claim about themselves that leaves no number to refute it with", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 2 });
+    const { roster } = cluster.node(0);
+    const before = roster.members()[0]?.incarnation;
+
+    roster.hear(cluster.name(1), [newsOf("n1", { incarnation: 2 ** 52, standing: "left", description: undefined })]);
+    await cluster.world.runFor(1_000);
+
+    expect(roster.members()[0]?.incarnation).toBe(before);
+    await cluster.stopAll();
+  });
+
   test("of a partitioned region declare nobody dead, and are not declared dead; after the heal, all are alive", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 4 });
     cutOff(cluster, 0, "whole");
