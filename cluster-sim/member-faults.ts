@@ -85,7 +85,7 @@ export type MemberFaultsDeps = {
   readonly hosts: ReadonlyMap<NodeId, NodeHost>;
   readonly note: (subject: string, event: string) => void;
   /** Called when `host` has been told that it has left, while its process still runs. */
-  readonly onLeft: (host: NodeHost) => Promise<void>;
+  readonly onLeft: (host: NodeHost) => void;
   /** Called just before `host` takes its disk away, with the last report of its process. */
   readonly onRetiring: (host: NodeHost, report: NodeReport) => void;
   readonly onFailure: (what: string, cause: unknown) => void;
@@ -148,7 +148,7 @@ export class MemberFaults {
     const status = isLast ? undefined : await decided(host, host.name, "leave");
     const { node } = host;
     if (status === undefined || node === undefined) return note(host.name, "does not leave");
-    await onLeft(host);
+    onLeft(host);
     await host.stop();
     if (isForGood === true) {
       onRetiring(host, await reportOf(node));

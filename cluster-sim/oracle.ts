@@ -27,6 +27,8 @@ export type Written = {
   readonly bytes: Uint8Array;
 };
 
+type ManifestKey = RegisterKey & { readonly kind: "manifest" };
+
 /** The ops in a row of a node's log; none when the row is another one. */
 export function opsInRow(key: Uint8Array, value: Uint8Array): readonly Uint8Array[] {
   if (key[0] !== LOG_LETTER) return [];
@@ -147,6 +149,15 @@ export class Oracle {
     return [...this.#byKey.values()].flatMap(([first]) => (first === undefined ? [] : [first.key]));
   }
 
+  manifestKeys(): readonly ManifestKey[] {
+    return this.keys().filter((key): key is ManifestKey => key.kind === "manifest");
+  }
+
+  /** The manifests that repositories have when everything has arrived. */
+  linked(): readonly ManifestKey[] {
+    return this.manifestKeys().filter(({ repo, digest }) => this.isLinked(repo, digest));
+  }
+
   /** The state of a register after all ops on it. */
   register(key: RegisterKey): Register {
     const writes = this.writesTo(key);
@@ -214,8 +225,8 @@ export class Oracle {
   isBlobRemoved(repo: RepositoryName, digest: Digest): boolean | undefined {
     const mark = this.winner({ kind: "blob", repo, digest });
     if (mark?.value.kind !== "removed") return false;
-    const later = this.keys()
-      .filter((key) => key.kind === "manifest" && key.repo === repo && this.isLinked(repo, key.digest))
+    const later = this.linked()
+      .filter((key) => key.repo === repo)
       .flatMap((key) => this.register(key).versions)
       .filter(({ hlc, dot }) => hlc > mark.hlc || (hlc === mark.hlc && compareDots(dot, mark.dot) > 0))
       .flatMap(({ dot }) => this.at(dot) ?? []);

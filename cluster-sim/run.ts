@@ -24,6 +24,7 @@ import { type Finding, Findings } from "./checkers/findings.ts";
 import { Footprints } from "./checkers/footprint.ts";
 import { Honesty } from "./checkers/honesty.ts";
 import { Members } from "./checkers/members.ts";
+import { Reports } from "./checkers/reports.ts";
 import { Sessions } from "./checkers/sessions.ts";
 import { Staleness } from "./checkers/staleness.ts";
 import type { Chronicle } from "./chronicle.ts";
@@ -115,6 +116,7 @@ class Run {
   readonly #members: Members;
   readonly #auditSilence: AuditSilence;
   readonly #staleness: Staleness;
+  readonly #reports: Reports;
   /** When the faults and the requests began, whose times count from there. */
   #beganMs: number | undefined;
   #isSafetyOver = false;
@@ -187,7 +189,18 @@ class Run {
     const probes = this.#probes;
     const staleness = new Staleness({ world, hosts, oracle: this.#oracle, faults: story.faults, findings });
     this.#staleness = staleness;
-    const judging = { durability, sessions, staleness, findings };
+    const hasLost = (): boolean => this.#hasLost;
+    const reports = new Reports({
+      world,
+      hosts,
+      oracle: this.#oracle,
+      sessions,
+      faults: story.faults,
+      findings,
+      hasLost,
+    });
+    this.#reports = reports;
+    const judging = { durability, sessions, staleness, reports, findings };
     this.#workload = new Workload({ world, hosts, settings, note, ...judging, probes, look });
     this.#honesty = new Honesty(this.#oracle, story.faults, findings);
     this.#auditSilence = new AuditSilence(story.faults, findings);
@@ -250,7 +263,7 @@ class Run {
       onFailure: (what, cause) => this.mistake(what, cause),
       copyOf: (host, image) => this.#copyOf(host, image),
       onLost: (host) => this.#lost(host),
-      onLeft: async (host) => await this.#departures.check(host, this.#hasLost),
+      onLeft: (host) => this.#departures.check(host, this.#hasLost),
       onRetiring: (host, report) => this.#retiring(host, report),
       onRepeated: (host) => this.#durability.repeated(host.origin),
       onUnnoticed: (what) => this.#findings.add("I18 identity", what),
@@ -330,6 +343,7 @@ class Run {
     await this.#world.run(this.#within(END_MS_MAX, this.#convergence.check()));
     await this.#world.run(this.#writable());
     await this.#world.run(this.#within(END_MS_MAX, this.#members.settled()));
+    await this.#world.run(this.#within(END_MS_MAX, this.#reports.checkSettled()));
     this.#isHealed = true;
     for (const host of this.#hosts.values()) await this.#world.run(this.#look(host));
     await this.#stopAll();

@@ -26,6 +26,7 @@ export const SCENARIOS = [
   "twists",
   "versions",
   "deletes",
+  "releases",
   "sessions",
   "lite",
   "performance",
@@ -87,6 +88,8 @@ export type Settings = {
   readonly thinkMs: number;
   /** Mean time between two requests of the *watcher*, a further client that only reads; there is none when left out. */
   readonly watchMs?: number;
+  /** Mean time between two requests of the *releaser*, a further client that works like a release pipeline. */
+  readonly releaseMs?: number;
   /** Share of a client's requests that go to its home node. */
   readonly loyalty: number;
   readonly work: readonly WorkKind[];
@@ -129,14 +132,16 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   twists: ["twist"],
   versions: ["version", "version", "exit", "cut"],
   deletes: ["cut", "exit"],
+  releases: ["cut", "cut", "slow", "exit", "leave"],
   // Makes catch-up sessions long, frequent and likely to be interrupted.
   sessions: ["cut", "exit", "crash"],
   lite: ["cut", "crash", "slow"],
   performance: ["cut", "slow", "weather", "crash", "exit", "clock"],
 };
 
-/** Settings of scenarios that leave little to chance: `lite` for trying a change, `performance` for comparing speed. */
+/** Settings that are not left to chance. `lite` is for trying a change, `performance` for comparing speed. */
 const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
+  releases: { releaseMs: 100, repos: 1, images: 4 },
   lite: { faultEveryMs: 10_000, thinkMs: 600, jitterMs: 2, tailMs: 0, loss: 0, bytesPerSecond: 0 },
   performance: {
     places: (["us-east", "us-west", "eu-west", "ap-south", "ap-northeast"] as const).map((region, index) => ({
@@ -167,6 +172,9 @@ const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
 const WIDE_SHARE = 0.02;
 /** Share of the swarm's seeds with an outsider, among those that can have one. */
 const OUTSIDER_SHARE = 0.3;
+
+/** Share of the swarm's seeds with a releaser. */
+const RELEASER_SHARE = 0.4;
 
 /** Work that every run has: without it there is nothing to disagree about. */
 const WORK_ALWAYS: readonly WorkKind[] = ["push-image", "push-image", "read-tag"];
@@ -215,7 +223,12 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
     blobInlineBytesMax: prng.pick([0, 0, BLOB_INLINE_BYTES_MAX]),
     auditPeriodMs: prng.branch("audit").pick([500, 5_000, AUDIT_PERIOD_MS]),
   };
-  return { ...drawn, ...(scenario === "swarm" ? drawOutsider(prng.branch("core"), drawn) : {}), ...FIXED[scenario] };
+  if (scenario !== "swarm") return { ...drawn, ...FIXED[scenario] };
+  return { ...drawn, ...drawOutsider(prng.branch("core"), drawn), ...drawReleaser(prng.branch("releaser")) };
+}
+
+function drawReleaser(prng: Prng): Pick<Settings, "releaseMs"> {
+  return prng.chance(RELEASER_SHARE) ? { releaseMs: prng.pick([150, 500]) } : {};
 }
 
 /** Draws none where a node has to reach all others: to learn that it was restored or copied, or to come and go. */

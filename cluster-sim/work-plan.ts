@@ -14,11 +14,29 @@ import type { World } from "./world.ts";
 const WATCH_KINDS = ["read-tag", "read-tag", "read-after", "read-fresh", "list-after", "list-fresh"] as const;
 
 /**
+ * What the releaser asks. `sign` pushes a referrer, and lists it at another node with the token of the push. `wait` and
+ * `verify` ask what the commands of these names ask.
+ */
+const RELEASE_KINDS = [
+  "push-index",
+  "push-nested",
+  "delete-index",
+  "delete-nested",
+  "sign",
+  "delete-signature",
+  "wait",
+  "wait",
+  "verify",
+] as const;
+
+/**
  * Kinds of steps: those that a seed draws, and those that only stories have. `push-wrong` sends other bytes than their
  * digest says. `push-roaming` tries to continue each upload at all other nodes. `look` sends no request: the checkers
  * examine the node at that moment.
  */
-export const STEP_KINDS = [...new Set([...WORK_KINDS, ...WATCH_KINDS, "push-wrong", "push-roaming", "look"] as const)];
+export const STEP_KINDS = [
+  ...new Set([...WORK_KINDS, ...WATCH_KINDS, ...RELEASE_KINDS, "push-wrong", "push-roaming", "look"] as const),
+];
 export type RequestKind = Exclude<(typeof STEP_KINDS)[number], "look">;
 
 /** One request of one client. A client does its requests in order, each when it is due and the one before has ended. */
@@ -44,10 +62,11 @@ type Habits = Pick<Settings, "thinkMs" | "loyalty"> & { readonly work: readonly 
 
 /** Every request of a run, client by client. */
 export function planWork(chanceFor: World["chanceFor"], settings: Settings): readonly WorkStep[] {
-  const { clients, watchMs } = settings;
+  const { clients, watchMs, releaseMs } = settings;
   const habits = new Map<string, Habits>();
   for (let number = 1; number <= clients; number += 1) habits.set(`client ${number}`, settings);
   if (watchMs !== undefined) habits.set("watcher", { thinkMs: watchMs, loyalty: 0, work: WATCH_KINDS });
+  if (releaseMs !== undefined) habits.set("releaser", { thinkMs: releaseMs, loyalty: 0, work: RELEASE_KINDS });
 
   const nodes = settings.places.map(({ name }) => name);
   return [...habits].flatMap(([client, { thinkMs, loyalty, work }]) => {

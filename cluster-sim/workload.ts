@@ -5,19 +5,21 @@
  * Refusals are judged as well: a living node takes writes, whatever is cut (I21), and every request ends (I22).
  */
 import type { Node } from "../nodes/node.ts";
+import type { CausalToken } from "../shared/causal-token.ts";
 import { type Digest, digestOf } from "../shared/digest.ts";
 import { RegistryError, type RegistryErrorCode } from "../shared/errors.ts";
 import { InvariantError, unreachable } from "../shared/invariant.ts";
 import { parseManifest } from "../shared/manifest.ts";
-import { parseTag, type RepositoryName, type Tag } from "../shared/reference.ts";
+import { parseTag, type Reference, type RepositoryName, type Tag } from "../shared/reference.ts";
 import type { RegisterKey, RegisterValue } from "../shared/register.ts";
-import { pulledBlob } from "./checkers/convergence.ts";
+import { pulledBlob, referrersAt } from "./checkers/convergence.ts";
 import type { Durability } from "./checkers/durability.ts";
 import type { Findings } from "./checkers/findings.ts";
+import type { Reports } from "./checkers/reports.ts";
 import type { Sessions } from "./checkers/sessions.ts";
 import { EVERYTHING } from "./checkers/shown-images.ts";
 import type { Staleness } from "./checkers/staleness.ts";
-import { type Image, imageOf, indexOf } from "./images.ts";
+import { type Image, imageOf, indexOf, nestedIndexOf, referrerOf } from "./images.ts";
 import { type NodeHost, ProcessGoneError } from "./node-host.ts";
 import type { Written } from "./oracle.ts";
 import type { Probes } from "./probes.ts";
@@ -38,11 +40,15 @@ const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
   "push-image": ["MANIFEST_BLOB_UNKNOWN"],
   "push-index": ["MANIFEST_BLOB_UNKNOWN"],
   "push-large": ["MANIFEST_BLOB_UNKNOWN"],
+  "push-nested": ["MANIFEST_BLOB_UNKNOWN"],
   "push-wrong": ["DIGEST_INVALID"],
   "push-roaming": ["MANIFEST_BLOB_UNKNOWN"],
   "move-tag": ["MANIFEST_BLOB_UNKNOWN", "MANIFEST_UNKNOWN", "UNAVAILABLE"],
   "delete-tag": ["MANIFEST_UNKNOWN"],
   "delete-manifest": ["MANIFEST_UNKNOWN"],
+  "delete-index": ["MANIFEST_UNKNOWN"],
+  "delete-nested": ["MANIFEST_UNKNOWN"],
+  "delete-signature": ["MANIFEST_UNKNOWN"],
   "delete-blob": ["BLOB_UNKNOWN"],
   "read-tag": ["MANIFEST_UNKNOWN", "UNAVAILABLE"],
   "read-after": ["MANIFEST_UNKNOWN", "UNAVAILABLE"],
@@ -50,6 +56,9 @@ const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
   "list-after": ["UNAVAILABLE"],
   "list-fresh": ["UNAVAILABLE"],
   pull: ["MANIFEST_UNKNOWN", "BLOB_UNKNOWN", "UNAVAILABLE"],
+  sign: ["MANIFEST_BLOB_UNKNOWN"],
+  wait: [],
+  verify: ["UNSUPPORTED"],
 };
 
 /** Beginnings of the messages of refusals that end by themselves. */
@@ -63,6 +72,7 @@ export type WorkloadDeps = {
   readonly durability: Durability;
   readonly sessions: Sessions;
   readonly staleness: Staleness;
+  readonly reports: Reports;
   readonly findings: Findings;
   /** Checks what a node shows at this moment. */
   readonly look: (host: NodeHost) => Promise<void>;
@@ -155,66 +165,81 @@ export class Workload {
   }
 
   async #work(kind: RequestKind, target: Target, request: Request): Promise<void> {
+    const { settings, reports } = this.#deps;
     const { number } = target;
     switch (kind) {
       case "push-image":
-        await this.#push(target, imageOf(number, "small"), request);
-        return;
+        return await this.#push(target, imageOf(number, "small"), request);
       case "push-large":
-        await this.#push(target, imageOf(number, "large"), request);
-        return;
+        return await this.#push(target, imageOf(number, "large"), request);
       case "push-index":
-        await this.#pushIndex(target, request);
-        return;
+        return await this.#push(target, indexOf(number, settings.images), request);
+      case "push-nested":
+        return await this.#push(target, nestedIndexOf(number, settings.images), request);
       case "push-wrong":
-        await pushWrongBytes(target, request);
-        return;
+        return await pushWrongBytes(target, request);
       case "push-roaming":
-        await this.#pushRoaming(target, request);
-        return;
+        return await this.#pushRoaming(target, request);
       case "move-tag":
-        await this.#moveTag(target, request);
-        return;
+        return await this.#moveTag(target, request);
+      case "sign":
+        return await this.#sign(target, request);
       case "delete-tag":
-        await this.#delete(target, request, { kind: "tag", tag: target.tag });
-        return;
+        return await this.#delete(target, request, { kind: "tag", tag: target.tag });
       case "delete-manifest":
-        await this.#delete(target, request, { kind: "digest", digest: imageOf(number, "small").digest });
-        return;
+        return await this.#delete(target, request, byDigest(imageOf(number, "small")));
+      case "delete-index":
+        return await this.#delete(target, request, byDigest(indexOf(number, settings.images)));
+      case "delete-nested":
+        return await this.#delete(target, request, byDigest(nestedIndexOf(number, settings.images)));
+      case "delete-signature":
+        return await this.#delete(target, request, byDigest(referrerOf(number)));
       case "delete-blob":
-        await this.#deleteBlob(target, request);
-        return;
+        return await this.#deleteBlob(target, request);
       case "read-tag":
-        await this.#readTag(target, request);
-        return;
+        return await this.#readTag(target, request);
       case "read-after":
       case "read-fresh":
-        await this.#readPromised(target, await this.#await(kind, target, request), request);
-        return;
+        return await this.#readPromised(target, await this.#await(kind, target, request), request);
       case "list-after":
       case "list-fresh":
-        await this.#listPromised(target, await this.#await(kind, target, request), request);
-        return;
+        return await this.#listPromised(target, await this.#await(kind, target, request), request);
       case "pull":
-        await this.#pull(target, request);
-        return;
+        return await this.#pull(target, request);
+      case "wait":
+        return await reports.checkReplication(target, request);
+      case "verify":
+        return await reports.checkVerdicts(target, request);
       default:
-        unreachable(kind);
+        return unreachable(kind);
     }
   }
 
   async #push(target: Target, image: Image, request: Request): Promise<void> {
-    for (const bytes of image.blobs) await pushBlob(target, bytes, request);
+    await this.#pushParts(target, image, request);
     await this.#pushManifest(target, image.bytes, target.tag, request);
   }
 
-  async #pushIndex(target: Target, request: Request): Promise<void> {
-    const index = indexOf(target.number, this.#deps.settings.images);
-    for (const child of index.children) {
-      for (const bytes of child.blobs) await pushBlob(target, bytes, request);
+  async #pushParts(target: Target, { blobs, children }: Image, request: Request): Promise<void> {
+    for (const bytes of blobs) await pushBlob(target, bytes, request);
+    for (const child of children) {
+      await this.#pushParts(target, child, request);
       await this.#pushManifest(target, child.bytes, undefined, request);
     }
-    await this.#pushManifest(target, index.bytes, target.tag, request);
+  }
+
+  async #sign(target: Target, request: Request): Promise<void> {
+    const { hosts, sessions } = this.#deps;
+    const { host, repo, number } = target;
+    const referrer = referrerOf(number);
+    await this.#pushParts(target, referrer, request);
+    const token = await this.#pushManifest(target, referrer.bytes, undefined, request);
+
+    const other = hosts[(hosts.indexOf(host) + 1) % hosts.length];
+    if (other === undefined || token === undefined) return;
+    const listed = await referrersAfter(other, { repo, subject: referrer.subject.digest, token }, request.signal);
+    const key = { kind: "manifest", repo, digest: referrer.digest } as const;
+    if (listed?.includes(key.digest) === false) sessions.unlisted(`the referrers of ${other.name}`, key, token);
   }
 
   async #pushRoaming(target: Target, request: Request): Promise<void> {
@@ -240,7 +265,7 @@ export class Workload {
     bytes: Uint8Array,
     tag: Tag | undefined,
     { node, signal }: Request,
-  ): Promise<void> {
+  ): Promise<CausalToken | undefined> {
     const digest = digestOf(bytes);
     const reference = tag === undefined ? ({ kind: "digest", digest } as const) : ({ kind: "tag", tag } as const);
     const request = { repo, reference, tags: [], contentType: undefined, bytes, precondition: NO_CONDITION };
@@ -251,6 +276,7 @@ export class Workload {
     const told = { client, host, token };
     this.#told(told, { kind: "manifest", repo, digest }, { kind: "manifest", mediaType, size }, []);
     if (tag !== undefined) this.#told(told, { kind: "tag", repo, tag }, { kind: "tag", digest }, before);
+    return token;
   }
 
   /** Pushes the manifest of another tag under this one. */
@@ -261,7 +287,7 @@ export class Workload {
     await this.#pushManifest(target, bytes, target.tag, request);
   }
 
-  async #delete({ client, host, repo }: Target, { node }: Request, reference: TagOrDigest): Promise<void> {
+  async #delete({ client, host, repo }: Target, { node }: Request, reference: Reference): Promise<void> {
     const key: RegisterKey =
       reference.kind === "tag"
         ? { kind: "tag", repo, tag: reference.tag }
@@ -371,7 +397,10 @@ export class Workload {
 
 type Told = { readonly client: string; readonly host: NodeHost; readonly token: string | undefined };
 type Request = { readonly node: Node; readonly skipsKnown: boolean; readonly signal: AbortSignal };
-type TagOrDigest = { readonly kind: "tag"; readonly tag: Tag } | { readonly kind: "digest"; readonly digest: Digest };
+
+function byDigest({ digest }: Image): Reference {
+  return { kind: "digest", digest };
+}
 
 /** Asks first, as docker does, and sends only what the registry does not have. */
 async function pushBlob({ repo }: Target, bytes: Uint8Array, { node, skipsKnown, signal }: Request): Promise<void> {
@@ -398,6 +427,26 @@ async function continuesUpload(
     return true;
   } catch (cause) {
     if (cause instanceof RegistryError && cause.code === "BLOB_UPLOAD_UNKNOWN") return false;
+    throw cause;
+  }
+}
+
+/** Returns `undefined` when `host` can't show by now what the token names, or does not answer at all. */
+async function referrersAfter(
+  host: NodeHost,
+  { repo, subject, token }: { readonly repo: RepositoryName; readonly subject: Digest; readonly token: string },
+  signal: AbortSignal,
+): Promise<readonly Digest[] | undefined> {
+  const wasIll = host.watchIllness();
+  try {
+    return await host.ask(async (node) => {
+      await node.operations.awaitVersion.run({ tag: undefined, listOf: repo, token }, signal);
+      return await referrersAt(node, repo, subject);
+    });
+  } catch (cause) {
+    const isLate = cause instanceof RegistryError && cause.code === "UNAVAILABLE";
+    if (isLate || cause instanceof ProcessGoneError || (wasIll() && !(cause instanceof InvariantError)))
+      return undefined;
     throw cause;
   }
 }

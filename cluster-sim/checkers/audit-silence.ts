@@ -26,7 +26,7 @@ export class AuditSilence {
 }
 
 /** Whether registers may differ after the fault, because directories or ops are wrong. */
-function setsApart(fault: Fault): boolean {
+export function setsApart(fault: Fault): boolean {
   switch (fault.kind) {
     case "restore":
     case "clone":

@@ -18,13 +18,14 @@ import { TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
 import { type Manifest, parseManifest } from "../../shared/manifest.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
 import type { RegisterKey } from "../../shared/register.ts";
+import { imageWith, manifestsIn } from "../images.ts";
 import { type NodeHost, reportOf } from "../node-host.ts";
 import { keyNameOf, nameOf, type Oracle } from "../oracle.ts";
 import type { World } from "../world.ts";
 import type { Findings } from "./findings.ts";
 import { registerAt } from "./honesty.ts";
+import { EVERYTHING } from "./shown-images.ts";
 
-const EVERYTHING = { limit: 10_000 };
 const LOOK_EVERY_MS = 250;
 /** Maximum time for pulling a blob: a client would wait longer, but a run must end. */
 const PULL_MS_MAX = 60_000;
@@ -92,6 +93,7 @@ export class Convergence {
       await this.#checkRegisters(name, node);
       await this.#checkConflicts(name, node);
       await this.#checkHistories(name, node);
+      await this.#checkReferrers(name, node);
       await this.#checkImages(name, node);
     }
   }
@@ -122,9 +124,18 @@ export class Convergence {
       }
       const { stateHash } = await reportOf(node);
       if (stateHash !== expected) differences.push(`${name} holds ${stateHash}, and all ops come to ${expected}`);
-      differences.push(...(await this.#tagsThatDiffer(name, node)));
+      differences.push(...(await this.#tagsThatDiffer(name, node)), ...(await this.#manifestsLacked(name, node)));
     }
     return differences;
+  }
+
+  /** Large manifests, and deleted children of an index, follow their ops. */
+  async #manifestsLacked(name: string, node: Node): Promise<readonly string[]> {
+    const linked = this.#deps.oracle.linked().filter(({ repo, digest }) => !this.#hasLostPart(repo, digest));
+    const owed = new Set(linked.flatMap(({ digest }) => manifestsIn(imageWith(digest)).map((part) => part.digest)));
+    const found = await node.peerService(node.self).have(undefined, [...owed], new AbortController().signal);
+    for (const { digest } of found) owed.delete(digest);
+    return [...owed].map((digest) => `${name} lacks the bytes of ${imageWith(digest).name}`);
   }
 
   async #tagsThatDiffer(name: string, node: Node): Promise<readonly string[]> {
@@ -155,9 +166,8 @@ export class Convergence {
   /** Whether nobody has the bytes of the manifest any more, or of one that it names. Then no node has to show it. */
   #hasLostPart(repo: RepositoryName, digest: Digest): boolean {
     const { oracle, isLost } = this.#deps;
-    const bytes = oracle.contentOf(repo, digest);
-    if (bytes === undefined) return isLost(digest);
-    return parseManifest(bytes, undefined).children.some((child) => this.#hasLostPart(repo, child.digest));
+    const isGone = (part: Digest): boolean => oracle.contentOf(repo, part) === undefined && isLost(part);
+    return manifestsIn(imageWith(digest)).some((part) => isGone(part.digest));
   }
 
   async #checkRegisters(name: string, node: Node): Promise<void> {
@@ -206,17 +216,26 @@ export class Convergence {
     }
   }
 
-  /** Pulls every image that is shown, to the last byte. */
+  async #checkReferrers(name: string, node: Node): Promise<void> {
+    const { oracle, findings } = this.#deps;
+    for (const { repo, digest } of oracle.manifestKeys()) {
+      const { subject } = imageWith(digest);
+      if (subject === undefined || this.#hasLostPart(repo, digest)) continue;
+      const isListed = (await referrersAt(node, repo, subject.digest)).includes(digest);
+      const what = (): string => `${name} ${isListed ? "lists" : "does not list"} ${digest} as a referrer in ${repo}`;
+      findings.expect(isListed === oracle.isLinked(repo, digest), "I2 strong eventual consistency", what);
+    }
+  }
+
+  /** Pulls every manifest that a repository has, tagged or not, to the last byte of its blobs. */
   async #checkImages(name: string, node: Node): Promise<void> {
-    for (const key of this.#tagKeys()) {
-      const version = this.#deps.oracle.shown(key);
-      if (version?.value.kind !== "tag") continue;
-      await this.#pull(`${name} ${key.repo}:${key.tag}`, node, key.repo, version.value.digest);
+    for (const { repo, digest } of this.#deps.oracle.linked()) {
+      await this.#pull(`${name} ${repo} ${imageWith(digest).name}`, node, repo, digest);
     }
   }
 
   async #pull(what: string, node: Node, repo: RepositoryName, digest: Digest): Promise<void> {
-    const { oracle, findings } = this.#deps;
+    const { findings } = this.#deps;
     let manifest: Manifest;
     try {
       const pulled = await node.operations.pullManifest.run(repo, { kind: "digest", digest });
@@ -226,12 +245,7 @@ export class Convergence {
       findings.add("I9 visibility closure", `${what}: ${digest} cannot be read: ${String(cause)}`);
       return;
     }
-    for (const child of manifest.children) {
-      if (oracle.isLinked(repo, child.digest)) await this.#pull(what, node, repo, child.digest);
-    }
-    for (const blob of manifest.blobs) {
-      await this.#pullBlob(what, node, repo, blob.digest);
-    }
+    for (const blob of manifest.blobs) await this.#pullBlob(what, node, repo, blob.digest);
   }
 
   async #pullBlob(what: string, node: Node, repo: RepositoryName, digest: Digest): Promise<void> {
@@ -278,6 +292,11 @@ export class Convergence {
 /** Ignores that a parked origin or a repository has gone since it was listed. */
 function unlessGone(cause: unknown): undefined {
   if (!(cause instanceof RegistryError) || cause.code !== "NAME_UNKNOWN") throw cause;
+}
+
+export async function referrersAt(node: Node, repo: RepositoryName, subject: Digest): Promise<readonly Digest[]> {
+  const request = { repo, subject, artifactTypes: [], after: undefined, limit: undefined };
+  return (await node.operations.listReferrers.run(request)).entries.map(({ digest }) => digest);
 }
 
 /** Pulls a whole blob as a client does, and copies its bytes. */

@@ -21,6 +21,7 @@ export type Invariant =
   | "I26 determinism"
   | "counters agree"
   | "staleness as told"
+  | "reports are true"
   | "as the story says"
   | "no mistake of ours";
 

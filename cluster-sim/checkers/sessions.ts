@@ -119,6 +119,15 @@ export class Sessions {
     this.#findings.add("I7 no resurrection", `${who}: ${keyNameOf(key)} is listed after it was deleted`);
   }
 
+  /** Checks a list without a manifest whose push `token` names: there must be a delete that the push had not seen. */
+  unlisted(who: string, key: RegisterKey, token: string): void {
+    const pushes = parseCausalToken(token).flatMap((dot) => this.#oracle.at(dot) ?? []);
+    const isSince = ({ version }: Written): boolean => !pushes.some((push) => hasSeen(push, version.dot));
+    const isDeleted = this.#oracle.writesTo(key).some((one) => isSince(one) && one.version.value.kind === "removed");
+    // Without a push, it was lost with its disk while the read was under way.
+    this.#findings.expect(isDeleted || pushes.length === 0, "I8 causality", () => `${who} lack ${keyNameOf(key)}`);
+  }
+
   #mayHide({ key: { repo }, version: { value } }: Written): boolean {
     if (value.kind !== "tag") return true;
     const links = this.#oracle.writesTo({ kind: "manifest", repo, digest: value.digest });

@@ -1,4 +1,4 @@
-/** Reads the images that a node shows, down to their blobs, through the calls that peers use. */
+/** Reads the images that a node shows through the calls that peers use. */
 import type { Node } from "../../nodes/node.ts";
 import type { Digest } from "../../shared/digest.ts";
 import { type Manifest, parseManifest } from "../../shared/manifest.ts";
@@ -13,19 +13,4 @@ export async function manifestAt(node: Node, digest: Digest): Promise<Manifest |
   const chunks: Uint8Array[] = [];
   for await (const chunk of calls.readBlob(digest, 0, signal)) chunks.push(Uint8Array.from(chunk));
   return parseManifest(Buffer.concat(chunks), undefined);
-}
-
-/** Blobs that the manifest and the linked ones below it name; none for one whose bytes are not on the node. */
-export async function blobsBelow(
-  node: Node,
-  digest: Digest,
-  isLinked: (child: Digest) => boolean,
-): Promise<readonly Digest[]> {
-  const manifest = await manifestAt(node, digest);
-  if (manifest === undefined) return [];
-  const below: Digest[] = manifest.blobs.map((blob) => blob.digest);
-  for (const child of manifest.children) {
-    if (isLinked(child.digest)) below.push(...(await blobsBelow(node, child.digest, isLinked)));
-  }
-  return below;
 }

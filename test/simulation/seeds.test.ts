@@ -14,7 +14,7 @@ const SEEDS_MS_MAX = 900_000;
 /** Number of seeds, counted from the first, within which a bug must be found. */
 const SEEDS_OF_BUG = 200;
 /** A finding of any checker. A crash is none: it may only mean that the bug was planted badly. */
-const ANY_PROMISE = /^ {2}(?:I\d+ |counters agree|staleness as told|as the story says)/m;
+const ANY_PROMISE = /^ {2}(?:I\d+ |counters agree|staleness as told|reports are true|as the story says)/m;
 /** Seeds that run for a minute, which is long enough for a cut to end in a death, and for two restores. */
 const LONG_SEEDS = 30;
 const FENCE_SEEDS = 20;

@@ -1,0 +1,171 @@
+/**
+ * Checks what a node reports about the others to `meridian wait` and `meridian verify`. Pipelines deploy on the first,
+ * and operators are woken by the second. While faults happen a report may say less than is true, but never more. When
+ * everything is healed it must say all.
+ */
+import type { RegionReplication } from "../../nodes/cluster/image-replication.ts";
+import type { Node } from "../../nodes/node.ts";
+import { type Digest, digestOf } from "../../shared/digest.ts";
+import { isBelievedAlive } from "../../shared/member.ts";
+import type { RepositoryName, TagName } from "../../shared/reference.ts";
+import { isCovered, type RegisterKey } from "../../shared/register.ts";
+import type { Fault } from "../faults.ts";
+import { imageWith, manifestsIn } from "../images.ts";
+import type { NodeHost } from "../node-host.ts";
+import { hasSeen, keyNameOf, nameOf, type Oracle, type Written } from "../oracle.ts";
+import type { World } from "../world.ts";
+import { setsApart } from "./audit-silence.ts";
+import type { Findings } from "./findings.ts";
+import { registerAt } from "./honesty.ts";
+import type { Sessions } from "./sessions.ts";
+
+const VERIFY_MS = 1_000;
+/** Time in which healed nodes must all have answered once: a lossy line stays lossy. */
+const SETTLED_MS = 30_000;
+
+export type ReportsDeps = {
+  readonly world: Pick<World, "nowMs">;
+  readonly hosts: readonly NodeHost[];
+  readonly oracle: Oracle;
+  readonly sessions: Pick<Sessions, "before">;
+  readonly faults: readonly Fault[];
+  readonly findings: Findings;
+  /** Whether a disk was lost: what was true when a node said it may be gone since. */
+  readonly hasLost: () => boolean;
+};
+
+type Asked = TagName & { readonly host: NodeHost };
+type Request = { readonly node: Node; readonly signal: AbortSignal };
+
+export class Reports {
+  readonly #deps: ReportsDeps;
+  /** Whether nodes of this run may differ for a reason that no op explains. */
+  readonly #mayDiffer: boolean;
+  /** Whether blobs of this run may vanish from a disk that is still there. */
+  readonly #mayRot: boolean;
+
+  constructor(deps: ReportsDeps) {
+    this.#deps = deps;
+    this.#mayDiffer = deps.faults.some((fault) => setsApart(fault));
+    this.#mayRot = deps.faults.some(({ kind }) => kind === "rot");
+  }
+
+  /** Asks how far a tag has come, and checks each region that is said to know it. */
+  async checkReplication({ host, repo, tag }: Asked, { node, signal }: Request): Promise<void> {
+    const { world, hosts, oracle, findings } = this.#deps;
+    const key = { kind: "tag", repo, tag } as const;
+    const [beganMs, shown] = [world.nowMs, this.#shownOf(key)];
+    const { digest, regions } = await node.operations.clusterView.replication(repo, key, signal);
+    host.expectAlive(node);
+    const tookMs = world.nowMs - beganMs;
+    const members = await node.operations.describeCluster.run(signal);
+    if (digest === undefined || !this.#isReliable()) return;
+
+    const writes = oracle
+      .writesTo(key)
+      .filter(({ version: { value } }) => value.kind === "tag" && value.digest === digest);
+    for (const state of regions.filter(({ level }) => level !== "unknown")) {
+      const told = `${host.name} says that ${repo}:${tag} is ${state.level} in ${state.region}`;
+      const here = members.filter(({ region }) => region === state.region);
+      for (const { node: name, status, statusForMs = 0 } of here) {
+        const member = hosts.find((one) => one.name === name);
+        const wasAlive =
+          status !== undefined && isBelievedAlive(status) && statusForMs > world.nowMs - beganMs + tookMs;
+        if (member === undefined || member.isGone || !wasAlive) continue;
+        const isCurrent = ({ version: { dot } }: Written): boolean =>
+          member.holds(dot) && shown.get(member)?.some((earlier) => hasSeen(earlier, dot)) !== true;
+        findings.expect(
+          writes.some(isCurrent),
+          "reports are true",
+          () => `${told}, and ${name} does not show ${digest}`,
+        );
+      }
+      this.#checkBlobs(
+        state,
+        digest,
+        told,
+        hosts.filter(({ name }) => here.some((member) => member.node === name)),
+      );
+    }
+  }
+
+  /** Has the nodes compared. None may be called different, and an equal one has shown nothing that is not here. */
+  async checkVerdicts({ host, repo, tag }: Asked, { node, signal }: Request): Promise<void> {
+    const { hosts, findings } = this.#deps;
+    const key = { kind: "tag", repo, tag } as const;
+    const shown = this.#shownOf(key);
+    const verified = await node.operations.verifyState.run(VERIFY_MS, signal);
+    const { context } = (await registerAt(node, key)) ?? { context: new Map() };
+    host.expectAlive(node);
+    if (!this.#isReliable()) return;
+
+    for (const { node: name, verdict } of verified) {
+      const told = `${host.name} says that ${name} is ${verdict}`;
+      findings.expect(verdict !== "different", "reports are true", () => told);
+      const peer = hosts.find((one) => one.name === name);
+      if (verdict !== "equal" || peer === undefined) continue;
+      for (const { version } of shown.get(peer) ?? []) {
+        const what = (): string => `${told}, and lacks ${nameOf(version.dot)} of ${keyNameOf(key)}`;
+        findings.expect(isCovered(version.dot, context), "reports are true", what);
+      }
+    }
+  }
+
+  /** Checks one node's reports after all nodes agree, know each other, and have pulled every image. */
+  async checkSettled(): Promise<void> {
+    const { hosts, oracle, findings, hasLost } = this.#deps;
+    const { name, node } = hosts.find((host) => host.node !== undefined) ?? {};
+    if (node === undefined || hasLost() || this.#mayRot) return;
+    const { signal } = new AbortController();
+    const asking = oracle.keys().map(async (key) => {
+      const value = key.kind === "tag" ? oracle.shown(key)?.value : undefined;
+      if (key.kind !== "tag" || value?.kind !== "tag" || !this.#isWhole(key.repo, value.digest)) return;
+      const request = {
+        repo: key.repo,
+        reference: key,
+        regions: "all",
+        level: "resident",
+        timeoutMs: SETTLED_MS,
+      } as const;
+      const { digest, regions } = await node.operations.clusterView.wait(request, signal);
+      const whys = regions.flatMap(({ region, why }) => (why === undefined ? [] : [`${region}: ${why}`]));
+      const what = (): string => `${name} says of ${keyNameOf(key)}: ${digest}; ${whys.join("; ")}`;
+      findings.expect(whys.length === 0 && digest === value.digest, "reports are true", what);
+    });
+    await Promise.all(asking);
+  }
+
+  #checkBlobs({ level }: RegionReplication, digest: Digest, told: string, here: readonly NodeHost[]): void {
+    const { hosts, findings } = this.#deps;
+    // A node that has left for good has taken its copies along.
+    if (level === "known" || this.#mayRot || hosts.some(({ isGone }) => isGone)) return;
+    const holders = level === "resident" ? here : hosts;
+    for (const blob of blobsIn(digest)) {
+      const isHeld = holders.some((holder) => holder.holdsBlob(blob));
+      findings.expect(isHeld, "reports are true", () => `${told}, and no disk there has ${blob}`);
+    }
+  }
+
+  /** Whether no part of the image was deleted. */
+  #isWhole(repo: RepositoryName, digest: Digest): boolean {
+    const { oracle } = this.#deps;
+    return (
+      manifestsIn(imageWith(digest)).every((part) => oracle.isLinked(repo, part.digest)) &&
+      blobsIn(digest).every((blob) => oracle.isBlobRemoved(repo, blob) === false)
+    );
+  }
+
+  /** What each node has shown of the tag so far. */
+  #shownOf(key: RegisterKey): ReadonlyMap<NodeHost, readonly Written[]> {
+    const { hosts, sessions } = this.#deps;
+    return new Map(hosts.map((host) => [host, sessions.before(host.name, key)]));
+  }
+
+  #isReliable(): boolean {
+    return !this.#mayDiffer && !this.#deps.hasLost();
+  }
+}
+
+function blobsIn(digest: Digest): readonly Digest[] {
+  return manifestsIn(imageWith(digest)).flatMap(({ blobs }) => blobs.map((bytes) => digestOf(bytes)));
+}
