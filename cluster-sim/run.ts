@@ -147,14 +147,12 @@ class Run {
     const durability = new Durability(this.#oracle, findings);
     this.#durability = durability;
 
-    const { places } = settings;
     const onDurable = (op: Uint8Array, holder: NodeHost): void => {
       const known = this.#oracle.size;
       durability.durable(op, holder);
       if (this.#oracle.size > known) this.#lastChangeMs = world.nowMs;
       note(holder.name, `holds an op of ${op.length} bytes, and so do ${this.#oracle.size}`);
     };
-    const onHeld = (holder: NodeHost): void => this.#oracle.regain((dot) => holder.holds(dot));
     const onPromised: HostDeps["onPromised"] = (origin, closed) => durability.promised(origin, closed);
     const onStarted = (started: Started): void => durability.started(started);
     const onNamed: HostDeps["onNamed"] = (blob, kept, holder) => durability.named(blob, kept, holder);
@@ -167,7 +165,7 @@ class Run {
       bounds: new Bounds(findings),
       footprints: new Footprints(findings),
       onDurable,
-      onHeld,
+      onHeld: (holder: NodeHost): void => this.#oracle.regain((dot) => holder.holds(dot)),
       onStarted,
       onPromised,
       onRisk,
@@ -178,6 +176,7 @@ class Run {
       settings,
     };
     this.#hostDeps = deps;
+    const { places } = settings;
     const join = places.map(({ name }) => `${name}:7000`);
     this.#join = join;
     this.#hosts = new Map(places.map((place) => [place.name, new NodeHost(deps, place, join)]));
@@ -186,28 +185,19 @@ class Run {
     const sessions = new Sessions(this.#oracle, findings);
     this.#sessions = sessions;
     const look = async (host: NodeHost): Promise<void> => await this.#look(host);
-    const probes = this.#probes;
-    const staleness = new Staleness({ world, hosts, oracle: this.#oracle, faults: story.faults, findings });
+    const watched = { world, hosts, oracle: this.#oracle, faults: story.faults, findings };
+    const staleness = new Staleness(watched);
     this.#staleness = staleness;
-    const hasLost = (): boolean => this.#hasLost;
-    const reports = new Reports({
-      world,
-      hosts,
-      oracle: this.#oracle,
-      sessions,
-      faults: story.faults,
-      findings,
-      hasLost,
-    });
+    const reports = new Reports({ ...watched, sessions, hasLost: () => this.#hasLost });
     this.#reports = reports;
-    const judging = { durability, sessions, staleness, reports, findings };
-    this.#workload = new Workload({ world, hosts, settings, note, ...judging, probes, look });
+    const judging = { durability, sessions, staleness, reports, probes: this.#probes, look };
+    this.#workload = new Workload({ ...watched, ...judging, settings, note });
     this.#honesty = new Honesty(this.#oracle, story.faults, findings);
     this.#auditSilence = new AuditSilence(story.faults, findings);
-    this.#members = new Members({ world, hosts, settings, faults: story.faults, findings }, MEET_MS);
-    this.#departures = new Departures({ hosts, oracle: this.#oracle, findings });
+    this.#members = new Members({ ...watched, settings }, MEET_MS);
+    this.#departures = new Departures(watched);
     const isLost = (digest: Digest): boolean => this.#hasLost && !hosts.some((host) => host.holdsBlob(digest));
-    this.#convergence = new Convergence({ world, hosts, oracle: this.#oracle, findings, isLost });
+    this.#convergence = new Convergence({ ...watched, isLost });
   }
 
   mistake(what: string, cause: unknown): void {

@@ -141,14 +141,17 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
 
 /** Settings that are not left to chance. `lite` is for trying a change, `performance` for comparing speed. */
 const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
-  releases: { releaseMs: 100, repos: 1, images: 4 },
+  releases: {
+    places: placesIn(["us-east", "us-east", "eu-west", "eu-west"]),
+    clients: 2,
+    watchMs: 1_500,
+    releaseMs: 100,
+    repos: 1,
+    images: 4,
+  },
   lite: { faultEveryMs: 10_000, thinkMs: 600, jitterMs: 2, tailMs: 0, loss: 0, bytesPerSecond: 0 },
   performance: {
-    places: (["us-east", "us-west", "eu-west", "ap-south", "ap-northeast"] as const).map((region, index) => ({
-      name: parseNodeId(`n${index + 1}`),
-      region,
-      aheadMs: 0,
-    })),
+    places: placesIn(["us-east", "us-west", "eu-west", "ap-south", "ap-northeast"]),
     faultEveryMs: 5_000,
     clients: 4,
     thinkMs: 1_000,
@@ -225,6 +228,10 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
   };
   if (scenario !== "swarm") return { ...drawn, ...FIXED[scenario] };
   return { ...drawn, ...drawOutsider(prng.branch("core"), drawn), ...drawReleaser(prng.branch("releaser")) };
+}
+
+function placesIn(regions: readonly RegionName[]): readonly Place[] {
+  return regions.map((region, index) => ({ name: parseNodeId(`n${index + 1}`), region, aheadMs: 0 }));
 }
 
 function drawReleaser(prng: Prng): Pick<Settings, "releaseMs"> {

@@ -445,8 +445,8 @@ async function referrersAfter(
     });
   } catch (cause) {
     const isLate = cause instanceof RegistryError && cause.code === "UNAVAILABLE";
-    if (isLate || cause instanceof ProcessGoneError || (wasIll() && !(cause instanceof InvariantError)))
-      return undefined;
+    const isExcused = cause instanceof ProcessGoneError || (wasIll() && !(cause instanceof InvariantError));
+    if (isLate || isExcused) return undefined;
     throw cause;
   }
 }

@@ -88,14 +88,16 @@ export class Convergence {
 
   /** Compares every register, list and image. */
   async check(): Promise<void> {
-    for (const { name, node } of this.#deps.hosts) {
-      if (node === undefined) continue;
+    // All at once: simulated time in which nodes only wait costs as much as any other.
+    const checking = this.#deps.hosts.map(async ({ name, node }) => {
+      if (node === undefined) return;
       await this.#checkRegisters(name, node);
       await this.#checkConflicts(name, node);
       await this.#checkHistories(name, node);
       await this.#checkReferrers(name, node);
       await this.#checkImages(name, node);
-    }
+    });
+    await Promise.all(checking);
   }
 
   /**
@@ -229,9 +231,12 @@ export class Convergence {
 
   /** Pulls every manifest that a repository has, tagged or not, to the last byte of its blobs. */
   async #checkImages(name: string, node: Node): Promise<void> {
-    for (const { repo, digest } of this.#deps.oracle.linked()) {
-      await this.#pull(`${name} ${repo} ${imageWith(digest).name}`, node, repo, digest);
-    }
+    const pulling = this.#deps.oracle
+      .linked()
+      .map(
+        async ({ repo, digest }) => await this.#pull(`${name} ${repo} ${imageWith(digest).name}`, node, repo, digest),
+      );
+    await Promise.all(pulling);
   }
 
   async #pull(what: string, node: Node, repo: RepositoryName, digest: Digest): Promise<void> {

@@ -3,7 +3,6 @@
  * and operators are woken by the second. While faults happen a report may say less than is true, but never more. When
  * everything is healed it must say all.
  */
-import type { RegionReplication } from "../../nodes/cluster/image-replication.ts";
 import type { Node } from "../../nodes/node.ts";
 import { type Digest, digestOf } from "../../shared/digest.ts";
 import { isBelievedAlive } from "../../shared/member.ts";
@@ -52,40 +51,27 @@ export class Reports {
 
   /** Asks how far a tag has come, and checks each region that is said to know it. */
   async checkReplication({ host, repo, tag }: Asked, { node, signal }: Request): Promise<void> {
-    const { world, hosts, oracle, findings } = this.#deps;
+    const { world, hosts, findings } = this.#deps;
     const key = { kind: "tag", repo, tag } as const;
     const [beganMs, shown] = [world.nowMs, this.#shownOf(key)];
     const { digest, regions } = await node.operations.clusterView.replication(repo, key, signal);
-    host.expectAlive(node);
-    const tookMs = world.nowMs - beganMs;
     const members = await node.operations.describeCluster.run(signal);
+    host.expectAlive(node);
     if (digest === undefined || !this.#isReliable()) return;
 
-    const writes = oracle
-      .writesTo(key)
-      .filter(({ version: { value } }) => value.kind === "tag" && value.digest === digest);
-    for (const state of regions.filter(({ level }) => level !== "unknown")) {
-      const told = `${host.name} says that ${repo}:${tag} is ${state.level} in ${state.region}`;
-      const here = members.filter(({ region }) => region === state.region);
-      for (const { node: name, status, statusForMs = 0 } of here) {
-        const member = hosts.find((one) => one.name === name);
-        const wasAlive =
-          status !== undefined && isBelievedAlive(status) && statusForMs > world.nowMs - beganMs + tookMs;
-        if (member === undefined || member.isGone || !wasAlive) continue;
-        const isCurrent = ({ version: { dot } }: Written): boolean =>
-          member.holds(dot) && shown.get(member)?.some((earlier) => hasSeen(earlier, dot)) !== true;
-        findings.expect(
-          writes.some(isCurrent),
-          "reports are true",
-          () => `${told}, and ${name} does not show ${digest}`,
-        );
+    // A region does not wait for its dead nodes.
+    const living = members.filter(
+      ({ status, statusForMs = 0 }) =>
+        status !== undefined && isBelievedAlive(status) && statusForMs > world.nowMs - beganMs,
+    );
+    for (const { region, level } of regions.filter((state) => state.level !== "unknown")) {
+      const told = `${host.name} says that ${repo}:${tag} is ${level} in ${region}`;
+      const here = hosts.filter(({ name }) => members.some((one) => one.node === name && one.region === region));
+      for (const member of here.filter(({ name, isGone }) => !isGone && living.some((one) => one.node === name))) {
+        const mayShow = this.#mayShow(member, key, digest, shown.get(member) ?? []);
+        findings.expect(mayShow, "reports are true", () => `${told}, and ${member.name} does not show ${digest}`);
       }
-      this.#checkBlobs(
-        state,
-        digest,
-        told,
-        hosts.filter(({ name }) => here.some((member) => member.node === name)),
-      );
+      if (level !== "known") this.#checkBlobs(digest, level === "resident" ? here : hosts, told);
     }
   }
 
@@ -135,11 +121,19 @@ export class Reports {
     await Promise.all(asking);
   }
 
-  #checkBlobs({ level }: RegionReplication, digest: Digest, told: string, here: readonly NodeHost[]): void {
+  /** Whether `host` holds a write of `digest` to the tag that nothing it had `shown` has replaced. */
+  #mayShow(host: NodeHost, key: RegisterKey, digest: Digest, shown: readonly Written[]): boolean {
+    return this.#deps.oracle
+      .writesTo(key)
+      .map(({ version }) => version)
+      .filter(({ value }) => value.kind === "tag" && value.digest === digest)
+      .some(({ dot }) => host.holds(dot) && !shown.some((earlier) => hasSeen(earlier, dot)));
+  }
+
+  #checkBlobs(digest: Digest, holders: readonly NodeHost[], told: string): void {
     const { hosts, findings } = this.#deps;
     // A node that has left for good has taken its copies along.
-    if (level === "known" || this.#mayRot || hosts.some(({ isGone }) => isGone)) return;
-    const holders = level === "resident" ? here : hosts;
+    if (this.#mayRot || hosts.some(({ isGone }) => isGone)) return;
     for (const blob of blobsIn(digest)) {
       const isHeld = holders.some((holder) => holder.holdsBlob(blob));
       findings.expect(isHeld, "reports are true", () => `${told}, and no disk there has ${blob}`);
