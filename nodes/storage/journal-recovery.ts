@@ -107,7 +107,9 @@ async function recover(files: JournalFiles, place: Opening, { newId, isUsed }: R
   await tail.cutTorn();
 
   const { end, damage, lost = gap } = tail.outcome(believed);
-  const beginsAnew = lost !== undefined || damage !== undefined;
+  // A start died while it replaced the journal. Batches that were appended to a segment of the old one would be lost.
+  const hasForeign = parts.some((part) => isForeign(part, id));
+  const beginsAnew = lost !== undefined || damage !== undefined || hasForeign;
   return {
     store,
     end: beginsAnew ? { id: newId, seq: end.seq, link: FIRST_LINK } : end,
@@ -217,6 +219,11 @@ async function openParts(files: JournalFiles): Promise<readonly Opened[]> {
   return opened.toSorted((left, right) => left.number - right.number);
 }
 
+/** Reports whether the file is left of a journal that was given up. One with an unreadable identity counts as ours. */
+function isForeign(part: Opened, id: Uint8Array): boolean {
+  return part.id !== undefined && Buffer.compare(part.id, id) !== 0;
+}
+
 async function startOf(files: JournalFiles, { name }: JournalPart): Promise<JournalRecord | undefined> {
   // Only the beginning: if it is damaged, the reader would search the whole file, in vain without the identity.
   for await (const found of readRecords(beginningOf(files.read(name), START_BYTES_MAX), new Uint8Array())) {
@@ -264,10 +271,7 @@ class Tail {
     this.#files = files;
     this.id = id;
     this.#checkpoint = parts.findLast(({ kind }) => kind === "checkpoint");
-    // Files of a journal that was given up may be left. A segment with an unreadable identity counts as one of ours.
-    this.#segments = parts.filter(
-      (part) => part.kind === "segment" && (part.id === undefined || Buffer.compare(part.id, id) === 0),
-    );
+    this.#segments = parts.filter((part) => part.kind === "segment" && !isForeign(part, id));
   }
 
   /** Reports whether the batch after `seq` can be here; also if a store without it is the best that can be had. */

@@ -81,7 +81,7 @@ export class Journal {
 
   /** Sizes in bytes of all segments together, and of the last checkpoint. */
   get sizes(): { readonly segments: number; readonly checkpoint: number } {
-    const checkpoint = this.#parts.findLast(({ kind }) => kind === "checkpoint")?.size ?? 0;
+    const checkpoint = this.#checkpoint?.size ?? 0;
     return { segments: this.#segments.reduce((sum, { size }) => sum + size, 0), checkpoint };
   }
 
@@ -130,9 +130,14 @@ export class Journal {
    */
   async damage(pause: () => Promise<void>): Promise<string | undefined> {
     return await this.#reading(async () => {
+      let seq = 0;
       for (const part of this.#needed) {
-        const at = await this.#wholeBytesOf(part, pause);
-        if (at < part.size && this.#has(part)) return `${part.name} is damaged at byte ${at}`;
+        // The checkpoint of this moment: it may have replaced the segments before this one.
+        const covered = Math.max(seq, this.#checkpoint?.number ?? 0);
+        if (followsGap(part, covered)) return `the batches before ${part.name} are in no file`;
+        const { bytes, batches } = await this.#wholeOf(part, pause);
+        if (bytes < part.size && this.#has(part)) return `${part.name} is damaged at byte ${bytes}`;
+        if (part.kind === "segment") seq = part.number + batches - 1;
       }
       return undefined;
     });
@@ -143,13 +148,15 @@ export class Journal {
     return this.#parts.some(({ name }) => this.#files.hasGaps(name));
   }
 
-  async #wholeBytesOf({ name }: JournalPart, pause: () => Promise<void>): Promise<number> {
-    let whole = 0;
+  /** Measures the part of the file before its first damage. */
+  async #wholeOf({ name }: JournalPart, pause: () => Promise<void>): Promise<{ bytes: number; batches: number }> {
+    const whole = { bytes: 0, batches: 0 };
     try {
       for await (const found of readRecords(this.#files.read(name), this.id)) {
         if (found.kind !== "record" || !found.isLinked) break;
-        if (Math.floor(found.end / PAUSE_BYTES) > Math.floor(whole / PAUSE_BYTES)) await pause();
-        whole = found.end;
+        if (Math.floor(found.end / PAUSE_BYTES) > Math.floor(whole.bytes / PAUSE_BYTES)) await pause();
+        whole.bytes = found.end;
+        if (found.record.kind === "batch") whole.batches += 1;
       }
     } catch (cause) {
       // Nothing is whole of a file that is gone.
@@ -172,19 +179,22 @@ export class Journal {
 
   async #lastWriteTo(key: Uint8Array): Promise<KvWrite | undefined> {
     let last: KvWrite | undefined;
-    const checkpoint = this.#parts.findLast(({ kind }) => kind === "checkpoint");
-    for (const { name, size } of this.#needed) {
-      for await (const found of readRecords(this.#files.read(name), this.id)) {
-        // A later write may have been here.
-        if (found.kind === "damaged" || (found.kind === "torn" && found.at < size)) last = undefined;
+    const [start, end] = [this.#checkpoint?.number ?? 0, this.#seq];
+    let read = start;
+    for (const part of this.#needed) {
+      // A later write may have been wherever batches are missing or damaged.
+      if (followsGap(part, read)) last = undefined;
+      for await (const found of readRecords(this.#files.read(part.name), this.id)) {
+        if (found.kind === "damaged" || (found.kind === "torn" && found.at < part.size)) last = undefined;
         if (found.kind !== "record" || found.record.kind === "start") continue;
         const { seq, writes } = decodeBatch(found.record.payload);
+        read = Math.max(read, seq);
         // A segment may begin before the checkpoint. Those batches are older than the checkpoint's rows.
-        if (found.record.kind === "batch" && seq <= (checkpoint?.number ?? 0)) continue;
+        if (found.record.kind === "batch" && seq <= start) continue;
         last = writes.findLast((write) => Buffer.compare(write.key, key) === 0) ?? last;
       }
     }
-    return last;
+    return read < end ? undefined : last;
   }
 
   /** Returns the end of the journal, for a checkpoint of the rows as they are at this moment. */
@@ -215,7 +225,7 @@ export class Journal {
 
   /** Removes every file but the last checkpoint, which needs none of them: they are damaged, or were given up. */
   async dropOthers(): Promise<void> {
-    const checkpoint = this.#parts.findLast(({ kind }) => kind === "checkpoint");
+    const checkpoint = this.#checkpoint;
     const others = this.#parts.filter((part) => part !== checkpoint);
     this.#parts = checkpoint === undefined ? [] : [checkpoint];
     for (const { name } of others) await this.#files.remove(name);
@@ -223,7 +233,7 @@ export class Journal {
 
   /** Removes what the last checkpoint has replaced, except for batches after `kept`, which the store may still need. */
   async prune(kept: number): Promise<void> {
-    const checkpoint = this.#parts.findLast(({ kind }) => kind === "checkpoint");
+    const checkpoint = this.#checkpoint;
     if (checkpoint === undefined) return;
     const needed = Math.min(checkpoint.number, kept);
     const segments = this.#segments;
@@ -244,7 +254,12 @@ export class Journal {
 
   /** The last checkpoint, then the segments. */
   get #needed(): readonly JournalPart[] {
-    return [...this.#parts.filter(({ kind }) => kind === "checkpoint").slice(-1), ...this.#segments];
+    return this.#checkpoint === undefined ? this.#segments : [this.#checkpoint, ...this.#segments];
+  }
+
+  /** The last one. */
+  get #checkpoint(): JournalPart | undefined {
+    return this.#parts.findLast(({ kind }) => kind === "checkpoint");
   }
 
   get #segments(): readonly JournalPart[] {
@@ -307,6 +322,11 @@ export class Journal {
     invariant(segment !== undefined, "a batch lies in a segment");
     this.#parts = this.#parts.map((part) => (part === segment ? { ...part, size: part.size + bytes } : part));
   }
+}
+
+/** Reports whether batches between `seq` and the segment are missing: a file is gone, or has lost its end. */
+function followsGap({ kind, number }: JournalPart, seq: number): boolean {
+  return kind === "segment" && number > seq + 1;
 }
 
 function startOf({ id, seq, link }: JournalEnd): {

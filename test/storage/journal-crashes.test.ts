@@ -102,6 +102,26 @@ test("rows that a damaged store has and its journal lacks survive a crash during
   expect(ends).toEqual(new Set(["within it", "after it"]));
 });
 
+test("batches survive that follow a start which died before it had removed the damaged journal", async () => {
+  const store = new JournaledStore({ segmentBytes: 1_000_000 });
+  await store.open();
+  for (const name of ["first", "second"]) await store.put({ [name]: `${name} value` });
+  await store.close();
+  store.files.damage(store.filesOf("segment")[0] ?? "", (bytes) => bytes.fill(0, ...placeOf(bytes, "first value")));
+  const damaged = store.files.image();
+  await store.open();
+  store.end("crash");
+  store.files.restore(new Map([...damaged, ...store.files.image()]));
+
+  await store.open();
+  await store.put({ third: "third value" });
+  store.end("power");
+  store.rows.damage();
+  await store.open();
+
+  expect(Object.keys(await store.contents())).toEqual(["first", "second", "third"]);
+});
+
 function placeOf(bytes: Uint8Array, text: string): readonly [from: number, to: number] {
   const from = Buffer.from(bytes).indexOf(text);
   return [from, from + text.length];

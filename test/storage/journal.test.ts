@@ -27,6 +27,17 @@ function placeOf(store: JournaledStore, name: string, text: string): number {
   return Buffer.from(store.files.contents.get(name) ?? new Uint8Array()).indexOf(text);
 }
 
+/** Opens a store that has a segment for each batch, and has lost the one with the last write to `key`. */
+async function withoutSecondSegment(): Promise<JournaledStore> {
+  const store = new JournaledStore({ segmentBytes: 1, checkpointBytesMin: 1_000_000 });
+  await store.open();
+  for (const batch of [{ key: "old" }, { key: "new" }, pairs(3), pairs(4)]) await store.put(batch);
+  await store.close();
+  await store.files.remove(store.filesOf("segment")[1] ?? "");
+  await store.open();
+  return store;
+}
+
 const SEGMENT = "segment-0000000000000001";
 
 describe("a store behind its journal", () => {
@@ -363,6 +374,17 @@ describe("damage in the journal", () => {
     expect(store.kv.report.lost).toContain("are in no file");
   });
 
+  test("that took a flushed segment while the node was down is found by the next check", async () => {
+    const store = await withoutSecondSegment();
+
+    await store.world.run(store.kv.checkJournal(async () => await Promise.resolve()));
+    await store.close();
+    store.rows.damage();
+    await store.open();
+
+    expect([store.kv.report.lost, await store.contents()]).toEqual([undefined, { key: "new", ...pairs(3, 4) }]);
+  });
+
   test("is noticed at every single byte, with the store intact or lost", async () => {
     const pristine = await storeOf(3);
     const { length } = pristine.files.contents.get(SEGMENT) ?? new Uint8Array();
@@ -426,6 +448,23 @@ describe("a row that the store returns with other bytes than were written", () =
     await store.put({ "key 2": "written later" });
     await store.put({ "key 4": "value 4" });
     flipBit(store, SEGMENT, placeOf(store, SEGMENT, "written later"));
+    await store.rows.spoil(Buffer.from("key 2"), Buffer.from("rot"));
+
+    await expect(store.contents()).rejects.toThrow("a stored value is damaged");
+  });
+
+  test("is not replaced by an earlier write when the segment with the last one is gone", async () => {
+    const store = await withoutSecondSegment();
+    await store.rows.spoil(Buffer.from("key"), Buffer.from("rot"));
+
+    await expect(store.contents()).rejects.toThrow("a stored value is damaged");
+  });
+
+  test("is not replaced by an earlier write when the journal has lost its last batch whole", async () => {
+    const store = await storeOf(3);
+    const size = store.files.contents.get(SEGMENT)?.length ?? 0;
+    await store.put({ "key 2": "written later" });
+    await store.files.truncate(SEGMENT, size);
     await store.rows.spoil(Buffer.from("key 2"), Buffer.from("rot"));
 
     await expect(store.contents()).rejects.toThrow("a stored value is damaged");
