@@ -361,7 +361,7 @@ export class Workload {
     else sessions.missed(who, key, owed);
   }
 
-  /** Has a miss checked against `before`, which `who` had shown or seen. */
+  /** Has a miss checked against `before`, which `who` had shown or seen, and against the age that it is told with. */
   async #pullTag(who: string, { host, repo, tag }: Target, node: Node, before: readonly Written[]) {
     try {
       const pulled = await node.operations.pullManifest.run(repo, { kind: "tag", tag });
@@ -369,7 +369,11 @@ export class Workload {
       return pulled;
     } catch (cause) {
       const isMiss = cause instanceof RegistryError && cause.code === "MANIFEST_UNKNOWN" && host.node === node;
-      if (isMiss) this.#deps.sessions.missed(who, { kind: "tag", repo, tag }, before);
+      if (!isMiss) throw cause;
+      const { sessions, staleness } = this.#deps;
+      const key: RegisterKey = { kind: "tag", repo, tag };
+      const ageMs = node.operations.clusterView.stalenessMs({ repo, tag, isBehind: false });
+      sessions.missed(who, key, [...before, ...staleness.owed(host, key, ageMs)]);
       throw cause;
     }
   }

@@ -24,13 +24,12 @@ import {
   weakDigestsOf,
 } from "./entity-tag.ts";
 import { MIN_VERSION, stalenessHeaders, versionHeader } from "./meridian-headers.ts";
-import { bytesReply, emptyReply, type Reply } from "./reply.ts";
+import { bytesReply, emptyReply, type Reply, withHeaders } from "./reply.ts";
+import { isKnown, replyToError } from "./reply-error.ts";
 
 /** Serves the bytes and the type as they were pushed, whatever `Accept` says: what a digest names has one form. */
-export async function getManifest(call: Call, { operations }: HandlerDeps): Promise<Reply> {
-  const repo = parseRepositoryName(placeholder(call, "name"));
-  const reference = referenceToRead(placeholder(call, "reference"));
-  return replyWith(await operations.pullManifest.run(repo, reference), call, operations.clusterView);
+export async function getManifest(call: Call, desk: HandlerDeps): Promise<Reply> {
+  return await readManifest(call, desk, "run");
 }
 
 /**
@@ -38,11 +37,22 @@ export async function getManifest(call: Call, { operations }: HandlerDeps): Prom
  * known but out of reach is 503, not 404.
  */
 export async function headManifest(call: Call, desk: HandlerDeps): Promise<Reply> {
-  if (headerOf(call, MIN_VERSION) !== undefined) return await getManifest(call, desk);
-  const { operations } = desk;
+  return await readManifest(call, desk, headerOf(call, MIN_VERSION) === undefined ? "head" : "run");
+}
+
+/** That there is no such tag may be as stale as any other answer, and says so as well. */
+async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" | "head"): Promise<Reply> {
+  const { pullManifest, clusterView } = operations;
   const repo = parseRepositoryName(placeholder(call, "name"));
   const reference = referenceToRead(placeholder(call, "reference"));
-  return replyWith(await operations.pullManifest.head(repo, reference), call, operations.clusterView);
+  try {
+    return replyWith(await pullManifest[how](repo, reference), call, clusterView);
+  } catch (error) {
+    const isMiss = error instanceof RegistryError && error.code === "MANIFEST_UNKNOWN" && !isKnown(error);
+    if (!isMiss || reference.kind !== "tag") throw error;
+    const stalenessMs = clusterView.stalenessMs({ repo, tag: reference.tag, isBehind: false });
+    return withHeaders(replyToError(error), stalenessHeaders(stalenessMs));
+  }
 }
 
 export function manifestAtHand(read: PlainRead, { operations }: Pick<HandlerDeps, "operations">): Reply | undefined {

@@ -303,7 +303,7 @@ export class Reception {
     if (error !== undefined && isFault(error)) this.#tellFault("a request failed", route, error);
     try {
       const sentBytes = await sendReply(withHeaders(reply, this.#headersFor(arrival.rawTarget)), wire);
-      return { status: reply.status, code: codeOf(error), sentBytes };
+      return { status: reply.status, code: error !== undefined && isFault(error) ? "FAULT" : reply.code, sentBytes };
     } catch (failure) {
       if (isGone(failure, wire)) return await abandon(emptyReply(reply.status), wire);
       if (wire.response.headersSent || error !== undefined) {
@@ -380,9 +380,4 @@ async function abandon({ body }: Reply, { response }: Wire): Promise<Delivered> 
   response.destroy();
   if (body.kind === "stream") await body.close();
   return { status: CLIENT_GONE, code: undefined, sentBytes: 0 };
-}
-
-function codeOf(error: unknown): string | undefined {
-  if (error === undefined) return undefined;
-  return error instanceof RegistryError ? error.code : "FAULT";
 }

@@ -29,11 +29,11 @@ export function replyToError(error: unknown): Reply {
     ...(error.retryAfterSeconds === undefined ? {} : { "Retry-After": String(Math.ceil(error.retryAfterSeconds)) }),
     ...(isKnown(error) ? { Warning: '299 - "known here, but no node that has it can be reached now"' } : {}),
   };
-  return jsonReply(error.status, errorDocument(error), headers);
+  return { ...jsonReply(error.status, errorDocument(error), headers), code: error.code };
 }
 
 /** Reports whether this refuses a HEAD for content that is known but out of reach. It has no body to say so. */
-function isKnown({ detail }: RegistryError): boolean {
+export function isKnown({ detail }: RegistryError): boolean {
   return typeof detail === "object" && detail !== null && "known" in detail;
 }
 

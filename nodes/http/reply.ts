@@ -24,7 +24,13 @@ export type Body =
       readonly close: () => Promise<void>;
     };
 
-export type Reply = { readonly status: number; readonly headers: Headers; readonly body: Body };
+export type Reply = {
+  readonly status: number;
+  readonly headers: Headers;
+  readonly body: Body;
+  /** Of a refusal, for the log. */
+  readonly code?: string;
+};
 
 /** In bytes, whether or not they are sent. */
 export function lengthOf(body: Body): number {

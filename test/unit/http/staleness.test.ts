@@ -66,3 +66,13 @@ test("a read of a tag reports how stale its answer may be, and warns when that i
     '299 - "this may be stale: changes from parts of the cluster may not have arrived"',
   );
 });
+
+test.each(["GET", "HEAD"])("a %s of an unknown tag reports how stale that answer may be", async (method) => {
+  await using us = await outOfTouch();
+  us.pass(STALENESS_WARNING_MS);
+
+  const { status, headers } = await fetch(`${us.url}-unknown`, { method });
+
+  expect([status, headers.has("warning")]).toEqual([404, true]);
+  expect(Number(headers.get("meridian-staleness-ms"))).toBeGreaterThan(STALENESS_WARNING_MS);
+});
