@@ -135,6 +135,13 @@ export class Publish {
     }
   }
 
+  /** Counts changes from now on as pending for those of `members` that have acknowledged none since this start. */
+  expectFollowers(members: readonly { readonly node: NodeId; readonly region: Region }[]): void {
+    const { metadata, clock } = this.#deps;
+    const since = { acked: metadata.upto(metadata.self.origin), idleSinceMs: clock.monotonicMs() };
+    for (const { node, region } of members) this.#followers.getOrInsert(node, { region, ...since });
+  }
+
   /**
    * Shows, for each region, how many of this node's changes its slowest follower still lacks. Nodes that are `gone`
    * need none, and those that are `reachable` but have not asked for them here for long get them from a relay.

@@ -21,7 +21,7 @@ import { CompareChains } from "./compare-chains.ts";
 import { Driver } from "./driver.ts";
 import { FollowedStream, type FollowedStreamDeps } from "./followed-stream.ts";
 import { sizeOfChanges } from "./keep-arrived.ts";
-import { goneMembers } from "./other-members.ts";
+import { goneMembers, otherMembers } from "./other-members.ts";
 import type { Peer, PeerDirectory, ReachablePeer } from "./peer-directory.ts";
 import { Publish } from "./publish.ts";
 import { PullSession } from "./pull-session.ts";
@@ -65,6 +65,7 @@ export class Replicate {
   readonly #driver: Driver<ReplicationInput, ReplicationEffect>;
   readonly #publish: Publish;
   readonly #alarm: Alarm;
+  readonly #startedMs: number;
   readonly #tasks = new Tasks();
   readonly #stopping = new AbortController();
   /** Peers by address, which is also their key in the machine; each node once. */
@@ -92,6 +93,7 @@ export class Replicate {
 
   constructor(deps: ReplicateDeps) {
     this.#deps = deps;
+    this.#startedMs = deps.clock.monotonicMs();
     this.#chains = new CompareChains({ ...deps, tasks: this.#tasks });
     this.#machine = new Replication(deps.metadata.self.origin, deps.metadata.held(), deps.receivedRate);
     this.#driver = new Driver(this.#machine, (effect) => this.#perform(effect));
@@ -161,11 +163,14 @@ export class Replicate {
 
   /** Returns what is known to be missing here, for each node that wrote it. */
   lag(): readonly LagFrom[] {
-    const gone = goneMembers(this.#deps.roster);
-    return this.#machine.lag(this.#nowMs()).flatMap(({ peer, isReachable, pendingOps, lagMs }) => {
-      const greeting = this.#peers.get(peer)?.greeting;
-      if (greeting === undefined || gone.has(greeting.node)) return [];
-      return { source: greeting.node, region: greeting.region, isReachable, pendingOps, lagMs };
+    const { directory, roster } = this.#deps;
+    const nowMs = this.#nowMs();
+    const met = new Map(this.#machine.lag(nowMs).map((lag) => [this.#peers.get(lag.peer)?.greeting.node, lag]));
+    return otherMembers(directory, roster).map(({ node, region }) => {
+      // Of a member that has not answered since this start, nothing is known to be here for at least as long.
+      const unmet = { isReachable: false, pendingOps: 0, lagMs: nowMs - this.#startedMs };
+      const { isReachable, pendingOps, lagMs } = met.get(node) ?? unmet;
+      return { source: node, region, isReachable, pendingOps, lagMs };
     });
   }
 
@@ -442,6 +447,8 @@ export class Replicate {
   #setGauges(): void {
     const { telemetry, metadata, timers, directory, roster } = this.#deps;
     const target = metadata.self.region;
+    const members = otherMembers(directory, roster);
+    for (const { region } of members) this.#regions.add(region);
     // Includes regions without a peer: otherwise the gauge would keep its last value.
     const worst = new Map([...this.#regions].map((region) => [region, 0]));
     for (const { region, lagMs } of this.lag()) worst.set(region, Math.max(worst.get(region) ?? 0, lagMs));
@@ -449,6 +456,7 @@ export class Replicate {
       telemetry.set("meridian_replication_lag_seconds", { source, target }, lagMs / 1000);
     }
     const reachable = new Set(directory.reachable().map(({ greeting }) => greeting.node));
+    this.#publish.expectFollowers(members.filter(({ node }) => !reachable.has(node)));
     this.#publish.setGauges(goneMembers(roster), reachable);
     this.#lookAround();
     this.#gaugesTimer = timers.after(GAUGES_PERIOD_MS, () => this.#setGauges());
