@@ -242,6 +242,8 @@ export const PROTOCOL_VERSION_MAX = 1;
  * Maximum size of a gRPC message. The default of grpc-js, 4 MiB, has no room for the largest manifest and its envelope.
  */
 export const RPC_MESSAGE_BYTES_MAX = 8 * MIB;
+/** Memory for the requests of all callers of the peer listener together. */
+export const RPC_REQUESTS_BYTES_MAX = 64 * MIB;
 export const RPC_BLOB_CHUNK_BYTES = 256 * KIB;
 /**
  * Size of the first chunk of a blob that a peer is sent. A TCP connection that was idle sends ten segments and then
@@ -517,6 +519,7 @@ invariant(MANIFEST_BYTES_MAX + 64 * KIB <= RPC_MESSAGE_BYTES_MAX, "a manifest fi
 invariant(MANIFEST_INLINE_BYTES_MAX < OP_BATCH_BYTES_MAX, "an op with its manifest fits in a batch");
 invariant(RECEIVED_CHANGES_PER_SECOND > CHANGES_PER_SECOND_MAX, "an origin that keeps its limit is never slowed");
 invariant(RECEIVED_CHANGES_BURST >= OP_LOG_OPS_MAX, "nor is one whose log was not read for a while");
+invariant(RPC_REQUESTS_BYTES_MAX >= 4 * RPC_MESSAGE_BYTES_MAX, "the largest request has room beside others");
 invariant(RPC_BLOB_CHUNK_BYTES < RPC_MESSAGE_BYTES_MAX, "a blob chunk fits in a message");
 // A reader must be told that no holder is left before it gives up by itself.
 invariant(

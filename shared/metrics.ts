@@ -282,6 +282,11 @@ export const METRICS = {
     labels: [],
   },
   meridian_storage_free_bytes: { type: "gauge", help: "Bytes of free disk space that this node may use.", labels: [] },
+  meridian_peer_calls_refused_total: {
+    type: "counter",
+    help: "Calls to the peer listener that were refused as `compressed`, or reset because their requests took too much `memory`.",
+    labels: ["reason"],
+  },
   meridian_peer_connections_refused_total: {
     type: "counter",
     help: "Connections to the peer listener that were closed at once, because there were too many.",

@@ -6,12 +6,11 @@
  * s of processor time for each GiB sent, as much as everything else about sending it. So the bytes are written from
  * where the disk put them straight to the HTTP/2 stream below the call, which grpc-js has opened and will end.
  *
- * That stream is not part of grpc-js's public interface. The version is pinned, a test notices when the stream can't be
- * found, and chunks then go the ordinary way. The rejected alternative, a server of our own beside that of grpc-js,
- * would have to tell the connections of the two apart before either has read a byte.
+ * When that stream can't be found, chunks go the ordinary way. The rejected alternative, a server of our own beside that
+ * of grpc-js, would have to tell the connections of the two apart before either has read a byte.
  */
-import { Duplex } from "node:stream";
 import type { Chunk } from "../../proto/gen/meridian/v1/Chunk.ts";
+import { streamBelow } from "./below-call.ts";
 import { chunkHead } from "./chunk-message.ts";
 import { messagePrefix } from "./gathered-messages.ts";
 import type { MessageSink } from "./messages.ts";
@@ -35,10 +34,4 @@ export function chunkSink(call: object): MessageSink<Chunk> | undefined {
       return goesOn;
     },
   };
-}
-
-function streamBelow(call: object): Duplex | undefined {
-  if (!("call" in call) || typeof call.call !== "object" || call.call === null) return undefined;
-  const inner: object = call.call;
-  return "stream" in inner && inner.stream instanceof Duplex ? inner.stream : undefined;
 }

@@ -7,6 +7,7 @@ import { logVerbosity, Server, ServerCredentials, type ServerOptions, setLogVerb
 import { RPC_MESSAGE_BYTES_MAX } from "../../shared/limits.ts";
 import type { Greeting, PeerService } from "../ports/peers.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
+import { Admission } from "./admission.ts";
 import { Answers } from "./answers.ts";
 import { blobService } from "./blob-service.ts";
 import { controlService } from "./control-service.ts";
@@ -47,7 +48,7 @@ export function createGrpcServer({ proto, self, service, telemetry }: GrpcServer
   const answers = new Answers({ self, service, telemetry, readGreeting });
   const health = new HealthService(["meridian.v1.Control", "meridian.v1.Metadata", "meridian.v1.Blobs"]);
 
-  const server = new Server(OPTIONS);
+  const server = new Server({ ...OPTIONS, interceptors: [new Admission(telemetry).intercept] });
   server.addService(proto.control, controlService(answers));
   server.addService(proto.metadata, metadataService(answers));
   server.addService(proto.blobs, blobService(answers));

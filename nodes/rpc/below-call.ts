@@ -1,0 +1,28 @@
+/**
+ * Reads what grpc-js keeps to itself about a call that it answers. None of this is part of its public interface, so the
+ * version is pinned, and tests notice when something can't be found.
+ */
+import type { ServerHttp2Stream } from "node:http2";
+import { Duplex } from "node:stream";
+
+/** Returns the HTTP/2 stream of the call. */
+export function streamBelow(call: object): ServerHttp2Stream | undefined {
+  const base = baseOf(call);
+  return "stream" in base && isStream(base.stream) ? base.stream : undefined;
+}
+
+/** Reports whether the caller has announced compressed messages. grpc-js takes that header out of the metadata. */
+export function isCompressed(call: object): boolean {
+  const base = baseOf(call);
+  return "incomingEncoding" in base && base.incomingEncoding !== "identity";
+}
+
+/** A handler's call wraps that of the last interceptor, and each of those wraps the one before. */
+function baseOf(call: object): object {
+  if ("call" in call && call.call instanceof Object) return baseOf(call.call);
+  return "nextCall" in call && call.nextCall instanceof Object ? baseOf(call.nextCall) : call;
+}
+
+function isStream(value: unknown): value is ServerHttp2Stream {
+  return value instanceof Duplex;
+}
