@@ -124,9 +124,9 @@ export async function createNode(
   const mendBlobs = new MendBlobs({ metadata, blobs, fetchBlob, directory, timers, telemetry });
   const keepBlobs = new KeepBlobs({ metadata, blobs, fetchBlob, clock, timers, telemetry });
   const scrubBlobs = new ScrubBlobs({ metadata, blobs, clock, timers, telemetry, ...config.storage });
-  const clusterView = new ClusterView({ self, metadata, directory, roster, replicate, clock, timers });
-
   const held = { metadata, blobs };
+  const clusterView = new ClusterView({ self, ...held, directory, roster, replicate, watchDisk, clock, timers });
+
   const served = { ...held, uploads, fetchBlob, scrubBlobs, probeMiss };
   const told = { clusterView, verifyState, roster, clock, timers, telemetry };
   const watches = [recollect, watchClock, watchDisk, watchParked];

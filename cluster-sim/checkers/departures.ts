@@ -1,7 +1,7 @@
 /**
  * Checks the part of I14 that concerns nodes that leave: when a node is told that it has left, every blob that a manifest
- * names must be on the disk of another machine, too, whether or not the node knows of that manifest. Some of these nodes then take their disks along, so
- * `convergence.ts` shows whether anything is missing afterwards.
+ * names must be on the disk of another machine, too, whether or not the node knows of that manifest. Some of these nodes
+ * then take their disks along, so `convergence.ts` shows whether anything is missing afterwards.
  */
 import { type Digest, digestOf } from "../../shared/digest.ts";
 import { imageWith } from "../images.ts";

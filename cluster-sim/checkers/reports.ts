@@ -131,11 +131,11 @@ export class Reports {
   }
 
   #checkBlobs(digest: Digest, holders: readonly NodeHost[], told: string): void {
-    const { hosts, findings } = this.#deps;
-    // A node that has left for good has taken its copies along.
-    if (this.#mayRot || hosts.some(({ isGone }) => isGone)) return;
+    const { findings } = this.#deps;
+    if (this.#mayRot) return;
     for (const blob of blobsIn(digest)) {
-      const isHeld = holders.some((holder) => holder.holdsBlob(blob));
+      // A node that has left for good since has taken its copies along.
+      const isHeld = holders.some((holder) => holder.isGone || holder.holdsBlob(blob));
       findings.expect(isHeld, "reports are true", () => `${told}, and no disk there has ${blob}`);
     }
   }

@@ -12,6 +12,7 @@ import type { Clock } from "../ports/clock.ts";
 import type { Greeting, ImageState, NodeReport, PeerCalls } from "../ports/peers.ts";
 import type { Timers } from "../ports/timers.ts";
 import type { Reachability } from "../protocol/membership-io.ts";
+import type { Blobs } from "../storage/blobs.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import { Bell } from "./bell.ts";
 import { within } from "./deadline.ts";
@@ -27,6 +28,7 @@ import { otherMembers } from "./other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "./peer-directory.ts";
 import type { Replicate } from "./replicate.ts";
 import type { Roster } from "./roster.ts";
+import type { WatchDisk } from "./watch-disk.ts";
 
 const ASK_TIMEOUT_MS = 1_000;
 const WAIT_PERIOD_MS = 250;
@@ -35,9 +37,11 @@ export type ClusterViewDeps = {
   /** What this node says of itself. */
   readonly self: () => Greeting;
   readonly metadata: Metadata;
+  readonly blobs: Pick<Blobs, "lost">;
   readonly directory: PeerDirectory;
   readonly roster: Pick<Roster, "members" | "membersByAddress">;
   readonly replicate: Replicate;
+  readonly watchDisk: Pick<WatchDisk, "shortage">;
   readonly clock: Clock;
   readonly timers: Timers;
 };
@@ -97,7 +101,7 @@ export class ClusterView {
 
   /** Returns this node's report on itself. */
   report(): NodeReport {
-    const { self, metadata, replicate, clock } = this.#deps;
+    const { self, metadata, replicate, watchDisk, clock } = this.#deps;
     const parked = VersionVector.from(metadata.parked().map(({ origin, upto }) => ({ origin, upto, beyond: [] })));
     parked.merge(metadata.failedBatch()?.ops ?? new VersionVector());
     return {
@@ -105,6 +109,7 @@ export class ClusterView {
       held: metadata.held(),
       parked,
       isLeaving: metadata.holds.reason("leaving") !== undefined,
+      refusesBlobs: metadata.fenceReason() !== undefined || watchDisk.shortage !== undefined,
       uptimeMs: clock.monotonicMs() - this.#startedMs,
       ...metadata.counts(),
       stateHash: metadata.stateHash(),
@@ -114,7 +119,8 @@ export class ClusterView {
 
   /** Returns how much of an image is on this node. Callers take turns, because an image may have thousands of parts. */
   async describeImage(repo: RepositoryName, reference: Reference): Promise<ImageState> {
-    const deps = { reader: this.#deps.metadata.reader, timers: this.#deps.timers };
+    const { metadata, blobs, timers } = this.#deps;
+    const deps = { reader: metadata.reader, lost: blobs.lost, timers };
     return await this.#descriptions.run(repo, async () => await describeImage(deps, repo, reference));
   }
 

@@ -12,7 +12,12 @@ const MISSING_TOLD_MAX = 1_000;
 /** Maximum number of manifests read below one index, at any depth. A document may name more than anybody could read. */
 const MANIFESTS_WALKED_MAX = 10_000;
 
-export type DescribeImageDeps = { readonly reader: MetadataReader; readonly timers: Timers };
+export type DescribeImageDeps = {
+  readonly reader: MetadataReader;
+  /** Blobs that are listed, and can't be read. */
+  readonly lost: ReadonlySet<Digest>;
+  readonly timers: Timers;
+};
 
 type Part = { readonly digest: Digest; readonly size: number };
 
@@ -61,7 +66,7 @@ const NOTHING: ImageState = {
 
 /** Puts into `parts` the manifest, all manifests below it and all their blobs, each once. */
 async function walk(
-  { reader, timers }: DescribeImageDeps,
+  { reader, lost, timers }: DescribeImageDeps,
   repo: RepositoryName,
   root: Part,
   parts: Map<Digest, Part & { readonly isHeld: boolean }>,
@@ -86,7 +91,7 @@ async function walk(
     }
     for (const blob of [...manifest.blobs, ...manifest.others, ...pushed]) {
       if (parts.has(blob.digest)) continue;
-      const isHeld = await reader.holdsPart(repo, blob.digest);
+      const isHeld = !lost.has(blob.digest) && (await reader.holdsPart(repo, blob.digest));
       parts.set(blob.digest, { digest: blob.digest, size: blob.size, isHeld });
     }
     for (const child of manifest.children) open.push(child);

@@ -100,19 +100,26 @@ function judgeRegion(region: Region, digest: Digest | undefined, accounts: reado
   if (missing.parts === 0) return { ...about, level: "resident", why: undefined };
 
   const knowers = withMostParts(accounts.filter((account) => knows(account, digest)));
-  const holders = knowers.filter((account) => canBeReached(account, here));
-  const isNamed = missing.parts === missing.listed.length;
-  if (!isNamed && holders.every(({ image }) => partsMissingAt(image) > 0)) {
-    const why = `${missing.parts} of ${blobsTotal} parts are missing, and no node that can be reached has them all`;
-    return { ...about, level: "known", why };
-  }
-  const lost = missing.listed.filter((part) => !holders.some(({ image }) => holds(image, part)));
-  if (lost.length > 0) {
-    const why = `${lost.length} of ${blobsTotal} parts are on no node that the region can reach`;
-    return { ...about, level: "known", why };
-  }
+  // Clients may pull at any node of the region.
+  const pulledAt = here.filter((account) => knows(account, digest));
+  const [obstacle] = pulledAt.flatMap((account) => whyNotPullable(account, knowers) ?? []);
+  if (obstacle !== undefined) return { ...about, level: "known", why: obstacle };
   const why = `${missing.parts} of ${blobsTotal} parts come with the first pull in the region`;
   return { ...about, level: "pullable", why };
+}
+
+/** Says why a node can't fetch the parts that it lacks; `undefined` when it can. */
+function whyNotPullable(at: Knowing, knowers: readonly Knowing[]): string | undefined {
+  const [missing, parts] = [missingFromAll([at]), at.image.blobsTotal];
+  const holders = knowers.filter((holder) => canBeReached(holder, at));
+  const isNamed = missing.parts === missing.listed.length;
+  if (!isNamed && holders.every(({ image }) => partsMissingAt(image) > 0)) {
+    return `${missing.parts} of ${parts} parts are missing, and no node that ${at.node} can reach has them all`;
+  }
+  const lost = missing.listed.filter((part) => !holders.some(({ image }) => holds(image, part)));
+  if (lost.length > 0) return `${lost.length} of ${parts} parts are on no node that ${at.node} can reach`;
+  if (at.report?.refusesBlobs !== true) return undefined;
+  return `${missing.parts} of ${parts} parts are missing, and ${at.node} fetches none: it is fenced, or its disk is full`;
 }
 
 function unknownIn(region: Region): Omit<RegionReplication, "why"> {
@@ -167,9 +174,7 @@ function holds(image: ImageState, part: Digest): boolean {
   return image.missing.length === partsMissingAt(image) && image.missing.every(({ digest }) => digest !== part);
 }
 
-function canBeReached(holder: Account, from: readonly Account[]): boolean {
-  return from.some((account) => {
-    const links = account.report?.lag ?? [];
-    return account === holder || links.some(({ source, isReachable }) => source === holder.node && isReachable);
-  });
+function canBeReached(holder: Account, from: Account): boolean {
+  const links = from.report?.lag ?? [];
+  return holder === from || links.some(({ source, isReachable }) => source === holder.node && isReachable);
 }

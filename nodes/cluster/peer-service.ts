@@ -19,7 +19,7 @@ export type PeerServiceDeps = {
   /** What this node says of itself. */
   readonly self: () => Greeting;
   readonly metadata: Metadata;
-  readonly blobs: Pick<Blobs, "open">;
+  readonly blobs: Pick<Blobs, "open" | "readableSize">;
   readonly directory: PeerDirectory;
   readonly roster: Roster;
   readonly replicate: Replicate;
@@ -70,7 +70,7 @@ function callsFor(deps: PeerServiceDeps, caller: Greeting): PeerCalls {
     audit: async (question) => await Promise.resolve(deps.audit.answer(question)),
     auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),
     // While leaving, this node serves blobs but confirms none for a repository: others would name what is soon gone.
-    have: async (repo, digests) => await held(metadata, keepBlobs.isStaying() ? repo : undefined, digests),
+    have: async (repo, digests) => await held(deps, keepBlobs.isStaying() ? repo : undefined, digests),
     named: async (digests) => await namedAmong(metadata.reader, digests.slice(0, DIGESTS_ASKED_MAX)),
     keep: async (digests) => await keepBlobs.promise(digests.slice(0, DIGESTS_ASKED_MAX)),
     readBlob: (digest, offset, signal) => readBlob(deps, digest, offset, signal),
@@ -78,14 +78,13 @@ function callsFor(deps: PeerServiceDeps, caller: Greeting): PeerCalls {
 }
 
 async function held(
-  { reader }: Pick<Metadata, "reader">,
+  { metadata: { reader }, blobs }: Pick<PeerServiceDeps, "metadata" | "blobs">,
   repo: RepositoryName | undefined,
   digests: readonly Digest[],
 ): Promise<readonly BlobFound[]> {
   const found: BlobFound[] = [];
   for (const digest of digests.slice(0, DIGESTS_ASKED_MAX)) {
-    const blobSize = await reader.blobSize(digest);
-    const size = blobSize ?? (await reader.content(digest))?.length;
+    const size = (await blobs.readableSize(digest)) ?? (await reader.content(digest))?.length;
     if (size === undefined) continue;
     const isLinked =
       repo !== undefined &&

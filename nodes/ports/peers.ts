@@ -151,6 +151,8 @@ export type NodeReport = {
   readonly parked: VersionVector;
   /** Whether the node is leaving the cluster, or has left: nobody may rely on what it holds. */
   readonly isLeaving: boolean;
+  /** Whether the node stores no blobs now, because it is fenced or its disk is nearly full: it serves only what it has. */
+  readonly refusesBlobs: boolean;
   readonly uptimeMs: number;
   readonly repositories: number;
   readonly tags: number;

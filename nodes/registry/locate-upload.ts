@@ -1,7 +1,9 @@
 import { RegistryError } from "../../shared/errors.ts";
 import type { NodeId } from "../../shared/identity.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../shared/limits.ts";
+import { otherMembers } from "../cluster/other-members.ts";
 import { isReachable, type PeerDirectory } from "../cluster/peer-directory.ts";
+import type { Roster } from "../cluster/roster.ts";
 import { nodeOfUpload } from "../storage/upload-ids.ts";
 
 /** Where an upload session is: its bytes lie on one node, and any other passes requests on to it. */
@@ -9,7 +11,11 @@ export type UploadPlace =
   | { readonly kind: "here" }
   | { readonly kind: "elsewhere"; readonly node: NodeId; readonly registry: string };
 
-export type LocateUploadDeps = { readonly self: NodeId; readonly directory: Pick<PeerDirectory, "peer"> };
+export type LocateUploadDeps = {
+  readonly self: NodeId;
+  readonly directory: Pick<PeerDirectory, "peer" | "peers">;
+  readonly roster: Pick<Roster, "members">;
+};
 
 export class LocateUpload {
   readonly #deps: LocateUploadDeps;
@@ -20,14 +26,20 @@ export class LocateUpload {
 
   /** @throws {RegistryError} `BLOB_UPLOAD_UNKNOWN`, or `UNAVAILABLE` when the node that has the session is out of reach. */
   run(id: string): UploadPlace {
+    const { self, directory, roster } = this.#deps;
     const node = nodeOfUpload(id);
-    if (node === this.#deps.self) return { kind: "here" };
-    const member = node === undefined ? undefined : this.#deps.directory.peer(node);
-    if (node === undefined || member?.greeting === undefined) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
-    if (isReachable(member)) return { kind: "elsewhere", node, registry: member.greeting.advertise.registry };
+    if (node === undefined) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
+    if (node === self) return { kind: "here" };
+    const peer = directory.peer(node);
+    if (peer !== undefined && isReachable(peer)) {
+      return { kind: "elsewhere", node, registry: peer.greeting.advertise.registry };
+    }
+    // A member need not have answered since this node started.
+    const member = otherMembers(directory, roster).find((other) => other.node === node);
+    if (member === undefined) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
     throw new RegistryError(
       "UNAVAILABLE",
-      { holders: [{ node, region: member.greeting.region, reachable: false }] },
+      { holders: [{ node, region: member.region, reachable: false }] },
       { retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS },
     );
   }

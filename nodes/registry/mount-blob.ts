@@ -1,6 +1,8 @@
 import type { Digest } from "../../shared/digest.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
+import type { Blobs } from "../storage/blobs.ts";
 import type { Metadata } from "../storage/metadata.ts";
+import type { MetadataReader } from "../storage/metadata-reader.ts";
 import type { LinkedBlob } from "../storage/uploads.ts";
 import type { AskPeers } from "./ask-peers.ts";
 import { standingOf } from "./blob-standing.ts";
@@ -13,7 +15,11 @@ export type MountBlobRequest = {
   readonly actor: string;
 };
 
-export type MountBlobDeps = { readonly metadata: Metadata; readonly askPeers: Pick<AskPeers, "near"> };
+export type MountBlobDeps = {
+  readonly metadata: Metadata;
+  readonly blobs: Pick<Blobs, "lost">;
+  readonly askPeers: Pick<AskPeers, "near">;
+};
 
 /** Adds a blob of one repository to another, without a second upload. */
 export class MountBlob {
@@ -28,16 +34,20 @@ export class MountBlob {
     { repo, digest, from = repo, actor }: MountBlobRequest,
     signal: AbortSignal,
   ): Promise<LinkedBlob | undefined> {
-    const { metadata, askPeers } = this.#deps;
+    const { metadata, blobs, askPeers } = this.#deps;
+    // The link would be here alone.
+    if (metadata.holds.reason("leaving") !== undefined) return undefined;
+    const isHeld = async (reader: MetadataReader): Promise<boolean> =>
+      !blobs.lost.has(digest) && (await reader.blobSize(digest)) !== undefined;
     const standing = await standingOf(metadata.reader, from, digest);
     if (standing === "removed") return undefined;
-    const isHere = standing === "linked" && (await metadata.reader.blobSize(digest)) !== undefined;
+    const isHere = standing === "linked" && (await isHeld(metadata.reader));
     const there = isHere ? undefined : (await askPeers.near(from, [digest], signal)).get(digest);
 
     const { result: isMounted, token } = await metadata.record(actor, async (turn) => {
       const standingNow = await standingOf(turn, from, digest);
       const isLinked = standingNow === "linked" || (standingNow === "unknown" && there?.isLinked === true);
-      const isHereNow = (await turn.blobSize(digest)) !== undefined;
+      const isHereNow = await isHeld(turn);
       if (!isLinked || !(isHereNow || there !== undefined)) return false;
       // Peers look for a blob at the node that holds its bytes. If that is another node, it must hear of the mount.
       if (isHereNow) await turn.linkBlob(repo, digest);

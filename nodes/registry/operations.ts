@@ -117,10 +117,10 @@ export function createOperations(deps: OperationsDeps): Operations {
     headBlob: new HeadBlob({ reader, held, askPeers }),
     pullBlob: new PullBlob({ reader, held, blobs, fetchBlob, telemetry }),
     pushBlob: new PushBlob({ uploads }),
-    mountBlob: new MountBlob({ metadata, askPeers }),
+    mountBlob: new MountBlob({ metadata, blobs, askPeers }),
     deleteBlob: refuseDeletes ? REFUSE_DELETE : new DeleteBlob({ metadata, askPeers }),
     uploads,
-    locateUpload: new LocateUpload({ self: self.node, directory }),
+    locateUpload: new LocateUpload({ self: self.node, directory, roster }),
 
     listTags: new ListTags({ reader, lists }),
     listTagStates: new ListTagStates({ reader, lists }),

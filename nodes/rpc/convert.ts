@@ -120,12 +120,13 @@ export function greetingFromMessage(message: Greeting__Output): Greeting {
 }
 
 export function reportToMessage(report: NodeReport): NodeReportMessage {
-  const { greeting, held, parked, isLeaving, uptimeMs, repositories, tags, stateHash, lag } = report;
+  const { greeting, held, parked, isLeaving, refusesBlobs, uptimeMs, repositories, tags, stateHash, lag } = report;
   return {
     greeting: greetingToMessage(greeting),
     held: encodeVersionVector(held),
     parked: encodeVersionVector(parked),
     isLeaving,
+    refusesBlobs,
     uptimeMs,
     repositories,
     tags,
@@ -142,6 +143,7 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
     held: decodeVersionVector(message.held),
     parked: message.parked.length === 0 ? new VersionVector() : decodeVersionVector(message.parked),
     isLeaving: message.isLeaving,
+    refusesBlobs: message.refusesBlobs,
     uptimeMs: milliseconds(message.uptimeMs),
     repositories: integer(message.repositories),
     tags: integer(message.tags),

@@ -8,9 +8,8 @@
  * done to the first. They are computed from the store after each start and again from time to time, and follow every
  * durable batch in between. So rows that the disk has lost show when the sums are next computed.
  *
- * The key is derived from the cluster's name, so that collisions which an outsider has precomputed do not fit. A member
- * of the cluster could compute it, but can do worse. Merkle trees were the alternative: they cost several rows for each
- * write.
+ * The key is derived from the cluster's name, so that collisions which were precomputed for another cluster do not fit.
+ * It is no secret: nodes share none yet. Merkle trees were the alternative: they cost several rows for each write.
  *
  * Source: Bellare and Micciancio, "A New Paradigm for Collision-Free Hashing" (Eurocrypt 1997), for sums as hashes of
  * sets.

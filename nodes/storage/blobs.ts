@@ -10,8 +10,8 @@
  * This and commits of the same digest take turns, so a fresh copy is never put aside.
  *
  * A blob that can't be read is fetched again too, but keeps its name and its file: the error may pass, and the copy may
- * be the last. So peers and mounts still find it. If the error is the disk's own, it fences the node like any other, and
- * no new copy is stored on that disk before somebody has looked at it.
+ * be the last. So it is tried again when a peer asks for it. If the error is the disk's own, it fences the node like any
+ * other, and no new copy is stored on that disk before somebody has looked at it.
  *
  * Files without a name are hashed and get their name again. Mostly a crash or a refused turn has left them, but after a
  * loss of the metadata they may be the last copies of all images.
@@ -52,6 +52,8 @@ export type BlobsDeps = {
 type Place = { readonly kind: "file"; readonly stamp: string | undefined } | { readonly kind: "row" };
 
 const ROW: Place = { kind: "row" };
+/** Pause between two tries of an unreadable blob for peers: each may hash all of it, while they wait for an answer. */
+const READ_AGAIN_MS = 10_000;
 
 type NotAsStored = { readonly size?: number; readonly found: number | string };
 
@@ -72,8 +74,11 @@ export class Blobs {
   readonly #verified: VerifiedBlobs;
   readonly #turns = new Map<Digest, OneAtATime>();
   readonly #lost = new Set<Digest>();
-  /** Those of the lost blobs that could only not be read. They are in no durable queue. */
-  readonly #unreadable = new Set<Digest>();
+  /**
+   * Those of the lost blobs that could only not be read, or were found on a fenced node, with the monotonic time from
+   * which `readableSize` tries them again. They are in no durable queue.
+   */
+  readonly #unreadable = new Map<Digest, number>();
   readonly #unnamed = new Set<Digest>();
   readonly #inlineBytesMax: number;
   #onAmiss: (digest: Digest) => void = () => undefined;
@@ -195,6 +200,7 @@ export class Blobs {
       if (blob === "unreadable") return;
       const check = blob === undefined ? "gone" : await this.#verified.check(digest, blob);
       await blob?.close();
+      if (check === "unreadable") return;
       try {
         if (check === "rotten") await disk.quarantine(digest);
         const size = check === "sound" ? await disk.stat(digest) : undefined;
@@ -210,7 +216,7 @@ export class Blobs {
       }
       this.#unnamed.delete(digest);
       if (check === "sound") await this.#recovered(digest);
-      if (check === "rotten" || check === "unreadable") {
+      if (check === "rotten") {
         telemetry.log("warn", "an unlisted blob on disk does not match its digest", { digest, found: check });
       }
     });
@@ -274,9 +280,8 @@ export class Blobs {
     if (!this.#lost.has(digest)) {
       telemetry.count("meridian_storage_errors_total", { operation: "open-blob" });
       telemetry.log("error", "a blob on disk cannot be read", { digest, problem: String(cause) });
-      this.#unreadable.add(digest);
-      this.#addLost(digest);
     }
+    this.#loseForNow(digest);
     if (cause instanceof DurabilityError) metadata.fence(new DurabilityError(`${cause.message}: ${digest}`, { cause }));
     return "unreadable";
   }
@@ -284,6 +289,17 @@ export class Blobs {
   /** Returns the size in bytes, if the blob is durable here. */
   async size(digest: Digest): Promise<number | undefined> {
     return await this.#deps.metadata.reader.blobSize(digest);
+  }
+
+  /** Like `size`, for peers that will rely on the answer: a lost blob counts only if it can be opened after all. */
+  async readableSize(digest: Digest): Promise<number | undefined> {
+    if (!this.#lost.has(digest)) return await this.size(digest);
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (nowMs < (this.#unreadable.get(digest) ?? Number.POSITIVE_INFINITY)) return undefined;
+    this.#unreadable.set(digest, nowMs + READ_AGAIN_MS);
+    const blob = await this.open(digest);
+    await blob?.close();
+    return blob?.size;
   }
 
   /** Returns a value that changes whenever the blob's file is written or replaced; `undefined` without a readable file. */
@@ -450,7 +466,7 @@ export class Blobs {
     telemetry.log("error", "a blob on disk is corrupt", { digest, ...fields });
     // First, because the rest needs a disk that takes writes.
     this.#verified.distrust(digest);
-    if (metadata.fenceReason() !== undefined) return;
+    if (metadata.fenceReason() !== undefined) return this.#loseForNow(digest);
     await this.#inTurn(digest, async () => {
       if (!(await this.#isStillWrong(digest, place))) return;
       try {
@@ -477,6 +493,13 @@ export class Blobs {
   #addUnnamed(digest: Digest): void {
     this.#unnamed.add(digest);
     this.#onAmiss(digest);
+  }
+
+  /** Marks the blob as lost in memory only, until it is opened and found sound. */
+  #loseForNow(digest: Digest): undefined {
+    if (this.#lost.has(digest)) return;
+    this.#unreadable.set(digest, Number.NEGATIVE_INFINITY);
+    this.#addLost(digest);
   }
 
   #addLost(digest: Digest): void {

@@ -34,7 +34,7 @@ import {
 } from "../../shared/limits.ts";
 import { NO_LABELS } from "../../shared/metrics.ts";
 import type { Reference, RepositoryName } from "../../shared/reference.ts";
-import { type Author, EMPTY_REGISTER, type Register, type RegisterKey } from "../../shared/register.ts";
+import { type Author, EMPTY_REGISTER, type Register, type RegisterKey, winnerOf } from "../../shared/register.ts";
 import { type Dot, VersionVector } from "../../shared/version-vector.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Kv } from "../ports/kv.ts";
@@ -296,6 +296,19 @@ export class Metadata {
       },
       { reads },
     );
+  }
+
+  /**
+   * Refuses now what a turn that gives the blob to `repo` would refuse later, when the bytes of an upload are used up.
+   * @throws {RegistryError} `UNAVAILABLE` while the node leaves. For a deleted blob, which takes an op to come back, also
+   * during any other hold, and `TOOMANYREQUESTS`.
+   */
+  async expectLinkable(repo: RepositoryName, digest: Digest): Promise<void> {
+    this.holds.expectNone("leaving");
+    if (this.holds.isFree && this.#writeRate.hasRoom) return;
+    if (winnerOf(await this.reader.register({ kind: "blob", repo, digest }))?.value.kind !== "removed") return;
+    this.holds.expectNone();
+    this.#writeRate.expectRoom();
   }
 
   /**

@@ -132,13 +132,14 @@ export class Uploads {
   /**
    * Opens a session, which counts towards the limit of `client`.
    * @throws {RegistryError} `TOOMANYREQUESTS` when there are too many, `UNAVAILABLE` when the disk is nearly full or
-   * the node is fenced.
+   * the node is fenced or leaving.
    */
   async start(repo: RepositoryName, actor: string, client?: string): Promise<UploadStatus> {
     const { clock, metadata, random } = this.#deps;
     await this.#load();
     const fence = metadata.fenceReason();
     if (fence !== undefined) throw writesEnded(fence);
+    metadata.holds.expectNone("leaving");
     await this.#deps.blobs.room.expect();
     this.#ids ??= new UploadIds(await this.#mintSecret(actor), metadata.self.node);
     this.#expectFewSessions(client);
@@ -178,7 +179,7 @@ export class Uploads {
   /**
    * Takes the last of the bytes, which may be none, and makes all of them the blob `digest` of the repository, durably.
    * @throws {RegistryError} as `append` does, and `DIGEST_INVALID` when the bytes are not those of the digest: then the
-   *   session is as it was before.
+   *   session is as it was before, as it is after `Metadata.expectLinkable` has refused.
    */
   async finish(request: FinishRequest): Promise<LinkedBlob> {
     const { repo, id, digest, actor } = request;
@@ -186,6 +187,7 @@ export class Uploads {
       const staging = await this.#receive(session, request);
       const actual = await staging.digest(algorithmOf(digest));
       if (actual !== digest) throw new RegistryError("DIGEST_INVALID", { claimed: digest, actual });
+      await this.#deps.metadata.expectLinkable(repo, digest);
 
       // From here on the bytes belong to the commit: if it fails, none of them is left.
       session.staging = undefined;

@@ -2,7 +2,7 @@
  * Reasons why this node makes no ops of its own for now. A fence ends the right to write until a person has looked; a
  * hold ends by itself, when the node has learnt what it waits for. Only ops are held. Bytes of blobs are still
  * received, what peers send is merged, and everything can be read, because none of that uses a number or a timestamp of
- * this node.
+ * this node. Only a node that leaves refuses uploads too: it would take them along.
  */
 import { RegistryError } from "../../shared/errors.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../shared/limits.ts";
@@ -34,14 +34,21 @@ export class WriteHolds {
     this.#telemetry.log("info", "this node accepts writes again", { name });
   }
 
+  get isFree(): boolean {
+    return this.#reasons.size === 0;
+  }
+
   /** Why the named hold is on; `undefined` when it is not. */
   reason(name: HoldName): string | undefined {
     return this.#reasons.get(name);
   }
 
-  /** @throws {RegistryError} `UNAVAILABLE`, with a time after which to try again, while there is any hold. */
-  expectNone(): void {
-    const [first] = this.#reasons.values();
+  /**
+   * @throws {RegistryError} `UNAVAILABLE`, with a time after which to try again, while there is any hold, or the one that
+   * is named.
+   */
+  expectNone(name?: HoldName): void {
+    const [first] = name === undefined ? this.#reasons.values() : [this.#reasons.get(name)];
     if (first === undefined) return;
     throw new RegistryError("UNAVAILABLE", undefined, {
       message: `this node accepts no writes for now: ${first}`,

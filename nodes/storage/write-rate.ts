@@ -26,11 +26,15 @@ export class WriteRate {
     this.#bucket = deps.rate === undefined ? undefined : new TokenBucket(deps.rate, deps.clock.monotonicMs());
   }
 
+  get hasRoom(): boolean {
+    return this.#waitMs() === 0;
+  }
+
   /**
    * @throws {RegistryError} `TOOMANYREQUESTS`, with the time until there is room, while there is none for one more op.
    */
   expectRoom(): void {
-    const waitMs = this.#bucket?.readyInMs(1, this.#deps.clock.monotonicMs()) ?? 0;
+    const waitMs = this.#waitMs();
     if (waitMs === 0) return;
     this.#deps.telemetry.count("meridian_writes_limited_total", {});
     throw new RegistryError(
@@ -46,5 +50,9 @@ export class WriteRate {
   /** Counts an op that was made. */
   spend(): void {
     this.#bucket?.spend(1, this.#deps.clock.monotonicMs());
+  }
+
+  #waitMs(): number {
+    return this.#bucket?.readyInMs(1, this.#deps.clock.monotonicMs()) ?? 0;
   }
 }

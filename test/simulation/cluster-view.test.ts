@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { LocateUpload } from "../../nodes/registry/locate-upload.ts";
 import { type Digest, digestOf } from "../../shared/digest.ts";
 import { parseRegion } from "../../shared/identity.ts";
 import { parseRepositoryName } from "../../shared/reference.ts";
@@ -85,6 +86,18 @@ test("a member that has been down since before this node started is listed once,
     { node: "n2", address: "n2:7000", reachability: "reachable" },
     { node: "n3", address: "n3:7000", reachability: "unreachable" },
   ]);
+  await cluster.stopAll();
+});
+
+test("an upload at a member that has not answered since this node started is out of reach, and not unknown", async () => {
+  const cluster = await ReplicatingCluster.start();
+  cluster.crash(cluster.name(2));
+  await cluster.stop(cluster.name(0));
+  await cluster.start(cluster.name(0));
+
+  const locateUpload = new LocateUpload({ ...cluster.node(0), self: cluster.name(0) });
+
+  expect(() => locateUpload.run(`${"0".repeat(32)}.n3`)).toThrow(expect.objectContaining({ code: "UNAVAILABLE" }));
   await cluster.stopAll();
 });
 
@@ -182,6 +195,25 @@ describe("lag", () => {
     await cluster.stopAll();
   });
 
+  test("and the backlog are measured for a member that has been cut off since before this node started", async () => {
+    const cluster = await ReplicatingCluster.start();
+    cluster.network.cut(cluster.name(0), cluster.name(2));
+    await cluster.stop(cluster.name(0));
+    await cluster.start(cluster.name(0));
+    const { metadata, telemetry } = cluster.node(0);
+    await cluster.world.runFor(5_000);
+
+    await cluster.world.run(push(metadata, imageNamed("api")));
+    await cluster.world.runFor(5_500);
+
+    expect(telemetry.valueOf("meridian_replication_lag_seconds", { source: "r-n3", target: "r-n1" })).toBeCloseTo(
+      10,
+      0,
+    );
+    expect(telemetry.valueOf("meridian_replication_pending_items", { target: "r-n3" })).toBe(2);
+    await cluster.stopAll();
+  });
+
   test("of nodes that cannot be asked is reported as unknown, within a second", async () => {
     const cluster = await ReplicatingCluster.start();
     cluster.network.cut(cluster.name(0), cluster.name(1));
@@ -244,7 +276,7 @@ describe("the replication of an image", () => {
 
     expect(state.regions.find(({ region }) => region === "r-n3")).toMatchObject({
       level: "known",
-      why: "2 of 3 parts are on no node that the region can reach",
+      why: "2 of 3 parts are on no node that n3 can reach",
     });
     await cluster.stopAll();
   });
@@ -263,7 +295,7 @@ describe("the replication of an image", () => {
     const state = await cluster.world.run(cluster.node(0).view.replication(REPO, LATEST_TAG));
 
     expect(state.regions.map(({ region, level, why }) => ({ region, level, why }))).toEqual([
-      { region: `r-${first}`, level: "known", why: "1 of 2 parts are on no node that the region can reach" },
+      { region: `r-${first}`, level: "known", why: `1 of 2 parts are on no node that ${first} can reach` },
       { region: `r-${second}`, level: "unknown", why: `it still points to ${old.digest}` },
       { region: `r-${third}`, level: "unknown", why: "no node of the region can be reached" },
     ]);

@@ -200,6 +200,7 @@ describe("a large blob on the disk", () => {
     expect(await isOpened(node)).toBe(false);
 
     expect(node.disk.quarantined(DIGEST)).toBeUndefined();
+    expect(await node.blobs.readableSize(DIGEST)).toBeUndefined();
   });
 
   test("whose file is missing at a start is wanted from then on", async () => {

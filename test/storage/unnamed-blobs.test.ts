@@ -62,6 +62,18 @@ describe("blob files without a record", () => {
     ]);
   });
 
+  test("stay unrecorded while they can't be read, and are served when the error has passed", async () => {
+    const disk = { isFailing: true };
+    const fault = (operation: string) => (operation === "read" && disk.isFailing ? new Error("ESTALE") : undefined);
+    const node = await StoredNode.started({ fault });
+    await leave(node, HELLO);
+    await node.restart();
+
+    expect(await node.content(DIGEST)).toBeUndefined();
+    disk.isFailing = false;
+    expect(await node.content(DIGEST)).toEqual(HELLO);
+  });
+
   test("restore a lost blob when the missing files of a disk are back", async () => {
     const node = await lostBlob();
     expect([...node.blobs.lost]).toEqual([DIGEST]);

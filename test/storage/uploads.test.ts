@@ -1034,3 +1034,17 @@ describe("the metrics of sessions", () => {
     expect(node.telemetry.read("meridian_uploads_in_progress")).toBe(1);
   });
 });
+
+test("an upload of a deleted blob keeps its bytes while the node makes no ops, and is finished afterwards", async () => {
+  const node = await StoredNode.started();
+  const key = { kind: "blob", repo: REPO, digest: DIGEST } as const;
+  await node.metadata.record("tester", async (turn) => await turn.set(key, { kind: "removed" }));
+  const id = await started(node);
+  await append(node, id, body(WHOLE));
+  node.metadata.holds.hold("identity", "it asks its peers");
+
+  await expect(finish(node, id, DIGEST)).rejects.toMatchObject({ code: "UNAVAILABLE" });
+
+  node.metadata.holds.lift("identity");
+  expect(await finish(node, id, DIGEST)).toBe(DIGEST);
+});

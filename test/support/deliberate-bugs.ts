@@ -642,8 +642,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "count a layer as resident because a manifest names it",
     breaks: "reports are true",
     file: "nodes/cluster/describe-image.ts",
-    correct: "await reader.holdsPart(repo, blob.digest);",
-    wrong: "await reader.linksBlob(repo, blob.digest);",
+    correct: "reader.holdsPart(repo, blob.digest)",
+    wrong: "reader.linksBlob(repo, blob.digest)",
     scenario: "releases",
   },
   {

@@ -269,7 +269,17 @@ async function startNode(
   const replicate = new Replicate({ metadata, directory, roster, onContradicted, ...rate, ...ports });
   const fetchContent = new FetchContent({ metadata, directory, ...ports });
   const probeMiss = new ProbeMiss({ metadata, directory, ...ports });
-  const view = new ClusterView({ self: () => self, metadata, directory, roster, replicate, clock, timers });
+  const watchDisk = { shortage: undefined };
+  const view = new ClusterView({
+    self: () => self,
+    metadata,
+    blobs,
+    directory,
+    roster,
+    replicate,
+    watchDisk,
+    ...ports,
+  });
   const audit = new AuditState({ metadata, directory, laneRegistersMax, ...ports });
   const verifyState = new VerifyState({ metadata, directory, roster, audit, clock, timers });
   const fetchBlob = new FetchBlob({ metadata, blobs, directory, ...ports });

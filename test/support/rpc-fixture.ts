@@ -99,6 +99,7 @@ export function calls(changes: Partial<PeerCalls> = {}): PeerCalls {
       held: held({ origin: EU_ORIGIN, seq: 4 }),
       parked: held({ origin: EU_ORIGIN, seq: 1 }),
       isLeaving: true,
+      refusesBlobs: true,
       uptimeMs: 12.25,
       repositories: 2,
       tags: 3,

@@ -4,7 +4,9 @@ import { type Account, replicationOf } from "../../../nodes/cluster/image-replic
 import type { ImageState } from "../../../nodes/ports/peers.ts";
 import { digestOf } from "../../../shared/digest.ts";
 import { parseNodeId, parseOrigin, parseRegion } from "../../../shared/identity.ts";
+import { calls, NEVER } from "../../support/rpc-fixture.ts";
 
+const REPORT = await calls().report(NEVER);
 const PARTS = Array.from({ length: 3_000 }, (_, index) => ({
   digest: digestOf(Buffer.from(`part ${index}`)),
   size: 10,
@@ -36,7 +38,7 @@ test("parts that two nodes of a region lack count as missing, even if neither no
     {
       level: "known",
       partsMissing: 2_000,
-      why: "2000 of 3000 parts are missing, and no node that can be reached has them all",
+      why: "2000 of 3000 parts are missing, and no node that eu-1 can reach has them all",
     },
   ]);
 });
@@ -45,4 +47,23 @@ test("a part that one node of a region lacks and another holds is not missing th
   const accounts = [account("eu-1", stateLacking(0, 500)), account("eu-2", stateLacking(400, 1_000))];
 
   expect(replicationOf(accounts).regions).toMatchObject([{ partsMissing: 100, bytesMissing: 1_000 }]);
+});
+
+/** The account of a node that reaches `reached`, and has reported so. */
+function reaching(one: Account, reached: readonly string[]): Account {
+  const lag = reached.map((source) => ({ source, region: "", isReachable: true, pendingOps: 0, lagMs: 0 }));
+  return { ...one, report: { ...REPORT, refusesBlobs: false, lag } };
+}
+
+test("an image is not pullable in a region while one of its nodes reaches no holder", () => {
+  const accounts = [
+    reaching(account("eu-1", stateLacking(0, 1)), ["eu-2", "us-1"]),
+    reaching(account("eu-2", stateLacking(0, 1)), ["eu-1"]),
+    account("us-1", stateLacking(0, 0)),
+  ];
+
+  expect(replicationOf(accounts).regions).toMatchObject([
+    { level: "known", why: "1 of 3000 parts are on no node that eu-2 can reach" },
+    { level: "resident" },
+  ]);
 });

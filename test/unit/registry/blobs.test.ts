@@ -1,12 +1,17 @@
+import { Readable } from "node:stream";
 import { describe, expect, test } from "vitest";
 
 import { type Digest, digestOf } from "../../../shared/digest.ts";
+import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { OCI_IMAGE_INDEX } from "../../../shared/media-types.ts";
 import { parseRepositoryName } from "../../../shared/reference.ts";
 import { imageOf, indexOf, inRegions, inTwoRegions, REPO } from "./regions.ts";
 
 const UNKNOWN = { status: 404, codes: ["BLOB_UNKNOWN"], detail: { digest: expect.any(String) } };
 const ABSENT = digestOf(Buffer.from("absent"));
+const NEVER = new AbortController().signal;
+/** A blob that is too large for a row of the metadata. */
+const FILE = "x".repeat(BLOB_INLINE_BYTES_MAX + 1);
 /** What is written in one region is known in every other within this time. */
 const KNOWN_MS_MAX = 1_000;
 
@@ -240,6 +245,63 @@ describe("a mount without a source", () => {
 
       expect(await eu.mount(digest, undefined, REPO)).toBe(true);
       expect(await eu.mount(digest, undefined, "other/app")).toBe(false);
+    });
+  });
+});
+
+describe("the only copy of a blob, while its disk can't read it", () => {
+  test("is promised to no client, and is known again when the error has passed", async () => {
+    await inTwoRegions(async ({ eu, us, settle }) => {
+      const layer = await eu.pushBlob(FILE);
+      await eu.pushImage("v1", [layer]);
+      await settle();
+      eu.ailments.isUnreadable = true;
+      await eu.pullBlob(layer);
+
+      expect(await us.headBlob(layer)).toMatchObject({ status: 404 });
+      expect(await eu.mount(layer, REPO, "other/app")).toBe(false);
+      expect((await us.replicationOf("v1")).regions).toMatchObject([{ level: "known" }, { level: "known" }]);
+      eu.ailments.isUnreadable = false;
+      await settle();
+      expect(await us.headBlob(layer)).toEqual({ size: FILE.length, source: "peer:eu" });
+    });
+  });
+});
+
+describe("an image whose layers are elsewhere", () => {
+  test.each(["full", "fenced"])("is not pullable at a node that is %s", async (what) => {
+    await inTwoRegions(async ({ eu, us, settle }) => {
+      const layer = await eu.pushBlob(FILE);
+      await eu.pushImage("v1", [layer]);
+      await settle();
+      if (what === "full") us.ailments.isFull = true;
+      else us.node.writes.fence(new Error("the disk is gone"));
+      await settle();
+
+      expect(await us.pullBlob(layer)).toMatchObject({ status: 503 });
+      expect((await eu.replicationOf("v1")).regions.at(-1)).toMatchObject({
+        level: "known",
+        why: "2 of 3 parts are missing, and us-1 fetches none: it is fenced, or its disk is full",
+      });
+    });
+  });
+});
+
+describe("a node that has left", () => {
+  test("takes no upload and no mount, because it would take them along", async () => {
+    await inRegions(["eu", "us"], async ([eu], { world }) => {
+      if (eu === undefined) throw new Error("eu was not started");
+      const { uploads, changeMember } = eu.node.operations;
+      const digest = await eu.pushBlob("hello");
+      const { id } = await world.run(uploads.start(REPO, "test"));
+
+      await world.run(changeMember.run(eu.node.self.node, "leave", NEVER));
+
+      const last = { repo: REPO, id, digest: digestOf(Buffer.alloc(0)), range: undefined, actor: "test" };
+      const finishing = uploads.finish({ ...last, body: Readable.from([]), signal: NEVER });
+      await expect(world.run(finishing)).rejects.toThrow("it has left the cluster");
+      await expect(world.run(uploads.start(REPO, "test"))).rejects.toThrow("it has left the cluster");
+      expect(await eu.mount(digest, REPO, "other/app")).toBe(false);
     });
   });
 });

@@ -22,6 +22,8 @@ const NEVER = new AbortController().signal;
 
 export type Region = {
   readonly node: Node;
+  /** What is wrong with the node's disk. */
+  readonly ailments: Ailments;
   readonly pushBlob: (text: string, repo?: string) => Promise<Digest>;
   readonly pushImage: (tag: string, layers: readonly Digest[]) => Promise<Digest>;
   /** Pushes an image or index. Returns its digest, or the codes with which it was refused. */
@@ -34,6 +36,8 @@ export type Region = {
   readonly pullTag: (tag: string) => Promise<unknown>;
   readonly headTag: (tag: string) => Promise<unknown>;
 };
+
+type Ailments = { isFull: boolean; isUnreadable: boolean };
 
 export type PushOptions = {
   readonly oneOf?: "any" | readonly string[];
@@ -101,21 +105,19 @@ export async function inRegions(
   const world = new World();
   const network = new SimNetwork(world);
   const join = names.map((name) => `${name}.test:7000`);
-  const nodes: Node[] = [];
-  for (const name of names) nodes.push(await world.run(startNode({ world, network }, name, join)));
+  const regions: Region[] = [];
+  for (const name of names) regions.push(await world.run(startRegion({ world, network }, name, join)));
   await world.runFor(5_000);
-  await story(
-    nodes.map((node) => regionOf(world, node)),
-    { world, network },
-  );
-  await world.run(Promise.all(nodes.map(async (node) => await node.stop())));
+  await story(regions, { world, network });
+  await world.run(Promise.all(regions.map(async ({ node }) => await node.stop())));
 }
 
-async function startNode({ world, network }: Surroundings, region: string, join: readonly string[]): Promise<Node> {
+async function startRegion({ world, network }: Surroundings, region: string, join: readonly string[]): Promise<Region> {
   const parsed = parseNodeConfig({ node: `${region}-1`, region, join });
   if (parsed.kind === "invalid") throw new Error(JSON.stringify(parsed.problems));
   const prng = world.chanceFor(region);
   const advertise = { registry: `http://${region}.test:5000`, peer: `${region}.test:7000` };
+  const ailments = { isFull: false, isUnreadable: false };
   const node = await createNode(parsed.config, advertise, {
     clock: new SimClock(world),
     timers: new SimTimers(world),
@@ -123,17 +125,20 @@ async function startNode({ world, network }: Surroundings, region: string, join:
       bytes: (count) => Uint8Array.from({ length: count }, () => Math.floor(prng.fraction() * 256)),
       fraction: () => prng.fraction(),
     },
-    disk: new SimDisk(),
+    disk: new SimDisk({
+      isFull: () => ailments.isFull,
+      fault: (operation) => (operation === "open" && ailments.isUnreadable ? new Error("EACCES") : undefined),
+    }),
     kv: new SimKv(),
     telemetry: new SimTelemetry(),
     peers: network.peers,
   });
   network.listen(node.self, node.peerService);
   node.start();
-  return node;
+  return { ...regionOf(world, node), ailments };
 }
 
-function regionOf(world: World, node: Node): Region {
+function regionOf(world: World, node: Node): Omit<Region, "ailments"> {
   const { operations } = node;
   const actor = "test";
   const pushBlob = async (text: string, repo: string = REPO): Promise<Digest> => {

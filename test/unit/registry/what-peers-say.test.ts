@@ -68,7 +68,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
     unknown,
   );
   const other = parseRepositoryName("other/app");
-  const mount = new MountBlob({ metadata, askPeers });
+  const mount = new MountBlob({ metadata, blobs: { lost: new Set() }, askPeers });
   expect(await mount.run({ repo: other, digest, from: REPO, actor }, NEVER)).toBeUndefined();
 });
 

@@ -14,6 +14,7 @@ export interface NodeReport {
   'lag'?: (_meridian_v1_LagFrom)[];
   'parked'?: (Buffer | Uint8Array | string);
   'isLeaving'?: (boolean);
+  'refusesBlobs'?: (boolean);
 }
 
 export interface NodeReport__Output {
@@ -26,4 +27,5 @@ export interface NodeReport__Output {
   'lag': (_meridian_v1_LagFrom__Output)[];
   'parked': (Buffer);
   'isLeaving': (boolean);
+  'refusesBlobs': (boolean);
 }
