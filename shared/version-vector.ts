@@ -42,6 +42,11 @@ export class VersionVector {
     return vector;
   }
 
+  /** Returns the vector without gaps that holds the ops of each origin up to its head. */
+  static upto(heads: Iterable<readonly [origin: Origin, upto: number]>): VersionVector {
+    return VersionVector.from(Array.from(heads, ([origin, upto]) => ({ origin, upto, beyond: [] })));
+  }
+
   /** Whether it has more origins or ranges than a vector that is decoded may have. */
   get isOversized(): boolean {
     let ranges = 0;

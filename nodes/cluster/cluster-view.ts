@@ -102,7 +102,7 @@ export class ClusterView {
   /** Returns this node's report on itself. */
   report(): NodeReport {
     const { self, metadata, replicate, watchDisk, clock } = this.#deps;
-    const parked = VersionVector.from(metadata.parked().map(({ origin, upto }) => ({ origin, upto, beyond: [] })));
+    const parked = VersionVector.upto(metadata.parked().map(({ origin, upto }) => [origin, upto]));
     parked.merge(metadata.failedBatch()?.ops ?? new VersionVector());
     return {
       greeting: self(),

@@ -29,7 +29,7 @@ export async function describeImage(
 ): Promise<ImageState> {
   if (reference.kind === "digest") return await describeDigest(deps, repo, reference.digest);
   const { context } = await deps.reader.register({ kind: "tag", repo, tag: reference.tag });
-  const seen = VersionVector.from([...context].map(([origin, upto]) => ({ origin, upto, beyond: [] })));
+  const seen = VersionVector.upto(context);
   const written = await deps.reader.lastWrittenTo(repo, reference.tag);
   return { ...(written === undefined ? NOTHING : await describeDigest(deps, repo, written.digest)), seen };
 }

@@ -2,7 +2,7 @@ import { MalformedBytesError } from "../../shared/bytes.ts";
 import { decodeOp } from "../../shared/change.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import { wallMsOf } from "../../shared/hlc.ts";
-import type { Origin, Region } from "../../shared/identity.ts";
+import type { NodeId, Origin, Region } from "../../shared/identity.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import { isBelievedAlive, isOfCluster } from "../../shared/member.ts";
 import type { Version } from "../../shared/register.ts";
@@ -65,7 +65,6 @@ export class Replicate {
   readonly #driver: Driver<ReplicationInput, ReplicationEffect>;
   readonly #publish: Publish;
   readonly #alarm: Alarm;
-  readonly #startedMs: number;
   readonly #tasks = new Tasks();
   readonly #stopping = new AbortController();
   /** Peers by address, which is also their key in the machine; each node once. */
@@ -83,6 +82,8 @@ export class Replicate {
   #hash: Uint8Array | undefined;
   /** What the current plan was made of. */
   #plannedFor: string | undefined;
+  /** Since when each other member has been known in this process. */
+  #listedMs = new Map<NodeId, number>();
   #pullsServed = 0;
   readonly #bootstraps = new BootstrapPlaces();
   /** Staleness at some moment. Minus infinity for a node that is alone. */
@@ -93,7 +94,6 @@ export class Replicate {
 
   constructor(deps: ReplicateDeps) {
     this.#deps = deps;
-    this.#startedMs = deps.clock.monotonicMs();
     this.#chains = new CompareChains({ ...deps, tasks: this.#tasks });
     this.#machine = new Replication(deps.metadata.self.origin, deps.metadata.held(), deps.receivedRate);
     this.#driver = new Driver(this.#machine, (effect) => this.#perform(effect));
@@ -166,10 +166,15 @@ export class Replicate {
     const { directory, roster } = this.#deps;
     const nowMs = this.#nowMs();
     const met = new Map(this.#machine.lag(nowMs).map((lag) => [this.#peers.get(lag.peer)?.greeting.node, lag]));
-    return otherMembers(directory, roster).map(({ node, region }) => {
-      // Of a member that has not answered since this start, nothing is known to be here for at least as long.
-      const unmet = { isReachable: false, pendingOps: 0, lagMs: nowMs - this.#startedMs };
-      const { isReachable, pendingOps, lagMs } = met.get(node) ?? unmet;
+    const members = otherMembers(directory, roster);
+    this.#listedMs = new Map(members.map(({ node }) => [node, this.#listedMs.get(node) ?? nowMs]));
+    return members.map(({ node, region, origin }) => {
+      const { isReachable, pendingOps, lagMs } = met.get(node) ?? {
+        // It has not answered since this start.
+        isReachable: false,
+        pendingOps: 0,
+        lagMs: this.#machine.lagMs({ origin, pendingOps: 0, sinceMs: this.#listedMs.get(node) ?? nowMs }, nowMs),
+      };
       return { source: node, region, isReachable, pendingOps, lagMs };
     });
   }
@@ -352,10 +357,8 @@ export class Replicate {
 
   #tellHeld(peer: string): void {
     const { metadata } = this.#deps;
-    const wanted = this.#machine
-      .wantedFrom(peer)
-      .map((origin) => ({ origin, upto: metadata.upto(origin), beyond: [] }));
-    this.#streams.get(peer)?.say({ kind: "ack", held: VersionVector.from(wanted) });
+    const wanted = this.#machine.wantedFrom(peer).map((origin) => [origin, metadata.upto(origin)] as const);
+    this.#streams.get(peer)?.say({ kind: "ack", held: VersionVector.upto(wanted) });
   }
 
   async #follow(member: ReachablePeer): Promise<void> {

@@ -272,10 +272,21 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     return peers.map(({ key, origin, isReachable, appearedAtMs }) => {
       const newest = behind.has(origin) ? Math.max(...peers.map(({ known }) => known.upto(origin))) : 0;
       const pendingOps = Math.max(0, newest - this.#held.upto(origin));
-      const closedAgoMs = this.closedAgoMs(origin, nowMs) ?? Math.max(0, nowMs - appearedAtMs);
-      const isInDoubt = pendingOps > 0 || closedAgoMs > LAG_DOUBT_MS;
-      return { peer: key, origin, isReachable, pendingOps, lagMs: isInDoubt ? closedAgoMs : 0 };
+      const lagMs = this.lagMs({ origin, pendingOps, sinceMs: appearedAtMs }, nowMs);
+      return { peer: key, origin, isReachable, pendingOps, lagMs };
     });
+  }
+
+  /**
+   * Returns for how long ops of an origin, which is known of since `sinceMs`, may have been missing; 0 while none is
+   * pending and the origin has vouched for that recently.
+   */
+  lagMs(
+    { origin, pendingOps, sinceMs }: Pick<Lag, "origin" | "pendingOps"> & { readonly sinceMs: number },
+    nowMs: number,
+  ): number {
+    const closedAgoMs = this.closedAgoMs(origin, nowMs) ?? Math.max(0, nowMs - sinceMs);
+    return pendingOps > 0 || closedAgoMs > LAG_DOUBT_MS ? closedAgoMs : 0;
   }
 
   #judge(input: ReplicationInput): readonly ReplicationEffect[] {

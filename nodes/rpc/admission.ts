@@ -16,7 +16,7 @@ import { isCompressed, streamBelow } from "./below-call.ts";
 
 /** What a piece of a message costs besides its bytes: a caller may send them one by one. */
 const PIECE_BYTES = 256;
-/** A whole message up to this size costs no more than its call, and is not counted: a long transfer is never reset. */
+/** A whole message that keeps no more than this alive is not counted, or long transfers would be the first to go. */
 const SMALL_BYTES = 8 * 1024;
 
 /** The latest message of a call. `last` is the memory that its latest piece lies in. */

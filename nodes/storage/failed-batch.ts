@@ -16,7 +16,7 @@ export type FailedBatch = {
 /** `news` are the dots that the batch would have added. */
 export function failedBatchOf(batch: Overlay, news: VersionVector): FailedBatch {
   return {
-    ops: VersionVector.from(news.entries().map(({ origin }) => ({ origin, upto: news.highest(origin), beyond: [] }))),
+    ops: VersionVector.upto(news.entries().map(({ origin }) => [origin, news.highest(origin)])),
     hasDeletes: batch.replacements().some(({ after }) => winnerOf(decodeRegister(after))?.value.kind === "removed"),
   };
 }

@@ -197,20 +197,32 @@ describe("lag", () => {
 
   test("and the backlog are measured for a member that has been cut off since before this node started", async () => {
     const cluster = await ReplicatingCluster.start();
-    cluster.network.cut(cluster.name(0), cluster.name(2));
+    for (const other of [0, 1]) cluster.network.cut(cluster.name(other), cluster.name(2));
     await cluster.stop(cluster.name(0));
     await cluster.start(cluster.name(0));
     const { metadata, telemetry } = cluster.node(0);
     await cluster.world.runFor(5_000);
 
     await cluster.world.run(push(metadata, imageNamed("api")));
-    await cluster.world.runFor(5_500);
+    await cluster.world.runFor(15_500);
 
-    expect(telemetry.valueOf("meridian_replication_lag_seconds", { source: "r-n3", target: "r-n1" })).toBeCloseTo(
-      10,
-      0,
-    );
+    const lagSeconds = telemetry.valueOf("meridian_replication_lag_seconds", { source: "r-n3", target: "r-n1" });
+    expect(lagSeconds).toBeCloseTo(20, 0);
     expect(telemetry.valueOf("meridian_replication_pending_items", { target: "r-n3" })).toBe(2);
+    await cluster.stopAll();
+  });
+
+  test("of a new member that can't be reached counts from its joining, and not from this node's start", async () => {
+    const cluster = new ReplicatingCluster({ nodes: 3 });
+    for (const index of [0, 1]) await cluster.start(cluster.name(index));
+    await cluster.world.runFor(60_000);
+    cluster.network.cut(cluster.name(0), cluster.name(2));
+
+    await cluster.start(cluster.name(2));
+    await cluster.world.runFor(8_000);
+
+    const { lag } = cluster.node(0).view.report();
+    expect(lag.find(({ source }) => source === "n3")).toMatchObject({ isReachable: false, lagMs: 0 });
     await cluster.stopAll();
   });
 
