@@ -96,6 +96,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: MERGE,
     correct: "return missing.length === 0;",
     wrong: "return true;",
+    scenario: "cuts",
   },
   {
     name: "lose those who wait for a manifest's bytes",
@@ -270,6 +271,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: METADATA,
     correct: "    await this.#writing;\n    await this.#kv.close();",
     wrong: "    await this.#kv.close();",
+    scenario: "sessions",
   },
   {
     name: "ask peers for the newest version of the protocol only",
