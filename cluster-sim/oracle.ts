@@ -27,6 +27,7 @@ export type Written = {
   readonly bytes: Uint8Array;
 };
 
+type TagKey = RegisterKey & { readonly kind: "tag" };
 type ManifestKey = RegisterKey & { readonly kind: "manifest" };
 
 /** The ops in a row of a node's log; none when the row is another one. */
@@ -149,6 +150,10 @@ export class Oracle {
     return [...this.#byKey.values()].flatMap(([first]) => (first === undefined ? [] : [first.key]));
   }
 
+  tagKeys(): readonly TagKey[] {
+    return this.keys().filter((key): key is TagKey => key.kind === "tag");
+  }
+
   manifestKeys(): readonly ManifestKey[] {
     return this.keys().filter((key): key is ManifestKey => key.kind === "manifest");
   }
@@ -184,7 +189,7 @@ export class Oracle {
   }
 
   /** What a tag must show when everything has arrived: its latest version, unless that or its manifest is deleted. */
-  shown(key: RegisterKey & { readonly kind: "tag" }): Version | undefined {
+  shown(key: TagKey): Version | undefined {
     const version = this.winner(key);
     if (version?.value.kind !== "tag") return undefined;
     return this.isLinked(key.repo, version.value.digest) ? version : undefined;
@@ -203,8 +208,7 @@ export class Oracle {
 
   /** Largest number of versions that any tag has. */
   siblingsMax(): number {
-    const tags = this.keys().filter(({ kind }) => kind === "tag");
-    return Math.max(0, ...tags.map((key) => this.register(key).versions.length));
+    return Math.max(0, ...this.tagKeys().map((key) => this.register(key).versions.length));
   }
 
   isLinked(repo: RepositoryName, digest: Digest): boolean {

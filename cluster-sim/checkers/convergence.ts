@@ -17,7 +17,6 @@ import type { NodeId } from "../../shared/identity.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
 import { type Manifest, parseManifest } from "../../shared/manifest.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
-import type { RegisterKey } from "../../shared/register.ts";
 import { imageWith, manifestsIn } from "../images.ts";
 import { type NodeHost, reportOf } from "../node-host.ts";
 import { keyNameOf, nameOf, type Oracle } from "../oracle.ts";
@@ -41,8 +40,6 @@ export type ConvergenceDeps = {
   /** Whether the only disks that held the blob are gone. */
   readonly isLost: (digest: Digest) => boolean;
 };
-
-type TagKey = RegisterKey & { readonly kind: "tag" };
 
 export class Convergence {
   readonly #deps: ConvergenceDeps;
@@ -151,7 +148,7 @@ export class Convergence {
         shown.set(keyNameOf({ kind: "tag", repo, tag }), nameOf(version.dot));
       }
     }
-    return this.#tagKeys().flatMap((key) => {
+    return oracle.tagKeys().flatMap((key) => {
       const version = oracle.shown(key);
       const expected = version === undefined ? "nothing" : nameOf(version.dot);
       const found = shown.get(keyNameOf(key)) ?? "nothing";
@@ -184,7 +181,7 @@ export class Convergence {
 
   async #checkConflicts(name: string, node: Node): Promise<void> {
     const { oracle, findings } = this.#deps;
-    const disputed = this.#tagKeys().filter((key) => {
+    const disputed = oracle.tagKeys().filter((key) => {
       const values = oracle.register(key).versions.map(({ value }) => (value.kind === "tag" ? value.digest : ""));
       return new Set(values).size > 1;
     });
@@ -204,7 +201,7 @@ export class Convergence {
    */
   async #checkHistories(name: string, node: Node): Promise<void> {
     const { oracle, findings } = this.#deps;
-    for (const key of this.#tagKeys()) {
+    for (const key of oracle.tagKeys()) {
       const moves = await node.operations.listHistory.run(key.repo, key.tag);
       const told = new Set(moves.map(({ at }) => at));
       const oldest = moves.length < TAG_HISTORY_MOVES_MAX ? undefined : moves.at(-1)?.at;
@@ -287,10 +284,6 @@ export class Convergence {
         await this.#deps.world.delay(PULL_AGAIN_MS);
       }
     }
-  }
-
-  #tagKeys(): readonly TagKey[] {
-    return this.#deps.oracle.keys().filter((key): key is TagKey => key.kind === "tag");
   }
 }
 

@@ -103,9 +103,9 @@ export class Reports {
     const { name, node } = hosts.find((host) => host.node !== undefined) ?? {};
     if (node === undefined || hasLost() || this.#mayRot) return;
     const { signal } = new AbortController();
-    const asking = oracle.keys().map(async (key) => {
-      const value = key.kind === "tag" ? oracle.shown(key)?.value : undefined;
-      if (key.kind !== "tag" || value?.kind !== "tag" || !this.#isWhole(key.repo, value.digest)) return;
+    const asking = oracle.tagKeys().map(async (key) => {
+      const value = oracle.shown(key)?.value;
+      if (value?.kind !== "tag" || !this.#isWhole(key.repo, value.digest)) return;
       const request = {
         repo: key.repo,
         reference: key,

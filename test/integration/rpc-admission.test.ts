@@ -2,12 +2,11 @@
 import { type ClientHttp2Session, type ClientHttp2Stream, connect, constants } from "node:http2";
 import { gzipSync } from "node:zlib";
 import { expect, onTestFinished, test } from "vitest";
-import { greetingToMessage } from "../../nodes/rpc/convert.ts";
 import { loadProto } from "../../nodes/rpc/load-proto.ts";
 import { ByteWriter } from "../../shared/bytes.ts";
 import { RPC_MESSAGE_BYTES_MAX, RPC_REQUESTS_BYTES_MAX } from "../../shared/limits.ts";
-import { framed, rawCall } from "../support/raw-grpc.ts";
-import { calls, collect, greeting, NEVER, PUBLISHED, Rpc } from "../support/rpc-fixture.ts";
+import { framed, GREETED, rawCall } from "../support/raw-grpc.ts";
+import { calls, collect, NEVER, PUBLISHED, Rpc } from "../support/rpc-fixture.ts";
 
 const MIB = 2 ** 20;
 const UNIMPLEMENTED = 12;
@@ -15,8 +14,6 @@ const REPORT = "/meridian.v1.Control/Report";
 const REPLICATE = "/meridian.v1.Metadata/Replicate";
 
 const proto = loadProto();
-const said = proto.control.Greet.requestSerialize(greetingToMessage(greeting("us-1")));
-const GREETED = { "meridian-greeting-bin": said.toString("base64") };
 
 /** A field of `size` bytes that no message has. */
 function padding(size: number): Buffer {

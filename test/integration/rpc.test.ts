@@ -5,7 +5,7 @@ import { RegistryError } from "../../shared/errors.ts";
 import { parseClusterId } from "../../shared/identity.ts";
 import { MANIFEST_DESCRIPTORS_MAX, RPC_MESSAGE_BYTES_MAX } from "../../shared/limits.ts";
 import { parseRepositoryName, parseTag } from "../../shared/reference.ts";
-import { framed, rawCall } from "../support/raw-grpc.ts";
+import { framed, GREETED, rawCall } from "../support/raw-grpc.ts";
 import {
   calls,
   collect,
@@ -30,8 +30,6 @@ const RESOURCE_EXHAUSTED = 8;
 const UNAUTHENTICATED = 16;
 
 const proto = loadProto();
-const greetingBytes = proto.control.Greet.requestSerialize(greetingToMessage(greeting("us-1")));
-const GREETED = { "meridian-greeting-bin": greetingBytes.toString("base64") };
 
 describe("a call to a peer", () => {
   test("delivers its arguments and its answer unchanged", async () => {

@@ -1,5 +1,12 @@
 /** gRPC by hand over HTTP/2: for what a well-behaved client would never send. */
 import { connect, type IncomingHttpHeaders } from "node:http2";
+import { greetingToMessage } from "../../nodes/rpc/convert.ts";
+import { loadProto } from "../../nodes/rpc/load-proto.ts";
+import { greeting } from "./rpc-fixture.ts";
+
+const said = loadProto().control.Greet.requestSerialize(greetingToMessage(greeting("us-1")));
+/** The header with which `us-1` says who calls. */
+export const GREETED = { "meridian-greeting-bin": said.toString("base64") };
 
 export type RawCall = {
   readonly address: string;

@@ -51,5 +51,8 @@ test("a manifest that is known but whose bytes cannot be reached is 503 to a GET
   expect([head.status, head.headers.get("warning")]).toEqual([404, expect.stringMatching(/^299 - "known here, /)]);
   // A client that has pushed or seen it is not about to push it, so it gets no 404.
   expect(seen.status).toBe(503);
-  expect([unknown.status, unknown.headers.get("warning")]).toEqual([404, expect.stringContaining("may be stale")]);
+  expect([unknown.status, unknown.headers.get("warning")]).toEqual([
+    404,
+    '299 - "this may be stale: changes from parts of the cluster may not have arrived"',
+  ]);
 });
