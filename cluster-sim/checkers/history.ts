@@ -19,18 +19,20 @@ type Told = {
   /** On the clock that all clients share. */
   readonly beganMs: number;
   readonly endedMs: number;
-  /** `Meridian-Version` of the answer. */
-  readonly token: string;
 };
 
-/** A request about a tag that was answered with success. */
+type Read = Told & {
+  /** Whether the request had a causal token of all that the client had seen. */
+  readonly isAfter: boolean;
+  /** Whether `node` knew less than that, and another node gave the answer. */
+  readonly isPassedOn: boolean;
+};
+
+/** A request about a tag that succeeded, or a read that found no such tag. `token` is the answer's `Meridian-Version`. */
 export type Answered =
-  | (Told & { readonly kind: "write"; readonly value: RegisterValue })
-  /**
-   * `isAfter`: the request had a causal token of all that the client had seen. `isPassedOn`: `node` knew less than
-   * that, and another node gave the answer.
-   */
-  | (Told & { readonly kind: "read"; readonly isAfter: boolean; readonly isPassedOn: boolean });
+  | (Told & { readonly kind: "write"; readonly token: string; readonly value: RegisterValue })
+  | (Read & { readonly kind: "read"; readonly token: string })
+  | (Read & { readonly kind: "miss" });
 
 type Before = { readonly atNode: readonly Written[]; readonly ofClient: readonly Written[] };
 
@@ -44,8 +46,14 @@ export function judgeHistory(history: readonly Answered[], oracle: Oracle, findi
     before.set(answered, { atNode: sessions.before(node, key), ofClient: sessions.before(client, key) });
   };
   const end = (answered: Answered): void => {
-    const { client, node, key, token } = answered;
+    const { client, node, key } = answered;
     const { atNode, ofClient } = before.get(answered) ?? { atNode: [], ofClient: [] };
+    if (answered.kind === "miss") {
+      if (!answered.isPassedOn) sessions.missed(node, key, atNode);
+      if (answered.isAfter) sessions.missed(client, key, ofClient);
+      return;
+    }
+    const { token } = answered;
     if (answered.kind === "write") {
       const written = durability.acknowledged({ host: { name: node }, key, value: answered.value, token });
       if (written === undefined) return;

@@ -48,7 +48,7 @@ test(
     expect(findings.all).toEqual([]);
     expect(cycles).toBe(CYCLES);
     expect(kills).toBeGreaterThan(0);
-    expect(ops).toBeGreaterThan(CYCLES);
+    expect(Math.min(ops, answered)).toBeGreaterThan(CYCLES);
   },
   60_000 + CYCLES * CYCLE_MS_MAX,
 );
@@ -65,8 +65,8 @@ test(
       await lab.cut("eu", "ap");
       const tags = Array.from({ length: DIVERGENT_TAGS }, (_, index) => `t${index}`);
       await Promise.all([
-        moveAll(eu, tags.slice(0, DIVERGENT_TAGS * 0.6), [...layers, Buffer.from(`eu ${round}`)]),
-        moveAll(us, tags.slice(DIVERGENT_TAGS * 0.4), [...layers, Buffer.from(`us ${round}`)]),
+        moveAll(eu, tags, [...layers, Buffer.from(`eu ${round}`)]),
+        moveAll(us, tags, [...layers, Buffer.from(`us ${round}`)]),
       ]);
       await lab.heal();
       tookMs.push((await untilEqual(lab, CYCLE_MS_MAX)) ?? Number.POSITIVE_INFINITY);

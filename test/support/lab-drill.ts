@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Findings } from "../../cluster-sim/checkers/findings.ts";
 import { type Answered, judgeHistory } from "../../cluster-sim/checkers/history.ts";
 import type { Lab, LabNode } from "../../cluster-sim/lab/lab.ts";
-import { keyNameOf, Oracle, opsInRow } from "../../cluster-sim/oracle.ts";
+import { keyNameOf, nameOf, Oracle, opsInRow } from "../../cluster-sim/oracle.ts";
 import { Prng } from "../../cluster-sim/prng.ts";
 import { openDataDirectory } from "../../nodes/platform/data-directory.ts";
 import { parseRepositoryName, parseTag } from "../../shared/reference.ts";
@@ -29,10 +29,10 @@ export type DrillOutcome = {
   readonly findings: Findings;
   readonly cycles: number;
   readonly kills: number;
-  /** Requests about tags that were answered with success. */
+  /** Requests about tags whose answers were judged. */
   readonly answered: number;
   readonly ops: number;
-  /** Milliseconds from each heal until all nodes had the same state, in ascending order. */
+  /** Milliseconds from each heal, or the restart after it, until all nodes had the same state, in ascending order. */
   readonly agreedMs: readonly number[];
 };
 
@@ -57,7 +57,10 @@ export async function holdLabDrill(lab: Lab, cycles: number, seed: number): Prom
     ]);
     kills += killed.size;
     await lab.heal();
-    for (const node of killed) await node.restart();
+    for (const node of killed) {
+      const problem = await node.restart();
+      findings.expect(problem === undefined, "I21 availability", () => `${node.name} is not ready: ${problem}`);
+    }
     killed.clear();
     const tookMs = await untilEqual(lab, AGREE_MS_MAX);
     const what = (): string => `cycle ${cycle}: no common state after ${AGREE_MS_MAX} ms`;
@@ -68,7 +71,7 @@ export async function holdLabDrill(lab: Lab, cycles: number, seed: number): Prom
   const shown = await shownEverywhere(lab);
   await lab.stop();
   const oracle = new Oracle();
-  for (const { name } of lab.nodes) await learn(oracle, join(lab.dataDirectory, name));
+  for (const { name } of lab.nodes) await learn(oracle, join(lab.dataDirectory, name), findings);
   judgeHistory(history, oracle, findings);
   for (const one of shown) judgeShown(one, oracle, findings);
   return {
@@ -168,12 +171,15 @@ async function shownEverywhere(lab: Lab): Promise<readonly Shown[]> {
   );
 }
 
-async function learn(oracle: Oracle, directory: string): Promise<void> {
+async function learn(oracle: Oracle, directory: string, findings: Findings): Promise<void> {
   const { kv, close } = await openDataDirectory(directory, SILENT);
   try {
     const log = { from: Uint8Array.of(LOG_LETTER), to: Uint8Array.of(LOG_LETTER + 1) };
     for await (const group of kv.entries(log)) {
-      for (const op of group.flatMap(({ key, value }) => opsInRow(key, value))) oracle.learn(Uint8Array.from(op));
+      for (const op of group.flatMap(({ key, value }) => opsInRow(key, value))) {
+        const { dot, isSame } = oracle.learn(Uint8Array.from(op));
+        findings.expect(isSame, "I4 dot uniqueness", () => `${directory} has another op for ${nameOf(dot)}`);
+      }
     }
   } finally {
     await close();

@@ -16,8 +16,6 @@ const CONFIG = "application/vnd.oci.image.config.v1+json";
 const LAYER = "application/vnd.oci.image.layer.v1.tar";
 /** Longer than a node waits for anything before it answers. */
 const PATIENCE_MS = 30_000;
-/** Part of the refusal that a node may give for a while after its start. */
-const HELD = "this node accepts no writes for now";
 
 /** A node that clients talk to. `isUp` reports whether it can be expected to answer. */
 export type Target = { readonly name: string; readonly registry: string; readonly isUp: () => boolean };
@@ -68,26 +66,16 @@ export class RecordingClient {
     const asked = { path: `/v2/${repo}/manifests/${tag}`, method: "GET", headers };
     const beganMs = performance.now();
     const answer = await this.#ask(target, asked);
-    if (answer?.status !== 200) return;
-    const endedMs = performance.now();
-    const token = answer.headers.get("meridian-version");
+    if (answer === undefined) return;
+    const [client, node, key, endedMs] = [this.name, target.name, keyOf(repo, tag), performance.now()];
+    const told = { client, node, key, beganMs, endedMs, isAfter, isPassedOn: answer.headers.has("meridian-source") };
     const body = await answer.arrayBuffer().catch(() => undefined);
-    if (body === undefined) return;
-    const bytes = Buffer.from(body);
-    const digest = parseDigest(answer.headers.get("docker-content-digest") ?? "");
-    this.#expectBytes(target, bytes, digest);
+    if (answer.status === 404) this.#history.push({ ...told, kind: "miss" });
+    if (answer.status !== 200 || body === undefined) return;
+    this.#expectBytes(target, Buffer.from(body), parseDigest(answer.headers.get("docker-content-digest") ?? ""));
+    const token = answer.headers.get("meridian-version");
     if (token === null) return;
-    this.#history.push({
-      client: this.name,
-      node: target.name,
-      key: keyOf(repo, tag),
-      beganMs,
-      endedMs,
-      token,
-      kind: "read",
-      isAfter,
-      isPassedOn: answer.headers.has("meridian-source"),
-    });
+    this.#history.push({ ...told, kind: "read", token });
     this.#remember(token);
   }
 
@@ -108,18 +96,10 @@ export class RecordingClient {
     asked: Asked,
   ): Promise<boolean> {
     const beganMs = performance.now();
-    const answer = await this.#ask(target, asked);
+    const answer = await this.#acknowledgement(target, asked);
     const endedMs = performance.now();
     if (answer === undefined) return false;
-    // A node that is killed may break off its answer.
-    const body = await answer.text().catch(() => "");
     const token = answer.headers.get("meridian-version");
-    if (!answer.ok) {
-      const isFair = answer.status === 404 || body.includes(HELD) || !target.isUp();
-      const what = (): string => `${target.name} refused ${asked.method} ${asked.path}: ${answer.status} ${body}`;
-      this.#findings.expect(isFair, "I21 availability", what);
-      return false;
-    }
     if (token === null) return true;
     this.#history.push({ client: this.name, node: target.name, key, beganMs, endedMs, token, kind: "write", value });
     this.#remember(token);
@@ -129,9 +109,20 @@ export class RecordingClient {
   async #pushBlob(target: Target, repo: string, bytes: Uint8Array): Promise<boolean> {
     const headers = { "content-type": "application/octet-stream" };
     const path = `/v2/${repo}/blobs/uploads/?digest=${digestOf(bytes)}`;
-    const answer = await this.#ask(target, { path, method: "POST", headers, body: Buffer.from(bytes) });
-    await answer?.text().catch(() => "");
-    return answer?.status === 201;
+    const asked = { path, method: "POST", headers, body: Buffer.from(bytes) };
+    return (await this.#acknowledgement(target, asked)) !== undefined;
+  }
+
+  /** Sends a write. Returns `undefined` unless it succeeds. A node that is up may only refuse to delete what it lacks. */
+  async #acknowledgement(target: Target, asked: Asked): Promise<Response | undefined> {
+    const answer = await this.#ask(target, asked);
+    // A node that is killed may break off its answer.
+    const body = await answer?.text().catch(() => "");
+    if (answer === undefined || answer.ok) return answer;
+    const isFair = (asked.method === "DELETE" && answer.status === 404) || !target.isUp();
+    const what = (): string => `${target.name} refused ${asked.method} ${asked.path}: ${answer.status} ${body}`;
+    this.#findings.expect(isFair, "I21 availability", what);
+    return undefined;
   }
 
   /** Returns `undefined` when the node does not answer, which is a violation only if it is up. */

@@ -41,6 +41,10 @@ function read({ dot }: Version, asked: Asked, { isAfter = false, isPassedOn = fa
   return { kind: "read", client: "ann", node: "eu", key: KEY, token, isAfter, isPassedOn, ...asked };
 }
 
+function miss(asked: Asked, isAfter: boolean): Answered {
+  return { kind: "miss", client: "ann", node: "eu", key: KEY, isAfter, isPassedOn: false, ...asked };
+}
+
 function found(history: readonly Answered[]): readonly string[] {
   const findings = new Findings(() => undefined);
   judgeHistory(history, oracle(), findings);
@@ -101,6 +105,14 @@ describe("a history of client requests", () => {
     const answered = read(FIRST, { beganMs: 16, endedMs: 17, node: "us" }, { isAfter: true });
 
     expect(found([...WRITTEN, answered])).toEqual(["I8 causality"]);
+  });
+
+  test.each([
+    { by: "the node that acknowledged it", node: "eu", isAfter: false, findings: ["I8 causality"] },
+    { by: "another node, to a client with a token", node: "us", isAfter: true, findings: ["I8 causality"] },
+    { by: "another node, to a client without one", node: "us", isAfter: false, findings: [] },
+  ])("has the findings $findings when a tag that nobody deleted is denied by $by", ({ node, isAfter, findings }) => {
+    expect(found([...WRITTEN, miss({ beganMs: 16, endedMs: 17, node }, isAfter)])).toEqual(findings);
   });
 
   test("is invalid when an acknowledged write is in no node's log", () => {
