@@ -26,6 +26,8 @@ export type LoadCounters = {
   /** Acknowledged pushes that are neither shown everywhere nor lost. */
   readonly pending: number;
   readonly lost: number;
+  /** Pushes that have no answer yet. */
+  readonly underWay: number;
   /** Pushes that were not acknowledged, so that nothing was promised. */
   readonly failed: number;
 };
@@ -92,6 +94,7 @@ export class Load {
       everywhere: this.#everywhere,
       pending: this.#pending.size,
       lost: this.#lost,
+      underWay: this.#pushes.size,
       failed: this.#failed,
     };
   }

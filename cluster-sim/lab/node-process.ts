@@ -3,11 +3,13 @@
  *
  * The child leads a process group of its own, so that Ctrl-C in a terminal reaches the lab alone, which then ends its
  * nodes in good order. And its standard input is a pipe whose other end the lab holds: however the lab dies, the pipe
- * ends and the node stops. So no node ever outlives its lab.
+ * ends and the node stops. So no node outlives its lab, except one that is paused when the lab is killed: that stops
+ * when it is continued.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { open, readFile } from "node:fs/promises";
+import { closeSync, openSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
@@ -66,16 +68,17 @@ export class NodeProcess {
   async start(): Promise<string | undefined> {
     if (this.isRunning) return undefined;
     this.#isPaused = false;
-    const log = await open(this.#files.log, "a", 0o600);
+    // Nothing is awaited before the spawn: two callers at once must not start two processes.
+    const log = openSync(this.#files.log, "a", 0o600);
     try {
       const serve = [MAIN, "serve", "--config", this.#files.config, "--stop-with-input"];
       this.#child = spawn(process.execPath, [...NODE_OPTIONS, ...serve], {
-        stdio: ["pipe", log.fd, log.fd],
+        stdio: ["pipe", log, log],
         detached: true,
         env: { ...environmentOfNode(), NODE_NO_WARNINGS: "1" },
       });
     } finally {
-      await log.close();
+      closeSync(log);
     }
     this.#child.stdin?.on("error", () => undefined);
     await this.#untilStarted(this.#child);

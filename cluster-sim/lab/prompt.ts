@@ -43,15 +43,15 @@ export function startPrompt(deps: PromptDeps): Prompt {
   };
   signal.addEventListener("abort", () => lines.close(), { once: true });
   lines.on("SIGINT", onInterrupt);
-  const ended = (async () => {
-    if (signal.aborted) lines.close();
+  const converse = async (): Promise<void> => {
     ask();
     for await (const line of lines) {
       if (signal.aborted || !(await performLine(line, deps))) break;
       ask();
     }
-    lines.close();
-  })();
+  };
+  // The signal may have aborted while the nodes started, and then closes nothing.
+  const ended = (signal.aborted ? Promise.resolve() : converse()).finally(() => lines.close());
   const say = (line: string): void => {
     write(isTerminal ? `${ERASE_LINE}${line}\n` : `${line}\n`);
     if (isTerminal) ask(true);

@@ -5,7 +5,7 @@ import { existsSync } from "node:fs";
 import { readdir, readFile } from "node:fs/promises";
 import { connect, createServer, type Server } from "node:net";
 import { join } from "node:path";
-import type { Readable, Writable } from "node:stream";
+import { PassThrough, type Readable, type Writable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { setImmediate } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -16,6 +16,7 @@ import { anyPorts } from "../../cluster-sim/lab/free-ports.ts";
 import { type Lab, startLab } from "../../cluster-sim/lab/lab.ts";
 import { parseLabCommand, performLabCommand } from "../../cluster-sim/lab/lab-command.ts";
 import { Load } from "../../cluster-sim/lab/load.ts";
+import { startPrompt } from "../../cluster-sim/lab/prompt.ts";
 import { createLoadClient } from "../../nodes/cli/lab/load-client.ts";
 import { typeDrill } from "../support/cli-session.ts";
 import { eventually } from "../support/eventually.ts";
@@ -97,6 +98,17 @@ describe("a lab", () => {
     expect(pids.filter(isAlive)).toEqual([]);
     expect(await Promise.all(ports.map(isListening))).toEqual(ports.map(() => false));
     expect(existsSync(lab.dataDirectory)).toBe(false);
+  });
+
+  test("starts one process for a node that is restarted twice at once", async () => {
+    const node = (await start({ regions: ["eu"], latencies: "none" })).node("eu");
+
+    await Promise.all([node.restart(), node.restart()]);
+    await node.stop();
+
+    // The second process would find the data directory in use, and say so in words of its own.
+    expect((await readFile(node.log, "utf8")).split("\n").filter((line) => /^[^{]/.test(line))).toEqual([]);
+    expect(await isListening(portOf(node.registry))).toBe(false);
   });
 
   test("keeps a data directory that it was given, with the logs", async () => {
@@ -282,6 +294,27 @@ test("a drill counts only losses since its own start, not those of an earlier dr
   await load.stop();
 
   expect([later.exitCode, losing.exitCode]).toEqual([0, 1]);
+});
+
+test("a drill does not say that nothing was lost while a push has no answer", async () => {
+  const lab = await start({ regions: ["eu"], latencies: "none" });
+  const answer = Promise.withResolvers<string>();
+  const load = new Load(lab, { push: async () => await answer.promise, digestOf: async () => await answer.promise });
+  load.setRate(1);
+  load.setRate(0);
+
+  const { exitCode } = await typeDrill({ steps: [{ expect: "nothing lost", within: "200ms" }] }, { lab, load, folder });
+  answer.resolve("pushed");
+  await load.stop();
+
+  expect(exitCode).toBe(1);
+});
+
+test("a prompt ends at once when its lab was interrupted while it started", async () => {
+  const [write, onInterrupt, perform] = [() => undefined, () => undefined, async () => await Promise.resolve("")];
+  const deps = { input: new PassThrough(), isTerminal: false, help: "", write, onInterrupt, perform };
+
+  await expect(startPrompt({ ...deps, signal: AbortSignal.abort() }).ended).resolves.toBeUndefined();
 });
 
 describe("the control API", () => {

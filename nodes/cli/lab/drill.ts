@@ -84,7 +84,7 @@ async function holds(
 ): Promise<boolean> {
   if (expectation === "nothing lost") {
     const { load } = await lab.status(signal);
-    return load.lost === lostBefore && load.pending === 0;
+    return load.lost === lostBefore && load.pending + load.underWay === 0;
   }
   const clusters = await Promise.all(clients.map(async (client) => await clusterSeenBy(client, signal)));
   const seen = clusters.filter((cluster) => cluster !== undefined);
