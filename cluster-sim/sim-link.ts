@@ -104,8 +104,6 @@ function dataOver({ ask, stream }: Connections, wire: Wire): Omit<PeerLink, keyo
       ),
     have: async (repo, digests, signal) =>
       await ask("metadata", async (calls, remote) => wire.found(await calls.have(repo, [...digests], remote)), signal),
-    named: async (digests, signal) =>
-      await ask("metadata", async (calls, remote) => [...(await calls.named([...digests], remote))], signal),
     keep: async (digests, signal) =>
       await ask("blobs", async (calls, remote) => wire.found(await calls.keep([...digests], remote)), signal),
     readBlob: (digest, offset, signal) =>

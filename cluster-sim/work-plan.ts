@@ -15,11 +15,13 @@ const WATCH_KINDS = ["read-tag", "read-tag", "read-after", "read-fresh", "list-a
 
 /**
  * What the releaser asks. `sign` pushes a referrer, and lists it at another node with the token of the push. `wait` and
- * `verify` ask what the commands of these names ask.
+ * `verify` ask what the commands of these names ask. `push-layers` uploads the blobs of a new image, and `push-manifest`
+ * follows at any node, as behind a load balancer.
  */
 const RELEASE_KINDS = [
   "push-index",
   "push-nested",
+  "push-layers",
   "delete-index",
   "delete-nested",
   "sign",
@@ -35,7 +37,8 @@ const RELEASE_KINDS = [
  * examine the node at that moment.
  */
 export const STEP_KINDS = [
-  ...new Set([...WORK_KINDS, ...WATCH_KINDS, ...RELEASE_KINDS, "push-wrong", "push-roaming", "look"] as const),
+  ...new Set([...WORK_KINDS, ...WATCH_KINDS, ...RELEASE_KINDS]),
+  ...(["push-manifest", "push-wrong", "push-roaming", "look"] as const),
 ];
 export type RequestKind = Exclude<(typeof STEP_KINDS)[number], "look">;
 
@@ -58,6 +61,9 @@ export type WorkStep = {
   readonly shows?: number;
 };
 
+/** Images from this number on are pushed once, so that no other push brings their layers to a second node. */
+const NEW_IMAGES_FROM = 1_000;
+
 type Habits = Pick<Settings, "thinkMs" | "loyalty"> & { readonly work: readonly RequestKind[] };
 
 /** Every request of a run, client by client. */
@@ -75,7 +81,7 @@ export function planWork(chanceFor: World["chanceFor"], settings: Settings): rea
     const steps: WorkStep[] = [];
     const pauseMs = (): number => Math.round(2 * thinkMs * prng.fraction());
     for (let atMs = pauseMs(); atMs < settings.safetyMs; atMs += pauseMs() + 1) {
-      steps.push({
+      const step: WorkStep = {
         client,
         atMs,
         kind: prng.pick(work),
@@ -84,7 +90,11 @@ export function planWork(chanceFor: World["chanceFor"], settings: Settings): rea
         tag: parseTag(`v${prng.integer(1, settings.tags)}`),
         number: prng.integer(1, settings.images),
         skipsKnown: prng.chance(0.5),
-      });
+      };
+      if (step.kind === "push-layers") {
+        const layers = { ...step, number: NEW_IMAGES_FROM + steps.length };
+        steps.push(layers, { ...layers, kind: "push-manifest", node: prng.pick(nodes) });
+      } else steps.push(step);
     }
     return steps;
   });

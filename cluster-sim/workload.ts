@@ -41,6 +41,8 @@ const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
   "push-index": ["MANIFEST_BLOB_UNKNOWN"],
   "push-large": ["MANIFEST_BLOB_UNKNOWN"],
   "push-nested": ["MANIFEST_BLOB_UNKNOWN"],
+  "push-layers": [],
+  "push-manifest": ["MANIFEST_BLOB_UNKNOWN"],
   "push-wrong": ["DIGEST_INVALID"],
   "push-roaming": ["MANIFEST_BLOB_UNKNOWN"],
   "move-tag": ["MANIFEST_BLOB_UNKNOWN", "MANIFEST_UNKNOWN", "UNAVAILABLE"],
@@ -176,6 +178,10 @@ export class Workload {
         return await this.#push(target, indexOf(number, settings.images), request);
       case "push-nested":
         return await this.#push(target, nestedIndexOf(number, settings.images), request);
+      case "push-layers":
+        return await this.#pushParts(target, imageOf(number, "small"), request);
+      case "push-manifest":
+        return void (await this.#pushManifest(target, imageOf(number, "small").bytes, target.tag, request));
       case "push-wrong":
         return await pushWrongBytes(target, request);
       case "push-roaming":

@@ -1,7 +1,7 @@
 /** Rows 22 to 50: clocks, disks and crashes. */
 import { type NodeId, parseNodeId } from "../../shared/identity.ts";
 import type { Fault } from "../faults.ts";
-import { bothWays } from "../lines.ts";
+import { bothWays, oneWay } from "../lines.ts";
 import { alsoTested, bug, later, type Row, story } from "./row.ts";
 import { ask, every, FIVE, misses, N1, N2, N3, push, sees, type Telling, THREE, told } from "./telling.ts";
 
@@ -315,13 +315,23 @@ export const MACHINES: readonly Row[] = [
   ),
   story(47, "a node that leaves in good order and comes back, and one that does not", "I18 I3 I14", () =>
     told(47, {
-      forMs: 30_000,
+      forMs: 45_000,
       faults: [
         { kind: "leave", atMs: 4_000, forMs: 5_000, node: N2 },
         ...exits({ fromMs: 15_000, everyMs: 1_000, count: 3 }),
-        { kind: "leave", atMs: 22_000, forMs: 0, node: N3, isForGood: true },
+        // N2 has just asked N3 for the layers of image 3. Nobody hears of its manifest before N3 has left.
+        { kind: "cut", shape: "mute", atMs: 21_120, forMs: 20_000, lines: oneWay([N2], [N1, N3]) },
+        { kind: "leave", atMs: 30_000, forMs: 0, node: N3, isForGood: true },
       ],
-      work: [push(6_000, N1, 1), sees(14_500, N2, 1), push(20_000, N3, 2), ask("pull", 29_000, N1, { ends: "ok" })],
+      work: [
+        push(6_000, N1, 1),
+        sees(14_500, N2, 1),
+        push(20_000, N3, 2),
+        ask("push-layers", 20_500, N3, { number: 3, ends: "ok" }),
+        ask("push-manifest", 21_000, N2, { number: 3, tag: "apart", ends: "ok" }),
+        ask("pull", 39_000, N1, { ends: "ok" }),
+        ask("pull", 44_000, N2, { tag: "apart", ends: "ok" }),
+      ],
     }),
   ),
   story(48, "a node is away for long, and brings writes that nobody else has seen", "I1 I3 I7", () =>

@@ -17,6 +17,7 @@ import {
 } from "../../shared/limits.ts";
 import { OneAtATime } from "../../shared/one-at-a-time.ts";
 import type { RepositoryName } from "../../shared/reference.ts";
+import type { Author } from "../../shared/register.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { Timers } from "../ports/timers.ts";
@@ -67,8 +68,8 @@ const LOST = "known, but no node that can be reached has it any more";
 
 export class BlobTransfer implements PlacedTransfer {
   readonly #deps: BlobTransferDeps;
-  /** The repository whose reader asked first. */
-  readonly #repo: RepositoryName;
+  /** The repository whose reader asked first; none for a blob that is only to be kept. */
+  readonly #repo: RepositoryName | undefined;
   readonly #digest: Digest;
   readonly #listener: TransferListener;
   readonly #startedMs: number;
@@ -94,7 +95,7 @@ export class BlobTransfer implements PlacedTransfer {
 
   constructor(
     deps: BlobTransferDeps,
-    blob: { readonly repo: RepositoryName; readonly digest: Digest },
+    blob: { readonly repo: RepositoryName | undefined; readonly digest: Digest },
     listener: TransferListener,
   ) {
     this.#deps = deps;
@@ -212,10 +213,10 @@ export class BlobTransfer implements PlacedTransfer {
    * it. This takes a place like any read, but only when one is free at once, and gives it back at its end.
    */
   async #anticipate(): Promise<void> {
-    const { directory, places, reader } = this.#deps;
+    const { directory, places } = this.#deps;
     if (!places.isOneFree) return;
     await places.take(this, async () => {
-      const authors = await reader.blobAuthors(this.#repo, this.#digest);
+      const authors = await this.#authors();
       const names = new Set(authors.map(({ node }) => node));
       const nearest = directory.reachable().find(({ greeting }) => names.has(greeting.node));
       if (nearest === undefined || this.#isOver || this.#members.size > 0 || !this.isWaitedFor) return;
@@ -361,8 +362,8 @@ export class BlobTransfer implements PlacedTransfer {
   }
 
   async #unavailable(reason: GiveUpReason): Promise<RegistryError> {
-    const { self, directory, reader } = this.#deps;
-    const authors = await reader.blobAuthors(this.#repo, this.#digest);
+    const { self, directory } = this.#deps;
+    const authors = await this.#authors();
     const holders = authors
       .filter(({ node }) => node !== self.node)
       .slice(0, HOLDERS_TOLD_MAX)
@@ -374,6 +375,10 @@ export class BlobTransfer implements PlacedTransfer {
       ...(isAway ? {} : { message: reason === "wrong" ? DAMAGED : LOST }),
       retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
     });
+  }
+
+  async #authors(): Promise<readonly Author[]> {
+    return this.#repo === undefined ? [] : await this.#deps.reader.blobAuthors(this.#repo, this.#digest);
   }
 
   /** Queues work on the file. It is done in the order of the calls. */

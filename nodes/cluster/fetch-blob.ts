@@ -68,7 +68,30 @@ export class FetchBlob {
   async open(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob> {
     // Checked first, and by repository: a transfer for one repository must not give the blob to another.
     if (!(await this.#isLinked(repo, digest, signal))) throw new RegistryError("BLOB_UNKNOWN", { digest });
+    return await this.#open(repo, digest, signal);
+  }
 
+  /**
+   * Fetches a blob that no client reads, whether or not a repository has it. Durable when it resolves.
+   * @throws {RegistryError} `UNAVAILABLE` when no node that can be reached holds it, or the transfer fails.
+   */
+  async bring(digest: Digest, signal: AbortSignal): Promise<void> {
+    const blob = await this.#open(await this.#deps.metadata.reader.repositoryOfBlob(digest), digest, signal);
+    try {
+      // The last byte comes only when the whole blob is verified and durable.
+      for await (const _ of blob.read({ start: Math.max(0, blob.size - 1), end: blob.size }, signal));
+    } finally {
+      await blob.close();
+    }
+  }
+
+  /** Ends every transfer and its readers. Resolves when nothing runs and nothing staged is left. */
+  async stop(): Promise<void> {
+    this.#stopping.abort(stopping());
+    await Promise.all([...this.#unfinished].map(async (transfer) => await transfer.stop()));
+  }
+
+  async #open(repo: RepositoryName | undefined, digest: Digest, signal: AbortSignal): Promise<FetchedBlob> {
     if (!this.#transfers.has(digest)) {
       const stored = await this.#deps.blobs.open(digest);
       if (stored !== undefined) return localBlob(this.#deps.telemetry, stored);
@@ -79,12 +102,6 @@ export class FetchBlob {
     const underWay = this.#transfers.get(digest);
     if (underWay !== undefined) this.#deps.telemetry.count("meridian_blob_fetches_joined_total", {});
     return await this.#join(underWay ?? this.#begin(repo, digest), signal);
-  }
-
-  /** Ends every transfer and its readers. Resolves when nothing runs and nothing staged is left. */
-  async stop(): Promise<void> {
-    this.#stopping.abort(stopping());
-    await Promise.all([...this.#unfinished].map(async (transfer) => await transfer.stop()));
   }
 
   async #isLinked(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<boolean> {
@@ -109,7 +126,7 @@ export class FetchBlob {
     return isLinked;
   }
 
-  #begin(repo: RepositoryName, digest: Digest): BlobTransfer {
+  #begin(repo: RepositoryName | undefined, digest: Digest): BlobTransfer {
     const { metadata, ...ports } = this.#deps;
     const deps = { ...ports, self: metadata.self, reader: metadata.reader, places: this.#places, speeds: this.#speeds };
     const transfer = new BlobTransfer(

@@ -15,7 +15,7 @@ type SearchDeps = {
 };
 
 export type HolderQuestion = {
-  readonly repo: RepositoryName;
+  readonly repo: RepositoryName | undefined;
   readonly digest: Digest;
   /** In the order in which they are to be asked. */
   readonly peers: readonly ReachablePeer[];

@@ -1,11 +1,11 @@
 /**
- * Finds nodes that keep what a leaving node holds: blobs that manifests name, and manifests too large to travel in
- * their op. For each, a node that stays must promise to keep it; one that lacks it is asked to fetch it. That another
- * node merely *has* it is not enough: its copy may have rotted, and two nodes may leave at once and each rely on the
- * other. So a node hashes what it promises, and never promises while it is leaving itself (`keep-blobs.ts`).
+ * Finds nodes that keep what a leaving node holds: its blobs, and manifests too large to travel in their op. For each,
+ * a node that stays must promise to keep it; one that lacks it is asked to fetch it. That another node merely *has* it
+ * is not enough: its copy may have rotted, and two nodes may leave at once and each rely on the other. So a node hashes
+ * what it promises, and never promises while it is leaving itself (`keep-blobs.ts`).
  *
- * A blob counts as named if any node that stays says so. This node may not know yet, or ever: it may lag, hold an
- * origin back, or be unable to store anything.
+ * Blobs that no manifest names are handed over too. To leave those behind would take the word of every member: one that
+ * is down or cut off may have accepted a manifest because this node had its layers.
  *
  * The bytes are not pushed. The nodes that will keep them pull them, like all bytes, so a hand-over that is not
  * finished in time goes on by itself, and the next attempt to leave finds less to do.
@@ -28,26 +28,20 @@ const KEEPER_PATIENCE_MS = 20_000;
 
 export type HandOverBlobsDeps = {
   readonly reader: Pick<MetadataReader, "blobs" | "repositoryOfBlob" | "largeManifests">;
-  readonly blobs: Pick<Blobs, "unnamed">;
+  readonly blobs: Pick<Blobs, "unnamed" | "readableSize">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly clock: Clock;
   readonly timers: Timers;
 };
 
-type Held = {
-  readonly digest: Digest;
-  readonly size: number;
-  readonly isManifest?: true;
-  /** For a blob that no manifest here names: the nodes that know of one, or may, because they have not answered. */
-  readonly namers?: readonly NodeId[];
-};
+type Held = { readonly digest: Digest; readonly size: number; readonly isManifest?: true };
 type Call = (link: PeerLink, limit: AbortSignal) => Promise<readonly Digest[]>;
 
 export class HandOverBlobs {
   readonly #deps: HandOverBlobsDeps;
   /** What has not been looked at yet, in batches. */
   readonly #batches: AsyncGenerator<readonly Held[], void>;
-  /** What was looked at, may be needed, and no node that stays has promised to keep. */
+  /** What was looked at, and no node that stays has promised to keep. */
   readonly #left = new Map<Digest, Held>();
   /** The monotonic time from which each node is passed over, unless it promises something before. */
   readonly #deadlines = new Map<NodeId, number>();
@@ -62,11 +56,9 @@ export class HandOverBlobs {
     return this.#isAllSeen && this.#left.size === 0;
   }
 
-  /** What no other node has promised to keep yet, and the nodes on whose word alone some of it is needed. */
-  get left(): { readonly blobs: number; readonly bytes: number; readonly namers: readonly NodeId[] } {
-    const left = [...this.#left.values()];
-    const namers = [...new Set(left.flatMap((held) => held.namers ?? []))];
-    return { blobs: left.length, bytes: left.reduce((sum, { size }) => sum + size, 0), namers };
+  /** What no other node has promised to keep yet. */
+  get left(): { readonly blobs: number; readonly bytes: number } {
+    return { blobs: this.#left.size, bytes: this.#left.values().reduce((sum, { size }) => sum + size, 0) };
   }
 
   /**
@@ -74,6 +66,7 @@ export class HandOverBlobs {
    * aborts.
    */
   async advance(signal: AbortSignal): Promise<void> {
+    await this.#dropUnreadable();
     const left = [...this.#left.values()];
     for (let at = 0; at < left.length && !signal.aborted; at += DIGESTS_ASKED_MAX) {
       await this.#ask(left.slice(at, at + DIGESTS_ASKED_MAX), signal);
@@ -93,13 +86,20 @@ export class HandOverBlobs {
     await this.#batches.return();
   }
 
+  /** Gives up the blobs that this node can't read and no repository has: a failing disk is a common reason to leave. */
+  async #dropUnreadable(): Promise<void> {
+    const { blobs, reader } = this.#deps;
+    for (const { digest, isManifest } of this.#left.values()) {
+      if (isManifest === true || (await blobs.readableSize(digest)) !== undefined) continue;
+      if ((await reader.repositoryOfBlob(digest)) === undefined) this.#left.delete(digest);
+    }
+  }
+
   async #ask(batch: readonly Held[], signal: AbortSignal): Promise<void> {
     const members = this.#deps.directory.reachable();
     if (members.length === 0) return;
-    await this.#dropUnnamed(batch, members, signal);
-    const digests = digestsOf(batch).filter((digest) => this.#left.has(digest));
-    if (digests.length === 0) return;
 
+    const digests = digestsOf(batch);
     const have: Call = async (link, limit) => digestsOf(await link.have(undefined, digests, limit));
     const looking = members.map(
       async (member) => [member, new Set(await this.#answered(member, have, signal))] as const,
@@ -107,40 +107,17 @@ export class HandOverBlobs {
     const held = new Map(await Promise.all(looking));
 
     const candidates = this.#candidatesAmong(members);
-    const shares = Map.groupBy(digests, (digest) => {
+    const shares = Map.groupBy(batch, ({ digest, isManifest }) => {
       const holders = candidates.filter((member) => held.get(member)?.has(digest) === true);
-      // A node fetches only what its own manifests name.
-      const namers = candidates.filter(
-        ({ greeting }) => this.#left.get(digest)?.namers?.includes(greeting.node) === true,
-      );
-      return keeperAmong([holders, namers].find(({ length }) => length > 0) ?? candidates, digest);
+      // Every node fetches large manifests by itself. Asked to keep one that it lacks, it would store it as a blob.
+      return keeperAmong(holders.length > 0 || isManifest === true ? holders : candidates, digest);
     });
     const asking = [...held].map(async ([member, itsOwn]) => {
       // A node that was passed over may only have been slow, so it is still asked for what it has.
-      const wanted = candidates.includes(member) ? (shares.get(member) ?? []) : [...itsOwn];
+      const wanted = candidates.includes(member) ? digestsOf(shares.get(member) ?? []) : [...itsOwn];
       if (wanted.length > 0) await this.#askToKeep(member, wanted, signal);
     });
     await Promise.all(asking);
-  }
-
-  /** Forgets the blobs of `batch` that nobody can miss, and notes who names those that this node does not. */
-  async #dropUnnamed(batch: readonly Held[], members: readonly ReachablePeer[], signal: AbortSignal): Promise<void> {
-    const blobs = batch.filter(({ isManifest }) => isManifest !== true);
-    const namedHere = new Set(await namedAmong(this.#deps.reader, digestsOf(blobs)));
-    const others = blobs.filter(({ digest }) => !namedHere.has(digest));
-    if (others.length === 0) return;
-    const digests = digestsOf(others);
-    const named: Call = async (link, limit) => await link.named(digests, limit);
-    const asking = members.map(async (member) => ({
-      node: member.greeting.node,
-      named: new Set((await this.#answered(member, named, signal)) ?? digests),
-    }));
-    const answers = await Promise.all(asking);
-    for (const held of others) {
-      const namers = answers.filter((answer) => answer.named.has(held.digest)).map(({ node }) => node);
-      if (namers.length === 0) this.#left.delete(held.digest);
-      else this.#left.set(held.digest, { ...held, namers });
-    }
   }
 
   async #askToKeep(keeper: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<void> {
@@ -180,16 +157,6 @@ export class HandOverBlobs {
 /** Spreads the work evenly, and picks the same of the same members in every round. */
 function keeperAmong(members: readonly ReachablePeer[], digest: Digest): ReachablePeer | undefined {
   return members[Number.parseInt(digest.slice(-4), 16) % members.length];
-}
-
-/** Returns those of `digests` that a manifest names, as this node knows it. */
-export async function namedAmong(
-  reader: Pick<MetadataReader, "repositoryOfBlob">,
-  digests: readonly Digest[],
-): Promise<readonly Digest[]> {
-  const named: Digest[] = [];
-  for (const digest of digests) if ((await reader.repositoryOfBlob(digest)) !== undefined) named.push(digest);
-  return named;
 }
 
 function digestsOf(all: readonly { readonly digest: Digest }[]): readonly Digest[] {

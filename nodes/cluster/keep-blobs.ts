@@ -1,8 +1,7 @@
 /**
  * Promises a leaving node to keep its blobs. The copy here may soon be the last, so it is hashed first: rot can still be
- * mended while the other node is there. What is missing is fetched, if a manifest here names it. Both happen in the
- * background, a few blobs at a time. The leaving node is told neither how they ended nor that the queue was full: it
- * asks again.
+ * mended while the other node is there. What is missing is fetched. Both happen in the background, a few blobs at a time.
+ * The leaving node is told neither how they ended nor that the queue was full: it asks again.
  */
 import PQueue from "p-queue";
 
@@ -17,7 +16,6 @@ import type { Timers } from "../ports/timers.ts";
 import type { Blobs } from "../storage/blobs.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import { Alarm } from "./alarm.ts";
-import { bringBlob } from "./bring-blob.ts";
 import type { FetchBlob } from "./fetch-blob.ts";
 import { Tasks } from "./tasks.ts";
 
@@ -27,7 +25,7 @@ const HASHES_KEPT_MS = 60 * 60 * 1000;
 export type KeepBlobsDeps = {
   readonly metadata: Pick<Metadata, "reader" | "fenceReason" | "holds">;
   readonly blobs: Pick<Blobs, "scrub" | "stamp" | "lost">;
-  readonly fetchBlob: Pick<FetchBlob, "open">;
+  readonly fetchBlob: Pick<FetchBlob, "bring">;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly telemetry: Pick<Telemetry, "log">;
@@ -97,11 +95,12 @@ export class KeepBlobs {
   }
 
   async #secure(digest: Digest): Promise<void> {
-    const { metadata, fetchBlob, telemetry } = this.#deps;
+    const { fetchBlob, telemetry } = this.#deps;
     const { signal } = this.#stopping;
     try {
       if (signal.aborted || (await this.#hash(digest, signal))) return;
-      if (await bringBlob({ reader: metadata.reader, fetchBlob }, digest, signal)) await this.#hash(digest, signal);
+      await fetchBlob.bring(digest, signal);
+      await this.#hash(digest, signal);
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       telemetry.log("info", "could not secure a blob that this node is to keep", { digest, problem: String(cause) });

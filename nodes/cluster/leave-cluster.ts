@@ -1,9 +1,8 @@
 /**
  * Makes this node leave the cluster for good. It takes no more writes, waits until what it wrote is durable in every
- * region that it can reach and until nothing that images need is here alone, tells the others, and stays long enough to
- * answer those that have not heard of it. A restart does not leave the cluster, and a start after leaving returns to
- * it. If the hand-over does not finish in time, the node goes on as before, and need not hand over the same things
- * again.
+ * region that it can reach and until no blob is here alone, tells the others, and stays long enough to answer those that
+ * have not heard of it. A restart does not leave the cluster, and a start after leaving returns to it. If the hand-over
+ * does not finish in time, the node goes on as before, and need not hand over the same things again.
  */
 import { RegistryError } from "../../shared/errors.ts";
 import type { Origin } from "../../shared/identity.ts";
@@ -24,17 +23,12 @@ import type { Roster } from "./roster.ts";
 
 const ASK_TIMEOUT_MS = 1_000;
 const ASK_PERIOD_MS = 250;
-/**
- * Time after which this node looks a second time for blobs that it alone holds. Others may still name a blob because
- * this node said, before it began to leave, that it has it; by the second look, they have named it.
- */
-const SETTLING_MS = 3_000;
 /** Time in which this node still answers the last probes, by nodes that have not heard the farewell. */
 const FAREWELL_MS = 1_000;
 
 export type LeaveClusterDeps = {
   readonly metadata: Metadata;
-  readonly blobs: Pick<Blobs, "unnamed">;
+  readonly blobs: Pick<Blobs, "unnamed" | "readableSize">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly roster: Pick<Roster, "members" | "sayFarewell">;
   readonly clock: Clock;
@@ -74,15 +68,12 @@ export class LeaveCluster {
   async #leave(timeoutMs: number, signal: AbortSignal): Promise<void> {
     const { metadata, roster, clock, timers } = this.#deps;
     const { holds } = metadata;
-    const beganMs = clock.monotonicMs();
+    const endMs = clock.monotonicMs() + timeoutMs;
     holds.hold("leaving", "it is leaving the cluster");
     try {
       await this.#finishWrites(timeoutMs, signal);
       // What others write from here on, they hold themselves.
-      const owed = metadata.held();
-      await this.#handOver(owed, beganMs + timeoutMs, signal);
-      await timers.sleep(beganMs + SETTLING_MS - clock.monotonicMs(), signal);
-      await this.#handOver(owed, beganMs + SETTLING_MS + timeoutMs, signal);
+      await this.#handOver(metadata.held(), endMs, signal);
       roster.sayFarewell();
     } catch (cause) {
       holds.lift("leaving");
@@ -124,10 +115,7 @@ export class LeaveCluster {
     }
   }
 
-  /**
-   * Says what is still here alone; `undefined` when nothing is. Ops come first, because others keep only blobs that
-   * their manifests name.
-   */
+  /** Says what is still here alone; `undefined` when nothing is. Ops come first: they name the large manifests. */
   async #whyNot(owed: VersionVector, handOver: HandOverBlobs, signal: AbortSignal): Promise<string | undefined> {
     const asking = this.#staying().map(async (member) => ({
       ...member.greeting,
@@ -150,9 +138,8 @@ export class LeaveCluster {
     }
     await handOver.advance(signal);
     if (!handOver.isOver) {
-      const { blobs, bytes, namers } = handOver.left;
-      const whose = namers.length === 0 ? "" : ` (only ${namers.join(", ")} may still need some: see meridian status)`;
-      return `not yet verified on any other node: ${blobs} ${blobs === 1 ? "blob" : "blobs"}, ${formatSize(bytes)}${whose}`;
+      const { blobs, bytes } = handOver.left;
+      return `not yet verified on any other node: ${blobs} ${blobs === 1 ? "blob" : "blobs"}, ${formatSize(bytes)}`;
     }
     // The others do not know of such a delete, and still need a large manifest that it may have hidden.
     const isInDoubt = this.#deps.metadata.failedBatch()?.hasDeletes === true;

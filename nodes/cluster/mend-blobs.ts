@@ -7,7 +7,6 @@ import type { Timers } from "../ports/timers.ts";
 import type { Blobs } from "../storage/blobs.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import { Bell } from "./bell.ts";
-import { bringBlob } from "./bring-blob.ts";
 import type { FetchBlob } from "./fetch-blob.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
 import { Tasks } from "./tasks.ts";
@@ -15,7 +14,7 @@ import { Tasks } from "./tasks.ts";
 export type MendBlobsDeps = {
   readonly metadata: Pick<Metadata, "reader" | "fenceReason">;
   readonly blobs: Pick<Blobs, "lost" | "onAmiss" | "forgetLost" | "unnamed" | "adopt">;
-  readonly fetchBlob: Pick<FetchBlob, "open">;
+  readonly fetchBlob: Pick<FetchBlob, "bring">;
   readonly directory: Pick<PeerDirectory, "onChanged">;
   readonly timers: Timers;
   readonly telemetry: Telemetry;
@@ -94,9 +93,9 @@ export class MendBlobs {
     if (signal.aborted) return;
     this.#mending = digest;
     try {
-      const isWanted = await bringBlob({ reader: metadata.reader, fetchBlob }, digest, signal);
-      if (isWanted) telemetry.count("meridian_blobs_mended_total", {});
-      else await blobs.forgetLost(digest);
+      if ((await metadata.reader.repositoryOfBlob(digest)) === undefined) return await blobs.forgetLost(digest);
+      await fetchBlob.bring(digest, signal);
+      telemetry.count("meridian_blobs_mended_total", {});
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       // Nobody has it now, or the disk is full: it stays in the queue.

@@ -9,7 +9,6 @@ import type { Blobs } from "../storage/blobs.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import type { AuditState } from "./audit-state.ts";
 import type { ClusterView } from "./cluster-view.ts";
-import { namedAmong } from "./hand-over-blobs.ts";
 import type { KeepBlobs } from "./keep-blobs.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
 import type { Replicate } from "./replicate.ts";
@@ -30,7 +29,7 @@ export type PeerServiceDeps = {
 
 /**
  * Answers calls from other nodes. They change no stored data: changes and blobs come only by calls that this node makes
- * itself. At most a call makes it fetch sooner what its own manifests name.
+ * itself. At most a call makes it fetch the blobs of a node that leaves.
  */
 export function createPeerService(deps: PeerServiceDeps): PeerService {
   return (caller: Greeting): PeerCalls => {
@@ -69,9 +68,8 @@ function callsFor(deps: PeerServiceDeps, caller: Greeting): PeerCalls {
     report: async () => await Promise.resolve(deps.clusterView.report()),
     audit: async (question) => await Promise.resolve(deps.audit.answer(question)),
     auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),
-    // While leaving, this node serves blobs but confirms none for a repository: others would name what is soon gone.
+    // While leaving, this node serves blobs but confirms none for a repository: its links are not handed over.
     have: async (repo, digests) => await held(deps, keepBlobs.isStaying() ? repo : undefined, digests),
-    named: async (digests) => await namedAmong(metadata.reader, digests.slice(0, DIGESTS_ASKED_MAX)),
     keep: async (digests) => await keepBlobs.promise(digests.slice(0, DIGESTS_ASKED_MAX)),
     readBlob: (digest, offset, signal) => readBlob(deps, digest, offset, signal),
   };

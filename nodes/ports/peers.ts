@@ -256,12 +256,10 @@ export type PeerCalls = {
     digests: readonly Digest[],
     signal: AbortSignal,
   ) => Promise<readonly BlobFound[]>;
-  /** Returns which of `digests` a manifest names, as the callee knows it. */
-  readonly named: (digests: readonly Digest[], signal: AbortSignal) => Promise<readonly Digest[]>;
   /**
    * Asks the callee to keep these blobs, because the caller is leaving the cluster. The callee begins to hash those
-   * that it has, and to fetch those that it lacks and that its manifests name. Returns the blobs that it has found
-   * sound; a later call shows how far it has come. Refused with `UNAVAILABLE` by a node that is leaving or fenced.
+   * that it has, and to fetch those that it lacks. Returns the blobs that it has found sound; a later call shows how far
+   * it has come. Refused with `UNAVAILABLE` by a node that is leaving or fenced.
    */
   readonly keep: (digests: readonly Digest[], signal: AbortSignal) => Promise<readonly BlobFound[]>;
   /**

@@ -12,9 +12,6 @@ export function blobService(answers: Answers): BlobsHandlers {
       const found = await calls.have(repo, digests, signal);
       return { found: found.map((blob) => blobFoundToMessage(blob)) };
     }),
-    Named: answers.unary(async (calls, request, signal) => ({
-      digests: [...(await calls.named(haveRequestFromMessage(request).digests, signal))],
-    })),
     Keep: answers.unary(async (calls, request, signal) => {
       const found = await calls.keep(haveRequestFromMessage(request).digests, signal);
       return { found: found.map((blob) => blobFoundToMessage(blob)) };

@@ -31,7 +31,6 @@ import {
   imageRequestToMessage,
   imageStateFromMessage,
   laneFrameFromMessage,
-  parsedDigest,
   publisherFrameFromMessage,
   pullFrameFromMessage,
   pullRequestToMessage,
@@ -170,7 +169,7 @@ function linkOver(proto: Proto, lines: Lines): Omit<PeerLink, "knock"> {
 function blobCallsOver(
   proto: Proto,
   { metadata, blobs, manifests }: Lines,
-): Pick<PeerLink, "have" | "named" | "keep" | "readBlob"> {
+): Pick<PeerLink, "have" | "keep" | "readBlob"> {
   return {
     have: async (repo, digests, signal) =>
       // Not over the connection for blobs: a client waits for this answer, which would have to wait behind a layer that
@@ -179,13 +178,6 @@ function blobCallsOver(
         proto.blobs.Have,
         haveRequestToMessage(repo, digests),
         ({ found }) => found.map((blob) => blobFoundFromMessage(blob)),
-        signal,
-      ),
-    named: async (digests, signal) =>
-      await metadata.ask(
-        proto.blobs.Named,
-        haveRequestToMessage(undefined, digests),
-        (answer) => answer.digests.map((text) => parsedDigest(text)),
         signal,
       ),
     keep: async (digests, signal) =>

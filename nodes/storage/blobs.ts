@@ -330,7 +330,7 @@ export class Blobs {
   /**
    * Stores the staged bytes as the blob `digest`, and gives it to `repo` if there is one. The caller has verified the
    * digest. The blob is durable and named when this resolves.
-   * @throws {RegistryError} `UNAVAILABLE` when the disk is full or the node is fenced.
+   * @throws {RegistryError} `UNAVAILABLE` when the disk is full or the node is fenced; with `repo`, also while it leaves.
    */
   async commit(staging: IncomingBytes, digest: Digest, repo?: RepositoryName, actor?: string): Promise<void> {
     await this.commitWith(staging, digest, { repo, actor: actor ?? this.#deps.metadata.self.node });
@@ -369,6 +369,8 @@ export class Blobs {
     else await this.#makeDurable(staging, digest);
     await this.#trustWritten(digest, size);
     const name = async (turn: Turn): Promise<void> => {
+      // A leave that began while the file was being synced does not see this blob.
+      if (repo !== undefined) this.#deps.metadata.holds.expectNone("leaving");
       turn.storeBlob(digest, size, few);
       if (this.#lost.has(digest)) turn.forgetLostBlob(digest);
       if (repo !== undefined) await turn.linkBlob(repo, digest);

@@ -6,7 +6,6 @@ import type { BlobsClient as _meridian_v1_BlobsClient, BlobsDefinition as _merid
 import type { Chunk as _meridian_v1_Chunk, Chunk__Output as _meridian_v1_Chunk__Output } from './meridian/v1/Chunk.ts';
 import type { HaveAnswer as _meridian_v1_HaveAnswer, HaveAnswer__Output as _meridian_v1_HaveAnswer__Output } from './meridian/v1/HaveAnswer.ts';
 import type { HaveRequest as _meridian_v1_HaveRequest, HaveRequest__Output as _meridian_v1_HaveRequest__Output } from './meridian/v1/HaveRequest.ts';
-import type { NamedAnswer as _meridian_v1_NamedAnswer, NamedAnswer__Output as _meridian_v1_NamedAnswer__Output } from './meridian/v1/NamedAnswer.ts';
 import type { ReadRequest as _meridian_v1_ReadRequest, ReadRequest__Output as _meridian_v1_ReadRequest__Output } from './meridian/v1/ReadRequest.ts';
 
 type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> = {
@@ -21,7 +20,6 @@ export interface ProtoGrpcType {
       Chunk: MessageTypeDefinition<_meridian_v1_Chunk, _meridian_v1_Chunk__Output>
       HaveAnswer: MessageTypeDefinition<_meridian_v1_HaveAnswer, _meridian_v1_HaveAnswer__Output>
       HaveRequest: MessageTypeDefinition<_meridian_v1_HaveRequest, _meridian_v1_HaveRequest__Output>
-      NamedAnswer: MessageTypeDefinition<_meridian_v1_NamedAnswer, _meridian_v1_NamedAnswer__Output>
       ReadRequest: MessageTypeDefinition<_meridian_v1_ReadRequest, _meridian_v1_ReadRequest__Output>
     }
   }

@@ -85,7 +85,6 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         expect(await link.report(NEVER)).toEqual(await plain.report(NEVER));
         expect(await link.have(REPO, [LAYER, long], NEVER)).toEqual(await plain.have(REPO, [LAYER, long], NEVER));
         expect(await link.have(undefined, [], NEVER)).toEqual([]);
-        expect(await link.named([LAYER, long], NEVER)).toEqual([long]);
         expect(await link.keep([LAYER, long], NEVER)).toEqual(await plain.keep([LAYER, long], NEVER));
       });
       const kept = ["keep", [LAYER, long]];

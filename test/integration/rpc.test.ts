@@ -74,7 +74,6 @@ describe("a call to a peer", () => {
         heard.push(["have", ...said.slice(0, 2)]);
         return await answers.have(...said);
       },
-      named: answers.named,
       keep: async (...said) => {
         heard.push(["keep", said[0]]);
         return await answers.keep(...said);

@@ -5,8 +5,7 @@ import { LeaveCluster } from "../../nodes/cluster/leave-cluster.ts";
 import { AskPeers } from "../../nodes/registry/ask-peers.ts";
 import { Blobs } from "../../nodes/storage/blobs.ts";
 import { type Digest, digestOf } from "../../shared/digest.ts";
-import { PeerError } from "../../shared/peer-error.ts";
-import { parseRepositoryName } from "../../shared/reference.ts";
+import { BLOB_INLINE_BYTES_MAX } from "../../shared/limits.ts";
 import type { RegisterKey } from "../../shared/register.ts";
 import { LateKv } from "../support/late-kv.ts";
 import { imageNamed, indexOf, LATEST, push, REPO } from "../support/metadata-fixture.ts";
@@ -139,25 +138,64 @@ describe("a member that leaves", () => {
     await cluster.stopAll();
   });
 
-  test("hands over a blob that one repository has deleted but another still names", async () => {
+  test("hands over a blob that no manifest names: a member that is cut off may have one that does", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 3 });
-    const digest = await pushWhole(cluster, 2, "api");
-    await cluster.world.run(push(cluster.node(2).metadata, imageNamed("api"), [], parseRepositoryName("shop/web")));
-    await remove(cluster, 2, { kind: "blob", repo: REPO, digest });
+    const digest = await upload(cluster, 2, "api");
+    cutOff(cluster, 1);
+    await cluster.world.runFor(10_000);
+
     await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
 
-    await cluster.stop(cluster.name(2));
-    expect(await holdersOf(cluster, digest)).toHaveLength(1);
+    expect(await holdersOf(cluster, digest)).toEqual(["n1", "n3"]);
     await cluster.stopAll();
   });
 
-  test("does not hand over a blob that every repository which named it has deleted", async () => {
-    const cluster = await ReplicatingCluster.start({ nodes: 3 });
-    const digest = await pushWhole(cluster, 2, "api");
-    await remove(cluster, 2, { kind: "blob", repo: REPO, digest });
-    await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
+  test("refuses an upload whose file was still being synced when it began to leave", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 2 });
+    const { blobs } = cluster.node(1);
+    const bytes = Buffer.alloc(BLOB_INLINE_BYTES_MAX + 1);
+    const staging = await cluster.world.run(blobs.stage());
+    await cluster.world.run(staging.append(bytes));
 
-    expect(await holdersOf(cluster, digest)).toEqual(["n3"]);
+    const uploading = refusalOf(blobs.commit(staging, digestOf(bytes), REPO));
+    await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER)));
+
+    expect(await uploading).toMatchObject({ code: "UNAVAILABLE", message: expect.stringContaining("is leaving") });
+    await cluster.stopAll();
+  });
+
+  test.each([
+    { does: "goes", whose: "no repository has", give: upload, end: "it has left" },
+    { does: "stays", whose: "an image needs", give: pushWhole, end: "not yet verified" },
+  ])("$does when it can't read the only copy of a blob that $whose", async ({ give, end }) => {
+    let isIll = false;
+    const diskFault: ClusterOptions["diskFault"] = (node, operation) =>
+      isIll && node === "n2" && operation === "read" ? new Error("EIO") : undefined;
+    const cluster = await ReplicatingCluster.start({ nodes: 2, diskFault });
+    await give(cluster, 1, "api");
+    isIll = true;
+
+    expect(String(await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(30_000, NEVER))))).toContain(end);
+    await cluster.stopAll();
+  });
+
+  test("stays while nobody can fetch its large manifest, and has nobody store that as a blob", async () => {
+    const meddle: ClusterOptions["meddle"] = (peers) => ({
+      dial: (address) => {
+        const link = peers.dial(address);
+        const unknown = digestOf(Buffer.from("unknown"));
+        const readBlob: typeof link.readBlob = (digest, offset, signal, what) =>
+          link.readBlob(what === "manifest" ? unknown : digest, offset, signal, what);
+        return { ...link, readBlob };
+      },
+    });
+    const cluster = await ReplicatingCluster.start({ nodes: 2, meddle });
+    await cluster.world.run(push(cluster.node(1).metadata, LARGE));
+
+    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER)));
+
+    expect(refusal).toMatchObject({ code: "UNAVAILABLE" });
+    expect(await holdersOf(cluster, LARGE.digest)).toEqual([]);
     await cluster.stopAll();
   });
 
@@ -249,32 +287,14 @@ describe("a member that leaves", () => {
     await cluster.stopAll();
   });
 
-  test.each([0, 1])(
-    "hands over a blob whose manifest only node %i knows, without trying others first",
-    async (knower) => {
-      const cluster = await ReplicatingCluster.start({ nodes: 3 });
-      const digest = await upload(cluster, 2, "api");
-      cluster.node(2).metadata.fence(new Error("the disk is failing"));
-      cluster.network.cut(cluster.name(0), cluster.name(1));
-      await cluster.world.run(push(cluster.node(knower).metadata, imageNamed("api")));
+  test("hands over its blobs although it is fenced", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 2 });
+    const digest = await upload(cluster, 1, "api");
+    cluster.node(1).metadata.fence(new Error("the disk is failing"));
 
-      await cluster.world.run(leaveOf(cluster, 2).run(5_000, NEVER));
+    await cluster.world.run(leaveOf(cluster, 1).run(5_000, NEVER));
 
-      await cluster.stop(cluster.name(2));
-      expect(await holdersOf(cluster, digest)).toHaveLength(1);
-      await cluster.stopAll();
-    },
-  );
-
-  test("stays while a node that may know a manifest for one of its blobs does not say", async () => {
-    const named = async (): Promise<never> => await Promise.reject(new PeerError("unreachable", "no answer"));
-    const meddle: ClusterOptions["meddle"] = (peers) => ({ dial: (address) => ({ ...peers.dial(address), named }) });
-    const cluster = await ReplicatingCluster.start({ nodes: 2, meddle });
-    await upload(cluster, 1, "api");
-
-    expect(String(await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER))))).toContain(
-      "only n1 may still need",
-    );
+    expect(await holdersOf(cluster, digest)).toEqual(["n1", "n2"]);
     await cluster.stopAll();
   });
 
@@ -368,7 +388,6 @@ describe("a member that leaves", () => {
   test.each([
     { doing: "the others are asked what they hold", goneAfterMs: 100 },
     { doing: "blobs are handed over", goneAfterMs: 400 },
-    { doing: "it settles", goneAfterMs: 2_000 },
   ])("leaves for the second client that asks, even if the first disconnects while $doing", async ({ goneAfterMs }) => {
     const cluster = await ReplicatingCluster.start({ nodes: 3 });
     for (const [left, right] of cluster.pairs()) cluster.network.set(left, right, { latencyMs: 60, jitterMs: 5 });
@@ -472,7 +491,7 @@ describe("a member whose last batch has failed in its store", () => {
     await cluster.stopAll();
   });
 
-  test("stays after a delete, which the others do not know and which hides a blob that they need", async () => {
+  test("stays after a delete, which the others do not know and which may hide a manifest that they need", async () => {
     const { cluster } = await failingNext();
     await refusalOf(remove(cluster, 1, { kind: "manifest", repo: REPO, digest: imageNamed("api").digest }));
 

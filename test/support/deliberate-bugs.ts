@@ -593,6 +593,14 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     scenario: "story-47",
   },
   {
+    name: "leave without the blobs that no manifest names yet",
+    breaks: "I14 durability",
+    file: "nodes/cluster/hand-over-blobs.ts",
+    correct: "  yield* reader.blobs();",
+    wrong: "  for await (const blob of reader.blobs()) if (await reader.repositoryOfBlob(blob.digest)) yield blob;",
+    scenario: "story-47",
+  },
+  {
     name: "bury a member as soon as it is accused",
     breaks: "I16 accuracy",
     file: "nodes/protocol/member-table.ts",

@@ -104,7 +104,6 @@ export class Holder {
       },
       have: async (_, digests, signal) => await this.#have(digests, signal),
       readBlob: (digest, offset, signal) => this.#read(digest, offset, signal),
-      named: refuse,
       keep: refuse,
       replicate: refuse,
       pull: refuse,

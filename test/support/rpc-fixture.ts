@@ -125,7 +125,6 @@ export function calls(changes: Partial<PeerCalls> = {}): PeerCalls {
         { kind: "unknown", fingerprints: known },
       ]),
     have: async (_repo, digests) => digests.map((digest) => ({ digest, size: 3, isLinked: true })),
-    named: async (digests) => digests.slice(1),
     keep: async (digests) => digests.map((digest) => ({ digest, size: 4, isLinked: false })),
     readBlob: () => all([new Uint8Array([1, 2]), new Uint8Array([3])]),
     ...changes,

@@ -5,7 +5,6 @@ import type { MethodDefinition } from '@grpc/proto-loader'
 import type { Chunk as _meridian_v1_Chunk, Chunk__Output as _meridian_v1_Chunk__Output } from '../../meridian/v1/Chunk.ts';
 import type { HaveAnswer as _meridian_v1_HaveAnswer, HaveAnswer__Output as _meridian_v1_HaveAnswer__Output } from '../../meridian/v1/HaveAnswer.ts';
 import type { HaveRequest as _meridian_v1_HaveRequest, HaveRequest__Output as _meridian_v1_HaveRequest__Output } from '../../meridian/v1/HaveRequest.ts';
-import type { NamedAnswer as _meridian_v1_NamedAnswer, NamedAnswer__Output as _meridian_v1_NamedAnswer__Output } from '../../meridian/v1/NamedAnswer.ts';
 import type { ReadRequest as _meridian_v1_ReadRequest, ReadRequest__Output as _meridian_v1_ReadRequest__Output } from '../../meridian/v1/ReadRequest.ts';
 
 export interface BlobsClient extends grpc.Client {
@@ -27,15 +26,6 @@ export interface BlobsClient extends grpc.Client {
   keep(argument: _meridian_v1_HaveRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_HaveAnswer__Output>): grpc.ClientUnaryCall;
   keep(argument: _meridian_v1_HaveRequest, callback: grpc.requestCallback<_meridian_v1_HaveAnswer__Output>): grpc.ClientUnaryCall;
   
-  Named(argument: _meridian_v1_HaveRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_NamedAnswer__Output>): grpc.ClientUnaryCall;
-  Named(argument: _meridian_v1_HaveRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_NamedAnswer__Output>): grpc.ClientUnaryCall;
-  Named(argument: _meridian_v1_HaveRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_NamedAnswer__Output>): grpc.ClientUnaryCall;
-  Named(argument: _meridian_v1_HaveRequest, callback: grpc.requestCallback<_meridian_v1_NamedAnswer__Output>): grpc.ClientUnaryCall;
-  named(argument: _meridian_v1_HaveRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_NamedAnswer__Output>): grpc.ClientUnaryCall;
-  named(argument: _meridian_v1_HaveRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_NamedAnswer__Output>): grpc.ClientUnaryCall;
-  named(argument: _meridian_v1_HaveRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_NamedAnswer__Output>): grpc.ClientUnaryCall;
-  named(argument: _meridian_v1_HaveRequest, callback: grpc.requestCallback<_meridian_v1_NamedAnswer__Output>): grpc.ClientUnaryCall;
-  
   Read(argument: _meridian_v1_ReadRequest, metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_Chunk__Output>;
   Read(argument: _meridian_v1_ReadRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_Chunk__Output>;
   read(argument: _meridian_v1_ReadRequest, metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_Chunk__Output>;
@@ -48,8 +38,6 @@ export interface BlobsHandlers extends grpc.UntypedServiceImplementation {
   
   Keep: grpc.handleUnaryCall<_meridian_v1_HaveRequest__Output, _meridian_v1_HaveAnswer>;
   
-  Named: grpc.handleUnaryCall<_meridian_v1_HaveRequest__Output, _meridian_v1_NamedAnswer>;
-  
   Read: grpc.handleServerStreamingCall<_meridian_v1_ReadRequest__Output, _meridian_v1_Chunk>;
   
 }
@@ -57,6 +45,5 @@ export interface BlobsHandlers extends grpc.UntypedServiceImplementation {
 export interface BlobsDefinition extends grpc.ServiceDefinition {
   Have: MethodDefinition<_meridian_v1_HaveRequest, _meridian_v1_HaveAnswer, _meridian_v1_HaveRequest__Output, _meridian_v1_HaveAnswer__Output>
   Keep: MethodDefinition<_meridian_v1_HaveRequest, _meridian_v1_HaveAnswer, _meridian_v1_HaveRequest__Output, _meridian_v1_HaveAnswer__Output>
-  Named: MethodDefinition<_meridian_v1_HaveRequest, _meridian_v1_NamedAnswer, _meridian_v1_HaveRequest__Output, _meridian_v1_NamedAnswer__Output>
   Read: MethodDefinition<_meridian_v1_ReadRequest, _meridian_v1_Chunk, _meridian_v1_ReadRequest__Output, _meridian_v1_Chunk__Output>
 }
