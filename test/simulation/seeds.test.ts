@@ -5,13 +5,13 @@
 import { describe, expect, test } from "vitest";
 import { RARE_PROBES } from "../../cluster-sim/probes.ts";
 import { DELIBERATE_BUGS } from "../support/deliberate-bugs.ts";
-import { simulate } from "../support/simulate.ts";
+import { findingsOf, simulate } from "../support/simulate.ts";
 
 /** Last seed of the fixed list, which begins at 1 and runs on two threads. */
 const SEEDS = 500;
 /** Generous: two idle processors need three minutes. */
 const SEEDS_MS_MAX = 900_000;
-/** Number of seeds, counted from the first, within which a bug must be found. */
+/** Last seed by which a bug must be found. */
 const SEEDS_OF_BUG = 200;
 /** A finding of any checker. A crash is none: it may only mean that the bug was planted badly. */
 const ANY_PROMISE = /^ {2}(?:I\d+ |counters agree|staleness as told|reports are true|as the story says)/m;
@@ -97,9 +97,7 @@ describe("whole nodes under faults", () => {
   });
 
   test.for(ONCE_FAILED)("keep every promise when $what (seed $seed)", async ({ seed, ticks = 8 }) => {
-    const { told } = await simulate(["--seed", `${seed}`, "--ticks", `${ticks}`]);
-
-    expect(told).toContain("1 seeds, 0 failed");
+    expect(await findingsOf(["--seed", `${seed}`, "--ticks", `${ticks}`])).toEqual([]);
   });
 
   test(`replay each of ${TWICE_SEEDS} seeds to the same history`, async () => {
@@ -113,17 +111,18 @@ describe("whole nodes under faults", () => {
 
 describe("the simulator finds a planted bug", () => {
   test.concurrent.for(DELIBERATE_BUGS)("$name", async (bug, { expect: expectHere }) => {
-    const { name, breaks, scenario = "swarm" } = bug;
+    const { name, breaks, scenario = "swarm", seed = 1 } = bug;
     const runs = ["--ticks", "12", "--scenario", scenario];
-    const { code, told } = await simulate([...runs, "--count", `${SEEDS_OF_BUG}`, "--first"], name);
+    const seeds = ["--seed", `${seed}`, "--count", `${SEEDS_OF_BUG - seed + 1}`, "--first"];
+    const { code, told } = await simulate([...runs, ...seeds], name);
 
     expectHere(told).toMatch(/^(?:seed|story) \d+.*: FAILED with \d+ findings, at commit \S+$/m);
     expectHere(told).toMatch(breaks === undefined ? ANY_PROMISE : `\n  ${breaks}`);
     const again = /^ {2}play it again: make sim (?:SEED=(\d+) (?:TICKS=12 )?)?SCENARIO=[\w-]+ VERBOSE=1$/m.exec(told);
     expectHere(again).not.toBeNull();
     expectHere(code).toBe(1);
-    const withoutBug = await simulate([...runs, "--seed", again?.[1] ?? "1"]);
-    expectHere(withoutBug.told).toMatch(/^1 \w+, 0 failed$/m);
+    // Without the bug, the same seed must pass. `stories.test.ts` shows that of the stories.
+    if (again?.[1] !== undefined) expectHere(await findingsOf([...runs, "--seed", again[1]])).toEqual([]);
   });
 
   test("and refuses the name of an unknown bug", async () => {

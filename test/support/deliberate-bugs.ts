@@ -22,6 +22,8 @@ export type DeliberateBug = SourceChange & {
   readonly also?: readonly SourceChange[];
   /** What the simulator runs to find the bug, where a swarm of random faults would take long. */
   readonly scenario?: Scenario | `story-${number}`;
+  /** The seed that found the bug last, where the search begins. It only saves time: the search goes on from there. */
+  readonly seed?: number;
 };
 
 const METADATA = "nodes/storage/metadata.ts";
@@ -97,6 +99,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     correct: "return missing.length === 0;",
     wrong: "return true;",
     scenario: "cuts",
+    seed: 9,
   },
   {
     name: "lose those who wait for a manifest's bytes",
@@ -435,6 +438,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     correct: "    else this.#stopCounting(repo, digest);\n",
     wrong: "",
     scenario: "deletes",
+    seed: 30,
   },
   {
     name: "trust a short blob",
@@ -608,6 +612,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     wrong:
       "return suspectedAtMs + Math.min(100, suspicionMs(this.members, accusers.length), isHostUp ? STALL_MS : 100);",
     scenario: "cuts",
+    seed: 8,
   },
   {
     name: "believe only the first decision about a member",
@@ -663,6 +668,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     correct: "[] : unexplained(first, now);",
     wrong: "[] : [...now.lanes.keys()];",
     scenario: "releases",
+    seed: 19,
   },
   {
     name: "keep listing a referrer that was deleted",

@@ -1,6 +1,9 @@
-/** The simulator as a process of its own, as `make sim` starts it. */
+/** Runs the simulator with the arguments of `make sim`: as a process of its own, or in this one. */
 import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
+import { readOrder } from "../../cluster-sim/command-line.ts";
+import { tellAll } from "../../cluster-sim/farm.ts";
+import { OneAtATime } from "../../shared/one-at-a-time.ts";
 
 const SIMULATOR = fileURLToPath(new URL("../../cluster-sim/main.ts", import.meta.url));
 const PLANT_BUG = new URL("./plant-bug.ts", import.meta.url).href;
@@ -24,4 +27,12 @@ export async function simulate(args: readonly string[], bug?: string, limitMs = 
   child.on("error", reject);
   child.on("close", resolve);
   return { code: await promise, told: told.join("") };
+}
+
+const worlds = new OneAtATime();
+
+/** Returns what the simulator finds. For single seeds: a new process would need four times as long to warm up. */
+export async function findingsOf(args: readonly string[]): Promise<readonly string[]> {
+  const runs = await worlds.run(async () => await Array.fromAsync(tellAll(readOrder(args))));
+  return runs.flatMap(({ outcome }) => outcome.findings.map(({ invariant, what }) => `${invariant}: ${what}`));
 }
