@@ -54,9 +54,9 @@ export function selfInRow(key: Uint8Array, value: Uint8Array): Self | undefined 
 
 /** The blob that a row says is durable; `undefined` when the row is another one. */
 export function blobInRow(key: Uint8Array): Digest | undefined {
-  const name = Buffer.from(key).toString("latin1");
-  const digest = name.slice(1, -1);
-  return name.startsWith(BLOB_LETTER) && isDigest(digest) ? digest : undefined;
+  if (key[0] !== BLOB_LETTER.charCodeAt(0)) return undefined;
+  const digest = Buffer.from(key).toString("latin1").slice(1, -1);
+  return isDigest(digest) ? digest : undefined;
 }
 
 /** Key of the row with which a node's store marks a blob as durable. */
@@ -241,7 +241,7 @@ export class Oracle {
 
 /** Whether the writer of `write` had seen the op `dot`. False for the dot of `write` itself. */
 export function hasSeen(write: Written, dot: Dot): boolean {
-  return dot.seq <= (write.context.get(dot.origin) ?? 0) && nameOf(write.version.dot) !== nameOf(dot);
+  return dot.seq <= (write.context.get(dot.origin) ?? 0) && compareDots(write.version.dot, dot) !== 0;
 }
 
 export function nameOf({ origin, seq }: Dot): string {

@@ -137,10 +137,11 @@ export class VersionVector {
    * nothing is held are left out.
    */
   entries(): readonly VectorEntry[] {
-    return [...this.#progress]
-      .filter(([, { upto, beyond }]) => upto > 0 || beyond.length > 0)
-      .toSorted(([left], [right]) => (left < right ? -1 : 1))
-      .map(([origin, { upto, beyond }]) => ({ origin, upto, beyond: [...beyond] }));
+    const entries: VectorEntry[] = [];
+    for (const [origin, { upto, beyond }] of this.#progress) {
+      if (upto > 0 || beyond.length > 0) entries.push({ origin, upto, beyond: [...beyond] });
+    }
+    return entries.toSorted((left, right) => (left.origin < right.origin ? -1 : 1));
   }
 
   equals(other: VersionVector): boolean {
@@ -149,6 +150,7 @@ export class VersionVector {
 
   #take({ origin, upto, beyond }: VectorEntry): void {
     this.advance(origin, upto);
+    if (beyond.length === 0) return;
     const progress = this.#of(origin);
     if (beyond.length < progress.beyond.length / MERGED_SHARE) {
       for (const range of beyond) insert(progress.beyond, range);

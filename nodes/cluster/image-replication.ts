@@ -111,7 +111,8 @@ function judgeRegion(region: Region, digest: Digest | undefined, accounts: reado
 /** Says why a node can't fetch the parts that it lacks; `undefined` when it can. */
 function whyNotPullable(at: Knowing, knowers: readonly Knowing[]): string | undefined {
   const [missing, parts] = [missingFromAll([at]), at.image.blobsTotal];
-  const holders = knowers.filter((holder) => canBeReached(holder, at));
+  const reached = new Set(at.report?.lag.flatMap(({ source, isReachable }) => (isReachable ? [source] : [])));
+  const holders = knowers.filter((holder) => holder === at || reached.has(holder.node));
   const isNamed = missing.parts === missing.listed.length;
   if (!isNamed && holders.every(({ image }) => partsMissingAt(image) > 0)) {
     return `${missing.parts} of ${parts} parts are missing, and no node that ${at.node} can reach has them all`;
@@ -172,9 +173,4 @@ function partsMissingAt({ blobsTotal, blobsHeld }: ImageState): number {
 /** Reports whether the node certainly holds the part. One that does not list everything it lacks may lack any part. */
 function holds(image: ImageState, part: Digest): boolean {
   return image.missing.length === partsMissingAt(image) && image.missing.every(({ digest }) => digest !== part);
-}
-
-function canBeReached(holder: Account, from: Account): boolean {
-  const links = from.report?.lag ?? [];
-  return holder === from || links.some(({ source, isReachable }) => source === holder.node && isReachable);
 }

@@ -1,6 +1,7 @@
 import { encodeChange } from "../../shared/change.ts";
 import type { Digest } from "../../shared/digest.ts";
 import { readManifest } from "../../shared/manifest.ts";
+import { isImageMediaType } from "../../shared/media-types.ts";
 import type { Reference, RepositoryName } from "../../shared/reference.ts";
 import { type RegisterKey, winnerOf } from "../../shared/register.ts";
 import type { MetadataReader } from "./metadata-reader.ts";
@@ -45,8 +46,8 @@ async function manifestsFrom(
     bytes += content?.length ?? 0;
     if (bytes > BYTES_MAX && digest !== root) break;
     changes.push(encodeChange({ key, register, content }));
-    const manifest =
-      link.kind === "manifest" && content !== undefined ? readManifest(content, link.mediaType) : undefined;
+    if (link.kind !== "manifest" || content === undefined || isImageMediaType(link.mediaType)) continue;
+    const manifest = readManifest(content, link.mediaType);
     for (const child of manifest?.children.slice(0, MANIFESTS_MAX - digests.size) ?? []) digests.add(child.digest);
   }
   return changes;
