@@ -5,7 +5,7 @@
  */
 import type { Node } from "../../nodes/node.ts";
 import { type Digest, digestOf } from "../../shared/digest.ts";
-import { isBelievedAlive } from "../../shared/member.ts";
+import { isBelievedAlive, isOfCluster } from "../../shared/member.ts";
 import type { RepositoryName, TagName } from "../../shared/reference.ts";
 import { isCovered, type RegisterKey } from "../../shared/register.ts";
 import type { Fault } from "../faults.ts";
@@ -103,13 +103,18 @@ export class Reports {
     const { name, node } = hosts.find((host) => host.node !== undefined) ?? {};
     if (node === undefined || hasLost() || this.#mayRot) return;
     const { signal } = new AbortController();
+    // Not "all", which also waits for seeds that have moved away.
+    const members = await node.operations.describeCluster.run(signal);
+    const known = members.flatMap(({ region, status }) =>
+      status !== undefined && isOfCluster(status) ? (region ?? []) : [],
+    );
     const asking = oracle.tagKeys().map(async (key) => {
       const value = oracle.shown(key)?.value;
       if (value?.kind !== "tag" || !this.#isWhole(key.repo, value.digest)) return;
       const request = {
         repo: key.repo,
         reference: key,
-        regions: "all",
+        regions: known,
         level: "resident",
         timeoutMs: SETTLED_MS,
       } as const;
