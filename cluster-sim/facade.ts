@@ -52,7 +52,7 @@ export function lying(service: PeerService, lieNow: () => Lie | undefined): Peer
  */
 export function overheard(
   service: PeerService,
-  { origin, wallMs }: { readonly origin: Origin; readonly wallMs: () => number },
+  { origin, wallMs }: { readonly origin: () => Origin; readonly wallMs: () => number },
   onPromised: (closed: Hlc) => void,
 ): PeerService {
   return (caller) => {
@@ -61,7 +61,7 @@ export function overheard(
       // A pulse speaks for all wanted origins that are not lost, so it counts only when the node's own is the only one.
       let isOwn = false;
       const asked = mapped(frames, (frame) => {
-        if (frame.kind === "want") isOwn = frame.wanted.length === 1 && frame.wanted[0]?.origin === origin;
+        if (frame.kind === "want") isOwn = frame.wanted.length === 1 && frame.wanted[0]?.origin === origin();
         return frame;
       });
       return mapped(calls.replicate(asked, signal), (frame) => {

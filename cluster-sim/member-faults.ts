@@ -182,6 +182,20 @@ export class MemberFaults {
   }
 }
 
+/** Admits nodes until none lists any as evicted: an admission may have been lost with the only disk that knew of it. */
+export async function admitAgain(world: World, hosts: readonly NodeHost[]): Promise<void> {
+  const living = hosts.filter(({ isGone }) => !isGone);
+  for (let isAnyEvicted = living.length > 1; isAnyEvicted; ) {
+    isAnyEvicted = false;
+    for (const [host, { name }] of living.flatMap((one) => living.map((other) => [one, other] as const))) {
+      if ((await statusAt(host, name)) !== "evicted") continue;
+      isAnyEvicted = true;
+      await decided(host, name, "admit");
+      await world.delay(AGAIN_MS);
+    }
+  }
+}
+
 /** Performs the action through `host`. Returns the new status of `node`; `undefined` when nothing was decided. */
 export async function decided(
   host: NodeHost,

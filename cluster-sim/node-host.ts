@@ -250,7 +250,7 @@ export class NodeHost {
     const service = this.#deps.probes.watching(
       overheard(
         lying(honest, () => this.lie),
-        { origin: node.self.origin, wallMs: () => this.clock.wallMs() },
+        { origin: () => node.self.origin, wallMs: () => this.clock.wallMs() },
         (closed) => this.#deps.onPromised(node.self.origin, closed),
       ),
       node,

@@ -14,6 +14,8 @@ import { mapped } from "../shared/mapped.ts";
 const LOGGED = {
   "this node accepts no writes for now": "writes held back",
   "an older data directory was restored: continuing under a new origin": "a restored directory noticed",
+  "not every member has confirmed that this node's data is up to date: continuing under a new origin":
+    "an origin sealed on suspicion",
   "fenced: this node accepts no more writes until it is restarted": "a fence",
   "a peer sent wrong bytes for a blob": "a wrong copy dropped",
   "could not fetch a blob": "a blob not to be had",

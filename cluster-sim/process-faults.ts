@@ -6,9 +6,9 @@
  * Some of these lose data by nature. What only the lost disk held is gone, which is no finding: the oracle forgets it.
  * Whatever a remaining disk holds must survive; each disk's own version vector says what that is.
  *
- * A node notices that its directory was restored or copied by asking its peers. When it reaches no peer that knows
- * better, it may use sequence numbers twice, and notices only when it meets that peer (`replication.test.ts`). The
- * checkers allow no such thing, so the fault gets a quiet time in which nothing else goes wrong (`withQuietTimes`).
+ * A restore may meet any other fault. A copy may not: while nobody reaches its original it looks like a node that has
+ * moved, and both use the same sequence numbers until they meet. The checkers allow no such thing, so a copy gets a
+ * quiet time in which nothing else goes wrong (`withQuietTimes`).
  */
 import { RegistryError } from "../shared/errors.ts";
 import type { NodeId } from "../shared/identity.ts";
@@ -58,7 +58,7 @@ export type ProcessFault =
 
 /** Minimum time for restoring a disk: longer than an op takes from a node's memory to its disk. */
 const RESTORE_MS_MIN = 1_000;
-/** Time after its start within which a process must notice that its directory was restored or copied. */
+/** Time after its start within which a process must notice that its directory was copied. */
 const QUIET_MS = 14_000;
 /** How long a copy runs beside its original. Both must notice each other within this time. */
 const CLONE_MS = 4_000;
@@ -104,26 +104,26 @@ export function isProcessFault(fault: { readonly kind: string }): fault is Proce
 }
 
 /**
- * Leaves out every fault that overlaps the time in which a restored or copied directory must be noticed, every restore
- * or copy that would not be over at `endMs`, and every death but the first.
+ * Leaves out every fault that overlaps the time in which a copied directory must be noticed, every restore or copy that
+ * would not be over at `endMs`, and every death but the first.
  */
 export function withQuietTimes<Fault extends Planned>(plan: readonly Fault[], endMs: number): readonly Fault[] {
   const kept: Fault[] = [];
   const death = plan.find(({ kind }) => kind === "die");
-  const recognised = plan.filter((fault) => isRecognised(fault));
-  const inTime = recognised.filter(({ atMs, forMs = 0 }) => atMs + forMs + RESTORE_MS_MIN <= endMs);
-  for (const fault of [...inTime, ...plan.filter((one) => !recognised.includes(one))]) {
+  const inTime = plan.filter(
+    ({ kind, atMs, forMs = 0 }) => (kind !== "restore" && kind !== "clone") || atMs + forMs + RESTORE_MS_MIN <= endMs,
+  );
+  for (const fault of [...inTime.filter(isCopy), ...inTime.filter((one) => !isCopy(one))]) {
     if (fault.kind === "die" && fault !== death) continue;
-    const others = kept.filter((other) => isRecognised(other));
-    if (!others.some((other) => overlaps(fault, other))) kept.push(fault);
+    if (!kept.some((other) => isCopy(other) && overlaps(fault, other))) kept.push(fault);
   }
   return kept.toSorted((left, right) => left.atMs - right.atMs);
 }
 
 type Planned = { readonly kind: string; readonly atMs: number; readonly forMs?: number };
 
-function isRecognised({ kind }: Planned): boolean {
-  return kind === "restore" || kind === "clone";
+function isCopy({ kind }: Planned): boolean {
+  return kind === "clone";
 }
 
 /** A death lasts for ever but counts only at its moment: nobody needs an answer from a dead node. */
@@ -170,7 +170,7 @@ export type ProcessFaultsDeps = {
 
 export class ProcessFaults {
   readonly #deps: ProcessFaultsDeps;
-  readonly #images = new Map<ProcessFault, HostImage>();
+  readonly #images = new Map<ProcessFault, HostImage | undefined>();
 
   constructor(deps: ProcessFaultsDeps) {
     this.#deps = deps;
@@ -180,10 +180,7 @@ export class ProcessFaults {
   prepare(fault: ProcessFault): void {
     if (fault.kind !== "restore") return;
     const { world, hosts } = this.#deps;
-    world.after(fault.imageAtMs, () => {
-      const image = hosts.get(fault.node)?.image();
-      if (image !== undefined) this.#images.set(fault, image);
-    });
+    world.after(fault.imageAtMs, () => this.#images.set(fault, hosts.get(fault.node)?.image()));
   }
 
   strike(fault: ProcessFault): void {
@@ -191,10 +188,8 @@ export class ProcessFaults {
     if (host === undefined || host.isGone) return;
     switch (fault.kind) {
       case "wipe":
-        this.#replaceDisk(host, undefined, fault.forMs);
-        return;
       case "restore":
-        this.#replaceDisk(host, this.#images.get(fault), fault.forMs);
+        this.#replaceDisk(host, fault);
         return;
       case "clone":
         this.#copy(host, fault.forMs).catch((cause: unknown) => this.#deps.onFailure(tellProcessFault(fault), cause));
@@ -219,12 +214,17 @@ export class ProcessFaults {
     }
   }
 
-  #replaceDisk(host: NodeHost, image: HostImage | undefined, forMs: number): void {
+  #replaceDisk(host: NodeHost, fault: ProcessFault & { readonly forMs: number }): void {
+    const image = this.#images.get(fault);
+    // Later backups go with the disk. They could bring back ops that no node remembered, whose numbers were used again.
+    for (const other of this.#images.keys()) {
+      if (other.node === fault.node && takenAtMs(other) > takenAtMs(fault)) this.#images.set(other, image);
+    }
     host.kill("exit");
     host.putBack(image);
     this.#deps.onLost(host);
     this.#deps.onRepeated(host);
-    this.#startIn(host, forMs);
+    this.#startIn(host, fault.forMs);
   }
 
   async #copy(host: NodeHost, forMs: number): Promise<void> {
@@ -279,6 +279,11 @@ export class ProcessFaults {
       host.start().catch((cause: unknown) => this.#deps.onFailure(`${host.name} could not start`, cause));
     });
   }
+}
+
+/** Returns the time of the state that a fault puts back. An empty disk is older than any backup. */
+function takenAtMs(fault: ProcessFault): number {
+  return fault.kind === "restore" ? fault.imageAtMs : Number.NEGATIVE_INFINITY;
 }
 
 /** Reports whether `host` takes a push, instead of refusing it for now or being down. */

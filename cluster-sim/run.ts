@@ -30,7 +30,7 @@ import { Staleness } from "./checkers/staleness.ts";
 import type { Chronicle } from "./chronicle.ts";
 import { Faults } from "./faults.ts";
 import type { Line } from "./lines.ts";
-import { decided } from "./member-faults.ts";
+import { admitAgain, decided } from "./member-faults.ts";
 import { type HostDeps, type HostImage, NodeHost, ProcessGoneError, type Started } from "./node-host.ts";
 import { Oracle } from "./oracle.ts";
 import { type ProbeCounts, Probes } from "./probes.ts";
@@ -278,6 +278,7 @@ class Run {
     const lost = this.#oracle.lose((dot) => hosts.some((one) => one.holds(dot)));
     this.#durability.lost();
     this.#sessions.lost(host.name);
+    this.#staleness.lost(host);
     this.#lastChangeMs = this.#world.nowMs;
     this.#note(host.name, `lost its disk, and everybody ${lost} ops`);
   }
@@ -379,6 +380,8 @@ class Run {
       if (!host.isGone) await host.upgrade();
     });
     await this.#world.run(this.#within(END_MS_MAX, Promise.all([...starting, this.#unfinished])));
+    if (!this.#hasLost || !this.#story.faults.some(({ kind }) => kind === "evict")) return;
+    await this.#world.run(this.#within(END_MS_MAX, admitAgain(this.#world, [...this.#hosts.values()])));
   }
 
   async #stopAll(): Promise<void> {

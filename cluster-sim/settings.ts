@@ -21,6 +21,7 @@ export const SCENARIOS = [
   "clocks",
   "lies",
   "processes",
+  "restores",
   "members",
   "relays",
   "twists",
@@ -127,6 +128,8 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   clocks: ["clock", "cut", "drift", "strobe", "crash"],
   lies: ["lie", "lie", "exit", "cut"],
   processes: [...PROCESS_FAULT_KINDS, "cut", "exit"],
+  // On top of the faults of a swarm. A node that starts waits 10 s for absent members, so runs must be longer.
+  restores: ["restore", "restore", "restore", "cut", "cut", "exit"],
   relays: ["cut", "exit", "weather", "pause"],
   members: [...MEMBER_FAULT_KINDS, "cut", "exit", "pause"],
   twists: ["twist"],
@@ -194,7 +197,7 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
   const isWide = scenario === "relays" || (scenario === "swarm" && wide.chance(WIDE_SHARE));
   const count = isWide ? wide.integer(14, 20) : few;
   const regions = isWide ? REGION_NAMES.slice(0, wide.pick([3, 4, REGION_NAMES.length])) : REGION_NAMES;
-  const faults = scenario === "swarm" ? withVersions(prng.branch("versions"), drawSwarm(prng)) : FAULTS[scenario];
+  const faults = drawFaults(prng, scenario);
   // A large manifest travels apart from its op, and would be lost with the only disk that holds it.
   const isLossy = faults.some((kind) => losesData(kind));
   const drawn: Settings = {
@@ -230,6 +233,11 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
   return { ...drawn, ...drawOutsider(prng.branch("core"), drawn), ...drawReleaser(prng.branch("releaser")) };
 }
 
+function drawFaults(prng: Prng, scenario: Scenario): readonly FaultKind[] {
+  if (scenario === "swarm") return withVersions(prng.branch("versions"), drawSwarm(prng));
+  return scenario === "restores" ? [...FAULTS.restores, ...drawSwarm(prng)] : FAULTS[scenario];
+}
+
 function placesIn(regions: readonly RegionName[]): readonly Place[] {
   return regions.map((region, index) => ({ name: parseNodeId(`n${index + 1}`), region, aheadMs: 0 }));
 }
@@ -238,9 +246,9 @@ function drawReleaser(prng: Prng): Pick<Settings, "releaseMs"> {
   return prng.chance(RELEASER_SHARE) ? { releaseMs: prng.pick([150, 500]) } : {};
 }
 
-/** Draws none where a node has to reach all others: to learn that it was restored or copied, or to come and go. */
+/** Draws none where a node has to reach all others: to learn that it was copied, or to come and go. */
 function drawOutsider(prng: Prng, { places, faults }: Settings): Pick<Settings, "outsider"> {
-  const needsAll = (["restore", "clone", ...MEMBER_FAULT_KINDS] as const).some((kind) => faults.includes(kind));
+  const needsAll = (["clone", ...MEMBER_FAULT_KINDS] as const).some((kind) => faults.includes(kind));
   return !needsAll && prng.chance(OUTSIDER_SHARE) ? { outsider: prng.pick(places).name } : {};
 }
 

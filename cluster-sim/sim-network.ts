@@ -27,7 +27,13 @@ import type { World } from "./world.ts";
 /** How long a call survives on a cut line, and how long a caller waits for a host that does not answer. */
 const BREAK_AFTER_MS = 15_000;
 
-type Link = { readonly self: Greeting; readonly address: PeerAddress; isOpen: boolean };
+type Link = {
+  /** The caller when it dialled, and as it is now: its origin may have changed. */
+  readonly self: Greeting;
+  readonly greeting: () => Greeting;
+  readonly address: PeerAddress;
+  isOpen: boolean;
+};
 
 type Dialled = { readonly link: Link; readonly plane: Plane; readonly signal: AbortSignal };
 
@@ -59,7 +65,7 @@ export class SimNetwork {
   /** Number of calls that their callers wait for, by the nonce of the process. */
   readonly #calls = new Map<string, number>();
   /** Greetings of killed processes, which can't make calls any more. */
-  readonly #gone = new WeakSet<Greeting>();
+  readonly #gone = new WeakSet<Link["greeting"]>();
   /** Addresses of hosts without power, where nobody even refuses a call, and the callers that wait there. */
   readonly #silent = new Map<PeerAddress, Set<() => void>>();
 
@@ -88,7 +94,9 @@ export class SimNetwork {
   }
 
   /** The network as the node with the greeting `self` sees it. */
-  readonly peers = (self: Greeting): Peers => ({ dial: (address) => this.#dial({ self, address, isOpen: true }) });
+  readonly peers = (self: () => Greeting): Peers => ({
+    dial: (address) => this.#dial({ self: self(), greeting: self, address, isOpen: true }),
+  });
 
   /** Counts the links that a process has open, and the calls that it waits for. */
   openBy({ nonce }: Greeting): { readonly links: number; readonly calls: number } {
@@ -197,7 +205,7 @@ export class SimNetwork {
   ): AsyncGenerator<Answer, void> {
     using _ = this.#counted(dialled);
     const listener = this.#listenerAt(dialled) ?? (await this.#waitInVain(dialled));
-    const call = new SimCall(dialled.link.self, listener, this.#ways(dialled, listener), ask);
+    const call = new SimCall(dialled.link.greeting(), listener, this.#ways(dialled, listener), ask);
     const connection = this.#begin(dialled, listener, call);
     try {
       yield* call.run(sent, dialled.signal);
@@ -210,7 +218,7 @@ export class SimNetwork {
     using _ = this.#counted(dialled);
     const listener = this.#listenerAt(dialled) ?? (await this.#waitInVain(dialled));
     const { link, plane, signal } = dialled;
-    const question = new SimQuestion(link.self, listener, this.#ways(dialled, listener), ask);
+    const question = new SimQuestion(link.greeting(), listener, this.#ways(dialled, listener), ask);
     const connection = this.#begin(dialled, listener, question);
     try {
       return await question.run(signal, this.#line(link.self.node, listener.self.node, plane).repeats());
@@ -247,7 +255,7 @@ export class SimNetwork {
   /** Returns `undefined` for a host without power. @throws {PeerError} when the call can't even begin. */
   #listenerAt({ link, signal }: Dialled): Listener | undefined {
     if (signal.aborted) throw cancelled(signal);
-    if (!link.isOpen || this.#gone.has(link.self)) throw unreachableError(link.address);
+    if (!link.isOpen || this.#gone.has(link.greeting)) throw unreachableError(link.address);
     const listener = this.#listeners.get(link.address);
     if (listener === undefined && !this.#silent.has(link.address)) throw unreachableError(link.address);
     return listener;
@@ -338,7 +346,7 @@ export class SimNetwork {
     // Code of the dead process may still run for a moment.
     const links = [...this.#links].filter(({ self }) => self.node === node);
     for (const link of links) {
-      this.#gone.add(link.self);
+      this.#gone.add(link.greeting);
       this.#links.delete(link);
     }
     return links;

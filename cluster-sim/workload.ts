@@ -19,7 +19,7 @@ import type { Reports } from "./checkers/reports.ts";
 import type { Sessions } from "./checkers/sessions.ts";
 import { EVERYTHING } from "./checkers/shown-images.ts";
 import type { Staleness } from "./checkers/staleness.ts";
-import { type Image, imageOf, indexOf, nestedIndexOf, referrerOf } from "./images.ts";
+import { type Image, imageOf, imageWith, indexOf, nestedIndexOf, referrerOf } from "./images.ts";
 import { type NodeHost, ProcessGoneError } from "./node-host.ts";
 import type { Written } from "./oracle.ts";
 import type { Probes } from "./probes.ts";
@@ -64,7 +64,11 @@ const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
 };
 
 /** Beginnings of the messages of refusals that end by themselves. */
-const PASSING = ["this node accepts no writes for now", "a manifest that names this blob was pushed at a node whose"];
+const PASSING = [
+  "this node accepts no writes for now",
+  "a manifest that names this blob was pushed at a node whose",
+  "a peer holds change",
+];
 
 export type WorkloadDeps = {
   readonly world: World;
@@ -278,7 +282,7 @@ export class Workload {
     const before = tag === undefined ? [] : this.#deps.sessions.before(host.name, { kind: "tag", repo, tag });
     const { token } = await node.operations.pushManifest.run({ ...request, actor: "client" }, signal);
     const size = bytes.length;
-    const mediaType = parseManifest(bytes, undefined).mediaType;
+    const { mediaType } = imageWith(digest);
     const told = { client, host, token };
     this.#told(told, { kind: "manifest", repo, digest }, { kind: "manifest", mediaType, size }, []);
     if (tag !== undefined) this.#told(told, { kind: "tag", repo, tag }, { kind: "tag", digest }, before);

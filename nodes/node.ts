@@ -100,9 +100,9 @@ export async function createNode(
   const { holds } = metadata;
   const fence = (cause: Error): void => metadata.fence(cause);
   const world = { clock, timers, random, telemetry };
-  const directory = new PeerDirectory({ self: self(), join, peers: ports.peers(self()), fence, holds, ...world });
+  const directory = new PeerDirectory({ self: self(), join, peers: ports.peers(self), fence, holds, ...world });
   const onNewOrigin = (): void => {
-    directory.introduce(self(), ports.peers(self()));
+    directory.introduce(self());
     roster.introduce();
     replicate.beginAgain();
   };
@@ -158,13 +158,20 @@ export async function createNode(
 
 /** Opens the storage. When it resolves, the node knows what earlier runs acknowledged, and what of it is missing. */
 async function openStorage(
-  { node, region, cluster, limits }: NodeConfig,
+  { node, region, cluster, limits, forceSolo }: NodeConfig,
   { clock, timers, random, disk, kv, telemetry }: Ports,
   tunables: Tunables,
 ): Promise<{ readonly metadata: Metadata; readonly blobs: Blobs; readonly uploads: Uploads }> {
   const writeRate = { perSecond: limits.changesPerSecond, burst: limits.changesBurst };
   const store = { kv, clock, random, telemetry, writeRate, ...tunables };
   const metadata = await Metadata.open(store, { cluster, node, region });
+  // Nobody will be asked whether the directory was restored, so it is treated as if it had been.
+  if (forceSolo && !metadata.isNewborn) {
+    const origin = await metadata.beginAgain(metadata.self.origin);
+    telemetry.log("warn", "forceSolo is set: continuing under a new origin, as at every start until it is removed", {
+      origin,
+    });
+  }
   const openedMs = clock.monotonicMs();
   const blobs = await Blobs.open({ disk, metadata, clock, random, telemetry, ...tunables });
   const tookMs = Math.round(clock.monotonicMs() - openedMs);

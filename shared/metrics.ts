@@ -50,8 +50,8 @@ export const METRICS = {
   },
   meridian_origins_sealed_total: {
     type: "counter",
-    help: "Times that the data directory turned out to be older than what peers had already received from it.",
-    labels: [],
+    help: "New origins, because a peer knew later changes of this node (contradicted) or a member was away at its start (unconfirmed).",
+    labels: ["reason"],
   },
   meridian_event_loop_lag_seconds: {
     type: "gauge",

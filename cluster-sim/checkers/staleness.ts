@@ -6,7 +6,7 @@ import type { NodeId } from "../../shared/identity.ts";
 import type { RegisterKey } from "../../shared/register.ts";
 import type { Fault } from "../faults.ts";
 import type { NodeHost } from "../node-host.ts";
-import { keyNameOf, nameOf, type Oracle, type Written } from "../oracle.ts";
+import { nameOf, type Oracle, type Written } from "../oracle.ts";
 import type { World } from "../world.ts";
 import type { Findings } from "./findings.ts";
 
@@ -15,8 +15,7 @@ const UNSURE_MS = 1_000;
 
 export type StalenessDeps = {
   readonly world: Pick<World, "nowMs">;
-  readonly hosts: readonly NodeHost[];
-  readonly oracle: Pick<Oracle, "at">;
+  readonly oracle: Pick<Oracle, "writesTo">;
   readonly faults: readonly Fault[];
   readonly findings: Findings;
 };
@@ -39,10 +38,20 @@ export class Staleness {
     if (!this.#acknowledgedMs.has(written)) this.#acknowledgedMs.set(written, this.#deps.world.nowMs);
   }
 
+  /** Called when `host` has lost data: it can't vouch for writes that it does not remember. */
+  lost(host: NodeHost): void {
+    for (const written of this.#acknowledgedMs.keys()) {
+      const { author, dot } = written.version;
+      if (author.node === host.name && !host.holds(dot)) this.#acknowledgedMs.delete(written);
+    }
+  }
+
   /** Checks what `host` has stored. */
   check(host: NodeHost): void {
     const toldMs = host.node?.operations.clusterView.stalenessMs() ?? Number.POSITIVE_INFINITY;
-    const lacked = this.#olderThan(toldMs, host).find(({ version }) => !host.holds(version.dot));
+    const lacked = this.#acknowledgedMs
+      .keys()
+      .find((written) => this.#isOwed(host, written, toldMs) && !host.holds(written.version.dot));
     if (lacked === undefined) return;
     const agoMs = this.#deps.world.nowMs - (this.#acknowledgedMs.get(lacked) ?? 0);
     const what = `${host.name} says ${toldMs} ms, and lacks ${nameOf(lacked.version.dot)}, acknowledged ${agoMs} ms ago`;
@@ -51,25 +60,12 @@ export class Staleness {
 
   /** Returns the writes of `key` that an answer of `host` must not fall behind, if it is `ageMs` old by now. */
   owed(host: NodeHost, key: RegisterKey, ageMs: number): readonly Written[] {
-    return this.#olderThan(ageMs, host).filter((written) => keyNameOf(written.key) === keyNameOf(key));
+    return this.#deps.oracle.writesTo(key).filter((written) => this.#isOwed(host, written, ageMs));
   }
 
-  #olderThan(ageMs: number, host: NodeHost): readonly Written[] {
-    const { world, oracle } = this.#deps;
-    if (host.isPaused || host.isIll || host.isCopied) return [];
-    const origins = this.#originsBeside(host);
-    return [...this.#acknowledgedMs].flatMap(([written, atMs]) => {
-      const { dot } = written.version;
-      // An op that was lost with the only disk that held it is missing everywhere.
-      return world.nowMs - atMs > ageMs + UNSURE_MS && origins.has(dot.origin) && oracle.at(dot) === written
-        ? [written]
-        : [];
-    });
-  }
-
-  /** The present origins of the other members. A node whose directory was restored writes under a new one. */
-  #originsBeside(host: NodeHost): ReadonlySet<string> {
-    const others = this.#deps.hosts.filter((one) => one !== host && !one.isGone && !this.#departing.has(one.name));
-    return new Set(others.map(({ node, origin }) => node?.self.origin ?? origin));
+  #isOwed(host: NodeHost, written: Written, ageMs: number): boolean {
+    if (host.isPaused || host.isIll || host.isCopied || this.#departing.has(written.version.author.node)) return false;
+    const atMs = this.#acknowledgedMs.get(written);
+    return atMs !== undefined && this.#deps.world.nowMs - atMs > ageMs + UNSURE_MS;
   }
 }

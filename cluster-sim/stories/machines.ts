@@ -279,8 +279,22 @@ export const MACHINES: readonly Row[] = [
   story(41, "a data directory that was wiped", "I1 I18", () =>
     told(41, { faults: [{ kind: "wipe", atMs: 8_000, forMs: 500, node: N2 }] }),
   ),
-  story(42, "a backup that was put back", "I3 I4", () =>
-    told(42, { faults: [{ kind: "restore", atMs: 12_000, forMs: 2_000, node: N1, imageAtMs: 2_000 }], trafficMs: 250 }),
+  story(42, "a backup that was put back, and again while only an absent node knows better", "I3 I4", () =>
+    told(42, {
+      forMs: 30_000,
+      faults: [
+        { kind: "restore", atMs: 4_000, forMs: 1_000, node: N1, imageAtMs: 2_000 },
+        { kind: "cut", shape: "isolated", atMs: 8_000, forMs: 4_000, lines: bothWays([N2], [N1, N3]) },
+        { kind: "exit", atMs: 11_000, forMs: 15_000, node: N3 },
+        { kind: "restore", atMs: 11_000, forMs: 2_000, node: N1, imageAtMs: 8_500 },
+      ],
+      work: [
+        push(9_000, N1, 1, { tag: "before" }),
+        push(24_000, N1, 2),
+        sees(29_000, N2, 1, { tag: "before" }),
+        sees(29_000, N3, 2),
+      ],
+    }),
   ),
   story(43, "two machines with one data directory", "I4 I18", () =>
     told(43, { faults: [{ kind: "clone", atMs: 6_000, forMs: 4_000, node: N1 }] }),

@@ -297,8 +297,11 @@ function headOf({ origin }: Account, accounts: readonly Account[]): number {
 
 function lagBetween(source: Account, target: Account, head: number): LagEntry {
   const link = target.report?.lag.find((entry) => entry.source === source.node);
+  // The target knows less of the present origin than all nodes together, but also counts sealed ones.
   const pendingOps =
-    target.report === undefined ? undefined : Math.max(0, head - target.report.held.upto(source.origin));
+    target.report === undefined
+      ? undefined
+      : Math.max(link?.pendingOps ?? 0, head - target.report.held.upto(source.origin));
   return {
     source: source.node,
     sourceRegion: source.region,

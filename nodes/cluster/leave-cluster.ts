@@ -16,6 +16,7 @@ import type { NodeReport } from "../ports/peers.ts";
 import type { Timers } from "../ports/timers.ts";
 import type { Blobs } from "../storage/blobs.ts";
 import type { Metadata } from "../storage/metadata.ts";
+import type { Parked } from "../storage/parking.ts";
 import { unlessAborted, within } from "./deadline.ts";
 import { HandOverBlobs } from "./hand-over-blobs.ts";
 import type { PeerDirectory, ReachablePeer } from "./peer-directory.ts";
@@ -131,7 +132,7 @@ export class LeaveCluster {
     );
     const lacking = new Set(heirs.map(({ region }) => region)).difference(holding);
     if (lacking.size > 0) return `not all changes have reached ${[...lacking].join(", ")} yet`;
-    const orphan = this.#orphanKeptAside(new Set(heirs.map(({ origin }) => origin)));
+    const orphan = this.#orphanKeptAside(heirs);
     if (orphan !== undefined) {
       const gone = `if it is gone for good, meridian release ${orphan} merges them`;
       return `changes of origin ${orphan} are held back here, and its node cannot be reached, or leaves; ${gone}`;
@@ -147,11 +148,17 @@ export class LeaveCluster {
   }
 
   /**
-   * Returns an origin whose parked ops may be here alone. Only its own node is sure to have them, and that is none of
-   * the `origins` that stay.
+   * Returns an origin whose parked ops may be here alone. Its own node is sure to have them, and so is any that has
+   * merged as many, unless there are two histories.
    */
-  #orphanKeptAside(origins: ReadonlySet<Origin>): Origin | undefined {
-    return this.#deps.metadata.parked().find(({ origin, at, upto }) => upto >= at && !origins.has(origin))?.origin;
+  #orphanKeptAside(
+    heirs: readonly { readonly origin: Origin; readonly report: NodeReport | undefined }[],
+  ): Origin | undefined {
+    const isInherited = ({ origin, reason, upto }: Parked): boolean =>
+      heirs.some(
+        (heir) => heir.origin === origin || (reason === "clock" && (heir.report?.held.upto(origin) ?? 0) >= upto),
+      );
+    return this.#deps.metadata.parked().find((parked) => parked.upto >= parked.at && !isInherited(parked))?.origin;
   }
 
   /**

@@ -78,7 +78,6 @@ export class PeerDirectory {
   readonly #listeners = new Set<(peers: readonly Peer[]) => void>();
   readonly #stopping = new AbortController();
   #self: Greeting;
-  #peers: Peers;
   /** Whether the listeners have yet to hear of a change. */
   #hasNews = false;
   /** When a peer last refused this node for its name. */
@@ -90,7 +89,6 @@ export class PeerDirectory {
   constructor(deps: PeerDirectoryDeps) {
     this.#deps = deps;
     this.#self = deps.self;
-    this.#peers = deps.peers;
     this.#membership = new Membership(deps.self, deps.join, deps.clock.monotonicMs());
     this.#driver = new Driver(this.#membership, (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.#wake());
@@ -162,10 +160,9 @@ export class PeerDirectory {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Replaces this node's greeting, and opens new connections, which `peers` makes. */
-  introduce(self: Greeting, peers: Peers): void {
+  /** Replaces this node's greeting. Calls that are under way go on. */
+  introduce(self: Greeting): void {
     this.#self = self;
-    this.#peers = peers;
     this.#give({ kind: "renamed", self, nowMs: this.#nowMs() });
   }
 
@@ -225,11 +222,11 @@ export class PeerDirectory {
         return;
       case "redial":
         this.#links.get(effect.address)?.close();
-        this.#links.set(effect.address, this.#peers.dial(effect.address));
+        this.#links.set(effect.address, this.#deps.peers.dial(effect.address));
         this.#hasNews = true;
         return;
       case "dial":
-        this.#links.set(effect.address, this.#peers.dial(effect.address));
+        this.#links.set(effect.address, this.#deps.peers.dial(effect.address));
         this.#hasNews = true;
         return;
       case "drop":
@@ -287,7 +284,7 @@ export class PeerDirectory {
   }
 
   async #seek({ address, timeoutMs }: MembershipEffect & { readonly kind: "seek" }): Promise<void> {
-    const link = this.#peers.dial(address);
+    const link = this.#deps.peers.dial(address);
     const greet = async (signal: AbortSignal): Promise<Greeting> => await link.greet(this.#self, signal);
     try {
       const said = await within(this.#deps.timers, timeoutMs, greet, this.#stopping.signal);

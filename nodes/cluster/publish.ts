@@ -67,6 +67,8 @@ type Stream = {
   /** First op that the log no longer has, for each origin of which the follower was told so. */
   readonly lost: Map<Origin, number>;
   hasAcked: boolean;
+  /** Whether it was possible, at any sign so far, to vouch for all wanted origins. */
+  couldVouch: boolean;
   granted: number;
   sent: number;
   /** Whether the follower is to be told the heads. */
@@ -116,6 +118,7 @@ export class Publish {
       next: new Map([[this.#deps.metadata.self.origin, 1]]),
       lost: new Map(),
       hasAcked: false,
+      couldVouch: false,
       granted: OP_CREDIT_BYTES,
       sent: 0,
       isAsked: true,
@@ -307,6 +310,12 @@ export class Publish {
    * it would ask for them anyway.
    */
   #sign(stream: Stream): PublisherFrame {
+    if (!stream.couldVouch && this.#closedAgoMs(stream) !== undefined) {
+      stream.couldVouch = true;
+      // A relay has fetched what a node wrote under sealed origins before it vouches for it. So must the follower.
+      const isRelay = stream.next.keys().some((origin) => origin !== this.#deps.metadata.self.origin);
+      if (isRelay && this.#untold(stream).length > 0) return this.#heads(stream);
+    }
     const untold = stream.hashDue === undefined ? 0 : this.#untold(stream).length;
     if (untold === 0 || untold > UNTOLD_ENTRIES_MAX) return this.#pulse(stream);
     stream.hashDue = undefined;

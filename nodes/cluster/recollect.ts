@@ -5,7 +5,7 @@ import type { Clock } from "../ports/clock.ts";
 import type { NodeReport } from "../ports/peers.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { Timer, Timers } from "../ports/timers.ts";
-import { Recollection, type RecollectionEffect, type RecollectionInput } from "../protocol/recollection.ts";
+import { type Doubt, Recollection, type RecollectionEffect, type RecollectionInput } from "../protocol/recollection.ts";
 import type { Metadata } from "../storage/metadata.ts";
 import { Alarm } from "./alarm.ts";
 import { within } from "./deadline.ts";
@@ -19,7 +19,11 @@ const ASK_TIMEOUT_MS = 2_000;
 const BEGIN_AGAIN_RETRY_MS = 10_000;
 const UNCONFIRMED =
   "no other node has confirmed yet that this node's data is up to date; if the others are gone for good, evict them, or start this node with --force-solo";
-const CONTRADICTED = "its data directory was restored or copied, and it can't write under a new origin yet";
+const DOUBTED = "its data directory may have been restored or copied, and it can't write under a new origin yet";
+const SEALED = {
+  contradicted: "an older data directory was restored: continuing under a new origin",
+  unconfirmed: "not every member has confirmed that this node's data is up to date: continuing under a new origin",
+} as const satisfies Record<Doubt["kind"], string>;
 
 export type RecollectDeps = {
   readonly metadata: Metadata;
@@ -34,25 +38,28 @@ export type RecollectDeps = {
 
 /**
  * Holds this node's writes until the others have said what they remember of it, and gives it a new origin when they
- * remember more than is here. `Recollection` makes the decisions, and this file performs them.
+ * remember more than is here, or not all of them answer. `Recollection` decides, and this file performs.
  */
 export class Recollect {
   readonly #deps: RecollectDeps;
   /** The origin that the others are asked about. */
   readonly #origin: Origin;
+  /** Nodes that the directory listed as gone. Unless they came back, they have received nothing that it lacks. */
+  readonly #goneAtStart: ReadonlySet<string>;
   readonly #driver: Driver<RecollectionInput, RecollectionEffect>;
   readonly #alarm: Alarm;
   readonly #tasks = new Tasks();
   readonly #stopping = new AbortController();
-  /** Set once: nobody can remember anything of a new origin. */
-  #hasBegunAgain = false;
+  /** Origins that this process has sealed, or is about to. */
+  readonly #sealed = new Set<Origin>();
   #retry: Timer | undefined;
   #stopListening = (): void => undefined;
 
   constructor(deps: RecollectDeps) {
     this.#deps = deps;
-    const { metadata, clock } = deps;
+    const { metadata, roster, clock } = deps;
     this.#origin = metadata.self.origin;
+    this.#goneAtStart = goneMembers(roster);
     const machine = new Recollection(metadata.held().upto(this.#origin), clock.monotonicMs());
     this.#driver = new Driver(machine, (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.#give({ kind: "woke", nowMs: this.#nowMs() }));
@@ -83,9 +90,13 @@ export class Recollect {
 
   /** Called when a peer holds `head` ops of `origin`, this node's own, and fewer or other ones are here. */
   contradicted(origin: Origin, head: number): void {
-    if (this.#hasBegunAgain || origin !== this.#origin) return;
-    this.#hasBegunAgain = true;
-    this.#tasks.begin(async () => await this.#beginAgain(origin, head));
+    this.#seal(origin, { kind: "contradicted", remembered: head });
+  }
+
+  #seal(origin: Origin, doubt: Doubt): void {
+    if (origin !== this.#deps.metadata.self.origin || this.#sealed.has(origin)) return;
+    this.#sealed.add(origin);
+    this.#tasks.begin(async () => await this.#beginAgain(origin, doubt));
   }
 
   #give(input: RecollectionInput): void {
@@ -107,7 +118,8 @@ export class Recollect {
       const node = greeting?.node ?? byAddress.get(address)?.node;
       return { peer: address, reachability, isGone: node === undefined ? areAllGone : gone.has(node) };
     });
-    this.#give({ kind: "looked", members, nowMs: this.#nowMs() });
+    const witnesses = others.map(({ node }) => node).filter((node) => !gone.has(node) || !this.#goneAtStart.has(node));
+    this.#give({ kind: "looked", members, witnesses, nowMs: this.#nowMs() });
   }
 
   #perform(effect: RecollectionEffect): void {
@@ -121,33 +133,35 @@ export class Recollect {
       case "settle":
         this.#alarm.cancel();
         this.#stopListening();
-        if (effect.isBehind) this.contradicted(this.#origin, effect.head);
-        else if (!this.#hasBegunAgain) this.#deps.metadata.holds.lift("identity");
+        if (effect.doubt !== undefined) this.#seal(this.#origin, effect.doubt);
+        else if (this.#sealed.size === 0) this.#deps.metadata.holds.lift("identity");
     }
   }
 
   async #ask(peer: string): Promise<void> {
-    const { directory, timers } = this.#deps;
+    const { metadata, directory, timers } = this.#deps;
     const link = directory.peers().find(({ address }) => address === peer)?.link;
-    let head: number | undefined;
+    let report: NodeReport | undefined;
     try {
       const ask = async (signal: AbortSignal): Promise<NodeReport | undefined> => await link?.report(signal);
-      const report = await within(timers, ASK_TIMEOUT_MS, ask, this.#stopping.signal);
-      if (report !== undefined) head = Math.max(report.held.highest(this.#origin), report.parked.upto(this.#origin));
+      report = await within(timers, ASK_TIMEOUT_MS, ask, this.#stopping.signal);
     } catch (cause) {
       // To the machine all reasons are the same: the peer did not answer.
       if (cause instanceof InvariantError) throw cause;
     }
     const nowMs = this.#nowMs();
-    this.#give(head === undefined ? { kind: "failed", peer, nowMs } : { kind: "told", peer, head, nowMs });
+    if (report === undefined) return this.#give({ kind: "failed", peer, nowMs });
+    const head = Math.max(report.held.highest(this.#origin), report.parked.upto(this.#origin));
+    const witnesses = report.lag.map(({ source }) => source).filter((node) => node !== metadata.self.node);
+    this.#give({ kind: "told", peer, node: report.greeting.node, head, witnesses, nowMs });
   }
 
-  async #beginAgain(sealed: Origin, remembered: number): Promise<void> {
+  async #beginAgain(sealed: Origin, doubt: Doubt): Promise<void> {
     const { metadata, timers, telemetry, onNewOrigin } = this.#deps;
     const held = metadata.held().upto(sealed);
     if (metadata.fenceReason() !== undefined) return;
     // Writes are not held any more if the contradiction comes up after the question was settled.
-    metadata.holds.hold("identity", CONTRADICTED);
+    metadata.holds.hold("identity", DOUBTED);
     let origin: Origin | undefined;
     try {
       origin = await metadata.beginAgain(sealed);
@@ -157,18 +171,18 @@ export class Recollect {
       telemetry.log("warn", "could not switch to a new origin yet", { problem: cause.message });
       if (this.#stopping.signal.aborted) return;
       this.#retry = timers.after(BEGIN_AGAIN_RETRY_MS, () => {
-        this.#tasks.begin(async () => await this.#beginAgain(sealed, remembered));
+        this.#tasks.begin(async () => await this.#beginAgain(sealed, doubt));
       });
       return;
     }
     if (origin === undefined) {
-      const problem = `a peer holds ${remembered} changes of this node, which has written different ones under the same numbers`;
+      const problem = "a peer holds changes of this node, which has written different ones under the same numbers";
       metadata.fence(new Error(`${problem}: its data directory was restored or copied`));
       return;
     }
-    telemetry.count("meridian_origins_sealed_total", {});
-    const fields = { sealed, held, remembered, origin };
-    telemetry.log("warn", "an older data directory was restored: continuing under a new origin", fields);
+    const { kind: reason, ...evidence } = doubt;
+    telemetry.count("meridian_origins_sealed_total", { reason });
+    telemetry.log("warn", SEALED[reason], { sealed, held, ...evidence, origin });
     onNewOrigin();
     metadata.holds.lift("identity");
   }

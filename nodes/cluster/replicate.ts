@@ -202,8 +202,10 @@ export class Replicate {
   }
 
   #tellParked(): void {
-    const origins = this.#deps.metadata.parked().map(({ origin }) => origin);
-    this.#give({ kind: "parked", origins, nowMs: this.#nowMs() });
+    const parked = this.#deps.metadata.parked();
+    const origins = parked.map(({ origin }) => origin);
+    const early = parked.flatMap(({ origin, reason }) => (reason === "clock" ? [origin] : []));
+    this.#give({ kind: "parked", origins, early, nowMs: this.#nowMs() });
   }
 
   #give(input: ReplicationInput): void {

@@ -15,7 +15,7 @@ export type Ports = {
   readonly random: Random;
   readonly disk: Disk;
   readonly kv: Kv;
-  /** Called once the node knows who it is; every call carries `self`. */
-  readonly peers: (self: Greeting) => Peers;
+  /** Called once the node knows who it is; every call carries `self()`, of which only the origin may change. */
+  readonly peers: (self: () => Greeting) => Peers;
   readonly telemetry: Telemetry;
 };

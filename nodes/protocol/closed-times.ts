@@ -36,6 +36,10 @@ export class ClosedTimes {
     this.held(origin, heldUpto);
   }
 
+  hasPromised(origin: Origin): boolean {
+    return this.#origins.has(origin);
+  }
+
   held(origin: Origin, upto: number): void {
     const closed = this.#origins.get(origin);
     while (closed?.marks[0] !== undefined && closed.marks[0].upto <= upto) {

@@ -102,10 +102,7 @@ export function redialWhenDue<Said extends Introduction>(
 ): readonly MembershipEffect[] {
   const isDue =
     nowMs - member.sinceMs >= UNREACHABLE_UNTIL_REDIAL_MS && nowMs - member.redialedAtMs >= REDIAL_PERIOD_MS;
-  return isDue ? redial(member, nowMs) : [];
-}
-
-export function redial<Said extends Introduction>(member: Member<Said>, nowMs: number): readonly MembershipEffect[] {
+  if (!isDue) return [];
   member.redialedAtMs = nowMs;
   member.nextGreetingMs = nowMs;
   return [{ kind: "redial", address: member.address }];

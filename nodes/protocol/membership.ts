@@ -39,7 +39,6 @@ import {
   lose,
   type Member,
   newMember,
-  redial,
   redialWhenDue,
   reportOnce,
   viewOf,
@@ -199,7 +198,7 @@ export class Membership<Said extends Introduction> implements Machine<Membership
         return this.#found(input.said);
       case "renamed":
         this.#self = input.self;
-        return this.#members.all().flatMap((member) => redial(member, input.nowMs));
+        return [];
       default:
         return unreachable(input);
     }

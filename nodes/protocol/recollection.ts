@@ -7,14 +7,15 @@
  * knows more than are here, the origin is *sealed*: its ops come back by replication, as any other node's would, and
  * the node goes on under a new origin.
  *
- * How long to wait depends on which mistake is worse. The node waits for everybody who is configured, but no longer
- * than `PATIENCE_MS`. After that one answer is enough, or a node could not be restarted while another is away for good.
- * Without any answer it goes on waiting, until an operator says that it is alone (`forceSolo`) or evicts the missing
- * nodes. What slips through, because the only holder of the lost ops was away, shows later, as a peer that holds more
- * of this origin than this node, or knows another hash chain of it.
+ * Only a *witness* can tell: a member that may have received ops since the directory was last written. The origin is
+ * kept only if every witness has answered. After `PATIENCE_MS` one answer is enough to write again, or a node could not
+ * be restarted while another is away. But the absent one may be the only holder of lost ops, so the origin is sealed
+ * on suspicion. Without any answer the node goes on waiting, because it may have been evicted or replaced, until an
+ * operator says that it is alone (`forceSolo`) or evicts the missing nodes.
  *
- * The alternative, comparing with a number kept outside of the directory, only moves the problem: that place is
- * restored, wiped or copied as well.
+ * A new origin at every start would need no questions, but each one that writes stays in vectors and contexts for ever.
+ * Comparing with a number kept outside of the directory only moves the problem: that place is restored, wiped or copied
+ * as well.
  *
  * Source: protocol.md, "Identity"; the evidence, section 1.5.
  */
@@ -38,19 +39,36 @@ export type RecollectionInput =
   | {
       readonly kind: "looked";
       readonly members: readonly RememberingMember[];
+      /** Names of all witnesses that are known so far, whether or not they are dialled. */
+      readonly witnesses: readonly string[];
       readonly nowMs: number;
     }
-  /** The highest number of this node's own ops that the peer knows; 0 when it knows none. */
-  | { readonly kind: "told"; readonly peer: RememberingPeer; readonly head: number; readonly nowMs: number }
+  | {
+      readonly kind: "told";
+      readonly peer: RememberingPeer;
+      /** Name of the node that has answered. */
+      readonly node: string;
+      /** The highest number of this node's own ops that it knows; 0 when it knows none. */
+      readonly head: number;
+      /** The witnesses that it knows: a backup may be older than some of them. */
+      readonly witnesses: readonly string[];
+      readonly nowMs: number;
+    }
   /** The peer did not answer. */
   | { readonly kind: "failed"; readonly peer: RememberingPeer; readonly nowMs: number }
   | { readonly kind: "woke"; readonly nowMs: number };
 
+/** Why an origin must not write again. */
+export type Doubt =
+  /** A peer remembers so many of its ops, and fewer or other ones are here. */
+  | { readonly kind: "contradicted"; readonly remembered: number }
+  | { readonly kind: "unconfirmed"; readonly unheard: readonly string[] };
+
 export type RecollectionEffect =
   /** Answered by `told` or `failed`. */
   | { readonly kind: "ask"; readonly peer: RememberingPeer }
-  /** The last effect. `isBehind` says whether a peer remembers more ops than the directory holds, `head` how many. */
-  | { readonly kind: "settle"; readonly isBehind: boolean; readonly head: number }
+  /** The last effect. The origin is sealed if there is a doubt. */
+  | { readonly kind: "settle"; readonly doubt: Doubt | undefined }
   /** Give `woke` at `atMs`. Replaces an earlier `wake`. */
   | { readonly kind: "wake"; readonly atMs: number };
 
@@ -64,6 +82,8 @@ export class Recollection implements Machine<RecollectionInput, RecollectionEffe
   readonly #durableHead: number;
   readonly #startedMs: number;
   readonly #peers = new Map<RememberingPeer, Peer>();
+  readonly #witnesses = new Set<string>();
+  readonly #heard = new Set<string>();
   #members: readonly RememberingMember[] | undefined;
   #isSettled = false;
 
@@ -78,10 +98,13 @@ export class Recollection implements Machine<RecollectionInput, RecollectionEffe
     switch (input.kind) {
       case "looked":
         this.#members = input.members;
+        for (const node of input.witnesses) this.#witnesses.add(node);
         break;
       case "told":
-        if (input.head > this.#durableHead) return this.#settle(true, input.head);
+        if (input.head > this.#durableHead) return this.#settle({ kind: "contradicted", remembered: input.head });
         this.#peer(input.peer, input.nowMs).state = "told";
+        this.#heard.add(input.node);
+        for (const node of input.witnesses) this.#witnesses.add(node);
         break;
       case "failed": {
         const peer = this.#peer(input.peer, input.nowMs);
@@ -94,20 +117,22 @@ export class Recollection implements Machine<RecollectionInput, RecollectionEffe
       default:
         return unreachable(input);
     }
-    if (this.#hasHeardEnough(input.nowMs)) return this.#settle(false, this.#durableHead);
-    return [...this.#askWhenDue(input.nowMs), ...this.#wake(input.nowMs)];
+    if (!this.#hasHeardEnough(input.nowMs)) return [...this.#askWhenDue(input.nowMs), ...this.#wake(input.nowMs)];
+    const unheard = [...this.#witnesses.difference(this.#heard)];
+    return this.#settle(unheard.length === 0 ? undefined : { kind: "unconfirmed", unheard });
   }
 
-  #settle(isBehind: boolean, head: number): readonly RecollectionEffect[] {
+  #settle(doubt: Doubt | undefined): readonly RecollectionEffect[] {
     this.#isSettled = true;
-    return [{ kind: "settle", isBehind, head }];
+    return [{ kind: "settle", doubt }];
   }
 
   #hasHeardEnough(nowMs: number): boolean {
     if (this.#members === undefined) return false;
-    const hasEverybodyTold = this.#members.every(({ peer }) => this.#peers.get(peer)?.state === "told");
-    const hasAnybodyTold = [...this.#peers.values()].some(({ state }) => state === "told");
-    const isAnybodyMissed = !hasAnybodyTold && this.#members.some(({ isGone }) => !isGone);
+    const hasEverybodyTold =
+      this.#members.every(({ peer }) => this.#peers.get(peer)?.state === "told") &&
+      this.#witnesses.isSubsetOf(this.#heard);
+    const isAnybodyMissed = this.#heard.size === 0 && this.#members.some(({ isGone }) => !isGone);
     return hasEverybodyTold || (!isAnybodyMissed && nowMs >= this.#startedMs + PATIENCE_MS);
   }
 

@@ -105,7 +105,13 @@ export type ReplicationInput =
   /** This node goes on under the origin `self`, and treats its former one like any other. */
   | { readonly kind: "begun-again"; readonly self: Origin; readonly nowMs: number }
   /** All origins that are parked: their ops are kept aside here, and missing ones are not waited for. */
-  | { readonly kind: "parked"; readonly origins: readonly Origin[]; readonly nowMs: number }
+  | {
+      readonly kind: "parked";
+      readonly origins: readonly Origin[];
+      /** Those of them that will be released by themselves, in time. */
+      readonly early: readonly Origin[];
+      readonly nowMs: number;
+    }
   | { readonly kind: "woke"; readonly nowMs: number };
 
 /**
@@ -168,6 +174,8 @@ export const PULL_RETRY_MS_MAX = 30_000;
 /** Pauses before a peer whose ops were refused is followed again, in case it was mended. */
 export const REFUSED_RETRY_MS_MIN = 1_000;
 export const REFUSED_RETRY_MS_MAX = 30_000;
+/** Maximum number of former origins of a peer whose ops count for its lag. */
+const SEALED_KEPT_MAX = 8;
 const RECEIVED_RATE: Rate = { perSecond: RECEIVED_CHANGES_PER_SECOND, burst: RECEIVED_CHANGES_BURST };
 
 type Peer = {
@@ -188,14 +196,18 @@ type Peer = {
   known: VersionVector;
   /** Origins of which `known` includes ops that are not here. Never this node's own: see `#contradictIfBehind`. */
   readonly missing: Set<Origin>;
+  /** Ops that must be here before its first promise for an origin counts: see `#promised`. */
+  readonly beforePromise: Map<Origin, readonly VectorEntry[]>;
   /** What the pull under way will bring; `undefined` when there is none. */
   promised: ReadonlyMap<Origin, VectorEntry> | undefined;
   /** When the pull under way no longer keeps others from being asked for the same; may be infinite. */
   overdueAtMs: number;
   pullAtMs: number;
   pullFailures: number;
-  /** When it was first heard of here. */
-  readonly appearedAtMs: number;
+  /** The last origins under which it was known here before. */
+  readonly sealed: readonly Origin[];
+  /** Where its lag counts from until `origin` has vouched: when it was first heard of, or a sealed one last did. */
+  readonly sinceMs: number;
 };
 
 /** The reachable peers that hold missing ops, by the origin of those. */
@@ -218,6 +230,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   #have: VersionVector;
   readonly #gaps = new Map<Origin, Gap>();
   #parked: ReadonlySet<Origin> = new Set();
+  #early: readonly Origin[] = [];
   readonly #closed = new ClosedTimes();
   readonly #rates: OriginRates;
   #plan: SpreadPlan | undefined;
@@ -269,10 +282,11 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
       ...this.#parked,
       ...this.#ahead.values().flatMap(({ missing }) => missing),
     ]);
-    return peers.map(({ key, origin, isReachable, appearedAtMs }) => {
-      const newest = behind.has(origin) ? Math.max(...peers.map(({ known }) => known.upto(origin))) : 0;
-      const pendingOps = Math.max(0, newest - this.#held.upto(origin));
-      const lagMs = this.lagMs({ origin, pendingOps, sinceMs: appearedAtMs }, nowMs);
+    const pendingOf = (origin: Origin): number =>
+      behind.has(origin) ? Math.max(0, ...peers.map(({ known }) => known.upto(origin) - this.#held.upto(origin))) : 0;
+    return peers.map(({ key, origin, sealed, isReachable, sinceMs }) => {
+      const pendingOps = sealed.reduce((sum, former) => sum + pendingOf(former), pendingOf(origin));
+      const lagMs = this.lagMs({ origin, pendingOps, sinceMs }, nowMs);
       return { peer: key, origin, isReachable, pendingOps, lagMs };
     });
   }
@@ -332,7 +346,8 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     if (known === undefined || known.origin !== origin) {
       const effects = known === undefined ? [] : this.#retire(known);
       const wanted = this.#plan === undefined ? [origin] : (this.#plan.get(key) ?? []);
-      const peer = newPeer({ key, origin, boot, roundTripMs, wanted, nowMs });
+      const past = known === undefined ? { sealed: [], sinceMs: nowMs } : this.#pastOf(known, origin, nowMs);
+      const peer = newPeer({ key, origin, boot, roundTripMs, wanted, ...past }, nowMs);
       this.#peers.set(key, peer);
       if (wanted.length > 0) this.#sources.add(peer);
       return effects;
@@ -348,6 +363,15 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     known.pullFailures = 0;
     known.pullAtMs = nowMs;
     return effects;
+  }
+
+  /** Returns what a peer takes along to its `next` origin, so that its lag does not seem to end there. */
+  #pastOf({ origin, sealed, sinceMs }: Peer, next: Origin, nowMs: number): Pick<Peer, "sealed" | "sinceMs"> {
+    const closedAgoMs = this.closedAgoMs(origin, nowMs);
+    return {
+      sealed: [...sealed.filter((former) => former !== next), origin].slice(-SEALED_KEPT_MAX),
+      sinceMs: closedAgoMs === undefined ? sinceMs : nowMs - closedAgoMs,
+    };
   }
 
   #vanished({ peer: key }: InputOf<"vanished">): readonly ReplicationEffect[] {
@@ -426,7 +450,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
       return this.#stopTrusting(peer, nowMs);
     }
     this.#noteMissing(peer, held.entries());
-    this.#promised(peer.origin, held.upto(peer.origin), nowMs - closedAgoMs);
+    this.#promised(peer, peer.origin, held.upto(peer.origin), nowMs - closedAgoMs);
     return this.#contradictIfBehind(peer, held.highest(this.#self));
   }
 
@@ -437,14 +461,30 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     if (closedAgoMs !== undefined) {
       for (const origin of peer.wanted) {
         // The stream is in order: what was sent before the pulse is here, or being applied.
-        if (!peer.lost.has(origin)) this.#promised(origin, this.#have.upto(origin), nowMs - closedAgoMs);
+        if (!peer.lost.has(origin)) this.#promised(peer, origin, this.#have.upto(origin), nowMs - closedAgoMs);
       }
     }
     return isSame === false ? [{ kind: "ask", peer: key }] : [];
   }
 
-  #promised(origin: Origin, upto: number, atMs: number): void {
+  /**
+   * A promise is taken for all that a node has written, but speaks only of its present origin. Nobody says which ones it
+   * has sealed, so the first promise of an origin counts only when all else that the peer held then is here.
+   */
+  #promised(peer: Peer, origin: Origin, upto: number, atMs: number): void {
+    if (!this.#closed.hasPromised(origin)) {
+      const before = peer.beforePromise.getOrInsertComputed(origin, () =>
+        [...peer.missing, ...this.#applying.keys(), ...this.#parked].map((other) => peer.known.entry(other)),
+      );
+      if (before.some((entry) => entry.origin !== origin && this.#isToCome(entry))) return;
+    }
+    peer.beforePromise.delete(origin);
     this.#closed.promised(origin, { upto, atMs }, this.#held.upto(origin));
+  }
+
+  /** Reports whether ops of `entry` are not durable here, and will be without anybody's help. */
+  #isToCome(entry: VectorEntry): boolean {
+    return !this.#held.coversEntry(entry) && (!this.#parked.has(entry.origin) || this.#early.includes(entry.origin));
   }
 
   #lost({ peer: key, origin }: InputOf<"lost">): readonly ReplicationEffect[] {
@@ -532,9 +572,10 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
    * Replaces the list of parked origins. Ops of theirs that were being applied are on the disk, but do not count as
    * held. When an origin is released, the missing rest is pulled.
    */
-  #parkedNow({ origins, nowMs }: InputOf<"parked">): readonly ReplicationEffect[] {
+  #parkedNow({ origins, early, nowMs }: InputOf<"parked">): readonly ReplicationEffect[] {
     const released = [...this.#parked].filter((origin) => !origins.includes(origin));
     this.#parked = new Set(origins);
+    this.#early = early;
     for (const origin of origins) for (const peer of this.#ahead) this.#stopMissing(peer, origin);
     if (released.length === 0) return [];
     for (const origin of released) this.#applying.delete(origin);
@@ -606,6 +647,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   #forgetKnown(peer: Peer): void {
     peer.known = new VersionVector();
     peer.missing.clear();
+    peer.beforePromise.clear();
     this.#ahead.delete(peer);
   }
 
@@ -713,33 +755,25 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
 
 type InputOf<Kind extends ReplicationInput["kind"]> = ReplicationInput & { readonly kind: Kind };
 
-function newPeer({
-  key,
-  origin,
-  boot,
-  roundTripMs,
-  wanted,
-  nowMs,
-}: Pick<Peer, "key" | "origin" | "boot" | "roundTripMs" | "wanted"> & { readonly nowMs: number }): Peer {
+function newPeer(
+  given: Pick<Peer, "key" | "origin" | "boot" | "roundTripMs" | "wanted" | "sealed" | "sinceMs">,
+  nowMs: number,
+): Peer {
   return {
-    key,
-    origin,
-    boot,
-    roundTripMs,
+    ...given,
     isReachable: true,
     isFollowed: false,
     followAtMs: nowMs,
-    wanted,
     lost: new Set(),
     streamFailures: 0,
     refusals: 0,
     known: new VersionVector(),
     missing: new Set(),
+    beforePromise: new Map(),
     promised: undefined,
     overdueAtMs: nowMs,
     pullAtMs: nowMs,
     pullFailures: 0,
-    appearedAtMs: nowMs,
   };
 }
 

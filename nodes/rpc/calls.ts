@@ -17,7 +17,7 @@ export type Method<Request, Response> = {
 export type CallsDeps = {
   readonly connection: Connection<GrpcCarrier>;
   /** Sent with every call. */
-  readonly metadata: Metadata;
+  readonly metadata: () => Metadata;
   readonly telemetry: Telemetry;
 };
 
@@ -86,7 +86,7 @@ export class Calls {
   ): Promise<Response> {
     const answer = Promise.withResolvers<Response>();
     const { path, requestSerialize, responseDeserialize } = method;
-    const { metadata } = this.#deps;
+    const metadata = this.#deps.metadata();
     const call = client.makeUnaryRequest(
       path,
       requestSerialize,
@@ -113,7 +113,7 @@ export class Calls {
     signal: AbortSignal,
   ): AsyncGenerator<Answer, void> {
     const { client } = await readyUnlessAborted(this.#deps.connection, signal);
-    const { metadata } = this.#deps;
+    const metadata = this.#deps.metadata();
     const call = client.makeServerStreamRequest(path, requestSerialize, responseDeserialize, request, metadata);
     yield* this.#received(call, read, signal);
   }
@@ -125,7 +125,7 @@ export class Calls {
     signal: AbortSignal,
   ): AsyncGenerator<Answer, void> {
     const { client } = await readyUnlessAborted(this.#deps.connection, signal);
-    const call = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, this.#deps.metadata);
+    const call = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, this.#deps.metadata());
     const over = new AbortController();
     const failures: PeerError[] = [];
     send(requests, call, over.signal).then(

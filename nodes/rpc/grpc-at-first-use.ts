@@ -36,7 +36,7 @@ export class GrpcAtFirstUse {
   }
 
   /** Peers over gRPC. One may be dialled only after `load` has resolved. */
-  readonly peers = (self: Greeting): Peers => ({
+  readonly peers = (self: () => Greeting): Peers => ({
     dial: (address) => {
       invariant(this.#loaded !== undefined, "gRPC is loaded before a peer is dialled");
       return this.#loaded.peers(self).dial(address);

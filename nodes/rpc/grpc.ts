@@ -6,7 +6,7 @@ import { loadProto } from "./load-proto.ts";
 import { createGrpcPeers } from "./peers.ts";
 
 export type Grpc = {
-  readonly peers: (self: Greeting) => Peers;
+  readonly peers: (self: () => Greeting) => Peers;
   readonly createServer: (deps: Omit<GrpcServerDeps, "proto">) => GrpcServer;
 };
 

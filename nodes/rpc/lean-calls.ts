@@ -27,7 +27,7 @@ const AT_HAND_MAX = 2;
 export type LeanCallsDeps = {
   readonly connection: Connection<LeanCarrier>;
   /** Sent with every call. */
-  readonly metadata: Metadata;
+  readonly metadata: () => Metadata;
   readonly telemetry: Telemetry;
 };
 
@@ -104,7 +104,7 @@ export class LeanCalls {
   ): AsyncGenerator<Buffer, void> {
     const { session } = await readyUnlessAborted(this.#deps.connection, signal);
     const stream = session.request({
-      ...this.#deps.metadata.toHttp2Headers(),
+      ...this.#deps.metadata().toHttp2Headers(),
       [constants.HTTP2_HEADER_METHOD]: constants.HTTP2_METHOD_POST,
       [constants.HTTP2_HEADER_PATH]: path,
       [constants.HTTP2_HEADER_CONTENT_TYPE]: "application/grpc",

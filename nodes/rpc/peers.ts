@@ -11,6 +11,7 @@
  * caller that pulls must keep reading, or cancel.
  */
 import { type ClientOptions, Metadata } from "@grpc/grpc-js";
+import type { Origin } from "../../shared/identity.ts";
 import { RPC_MESSAGE_BYTES_MAX, RPC_WINDOW_BYTES } from "../../shared/limits.ts";
 import { mapped } from "../../shared/mapped.ts";
 import type { Greeting, PeerLink, Peers } from "../ports/peers.ts";
@@ -78,11 +79,11 @@ const BULK_OPTIONS: ClientOptions = {
 export type GrpcPeersDeps = { readonly proto: Proto; readonly telemetry: Telemetry };
 
 /** Returns a function that creates the port. To be called once for the process, because of `SocketOwners`. */
-export function createGrpcPeers({ proto, telemetry }: GrpcPeersDeps): (self: Greeting) => Peers {
+export function createGrpcPeers({ proto, telemetry }: GrpcPeersDeps): (self: () => Greeting) => Peers {
   const owners = new SocketOwners();
   return (self) => {
-    const metadata = new Metadata();
-    metadata.set(GREETING_HEADER, proto.control.Greet.requestType.serialize(greetingToMessage(self)));
+    const headers = new Map<Origin, Metadata>();
+    const metadata = (): Metadata => headers.getOrInsertComputed(self().origin, () => headersOf(proto, self()));
     return {
       dial: (address) => {
         const open = (options: ClientOptions): Calls => {
@@ -105,6 +106,12 @@ export function createGrpcPeers({ proto, telemetry }: GrpcPeersDeps): (self: Gre
       },
     };
   };
+}
+
+function headersOf(proto: Proto, self: Greeting): Metadata {
+  const metadata = new Metadata();
+  metadata.set(GREETING_HEADER, proto.control.Greet.requestType.serialize(greetingToMessage(self)));
+  return metadata;
 }
 
 type Lines = {

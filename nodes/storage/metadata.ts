@@ -175,8 +175,8 @@ export class Metadata {
   #releases = 0;
   readonly #releasedAt = new Map<Origin, number>();
   #self: NodeIdentity;
-  /** Number of the last own op that was durable at the start. */
-  readonly #headAtStart: number;
+  /** Number of the last own op that was durable at the start; 0 under an origin that is younger. */
+  #headAtStart: number;
 
   private constructor(
     deps: MetadataDeps,
@@ -262,8 +262,11 @@ export class Metadata {
       rows.put(keys.SELF, encodeSelf(self));
       return (await readOrigin(rows, sealed)).upto === this.#headAtStart;
     });
-    if (hasBegun) this.#self = self;
-    return hasBegun ? origin : undefined;
+    if (!hasBegun) return undefined;
+    this.#self = self;
+    this.#headAtStart = 0;
+    tellIfAhead({ clock: this.#clock, telemetry: this.#telemetry }, origin, this.#closed.promised);
+    return origin;
   }
 
   /**
@@ -813,7 +816,11 @@ type StartState = {
  * Warns if the node's clock was far ahead in an earlier process, or is behind now. The node takes writes all the same.
  * None is lost, and the others merge them as soon as a person tells them to, which would be in vain if there were none.
  */
-function tellIfAhead({ clock, telemetry }: MetadataDeps, origin: Origin, promised: Hlc): void {
+function tellIfAhead(
+  { clock, telemetry }: Pick<MetadataDeps, "clock" | "telemetry">,
+  origin: Origin,
+  promised: Hlc,
+): void {
   const untilMs = wallMsOf(promised) - CLOCK_PARKED_MS;
   if (untilMs <= clock.wallMs()) return;
   const event =

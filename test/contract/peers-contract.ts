@@ -4,7 +4,7 @@ import type { Greeting, PeerCalls, PeerLink, PeerService, SubscriberFrame } from
 import { type Digest, digestOf } from "../../shared/digest.ts";
 import { RegistryError } from "../../shared/errors.ts";
 import { hlcOf } from "../../shared/hlc.ts";
-import { parseClusterId, parseNodeId } from "../../shared/identity.ts";
+import { parseClusterId, parseNodeId, parseOrigin } from "../../shared/identity.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../shared/limits.ts";
 import { digestOfMembers } from "../../shared/member-news.ts";
 import { OriginInUseError, type PeerError } from "../../shared/peer-error.ts";
@@ -24,7 +24,7 @@ import {
 
 export type PeersUnderTest = {
   /** Starts a node that answers with `service`. Returns the link of a node called `caller` to it. */
-  readonly connect: (service: PeerService, caller: Greeting) => Promise<PeerLink>;
+  readonly connect: (service: PeerService, caller: () => Greeting) => Promise<PeerLink>;
   /** Returns the link of a node called `caller` to an address where nobody listens. */
   readonly connectNowhere: (caller: Greeting) => Promise<PeerLink>;
   /** Lets `body` run to its end, in the time of the two nodes. */
@@ -46,7 +46,10 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
     afterEach(async () => await pair.dispose());
 
     async function linkTo(changes: Partial<PeerCalls>, caller = US): Promise<PeerLink> {
-      return await pair.connect(() => calls(changes), caller);
+      return await pair.connect(
+        () => calls(changes),
+        () => caller,
+      );
     }
 
     test("delivers every request and its answer unchanged", async () => {
@@ -156,16 +159,21 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       });
     });
 
-    test("tells the called node who is calling", async () => {
+    test("tells the called node who is calling, also when the caller has taken a new origin", async () => {
       const callers: Greeting[] = [];
-      const link = await pair.connect((caller) => {
+      let self = US;
+      const service: PeerService = (caller) => {
         callers.push(caller);
         return calls();
-      }, US);
+      };
+      const link = await pair.connect(service, () => self);
 
       await pair.run(async () => await link.report(NEVER));
+      self = { ...US, origin: parseOrigin("0123456789abcdef") };
+      await pair.run(async () => await link.report(NEVER));
+      await pair.run(async () => await Array.fromAsync(link.readBlob(LAYER, 0, NEVER)));
 
-      expect(callers).toEqual([US]);
+      expect(callers).toEqual([US, self, self]);
     });
 
     test("delivers every frame of a catch-up, in order and unchanged", async () => {

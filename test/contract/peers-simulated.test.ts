@@ -12,7 +12,7 @@ peersContract("the simulated network", async () => {
       network.listen(eu, service);
       return await Promise.resolve(network.peers(caller).dial(eu.advertise.peer));
     },
-    connectNowhere: async (caller) => await Promise.resolve(network.peers(caller).dial("nowhere:7000")),
+    connectNowhere: async (caller) => await Promise.resolve(network.peers(() => caller).dial("nowhere:7000")),
     run: async (body) => await world.run(body()),
     dispose: async () => await world.runUntilIdle(),
   });

@@ -13,6 +13,7 @@ import { promisify } from "node:util";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 
 import { anyPorts } from "../../cluster-sim/lab/free-ports.ts";
+import { parseCausalToken } from "../../shared/causal-token.ts";
 import { OCI_IMAGE_INDEX } from "../../shared/media-types.ts";
 import { VERSION } from "../../shared/version.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
@@ -210,14 +211,17 @@ describe("meridian serve", () => {
   });
 
   test("refuses pushes after a restart until it has asked another node, unless --force-solo says that there is none", async () => {
+    const origins = new Set<string>();
     const statusOfPush = async (tag: string, words: readonly string[] = []): Promise<number> => {
       const child = serve({ MERIDIAN_JOIN: NOBODY }, words);
       const { registry } = await readyOf(child);
-      const { status } = await fetch(`http://${registry}/v2/hello/manifests/${tag}`, {
+      const { status, headers } = await fetch(`http://${registry}/v2/hello/manifests/${tag}`, {
         method: "PUT",
         headers: { "content-type": OCI_IMAGE_INDEX },
         body: JSON.stringify({ schemaVersion: 2, mediaType: OCI_IMAGE_INDEX, manifests: [] }),
       });
+      const token = headers.get("meridian-version");
+      for (const { origin } of token === null ? [] : parseCausalToken(token)) origins.add(origin);
       child.kill("SIGTERM");
       await codeOf(child);
       return status;
@@ -230,6 +234,8 @@ describe("meridian serve", () => {
     ];
 
     expect(statuses).toEqual([201, 503, 201]);
+    // Nobody has confirmed that the first origin's next numbers are unused.
+    expect(origins.size).toBe(2);
   });
 
   test("saves its compile cache for the next start, even when it is killed", async () => {

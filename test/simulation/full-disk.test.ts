@@ -70,6 +70,20 @@ test("a node whose data directory was restored from a backup takes a new origin 
   await world.run(recollect.stop());
 });
 
+test("a node that has taken a new origin still notices when a copy writes under that one", async () => {
+  const { world, metadata, deps } = await startNode();
+  const recollect = new Recollect({ ...deps, onNewOrigin: () => undefined });
+  recollect.contradicted(metadata.self.origin, 100);
+  await world.runFor(1_000);
+  await world.run(push(metadata, imageNamed("two")));
+
+  recollect.contradicted(metadata.self.origin, 3);
+  await world.runFor(1_000);
+
+  expect(metadata.fenceReason()?.message).toMatch(/restored or copied/);
+  await world.run(recollect.stop());
+});
+
 test("a restored node holds its writes until it has a new origin, even if no peer remembers more ops than it has", async () => {
   const { world, kv, metadata, deps } = await startNode();
   const recollect = new Recollect({ ...deps, onNewOrigin: () => undefined });

@@ -380,6 +380,7 @@ test("the last member takes pushes after a restart once the members that are gon
   await cluster.world.run(cluster.node(0).roster.decide(evicted, true));
   await cluster.stop(last);
   const node = await cluster.start(last);
+  const { origin } = node.metadata.self;
   const recollect = new Recollect({ ...node, clock: new SimClock(cluster.world), onNewOrigin: () => undefined });
   recollect.hold();
   recollect.start();
@@ -390,7 +391,10 @@ test("the last member takes pushes after a restart once the members that are gon
   );
 
   await cluster.world.run(node.roster.decide(lost, true));
+  await cluster.world.runFor(100);
   await cluster.world.run(push(node.metadata, imageNamed("late")));
+  // The member that was lost last may come back with ops that this directory lacks.
+  expect(node.metadata.self.origin).not.toBe(origin);
   await cluster.world.run(recollect.stop());
   await cluster.stopAll();
 });

@@ -4,6 +4,7 @@
  */
 import { describe, expect, test } from "vitest";
 import { RARE_PROBES } from "../../cluster-sim/probes.ts";
+import type { Scenario } from "../../cluster-sim/settings.ts";
 import { DELIBERATE_BUGS } from "../support/deliberate-bugs.ts";
 import { findingsOf, simulate } from "../support/simulate.ts";
 
@@ -18,10 +19,16 @@ const ANY_PROMISE = /^ {2}(?:I\d+ |counters agree|staleness as told|reports are 
 /** Seeds that run for a minute, which is long enough for a cut to end in a death, and for two restores. */
 const LONG_SEEDS = 30;
 const FENCE_SEEDS = 20;
+const RESTORE_SEEDS = 10;
 /** Seeds that run twice. All of the fixed list would take three minutes more. */
 const TWICE_SEEDS = 30;
 /** Further runs that once failed. Most have a test of their own too, since a seed changes with the code. */
-const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; readonly what: string }[] = [
+const ONCE_FAILED: readonly {
+  readonly seed: number;
+  readonly ticks?: number;
+  readonly scenario?: Scenario;
+  readonly what: string;
+}[] = [
   { seed: 20, ticks: 20, what: "a node stops while it raises the ceiling of its closed timestamp" },
   { seed: 39, ticks: 20, what: "a node has stopped before the streams to its followers have closed" },
   { seed: 309, what: "a failing disk can neither commit an upload nor remove it" },
@@ -60,6 +67,8 @@ const ONCE_FAILED: readonly { readonly seed: number; readonly ticks?: number; re
   { seed: 2_201_936, what: "a wiped node is called by a seed that exits at once, and meets only another wiped node" },
   { seed: 2_501_537, what: "a node stops while a peer does not read its catch-up session" },
   { seed: 2_806_837, what: "a peer begins a catch-up session while a node stops" },
+  { seed: 18, ticks: 35, scenario: "restores", what: "an admission is lost with the only disk that knew of it" },
+  { seed: 4_000_131, ticks: 25, scenario: "members", what: "a node restarts after one of its seeds has moved" },
 ];
 
 describe("whole nodes under faults", () => {
@@ -96,9 +105,16 @@ describe("whole nodes under faults", () => {
     expect(told).toContain(`${FENCE_SEEDS} seeds, 0 failed`);
   });
 
-  test.for(ONCE_FAILED)("keep every promise when $what (seed $seed)", async ({ seed, ticks = 8 }) => {
-    expect(await findingsOf(["--seed", `${seed}`, "--ticks", `${ticks}`])).toEqual([]);
+  test(`keep every promise over ${RESTORE_SEEDS} seeds in which backups are restored amid other faults`, async () => {
+    expect(await findingsOf(["--count", `${RESTORE_SEEDS}`, "--ticks", "35", "--scenario", "restores"])).toEqual([]);
   });
+
+  test.for(ONCE_FAILED)(
+    "keep every promise when $what (seed $seed)",
+    async ({ seed, ticks = 8, scenario = "swarm" }) => {
+      expect(await findingsOf(["--seed", `${seed}`, "--ticks", `${ticks}`, "--scenario", scenario])).toEqual([]);
+    },
+  );
 
   test(`replay each of ${TWICE_SEEDS} seeds to the same history`, async () => {
     const seeds = ["--seed", `${SEEDS + 1}`, "--count", `${TWICE_SEEDS}`];

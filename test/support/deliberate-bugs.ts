@@ -337,6 +337,14 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     scenario: "story-43",
   },
   {
+    name: "keep the origin although a member has not said what it remembers",
+    breaks: "I4 dot uniqueness",
+    file: "nodes/protocol/recollection.ts",
+    correct: "unheard.length === 0 ? undefined",
+    wrong: "this.#heard.size > 0 ? undefined",
+    scenario: "story-42",
+  },
+  {
     name: "pull the ops of a known peer only from that peer",
     breaks: "I1 convergence",
     file: REPLICATION,

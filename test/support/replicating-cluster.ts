@@ -257,7 +257,10 @@ async function startNode(
   const directory = new PeerDirectory({
     self,
     join: (seeds === undefined ? names : seeds.flatMap((seed) => names[seed] ?? [])).map((other) => `${other}:7000`),
-    peers: meddle(network.peers(self), self),
+    peers: meddle(
+      network.peers(() => self),
+      self,
+    ),
     fence: (cause) => metadata.fence(cause),
     holds: metadata.holds,
     ...ports,

@@ -189,8 +189,8 @@ export class Rpc implements AsyncDisposable {
     return server;
   }
 
-  dial(address: string, self: Greeting = greeting("us-1")): PeerLink {
-    const link = this.#peers(self).dial(address);
+  dial(address: string, self: Greeting | (() => Greeting) = greeting("us-1")): PeerLink {
+    const link = this.#peers(typeof self === "function" ? self : () => self).dial(address);
     this.#opened.push(() => link.close());
     return link;
   }

@@ -16,7 +16,7 @@ function pair(service: Partial<PeerCalls> = {}): Pair {
   const network = new SimNetwork(world);
   network.listen(EU, () => calls(service));
   network.set(EU.node, US.node, { latencyMs: 40 });
-  return { world, network, link: network.peers(US).dial(EU.advertise.peer) };
+  return { world, network, link: network.peers(() => US).dial(EU.advertise.peer) };
 }
 
 /** Returns how long each of `count` calls took. */

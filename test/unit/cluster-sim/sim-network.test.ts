@@ -15,7 +15,7 @@ function pair(service: Partial<PeerCalls> = {}, seed = 1): Pair {
   const world = new World(seed);
   const network = new SimNetwork(world);
   network.listen(EU, () => calls(service));
-  return { world, network, link: network.peers(US).dial(EU.advertise.peer) };
+  return { world, network, link: network.peers(() => US).dial(EU.advertise.peer) };
 }
 
 describe("a simulated link between two nodes", () => {
@@ -166,7 +166,7 @@ describe("a node that dies", () => {
     const world = new World();
     const network = new SimNetwork(world);
     network.listen(EU, () => calls());
-    const peers = network.peers(US);
+    const peers = network.peers(() => US);
     const link = peers.dial(EU.advertise.peer);
 
     network.kill(US.node);

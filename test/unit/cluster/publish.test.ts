@@ -298,6 +298,25 @@ describe("a publisher", () => {
     ]);
   });
 
+  test("tells all that it holds before it first vouches for relayed ops, which may follow those of sealed origins", async () => {
+    const stream = await Stream.open(0);
+    const us = await stream.world.run(openMetadata(new SimKv(), "us"));
+    stream.say({ kind: "want", wanted: [{ origin: us.self.origin, after: 0 }] });
+    stream.acknowledge(0);
+    stream.follow();
+    await stream.world.runFor(50);
+    // More than it would tell unasked.
+    for (let sealed = 0; sealed < 9; sealed += 1) {
+      await stream.bring(await stream.world.run(openMetadata(new SimKv(), "us", { seed: sealed })), `image ${sealed}`);
+    }
+    await stream.world.runFor(2_000);
+    stream.told.length = 0;
+    stream.closedAgoMs.set(us.self.origin, 700);
+    await stream.world.runFor(1_000);
+
+    expect(stream.told.slice(0, 2).map(({ frame }) => frame)).toEqual(["heads 0", "pulse of 700 ms with hash"]);
+  });
+
   test("continues to vouch for relayed ops while its heads change all the time", async () => {
     const stream = await Stream.open(0);
     const us = await stream.world.run(openMetadata(new SimKv(), "us"));

@@ -14,10 +14,19 @@ function looked(machine: Recollection, nowMs: number, members: Readonly<Record<s
     reachability,
     isGone: peer.startsWith("gone"),
   }));
-  return machine.step({ kind: "looked", members: views, nowMs });
+  const witnesses = views.flatMap(({ peer, isGone }) => (isGone || peer.startsWith("seed") ? [] : [peer]));
+  return machine.step({ kind: "looked", members: views, witnesses, nowMs });
 }
 
-const INTACT: RecollectionEffect = { kind: "settle", isBehind: false, head: 5 };
+function told(machine: Recollection, nowMs: number, peer: string, said: { head: number; witnesses?: string[] }) {
+  return machine.step({ kind: "told", peer, node: peer, witnesses: [], ...said, nowMs });
+}
+
+function unconfirmedBy(node: string): RecollectionEffect {
+  return { kind: "settle", doubt: { kind: "unconfirmed", unheard: [node] } };
+}
+
+const INTACT: RecollectionEffect = { kind: "settle", doubt: undefined };
 
 describe("a node that has written before", () => {
   test("asks every peer it can reach, each once", () => {
@@ -38,18 +47,33 @@ describe("a node that has written before", () => {
   test("may write as soon as all have answered and none knows more of its ops than it does", () => {
     const fra = new Recollection(5, 0);
     looked(fra, 10, { iad: "reachable", sin: "reachable" });
-    fra.step({ kind: "told", peer: "iad", head: 5, nowMs: 90 });
+    told(fra, 90, "iad", { head: 5 });
 
-    expect(fra.step({ kind: "told", peer: "sin", head: 2, nowMs: 170 })).toEqual([INTACT]);
+    expect(told(fra, 170, "sin", { head: 2 })).toEqual([INTACT]);
   });
 
-  test("waits for unreachable peers, but only for a limited time", () => {
+  test("waits for an unreachable member for a limited time, and then gives up its origin", () => {
     const fra = new Recollection(5, 0);
     looked(fra, 10, { iad: "reachable", sin: "unreachable" });
-    const told = fra.step({ kind: "told", peer: "iad", head: 5, nowMs: 90 });
+    const first = told(fra, 90, "iad", { head: 5 });
 
-    expect(told).toEqual([{ kind: "wake", atMs: PATIENCE_MS }]);
-    expect(fra.step({ kind: "woke", nowMs: PATIENCE_MS })).toEqual([INTACT]);
+    expect(first).toEqual([{ kind: "wake", atMs: PATIENCE_MS }]);
+    expect(fra.step({ kind: "woke", nowMs: PATIENCE_MS })).toEqual([unconfirmedBy("sin")]);
+  });
+
+  test("also waits for a member that joined after its backup was made", () => {
+    const fra = new Recollection(5, 0);
+    looked(fra, 10, { iad: "reachable" });
+
+    expect(told(fra, 90, "iad", { head: 5, witnesses: ["sin"] })).toEqual([{ kind: "wake", atMs: PATIENCE_MS }]);
+    expect(fra.step({ kind: "woke", nowMs: PATIENCE_MS })).toEqual([unconfirmedBy("sin")]);
+  });
+
+  test("keeps its origin when only a seed is silent that is no member's address", () => {
+    const fra = new Recollection(5, 0);
+    looked(fra, 10, { iad: "reachable", seed: "unreachable" });
+
+    expect(told(fra, PATIENCE_MS, "iad", { head: 5 })).toEqual([INTACT]);
   });
 
   test("waits as long as no peer answers, and repeats the questions that failed", () => {
@@ -60,17 +84,17 @@ describe("a node that has written before", () => {
 
     expect(failed).toEqual([{ kind: "wake", atMs: PATIENCE_MS + 1 + ASK_RETRY_MS }]);
     expect(woken).toEqual([{ kind: "ask", peer: "iad" }]);
-    expect(fra.step({ kind: "told", peer: "iad", head: 0, nowMs: PATIENCE_MS + 600 })).toEqual([INTACT]);
+    expect(told(fra, PATIENCE_MS + 600, "iad", { head: 0 })).toEqual([INTACT]);
   });
 
   test("learns from the first peer that knows more of its ops that its directory was restored from a backup", () => {
     const fra = new Recollection(5, 0);
     looked(fra, 10, { iad: "reachable", sin: "connecting" });
 
-    expect(fra.step({ kind: "told", peer: "iad", head: 8, nowMs: 90 })).toEqual([
-      { kind: "settle", isBehind: true, head: 8 },
+    expect(told(fra, 90, "iad", { head: 8 })).toEqual([
+      { kind: "settle", doubt: { kind: "contradicted", remembered: 8 } },
     ]);
-    expect(fra.step({ kind: "told", peer: "sin", head: 9, nowMs: 91 })).toEqual([]);
+    expect(told(fra, 91, "sin", { head: 9 })).toEqual([]);
   });
 
   test("also asks nodes that have left or were evicted, but does not depend on their answers", () => {
