@@ -15,6 +15,8 @@ export class SimClock implements Clock {
   #driftsSinceMs = 0;
   #strobe: Strobe | undefined;
   #latestMs = 0;
+  /** How far the wall clock was ahead each time before it was set or changed its pace. */
+  readonly formerAheadMs = new Set<number>();
 
   constructor(world: World, aheadMs = 0) {
     this.#world = world;
@@ -43,6 +45,7 @@ export class SimClock implements Clock {
 
   /** Makes the wall clock run `ppm` millionths too fast. With 0 it runs right, but keeps the error that it has. */
   drift(ppm: number): void {
+    this.formerAheadMs.add(this.aheadMs());
     const { nowMs } = this.#world;
     this.#aheadMs += ((nowMs - this.#driftsSinceMs) * this.#ppm) / 1e6;
     this.#driftsSinceMs = nowMs;
@@ -56,6 +59,7 @@ export class SimClock implements Clock {
 
   /** Sets the wall clock `byMs` forward, or back when it is negative. */
   shift(byMs: number): void {
+    this.formerAheadMs.add(this.aheadMs());
     this.#aheadMs += byMs;
   }
 }

@@ -33,12 +33,13 @@ function isClockWrong(host: NodeHost, hosts: readonly NodeHost[]): boolean | und
 
 /**
  * Lists the sets of clocks that a node may go by. It may never have compared its own with that of a node that is gone,
- * or done so when that was still right.
+ * or done so before that was set.
  */
 function clocksCounted(hosts: readonly NodeHost[]): readonly (readonly number[])[] {
   let sets: readonly (readonly number[])[] = [[]];
   for (const { clock, isGone } of hosts) {
-    const choices = isGone ? [[], [0], [clock.aheadMs()]] : [[clock.aheadMs()]];
+    const former = isGone ? [[], ...clock.formerAheadMs.values().map((aheadMs) => [aheadMs])] : [];
+    const choices = [...former, [clock.aheadMs()]];
     const all = sets.flatMap((set) =>
       choices.map((choice) => [...set, ...choice].toSorted((left, right) => left - right)),
     );

@@ -69,6 +69,7 @@ const ONCE_FAILED: readonly {
   { seed: 2_806_837, what: "a peer begins a catch-up session while a node stops" },
   { seed: 18, ticks: 35, scenario: "restores", what: "an admission is lost with the only disk that knew of it" },
   { seed: 4_000_131, ticks: 25, scenario: "members", what: "a node restarts after one of its seeds has moved" },
+  { seed: 4_200_812, what: "a wrong clock is set to another wrong time just before its node leaves" },
 ];
 
 describe("whole nodes under faults", () => {
