@@ -450,7 +450,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
       return this.#stopTrusting(peer, nowMs);
     }
     this.#noteMissing(peer, held.entries());
-    this.#promised(peer, peer.origin, held.upto(peer.origin), nowMs - closedAgoMs);
+    this.#promised(peer, [peer.origin], held, nowMs - closedAgoMs);
     return this.#contradictIfBehind(peer, held.highest(this.#self));
   }
 
@@ -459,10 +459,9 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     if (peer?.isFollowed !== true) return [];
     peer.streamFailures = 0;
     if (closedAgoMs !== undefined) {
-      for (const origin of peer.wanted) {
-        // The stream is in order: what was sent before the pulse is here, or being applied.
-        if (!peer.lost.has(origin)) this.#promised(peer, origin, this.#have.upto(origin), nowMs - closedAgoMs);
-      }
+      const origins = peer.wanted.filter((origin) => !peer.lost.has(origin));
+      // The stream is in order: what was sent before the pulse is here, or being applied.
+      this.#promised(peer, origins, this.#have, nowMs - closedAgoMs);
     }
     return isSame === false ? [{ kind: "ask", peer: key }] : [];
   }
@@ -471,15 +470,18 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
    * A promise is taken for all that a node has written, but speaks only of its present origin. Nobody says which ones it
    * has sealed, so the first promise of an origin counts only when all else that the peer held then is here.
    */
-  #promised(peer: Peer, origin: Origin, upto: number, atMs: number): void {
-    if (!this.#closed.hasPromised(origin)) {
-      const before = peer.beforePromise.getOrInsertComputed(origin, () =>
-        [...peer.missing, ...this.#applying.keys(), ...this.#parked].map((other) => peer.known.entry(other)),
-      );
-      if (before.some((entry) => entry.origin !== origin && this.#isToCome(entry))) return;
+  #promised(peer: Peer, origins: readonly Origin[], sent: VersionVector, atMs: number): void {
+    const fresh = origins.filter((origin) => !this.#closed.hasPromised(origin) && !peer.beforePromise.has(origin));
+    if (fresh.length > 0) {
+      const ahead = [...peer.missing, ...this.#applying.keys(), ...this.#parked].map((one) => peer.known.entry(one));
+      for (const origin of fresh) peer.beforePromise.set(origin, ahead);
     }
-    peer.beforePromise.delete(origin);
-    this.#closed.promised(origin, { upto, atMs }, this.#held.upto(origin));
+    for (const origin of origins) {
+      const before = peer.beforePromise.get(origin) ?? [];
+      if (before.some((entry) => entry.origin !== origin && this.#isToCome(entry))) continue;
+      peer.beforePromise.delete(origin);
+      this.#closed.promised(origin, { upto: sent.upto(origin), atMs }, this.#held.upto(origin));
+    }
   }
 
   /** Reports whether ops of `entry` are not durable here, and will be without anybody's help. */
