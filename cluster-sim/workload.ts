@@ -19,6 +19,7 @@ import type { Reports } from "./checkers/reports.ts";
 import type { Sessions } from "./checkers/sessions.ts";
 import { EVERYTHING } from "./checkers/shown-images.ts";
 import type { Staleness } from "./checkers/staleness.ts";
+import type { Fault } from "./faults.ts";
 import { type Image, imageOf, imageWith, indexOf, nestedIndexOf, referrerOf } from "./images.ts";
 import { type NodeHost, ProcessGoneError } from "./node-host.ts";
 import type { Written } from "./oracle.ts";
@@ -64,16 +65,15 @@ const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
 };
 
 /** Beginnings of the messages of refusals that end by themselves. */
-const PASSING = [
-  "this node accepts no writes for now",
-  "a manifest that names this blob was pushed at a node whose",
-  "a peer holds change",
-];
+const PASSING = ["this node accepts no writes for now", "a manifest that names this blob was pushed at a node whose"];
+/** The same for a restored node that finds one of its lost ops at a peer. */
+const OWN_PAST = "a peer holds change";
 
 export type WorkloadDeps = {
   readonly world: World;
   readonly hosts: readonly NodeHost[];
   readonly settings: Settings;
+  readonly faults: readonly Fault[];
   readonly note: (subject: string, event: string) => void;
   readonly durability: Durability;
   readonly sessions: Sessions;
@@ -157,8 +157,7 @@ export class Workload {
       if (cause instanceof RegistryError) {
         const isFenced = cause.code === "UNAVAILABLE" && target.host.isCopied;
         // How long a node may hold its writes is judged elsewhere: see `checkers/honesty.ts`.
-        const isPassing = PASSING.some((beginning) => cause.message.startsWith(beginning));
-        const isFair = FAIR[kind].includes(cause.code) || isPassing || isFenced;
+        const isFair = FAIR[kind].includes(cause.code) || this.#isPassing(target.host, cause) || isFenced;
         findings.expect(isFair, "I21 availability", () => `${what}: ${cause.code} ${cause.message}`);
         return cause.code;
       }
@@ -168,6 +167,12 @@ export class Workload {
       patience.cancel();
       end.cancel();
     }
+  }
+
+  #isPassing({ name }: NodeHost, { message }: RegistryError): boolean {
+    if (PASSING.some((beginning) => message.startsWith(beginning))) return true;
+    const isRestored = this.#deps.faults.some((fault) => fault.kind === "restore" && fault.node === name);
+    return isRestored && message.startsWith(OWN_PAST);
   }
 
   async #work(kind: RequestKind, target: Target, request: Request): Promise<void> {
