@@ -57,6 +57,7 @@ import { ApplyPolicy } from "./policy/apply-policy.ts";
 import { PolicyHistory } from "./policy/policy-history.ts";
 import type { Quotas } from "./policy/quotas.ts";
 import { REFUSE_DELETE } from "./refuse-delete.ts";
+import { PullGate } from "./security/gate/pull-gate.ts";
 import type { Security } from "./security/security.ts";
 
 /**
@@ -124,8 +125,6 @@ export type Operations = {
   readonly quotas: Pick<Quotas, "usage">;
   readonly policyHistory: PolicyHistory;
 
-  /** Must pass each manifest and blob before it is sent to a client. */
-  readonly gate: Security["gate"];
   readonly describeScan: Security["describeScan"];
 };
 
@@ -170,11 +169,12 @@ export function createOperations(deps: OperationsDeps): Operations {
   const askPeers = new AskPeers({ pins: blobs.pins, self: metadata.self, directory, membership, reader, timers });
   const { policy, quotas, retention } = deps;
   const { gate, describeScan } = deps.security;
-  const pullBlob = new PullBlob({ reader, held, blobs, fetchBlob, fetchRange, residency, telemetry });
+  const pullGate = new PullGate({ gate, accounts: deps.accounts });
+  const pullBlob = new PullBlob({ gate: pullGate, reader, held, blobs, fetchBlob, fetchRange, residency, telemetry });
   const sparse = deps.allowSparse ? { directory, membership } : undefined;
   const pushManifest = new PushManifest({ metadata, residency, askPeers, probeMiss, policy, quotas, sparse });
   return {
-    pullManifest: new PullManifest({ reader, rows, probeMiss }),
+    pullManifest: new PullManifest({ gate: pullGate, reader, rows, probeMiss }),
     pushManifest,
     rollbackTag: new RollbackTag({ reader, pushManifest }),
     deleteManifest: refuseDeletes ? REFUSE_DELETE : new DeleteManifest({ policy, metadata, probeMiss }),
@@ -223,7 +223,6 @@ export function createOperations(deps: OperationsDeps): Operations {
     quotas,
     policyHistory: new PolicyHistory({ reader }),
     applyPolicy: new ApplyPolicy(deps),
-    gate,
     describeScan,
   };
 }

@@ -14,7 +14,7 @@ export const SCAN_ROUTES: readonly Route[] = [
     repository: ({ query }) => parseImage(query.image).repo,
     handle: async ({ query: { image, findings }, signal }, { operations }) => {
       const { repo, reference } = parseImage(image);
-      const { digest } = await operations.pullManifest.run(repo, reference);
+      const digest = await operations.pullManifest.resolve(repo, reference);
       return { image, ...(await operations.describeScan.run({ repo, digest }, findings !== "false", signal)) };
     },
   }),

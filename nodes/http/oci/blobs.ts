@@ -27,7 +27,6 @@ export async function getBlob(call: Call, deps: HandlerDeps): Promise<Reply> {
   const { operations } = deps;
   const repo = parseRepositoryName(pathParam(call, "name"));
   const digest = parseDigest(pathParam(call, "digest"));
-  operations.gate.enforce(await operations.gate.check("blob", repo, digest));
   const range = headerOf(call, "range");
   const ranges = range === undefined || range === "bytes=0-" ? 0 : range.split(",").length;
   const isPartial = ranges > 0 && ranges <= REMOTE_RANGES_MAX;
@@ -54,7 +53,6 @@ export function cachedBlob(read: CacheableRead, { operations }: HandlerDeps): Re
   const repo = parseRepositoryName(pathParam(read, "name"));
   const digest = parseDigest(pathParam(read, "digest"));
   if (isOllama(read) || evaluateConditions(read.headers, digest) !== "proceed") return undefined;
-  if (!operations.gate.isKnownToPass("blob", repo, digest)) return undefined;
   const bytes = operations.pullBlob.getCached(repo, digest, read.bytesMax);
   if (bytes === undefined) return undefined;
   return { status: 200, headers: { ...headersOf(digest, "local"), ...CONTENT }, body: { kind: "bytes", bytes } };

@@ -46,8 +46,7 @@ async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" 
   const repo = parseRepositoryName(pathParam(call, "name"));
   const reference = referenceToRead(pathParam(call, "reference"));
   try {
-    const pulled = await pullManifest[how](repo, reference);
-    await enforceGate(call, operations, repo, pulled);
+    const pulled = await pullManifest[how](repo, reference, { caller: call.caller, isLookup: call.method === "HEAD" });
     return replyWith(pulled, call, clusterView);
   } catch (error) {
     const isMiss = error instanceof RegistryError && error.code === "MANIFEST_UNKNOWN" && !isKnown(error);
@@ -57,22 +56,6 @@ async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" 
   }
 }
 
-/**
- * Whoever may push reads blocked manifests, to sign, tag or replace them. Without accounts that is everybody, so there a
- * vulnerable manifest, which no signature would help, is still refused to a GET.
- */
-async function enforceGate(
-  { caller, method }: Call,
-  { gate, accounts }: HandlerDeps["operations"],
-  repo: RepositoryName,
-  { digest }: PulledManifest,
-): Promise<void> {
-  const violation = await gate.check("manifest", repo, digest);
-  if (violation === undefined) return;
-  const isRefusedToAll = accounts.phase === "off" && method === "GET" && violation.reason === "vulnerable";
-  if (isRefusedToAll || !caller.may("push", repo)) gate.enforce(violation);
-}
-
 export function cachedManifest(
   read: CacheableRead,
   { operations }: Pick<HandlerDeps, "operations">,
@@ -80,7 +63,7 @@ export function cachedManifest(
   const repo = parseRepositoryName(pathParam(read, "name"));
   const reference = referenceToRead(pathParam(read, "reference"));
   const pulled = operations.pullManifest.getCached(repo, reference);
-  if (pulled === undefined || !operations.gate.isKnownToPass("manifest", repo, pulled.digest)) return undefined;
+  if (pulled === undefined) return undefined;
   return replyWith(pulled, read, operations.clusterView);
 }
 

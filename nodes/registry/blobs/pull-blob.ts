@@ -8,6 +8,7 @@ import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { PullGate } from "../security/gate/pull-gate.ts";
 import { standingOf } from "./blob-link-state.ts";
 import type { HeldBlobs } from "./held-blobs.ts";
 
@@ -24,6 +25,7 @@ export type PullBlobDeps = {
   readonly fetchBlob: Pick<FetchBlob, "open">;
   readonly fetchRange: Pick<FetchRange, "open">;
   readonly residency: Pick<Residency, "allows" | "expectAllowed">;
+  readonly gate: Pick<PullGate, "isKnownToPass" | "expectBlob">;
   readonly telemetry: Telemetry;
 };
 
@@ -42,6 +44,7 @@ export class PullBlob {
   getCached(repo: RepositoryName, digest: Digest, bytesMax: number): Uint8Array | undefined {
     const size = this.#deps.held.peek(repo, digest);
     if (size === undefined || size > bytesMax || !this.#deps.residency.allows(repo)) return undefined;
+    if (!this.#deps.gate.isKnownToPass("blob", repo, digest)) return undefined;
     const bytes = this.#deps.blobs.getCached(digest);
     if (bytes?.length !== size) return undefined;
     this.#deps.telemetry.count("meridian_blob_source_total", FROM_HERE);
@@ -54,6 +57,7 @@ export class PullBlob {
    */
   async run(repo: RepositoryName, digest: Digest, signal: AbortSignal, isPartial = false): Promise<PulledBlob> {
     this.#deps.residency.expectAllowed(repo);
+    await this.#deps.gate.expectBlob(repo, digest);
     const isHeld = (await this.#deps.held.sizeOf(repo, digest)) !== undefined;
     const local = isHeld ? await this.#openLocal(digest) : undefined;
     if (local !== undefined) return local;

@@ -8,6 +8,7 @@ import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
 import { QueryCache, type RowSource } from "../../storage/metadata/query-cache.ts";
 import { outOfReach, type ToldOfManifest } from "../consistency/out-of-reach.ts";
+import type { Puller, PullGate } from "../security/gate/pull-gate.ts";
 
 export type PulledManifest = {
   readonly digest: Digest;
@@ -24,6 +25,7 @@ export type PullManifestDeps = {
   readonly reader: MetadataReader;
   readonly rows: RowSource;
   readonly probeMiss: Pick<ProbeMiss, "manifest">;
+  readonly gate: Pick<PullGate, "isKnownToPass" | "expectManifest">;
 };
 
 /** Reads a manifest. If it is not here, near peers are asked once: it may have been pushed there a moment ago. */
@@ -40,16 +42,23 @@ export class PullManifest {
 
   /** Returns the manifest if that takes no waiting; the same object each time, as long as nothing about it changes. */
   getCached(repo: RepositoryName, reference: Reference): PulledManifest | undefined {
-    return this.#pulled.peek(nameOf(repo, reference));
+    const pulled = this.#pulled.peek(nameOf(repo, reference));
+    return pulled !== undefined && this.#deps.gate.isKnownToPass("manifest", repo, pulled.digest) ? pulled : undefined;
   }
 
-  /** @throws {RegistryError} `MANIFEST_UNKNOWN`, or `UNAVAILABLE` when it is known and its bytes cannot be had now. */
-  async run(repo: RepositoryName, reference: Reference): Promise<PulledManifest> {
-    const found = await this.#find(repo, reference);
-    if (found !== undefined) return found;
-    const written = await this.#writeBehind(repo, reference);
-    if (written === undefined) throw new RegistryError("MANIFEST_UNKNOWN", toldOf(reference));
-    throw outOfReach(toldOf(reference), written);
+  /**
+   * @throws {RegistryError} `MANIFEST_UNKNOWN`; `UNAVAILABLE` when it is known and its bytes cannot be had now; the
+   *   gate's refusal.
+   */
+  async run(repo: RepositoryName, reference: Reference, puller: Puller = {}): Promise<PulledManifest> {
+    const found = await this.#expect(repo, reference);
+    await this.#deps.gate.expectManifest(repo, found.digest, puller);
+    return found;
+  }
+
+  /** Like `run`, but gives no content, so the gate does not apply. */
+  async resolve(repo: RepositoryName, reference: Reference): Promise<Digest> {
+    return (await this.#expect(repo, reference)).digest;
   }
 
   /**
@@ -58,11 +67,22 @@ export class PullManifest {
    * @throws {RegistryError} `MANIFEST_UNKNOWN`, with the detail `known` in that case; `UNAVAILABLE` when a peer has it and
    *   this node takes no writes, for then it takes no push either.
    */
-  async head(repo: RepositoryName, reference: Reference): Promise<PulledManifest> {
+  async head(repo: RepositoryName, reference: Reference, puller: Puller = {}): Promise<PulledManifest> {
     const found = await this.#find(repo, reference);
-    if (found !== undefined) return found;
+    if (found !== undefined) {
+      await this.#deps.gate.expectManifest(repo, found.digest, puller);
+      return found;
+    }
     const isKnown = (await this.#writeBehind(repo, reference)) !== undefined;
     throw new RegistryError("MANIFEST_UNKNOWN", { ...toldOf(reference), ...(isKnown ? { known: true } : {}) });
+  }
+
+  async #expect(repo: RepositoryName, reference: Reference): Promise<PulledManifest> {
+    const found = await this.#find(repo, reference);
+    if (found !== undefined) return found;
+    const written = await this.#writeBehind(repo, reference);
+    if (written === undefined) throw new RegistryError("MANIFEST_UNKNOWN", toldOf(reference));
+    throw outOfReach(toldOf(reference), written);
   }
 
   async #find(repo: RepositoryName, reference: Reference): Promise<PulledManifest | undefined> {

@@ -1,6 +1,9 @@
 import { expect, test } from "vitest";
 
+import { parseDigest } from "../../../shared/oci/digest.ts";
+import { parseReference } from "../../../shared/oci/reference.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
+import { alpineWithMusl } from "../../support/security/trivy-data.ts";
 import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
 import { LAZY, THREE, tag } from "../placement/placing.ts";
 import { addScanner, pushImage, REPO, SCAN_MS, scanAt } from "./scanning-cluster.ts";
@@ -14,10 +17,12 @@ test("an exception holds through its last day, and then a cached decision ends w
   const digest = await pushImage(eu);
   await cluster.world.runFor(2 * SCAN_MS);
   expect((await scanAt(eu, digest)).gate).toEqual({ blocked: false });
-  expect(eu.node.operations.gate.isKnownToPass("manifest", REPO, digest)).toBe(true);
+  const reference = parseReference(digest);
+  await eu.run(async ({ pullManifest }) => await pullManifest.run(REPO, reference));
+  expect(eu.node.operations.pullManifest.getCached(REPO, reference)).toMatchObject({ digest });
 
   eu.clock.shift(24 * 60 * 60_000);
-  expect(eu.node.operations.gate.isKnownToPass("manifest", REPO, digest)).toBe(false);
+  expect(eu.node.operations.pullManifest.getCached(REPO, reference)).toBeUndefined();
   expect((await scanAt(eu, digest)).gate?.reason).toContain("CVE-2099-1 (high)");
 });
 
@@ -51,4 +56,28 @@ test("a gate holds although its policy lost to a concurrent edit", async () => {
   await cluster.world.runFor(15_000);
 
   expect((await scanAt(ap, await pushImage(ap))).gate?.reason).toContain("has not been scanned");
+});
+
+test("the pull operations refuse blocked content, also what they have cached", async () => {
+  const cluster = await BlobCluster.start(["eu-1"]);
+  const eu = cluster.at("eu-1");
+  const [manifest, [config, layer]] = alpineWithMusl("1");
+  for (const { bytes } of [config, layer]) await eu.upload(REPO, bytes);
+  await tag(eu, `${REPO}:v1`, manifest.bytes);
+  const { pullManifest, pullBlob } = eu.node.operations;
+  const v1 = parseReference("v1");
+  const reads = [
+    async () => await eu.run(async () => await pullManifest.run(REPO, v1)),
+    async () => await eu.run(async () => await pullManifest.head(REPO, v1)),
+    async () => await eu.pull(REPO, layer.bytes),
+  ];
+  const cached = () => [pullManifest.getCached(REPO, v1), pullBlob.getCached(REPO, parseDigest(layer.digest), 65_536)];
+  for (const read of reads) await read();
+  expect(cached()).not.toContain(undefined);
+
+  await cluster.apply({ security: [{ match: "**", unscanned: "block" }] });
+
+  expect(cached()).toEqual([undefined, undefined]);
+  for (const read of reads) await expect(read()).rejects.toMatchObject({ code: "DENIED" });
+  expect(cached()).toEqual([undefined, undefined]);
 });

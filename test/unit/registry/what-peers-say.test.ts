@@ -69,6 +69,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   const pins = new Pins({ metadata, clock: new SimClock(new World()), graceMs: 0 });
   const fetchBlob = { open: never };
   const pull = new PullBlob({
+    gate: { isKnownToPass: () => true, expectBlob: async () => undefined },
     fetchRange: fetchBlob,
     residency,
     reader,
