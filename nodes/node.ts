@@ -26,6 +26,7 @@ import { SeedDiscovery } from "./cluster/membership/seed-discovery.ts";
 import { createPeerService } from "./cluster/peer-service.ts";
 import { Placement } from "./cluster/placement/placement.ts";
 import { openPolicyView } from "./cluster/policy/current-policy.ts";
+import { announcePolicy, guardPolicy } from "./cluster/policy/guard-policy.ts";
 import { Retention } from "./cluster/policy/retention.ts";
 import { FetchContent } from "./cluster/replication/fetch-content.ts";
 import { ProbeMiss } from "./cluster/replication/probe-miss.ts";
@@ -99,10 +100,12 @@ export async function createNode(
   const policy = await openPolicyView(metadata, telemetry);
   const { protocol = PROTOCOL } = tunables;
   const enforcement = await Enforcement.open(config, metadata);
-  const self = (): NodeInfo => enforcement.announce({ ...metadata.self, protocol, advertise, version: VERSION });
+  const identity = (): NodeInfo => enforcement.announce({ ...metadata.self, protocol, advertise, version: VERSION });
+  const self = (): NodeInfo => announcePolicy(identity(), policy);
 
   const replication = await openReplication(config, ports, { metadata, self, tunables });
   const { directory, membership, replicate, audit, verifyState, probeMiss, watchDisk } = replication;
+  policy.onChange(() => directory.introduce(self()));
   const accounts = await Accounts.open({ ...ports, config, self, metadata, enforcement, directory, membership });
   const transfers = createTransfers({ ...ports, metadata, blobs, directory, membership, policy });
   const { fetchBlob } = transfers;
@@ -123,17 +126,15 @@ export async function createNode(
   const told = { security, clusterView, verifyState, membership, clock, timers, telemetry };
   const workers = [security, retention, accounts, events, fetchBlob, placement, gc, scrubBlobs];
   const background = [...replication.background, ...workers];
+  const peerService = createPeerService({ self, ...held, gc, directory, membership, replicate, audit, clusterView });
   let isStarted = false;
   return {
     get self() {
-      return self();
+      // Listeners keep this for good, so it leaves out what the policy asks of peers for now.
+      return identity();
     },
     operations: createOperations({ drain: replication.drain, ...served, ...told, directory, ...switches }),
-    peerService: guardPeers(
-      createPeerService({ self, ...held, gc, directory, membership, replicate, audit, clusterView }),
-      config,
-      enforcement,
-    ),
+    peerService: guardPeers(guardPolicy(peerService, policy, self()), config, enforcement),
     health: () => ({ isStarted, checks: [...healthChecks({ metadata, ...replication }), ...accounts.checks()] }),
     writes: metadata,
     isEvicted: (node) => membership.isEvicted(node),

@@ -167,7 +167,7 @@ export const BLOB_MEMORY_BYTES_MAX = 64 * MIB;
 
 /** Versions of the protocol between nodes that this one speaks; two nodes need one in common. */
 export const PROTOCOL_VERSION_MIN = 1;
-export const PROTOCOL_VERSION_MAX = 2;
+export const PROTOCOL_VERSION_MAX = 3;
 /**
  * Maximum size of a gRPC message. The default of grpc-js, 4 MiB, has no room for the largest manifest and its envelope.
  */

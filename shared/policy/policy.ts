@@ -32,6 +32,8 @@ export const POLICY_SCHEMA = closedObject({
 export type PolicyDocument = Static<typeof POLICY_SCHEMA>;
 
 export type Policy = {
+  /** What the rules were made from; in a conflict, the winner. */
+  readonly document: PolicyDocument;
   readonly replication: readonly ReplicationRule[];
   /** The rules that contain a `never`, including those of conflicting versions. All that match apply. */
   readonly neverRules: readonly ReplicationRule[];
@@ -47,6 +49,7 @@ export type Policy = {
 export function parsePolicy(document: PolicyDocument): Policy {
   const replication = (document.replication ?? []).map(parseReplicationRule);
   return {
+    document,
     replication,
     neverRules: replication.filter(hasNever),
     bandwidth: (document.bandwidth ?? []).map(parseBandwidthRule),
@@ -78,6 +81,8 @@ export type PolicyView = {
   readonly revision: () => string;
   readonly wasApplied: () => boolean;
   readonly hasConflict: () => boolean;
+  /** The version of the protocol that a node needs for the added keys in force; 0 if there are none. */
+  readonly protocolMin: () => number;
   /** Calls `listener` after each change is durable. Returns the function that unsubscribes. */
   readonly onChange: (listener: () => void) => () => void;
 };

@@ -10,8 +10,12 @@ import type { Version } from "../crdt/register.ts";
 const STORED_POLICY = Type.Object({
   /** One more than the highest that its author knew. Concurrent edits can share a number. */
   version: Type.Integer({ minimum: 1 }),
-  /** The YAML as it was written, with its comments. */
+  /** The YAML as it was written, with its comments; beside `extended`, the part of it that every release reads. */
   text: Type.String(),
+  /** The YAML as it was written, if it uses added keys: see `added-keys.ts`. */
+  extended: Type.Optional(
+    Type.Object({ text: Type.String(), keys: Type.Array(Type.String()), protocol: Type.Integer() }),
+  ),
   /** The version that a rollback restored. */
   rollbackOf: Type.Optional(Type.Integer()),
   /** History name of the version that was in force for its author. */
@@ -31,10 +35,10 @@ export function historyName(version: number, origin = ""): string {
 
 export type PolicyVersion = StoredPolicy & Omit<Version, "value">;
 
-/** Returns the versions of a document of either collection, the winner first. */
+/** Returns the versions of a document of either collection, the winner first, each with its `text` as written. */
 export function policyVersionsOf(document: ClusterDocument<StoredPolicy> | undefined): readonly PolicyVersion[] {
   return (document?.versions ?? []).flatMap(({ value, ...written }) =>
-    value === undefined ? [] : [{ ...value, ...written }],
+    value === undefined ? [] : [{ ...value, ...written, text: value.extended?.text ?? value.text }],
   );
 }
 

@@ -26,7 +26,10 @@ export function isTooOld({ protocol }: Pick<NodeInfo, "protocol">): boolean {
 }
 
 /** Includes members that are down, with the version that was stored when they were last heard of. */
-export function outdatedMembers({ directory, membership }: MemberSources): readonly OutdatedMember[] {
+export function outdatedMembers(
+  { directory, membership }: MemberSources,
+  protocolMin = DOCUMENTS_PROTOCOL,
+): readonly OutdatedMember[] {
   const nodes = new Map<NodeId, Pick<NodeInfo, "protocol">>(membership.members().map((one) => [one.node, one]));
   const byAddress = membership.membersByAddress();
   const unknown: OutdatedMember[] = [];
@@ -36,7 +39,7 @@ export function outdatedMembers({ directory, membership }: MemberSources): reado
     else if (!byAddress.has(address)) unknown.push({ name: address, reason: "unknown" });
   }
   const gone = goneMembers(membership);
-  const old = [...nodes].filter(([node, described]) => !gone.has(node) && isTooOld(described));
+  const old = [...nodes].filter(([node, described]) => !gone.has(node) && described.protocol.max < protocolMin);
   return [...old.map(([name]): OutdatedMember => ({ name, reason: "too-old" })), ...unknown];
 }
 
@@ -44,8 +47,8 @@ export function outdatedMembers({ directory, membership }: MemberSources): reado
  * `action` completes "cannot …".
  * @throws {RegistryError} `UNSUPPORTED` (409) while a member is outdated.
  */
-export function expectNoOutdatedMembers(sources: MemberSources, action: string): void {
-  const outdated = outdatedMembers(sources);
+export function expectNoOutdatedMembers(sources: MemberSources, action: string, protocolMin?: number): void {
+  const outdated = outdatedMembers(sources, protocolMin);
   if (outdated.length === 0) return;
   const reasons = outdated.map(({ name, reason }) =>
     reason === "too-old"

@@ -15,6 +15,7 @@ type Snapshot = {
   readonly policy: Policy;
   readonly revision: string;
   readonly hasConflict: boolean;
+  readonly protocolMin: number;
 };
 
 export async function openPolicyView(metadata: Metadata, telemetry: Pick<Telemetry, "log">): Promise<PolicyView> {
@@ -30,6 +31,7 @@ export async function openPolicyView(metadata: Metadata, telemetry: Pick<Telemet
     revision: () => snapshot().revision,
     wasApplied: () => snapshot().document !== undefined,
     hasConflict: () => snapshot().hasConflict,
+    protocolMin: () => snapshot().protocolMin,
     onChange: (listener) => documents.onChange(listener),
   };
 }
@@ -49,6 +51,7 @@ function snapshotOf(document: Snapshot["document"], telemetry: Pick<Telemetry, "
     document,
     policy: winner === undefined ? DEFAULT_POLICY : mergeConflicting(winner, losers),
     revision: revisionOf(versions),
+    protocolMin: Math.max(0, ...versions.map(({ extended }) => extended?.protocol ?? 0)),
     // An unreadable policy counts too, because nothing is deleted or evicted during a conflict.
     hasConflict: texts.size > 1 || policies.length < texts.size,
   };

@@ -3,6 +3,7 @@
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { storedTextOf } from "../../../shared/policy/added-keys.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../shared/policy/read-policy.ts";
 import {
@@ -83,7 +84,12 @@ export class ApplyPolicy {
   async run({ text: written, actor, ifRevision, rollbackOf }: ApplyPolicyRequest): Promise<AppliedPolicy> {
     const { metadata } = this.#deps;
     expectNoOutdatedMembers(this.#deps, "apply the policy");
-    const { text } = this.validate(written);
+    const { text, value } = this.validate(written);
+    const storedText = storedTextOf(text, value.document);
+    if (storedText.extended !== undefined) {
+      const { keys, protocol } = storedText.extended;
+      expectNoOutdatedMembers(this.#deps, `apply a policy with ${keys.join(", ")}`, protocol);
+    }
 
     const { result, token } = await metadata.transact(actor, async (transaction) => {
       const versions = policyVersionsOf(await transaction.document(POLICY, POLICY_NAME));
@@ -99,7 +105,7 @@ export class ApplyPolicy {
       const version = Math.max(0, ...versions.map((one) => one.version)) + 1;
       const stored: StoredPolicy = {
         version,
-        text,
+        ...storedText,
         ...(rollbackOf === undefined ? {} : { rollbackOf }),
         ...(winner === undefined ? {} : { parent: historyName(winner.version, winner.dot.origin) }),
       };

@@ -31,6 +31,9 @@ export const SECURITY_RULE = closedObject({
   unscanned: Type.Optional(
     Type.Enum(["allow", "block"], { default: "allow", description: "For images without a successful scan." }),
   ),
+  unsupported: Type.Optional(
+    Type.Enum(["allow", "block"], { default: "allow", description: "For images that the scanner cannot judge." }),
+  ),
   ignore: Type.Optional(Type.Array(EXCEPTION, { description: "Vulnerabilities that do not block." })),
   signedBy: Type.Optional(
     Type.Array(PUBLIC_KEY, { minItems: 1, description: "Require a cosign signature by one of these keys." }),

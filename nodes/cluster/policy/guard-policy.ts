@@ -1,0 +1,42 @@
+/** Keeps nodes that could not obey the policy in force away from it, and from the images that it protects. */
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { NodeInfo, PeerService } from "../../ports/peers.ts";
+
+type Requirement = Pick<PolicyView, "protocolMin">;
+
+/**
+ * Drops the versions that are too old from this node's greeting, which ends calls in both directions. It keeps its
+ * highest, or a node that is too old itself could never receive a policy that it can read.
+ */
+export function announcePolicy(info: NodeInfo, policy: Requirement): NodeInfo {
+  const { min, max } = info.protocol;
+  return { ...info, protocol: { min: Math.max(min, Math.min(max, policy.protocolMin())), max } };
+}
+
+/** Checks each frame that can carry the policy, because a stream may have been opened before the policy arrived. */
+export function guardPolicy(service: PeerService, policy: Requirement, self: NodeInfo): PeerService {
+  return (caller) => {
+    if (caller.protocol.max >= self.protocol.max) return service(caller);
+    const expectRecent = (): void => {
+      if (caller.protocol.max >= policy.protocolMin()) return;
+      const message = `${caller.node} is too old to obey this cluster's policy; upgrade it`;
+      throw new RegistryError("UNSUPPORTED", undefined, { message });
+    };
+    async function* checked<Frame>(frames: AsyncIterable<Frame>): AsyncGenerator<Frame> {
+      for await (const frame of frames) {
+        expectRecent();
+        yield frame;
+      }
+    }
+
+    expectRecent();
+    const calls = service(caller);
+    return {
+      ...calls,
+      replicate: (acks, signal) => checked(calls.replicate(acks, signal)),
+      pull: (have, signal) => checked(calls.pull(have, signal)),
+      auditLane: (lane, known, signal) => checked(calls.auditLane(lane, known, signal)),
+    };
+  };
+}

@@ -1,0 +1,66 @@
+/** A policy with keys that older releases do not know, on whole simulated nodes. */
+import { expect, test } from "vitest";
+import { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import type { PolicyDocument } from "../../../shared/policy/policy.ts";
+import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+
+const NODES = ["eu-1", "us-1", "ap-1"];
+const OLD = { tunables: { protocol: { min: 1, max: 2 } } };
+const PLAIN = { immutable: [{ match: "app" }] };
+const EXTENDED: PolicyDocument = { ...PLAIN, security: [{ match: "app", unsupported: "block" }] };
+
+async function policyAt(member: Member): Promise<unknown> {
+  const { current } = await member.run(async ({ policyHistory }) => await policyHistory.state());
+  return JSON.parse(current?.text ?? "null");
+}
+
+test("a new key is refused while a member is too old for it, even one that is down; other policies are not", async () => {
+  const cluster = await BlobCluster.start(NODES);
+  const ap = cluster.at("ap-1");
+  await ap.stop();
+  await ap.start(OLD);
+  await cluster.world.runFor(10_000);
+  await ap.stop();
+
+  await expect(cluster.apply(EXTENDED)).rejects.toThrow("with security[].unsupported: ap-1 is too old");
+  await cluster.apply(PLAIN);
+  expect(await policyAt(cluster.at("us-1"))).toEqual(PLAIN);
+});
+
+test("an old node that comes later is kept out, also after restarts, until the key is taken back", async () => {
+  const cluster = await BlobCluster.start(NODES);
+  const ap = cluster.at("ap-1");
+  await cluster.apply(PLAIN);
+  await ap.stop();
+  await cluster.apply(EXTENDED);
+  for (const member of [cluster.at("eu-1"), cluster.at("us-1")]) {
+    await member.stop();
+    await member.start();
+  }
+  await ap.start(OLD);
+  await cluster.world.runFor(20_000);
+  expect([await policyAt(cluster.at("us-1")), await policyAt(ap)]).toEqual([EXTENDED, PLAIN]);
+
+  await cluster.apply({});
+  await cluster.world.runFor(60_000);
+  expect(await policyAt(ap)).toEqual({});
+});
+
+test("a node that learns the policy after a cut does not relay it on the streams that an old node has open", async () => {
+  const cluster = await BlobCluster.start(NODES);
+  const [eu, us, ap] = [cluster.at("eu-1"), cluster.at("us-1"), cluster.at("ap-1")];
+  await cluster.apply(PLAIN);
+  const heal = cluster.isolate(eu);
+  await ap.stop();
+  await ap.start(OLD);
+  await cluster.apply(EXTENDED);
+  await cluster.world.runFor(20_000);
+  const admitted = us.node.peerService(ap.node.self);
+  heal();
+  await cluster.world.runFor(30_000);
+
+  expect([await policyAt(us), await policyAt(ap)]).toEqual([EXTENDED, PLAIN]);
+  for (const frames of [admitted.pull(new VersionVector(), SIGNAL), admitted.auditLane(0, [], SIGNAL)]) {
+    await expect(cluster.world.run(Array.fromAsync<unknown>(frames))).rejects.toThrow("ap-1 is too old");
+  }
+});

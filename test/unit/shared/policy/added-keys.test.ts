@@ -1,0 +1,45 @@
+import { IsItemsUnsized, IsProperties, type XSchema } from "typebox/schema";
+import { expect, test } from "vitest";
+import { ADDED_KEYS, storedTextOf } from "../../../../shared/policy/added-keys.ts";
+import { POLICY_SCHEMA } from "../../../../shared/policy/policy.ts";
+import { parseYaml } from "../../../../shared/yaml/read-yaml.ts";
+
+/** What nodes of protocol 2 read. This list never changes. */
+const FIRST_KEYS = {
+  replication: "match tags regions copies minRegions writeConcern.regions writeConcern.timeout writeConcern.onTimeout",
+  bandwidth: "from to limit window",
+  immutable: "match tags",
+  retention: "match tags keepLast keepFor keepTags[] untagged",
+  quotas: "match size",
+  security: "match blockSeverity unscanned ignore[].id ignore[].until signedBy[]",
+};
+
+function unlistedKeys(schema: XSchema, path: string): readonly string[] {
+  if (path in ADDED_KEYS || typeof schema === "boolean") return [];
+  if (IsItemsUnsized(schema)) return unlistedKeys(schema.items, `${path}[]`);
+  if (!IsProperties(schema)) return [path];
+  return Object.entries(schema.properties).flatMap(([key, inner]) =>
+    unlistedKeys(inner, path === "" ? key : `${path}.${key}`),
+  );
+}
+
+test("every key that the first release with policies does not know is listed in ADDED_KEYS", () => {
+  expect(unlistedKeys(POLICY_SCHEMA, "")).toEqual(
+    Object.entries(FIRST_KEYS).flatMap(([section, keys]) => keys.split(" ").map((key) => `${section}[].${key}`)),
+  );
+});
+
+test("a policy without added keys is stored as it always was", () => {
+  expect(storedTextOf("as written", { retention: [{ match: "a", keepLast: 1 }] })).toEqual({ text: "as written" });
+});
+
+test("an older release finds the prohibitions that it knows, and no retention", () => {
+  const immutable = [{ match: "a" }];
+  const gate = { match: "a", unscanned: "block", ignore: [{ id: "\uFFFD" }] };
+  const document = { immutable, retention: [{ match: "a" }], security: [{ ...gate, unsupported: "block" }] };
+
+  const { text, extended } = storedTextOf("as written", document);
+
+  expect(parseYaml(text)).toHaveProperty("value", { immutable, security: [gate] });
+  expect(extended).toEqual({ text: "as written", keys: ["security[].unsupported"], protocol: 3 });
+});
