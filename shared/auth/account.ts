@@ -1,7 +1,7 @@
 /** Names of accounts, and the cluster-wide documents that hold accounts, rights and the audit log. */
 
 import { type Static, Type } from "typebox";
-import { type ClusterDocument, defineCollection } from "../crdt/document.ts";
+import { defineCollection } from "../crdt/document.ts";
 import { ANONYMOUS, RIGHTS } from "./caller.ts";
 
 /** The first user, who always has every right. */
@@ -13,15 +13,27 @@ export function isAccountName(name: string): boolean {
   return /^[A-Za-z0-9][\w.@+-]{0,63}$/.test(name) && name !== ANONYMOUS;
 }
 
+/** For each origin, its last removal of the name that the writer had seen: see `removal.ts`. */
+const SEEN_REMOVALS = Type.Record(Type.String(), Type.Number());
+export type SeenRemovals = Static<typeof SEEN_REMOVALS>;
+
 const ACCOUNT = Type.Object({
   kind: Type.Enum(["user", "robot"]),
   hash: Type.String(),
   expiresMs: Type.Optional(Type.Number()),
+  after: Type.Optional(SEEN_REMOVALS),
 });
 export type StoredAccount = Static<typeof ACCOUNT>;
 export const ACCOUNTS = defineCollection("auth/accounts", ACCOUNT);
 
-const GRANT = Type.Object({ who: Type.String(), right: Type.Enum(RIGHTS), match: Type.String() });
+const GRANT = Type.Object({
+  who: Type.String(),
+  right: Type.Enum(RIGHTS),
+  match: Type.String(),
+  after: Type.Optional(SEEN_REMOVALS),
+  /** Made for an htpasswd or OIDC name, so it does not hold for a user or robot that takes the name. */
+  isForProvider: Type.Optional(Type.Boolean()),
+});
 export type Grant = Static<typeof GRANT>;
 /** One document for each right, so that changes of different rights never conflict. */
 export const GRANTS = defineCollection("auth/grants", GRANT);
@@ -59,8 +71,3 @@ const AUDIT_ENTRY = Type.Object({
 });
 export type AuditEntry = Static<typeof AUDIT_ENTRY>;
 export const AUDIT_LOG = defineCollection("auth/audit", AUDIT_ENTRY);
-
-/** Returns the winner, unless any concurrent version is a delete: a revocation holds whatever the clocks say. */
-export function unlessRevoked<Value>({ value, versions }: ClusterDocument<Value>): Value | undefined {
-  return versions.every((version) => version.value !== undefined) ? value : undefined;
-}

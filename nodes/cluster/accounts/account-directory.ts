@@ -12,11 +12,18 @@ import {
   SIGNING_KEY_NAME,
   type SigningKey,
   type StoredAccount,
-  unlessRevoked,
 } from "../../../shared/auth/account.ts";
+import {
+  REMOVALS,
+  RETIRED_CREDENTIALS,
+  type Removal,
+  seenRemovals,
+  valuesInForce,
+} from "../../../shared/auth/removal.ts";
 import { Rights } from "../../../shared/auth/rights.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
+import type { ClusterDocument } from "../../../shared/crdt/document.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -54,6 +61,8 @@ type Views = {
   readonly accounts: DocumentView<StoredAccount>;
   readonly grants: DocumentView<Grant>;
   readonly providers: DocumentView<Providers>;
+  readonly removals: DocumentView<Removal>;
+  readonly retired: DocumentView<object>;
   readonly keys: DocumentView<SigningKey>;
 };
 
@@ -78,6 +87,8 @@ export class AccountDirectory {
       accounts: await DocumentView.open(deps.metadata, ACCOUNTS),
       grants: await DocumentView.open(deps.metadata, GRANTS),
       providers: await DocumentView.open(deps.metadata, PROVIDERS),
+      removals: await DocumentView.open(deps.metadata, REMOVALS),
+      retired: await DocumentView.open(deps.metadata, RETIRED_CREDENTIALS),
       keys,
     });
   }
@@ -99,6 +110,70 @@ export class AccountDirectory {
     return JSON.stringify(own) === JSON.stringify(published) ? undefined : own;
   }
 
+  /** Returns the IDs of the credentials that this node has on record and `next` lacks. */
+  droppedBy(next: Providers): readonly string[] {
+    const published = this.#views.providers.get(this.#deps.metadata.self.node)?.value;
+    const kept = new Set(this.#provided(next).map(({ id }) => id));
+    return published === undefined ? [] : this.#provided(published).flatMap(({ id }) => (kept.has(id) ? [] : id));
+  }
+
+  /** Returns the user or robot that the documents of one name amount to. */
+  accountIn(
+    document: ClusterDocument<StoredAccount> | undefined,
+    removals: ClusterDocument<Removal> | undefined,
+  ): StoredAccount | undefined {
+    return valuesInForce(document?.versions ?? [], removals)[0];
+  }
+
+  /** Returns the fields that tie a grant to whoever has the name now. */
+  holderOf(name: string): Pick<Grant, "after" | "isForProvider"> {
+    const account = this.#account(name);
+    const after = seenRemovals(this.#views.removals.get(name), account);
+    return { after, isForProvider: account === undefined && name !== ADMIN };
+  }
+
+  grantIn({ value, versions }: ClusterDocument<Grant>): Grant | undefined {
+    if (value === undefined) return undefined;
+    const { who, right, match } = value;
+    const isInForce = valuesInForce(versions, this.#views.removals.get(who)).some(
+      ({ isForProvider }) => isForProvider !== true || this.#account(who) === undefined,
+    );
+    return isInForce ? { who, right, match } : undefined;
+  }
+
+  /** Returns the htpasswd lines that a removal of the name has to keep hidden. */
+  linesToHide(name: string): string[] {
+    const lines = this.#providers().flatMap(({ htpasswd }) => htpasswd.filter((line) => line.name === name));
+    return [...new Set([...this.#hiddenLines(name), ...lines.map(({ hash }) => hashSecret(hash))])];
+  }
+
+  #hiddenLines(name: string): readonly string[] {
+    return this.#views.removals.get(name)?.versions.flatMap(({ value }) => value?.hidden ?? []) ?? [];
+  }
+
+  #account(name: string): StoredAccount | undefined {
+    return this.accountIn(this.#views.accounts.get(name), this.#views.removals.get(name));
+  }
+
+  #provided({ htpasswd, oidc }: Providers): readonly Credential[] {
+    return [
+      ...htpasswd.map(({ name, hash }): Credential => ({ name, kind: "htpasswd", id: this.#idOf(hash), hash })),
+      ...oidc.map(
+        (rule): Credential => ({ name: rule.name, kind: "oidc", id: this.#idOf(JSON.stringify(rule)), oidc: rule }),
+      ),
+    ];
+  }
+
+  #idOf(secret: string): string {
+    const id = hashSecret(secret);
+    return this.#views.retired.get(id) === undefined ? id : this.#idOf(id);
+  }
+
+  #isHidden({ name, hash }: Credential): boolean {
+    if (hash === undefined) return false;
+    return this.#account(name) !== undefined || this.#hiddenLines(name).includes(hashSecret(hash));
+  }
+
   #ownProviders(): Providers {
     return { htpasswd: this.#files.htpasswd, oidc: this.#deps.auth?.oidc ?? [] };
   }
@@ -106,7 +181,7 @@ export class AccountDirectory {
   #build(): AccountSnapshot {
     const { grants, keys } = this.#views;
     const credentials = [...new Map(this.#credentials().map((one) => [`${one.name} ${one.id}`, one])).values()];
-    const granted = grants.all().flatMap((document) => unlessRevoked(document) ?? []);
+    const granted = grants.all().flatMap((document) => this.grantIn(document) ?? []);
     return {
       credentials,
       byName: Map.groupBy(credentials, ({ name }) => name),
@@ -118,17 +193,10 @@ export class AccountDirectory {
   *#credentials(): Generator<Credential> {
     const { accounts } = this.#views;
     for (const document of accounts.all()) {
-      const account = unlessRevoked(document);
+      const account = this.#account(document.name);
       if (account !== undefined) yield { ...account, name: document.name, id: hashSecret(account.hash) };
     }
-    for (const { htpasswd, oidc } of this.#providers()) {
-      for (const { name, hash } of htpasswd) {
-        if (accounts.get(name) === undefined) yield { name, kind: "htpasswd", id: hashSecret(hash), hash };
-      }
-      for (const rule of oidc) {
-        yield { name: rule.name, kind: "oidc", id: hashSecret(JSON.stringify(rule)), oidc: rule };
-      }
-    }
+    for (const providers of this.#providers()) yield* this.#provided(providers).filter((one) => !this.#isHidden(one));
     if (accounts.get(ADMIN) !== undefined) return;
     // A node without the file cannot check the password, but accepts the tokens of one that did.
     const { adminPassword } = this.#files;

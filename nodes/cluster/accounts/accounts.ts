@@ -1,6 +1,7 @@
 /** Brings a node from `pending` to `ready`, then keeps its htpasswd users and OIDC rules published. Idle while accounts are off. */
 
 import { PROVIDERS, SIGNING_KEY_NAME, SIGNING_KEYS, type SigningKey } from "../../../shared/auth/account.ts";
+import { RETIRED_CREDENTIALS } from "../../../shared/auth/removal.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
 import { hasLiveVersion } from "../../../shared/crdt/document.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -158,6 +159,7 @@ export class Accounts {
     if (providers === undefined) return;
     await metadata.transact(node, async (transaction) => {
       const detail = `htpasswd users: ${providers.htpasswd.length}, OIDC rules: ${providers.oidc.length}`;
+      for (const id of this.directory.droppedBy(providers)) await transaction.putDocument(RETIRED_CREDENTIALS, id, {});
       await transaction.putDocument(PROVIDERS, node, providers);
       await this.auditLog.append(transaction, { action: "providers.change", subject: node, detail });
     });

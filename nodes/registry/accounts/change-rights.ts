@@ -1,5 +1,5 @@
 import type { GrantJson } from "../../../shared/api/accounts.ts";
-import { GRANTS, grantName, unlessRevoked } from "../../../shared/auth/account.ts";
+import { GRANTS, grantName } from "../../../shared/auth/account.ts";
 import { ANONYMOUS, type Right } from "../../../shared/auth/caller.ts";
 import { documentKey } from "../../../shared/crdt/document.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -24,13 +24,14 @@ export class ChangeRights {
     const { metadata, accounts } = this.#deps;
     const { action, actor, who, rights, match } = change;
     this.#validate(change);
+    const holder = accounts.directory.holderOf(who);
 
     const { result } = await metadata.transact(actor, async (transaction) => {
       const changed: Right[] = [];
       for (const right of rights) {
-        const grant = { who, right, match };
+        const grant = { who, right, match, ...holder };
         const name = grantName(grant);
-        const wasGranted = unlessRevoked(await transaction.document(GRANTS, name)) !== undefined;
+        const wasGranted = accounts.directory.grantIn(await transaction.document(GRANTS, name)) !== undefined;
         if (wasGranted !== (action === "grant")) changed.push(right);
         if (action === "grant") await transaction.putDocument(GRANTS, name, grant);
         // Written even if nothing changes here, so that it beats a grant that has not arrived yet.

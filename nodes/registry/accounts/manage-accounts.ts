@@ -5,9 +5,10 @@ import {
   type AuditEntry,
   GRANTS,
   isAccountName,
+  type SeenRemovals,
   type StoredAccount,
-  unlessRevoked,
 } from "../../../shared/auth/account.ts";
+import { REMOVALS, seenRemovals } from "../../../shared/auth/removal.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts/accounts.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -25,28 +26,29 @@ export class ManageAccounts {
 
   /** @throws {RegistryError} 409 if the name is taken. */
   async add(actor: string, name: string, account: StoredAccount): Promise<void> {
-    await this.#change(actor, { action: `${account.kind}.add`, subject: name }, async (transaction, kind) => {
+    await this.#change(actor, { action: `${account.kind}.add`, subject: name }, async (transaction, kind, after) => {
       const isFirstAdmin = kind === "password-file" && account.kind === "user";
       if (kind !== undefined && !isFirstAdmin) throw conflict(`the account ${name} exists already (${kind})`);
       // A grant may have crossed the removal of an earlier account of this name.
       await revokeAll(transaction, name);
-      await transaction.putDocument(ACCOUNTS, name, account);
+      await transaction.putDocument(ACCOUNTS, name, { ...account, after });
     });
   }
 
   /** Ends the user's tokens as well. */
   async setPassword(actor: string, name: string, hash: string): Promise<void> {
-    await this.#change(actor, { action: "user.passwd", subject: name }, async (transaction, kind) => {
+    await this.#change(actor, { action: "user.passwd", subject: name }, async (transaction, kind, after) => {
       if (name !== ADMIN) expectKind(name, kind, "user");
-      await transaction.putDocument(ACCOUNTS, name, { kind: "user", hash });
+      await transaction.putDocument(ACCOUNTS, name, { kind: "user", hash, after });
     });
   }
 
   /** Revokes the account's grants as well. */
   async remove(actor: string, name: string, expected: StoredAccount["kind"]): Promise<void> {
-    await this.#change(actor, { action: `${expected}.remove`, subject: name }, async (transaction, kind) => {
+    await this.#change(actor, { action: `${expected}.remove`, subject: name }, async (transaction, kind, after) => {
       if (name === ADMIN) throw conflict(`${ADMIN} cannot be removed; change its password instead`);
       expectKind(name, kind, expected);
+      await transaction.putDocument(REMOVALS, name, { after, hidden: this.#deps.accounts.directory.linesToHide(name) });
       await transaction.deleteDocument(ACCOUNTS, name);
       await revokeAll(transaction, name);
     });
@@ -55,18 +57,19 @@ export class ManageAccounts {
   async #change(
     actor: string,
     entry: AuditEntry,
-    write: (transaction: Transaction, kind: AccountKind | undefined) => Promise<void>,
+    write: (transaction: Transaction, kind: AccountKind | undefined, after: SeenRemovals) => Promise<void>,
   ): Promise<void> {
     const { metadata, accounts } = this.#deps;
     const name = entry.subject;
     accounts.expectReady();
     if (!isAccountName(name)) throw unknownAccount(name);
     await metadata.transact(actor, async (transaction) => {
-      const stored = unlessRevoked(await transaction.document(ACCOUNTS, name));
+      const removals = await transaction.document(REMOVALS, name);
+      const stored = accounts.directory.accountIn(await transaction.document(ACCOUNTS, name), removals);
       const configured = accounts.directory.current.byName
         .get(name)
         ?.find(({ kind }) => kind !== "user" && kind !== "robot");
-      await write(transaction, (stored ?? configured)?.kind);
+      await write(transaction, (stored ?? configured)?.kind, seenRemovals(removals, stored));
       await accounts.auditLog.append(transaction, entry);
     });
   }

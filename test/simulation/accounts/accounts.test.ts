@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { effort } from "../../support/runner/effort.ts";
 import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { AUTH, accountsOf, change, mayPull, phaseOf, reposOf } from "./secure-cluster.ts";
 
-const AUTH = { auth: { adminPasswordFile: "password" } };
 const NAMES = ["eu-1", "us-1", "ap-1"];
 const SETTLE_MS = 30_000;
 
@@ -15,17 +15,6 @@ async function startWithAlice(): Promise<BlobCluster> {
   return cluster;
 }
 
-async function change(member: Member, action: "grant" | "revoke", match = "app"): Promise<void> {
-  await member.run(
-    async ({ changeRights }) =>
-      await changeRights.run({ action, actor: "admin", who: "alice", rights: ["pull"], match }),
-  );
-}
-
-const accountsOf = ({ node }: Member) => node.operations.accounts;
-const phaseOf = (member: Member) => accountsOf(member).phase;
-const mayPull = (member: Member, repo = "app") =>
-  accountsOf(member).directory.current.rights.find("alice", "pull", repo) !== undefined;
 const kindsOf = (member: Member, name: string) =>
   accountsOf(member)
     .directory.current.byName.get(name)
@@ -149,8 +138,6 @@ test("one node turns accounts on for all, and a member that is too old exchanges
     await member.start(settings);
     await cluster.world.runFor(SETTLE_MS);
   };
-  const reposOf = async (member: Member) =>
-    (await member.run(async ({ listRepositories }) => await listRepositories.run({ limit: 9 }))).entries;
   await restart(ap, { tunables: { protocol: { min: 1, max: 1 } } });
   await restart(eu, { config: AUTH });
 

@@ -1,0 +1,110 @@
+import { expect, test } from "vitest";
+import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import {
+  AUTH,
+  accountsOf,
+  addAlice,
+  change,
+  credentialsOf,
+  hashesOf,
+  mayPull,
+  removeAlice,
+  setPassword,
+} from "./secure-cluster.ts";
+
+async function start() {
+  const cluster = await BlobCluster.start(["eu-1", "ap-1"], { config: AUTH });
+  const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
+  const settle = async () => await cluster.world.runFor(4_000);
+  const listAlice = async (member: Member, ...hashes: string[]) => {
+    const htpasswd = hashes.map((hash) => ({ name: "alice", hash }));
+    accountsOf(member).directory.setFiles({ adminPassword: undefined, htpasswd });
+    await settle();
+  };
+  const duringCut = async (act: () => Promise<void>) => {
+    await settle();
+    const heal = cluster.isolate(ap);
+    await act();
+    heal();
+    await settle();
+  };
+  return { eu, ap, settle, listAlice, duringCut };
+}
+
+test.each(["user", "robot"] as const)("a removed user does not take over the %s that got its name", async (kind) => {
+  const { eu, ap, settle, duringCut } = await start();
+  await addAlice(eu, "first");
+
+  await duringCut(async () => {
+    await removeAlice(eu);
+    await addAlice(eu, "successor", kind);
+    await change(eu, "grant", "new");
+    await settle();
+    await setPassword(ap, "alice", "removed");
+    await change(ap, "grant", "old");
+    await change(ap, "grant", "new");
+  });
+
+  for (const node of [eu, ap]) {
+    expect([hashesOf(node), mayPull(node, "old"), mayPull(node, "new")]).toEqual([["successor"], false, true]);
+  }
+});
+
+test.each(["htpasswd", "oidc"])("a grant that crosses a removal does not pass to the %s name", async (kind) => {
+  const { eu, ap, settle, listAlice, duringCut } = await start();
+  await addAlice(eu, "first", "robot");
+  await duringCut(async () => {
+    await removeAlice(eu, "robot");
+    await change(ap, "grant", "old");
+  });
+
+  if (kind === "htpasswd") await listAlice(eu, "line");
+  else {
+    const oidc = [{ issuer: "https://issuer.test", audience: "registry", claims: { sub: "a" }, name: "alice" }];
+    await eu.stop();
+    await eu.start({ config: { auth: { oidc } } });
+    await settle();
+  }
+  await change(ap, "grant", "new");
+
+  expect([mayPull(ap, "old"), mayPull(ap, "new")]).toEqual([false, true]);
+});
+
+test("a grant to an htpasswd name does not pass to a user who got the name meanwhile", async () => {
+  const { eu, ap, listAlice, duringCut } = await start();
+  await listAlice(eu, "line");
+
+  await duringCut(async () => {
+    await listAlice(eu);
+    await addAlice(eu, "successor");
+    await change(ap, "grant");
+  });
+
+  expect([hashesOf(ap), mayPull(ap)]).toEqual([["successor"], false]);
+});
+
+test("removing a user does not open the htpasswd line that it hid, but a new line works", async () => {
+  const { eu, ap, settle, listAlice } = await start();
+  await addAlice(eu, "first");
+  await listAlice(ap, "hidden");
+
+  await removeAlice(eu);
+  await settle();
+  expect(hashesOf(ap)).toEqual([]);
+
+  await listAlice(ap, "new");
+  expect(hashesOf(eu)).toEqual(["new"]);
+});
+
+test("an htpasswd line that is put back does not bring back its tokens", async () => {
+  const { eu, ap, listAlice } = await start();
+  await listAlice(eu, "line");
+  const [before] = credentialsOf(ap);
+
+  await listAlice(eu);
+  await listAlice(eu, "line");
+
+  expect(hashesOf(ap)).toEqual(["line"]);
+  expect(credentialsOf(ap)).toEqual(credentialsOf(eu));
+  expect(credentialsOf(ap)[0]?.id).not.toBe(before?.id);
+});

@@ -1,0 +1,36 @@
+/** Short forms of what the tests of accounts ask of simulated nodes. */
+import type { StoredAccount } from "../../../shared/auth/account.ts";
+import type { Member } from "../../support/simulated/blob-cluster.ts";
+
+export const AUTH = { auth: { adminPasswordFile: "password" } };
+
+export const accountsOf = ({ node }: Member) => node.operations.accounts;
+export const phaseOf = (member: Member) => accountsOf(member).phase;
+export const credentialsOf = (member: Member, name = "alice") =>
+  accountsOf(member).directory.current.byName.get(name) ?? [];
+export const hashesOf = (member: Member, name = "alice") => credentialsOf(member, name).map(({ hash }) => hash);
+export const mayPull = (member: Member, repo = "app") =>
+  accountsOf(member).directory.current.rights.find("alice", "pull", repo) !== undefined;
+
+export async function addAlice(member: Member, hash: string, kind: StoredAccount["kind"] = "user"): Promise<void> {
+  await member.run(async ({ manageAccounts }) => await manageAccounts.add("admin", "alice", { kind, hash }));
+}
+
+export async function removeAlice(member: Member, kind: StoredAccount["kind"] = "user"): Promise<void> {
+  await member.run(async ({ manageAccounts }) => await manageAccounts.remove("admin", "alice", kind));
+}
+
+export async function setPassword(member: Member, name: string, hash: string): Promise<void> {
+  await member.run(async ({ manageAccounts }) => await manageAccounts.setPassword(name, name, hash));
+}
+
+export async function change(member: Member, action: "grant" | "revoke", match = "app"): Promise<void> {
+  await member.run(
+    async ({ changeRights }) =>
+      await changeRights.run({ action, actor: "admin", who: "alice", rights: ["pull"], match }),
+  );
+}
+
+export async function reposOf(member: Member): Promise<readonly string[]> {
+  return (await member.run(async ({ listRepositories }) => await listRepositories.run({ limit: 9 }))).entries;
+}
