@@ -169,7 +169,7 @@ export function createOperations(deps: OperationsDeps): Operations {
   const askPeers = new AskPeers({ pins: blobs.pins, self: metadata.self, directory, membership, reader, timers });
   const { policy, quotas, retention } = deps;
   const { gate, describeScan } = deps.security;
-  const pullGate = new PullGate({ gate, accounts: deps.accounts });
+  const pullGate = new PullGate({ gate, reader, accounts: deps.accounts });
   const pullBlob = new PullBlob({ gate: pullGate, reader, held, blobs, fetchBlob, fetchRange, residency, telemetry });
   const sparse = deps.allowSparse ? { directory, membership } : undefined;
   const pushManifest = new PushManifest({ metadata, residency, askPeers, probeMiss, policy, quotas, sparse });

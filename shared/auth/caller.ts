@@ -10,7 +10,12 @@ export type Caller = {
   readonly name: string;
   /** Whether the caller has an account, or needs none because accounts are off. */
   readonly isAuthenticated: () => boolean;
-  /** Whether the caller has `admin` on `**`. */
+  /** Whether the caller has `admin` on `**`, and no token that is limited to scopes. */
   readonly isClusterAdmin: () => boolean;
+  /** Whether the account has the right, and the request's token opens it. */
   readonly may: (right: Right, repo: string) => boolean;
+  /** Whether lists show the repository: the account may pull it, and the request's token opens the catalog. */
+  readonly mayList: (repo: string) => boolean;
+  /** @throws {RegistryError} `UNAUTHORIZED` with `message`, if the account has the right and only its token lacks it. */
+  readonly askForScope: (right: Right, repo: string, message: string) => void;
 };

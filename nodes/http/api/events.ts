@@ -46,7 +46,7 @@ function filterOf(caller: Caller, types: readonly string[] | undefined, match: s
   const isAsked = eventFilter(types, match);
   return (event) => {
     const { repository } = event.data;
-    return isAsked(event) && (repository === undefined ? caller.isAuthenticated() : caller.may("pull", repository));
+    return isAsked(event) && (repository === undefined ? caller.isAuthenticated() : caller.mayList(repository));
   };
 }
 

@@ -2,7 +2,6 @@ import type { AccessKind } from "../../../shared/api/access.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Principal } from "./principal.ts";
-import { isInScope } from "./scope.ts";
 import { UnauthorizedError } from "./unauthorized-error.ts";
 
 /**
@@ -18,8 +17,7 @@ export function authorize(caller: Principal, access: AccessKind, repo: string | 
         : `lacks the right ${access} on ${repo?.slice(0, 255) ?? ""}`;
     throw new RegistryError("DENIED", undefined, { message: `${caller.name} ${lacks}` });
   }
-  const scopes = caller.login?.scopes;
-  if (scopes === undefined || isInScope(scopes, access, repo)) return;
+  if (caller.hasScope(access, repo)) return;
   throw new UnauthorizedError("the token was issued for something else", "insufficient_scope");
 }
 
@@ -35,9 +33,9 @@ function isAllowed(caller: Principal, access: AccessKind, repo: string | undefin
     case "observe":
       return caller.isAuthenticated();
     case "manage":
-      return caller.isClusterAdmin();
+      return caller.hasAdminAccount();
     default:
       invariant(repo !== undefined, "a route that needs a right names its repository");
-      return caller.may(access, repo);
+      return caller.hasRight(access, repo);
   }
 }

@@ -1,25 +1,43 @@
 /** Tells a client how to get a token. Sources: distribution, "Token Authentication Specification"; RFC 6750, section 3. */
 
-import { type HandlerDeps, hostOf } from "../request/call.ts";
+import type { Right } from "../../../shared/auth/caller.ts";
+import { type Call, type HandlerDeps, hostOf } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
-import type { Headers } from "../response/reply.ts";
+import { type Headers, type Reply, withHeaders } from "../response/reply.ts";
 import type { Exchange } from "../server/exchange.ts";
 import { formatScope, scopeFor } from "./scope.ts";
 import type { UnauthorizedError } from "./unauthorized-error.ts";
 
+/** Tools that tag, sign or combine images, and give up at a second challenge to one request. */
+const CHALLENGED_ONCE = /^(?:oras|notation|buildx)\b/;
+
 /** Bearer only, although Basic is accepted: offered both, docker sends its password in place of the token. */
-export function challengeHeader(
-  { reason }: UnauthorizedError,
-  { request, source, route, params }: Exchange,
-  deps: HandlerDeps,
-): Headers {
-  const scope = route === undefined ? undefined : scopeFor(route.access, params?.get("name"));
+export function challengeHeader({ reason, right }: UnauthorizedError, exchange: Exchange, deps: HandlerDeps): Headers {
+  const { request, source, route, params } = exchange;
+  const also = right === undefined ? rightsInAdvance(exchange) : [right];
+  const scope = route === undefined ? undefined : scopeFor(route.access, params?.get("name"), also);
   const fields = defined({
-    realm: `${source.isHttps ? "https" : "http"}://${hostOf(request, deps)}/token`,
+    realm: realmOf({ headers: request.headers, source }, deps),
     service: deps.self.cluster,
     scope: scope === undefined ? undefined : formatScope(scope),
     error: reason,
   });
   const parameters = Object.entries(fields).map(([name, value]) => `${name}="${value}"`);
   return { "WWW-Authenticate": `Bearer ${parameters.join(",")}` };
+}
+
+/** For a forwarded request: the other node has named itself, by an address that may be for nodes only. */
+export function withOwnRealm(reply: Reply, call: Call, deps: HandlerDeps): Reply {
+  const challenge = reply.headers["WWW-Authenticate"]?.replace(/realm="[^"]*"/, () => `realm="${realmOf(call, deps)}"`);
+  return challenge === undefined ? reply : withHeaders(reply, { "WWW-Authenticate": challenge });
+}
+
+function realmOf(call: Pick<Call, "headers" | "source">, deps: HandlerDeps): string {
+  return `${call.source.isHttps ? "https" : "http"}://${hostOf(call, deps)}/token`;
+}
+
+/** What reads a manifest if it turns out to be blocked. A token gets only those rights that its account has. */
+function rightsInAdvance({ request, route }: Exchange): readonly Right[] {
+  const isManifestRead = route?.access === "pull" && route.path.endsWith("/manifests/<reference>");
+  return isManifestRead && CHALLENGED_ONCE.test(request.headers["user-agent"] ?? "") ? ["push", "delete"] : [];
 }

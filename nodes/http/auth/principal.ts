@@ -1,7 +1,9 @@
+import type { AccessKind } from "../../../shared/api/access.ts";
 import { ANONYMOUS, type Caller, type Right } from "../../../shared/auth/caller.ts";
 import type { Accounts } from "../../cluster/accounts/accounts.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { Scope } from "./scope.ts";
+import { isInScope, type Scope } from "./scope.ts";
+import { UnauthorizedError } from "./unauthorized-error.ts";
 
 /** Credentials that were verified once. */
 export type Login = {
@@ -48,11 +50,36 @@ export class Principal implements Caller {
   }
 
   isClusterAdmin(): boolean {
+    return this.hasScope("manage", undefined) && this.hasAdminAccount();
+  }
+
+  may(right: Right, repo: string): boolean {
+    return this.hasScope(right, repo) && this.hasRight(right, repo);
+  }
+
+  mayList(repo: string): boolean {
+    return this.hasScope("catalog", undefined) && this.hasRight("pull", repo);
+  }
+
+  askForScope(right: Right, repo: string, message: string): void {
+    if (this.hasScope(right, repo) || !this.hasRight(right, repo)) return;
+    throw new UnauthorizedError(message, "insufficient_scope", right);
+  }
+
+  /** A password, and a token without scopes, have every scope. */
+  hasScope(access: AccessKind, repo: string | undefined): boolean {
+    const scopes = this.login?.scopes;
+    return scopes === undefined || isInScope(scopes, access, repo);
+  }
+
+  /** Ignores scopes, so it is for `authorize`; handlers ask `isClusterAdmin`. */
+  hasAdminAccount(): boolean {
     const { phase, directory } = this.#deps.accounts;
     return phase === "off" || (this.isValid() && directory.current.rights.isClusterAdmin(this.name));
   }
 
-  may(right: Right, repo: string): boolean {
+  /** Ignores scopes, so it is for `authorize`; handlers ask `may`. */
+  hasRight(right: Right, repo: string): boolean {
     const { phase, directory } = this.#deps.accounts;
     if (phase !== "ready") return phase === "off";
     return directory.current.rights.find(this.isValid() ? this.name : ANONYMOUS, right, repo) !== undefined;

@@ -2,7 +2,7 @@
 
 import { type Static, Type } from "typebox";
 import type { AccessKind } from "../../../shared/api/access.ts";
-import { type Caller, RIGHTS } from "../../../shared/auth/caller.ts";
+import { type Caller, RIGHTS, type Right } from "../../../shared/auth/caller.ts";
 import { isRepositoryName } from "../../../shared/oci/reference.ts";
 
 export const ScopeSchema = Type.Object({
@@ -26,10 +26,11 @@ export function grantScopes(requested: readonly string[], caller: Caller): Scope
 }
 
 /** Returns the scope to ask for; `undefined` where it takes a token without scopes. */
-export function scopeFor(access: AccessKind, repo: string | undefined): Scope | undefined {
+export function scopeFor(access: AccessKind, repo: string | undefined, also: readonly Right[] = []): Scope | undefined {
   if (access === "catalog") return CATALOG;
   if (repo === undefined || !isRepositoryName(repo) || !RIGHTS.some((right) => right === access)) return undefined;
-  return { type: "repository", name: repo, actions: access === "push" ? ["pull", "push"] : [access] };
+  const actions = access === "push" ? ["pull", "push"] : [access];
+  return { type: "repository", name: repo, actions: [...actions, ...also] };
 }
 
 export function isInScope(scopes: readonly Scope[], access: AccessKind, repo: string | undefined): boolean {

@@ -16,6 +16,7 @@ import { isRepositoryName, isTag } from "../../../shared/oci/reference.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { ReadPlace } from "../../registry/consistency/nodes-ahead.ts";
 import type { Read } from "../../registry/consistency/read-behind.ts";
+import { withOwnRealm } from "../auth/challenge.ts";
 import type { MemoryBudget } from "../limits/memory-budget.ts";
 import { type Call, type HandlerDeps, headerOf, type Route } from "../request/call.ts";
 import { MAX_STALENESS, MIN_VERSION } from "../request/meridian-headers.ts";
@@ -59,7 +60,7 @@ export async function forwardIfBehind(
     const reply = await firstAnswer(call, deps, budget);
     telemetry.count("meridian_reads_forwarded_total", { result: reply === undefined ? "unavailable" : "answered" });
     if (reply === undefined) throw cause;
-    return reply;
+    return withOwnRealm(reply, call, deps);
   }
 }
 

@@ -1,6 +1,7 @@
 import { Readable } from "node:stream";
 import { BODY_IDLE_MS_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { withOwnRealm } from "../auth/challenge.ts";
 import type { Call, HandlerDeps } from "../request/call.ts";
 import { bytesReply, type Reply } from "../response/reply.ts";
 import type { Destination } from "./forwarder.ts";
@@ -26,13 +27,18 @@ const IDLE_MS = 2 * BODY_IDLE_MS_MAX;
  * Forwards a request to the node that holds the upload session, and returns its answer.
  * @throws {RegistryError} `UNAVAILABLE` when it cannot be reached.
  */
-export async function forwardUpload(call: Call, holder: Destination, { forwarder }: HandlerDeps): Promise<Reply> {
+export async function forwardUpload(call: Call, holder: Destination, deps: HandlerDeps): Promise<Reply> {
   const hasBody = (call.body.declaredBytes ?? 0) > 0 || call.headers["transfer-encoding"] !== undefined;
   const body = hasBody ? Readable.from(call.body.chunks(), { objectMode: false }) : null;
   try {
     // The other node may answer before it has read everything; then that answer counts and the rest stays unsent.
-    const answer = await forwarder.send(call, holder, { headerNames: REQUEST_HEADERS, idleMs: IDLE_MS, body });
-    return bytesReply(answer.statusCode, headersIn(answer, REPLY_HEADERS), await bytesIn(answer, REPLY_BYTES_MAX));
+    const answer = await deps.forwarder.send(call, holder, { headerNames: REQUEST_HEADERS, idleMs: IDLE_MS, body });
+    const reply = bytesReply(
+      answer.statusCode,
+      headersIn(answer, REPLY_HEADERS),
+      await bytesIn(answer, REPLY_BYTES_MAX),
+    );
+    return withOwnRealm(reply, call, deps);
   } catch (cause) {
     call.signal.throwIfAborted();
     if (cause instanceof RegistryError) throw cause;

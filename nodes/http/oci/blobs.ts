@@ -30,7 +30,7 @@ export async function getBlob(call: Call, deps: HandlerDeps): Promise<Reply> {
   const range = headerOf(call, "range");
   const ranges = range === undefined || range === "bytes=0-" ? 0 : range.split(",").length;
   const isPartial = ranges > 0 && ranges <= REMOTE_RANGES_MAX;
-  const blob = await operations.pullBlob.run(repo, digest, call.signal, isPartial);
+  const blob = await operations.pullBlob.run(repo, digest, call.signal, { caller: call.caller, isPartial });
   const reply = replyWith(blob, digest, call);
   // S3 answers a request for several ranges with the whole object.
   const isServedHere = blob.url === undefined || ranges > 1;

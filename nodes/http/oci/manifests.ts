@@ -46,7 +46,7 @@ async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" 
   const repo = parseRepositoryName(pathParam(call, "name"));
   const reference = referenceToRead(pathParam(call, "reference"));
   try {
-    const pulled = await pullManifest[how](repo, reference, { caller: call.caller, isLookup: call.method === "HEAD" });
+    const pulled = await pullManifest[how](repo, reference, { caller: call.caller, isLookup: isLookup(call) });
     return replyWith(pulled, call, clusterView);
   } catch (error) {
     const isMiss = error instanceof RegistryError && error.code === "MANIFEST_UNKNOWN" && !isKnown(error);
@@ -54,6 +54,14 @@ async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" 
     const stalenessMs = clusterView.stalenessMs({ repo, tag: reference.tag, isBehind: false });
     return withHeaders(replyToError(error), stalenessHeaders(stalenessMs));
   }
+}
+
+/**
+ * skopeo runs no image, and looks up with a GET what it is to delete. Anybody can claim its name, but that counts only
+ * without accounts, where anybody can change the policy as well.
+ */
+function isLookup({ method, headers }: Call): boolean {
+  return method === "HEAD" || headers["user-agent"]?.startsWith("skopeo/") === true;
 }
 
 export function cachedManifest(

@@ -8,7 +8,7 @@ import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
-import type { PullGate } from "../security/gate/pull-gate.ts";
+import type { Puller, PullGate } from "../security/gate/pull-gate.ts";
 import { standingOf } from "./blob-link-state.ts";
 import type { HeldBlobs } from "./held-blobs.ts";
 
@@ -17,6 +17,8 @@ const FROM_HERE = Object.freeze({ source: "local" });
 export type BlobSource = FetchedFrom;
 /** An open blob. The caller closes it, whether or not it was read. */
 export type PulledBlob = FetchedBlob;
+
+export type PullBlobOptions = Pick<Puller, "caller"> & { readonly isPartial?: boolean };
 
 export type PullBlobDeps = {
   readonly reader: MetadataReader;
@@ -55,16 +57,21 @@ export class PullBlob {
    * With `isPartial`, only what is read is fetched.
    * @throws {RegistryError} `BLOB_UNKNOWN`; `DENIED` by the policy; `UNAVAILABLE` when no holder can be reached.
    */
-  async run(repo: RepositoryName, digest: Digest, signal: AbortSignal, isPartial = false): Promise<PulledBlob> {
+  async run(
+    repo: RepositoryName,
+    digest: Digest,
+    signal: AbortSignal,
+    options: PullBlobOptions = {},
+  ): Promise<PulledBlob> {
     this.#deps.residency.expectAllowed(repo);
-    await this.#deps.gate.expectBlob(repo, digest);
+    await this.#deps.gate.expectBlob(repo, digest, options);
     const isHeld = (await this.#deps.held.sizeOf(repo, digest)) !== undefined;
     const local = isHeld ? await this.#openLocal(digest) : undefined;
     if (local !== undefined) return local;
     if ((await standingOf(this.#deps.reader, repo, digest)) === "removed") {
       throw new RegistryError("BLOB_UNKNOWN", { digest });
     }
-    return await (isPartial ? this.#deps.fetchRange : this.#deps.fetchBlob).open(repo, digest, signal);
+    return await (options.isPartial === true ? this.#deps.fetchRange : this.#deps.fetchBlob).open(repo, digest, signal);
   }
 
   async #openLocal(digest: Digest): Promise<PulledBlob | undefined> {

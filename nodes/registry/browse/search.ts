@@ -23,7 +23,7 @@ export class Search {
     const { reader, lists } = this.#deps;
     const matches = matcherOf(text);
     const { entries, hasMore } = await filteredPageOf(page, async (more) => await lists.repositories(more), {
-      isShown: (repo) => matches(repo) && caller.may("pull", repo),
+      isShown: (repo) => matches(repo) && caller.mayList(repo),
       cursorOf: (repo) => repo,
     });
     const found = entries.map(async (name) => ({

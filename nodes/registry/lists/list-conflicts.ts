@@ -13,7 +13,7 @@ export class ListConflicts {
 
   async run(page: Page, caller?: Caller): Promise<ListPage<Conflict>> {
     return await filteredPageOf(page, async (more) => await this.#reader.conflicts(more), {
-      isShown: ({ repo }) => caller?.may("pull", repo) ?? true,
+      isShown: ({ repo }) => caller?.mayList(repo) ?? true,
       cursorOf: ({ repo, tag }) => `${repo}:${tag}`,
     });
   }

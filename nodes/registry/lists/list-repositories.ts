@@ -13,7 +13,7 @@ export class ListRepositories {
 
   async run(page: Page, caller?: Caller): Promise<ListPage<RepositoryName>> {
     return await filteredPageOf(page, async (more) => await this.#lists.repositories(more), {
-      isShown: (repo) => caller?.may("pull", repo) ?? true,
+      isShown: (repo) => caller?.mayList(repo) ?? true,
       cursorOf: (repo) => repo,
     });
   }

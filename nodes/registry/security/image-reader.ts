@@ -1,6 +1,7 @@
-import type { Platform } from "../../../shared/oci/descriptor.ts";
+import { isSupported, type Platform } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
+import { OCI_EMPTY } from "../../../shared/oci/media-types.ts";
 import { isTag, type RepositoryName } from "../../../shared/oci/reference.ts";
 import { type ContentKind, contentKindOf } from "../../../shared/security/content-kind.ts";
 import { VERDICTS, type Verdict, verdictOf } from "../../../shared/security/verdict.ts";
@@ -47,6 +48,18 @@ export class ImageReader {
       const manifest = await this.manifest(digest);
       if (manifest !== undefined) yield { digest, kind: contentKindOf(manifest) };
     }
+  }
+
+  /**
+   * Returns the subject of files that are merely attached to it, as by `oras attach`. A pusher can give anything a
+   * subject, so what has a config or a tag, by which a deployment would find it, does not count.
+   */
+  async attachedTo(digest: Digest): Promise<Digest | undefined> {
+    const manifest = await this.manifest(digest);
+    if (manifest?.kind !== "image" || contentKindOf(manifest) === "image") return undefined;
+    const { config, subject } = manifest;
+    if (config.mediaType !== OCI_EMPTY || subject === undefined || !isSupported(subject)) return undefined;
+    return (await this.#reader.tagsAt(this.repo, digest)).length === 0 ? subject.digest : undefined;
   }
 
   /** Returns where cosign puts signatures: the referrers, and the tag `sha256-HEX.sig`. */

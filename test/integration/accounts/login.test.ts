@@ -5,7 +5,7 @@ import { beforeAll, describe, expect, test } from "vitest";
 import { signToken, verifyToken } from "../../../nodes/http/auth/bearer-token.ts";
 import { type Typed, type } from "../../support/clients/cli-session.ts";
 import { jsonOf } from "../../support/clients/registry-client.ts";
-import { digestOf, EMPTY, image } from "../../support/fixtures/oci-fixtures.ts";
+import { digestOf, EMPTY, image, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { AUDIENCE, type Issuer, startIssuer } from "./issuer.ts";
 import { ADMIN_PASSWORD, basic, type SecuredNode, startSecuredNode, tokenIn } from "./secured-node.ts";
@@ -68,6 +68,42 @@ describe("a bearer token", () => {
     );
     for (const path of ["/v2/other/tags/list", "/v2/_catalog", "/api/v1/users", "/api/v1/access", "/token"]) {
       expect([path, (await client.get(path)).status]).toEqual([path, 401]);
+    }
+  });
+
+  test.each([
+    ["&from=team/source", "", 202],
+    ["", "", 202],
+    ["&from=team/source", "registry:catalog:*", 202],
+    ["&from=team/source", "repository:team/source:pull", 201],
+  ])("mounts only from within its scopes: %j with %j is %i", async (from, scope, status) => {
+    const blob = layer(from + scope);
+    await eu.admin.pushBlob("team/source", blob.bytes);
+    const client = eu.as(`Bearer ${await eu.admin.token(`repository:team/app:pull,push&scope=${scope}`)}`);
+
+    expect((await client.post(`/v2/team/app/blobs/uploads/?mount=${blob.digest}${from}`)).status).toBe(status);
+  });
+
+  test("with scopes changes no password, buys no other token, and shows no rights beyond them", async () => {
+    const token = await eu.admin.token("repository:team/app:pull,admin&scope=registry:catalog:*");
+    const client = eu.as(`Bearer ${token}`);
+
+    expect((await client.api("PUT", "users/admin/password", { password: "another password" })).status).toBe(401);
+    expect(await client.access("grant anonymous pull team/app")).toBe(401);
+    expect((await eu.as(basic("admin", token)).get("/token")).status).toBe(401);
+    expect(jsonOf(await client.api("GET", "whoami"))).toEqual({
+      name: "admin",
+      accounts: true,
+      admin: false,
+      grants: [{ who: "admin", rights: ["pull", "admin"], match: "team/app" }],
+    });
+  });
+
+  test("for the catalog lists what the account may pull", async () => {
+    const client = eu.as(`Bearer ${await eu.admin.token("registry:catalog:*")}`);
+
+    for (const path of ["/v2/_catalog", "/api/v1/search"]) {
+      expect((await client.get(path)).body.toString()).toContain("team/app");
     }
   });
 

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { basicAuthorization } from "../../../nodes/cli/remote/http/message.ts";
 import { CYCLONEDX } from "../../../shared/security/content-kind.ts";
 import type { RegistryClient } from "../../support/clients/registry-client.ts";
-import { config, descriptorOf, EMPTY, image } from "../../support/fixtures/oci-fixtures.ts";
+import { type Content, config, content, descriptorOf, EMPTY, image } from "../../support/fixtures/oci-fixtures.ts";
 import { GatedCluster } from "../../support/security/gated-cluster.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
@@ -14,6 +14,7 @@ import { alpineWithMusl } from "../../support/security/trivy-data.ts";
 const signer = new Signer();
 const SIGNED = { match: "signed/**", signedBy: [signer.publicKey] };
 const [IMAGE, [CONFIG, LAYER]] = alpineWithMusl("1");
+const FILE = "application/vnd.oci.image.layer.v1.tar";
 let cluster: GatedCluster;
 let client: RegistryClient;
 
@@ -75,6 +76,52 @@ test("a shared layer is served while one image with it is signed", async () => {
 
   await client.delete(`/v2/signed/app/manifests/${signatureTag(IMAGE.digest)}`);
   expect(await statusOf("signed/app")).toBe(403);
+});
+
+test("without accounts an unsigned config is served while a layer still stops its image", async () => {
+  await client.pushManifest("signed/platform", "v1", IMAGE, [CONFIG, LAYER]);
+
+  expect([await statusOf("signed/platform", CONFIG), await statusOf("signed/platform")]).toEqual([200, 403]);
+});
+
+/** Pushes what `oras attach` does. */
+async function attach(repo: string, subject: Content, file: Content, itsConfig = EMPTY): Promise<Content> {
+  const fields = { artifactType: "application/x.notes", subject: descriptorOf(subject) };
+  const attached = image({ config: itsConfig, layers: [file], fields });
+  await client.pushManifest(repo, attached.digest, attached, [itsConfig, file]);
+  return attached;
+}
+
+test("a signature covers the files attached to its image, until they get a tag of their own", async () => {
+  const repo = "signed/attached";
+  const [notes, reply] = [content("notes", FILE), content("reply", FILE)];
+  await client.pushManifest(repo, "v1", IMAGE, [CONFIG, LAYER]);
+  const attached = await attach(repo, IMAGE, notes);
+  await attach(repo, attached, reply);
+  expect(await statusOf(repo, notes)).toBe(403);
+
+  await client.pushManifest(repo, signatureTag(IMAGE.digest), ...signer.sign(IMAGE.digest));
+  const host = `127.0.0.1:${client.port}`;
+  expect(await cluster.type(`copy --referrers ${host}/${repo}:v1 ${host}/signed/live:v1`)).toMatchObject({
+    exitCode: 0,
+  });
+  expect([await statusOf("signed/live", notes), await statusOf("signed/live", reply)]).toEqual([200, 200]);
+
+  await client.pushManifest(repo, "latest", attached);
+  expect(await statusOf(repo, notes)).toBe(403);
+});
+
+test.each([
+  ["image", config("unsigned"), content("layer", FILE)],
+  ["chart", content("{}", "application/vnd.cncf.helm.config.v1+json"), content("chart", "application/x.chart")],
+])("an unsigned %s is not opened by attaching it, or its layer, to a signed image", async (kind, itsConfig, file) => {
+  const repo = `signed/${kind}`;
+  await client.pushManifest(repo, "v1", IMAGE, [CONFIG, LAYER]);
+  await client.pushManifest(repo, signatureTag(IMAGE.digest), ...signer.sign(IMAGE.digest));
+  await attach(repo, IMAGE, file, itsConfig);
+  await attach(repo, IMAGE, file);
+
+  expect(await statusOf(repo, file)).toBe(403);
 });
 
 test("the policy refuses an impossible date, and a private key without repeating it", async () => {

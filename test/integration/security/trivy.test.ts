@@ -1,6 +1,7 @@
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { anyPorts } from "../../../cluster-sim/lab/free-ports.ts";
@@ -143,6 +144,20 @@ describe.skipIf(!requirements.trivy().available)("two regions with Trivy", () =>
       .toContain("UpdatedAt");
 
     expect(await scanWith({ trivy: { server: `http://${address}` } })).toContain("CVE-2099-1");
+  });
+
+  test.skipIf(!requirements.skopeo().available)("skopeo deletes a vulnerable image, but cannot copy it", async () => {
+    const skopeo = async (line: string) => await promisify(execFile)("skopeo", line.split(" "));
+    await cluster.apply({ security: [RULE] });
+    const name = `${eu.registry}/prod/retired:v1`;
+    await eu.client.pushManifest("prod/retired", "v1", ...VULNERABLE);
+    await cluster.type(`scan ${name}`);
+    expect((await eu.client.getManifest("prod/retired", "v1")).status).toBe(403);
+
+    const copy = `--insecure-policy copy --src-tls-verify=false docker://${name} dir:${join(cluster.folder, "copy")}`;
+    await expect(skopeo(copy)).rejects.toThrow(/403|CVE-2099-1/);
+    await skopeo(`delete --tls-verify=false docker://${name}`);
+    expect((await eu.client.getManifest("prod/retired", "v1")).status).toBe(404);
   });
 });
 

@@ -206,12 +206,9 @@ export class Member {
   /** Like `pull`, but the caller lets the time pass. */
   async pulling(repo: string, blob: Buffer, span?: ByteSpan): Promise<number> {
     const startedMs = this.clock.monotonicMs();
-    const opened = await this.node.operations.pullBlob.run(
-      parseRepositoryName(repo),
-      digestOf(blob),
-      SIGNAL,
-      span !== undefined,
-    );
+    const opened = await this.node.operations.pullBlob.run(parseRepositoryName(repo), digestOf(blob), SIGNAL, {
+      isPartial: span !== undefined,
+    });
     const bytes = await bytesIn(opened, span ?? { start: 0, end: opened.size });
     await opened.close();
     invariant(bytes.equals(blob.subarray(span?.start, span?.end)), "a pull returns the bytes of the blob");

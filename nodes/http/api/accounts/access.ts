@@ -19,6 +19,7 @@ import type { RightsChange } from "../../../registry/accounts/change-rights.ts";
 import { unknownAccount } from "../../../registry/accounts/manage-accounts.ts";
 import { pageOf } from "../../../registry/lists/list-page.ts";
 import { authorize } from "../../auth/authorize.ts";
+import type { Principal } from "../../auth/principal.ts";
 import type { HandlerDeps, Route } from "../../request/call.ts";
 import { authorJson, defined } from "../../response/json-fields.ts";
 import { parsePage } from "../../response/page.ts";
@@ -35,7 +36,7 @@ export const ACCESS_ROUTES: readonly Route[] = [
       name: caller.name,
       accounts: accounts.phase !== "off",
       admin: caller.isClusterAdmin(),
-      grants: grantsJson(accounts.directory.current.rights.of(caller.name)),
+      grants: grantsJson(usableGrants(caller, accounts.directory.current.rights)),
     }),
   }),
   apiRoute({
@@ -124,6 +125,15 @@ function changeRoute(action: RightsChange["action"], summary: string): Route {
 function rightsOf({ operations: { accounts } }: HandlerDeps): Rights {
   accounts.expectReady();
   return accounts.directory.current.rights;
+}
+
+/** A token with scopes does not show what else its account may do. */
+function usableGrants(caller: Principal, rights: Rights): readonly Grant[] {
+  const { name: who, login } = caller;
+  if (login?.scopes === undefined) return rights.of(who);
+  return login.scopes.flatMap(({ name }) =>
+    RIGHTS.filter((right) => caller.may(right, name)).map((right) => ({ who, right, match: name })),
+  );
 }
 
 function isVisible({ who, match }: Grant, viewer: string, rights: Rights): boolean {

@@ -41,13 +41,17 @@ export async function checkBlob(context: CheckContext, blob: Digest): Promise<Vi
   };
 
   const artifacts: Digest[] = [];
+  const attachedFiles: Digest[] = [];
   let isAttached = false;
   for await (const { digest, kind } of context.images.parentsOf(blob)) {
     if (kind === "attachment") isAttached = true;
+    else if (kind === "artifact" && (await context.images.attachedTo(digest)) !== undefined) attachedFiles.push(digest);
     else if (kind !== "image") artifacts.push(digest);
     else if (await passes(digest)) return undefined;
   }
-  for (const digest of violations.length === 0 ? artifacts : []) if (await passes(digest)) return undefined;
+  for (const parents of [artifacts, attachedFiles]) {
+    for (const digest of violations.length === 0 ? parents : []) if (await passes(digest)) return undefined;
+  }
   const found = violations.find(({ reason }) => reason === "unverified") ?? violations[0];
   return found ?? (isAttached ? undefined : checkUnreferenced(context.rules));
 }

@@ -17,7 +17,7 @@ export type SignatureSource = {
   readonly signal: AbortSignal;
 };
 
-/** Passes if one of the keys has signed the manifest, or an index above it. */
+/** Passes if one of the keys has signed the manifest, an index above it, or what it is attached to. */
 export async function checkSignatures(
   { images, content, signal }: SignatureSource,
   digest: Digest,
@@ -38,6 +38,8 @@ export async function checkSignatures(
       }
     }
     for await (const parent of images.parentsOf(subject)) if (parent.kind === "index") subjects.add(parent.digest);
+    const attachedTo = await images.attachedTo(subject);
+    if (attachedTo !== undefined) subjects.add(attachedTo);
   }
   return unverified ?? violation("unsigned", why);
 }

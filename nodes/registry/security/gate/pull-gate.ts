@@ -1,9 +1,18 @@
-/** Applies the gate's decisions to a pull, with the exemptions that depend on who asks. */
-import type { Caller } from "../../../../shared/auth/caller.ts";
+/**
+ * Applies the gate's decisions to a pull, with the exemptions that depend on who asks. Clients read a manifest to sign,
+ * tag or delete it, and its config to put it into an index. Nobody is given a blocked layer.
+ *
+ * Without accounts runtimes have every right too, so there the exemptions leave a part of each blocked image refused.
+ */
+import type { Caller, Right } from "../../../../shared/auth/caller.ts";
+import { isSupported } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import type { Accounts } from "../../../cluster/accounts/accounts.ts";
+import type { MetadataReader } from "../../../storage/metadata/metadata-reader.ts";
+import { ImageReader } from "../image-reader.ts";
 import type { Gate } from "./gate.ts";
+import type { Violation } from "./violation.ts";
 
 export type Puller = {
   /** Without one, no exemption applies. */
@@ -12,7 +21,11 @@ export type Puller = {
   readonly isLookup?: boolean;
 };
 
-type PullGateDeps = { readonly gate: Gate; readonly accounts: Pick<Accounts, "phase"> };
+type PullGateDeps = {
+  readonly gate: Gate;
+  readonly reader: MetadataReader;
+  readonly accounts: Pick<Accounts, "phase">;
+};
 
 export class PullGate {
   readonly #deps: PullGateDeps;
@@ -26,20 +39,56 @@ export class PullGate {
     return this.#deps.gate.isKnownToPass(part, repo, digest);
   }
 
-  /**
-   * Whoever may push reads blocked manifests, to sign, tag or replace them. Without accounts that is everybody, so there
-   * a vulnerable manifest, which no signature would help, can only be looked up.
-   */
+  /** @throws {RegistryError} as `Gate.enforce` does, or `UNAUTHORIZED` if a token with another scope would pass. */
   async expectManifest(repo: RepositoryName, digest: Digest, { caller, isLookup = false }: Puller): Promise<void> {
-    const { gate, accounts } = this.#deps;
-    const violation = await gate.check("manifest", repo, digest);
+    const violation = await this.#deps.gate.check("manifest", repo, digest);
     if (violation === undefined) return;
-    const isRefusedToAll = accounts.phase === "off" && !isLookup && violation.reason === "vulnerable";
-    if (isRefusedToAll || caller?.may("push", repo) !== true) gate.enforce(violation);
+    const hasExemptions = isLookup || !this.#isRefusedToAll(violation);
+    this.#refuseUnless(hasExemptions ? ["push", "delete"] : [], caller, repo, violation);
   }
 
-  async expectBlob(repo: RepositoryName, digest: Digest): Promise<void> {
-    const { gate } = this.#deps;
-    gate.enforce(await gate.check("blob", repo, digest));
+  /** @throws {RegistryError} as `expectManifest` does. */
+  async expectBlob(repo: RepositoryName, digest: Digest, { caller }: Puller): Promise<void> {
+    const violation = await this.#deps.gate.check("blob", repo, digest);
+    if (violation === undefined) return;
+    const hasExemptions = !this.#isRefusedToAll(violation) && (await this.#isExemptConfig(repo, digest));
+    this.#refuseUnless(hasExemptions ? ["push"] : [], caller, repo, violation);
+  }
+
+  #refuseUnless(
+    rights: readonly Right[],
+    caller: Caller | undefined,
+    repo: RepositoryName,
+    violation: Violation,
+  ): void {
+    if (rights.some((right) => caller?.may(right, repo) === true)) return;
+    // cosign, crane and podman read with a token for `pull`, and ask for more only when they are challenged.
+    for (const right of rights) caller?.askForScope(right, repo, violation.message);
+    this.#deps.gate.enforce(violation);
+  }
+
+  /** No signature would help a vulnerable image, and a runtime may have its layers from before the finding. */
+  #isRefusedToAll({ reason }: Violation): boolean {
+    return this.#deps.accounts.phase === "off" && reason === "vulnerable";
+  }
+
+  /** It must be nothing but a config: otherwise a pusher could read a blocked layer by declaring it one. */
+  async #isExemptConfig(repo: RepositoryName, blob: Digest): Promise<boolean> {
+    const images = new ImageReader(this.#deps.reader, repo);
+    let isConfig = false;
+    for await (const parent of images.parentsOf(blob)) {
+      const manifest = await images.manifest(parent.digest);
+      if (manifest?.kind !== "image" || manifest.config.digest !== blob) return false;
+      const layers = manifest.layers.filter(isSupported).map(({ digest }) => digest);
+      if (layers.includes(blob)) return false;
+      if (this.#deps.accounts.phase === "off" && !(await this.#isAnyBlocked(repo, layers))) return false;
+      isConfig = true;
+    }
+    return isConfig;
+  }
+
+  async #isAnyBlocked(repo: RepositoryName, layers: readonly Digest[]): Promise<boolean> {
+    for (const layer of layers) if ((await this.#deps.gate.check("blob", repo, layer)) !== undefined) return true;
+    return false;
   }
 }

@@ -101,6 +101,20 @@ describe("a read that requires a version which this node does not get in time", 
     expect([answer.status, await answer.text()]).toEqual([503, expect.not.stringContaining("a secret")]);
   });
 
+  test("is challenged with this node's token endpoint, which is the one that the client can reach", async () => {
+    await using eu = await listen();
+    const challenge = (host: string): string => `Bearer realm="http://${host}/token",error="insufficient_scope"`;
+    const headers = { "meridian-node": "eu-1", "www-authenticate": challenge("peer:7000") };
+    await using peer = createServer((_, response) => response.writeHead(401, headers).end()).listen(0, "127.0.0.1");
+    await once(peer, "listening");
+    const address = peer.address();
+    await using us = await behind(eu, `http://127.0.0.1:${typeof address === "object" ? address?.port : 0}`);
+
+    const answer = await read(us, "manifests/v1", { "meridian-min-version": await pushed(eu) });
+
+    expect(answer.headers.get("www-authenticate")).toBe(challenge(`127.0.0.1:${us.port}`));
+  });
+
   test("is not forwarded to a server whose certificate is not trusted (zot TLS-1)", async () => {
     await using eu = await listen();
     await using impostor = await serveTls();

@@ -1,0 +1,92 @@
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
+import { afterAll, beforeAll, expect, test } from "vitest";
+
+import { config, descriptorOf, image, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { requirements } from "../../support/runner/requirements.ts";
+import { Signer } from "../../support/security/signer.ts";
+import { alpineWithMusl } from "../../support/security/trivy-data.ts";
+import { type AccountClient, ADMIN_PASSWORD, type SecuredNode, startSecuredNode } from "../accounts/secured-node.ts";
+
+const [IMAGE, [CONFIG, LAYER]] = alpineWithMusl("1");
+const MANIFEST = "/v2/app/manifests/v1";
+let node: SecuredNode;
+
+beforeAll(async () => {
+  node = await startSecuredNode();
+  const text = JSON.stringify({ security: [{ match: "app", signedBy: [new Signer().publicKey] }] });
+  await node.admin.api("PUT", "policies", { text });
+  await node.admin.pushManifest("app", "v1", IMAGE, [CONFIG, LAYER]);
+});
+afterAll(async () => await node.stop());
+
+async function withToken(scope: string, account = node.admin): Promise<AccountClient> {
+  return node.as(`Bearer ${await account.token(scope)}`);
+}
+
+async function statusesFor(client: AccountClient): Promise<number[]> {
+  const paths = [MANIFEST, `/v2/app/blobs/${CONFIG.digest}`, `/v2/app/blobs/${LAYER.digest}`];
+  return await Array.fromAsync(paths, async (path) => (await client.get(path)).status);
+}
+
+test.each([
+  ["pull,push", "pull,push", [200, 200, 403]],
+  ["pull,push", "pull", [401, 401, 403]],
+  ["pull,delete", "*", [200, 403, 403]],
+  ["pull,delete", "pull", [401, 403, 403]],
+  ["admin", "pull,delete", [200, 401, 403]],
+  ["pull", "*", [403, 403, 403]],
+])(
+  "with the rights %s and a token for %s, a blocked manifest, config and layer are %j",
+  async (rights, actions, statuses) => {
+    const robot = await node.robot(crypto.randomUUID(), `${rights} app`);
+
+    expect(await statusesFor(await withToken(`repository:app:${actions}`, robot))).toEqual(statuses);
+  },
+);
+
+test("a pusher's pull token is told why the image is blocked, and which scope reads it", async () => {
+  const { headers, body } = await (await withToken("repository:app:pull")).get(MANIFEST);
+
+  expect(headers["www-authenticate"]).toContain('scope="repository:app:pull,push",error="insufficient_scope"');
+  expect(body.toString()).toContain("the image has no cosign signature");
+});
+
+test.each([
+  ["oras/1.2.0", "pull,push,delete"],
+  ["containerd/2.0.0", "pull"],
+])("the first challenge for a manifest tells %s to ask for %s", async (agent, actions) => {
+  const { headers } = await node.client.head(MANIFEST, { "User-Agent": agent });
+
+  expect(headers["www-authenticate"]).toContain(`scope="repository:app:${actions}"`);
+});
+
+test.skipIf(!requirements.podman().available)("podman adds an unsigned image to an index", async () => {
+  const storage = `--root ${node.folder}/podman --runroot ${node.folder}/run --storage-driver vfs`;
+  const podman = async (line: string, ...more: string[]) =>
+    await promisify(execFile)("podman", [...`${storage} manifest ${line}`.split(" "), ...more]);
+  await podman("create list");
+
+  await podman("add --tls-verify=false --creds", `admin:${ADMIN_PASSWORD}`, "list", `docker://${node.registry}/app:v1`);
+
+  expect(JSON.parse((await podman("inspect list")).stdout)).toMatchObject({
+    manifests: [{ digest: IMAGE.digest, platform: { architecture: "amd64" } }],
+  });
+});
+
+test("a blocked layer is not opened by calling it a config", async () => {
+  const disguised = { ...descriptorOf(LAYER), mediaType: CONFIG.mediaType };
+  await node.admin.pushManifest("app", "disguised", image({ config: disguised, layers: [layer("x")] }), [layer("x")]);
+
+  expect(await statusesFor(node.admin)).toEqual([200, 200, 403]);
+});
+
+test("a blocked layer is not read by a range, a mount without a source, or another repository's manifest", async () => {
+  const { admin } = node;
+  await admin.pushBlob("open", config("open").bytes);
+
+  expect((await admin.get(`/v2/app/blobs/${LAYER.digest}`, { Range: "bytes=0-9" })).status).toBe(403);
+  expect((await admin.post(`/v2/open/blobs/uploads/?mount=${LAYER.digest}`)).status).toBe(202);
+  expect((await admin.putManifest("open", "v1", image({ config: config("open"), layers: [LAYER] }))).status).toBe(400);
+  expect((await admin.getBlob("open", LAYER.digest)).status).toBe(404);
+});
