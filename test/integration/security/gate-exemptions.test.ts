@@ -1,7 +1,6 @@
-import { execFile } from "node:child_process";
-import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
 
+import { podmanIn } from "../../support/clients/container-runtimes.ts";
 import { config, descriptorOf, image, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { requirements } from "../../support/runner/requirements.ts";
 import { Signer } from "../../support/security/signer.ts";
@@ -61,18 +60,20 @@ test.each([
   expect(headers["www-authenticate"]).toContain(`scope="repository:app:${actions}"`);
 });
 
-test.skipIf(!requirements.podman().available)("podman adds an unsigned image to an index", async () => {
-  const storage = `--root ${node.folder}/podman --runroot ${node.folder}/run --storage-driver vfs`;
-  const podman = async (line: string, ...more: string[]) =>
-    await promisify(execFile)("podman", [...`${storage} manifest ${line}`.split(" "), ...more]);
-  await podman("create list");
+test.skipIf(!requirements.podman().available || !requirements.mounts().available)(
+  "podman adds an unsigned image to an index",
+  async () => {
+    const podman = await podmanIn(node.folder);
+    const login = ["--tls-verify=false", `--creds=admin:${ADMIN_PASSWORD}`];
+    await podman("manifest", "create", "list");
 
-  await podman("add --tls-verify=false --creds", `admin:${ADMIN_PASSWORD}`, "list", `docker://${node.registry}/app:v1`);
+    await podman("manifest", "add", ...login, "list", `docker://${node.registry}/app:v1`);
 
-  expect(JSON.parse((await podman("inspect list")).stdout)).toMatchObject({
-    manifests: [{ digest: IMAGE.digest, platform: { architecture: "amd64" } }],
-  });
-});
+    expect(JSON.parse(await podman("manifest", "inspect", "list"))).toMatchObject({
+      manifests: [{ digest: IMAGE.digest, platform: { architecture: "amd64" } }],
+    });
+  },
+);
 
 test("a blocked layer is not opened by calling it a config", async () => {
   const disguised = { ...descriptorOf(LAYER), mediaType: CONFIG.mediaType };

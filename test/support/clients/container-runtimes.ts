@@ -15,8 +15,9 @@ const ISOLATED_PODMAN =
 
 type Pull = { readonly folder: string; readonly mirrors: string; readonly image: string };
 
-/** Returns the runtime's list of images, with their digests. */
-export async function pullWithPodman({ folder, mirrors, image }: Pull): Promise<string> {
+type Podman = (...words: readonly string[]) => Promise<string>;
+
+export async function podmanIn(folder: string, mirrors = ""): Promise<Podman> {
   const file = join(folder, "registries.conf");
   await writeFile(file, mirrors);
   const env = { PATH: process.env["PATH"], HOME: folder, CONTAINERS_REGISTRIES_CONF: file };
@@ -24,8 +25,13 @@ export async function pullWithPodman({ folder, mirrors, image }: Pull): Promise<
     (name) => `--${name}=${join(folder, name.slice(0, 3))}`,
   );
   const options = [...state, "--storage-driver=vfs", "--events-backend=none", "--cgroup-manager=cgroupfs"];
-  const podman = async (...words: readonly string[]): Promise<string> =>
+  return async (...words) =>
     (await run("unshare", ["--mount", "sh", "-c", ISOLATED_PODMAN, "sh", ...options, ...words], { env })).stdout;
+}
+
+/** Returns the runtime's list of images, with their digests. */
+export async function pullWithPodman({ folder, mirrors, image }: Pull): Promise<string> {
+  const podman = await podmanIn(folder, mirrors);
   await podman("pull", image);
   return await podman("image", "inspect", "--format={{.RepoDigests}}", image);
 }
