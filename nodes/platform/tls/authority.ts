@@ -76,6 +76,12 @@ export async function issueNodeCertificate(
   return issued(certificate, KeyObject.from(keys.privateKey));
 }
 
+/** Returns the DNS names and IP addresses of a certificate, each in one spelling. @throws when it is none. */
+export function hostsOf(pem: string): readonly string[] {
+  const names = new X509Certificate(pem).getExtension(SubjectAlternativeNameExtension)?.names.items ?? [];
+  return names.filter(({ type }) => type === "dns" || type === "ip").map(({ value }) => value.toLowerCase());
+}
+
 /** An operator's own authority may have an RSA key, or another curve. */
 function signingAlgorithmOf(key: KeyObject) {
   const { kty, crv = "" } = key.export({ format: "jwk" });

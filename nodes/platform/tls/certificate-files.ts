@@ -1,7 +1,7 @@
 /**
  * A certificate that follows its files. They are polled and compared by content: a file watcher misses the swapped
  * symbolic links of Kubernetes and certbot. Files that do not fit together, as in the middle of a renewal, leave the
- * last good certificate in use.
+ * last good certificate in use. So does a certificate that is not valid now, for as long as the one in use is.
  */
 import { readFile } from "node:fs/promises";
 import { isDeepStrictEqual } from "node:util";
@@ -9,7 +9,7 @@ import { isDeepStrictEqual } from "node:util";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { TlsMaterial, TlsSource } from "../../ports/tls.ts";
-import { checkMaterial, type TlsFiles } from "./check-material.ts";
+import { checkMaterial, type TlsFiles, type Validity } from "./check-material.ts";
 
 const POLL_MS = 1_000;
 
@@ -26,6 +26,7 @@ export class CertificateFiles implements TlsSource {
   readonly #listeners: ((material: TlsMaterial) => void)[] = [];
   readonly #timer: NodeJS.Timeout;
   #material: TlsMaterial;
+  #validity: Validity | undefined;
   #lastProblem: string | undefined;
 
   /** @throws when the files cannot be read or used. */
@@ -68,7 +69,14 @@ export class CertificateFiles implements TlsSource {
 
   #accepted(material: TlsMaterial): TlsMaterial {
     const { files, listener, node, telemetry } = this.#deps;
-    const expiryMs = checkMaterial(material, files, node);
+    const validity = checkMaterial(material, files, node);
+    const problem = whyInvalid(validity);
+    if (problem !== undefined && this.#validity !== undefined && whyInvalid(this.#validity) === undefined) {
+      throw new Error(`${files.certFile} or its authority ${problem}`);
+    }
+    this.#validity = validity;
+
+    const { expiryMs } = validity;
     const fields = { listener, file: files.certFile, expires: new Date(expiryMs).toISOString() };
     // Not fatal: a node whose peer certificate has expired can still serve its own region.
     if (expiryMs < Date.now()) telemetry.log("error", "a certificate has expired", fields);
@@ -76,6 +84,11 @@ export class CertificateFiles implements TlsSource {
     telemetry.set("meridian_certificate_expiry_timestamp_seconds", { listener }, expiryMs / 1000);
     return material;
   }
+}
+
+function whyInvalid({ startMs, expiryMs }: Validity): string | undefined {
+  if (expiryMs < Date.now()) return `has expired at ${new Date(expiryMs).toISOString()}`;
+  return startMs > Date.now() ? `is not valid before ${new Date(startMs).toISOString()}` : undefined;
 }
 
 export async function readMaterial({ certFile, keyFile, caFile }: TlsFiles): Promise<TlsMaterial> {

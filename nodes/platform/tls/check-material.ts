@@ -10,11 +10,14 @@ export type TlsFiles = { readonly certFile: string; readonly keyFile: string; re
 /** Extended key usages. Source: RFC 5280, section 4.2.1.12. */
 export const SERVER_AND_CLIENT_AUTH = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"] as const;
 
+/** In ms since 1970. */
+export type Validity = { readonly startMs: number; readonly expiryMs: number };
+
 /**
- * Returns when the first certificate of the chain expires, in ms since 1970. `node` is given for mutual TLS.
+ * Returns when the whole chain is valid. `node` is given for mutual TLS.
  * @throws with a message that names the file.
  */
-export function checkMaterial(material: TlsMaterial, files: TlsFiles, node?: string): number {
+export function checkMaterial(material: TlsMaterial, files: TlsFiles, node?: string): Validity {
   const chain = certificatesIn(material.cert, files.certFile);
   const [leaf] = chain;
   if (!leaf.checkPrivateKey(privateKeyIn(material.key, files.keyFile))) {
@@ -22,14 +25,15 @@ export function checkMaterial(material: TlsMaterial, files: TlsFiles, node?: str
   }
   createSecureContext(material);
   if (node !== undefined) checkNodeCertificate(leaf, files.certFile, node);
+  const startMs = Math.max(...chain.map(({ validFromDate }) => validFromDate.getTime()));
   const expiryMs = Math.min(...chain.map(expiryMsOf));
-  if (files.caFile === undefined) return expiryMs;
+  if (files.caFile === undefined) return { startMs, expiryMs };
 
   const issuers = certificatesIn(material.ca ?? "", files.caFile).filter((ca) =>
     chain.some((link) => link.verify(ca.publicKey)),
   );
   if (issuers.length === 0) throw new Error(`${files.certFile} is not signed by an authority in ${files.caFile}`);
-  return Math.min(expiryMs, Math.max(...issuers.map(expiryMsOf)));
+  return { startMs, expiryMs: Math.min(expiryMs, Math.max(...issuers.map(expiryMsOf))) };
 }
 
 function expiryMsOf({ validToDate }: X509Certificate): number {

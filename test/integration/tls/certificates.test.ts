@@ -1,7 +1,7 @@
 import { X509Certificate } from "node:crypto";
 import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, describe, expect, onTestFinished, test } from "vitest";
+import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { CertificateFiles } from "../../../nodes/platform/tls/certificate-files.ts";
@@ -33,6 +33,23 @@ test("meridian cert writes a signed certificate and a private key, and replaces 
   expect((await stat(at("cli/eu-1.key"))).mode & 0o777).toBe(0o600);
 });
 
+test("renewing a certificate keeps its hosts, and names those that --host leaves out", async () => {
+  const cert = async (line: string) => await type(["cert", ...line.split(" "), "--dir", at("renewal")]);
+  const hosts = async () => new X509Certificate(await readFile(at("renewal/eu-1.crt"))).subjectAltName;
+  await cert("create-ca");
+  await cert("create-node eu-1 --force --host eu.example.com,*.example.org,10.0.0.1,fd00::1");
+  const before = await hosts();
+
+  expect(await cert("create-node eu-1 --force --quiet")).toMatchObject({ exitCode: 0, err: "" });
+  expect(await hosts()).toBe(before);
+
+  const { err } = await cert("create-node eu-1 --force --quiet --host EU.example.com,fd00:0::1");
+  expect(err).toContain("no longer valid for *.example.org, 10.0.0.1;");
+
+  await writeFile(at("renewal/eu-1.crt"), "damaged");
+  expect((await cert("create-node eu-1 --force")).err).toContain("cannot read the hosts");
+});
+
 test.each([
   [{ subject: { CN: "EU-1.corp.example" }, subjectaltname: "DNS:us-1" }, "eu-1"],
   [{ subjectaltname: "IP Address:10.0.0.1, DNS:eu-1.meridian.svc, DNS:us-1" }, "eu-1"],
@@ -62,6 +79,26 @@ describe("when the files change", () => {
     await expect(
       requestWith({ ...(await old.issue("us-1")), ca: renewed.ca }, `https://${node.peer}/v2/`),
     ).rejects.toThrow();
+  });
+
+  test.each([
+    ["has expired", -10],
+    ["is not valid before", 10],
+  ])("to a certificate that %s, the valid one stays", async (problem, days) => {
+    const authority = await TestAuthority.create(at(`dated${days}`));
+    const { tls: files } = await authority.configure("eu-1");
+    const telemetry = new SimTelemetry();
+    const source = await CertificateFiles.open({ files, listener: "registry", telemetry });
+    onTestFinished(() => source.close());
+    const before = source.current();
+    vi.setSystemTime(Date.now() + days * 86_400_000);
+    const { cert, key } = await authority.issue("eu-1").finally(() => vi.useRealTimers());
+
+    await writeFile(files.keyFile, key);
+    await writeFile(files.certFile, cert);
+
+    await expect.poll(() => String(telemetry.told.at(-1)?.fields["problem"])).toContain(problem);
+    expect(source.current()).toEqual(before);
   });
 
   test("to something unusable, the previous certificate stays", async () => {

@@ -1,4 +1,5 @@
 import { existsSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { type Command, InvalidArgumentError } from "commander";
 import { stringify } from "yaml";
@@ -7,6 +8,7 @@ import { isNodeId } from "../../../../shared/cluster/identity.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
 import {
   createAuthority,
+  hostsOf,
   type Issued,
   issueNodeCertificate,
   type NodeSubject,
@@ -17,7 +19,7 @@ import { checkMaterial } from "../../../platform/tls/check-material.ts";
 import { examples, type OutputOptions, withOutputOptions } from "../../options.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { fileFailure } from "../../terminal/file-failure.ts";
-import { note, printResult } from "../../terminal/output.ts";
+import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
 type CertOptions = OutputOptions & { readonly dir: string; readonly days: number };
@@ -45,14 +47,33 @@ export function define(program: Command, session: Session): void {
   withCertOptions(cert.command("create-node").argument("<node>", "the node's name", parseNode), 365)
     .description("Create NODE.crt and NODE.key, signed by the authority in the folder.")
     .option("--host <host...>", "names and IP addresses by which clients reach the node; by default loopback", addHosts)
-    .option("--force", "replace the node's certificate, to renew it")
+    .option("--force", "replace the node's certificate, to renew it; without --host it keeps its hosts")
     .addHelpText("after", examples([NODE_EXAMPLE]))
-    .action(async (node: string, options: NodeOptions) => {
-      const { dir, days, host: hosts = LOOPBACK_HOSTS } = options;
-      if (options.force !== true) expectNew(dir, node, "add --force to renew it");
-      await save(node, await issue(dir, { node, hosts, days }), options, session);
-      note(session, options.quiet, `In the configuration of ${node}:\n\n${stringify(tlsConfigOf(dir, node))}`);
-    });
+    .action(async (node: string, options: NodeOptions) => await createNode(node, options, session));
+}
+
+async function createNode(node: string, options: NodeOptions, session: Session): Promise<void> {
+  const { dir, days } = options;
+  if (options.force !== true) expectNew(dir, node, "add --force to renew it");
+  const earlier = await earlierHosts(filesOf(dir, node).certFile, session);
+  const issued = await issue(dir, { node, hosts: options.host ?? earlier ?? LOOPBACK_HOSTS, days });
+  await save(node, issued, options, session);
+
+  const dropped = [...new Set(earlier).difference(new Set(hostsOf(issued.cert)))];
+  if (dropped.length > 0) {
+    warn(session, `the certificate is no longer valid for ${dropped.join(", ")}; list every host to keep with --host`);
+  }
+  note(session, options.quiet, `In the configuration of ${node}:\n\n${stringify(tlsConfigOf(dir, node))}`);
+}
+
+async function earlierHosts(certFile: string, session: Session): Promise<readonly string[] | undefined> {
+  if (!existsSync(certFile)) return undefined;
+  try {
+    return hostsOf(await readFile(certFile, "utf8"));
+  } catch {
+    warn(session, `cannot read the hosts of the earlier ${certFile}, so none is kept; list them with --host`);
+    return undefined;
+  }
 }
 
 function withCertOptions(command: Command, days: number): Command {
