@@ -37,6 +37,7 @@ import { makeDurableFolder } from "./folders.ts";
 import { formatOf, upgrade } from "./format.ts";
 import { readJson, writeJson } from "./json-files.ts";
 import { absorbJournalLinks, LEGACY_SPARES, legacySpares, removeLegacyCopy } from "./legacy-copies.ts";
+import { restrictMetadata } from "./restrict-metadata.ts";
 
 export type DataDirectory = {
   readonly disk: FileDisk;
@@ -95,6 +96,7 @@ async function openMade(root: string, telemetry: Telemetry): Promise<DataDirecto
     return await openKv();
   });
   try {
+    await restrictMetadata(root, telemetry);
     // The start itself writes as well.
     if (reserve.freeBytes() < COMMIT_SPACE_BYTES) await reserve.release();
     await writeJson(root, HOLDER, { pid: process.pid, since: new Date().toISOString() });

@@ -361,6 +361,8 @@ async function release(iterator: RowIterator, last: readonly KvEntry[]): Promise
 
 async function create(place: string): Promise<void> {
   const draft = draftOf(place);
+  // LevelDB would make the folder, like its files, readable by everybody.
+  await usingDisk("the metadata store", async () => await makeFolder(draft));
   const store = await openStore(draft, { createIfMissing: true });
   const key = Buffer.from("a first synced write");
   await store.batch(

@@ -1,4 +1,4 @@
-import { mkdir, readdir, readFile, rm, stat, symlink, writeFile } from "node:fs/promises";
+import { chmod, mkdir, readdir, readFile, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 
@@ -33,6 +33,24 @@ describe("a data directory", () => {
     ]);
     expect((await stat(root)).mode & 0o777).toBe(0o700);
     expect(JSON.parse(await readFile(join(root, "format.json"), "utf8"))).toEqual({ format: 4 });
+  });
+
+  test("keeps the signing key from other users in a folder that they can read, also what an earlier version left", async () => {
+    const modesOf = async (names: readonly string[]): Promise<number[]> =>
+      await Array.fromAsync(names, async (name) => (await stat(join(root, name))).mode & 0o777);
+    await mkdir(root, { recursive: true });
+    await (await openDataDirectory(root, SILENT)).close();
+    expect(await modesOf(["meta", "journal"])).toEqual([0o700, 0o700]);
+
+    const secret = ["meta", "journal", "meta.damaged-2026-01-01", "format-3.backup"];
+    for (const name of [...secret, ".", "other"]) {
+      await mkdir(join(root, name), { recursive: true });
+      await chmod(join(root, name), 0o755);
+    }
+    await (await openDataDirectory(root, SILENT)).close();
+
+    expect(await modesOf(secret)).toEqual([0o700, 0o700, 0o700, 0o700]);
+    expect(await modesOf([".", "other"])).toEqual([0o755, 0o755]);
   });
 
   test("is reopened as it was left", async () => {

@@ -1,0 +1,26 @@
+/**
+ * Keeps other users out of the folders that hold password hashes and the key that signs tokens. The data directory's own
+ * mode is the operator's: it may be a volume that the node does not own.
+ */
+import { chmod, readdir, stat } from "node:fs/promises";
+import { join } from "node:path";
+
+import { messageOf } from "../../../shared/oci/errors.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
+
+const METADATA_FOLDER = /^(?:meta|meta\.damaged-.+|journal|format-\d+\.backup)$/;
+const GROUP_AND_OTHERS = 0o077;
+
+/** Only warns where it fails: some volumes have a fixed owner or no modes, and the node works there all the same. */
+export async function restrictMetadata(root: string, telemetry: Telemetry): Promise<void> {
+  for (const name of (await readdir(root)).filter((found) => METADATA_FOLDER.test(found))) {
+    const folder = join(root, name);
+    try {
+      const { mode } = await stat(folder);
+      if ((mode & GROUP_AND_OTHERS) !== 0) await chmod(folder, mode & 0o7777 & ~GROUP_AND_OTHERS);
+    } catch (cause) {
+      const event = "cannot keep other users from reading the metadata; make the node's user own the folder";
+      telemetry.log("warn", event, { folder, problem: messageOf(cause) });
+    }
+  }
+}
