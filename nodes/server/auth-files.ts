@@ -1,3 +1,4 @@
+import { argon2Sync } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { parseHtpasswd } from "../../shared/auth/htpasswd.ts";
 import type { NodeConfig } from "../../shared/config/sections.ts";
@@ -13,19 +14,20 @@ const RELOAD_MS = 2_000;
  * @throws {CliError} when a file is unusable at the start.
  */
 export async function loadAuthFiles(
-  { auth }: NodeConfig,
+  { auth, cluster, node }: NodeConfig,
   { directory }: Accounts,
   { log }: Telemetry,
 ): Promise<() => Promise<void>> {
   const { adminPasswordFile, htpasswdFile } = auth ?? {};
   const adminPassword = adminPasswordFile === undefined ? undefined : await readAdminPassword(adminPasswordFile);
+  const adminFingerprint = adminPassword === undefined ? undefined : fingerprintOf(adminPassword, `${cluster}/${node}`);
   let text = htpasswdFile === undefined ? "" : await readText("htpasswdFile", htpasswdFile);
   const {
     users,
     problems: [problem],
   } = parseHtpasswd(text);
   if (problem !== undefined) throw unusable("htpasswdFile", htpasswdFile, problem);
-  directory.setFiles({ adminPassword, htpasswd: users });
+  directory.setFiles({ adminPassword, adminFingerprint, htpasswd: users });
 
   // A bad line must not keep a removed user in, so the other lines are applied.
   const reload = async (file: string): Promise<void> => {
@@ -33,7 +35,7 @@ export async function loadAuthFiles(
     if (latest === text) return;
     text = latest;
     const { users: htpasswd, problems } = parseHtpasswd(text);
-    directory.setFiles({ adminPassword, htpasswd });
+    directory.setFiles({ adminPassword, adminFingerprint, htpasswd });
     log(problems.length > 0 ? "warn" : "info", "reloaded the htpasswd file", { users: htpasswd.length, problems });
   };
   const onFailure = (cause: unknown): void =>
@@ -55,6 +57,12 @@ async function readAdminPassword(file: string): Promise<string> {
   const password = (await readText("adminPasswordFile", file)).replace(/[\r\n]+$/, "");
   if (password === "") throw unusable("adminPasswordFile", file, "it is empty");
   return password;
+}
+
+/** It replicates, so it is as slow as a user's hash. Other parameters would count as a change of every file. */
+function fingerprintOf(password: string, owner: string): string {
+  const cost = { memory: 19_456, passes: 2, parallelism: 1, tagLength: 32 };
+  return argon2Sync("argon2id", { ...cost, message: password, nonce: `meridian password file ${owner}` }).toBase64();
 }
 
 async function readText(key: string, file: string): Promise<string> {

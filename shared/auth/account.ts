@@ -53,6 +53,8 @@ export type OidcRule = Static<typeof OIDC_RULE>;
 const PROVIDER = Type.Object({
   htpasswd: Type.Array(Type.Object({ name: Type.String(), hash: Type.String() })),
   oidc: Type.Array(OIDC_RULE),
+  /** See `password-file.ts`. */
+  passwordFile: Type.Optional(Type.Object({ changes: Type.Integer(), fingerprint: Type.Optional(Type.String()) })),
 });
 export type Providers = Static<typeof PROVIDER>;
 /** The accounts that a node's configuration adds, under the node's name. */

@@ -13,6 +13,7 @@ import {
   type SigningKey,
   type StoredAccount,
 } from "../../../shared/auth/account.ts";
+import { passwordFileId, passwordFileRecord } from "../../../shared/auth/password-file.ts";
 import {
   REMOVALS,
   RETIRED_CREDENTIALS,
@@ -49,7 +50,12 @@ export type AccountSnapshot = {
 };
 
 /** What the files of this node's `auth` section hold. */
-export type AuthFiles = { readonly adminPassword: string | undefined; readonly htpasswd: Providers["htpasswd"] };
+export type AuthFiles = {
+  readonly adminPassword: string | undefined;
+  /** A slow hash of it, the same at each start. */
+  readonly adminFingerprint?: string | undefined;
+  readonly htpasswd: Providers["htpasswd"];
+};
 
 type Deps = {
   readonly auth: NodeConfig["auth"];
@@ -175,7 +181,9 @@ export class AccountDirectory {
   }
 
   #ownProviders(): Providers {
-    return { htpasswd: this.#files.htpasswd, oidc: this.#deps.auth?.oidc ?? [] };
+    const { htpasswd, adminFingerprint } = this.#files;
+    const published = this.#views.providers.get(this.#deps.metadata.self.node);
+    return { htpasswd, oidc: this.#deps.auth?.oidc ?? [], ...passwordFileRecord(published, adminFingerprint) };
   }
 
   #build(): AccountSnapshot {
@@ -200,10 +208,11 @@ export class AccountDirectory {
     if (accounts.get(ADMIN) !== undefined) return;
     // A node without the file cannot check the password, but accepts the tokens of one that did.
     const { adminPassword } = this.#files;
+    const others = this.#views.providers.all().filter(({ name }) => name !== this.#deps.metadata.self.node);
     yield {
       name: ADMIN,
       kind: "password-file",
-      id: "password-file",
+      id: passwordFileId(this.#ownProviders(), others),
       hash: adminPassword === undefined ? undefined : hashSecret(adminPassword),
     };
   }

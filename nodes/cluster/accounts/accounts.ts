@@ -159,8 +159,11 @@ export class Accounts {
     if (providers === undefined) return;
     await metadata.transact(node, async (transaction) => {
       const detail = `htpasswd users: ${providers.htpasswd.length}, OIDC rules: ${providers.oidc.length}`;
-      for (const id of this.directory.droppedBy(providers)) await transaction.putDocument(RETIRED_CREDENTIALS, id, {});
+      const dropped = this.directory.droppedBy(providers);
+      for (const id of dropped) await transaction.putDocument(RETIRED_CREDENTIALS, id, {});
       await transaction.putDocument(PROVIDERS, node, providers);
+      // Then only the record of the password file has changed.
+      if (dropped.length + providers.htpasswd.length + providers.oidc.length === 0) return;
       await this.auditLog.append(transaction, { action: "providers.change", subject: node, detail });
     });
   }
