@@ -1,4 +1,5 @@
 import { execFile } from "node:child_process";
+import { generateKeyPairSync } from "node:crypto";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
@@ -51,7 +52,13 @@ describe.skipIf(!requirements.cosign().available)("a gate that requires a cosign
     eu = await cluster.add("eu");
     ap = await cluster.add("ap");
     for (const key of ["trusted", "other"]) await cosign(`generate-key-pair --output-key-prefix ${key}`);
-    const signedBy = [await readFile(join(cluster.folder, "trusted.pub"), "utf8")];
+    const { privateKey } = generateKeyPairSync("ed25519");
+    await writeFile(join(cluster.folder, "ed25519.pem"), privateKey.export({ type: "pkcs8", format: "pem" }));
+    await cosign("import-key-pair --key ed25519.pem --output-key-prefix ed25519");
+    const signedBy = await Array.fromAsync(
+      ["trusted.pub", "ed25519.pub"],
+      async (name) => await readFile(join(cluster.folder, name), "utf8"),
+    );
     await cluster.apply({ security: [{ match: "prod/**", signedBy }] });
   });
   afterAll(async () => await cluster[Symbol.asyncDispose]());
@@ -80,6 +87,13 @@ describe.skipIf(!requirements.cosign().available)("a gate that requires a cosign
       await pullInAp(impostor).toContain(INVALID);
     },
   );
+
+  test.each(["bundle", "tag"])("as a %s, a signature by an Ed25519 key opens it", async (format) => {
+    const signed = await push(`ed25519-${format}`);
+    await sign(signed, "ed25519", format === "bundle");
+
+    expect(await cluster.pull(eu, `prod/app@${signed.digest}`)).toBe("pulled");
+  });
 
   test("a signed index covers its children, also where it is promoted with its referrers", async () => {
     const child = await push("child");

@@ -57,6 +57,7 @@ const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: rea
   { packages: /^@aws-sdk\/client-s3$/, paths: ["test/"] },
   { packages: /^(?:svelte|vite|@sveltejs\/.+|eventsource-parser|typebox)$/, paths: ["nodes/console/"] },
   { packages: /^p-queue$/, paths: ["nodes/cluster/", "nodes/registry/"] },
+  { packages: /^@noble\/curves$/, paths: ["shared/security/"] },
   { packages: /^hashring$/, paths: ["nodes/protocol/placement.ts"] },
   { packages: /^(?:commander|yaml)$/, paths: ["nodes/cli/", "nodes/main.ts"] },
   { packages: /^(?:vitest|fast-check|testcontainers|playwright-core|axe-core|oidc-provider|ajv)$/, paths: ["test/"] },

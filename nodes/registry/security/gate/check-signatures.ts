@@ -30,7 +30,7 @@ export async function checkSignatures(
     for await (const layer of signatureLayersOf(images, subject)) {
       try {
         const bytes = await content.bytes(images.repo, layer.digest, SIGNATURE_BYTES_MAX, signal);
-        if (signs(layer, bytes, subject, keys)) return undefined;
+        if (await signs(layer, bytes, subject, keys)) return undefined;
         why = "the image has no valid cosign signature by a trusted key";
       } catch (cause) {
         if (cause instanceof InvariantError) throw cause;
