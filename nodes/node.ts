@@ -123,7 +123,7 @@ export async function createNode(
   const backups = new Backups({ ...ports, metadata, blobs, fetchBlob: transfers.fetchBlob });
   const gc = new Collector({ ...ports, ...held, config, directory, membership, retention });
   const served = { ...held, gc, retention, quotas, accounts, uploads, events, backups, scrubBlobs, probeMiss };
-  const told = { security, clusterView, verifyState, membership, clock, timers, telemetry };
+  const told = { config, security, clusterView, verifyState, membership, clock, timers, telemetry };
   const workers = [security, retention, accounts, events, fetchBlob, placement, gc, scrubBlobs];
   const background = [...replication.background, ...workers];
   const peerService = createPeerService({ self, ...held, gc, directory, membership, replicate, audit, clusterView });
@@ -135,7 +135,10 @@ export async function createNode(
     },
     operations: createOperations({ drain: replication.drain, ...served, ...told, directory, ...switches }),
     peerService: guardPeers(guardPolicy(peerService, policy, self()), config, enforcement),
-    health: () => ({ isStarted, checks: [...healthChecks({ metadata, ...replication }), ...accounts.checks()] }),
+    health: () => ({
+      isStarted,
+      checks: [...healthChecks({ metadata, policy, ...replication }), ...accounts.checks()],
+    }),
     writes: metadata,
     isEvicted: (node) => membership.isEvicted(node),
     start: () => {

@@ -126,6 +126,19 @@ tests:
           - exp_labels: { instance: us-1, reason: unknown, severity: warning }
             exp_annotations: { summary: "us-1 has changes that it does not apply: unknown." }
 
+  - name: a node cannot read the policy
+    interval: 1m
+    input_series:
+      - { series: 'meridian_policy_unreadable{instance="eu-1"}', values: "0 1x5" }
+      - { series: 'meridian_policy_unreadable{instance="us-1"}', values: "0x6" }
+    alert_rule_test:
+      - { alertname: MeridianPolicyUnreadable, eval_time: 1m, exp_alerts: [] }
+      - alertname: MeridianPolicyUnreadable
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { instance: eu-1, severity: critical }
+            exp_annotations: { summary: "eu-1 cannot read the cluster's policy." }
+
   - name: missing copies raise one alert for the cluster
     interval: 1m
     input_series:

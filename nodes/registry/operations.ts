@@ -1,4 +1,5 @@
 import type { NodeIdentity } from "../../shared/cluster/identity.ts";
+import type { NodeConfig } from "../../shared/config/config.ts";
 import type { PolicyView } from "../../shared/policy/policy.ts";
 import type { Accounts } from "../cluster/accounts/accounts.ts";
 import type { VerifyState } from "../cluster/audit/verify-state.ts";
@@ -54,6 +55,7 @@ import { PullManifest } from "./manifests/pull-manifest.ts";
 import { PushManifest } from "./manifests/push-manifest.ts";
 import { RollbackTag } from "./manifests/rollback-tag.ts";
 import { ApplyPolicy } from "./policy/apply-policy.ts";
+import { PolicyAlerts } from "./policy/policy-alerts.ts";
 import { PolicyHistory } from "./policy/policy-history.ts";
 import type { Quotas } from "./policy/quotas.ts";
 import { REFUSE_DELETE } from "./refuse-delete.ts";
@@ -123,6 +125,7 @@ export type Operations = {
   readonly applyPolicy: ApplyPolicy;
   readonly retention: Pick<Retention, "run" | "plan">;
   readonly quotas: Pick<Quotas, "usage">;
+  readonly policyAlerts: PolicyAlerts;
   readonly policyHistory: PolicyHistory;
 
   readonly describeScan: Security["describeScan"];
@@ -145,6 +148,7 @@ export type OperationsDeps = {
   readonly membership: Membership;
   readonly drain: Drain;
   readonly placement: Placement;
+  readonly config: Pick<NodeConfig, "webhooks">;
   readonly policy: PolicyView;
   readonly retention: Retention;
   readonly quotas: Quotas;
@@ -160,7 +164,7 @@ export function createOperations(deps: OperationsDeps): Operations {
   const { metadata, blobs, probeMiss, directory, clusterView, verifyState } = deps;
   const { membership, clock, timers, telemetry, refuseDeletes } = deps;
   const { fetchBlob, fetchRange, residency } = deps.transfers;
-  const uploads = allowedUploads(deps.uploads, residency);
+  const uploads = allowedUploads(deps.uploads, residency, deps.quotas);
   const { reader, lists } = metadata;
   const self: NodeIdentity = metadata.self;
   const rows = metadata.rowSource();
@@ -221,6 +225,7 @@ export function createOperations(deps: OperationsDeps): Operations {
 
     retention,
     quotas,
+    policyAlerts: new PolicyAlerts(deps),
     policyHistory: new PolicyHistory({ reader }),
     applyPolicy: new ApplyPolicy(deps),
     describeScan,

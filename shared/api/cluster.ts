@@ -145,6 +145,19 @@ export const ClusterSchema = Type.Object({
   ),
   copies: Type.Optional(CopiesSchema),
   webhooks: Type.Optional(Type.Array(WebhookStatusSchema, { description: "Endpoints of the answering node." })),
+  policyUnreadable: Type.Optional(
+    Type.Object({
+      problem: Type.Optional(
+        Type.String({ description: "Why the answering node cannot read it; for administrators." }),
+      ),
+      fallback: Type.Enum(["last-readable", "none"], { description: "With none, pulls, pushes and deletes get 503." }),
+    }),
+  ),
+  refusedGlobs: Type.Optional(
+    Type.Array(Type.String(), {
+      description: "For administrators: globs in force that would now be refused, and why.",
+    }),
+  ),
   policyConflict: Type.Optional(Type.Literal(true, { description: "Concurrent edits of the policy are unsettled." })),
   unapplied: Type.Optional(
     Type.Array(UnappliedSchema, { description: "Changes that the answering node stores but could not apply." }),

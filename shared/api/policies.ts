@@ -33,10 +33,17 @@ export const PolicyHistorySchema = Type.Object({
 export const ApplyPolicySchema = Type.Object({ text: TEXT, ifRevision: IF_REVISION }, CLOSED);
 export const RollbackPolicySchema = Type.Object({ version: Type.Optional(SELECTOR), ifRevision: IF_REVISION }, CLOSED);
 
+const REMOVED_PROTECTION = Type.Object({ section: Type.String(), message: Type.String() });
+export type RemovedProtectionJson = Static<typeof REMOVED_PROTECTION>;
+const REMOVED_PROTECTIONS = Type.Optional(
+  Type.Array(REMOVED_PROTECTION, { description: "What the change takes away." }),
+);
+
 export const PolicyAppliedSchema = Type.Object({
   version: count("The version now in force."),
   changed: Type.Boolean({ description: "False when this text was in force already." }),
   pending: Type.Array(Type.String(), { description: "Members that have not confirmed it yet." }),
+  removedProtections: REMOVED_PROTECTIONS,
 });
 export type PolicyAppliedJson = Static<typeof PolicyAppliedSchema>;
 
@@ -97,6 +104,7 @@ export const PolicyPlanSchema = Type.Object({
   unreachable: Type.Array(Type.String(), { description: "Members that could not be asked, and are left out." }),
   retention: RetentionPlanSchema,
   quotas: Type.Array(QUOTA_USAGE),
+  removedProtections: REMOVED_PROTECTIONS,
 });
 export type PolicyPlanJson = Static<typeof PolicyPlanSchema>;
 

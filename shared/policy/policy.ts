@@ -1,5 +1,8 @@
 /** The cluster's policy: its schema, its parsed form, and a node's view of it. See docs/policy.md. */
+
 import { type Static, type TArray, type TOptional, type TSchema, Type } from "typebox";
+import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../limits.ts";
+import { RegistryError } from "../oci/errors.ts";
 
 import { closedObject } from "../yaml/fields.ts";
 import type { Rule } from "./rule.ts";
@@ -32,6 +35,8 @@ export const POLICY_SCHEMA = closedObject({
 export type PolicyDocument = Static<typeof POLICY_SCHEMA>;
 
 export type Policy = {
+  /** Only for `UNKNOWN_POLICY`. */
+  readonly isUnknown: boolean;
   /** What the rules were made from; in a conflict, the winner. */
   readonly document: PolicyDocument;
   readonly replication: readonly ReplicationRule[];
@@ -49,6 +54,7 @@ export type Policy = {
 export function parsePolicy(document: PolicyDocument): Policy {
   const replication = (document.replication ?? []).map(parseReplicationRule);
   return {
+    isUnknown: false,
     document,
     replication,
     neverRules: replication.filter(hasNever),
@@ -61,6 +67,23 @@ export function parsePolicy(document: PolicyDocument): Policy {
 }
 
 export const DEFAULT_POLICY = parsePolicy({});
+
+/** In force at a node that has no readable policy. Its `never` stops copies and scans; requests meet `expectKnown`. */
+export const UNKNOWN_POLICY: Policy = {
+  ...parsePolicy({ replication: [{ match: "**", regions: { "*": "never" } }] }),
+  isUnknown: true,
+};
+
+/** @throws {RegistryError} `UNAVAILABLE` for `UNKNOWN_POLICY`. */
+export function expectKnown({ isUnknown }: Policy): void {
+  if (!isUnknown) return;
+  throw new RegistryError("UNAVAILABLE", undefined, {
+    message: "this node cannot read the cluster's policy; use another node, and see meridian status",
+    retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
+  });
+}
+
+export type UnreadablePolicy = { readonly problem: string; readonly fallback: "last-readable" | "none" };
 
 /** Returns what is enforced while concurrent edits are unsettled: the winner, with the prohibitions of every version. */
 export function mergeConflicting(winner: Policy, losers: readonly Policy[]): Policy {
@@ -80,7 +103,11 @@ export type PolicyView = {
   /** Names the versions behind `current()`, alike on all nodes and across restarts; empty before the first. */
   readonly revision: () => string;
   readonly wasApplied: () => boolean;
-  readonly hasConflict: () => boolean;
+  /** Why nothing may be deleted or evicted by `current()`: edits conflict, or one cannot be read. */
+  readonly whyUnsettled: () => string | undefined;
+  readonly unreadable: () => UnreadablePolicy | undefined;
+  /** One sentence for each glob in force that a new policy may not have. */
+  readonly refusedGlobs: () => readonly string[];
   /** The version of the protocol that a node needs for the added keys in force; 0 if there are none. */
   readonly protocolMin: () => number;
   /** Calls `listener` after each change is durable. Returns the function that unsubscribes. */

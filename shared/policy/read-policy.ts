@@ -2,32 +2,42 @@
 
 import type { Region } from "../cluster/identity.ts";
 import { formatSize } from "../config/units.ts";
+import { PROBLEMS_MAX } from "../yaml/check-value.ts";
 import type { KeyPath, Mistake, Problem } from "../yaml/problem.ts";
 import { quoted } from "../yaml/problem.ts";
 import type { YamlResult } from "../yaml/read-yaml.ts";
 import { readYaml } from "../yaml/read-yaml.ts";
 import type { Policy } from "./policy.ts";
 import { POLICY_SCHEMA, parsePolicy } from "./policy.ts";
+import { refusedGlobs } from "./refused-globs.ts";
 import type { BandwidthRule } from "./sections/bandwidth.ts";
 import type { ReplicationRule } from "./sections/replication.ts";
 import { hasNever, modeInRule, OTHER_REGIONS } from "./sections/replication.ts";
 
 /** Leaves room in the stored document for JSON's escapes. */
 const POLICY_BYTES_MAX = 100 * 1024;
+/** The limit with each alias written out. */
+const EXPANDED_SIZE_MAX = 16 * POLICY_BYTES_MAX;
 
-/** `regions` are those of the cluster. Mistakes are in the order of their lines. */
-export function readPolicy(source: string, regions: readonly Region[]): YamlResult<Policy> {
+/**
+ * `regions` are those of the cluster. Mistakes are in the order of their lines. A text that `isStored` as a version may
+ * have what earlier releases accepted.
+ */
+export function readPolicy(source: string, regions: readonly Region[], isStored = false): YamlResult<Policy> {
   if (Buffer.byteLength(source) > POLICY_BYTES_MAX) {
     return invalid([{ line: undefined, message: `the policy is larger than ${formatSize(POLICY_BYTES_MAX)}` }]);
   }
-  const document = readYaml(source, POLICY_SCHEMA);
+  const document = readYaml(source, POLICY_SCHEMA, isStored ? undefined : EXPANDED_SIZE_MAX);
   if (document.kind === "invalid") return invalid(document.mistakes);
   const policy = parsePolicy(document.value);
   const problems = [
+    ...(isStored ? [] : refusedGlobs(document.value).take(PROBLEMS_MAX)),
     ...policy.replication.flatMap((rule, at) => replicationProblems(rule, ["replication", at], regions)),
     ...policy.bandwidth.flatMap((rule, at) => bandwidthProblems(rule, ["bandwidth", at], regions)),
   ];
-  return problems.length > 0 ? invalid(problems.map(document.locate)) : { ...document, value: policy };
+  return problems.length > 0
+    ? invalid(problems.slice(0, PROBLEMS_MAX).map(document.locate))
+    : { ...document, value: policy };
 }
 
 function invalid(mistakes: readonly Mistake[]): YamlResult<never> {

@@ -25,6 +25,8 @@ const STORED_POLICY = Type.Object({
 export type StoredPolicy = Static<typeof STORED_POLICY>;
 
 export const POLICY = defineCollection("policy", STORED_POLICY);
+/** With the schema of `POLICY`, a version of another form would look like no policy. */
+export const ANY_POLICY = defineCollection(POLICY.name, Type.Unknown());
 export const POLICY_NAME = "current";
 export const POLICY_HISTORY = defineCollection("policy-history", STORED_POLICY);
 
@@ -38,10 +40,14 @@ export type PolicyVersion = StoredPolicy & Omit<Version, "value">;
 /** Returns the versions of a document of either collection, the winner first, each with its `text` as written. */
 export function policyVersionsOf(document: ClusterDocument<StoredPolicy> | undefined): readonly PolicyVersion[] {
   return (document?.versions ?? []).flatMap(({ value, ...written }) =>
-    value === undefined ? [] : [{ ...value, ...written, text: value.extended?.text ?? value.text }],
+    value === undefined ? [] : [{ ...value, ...written, text: writtenTextOf(value) }],
   );
 }
 
-export function revisionOf(versions: readonly PolicyVersion[]): string {
+export function writtenTextOf({ text, extended }: StoredPolicy): string {
+  return extended?.text ?? text;
+}
+
+export function revisionOf(versions: readonly Pick<Version, "dot">[]): string {
   return versions.map(({ dot }) => `${dot.origin}.${dot.seq}`).join("-");
 }

@@ -18,7 +18,7 @@ export type CheckedValue<Value> =
   | { readonly kind: "invalid"; readonly problems: readonly Problem[] };
 
 /** Bounds the work and the output for a file that is wrong throughout. */
-const PROBLEMS_MAX = 100;
+export const PROBLEMS_MAX = 100;
 
 /** Returns the normalized value (see `normalize`) or its problems. Defaults are not filled in. */
 export function checkValue<Schema extends TSchema>(schema: Schema, written: unknown): CheckedValue<Static<Schema>> {

@@ -1,16 +1,18 @@
 /** The one reader of configuration, policy and drill files. JSON is YAML too. */
-import type { Static, TSchema } from "typebox";
-import { type Document, isMap, isNode, isScalar, LineCounter, parseDocument } from "yaml";
 
+import type { Static, TSchema } from "typebox";
+import { type CollectionTag, type Document, isMap, isNode, isScalar, LineCounter, parseDocument } from "yaml";
 import { formatSize } from "../config/units.ts";
 import { messageOf } from "../oci/errors.ts";
 import { checkValue } from "./check-value.ts";
+import { inlineAliases } from "./inline-aliases.ts";
 import { describeProblem, type KeyPath, type Mistake, type Problem } from "./problem.ts";
 import { decodeText, findSourceMistake } from "./source-text.ts";
 
 export const YAML_BYTES_MAX = 1024 * 1024;
-const ALIASES_MAX = 100;
 const SYNTAX_ERRORS_MAX = 10;
+/** These would be read as a `Map` or `Set`, which a schema takes for an empty mapping. */
+const REFUSED_TAGS = [refusedTag("omap", "seq"), refusedTag("set", "map")];
 
 export type YamlDocument<Value> = {
   readonly kind: "valid";
@@ -25,12 +27,13 @@ export type YamlResult<Value> =
   | YamlDocument<Value>
   | { readonly kind: "invalid"; readonly mistakes: readonly Mistake[] };
 
-/** Parses and validates a file. An empty one counts as `{}`. Never throws for bad input. */
+/** Parses and validates a file. An empty one counts as `{}`. Never throws for bad input. `sizeMax` bounds aliases. */
 export function readYaml<Schema extends TSchema>(
   source: Uint8Array | string,
   schema: Schema,
+  sizeMax?: number,
 ): YamlResult<Static<Schema>> {
-  const document = parseYaml(source);
+  const document = parseYaml(source, sizeMax);
   if (document.kind === "invalid") return document;
   const checked = checkValue(schema, document.value ?? {});
   if (checked.kind === "valid") return { ...document, value: checked.value };
@@ -38,14 +41,20 @@ export function readYaml<Schema extends TSchema>(
 }
 
 /** The first half of `readYaml`, for a caller that changes the value before it is validated. */
-export function parseYaml(source: Uint8Array | string): YamlResult<unknown> {
+export function parseYaml(source: Uint8Array | string, sizeMax = Number.POSITIVE_INFINITY): YamlResult<unknown> {
   if (source.length > YAML_BYTES_MAX) return refused(`the file is larger than ${formatSize(YAML_BYTES_MAX)}`);
   const text = decodeText(source);
   const unreadable = findSourceMistake(text);
   if (unreadable !== undefined) return { kind: "invalid", mistakes: [unreadable] };
 
   const lineCounter = new LineCounter();
-  const document = parseDocument(text, { lineCounter, prettyErrors: false, logLevel: "error" });
+  const document = parseDocument(text, {
+    lineCounter,
+    prettyErrors: false,
+    logLevel: "error",
+    uniqueKeys: false,
+    customTags: (tags) => [...REFUSED_TAGS, ...tags],
+  });
   const mistakeAt = (offset: number | undefined, message: string): Mistake => {
     if (offset === undefined) return { line: undefined, message };
     const { line } = lineCounter.linePos(offset);
@@ -58,14 +67,26 @@ export function parseYaml(source: Uint8Array | string): YamlResult<unknown> {
       mistakeAt(pos[0], code === "MULTIPLE_DOCS" ? "a second document begins here; a file holds only one" : message),
     );
   if (mistakes.length > 0) return { kind: "invalid", mistakes };
+  const inTree = inlineAliases(document, sizeMax).slice(0, SYNTAX_ERRORS_MAX);
+  if (inTree.length > 0) {
+    return { kind: "invalid", mistakes: inTree.map(({ offset, message }) => mistakeAt(offset, message)) };
+  }
 
   const locate = (problem: Problem): Mistake => mistakeAt(offsetOf(document, problem.path), describeProblem(problem));
   try {
-    return { kind: "valid", value: document.toJS({ maxAliasCount: ALIASES_MAX }), text, locate };
+    return { kind: "valid", value: document.toJS(), text, locate };
   } catch (cause) {
-    // An alias without an anchor, or one that expands too far, is found only while the values are built.
+    // A merge of something that is no mapping is found only while the values are built.
     return refused(messageOf(cause));
   }
+}
+
+function refusedTag(name: string, collection: "map" | "seq"): CollectionTag {
+  return {
+    tag: `tag:yaml.org,2002:${name}`,
+    collection,
+    resolve: (_, onError) => onError(`!!${name} is not supported; write a plain mapping`),
+  };
 }
 
 function refused(message: string): YamlResult<never> {

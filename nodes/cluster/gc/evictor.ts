@@ -41,7 +41,8 @@ export class Evictor {
     const surplus = await this.#findSurplus(signal);
     const { never = [], cache = [] } = Object.groupBy(surplus, ({ reason }) => reason);
     const evict = async (copies: readonly SurplusCopy[]): Promise<number> => {
-      const evicted = policy.hasConflict() ? [] : await evictCopies(this.#deps, copies, isDryRun, signal);
+      const evicted =
+        policy.whyUnsettled() === undefined ? await evictCopies(this.#deps, copies, isDryRun, signal) : [];
       for (const copy of evicted) onEvicted(copy);
       return bytesOf(evicted);
     };
@@ -53,9 +54,7 @@ export class Evictor {
     if (isDryRun) return;
 
     const left = barredLeft + Math.max(0, wanted - freed);
-    const why = policy.hasConflict()
-      ? "the policy has a conflict"
-      : "they are pinned for another node, or their keepers have not confirmed them";
+    const why = policy.whyUnsettled() ?? "they are pinned for another node, or their keepers have not confirmed them";
     this.waitReason = left === 0 ? undefined : `${formatSize(left)} of unwanted copies stay: ${why}`;
     const isStuck = version === this.#last?.version && (left > 0 || this.#diskShortfall() > 0);
     this.#backoffMs = isStuck ? Math.min(BACKOFF_MS_MAX, this.#backoffMs + BACKOFF_STEP_MS) : 0;

@@ -1,3 +1,4 @@
+import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { HOLD_NAMES, type HoldName } from "../../storage/metadata/write-gate.ts";
 import type { Drain } from "../membership/drain.ts";
@@ -24,6 +25,7 @@ type HealthSources = {
   readonly metadata: Pick<Metadata, "self" | "holds" | "fenceReason">;
   readonly watchDisk: Pick<WatchDisk, "shortage">;
   readonly membership: Pick<Membership, "isolation">;
+  readonly policy: Pick<PolicyView, "current">;
   readonly drain: Pick<Drain, "isDrained">;
 };
 
@@ -31,7 +33,13 @@ type HealthSources = {
 const PEER_HOLDS: ReadonlySet<HoldName> = new Set(["name", "clock", "membership", "peers"]);
 
 /** A node that only lacks room for uploads passes, because it can serve pulls; so does one evicted with all others. */
-export function healthChecks({ metadata, watchDisk, membership, drain }: HealthSources): readonly HealthCheck[] {
+export function healthChecks({
+  metadata,
+  watchDisk,
+  membership,
+  policy,
+  drain,
+}: HealthSources): readonly HealthCheck[] {
   const fence = fenceOf(metadata);
   const remarks: Partial<Record<HoldName, string | undefined>> = {
     disk: watchDisk.shortage,
@@ -51,6 +59,10 @@ export function healthChecks({ metadata, watchDisk, membership, drain }: HealthS
   if (drain.isDrained(node)) {
     const reason = `it is drained until \`meridian members undrain ${node}\``;
     checks.push({ name: "drain", isPassing: false, reason, isTrafficOnly: true });
+  }
+  if (policy.current().isUnknown) {
+    // It stays ready, so that a readable policy can be applied through it.
+    checks.push({ name: "policy", isPassing: false, reason: "it cannot read the policy", isTrafficOnly: true });
   }
   return checks;
 }

@@ -1,58 +1,104 @@
-/** The policy in force at this node, parsed once for each change. */
-
+/**
+ * The policy in force at this node, parsed once for each change. Where a version cannot be read, as one of a later
+ * release, the last readable policy stays in force, and without one `UNKNOWN_POLICY` does.
+ */
 import type { ClusterDocument } from "../../../shared/crdt/document.ts";
-import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
-import { DEFAULT_POLICY, mergeConflicting, POLICY_SCHEMA, parsePolicy } from "../../../shared/policy/policy.ts";
-import type { StoredPolicy } from "../../../shared/policy/stored-policy.ts";
-import { POLICY, POLICY_NAME, policyVersionsOf, revisionOf } from "../../../shared/policy/stored-policy.ts";
+import type { Policy, PolicyView, UnreadablePolicy } from "../../../shared/policy/policy.ts";
+import {
+  DEFAULT_POLICY,
+  mergeConflicting,
+  POLICY_SCHEMA,
+  parsePolicy,
+  UNKNOWN_POLICY,
+} from "../../../shared/policy/policy.ts";
+import { refusedGlobs } from "../../../shared/policy/refused-globs.ts";
+import { ANY_POLICY, POLICY, POLICY_NAME, revisionOf, writtenTextOf } from "../../../shared/policy/stored-policy.ts";
+import { PROBLEMS_MAX } from "../../../shared/yaml/check-value.ts";
+import { describeProblem } from "../../../shared/yaml/problem.ts";
 import { readYaml } from "../../../shared/yaml/read-yaml.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
+import { LastReadablePolicy } from "../../storage/documents/last-readable-policy.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 type Snapshot = {
-  readonly document: ClusterDocument<StoredPolicy> | undefined;
+  readonly document: ClusterDocument<unknown> | undefined;
+  readonly texts: readonly string[];
   readonly policy: Policy;
   readonly revision: string;
-  readonly hasConflict: boolean;
   readonly protocolMin: number;
+  readonly unreadable: UnreadablePolicy | undefined;
+  readonly refusedGlobs: readonly string[];
 };
 
-export async function openPolicyView(metadata: Metadata, telemetry: Pick<Telemetry, "log">): Promise<PolicyView> {
-  const documents = await DocumentView.open(metadata, POLICY);
+export async function openPolicyView(
+  metadata: Metadata,
+  telemetry: Pick<Telemetry, "log" | "set">,
+): Promise<PolicyView> {
+  const lastReadable = await LastReadablePolicy.open(metadata, telemetry);
+  const documents = await DocumentView.open(metadata, ANY_POLICY);
   let last: Snapshot | undefined;
   const snapshot = (): Snapshot => {
     const document = documents.get(POLICY_NAME);
-    if (last === undefined || last.document !== document) last = snapshotOf(document, telemetry);
+    if (last === undefined || last.document !== document) last = snapshotOf(document, lastReadable.texts);
     return last;
   };
+  const record = async (): Promise<void> => {
+    const { texts, unreadable } = snapshot();
+    telemetry.set("meridian_policy_unreadable", {}, unreadable === undefined ? 0 : 1);
+    if (texts.length > 1) telemetry.log("warn", "concurrent edits of the policy conflict: see `meridian policy show`");
+    if (unreadable === undefined) await lastReadable.replace(texts);
+    else telemetry.log("error", "this release cannot read the cluster's policy", unreadable);
+  };
+  // Closing the store waits for the write.
+  documents.onChange(() => void record());
+  await record();
   return {
     current: () => snapshot().policy,
     revision: () => snapshot().revision,
     wasApplied: () => snapshot().document !== undefined,
-    hasConflict: () => snapshot().hasConflict,
+    whyUnsettled: () => {
+      const { unreadable, texts } = snapshot();
+      if (unreadable !== undefined) return "this node cannot read the cluster's policy";
+      return texts.length > 1 ? "concurrent edits of the policy conflict" : undefined;
+    },
     protocolMin: () => snapshot().protocolMin,
+    unreadable: () => snapshot().unreadable,
+    refusedGlobs: () => snapshot().refusedGlobs,
     onChange: (listener) => documents.onChange(listener),
   };
 }
 
-function snapshotOf(document: Snapshot["document"], telemetry: Pick<Telemetry, "log">): Snapshot {
-  const versions = policyVersionsOf(document);
-  const texts = new Set(versions.map(({ text }) => text));
-  const policies = [...texts].flatMap((text) => {
-    const read = readYaml(text, POLICY_SCHEMA);
-    if (read.kind === "valid") return [parsePolicy(read.value)];
-    telemetry.log("error", "this release cannot read the cluster's policy", { problem: read.mistakes[0]?.message });
-    return [];
-  });
-  if (texts.size > 1) telemetry.log("warn", "concurrent edits of the policy conflict: see `meridian policy show`");
+function snapshotOf(document: Snapshot["document"], lastReadable: readonly string[]): Snapshot {
+  const versions = (document?.versions ?? []).filter(({ value }) => value !== undefined);
+  const stored = versions.map(({ value }) => value).filter(POLICY.isValue);
+  const texts = [...new Set(stored.map(writtenTextOf))];
+  const { policies, problems } = readAll(texts);
+  const problem = stored.length < versions.length ? "it is stored in an unknown form" : problems[0];
+  if (problem !== undefined) policies.push(...readAll(lastReadable.filter((text) => !texts.includes(text))).policies);
+
   const [winner, ...losers] = policies;
+  const withoutRules = problem === undefined ? DEFAULT_POLICY : UNKNOWN_POLICY;
   return {
     document,
-    policy: winner === undefined ? DEFAULT_POLICY : mergeConflicting(winner, losers),
+    texts,
+    policy: winner === undefined ? withoutRules : mergeConflicting(winner, losers),
     revision: revisionOf(versions),
-    protocolMin: Math.max(0, ...versions.map(({ extended }) => extended?.protocol ?? 0)),
-    // An unreadable policy counts too, because nothing is deleted or evicted during a conflict.
-    hasConflict: texts.size > 1 || policies.length < texts.size,
+    protocolMin: Math.max(0, ...stored.map(({ extended }) => extended?.protocol ?? 0)),
+    unreadable:
+      problem === undefined ? undefined : { problem, fallback: winner === undefined ? "none" : "last-readable" },
+    refusedGlobs: policies.flatMap((one) =>
+      refusedGlobs(one.document).take(PROBLEMS_MAX).map(describeProblem).toArray(),
+    ),
+  };
+}
+
+function readAll(texts: readonly string[]): { readonly policies: Policy[]; readonly problems: readonly string[] } {
+  const results = texts.map((text) => readYaml(text, POLICY_SCHEMA));
+  return {
+    policies: results.flatMap((read) => (read.kind === "valid" ? [parsePolicy(read.value)] : [])),
+    problems: results.flatMap((read) =>
+      read.kind === "valid" ? [] : [read.mistakes[0]?.message ?? "it is not valid"],
+    ),
   };
 }

@@ -225,7 +225,7 @@ export class Retention {
     const outdated = outdatedMembers(this.#deps).map(({ name }) => name);
     if (outdated.length > 0) return `too old, or of unknown version: ${outdated.join(", ")}`;
     if (metadata.unapplied.size > 0) return `${metadata.self.node} holds changes that it cannot apply`;
-    return policy.hasConflict() ? "concurrent edits of the policy conflict" : undefined;
+    return policy.whyUnsettled();
   }
 }
 

@@ -8,7 +8,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { allowedRegions, isNever } from "../../../shared/policy/evaluate.ts";
-import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
 
@@ -34,6 +34,7 @@ export class Residency {
   expectAllowed(repo: RepositoryName): void {
     if (this.allows(repo)) return;
     const { metadata, membership, policy } = this.#deps;
+    expectKnown(policy.current());
     const { region } = metadata.self;
     const known = membership.members().flatMap((member) => (isOfCluster(member.status) ? [member.region] : []));
     const regions = allowedRegions(policy.current(), repo, [...new Set(known)].toSorted());
@@ -47,6 +48,7 @@ export class Residency {
     const { reader } = this.#deps.metadata;
     const policy = this.#deps.policy.current();
     if (policy.neverRules.length === 0) return false;
+    if (policy.isUnknown) return true;
 
     let isBarred = wantedFor !== undefined && isNever(policy, wantedFor, region);
     if (wantedFor !== undefined && !isBarred && (await reader.linksBlob(wantedFor, digest))) return false;
@@ -60,6 +62,7 @@ export class Residency {
   /** @throws {RegistryError} `DENIED` when the blob is barred from `region`. */
   async expectNotBarred(digest: Digest, region: Region, wantedFor?: RepositoryName): Promise<void> {
     if (!(await this.isBarred(digest, region, wantedFor))) return;
+    expectKnown(this.#deps.policy.current());
     const message = `the replication policy does not allow this blob in region ${region}`;
     throw new RegistryError("DENIED", { digest, region }, { message });
   }

@@ -22,6 +22,7 @@ export function alertsOf(cluster: ClusterJson, lag: readonly LagEntry[], conflic
     ...cluster.members.flatMap((member) => [...ofMember(member, cluster.node, lag)]),
     ...(cluster.copies === undefined ? [] : ofCopies(cluster.copies)),
     ...ofConflicts(conflicts),
+    ...ofPolicy(cluster),
     ...ofNode(cluster),
   ].toSorted((a, b) => Number(b.tone === "bad") - Number(a.tone === "bad"));
 }
@@ -74,11 +75,20 @@ function* ofConflicts({ conflicts, next }: ConflictsJson): Iterable<Alert> {
   };
 }
 
-function* ofNode({ policyConflict, parked = [], unapplied = [], webhooks = [], scrub }: ClusterJson): Iterable<Alert> {
-  const more = "meridian status says more.";
+function* ofPolicy({ node, policyConflict, policyUnreadable, refusedGlobs = [] }: ClusterJson): Iterable<Alert> {
+  if (policyUnreadable !== undefined) {
+    yield bad(`${node} cannot read the policy`, "Upgrade it, or apply a policy that it can read.");
+  }
   if (policyConflict === true) {
     yield warn("The policy has a conflict", "Apply a policy to settle the concurrent edits.");
   }
+  if (refusedGlobs.length > 0) {
+    yield warn(`${counted(refusedGlobs.length, "glob")} to correct`, "meridian status names the right spelling.");
+  }
+}
+
+function* ofNode({ parked = [], unapplied = [], webhooks = [], scrub }: ClusterJson): Iterable<Alert> {
+  const more = "meridian status says more.";
   for (const { kept, reason } of parked) yield bad(`${counted(kept, "change")} held back (${reason})`, more);
   for (const { changes, reason } of unapplied) yield bad(`${counted(changes, "change")} not applied (${reason})`, more);
   for (const { endpoint, error } of webhooks) if (error !== undefined) yield warn(`Webhook ${endpoint} fails`, error);

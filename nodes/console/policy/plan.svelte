@@ -5,7 +5,7 @@
   import { counted, formatDuration, formatSize, shorten } from "../ui/format.ts";
 
   const { plan, children }: { plan: PolicyPlanJson; children: Snippet } = $props();
-  const { regions, unreachable, retention, quotas } = $derived(plan);
+  const { regions, unreachable, retention, quotas, removedProtections = [] } = $derived(plan);
 </script>
 
 <Card title="Plan" hint="for {counted(plan.images, "image")}">
@@ -38,6 +38,9 @@
       {/each}
     </tbody>
   </table>
+  {#each removedProtections as { message }}
+    <p class="footer note bad">Takes away a protection: {message}.</p>
+  {/each}
   {#each quotas as { rule, usedBytes, limitBytes }}
     <p class={["footer", { "note warn": usedBytes >= limitBytes }]}>
       <code>{rule.match}</code> uses {formatSize(usedBytes)} of its quota of {formatSize(limitBytes)}.

@@ -40,6 +40,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       const unapplied = operations.listUnapplied.run().map(unappliedJson);
       const { conflicts } = await operations.policyHistory.state();
       const alarms = {
+        ...operations.policyAlerts.run(caller.isClusterAdmin()),
         ...(conflicts.length > 0 ? { policyConflict: true as const } : {}),
         ...(parked.length > 0 ? { parked } : {}),
         ...(unapplied.length > 0 ? { unapplied } : {}),

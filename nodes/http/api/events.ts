@@ -2,7 +2,8 @@ import { EVENT_TYPES, EventSchema, EventsQuerySchema } from "../../../shared/api
 import type { Caller } from "../../../shared/auth/caller.ts";
 import { parseDuration } from "../../../shared/config/units.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { isRepositoryGlob } from "../../../shared/policy/glob.ts";
+import { globProblem } from "../../../shared/policy/glob/syntax.ts";
+import { isWellFormedGlob } from "../../../shared/policy/glob.ts";
 import { type EventFilter, eventFilter } from "../../cluster/events/cloud-event.ts";
 import { CURSOR_PATTERN, type EventMessage } from "../../cluster/events/event-stream.ts";
 import type { Principal } from "../auth/principal.ts";
@@ -40,13 +41,16 @@ export const EVENTS_ROUTE: Route = rawApiRoute({
 
 function filterOf(caller: Caller, types: readonly string[] | undefined, match: string | undefined): EventFilter {
   if (!new Set(types).isSubsetOf(new Set(EVENT_TYPES))) refuse(`the types of events are ${EVENT_TYPES.join(", ")}`);
-  if (match !== undefined && !isRepositoryGlob(match)) {
+  if (match !== undefined && !isWellFormedGlob(match, "repository")) {
     refuse('match must be a glob on repositories, such as "prod/**"');
   }
+  const problem = match === undefined ? undefined : globProblem(match, "repository");
+  if (problem !== undefined) refuse(`match ${problem}`);
   const isAsked = eventFilter(types, match);
   return (event) => {
     const { repository } = event.data;
-    return isAsked(event) && (repository === undefined ? caller.isAuthenticated() : caller.mayList(repository));
+    // Rights first: the time that the caller's glob takes would tell something about hidden names.
+    return (repository === undefined ? caller.isAuthenticated() : caller.mayList(repository)) && isAsked(event);
   };
 }
 

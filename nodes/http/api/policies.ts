@@ -56,11 +56,12 @@ export const POLICY_ROUTES: readonly Route[] = [
     body: PolicyDraftSchema,
     response: PolicyPlanSchema,
     handle: async ({ json, signal }, { operations }) => {
-      const policy = operations.applyPolicy.draftOrCurrent(json.text);
+      const policy = await operations.applyPolicy.draftOrCurrent(json.text);
       const { images, regions, unreachable } = await operations.placement.plan(policy, signal);
       const retention = await operations.retention.plan(policy, signal);
       const quotas = await operations.quotas.usage(policy);
-      return { images, regions: [...regions], unreachable: [...unreachable], retention, quotas };
+      const removedProtections = operations.applyPolicy.removedBy(policy);
+      return { images, regions: [...regions], unreachable: [...unreachable], retention, quotas, removedProtections };
     },
   }),
   apiRoute({
@@ -71,7 +72,7 @@ export const POLICY_ROUTES: readonly Route[] = [
     body: PolicyDraftSchema,
     response: RetentionPlanSchema,
     handle: async ({ json, signal }, { operations: { retention, applyPolicy } }) =>
-      await retention.plan(applyPolicy.draftOrCurrent(json.text), signal),
+      await retention.plan(await applyPolicy.draftOrCurrent(json.text), signal),
   }),
   apiRoute({
     method: "POST",
@@ -80,11 +81,11 @@ export const POLICY_ROUTES: readonly Route[] = [
     summary: "The rules that an image meets",
     body: TestPolicySchema,
     response: PolicyTestSchema,
-    handle: ({ json }, { operations: { applyPolicy } }) => {
+    handle: async ({ json }, { operations: { applyPolicy } }) => {
       const { repo, reference } = parseImage(json.image);
       const tag = reference.kind === "tag" ? reference.tag : undefined;
       const image = reference.kind === "tag" ? `${repo}:${reference.tag}` : `${repo}@${reference.digest}`;
-      return { image, ...explainPolicy(applyPolicy.draftOrCurrent(json.text), repo, tag, applyPolicy.regions()) };
+      return { image, ...explainPolicy(await applyPolicy.draftOrCurrent(json.text), repo, tag, applyPolicy.regions()) };
     },
   }),
   apiRoute({
@@ -126,8 +127,9 @@ async function apply(
   request: ApplyPolicyRequest,
   signal: AbortSignal,
 ): Promise<PolicyAppliedJson> {
-  const { version, isChanged } = await applyPolicy.run(request);
-  return { version, changed: isChanged, pending: [...(await applyPolicy.awaitMembers(signal))] };
+  const { version, isChanged, removed } = await applyPolicy.run(request);
+  const pending = [...(await applyPolicy.awaitMembers(signal))];
+  return { version, changed: isChanged, pending, ...(removed.length === 0 ? {} : { removedProtections: removed }) };
 }
 
 function summaryJson({ version, rollbackOf, hlc, author }: PolicyVersion): Omit<PolicyVersionJson, "text"> {

@@ -41,6 +41,7 @@ export async function patchUpload(call: Call, deps: HandlerDeps): Promise<Reply>
       repo,
       id,
       body: call.body.borrowedChunks(),
+      declaredBytes: call.body.declaredBytes,
       abortBody: (reason) => call.body.abort(reason),
       range: range(),
       signal: call.signal,
@@ -58,6 +59,7 @@ export async function putUpload(call: Call, deps: HandlerDeps): Promise<Reply> {
       id,
       digest,
       body: call.body.borrowedChunks(),
+      declaredBytes: call.body.declaredBytes,
       abortBody: (reason: RegistryError) => call.body.abort(reason),
       range: range(),
       actor: call.actor,
@@ -138,7 +140,14 @@ async function mount(repo: RepositoryName, { target, actor, caller, signal }: Ca
 async function pushWhole(repo: RepositoryName, call: Call, { operations }: HandlerDeps): Promise<Reply> {
   expectNoEncoding(call);
   const digest = digestParameter(call);
-  const request = { repo, digest, body: call.body.borrowedChunks(), actor: call.actor, client: call.client };
+  const request = {
+    repo,
+    digest,
+    body: call.body.borrowedChunks(),
+    declaredBytes: call.body.declaredBytes,
+    actor: call.actor,
+    client: call.client,
+  };
   return created(repo, await operations.pushBlob.run(request, call.signal));
 }
 

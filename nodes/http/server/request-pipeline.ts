@@ -42,6 +42,7 @@ export type RequestPipelineDeps = Omit<ResponderDeps, "accessLog"> & {
 type Next = (error?: Error) => void;
 
 const EXCHANGE = "exchange";
+const UNAUTHORIZED_BODY_BYTES_MAX = 32 * 1024;
 
 export class RequestPipeline {
   readonly responder: Responder;
@@ -180,7 +181,10 @@ export class RequestPipeline {
 /** Other bodies are left to the handler, which reads them as a stream. */
 async function parseBody(request: FastifyRequest): Promise<unknown> {
   const { route, call } = admittedOf(request);
-  return route.schema?.body === undefined ? undefined : await readJson(call, route.bodyBytesMax);
+  if (route.schema?.body === undefined) return undefined;
+  // These learn from the body which right is needed.
+  const isBeforeRights = route.repository !== undefined || route.access === "account";
+  return await readJson(call, isBeforeRights ? UNAUTHORIZED_BODY_BYTES_MAX : route.bodyBytesMax);
 }
 
 async function runHandler(route: Route, call: Call, deps: HandlerDeps): Promise<Reply> {

@@ -3,6 +3,7 @@ import { GRANTS, grantName } from "../../../shared/auth/account.ts";
 import { ANONYMOUS, type Right } from "../../../shared/auth/caller.ts";
 import { documentKey } from "../../../shared/crdt/document.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { globProblem } from "../../../shared/policy/glob/syntax.ts";
 import type { Accounts } from "../../cluster/accounts/accounts.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { unknownAccount } from "./manage-accounts.ts";
@@ -53,6 +54,11 @@ export class ChangeRights {
     const { current } = accounts.directory;
     if (current.rights.covering(actor, "admin", match) === undefined) {
       throw new RegistryError("DENIED", undefined, { message: `${actor} lacks the right admin on ${match}` });
+    }
+    // What an earlier release has granted must stay revocable.
+    const problem = action === "grant" ? globProblem(match, "repository") : undefined;
+    if (problem !== undefined) {
+      throw new RegistryError("UNSUPPORTED", { at: "match" }, { status: 400, message: `the glob ${problem}` });
     }
     if (who !== ANONYMOUS) {
       // Grants outlive a name that was taken out of a node's configuration.

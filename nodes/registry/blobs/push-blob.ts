@@ -1,12 +1,15 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { LinkedBlob, Uploads } from "../../storage/uploads/uploads.ts";
+import { QuotaExceededError } from "../policy/quotas.ts";
 
 export type PushBlobRequest = {
   readonly repo: RepositoryName;
   readonly digest: Digest;
   /** A chunk need only be valid until the next is asked for. */
   readonly body: AsyncIterable<Uint8Array>;
+  /** The length of the body, if the client has announced it. */
+  readonly declaredBytes?: number | undefined;
   readonly actor: string;
   readonly client?: string;
 };
@@ -20,12 +23,13 @@ export class PushBlob {
   }
 
   /** Durable when it resolves. @throws {RegistryError} as `Uploads.finish` does. */
-  async run({ repo, digest, body, actor, client }: PushBlobRequest, signal: AbortSignal): Promise<LinkedBlob> {
+  async run({ repo, actor, client, ...blob }: PushBlobRequest, signal: AbortSignal): Promise<LinkedBlob> {
     const { id } = await this.#uploads.start(repo, actor, client);
     try {
-      return await this.#uploads.finish({ repo, id, digest, body, range: undefined, actor, signal });
+      return await this.#uploads.finish({ repo, id, ...blob, range: undefined, actor, signal });
     } catch (cause) {
-      await this.#uploads.cancel(repo, id);
+      // A quota has ended the session itself.
+      if (!(cause instanceof QuotaExceededError)) await this.#uploads.cancel(repo, id);
       throw cause;
     }
   }

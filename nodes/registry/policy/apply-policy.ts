@@ -1,11 +1,13 @@
 /** Replaces the cluster's policy. */
 
+import type { RemovedProtectionJson } from "../../../shared/api/policies.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { storedTextOf } from "../../../shared/policy/added-keys.ts";
-import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
+import { expectKnown, type Policy, type PolicyView } from "../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../shared/policy/read-policy.ts";
+import { removedProtections } from "../../../shared/policy/removed-protections.ts";
 import {
   historyName,
   POLICY,
@@ -17,6 +19,7 @@ import {
 } from "../../../shared/policy/stored-policy.ts";
 import { formatMistake } from "../../../shared/yaml/problem.ts";
 import type { YamlDocument } from "../../../shared/yaml/read-yaml.ts";
+import { decodeText } from "../../../shared/yaml/source-text.ts";
 import type { Accounts } from "../../cluster/accounts/accounts.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
 import { expectNoOutdatedMembers, type MemberSources } from "../../cluster/membership/outdated-members.ts";
@@ -34,6 +37,7 @@ export type ApplyPolicyRequest = {
 export type AppliedPolicy = {
   readonly version: number;
   readonly isChanged: boolean;
+  readonly removed: RemovedProtectionJson[];
   readonly token: CausalToken | undefined;
 };
 
@@ -60,16 +64,32 @@ export class ApplyPolicy {
   }
 
   /** @throws {RegistryError} `UNSUPPORTED` (400), with `mistakes` by line in its detail. */
-  validate(text: string): YamlDocument<Policy> {
-    const read = readPolicy(text, this.regions());
+  async validate(text: string): Promise<YamlDocument<Policy>> {
+    let read = readPolicy(text, this.regions());
+    if (read.kind === "invalid" && (await this.#isStored(decodeText(text)))) {
+      read = readPolicy(text, this.regions(), true);
+    }
     if (read.kind === "valid") return read;
     const message = read.mistakes.map((mistake) => formatMistake("policy", mistake)).join("; ");
     throw new RegistryError("UNSUPPORTED", { mistakes: read.mistakes }, { status: 400, message });
   }
 
   /** Returns the policy that `text` describes, or without it the one in force. @throws as `validate` does. */
-  draftOrCurrent(text: string | undefined): Policy {
-    return text === undefined ? this.#deps.policy.current() : this.validate(text).value;
+  async draftOrCurrent(text: string | undefined): Promise<Policy> {
+    return text === undefined ? this.current() : (await this.validate(text)).value;
+  }
+
+  /** @throws {RegistryError} `UNAVAILABLE` without a readable policy. */
+  current(): Policy {
+    const policy = this.#deps.policy.current();
+    expectKnown(policy);
+    return policy;
+  }
+
+  /** Lists the protections in force that `draft` lacks. */
+  removedBy(draft: Policy): RemovedProtectionJson[] {
+    const current = this.#deps.policy.current();
+    return draft === current ? [] : removedProtections(current, draft, this.regions());
   }
 
   /** Waits briefly for the other members to have the policy, and returns those that have not confirmed it. */
@@ -84,7 +104,8 @@ export class ApplyPolicy {
   async run({ text: written, actor, ifRevision, rollbackOf }: ApplyPolicyRequest): Promise<AppliedPolicy> {
     const { metadata } = this.#deps;
     expectNoOutdatedMembers(this.#deps, "apply the policy");
-    const { text, value } = this.validate(written);
+    const { text, value } = await this.validate(written);
+    const removed = this.removedBy(value);
     const storedText = storedTextOf(text, value.document);
     if (storedText.extended !== undefined) {
       const { keys, protocol } = storedText.extended;
@@ -115,6 +136,13 @@ export class ApplyPolicy {
       await this.#deps.accounts.auditLog.append(transaction, { action, subject: `version ${version}` });
       return { version, isChanged: true };
     });
-    return { ...result, token };
+    return { ...result, removed, token };
+  }
+
+  async #isStored(text: string): Promise<boolean> {
+    for await (const document of this.#deps.metadata.reader.documents(POLICY_HISTORY, { reverse: true })) {
+      if (policyVersionsOf(document).some((version) => version.text === text)) return true;
+    }
+    return false;
   }
 }

@@ -3,7 +3,7 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
-import type { Policy } from "../../../shared/policy/policy.ts";
+import { expectKnown, type Policy } from "../../../shared/policy/policy.ts";
 import type { Rule } from "../../../shared/policy/rule.ts";
 import { firstMatch, formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
@@ -19,6 +19,7 @@ export async function expectTagWritable(
   { repo, tag }: TagName,
   target: Digest | undefined,
 ): Promise<void> {
+  expectKnown(policy);
   const rule = firstMatch(policy.immutable, repo, tag);
   const current = rule === undefined ? undefined : (await reader.lastWrittenTo(repo, tag))?.digest;
   if (rule === undefined || current === undefined || current === target) return;
@@ -36,6 +37,7 @@ export async function expectDeletable(
   repo: RepositoryName,
   digest: Digest,
 ): Promise<void> {
+  expectKnown(policy);
   if (!policy.immutable.some(({ match }) => match.matches(repo))) return;
   const ancestors = new Set([digest]);
   for (const ancestor of ancestors) {

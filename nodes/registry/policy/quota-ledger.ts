@@ -13,6 +13,11 @@ export class QuotaLedger {
     return this.#usedBytes;
   }
 
+  /** Returns 0 for what is not counted. */
+  sizeOf(digest: Digest): number {
+    return this.#counted.get(digest)?.size ?? 0;
+  }
+
   /** Returns by how much these distinct parts would raise the usage. */
   bytesAddedBy(parts: readonly SizedBlob[]): number {
     return parts.reduce((sum, { digest, size }) => (this.#counted.has(digest) ? sum : sum + size), 0);

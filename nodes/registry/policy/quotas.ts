@@ -1,11 +1,12 @@
 /**
- * Enforces quotas when a manifest is pushed. The usage of a rule is counted at its first push and then follows the
+ * Enforces quotas on manifests and uploads. The usage of a rule is counted at its first push and then follows the
  * changes, in memory. A push reserves its bytes until it has ended, so concurrent ones at this node cannot overshoot.
  */
 
 import type { QuotaUsageJson } from "../../../shared/api/policies.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { formatSize } from "../../../shared/config/units.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
@@ -30,6 +31,8 @@ export type QuotasDeps = {
 
 type NewManifest = ManifestName & { readonly size: number; readonly manifest: Manifest | undefined };
 type Reservation = { readonly repo: RepositoryName; readonly parts: readonly SizedBlob[]; hasEnded: boolean };
+
+export class QuotaExceededError extends RegistryError {}
 
 export class Quotas {
   readonly #policy: PolicyView;
@@ -73,6 +76,26 @@ export class Quotas {
       [Symbol.dispose]: () => {
         reservation.hasEnded = true;
       },
+    };
+  }
+
+  appliesTo(repo: RepositoryName): boolean {
+    return firstMatch(this.#policy.current().quotas, repo) !== undefined;
+  }
+
+  /**
+   * Returns a check of an upload's size so far, which throws `QuotaExceededError` once no manifest with the blob could
+   * fit. A blob that counts already needs no room; until the `digest` is known, any upload up to the usage may be one.
+   */
+  async uploadCheck(repo: RepositoryName, digest: Digest | undefined): Promise<(size: number) => void> {
+    const { quotas } = this.#policy.current();
+    const rule = firstMatch(quotas, repo);
+    if (rule === undefined) return () => {};
+    const ledger = await this.#updates.run(async () => await this.#currentLedger(quotas, rule));
+    const { usedBytes } = ledger;
+    const sizeMax = Math.max(rule.limitBytes - usedBytes, digest === undefined ? usedBytes : ledger.sizeOf(digest));
+    return (size) => {
+      if (size > sizeMax) throw exceeded(rule, usedBytes, size);
     };
   }
 
@@ -163,5 +186,9 @@ function exceeded(rule: QuotaRule, usedBytes: number, addedBytes: number): Regis
   const { limitBytes, match } = rule;
   const message = `quota exceeded for ${match.pattern}: ${formatSize(usedBytes)} of ${formatSize(limitBytes)} used, and this push adds ${formatSize(addedBytes)}`;
   const hint = "delete images by digest (meridian rm NAME@DIGEST), or ask for a larger quota";
-  return new RegistryError("DENIED", { rule: ruleJson(rule), usedBytes, addedBytes, limitBytes, hint }, { message });
+  return new QuotaExceededError(
+    "DENIED",
+    { rule: ruleJson(rule), usedBytes, addedBytes, limitBytes, hint },
+    { message },
+  );
 }

@@ -29,6 +29,7 @@
  *   L                     whether the cluster was upgraded from a release without policies
  *   A repo digest         an image that this node has announced as resident
  *   Q                     whether accounts are on, and have been caught up with
+ *   L policy              the last policy that this node could read
  *   J                     how much of the journal is in this store        S  acknowledged rows may be missing
  *   V seq                 an event                W name                  where the event log and its consumers are
  *   g digest              since when it is garbage        G digest time   pins and last use       K  running time
@@ -166,6 +167,7 @@ export const LINEAGE: Key = text("L");
 export const COUNTERS: Key = text("C");
 export const SUSPICION: Key = text("S");
 export const RUNNING_TIME: Key = text("K");
+export const LAST_READABLE_POLICY: Key = text("L", "policy");
 export const SCRUB: Key = text("Z");
 export const EVENTS_HEAD: Key = text("W", "head");
 export const UNREACHABLE_REGIONS: Key = text("W", "regions");

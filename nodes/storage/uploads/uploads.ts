@@ -59,6 +59,8 @@ export type AppendRequest = Sender & {
   readonly id: string;
   /** A chunk need only be valid until the next is asked for. */
   readonly body: AsyncIterable<Uint8Array>;
+  /** The length of the body, if the client has announced it. */
+  readonly declaredBytes?: number | undefined;
   /** Where the bytes belong. `undefined` when the request does not say: then they follow what is there. */
   readonly range: UploadRange | undefined;
   readonly signal: AbortSignal;

@@ -226,3 +226,17 @@ test("an administrator of repositories grants only within them", async () => {
 
   expect(statuses).toEqual([200, 403, 403, 403, 403]);
 });
+
+test("a misleading glob cannot be granted or filter events, but can be revoked", async () => {
+  const events = await node.admin.get("/api/v1/events?follow=false&match=app,web");
+
+  expect(jsonOf(events)).toMatchObject({ errors: [{ message: expect.stringContaining('write "{app,web}"') }] });
+  expect(await node.admin.access("grant nobody pull team-[!a]/**")).toBe(400);
+  expect(await node.admin.access("revoke nobody pull team-[!a]/**")).toBe(200);
+});
+
+test("a body that has to be read before the rights are known must be small", async () => {
+  const body = JSON.stringify({ image: "team/app:v1", regions: ["a".repeat(40_000)], level: "known", timeoutMs: 0 });
+
+  expect((await node.as(basic("", "")).send("POST", "/api/v1/wait", { body })).status).toBe(413);
+});

@@ -96,7 +96,7 @@ describe("meridian config check", () => {
     const { exitCode, err } = await type(["config", "check", file]);
 
     expect(exitCode).toBe(1);
-    expect(err).toContain(`the configuration has a mistake\n  ${file}: Unresolved alias`);
+    expect(err).toContain(`the configuration has a mistake\n  ${file}:1: Unresolved alias`);
   });
 
   test("names the variable when the mistake is in the environment", async () => {

@@ -1,4 +1,7 @@
 /** `meridian policy` and its API against three real nodes. The tests build on each other's versions. */
+import { mkdtempDisposable, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { type Typed, type TypedIn, type } from "../../support/clients/cli-session.ts";
 import { startTestCluster } from "../../support/test-node.ts";
@@ -63,4 +66,26 @@ test("rollback asks on a terminal, and applies the previous text as a new versio
   expect((await meridian("policy show")).out).toBe(FIRST);
   expect((await meridian("policy show 2")).out).toBe(SECOND);
   expect((await meridian("policy history")).out).toMatch(/\n3 .*current +rollback to 1\n2 .*replaced.*\n1 .*replaced/);
+});
+
+test("plan and apply list the protections that a change takes away, even with --quiet", async () => {
+  const line = "immutable rule 1 (app): its tags can be moved and deleted";
+  await meridian("policy apply -", { input: "immutable: [{ match: app }]" });
+
+  expect((await meridian("policy plan -", { input: "{}" })).out).toContain(line);
+  expect((await meridian("policy apply -", { input: "{}" })).err).toContain(line);
+  expect((await meridian("policy rollback")).err).not.toContain("takes away");
+  expect((await meridian("policy apply - --quiet", { input: "{}" })).err).toContain(line);
+});
+
+test.each(["", "---\n# nothing was rendered\n"])("the empty file %j is refused where there are rules", async (text) => {
+  await using folder = await mkdtempDisposable(join(tmpdir(), "policy-"));
+  const file = join(folder.path, "policy.yaml");
+  await writeFile(file, text);
+  await put({ text: SECOND });
+
+  expect(await meridian(`policy apply ${file}`)).toMatchObject({ exitCode: 1, err: expect.stringContaining("{}") });
+  expect((await meridian("policy show")).out).toBe(SECOND);
+  await put({ text: "immutable: []" });
+  expect((await meridian(`policy apply ${file}`)).exitCode).toBe(0);
 });

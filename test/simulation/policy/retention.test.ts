@@ -42,7 +42,7 @@ test("an index keeps its children and an image its attachments, and they go with
   await owner.push(signatures.foreignSignature, signatureTag(named("in another repository")));
 
   const plan = await owner.member.run(
-    async ({ retention, applyPolicy }) => await retention.plan(applyPolicy.draftOrCurrent(undefined), SIGNAL),
+    async ({ retention, applyPolicy }) => await retention.plan(applyPolicy.current(), SIGNAL),
   );
 
   expect(plan.rules).toMatchObject([{ tags: 1, manifests: 4 }]);

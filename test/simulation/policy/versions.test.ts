@@ -27,7 +27,7 @@ async function historyAt(member: Member): Promise<readonly string[]> {
 
 function allowedAt({ node }: Member): readonly string[] {
   const { applyPolicy } = node.operations;
-  return allowedRegions(applyPolicy.draftOrCurrent(undefined), parseRepositoryName("app"), applyPolicy.regions());
+  return allowedRegions(applyPolicy.current(), parseRepositoryName("app"), applyPolicy.regions());
 }
 
 test("concurrent edits have one winner and a listed loser, and both nevers hold until the next edit", async () => {

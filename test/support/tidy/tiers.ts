@@ -62,7 +62,7 @@ const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: rea
   { packages: /^(?:commander|yaml)$/, paths: ["nodes/cli/", "nodes/main.ts"] },
   { packages: /^(?:vitest|fast-check|testcontainers|playwright-core|axe-core|oidc-provider|ajv)$/, paths: ["test/"] },
   { packages: /^typebox$/, paths: ["test/", "shared/", "nodes/http/", "nodes/cli/", "cluster-sim/lab/"] },
-  { packages: /^(?:picomatch|yaml)$/, paths: ["shared/"] },
+  { packages: /^(?:picomatch|yaml)$/, paths: ["shared/", "test/support/fixtures/"] },
   { packages: /^lru-cache$/, paths: ["shared/", "nodes/"] },
   { packages: /^undici$/, paths: ["nodes/cli/", "nodes/http/", "nodes/platform/", "test/"] },
   { packages: /^(?:@peculiar\/x509|reflect-metadata)$/, paths: ["nodes/platform/"] },

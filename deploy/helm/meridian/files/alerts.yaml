@@ -59,6 +59,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has changes that it does not apply: {{ $labels.reason }}."
+      - alert: MeridianPolicyUnreadable
+        expr: meridian_policy_unreadable > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot read the cluster's policy."
       - alert: MeridianTooFewCopies
         expr: max(meridian_images_under_replicated) > 0
         for: 30m

@@ -18,6 +18,7 @@ import { type Column, formatTable, safeText } from "../../terminal/table.ts";
 import { stateLine } from "../gc/gc-text.ts";
 import { copiesText } from "./copies-text.ts";
 import { memberAlerts } from "./member-alerts.ts";
+import { policyAlerts } from "./policy-alerts.ts";
 import { unheardLine } from "./replication.ts";
 
 const IMAGES_LISTED = 5;
@@ -87,9 +88,7 @@ export function statusText(cluster: ClusterJson, lag: LagJson): string {
   const unheard = members.filter(({ node }) => node === undefined).map(({ address }) => `\n${unheardLine(address)}`);
   const evicted = members.filter(({ self, status }) => self && status === "evicted").map(evictedLine);
   const kept = [...(cluster.parked ?? []).map(parkedLine), ...(cluster.unapplied ?? []).map(unappliedLine)];
-  if (cluster.policyConflict === true) {
-    kept.push("\n! concurrent edits of the policy conflict; meridian policy show names them\n");
-  }
+  kept.push(...policyAlerts(cluster));
   const webhooks = (cluster.webhooks ?? []).filter(({ failures }) => failures > 0).map(webhookLine);
   const gc = cluster.gc === undefined ? "" : stateLine(cluster.gc);
   const scrub = cluster.scrub === undefined ? "" : scrubLines(cluster.scrub);

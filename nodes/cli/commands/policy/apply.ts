@@ -7,7 +7,7 @@ import { note, printResult } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
-import { policyPlanText } from "./plan.ts";
+import { policyPlanText, removedText } from "./plan.ts";
 import { PolicyClient, selectorOf, serverCommand } from "./policy-client.ts";
 
 type ApplyOptions = ServerOptions & { readonly yes?: true };
@@ -61,6 +61,7 @@ async function change(
   const value = await client.api.request(call, PolicyAppliedSchema, session.signal);
   const outcome = value.changed ? "applied" : "is in force already";
   await printResult(session, options.format, { value, text: `policy version ${value.version} ${outcome}\n` });
+  if (options.quiet === true) session.err.write(removedText(value).join(""));
   if (value.pending.length > 0) {
     session.err.write(`! not confirmed by ${safeText(value.pending.join(", "))}: it holds there once it arrives\n`);
   }

@@ -48,7 +48,16 @@ export function policyPlanText(plan: PolicyPlanJson): string {
     ...(plan.retention.rules.length === 0 ? [] : [retentionText(plan.retention, RETENTION_ROWS_MAX)]),
     ...(plan.quotas.length === 0 ? [] : [plan.quotas.map(quotaLine).join("")]),
     ...plan.unreachable.map((node) => `! ${safeText(node)} could not be asked, and is left out\n`),
+    ...removedText(plan),
   ].join("\n");
+}
+
+/** Returns one paragraph, or none. */
+export function removedText({
+  removedProtections = [],
+}: Pick<PolicyPlanJson, "removedProtections">): readonly string[] {
+  const lines = removedProtections.map(({ message }) => `  ${safeText(message)}\n`);
+  return lines.length === 0 ? [] : [`! this change takes away protections:\n${lines.join("")}`];
 }
 
 function quotaLine({ rule, usedBytes, limitBytes }: QuotaUsageJson): string {

@@ -1,11 +1,14 @@
 /** What the commands on the policy share. */
+
 import { buffer } from "node:stream/consumers";
 import type { Command } from "commander";
 import type { PolicyPlanJson, PolicyStateJson, PolicyVersionJson } from "../../../../shared/api/policies.ts";
 import { PolicyPlanSchema, PolicyStateSchema, PolicyVersionSchema } from "../../../../shared/api/policies.ts";
 import { isRegion } from "../../../../shared/cluster/identity.ts";
+import { isJsonArray } from "../../../../shared/encoding/json.ts";
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
 import { formatMistake } from "../../../../shared/yaml/problem.ts";
+import { parseYaml } from "../../../../shared/yaml/read-yaml.ts";
 import { decodeText } from "../../../../shared/yaml/source-text.ts";
 import { readYamlSource } from "../../config/read-source.ts";
 import type { ServerOptions } from "../../options.ts";
@@ -45,7 +48,15 @@ export class PolicyClient {
     const text = decodeText(file === "-" ? await buffer(this.#session.input) : await readYamlSource(file));
     // A command that failed earlier in a pipeline must not remove every rule.
     if (file === "-" && text.trim() === "") throw refusal("standard input is empty", "to remove all rules, apply {}");
-    const read = readPolicy(text, this.state.regions.filter(isRegion));
+    const inForce = [this.state.current, ...this.state.conflicts].flatMap((version) => version?.text ?? []);
+    if (isEmpty(text) && inForce.some(hasRules)) {
+      const name = file === "-" ? "standard input" : file;
+      throw refusal(
+        `${name} is empty, and the policy in force has rules; nothing was changed`,
+        "to remove all rules, apply {}",
+      );
+    }
+    const read = readPolicy(text, this.state.regions.filter(isRegion), inForce.includes(text));
     if (read.kind === "valid") return text;
     const lines = read.mistakes.map((mistake) => formatMistake(file === "-" ? "stdin" : file, mistake));
     throw refusal(
@@ -69,6 +80,18 @@ export class PolicyClient {
       this.#session.signal,
     );
   }
+}
+
+/** Comments and `---` are what a template leaves that rendered nothing. */
+function isEmpty(text: string): boolean {
+  const document = parseYaml(text);
+  return document.kind === "valid" && document.value === null;
+}
+
+function hasRules(text: string): boolean {
+  const document = parseYaml(text);
+  if (document.kind === "invalid") return true;
+  return Object.values(document.value ?? {}).some((rules) => (isJsonArray(rules) ? rules.length > 0 : rules !== null));
 }
 
 function refusal(what: string, hint: string): CliError {

@@ -5,7 +5,7 @@
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../../shared/policy/evaluate.ts";
-import type { PolicyView } from "../../../../shared/policy/policy.ts";
+import { expectKnown, type PolicyView } from "../../../../shared/policy/policy.ts";
 import { dayOf } from "../../../../shared/policy/sections/security.ts";
 import { within } from "../../../cluster/runtime/deadline.ts";
 import type { Ports } from "../../../ports/ports.ts";
@@ -40,13 +40,14 @@ export class Gate {
   /** Answers without waiting. After `false`, ask `check`. */
   isKnownToPass(part: Part, repo: RepositoryName, digest: Digest): boolean {
     const policy = this.#deps.policy.current();
-    if (policy.security.length === 0) return true;
+    if (policy.security.length === 0) return !policy.isUnknown;
     const decision = this.#decisions.peek(this.#keyOf(part, repo, digest));
     return decision === undefined ? securityRulesFor(policy, repo).length === 0 : decision.violation === undefined;
   }
 
   async check(part: Part, repo: RepositoryName, digest: Digest): Promise<Violation | undefined> {
     const { policy, content, clock, timers } = this.#deps;
+    expectKnown(policy.current());
     const rules = securityRulesFor(policy.current(), repo);
     if (rules.length === 0) return undefined;
 

@@ -48,7 +48,7 @@ describe("one message names the cause", () => {
     ["deep lists", "- ".repeat(100_000), /^f:1: .*more than 64 levels/],
     ["a huge file", "#".repeat(2 ** 20 + 1), /^f: .*larger than 1MiB/],
     ["two documents", "node: a\n---\nnode: b", /^f:2: a second document/],
-    ["a list that contains itself", "join: &a [*a]", /^f:1: join.0 must be a string/],
+    ["a list that contains itself", "join: &a [*a]", /^f:1: Unresolved alias/],
   ])("of %s", (_, source, message) => {
     expect(read(source)).toEqual([expect.stringMatching(message)]);
   });

@@ -1,0 +1,25 @@
+import type { ClusterJson } from "../../../../shared/api/cluster.ts";
+import { safeText } from "../../terminal/table.ts";
+
+const FALLBACKS = {
+  "last-readable": "it obeys the last one that it could read, and deletes nothing by it",
+  none: "it refuses pulls, pushes and deletes",
+};
+
+export function policyAlerts({
+  node,
+  policyConflict,
+  policyUnreadable,
+  refusedGlobs = [],
+}: ClusterJson): readonly string[] {
+  const lines = refusedGlobs.map((line) => `a glob that is no longer accepted keeps its old meaning: ${line}`);
+  if (policyConflict === true) lines.push("concurrent edits of the policy conflict; meridian policy show names them");
+  if (policyUnreadable !== undefined) {
+    const { problem, fallback } = policyUnreadable;
+    const why = problem === undefined ? "" : ` (${problem})`;
+    lines.push(
+      `${node} cannot read the policy${why}: ${FALLBACKS[fallback]}; upgrade it, or apply a policy that it can read`,
+    );
+  }
+  return lines.map((line) => `\n! ${safeText(line)}\n`);
+}

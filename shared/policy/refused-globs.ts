@@ -1,0 +1,28 @@
+import type { KeyPath, Problem } from "../yaml/problem.ts";
+import { type GlobKind, globProblem } from "./glob/syntax.ts";
+import type { PolicyDocument } from "./policy.ts";
+
+const GLOB_KEYS: ReadonlyMap<string | number | undefined, GlobKind> = new Map([
+  ["match", "repository"],
+  ["tags", "tag"],
+  ["keepTags", "tag"],
+]);
+
+/** Finds the globs that a new policy may not have, and a stored one may. */
+export function* refusedGlobs(document: PolicyDocument): Generator<Problem> {
+  // Aliases can repeat a glob many times.
+  const known = new Map<string, string | undefined>();
+  for (const [path, pattern] of stringsIn(document, [])) {
+    const [, , key] = path;
+    const kind = GLOB_KEYS.get(key);
+    if (kind === undefined) continue;
+    const message = known.getOrInsertComputed(`${kind} ${pattern}`, () => globProblem(pattern, kind));
+    if (message !== undefined) yield { path, message };
+  }
+}
+
+function* stringsIn(value: unknown, path: KeyPath): Generator<readonly [KeyPath, string]> {
+  if (typeof value === "string") yield [path, value];
+  if (typeof value !== "object" || value === null) return;
+  for (const [key, inner] of Object.entries(value)) yield* stringsIn(inner, [...path, key]);
+}

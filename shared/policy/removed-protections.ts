@@ -1,0 +1,173 @@
+/**
+ * What a change of the policy takes away: by removing, narrowing or weakening a rule, or by putting a weaker one before it.
+ * It is about all possible names, not only today's. Where globs cannot be compared, the protection is listed.
+ */
+import type { RemovedProtectionJson } from "../api/policies.ts";
+import { SEVERITIES } from "../api/scans.ts";
+import { formatDuration, formatSize } from "../config/units.ts";
+import { covers, mayOverlap } from "./glob/compare.ts";
+import type { Policy } from "./policy.ts";
+import { formatRule, type Rule, ruleJson } from "./rule.ts";
+import type { BandwidthRule } from "./sections/bandwidth.ts";
+import type { QuotaRule } from "./sections/quotas.ts";
+import { DEFAULT_RULE, modeInRule, OTHER_REGIONS, type ReplicationRule } from "./sections/replication.ts";
+import type { RetentionRule } from "./sections/retention.ts";
+import type { SecurityRule } from "./sections/security.ts";
+
+/** What an image loses when it meets `next`, or no rule, in place of `old`. */
+type Losses<Kind> = (old: Kind, next: Kind | undefined) => readonly (string | false)[];
+
+export function removedProtections(before: Policy, after: Policy, regions: readonly string[]): RemovedProtectionJson[] {
+  if (before.isUnknown) return [{ section: "policy", message: "any rule of the policy that this node cannot read" }];
+  const barring = ({ neverRules }: Policy, region: string): readonly Rule[] =>
+    neverRules.filter((rule) => modeInRule(rule, region) === "never");
+  const removed = [
+    ...[...regions, OTHER_REGIONS].flatMap((region) =>
+      compare("replication", barring(before, region), barring(after, region), (_, next) => [
+        next === undefined && `its layers may go to ${region === OTHER_REGIONS ? "regions that join later" : region}`,
+      ]),
+    ),
+    ...compare("replication", [...before.replication, DEFAULT_RULE], after.replication, replicationLosses(regions)),
+    ...before.bandwidth.flatMap((rule, index) =>
+      bandwidthLosses(rule, before.bandwidth.slice(0, index), after.bandwidth),
+    ),
+    ...compare("immutable", before.immutable, after.immutable, (_, next) => [
+      next === undefined && "its tags can be moved and deleted",
+    ]),
+    ...compare("retention", before.retention, after.retention, tagLosses),
+    ...compare("retention", untaggedRules(before), untaggedRules(after), untaggedLosses),
+    ...compare("quotas", before.quotas, after.quotas, quotaLosses),
+    ...before.security.flatMap((rules) => compare("security", rules, after.security.flat(), securityLosses)),
+  ];
+  // Conflicting versions have most of their rules in common.
+  return [...new Map(removed.map((one) => [one.message, one])).values()];
+}
+
+function compare<Kind extends Rule>(
+  section: string,
+  before: readonly Kind[],
+  after: readonly Kind[],
+  lossesOf: Losses<Kind>,
+): readonly RemovedProtectionJson[] {
+  // No image of a new rule got further than this among the old ones.
+  const reach = new Map(after.map((next) => [next, before.findIndex((old) => includes(old, next))]));
+  return before.flatMap((old, index) => {
+    if (before.slice(0, index).some((earlier) => includes(earlier, old))) return [];
+    const last = after.findIndex((next) => includes(next, old));
+    const partial = (last < 0 ? after : after.slice(0, last)).filter((next) => {
+      const reached = reach.get(next) ?? -1;
+      return (reached < 0 || reached >= index) && overlaps(old, next);
+    });
+    const successors = [...partial, after[last]];
+    const losses = successors.flatMap((next) => [...new Set(lossesOf(old, next))]).filter((loss) => loss !== false);
+    const subject = `${section} ${old.number === DEFAULT_RULE.number ? "default" : formatRule(ruleJson(old))}`;
+    return Array.from(Map.groupBy(losses, String), ([loss, { length }]) => ({
+      section,
+      message: `${subject}${length < successors.length ? ", in part" : ""}: ${loss}`,
+    }));
+  });
+}
+
+function includes(outer: Rule, inner: Rule): boolean {
+  const hasTags = outer.tags === undefined || (inner.tags !== undefined && covers(outer.tags, inner.tags));
+  return hasTags && covers(outer.match, inner.match);
+}
+
+function overlaps(left: Rule, right: Rule): boolean {
+  const sharesTags = left.tags === undefined || right.tags === undefined || mayOverlap(left.tags, right.tags);
+  return sharesTags && mayOverlap(left.match, right.match);
+}
+
+function replicationLosses(regions: readonly string[]): Losses<ReplicationRule> {
+  return (old, next = DEFAULT_RULE) => [
+    ...regions.map(
+      (region) =>
+        modeInRule(old, region) === "eager" && modeInRule(next, region) !== "eager" && `${region} is no longer eager`,
+    ),
+    next.minRegions < old.minRegions && `minRegions falls below ${old.minRegions}`,
+    next.copies < old.copies && `copies falls below ${old.copies}`,
+    next.writeConcern.regions < old.writeConcern.regions &&
+      `a push no longer waits for ${old.writeConcern.regions} regions`,
+    old.writeConcern.regions > 1 &&
+      old.writeConcern.onTimeout === "fail" &&
+      next.writeConcern.onTimeout === "degrade" &&
+      "a push succeeds when its write concern times out",
+  ];
+}
+
+function bandwidthLosses(
+  old: BandwidthRule,
+  earlier: readonly BandwidthRule[],
+  after: readonly BandwidthRule[],
+): readonly RemovedProtectionJson[] {
+  if (earlier.some((rule) => includesLink(rule, old))) return [];
+  const last = after.findIndex((next) => includesLink(next, old));
+  const isRaised = after
+    .slice(0, last + 1)
+    .some(
+      (next) =>
+        next.bytesPerSecond > old.bytesPerSecond &&
+        (["from", "to"] as const).every(
+          (end) => old[end] === OTHER_REGIONS || [OTHER_REGIONS, old[end]].includes(next[end]),
+        ) &&
+        !earlier.some((rule) => includesLink(rule, next)),
+    );
+  const message = `bandwidth rule ${earlier.length + 1} (${old.from} to ${old.to}): transfers may exceed ${formatSize(old.bytesPerSecond)}/s`;
+  return last < 0 || isRaised ? [{ section: "bandwidth", message }] : [];
+}
+
+function includesLink({ from, to, window }: BandwidthRule, inner: BandwidthRule): boolean {
+  const hasHours = window === undefined || (window.start === inner.window?.start && window.end === inner.window.end);
+  return hasHours && (from === OTHER_REGIONS || from === inner.from) && (to === OTHER_REGIONS || to === inner.to);
+}
+
+const tagLosses: Losses<RetentionRule> = ({ keep: old }, next) => {
+  if (next?.keep === undefined) return [];
+  if (old === undefined) return ["its tags are no longer all kept"];
+  const { last, forMs = 0, tags } = next.keep;
+  // By their text alone, because these lists have no limit.
+  const kept = new Set(tags.map(({ pattern }) => pattern));
+  return [
+    last < old.last && `keepLast falls below ${old.last}`,
+    old.forMs !== undefined && forMs < old.forMs && `keepFor falls below ${formatDuration(old.forMs)}`,
+    ...old.tags.map(({ pattern }) => !kept.has(pattern) && `keepTags no longer lists ${pattern}`),
+  ];
+};
+
+/** As `untaggedRuleFor` sees them. */
+function untaggedRules({ retention }: Policy): readonly RetentionRule[] {
+  return retention.flatMap((rule) =>
+    rule.tags === undefined || rule.untaggedMs !== undefined ? [{ ...rule, tags: undefined }] : [],
+  );
+}
+
+const untaggedLosses: Losses<RetentionRule> = ({ untaggedMs = Number.POSITIVE_INFINITY }, next) => [
+  next?.untaggedMs !== undefined && next.untaggedMs < untaggedMs && "untagged manifests are deleted sooner",
+];
+
+const quotaLosses: Losses<QuotaRule> = ({ limitBytes }, next) => [
+  (next === undefined || next.limitBytes > limitBytes) && `it may hold more than ${formatSize(limitBytes)}`,
+];
+
+const securityLosses: Losses<SecurityRule> = (old, next) => {
+  const ignoredUntil = new Map(
+    old.exceptions.toSorted((left, right) => left.lastDay - right.lastDay).map(({ id, lastDay }) => [id, lastDay]),
+  );
+  const exceptions = old.blockSeverity === undefined ? [] : (next?.exceptions ?? []);
+  const unblocked = blockedBy(old).slice(blockedBy(next).length);
+  const keys = next?.keys ?? [];
+  return [
+    unblocked.length > 0 && `${unblocked.join(", ")} vulnerabilities no longer block`,
+    old.blocksUnscanned && next?.blocksUnscanned !== true && "unscanned images can be pulled",
+    ...exceptions.map(
+      ({ id, lastDay }) =>
+        lastDay > (ignoredUntil.get(id) ?? 0) && `${id} is ignored${ignoredUntil.has(id) ? " for longer" : ""}`,
+    ),
+    old.keys.length > 0 && keys.length === 0 && "unsigned images can be pulled",
+    old.keys.length > 0 && keys.some((key) => !old.keys.some((known) => known.equals(key))) && "another key is trusted",
+  ];
+};
+
+function blockedBy(rule: SecurityRule | undefined): readonly string[] {
+  return rule?.blockSeverity === undefined ? [] : SEVERITIES.slice(0, SEVERITIES.indexOf(rule.blockSeverity) + 1);
+}

@@ -1,0 +1,43 @@
+import * as fc from "fast-check";
+import { expect, test } from "vitest";
+import { globProblem } from "../../shared/policy/glob/syntax.ts";
+import { compileGlob, isWellFormedGlob } from "../../shared/policy/glob.ts";
+import { matchesByManual, NAMES, releasedMatcher } from "../support/fixtures/glob-reference.ts";
+import { effort } from "../support/runner/effort.ts";
+
+const RUNS = { numRuns: effort(400, 20_000) };
+const PARTS = ["a", "b", "a", "/", "/", "*", "*", "**", "/**", "**/", "?", ".", "-", "[ab]", "[^a]", "[a-b]", "[.-]"];
+const ODD_PARTS = ["{", "}", ",", "[", "]", "!", "^", "..", "[!a]", "[.-b]", "{a}", "{a..b}", "./"];
+
+function globsOf(parts: readonly string[]): fc.Arbitrary<string> {
+  const sequence = (depth: number): fc.Arbitrary<string> => {
+    const plain = fc.constantFrom(...parts);
+    const braces = (): fc.Arbitrary<string> =>
+      fc.array(sequence(depth - 1), { minLength: 2, maxLength: 2 }).map((choices) => `{${choices.join(",")}}`);
+    const part = depth === 0 ? plain : fc.oneof(plain, plain, plain, braces());
+    return fc.array(part, { maxLength: 2 + depth }).map((all) => all.join(""));
+  };
+  return fc.tuple(fc.constantFrom("", "", "", "!"), sequence(2)).map((both) => both.join(""));
+}
+
+const GLOBS = fc.oneof(globsOf(PARTS), globsOf([...PARTS, ...ODD_PARTS]));
+
+test.each(["repository", "tag"] as const)("an accepted glob on a %s means what the manual says", (kind) => {
+  const accepted = GLOBS.filter((glob) => globProblem(glob, kind) === undefined);
+  fc.assert(
+    fc.property(accepted, (glob) => {
+      expect(NAMES[kind].filter(compileGlob(glob).matches)).toEqual(NAMES[kind].filter(matchesByManual(glob)));
+    }),
+    { ...RUNS, examples: kind === "tag" ? [["*.*"], ["{a.*,b}"]] : [["a*{,/**}"], ["{a,b}/**"], ["a/**/b"]] },
+  );
+});
+
+test.each(["repository", "tag"] as const)("a stored glob on a %s that is now refused keeps its meaning", (kind) => {
+  const stored = GLOBS.filter((glob) => isWellFormedGlob(glob, kind) && globProblem(glob, kind) !== undefined);
+  fc.assert(
+    fc.property(stored, (glob) => {
+      expect(NAMES[kind].filter(compileGlob(glob).matches)).toEqual(NAMES[kind].filter(releasedMatcher(glob)));
+    }),
+    RUNS,
+  );
+});

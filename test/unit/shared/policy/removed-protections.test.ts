@@ -1,0 +1,89 @@
+import { generateKeyPairSync } from "node:crypto";
+import { expect, test } from "vitest";
+import { invariant } from "../../../../shared/invariant.ts";
+import { mergeConflicting, POLICY_SCHEMA, type Policy, parsePolicy } from "../../../../shared/policy/policy.ts";
+import { removedProtections } from "../../../../shared/policy/removed-protections.ts";
+import { readYaml } from "../../../../shared/yaml/read-yaml.ts";
+
+function policyOf(section: string, rules: string): Policy {
+  const read = readYaml(`${section}: [${rules}]`, POLICY_SCHEMA);
+  invariant(read.kind === "valid", "the rules are valid");
+  return parsePolicy(read.value);
+}
+
+function removed(before: Policy, after: Policy): string {
+  return removedProtections(before, after, ["eu", "us"])
+    .map(({ section, message }) => message.slice(section.length + 1))
+    .join("; ");
+}
+
+function signed(): string {
+  const pem = generateKeyPairSync("ed25519").publicKey.export({ type: "spki", format: "pem" });
+  return `{match: a, signedBy: ${JSON.stringify(pem)}}`;
+}
+
+const GATE = "{match: a/**, blockSeverity: high}";
+const LIMIT = "{from: eu, to: '*', limit: 1MiB/s}";
+
+test.each([
+  [
+    "immutable",
+    "{match: a/**}",
+    "{match: a/**, tags: v*}",
+    "rule 1 (a/**), in part: its tags can be moved and deleted",
+  ],
+  ["immutable", "{match: a/**, tags: v1*}", "{match: '{a,b}/**', tags: v*}", ""],
+  ["security", GATE, "", "rule 1 (a/**): critical, high vulnerabilities no longer block"],
+  [
+    "security",
+    GATE,
+    `{match: a/b, blockSeverity: critical}, ${GATE}`,
+    "rule 1 (a/**), in part: high vulnerabilities no longer block",
+  ],
+  ["security", `{match: a/b}, ${GATE}`, `{match: b/**}, {match: a/b}, ${GATE}, {match: a/c}`, ""],
+  ["security", GATE, "{match: a/**, blockSeverity: low, ignore: [{id: CVE-1}]}", "rule 1 (a/**): CVE-1 is ignored"],
+  ["security", "{match: a, unscanned: block}", "{match: a}", "rule 1 (a): unscanned images can be pulled"],
+  ["security", signed(), "{match: a}", "rule 1 (a): unsigned images can be pulled"],
+  ["security", signed(), signed(), "rule 1 (a): another key is trusted"],
+  ["replication", "{match: a, regions: {us: never}}", "", "rule 1 (a): its layers may go to us"],
+  ["replication", "{match: a, regions: {us: never}}", "{match: a}, {match: a, regions: {us: never}}", ""],
+  [
+    "replication",
+    "{match: a, copies: 2, writeConcern: {regions: 2}}",
+    "",
+    "rule 1 (a): copies falls below 2; rule 1 (a): a push no longer waits for 2 regions",
+  ],
+  ["replication", "", "{match: a, minRegions: 1}", "default, in part: minRegions falls below 2"],
+  [
+    "retention",
+    "{match: a, keepLast: 5, keepTags: v*}",
+    "{match: a, keepLast: 1}",
+    "rule 1 (a): keepLast falls below 5; rule 1 (a): keepTags no longer lists v*",
+  ],
+  [
+    "retention",
+    "{match: a}, {match: '**', keepLast: 1}",
+    "{match: '**', keepLast: 1}",
+    "rule 1 (a): its tags are no longer all kept",
+  ],
+  [
+    "retention",
+    "{match: a, untagged: 7d}",
+    "{match: a, untagged: 1d}",
+    "rule 1 (a): untagged manifests are deleted sooner",
+  ],
+  ["retention", "{match: a, keepLast: 5}", "", ""],
+  ["quotas", "{match: a, size: 1GiB}", "{match: a, size: 2GiB}", "rule 1 (a): it may hold more than 1GiB"],
+  ["bandwidth", LIMIT, `{from: eu, to: us, limit: 2MiB/s}, ${LIMIT}`, "rule 1 (eu to *): transfers may exceed 1MiB/s"],
+])("a change of %s lists what it takes away (%#)", (section, before, after, expected) => {
+  expect(removed(policyOf(section, before), policyOf(section, after))).toBe(expected);
+  expect(removed(policyOf(section, after), policyOf(section, after))).toBe("");
+});
+
+test("settling a conflict takes away what only the loser protected", () => {
+  const winner = policyOf("security", GATE);
+
+  expect(removed(mergeConflicting(winner, [policyOf("immutable", "{match: a}")]), winner)).toBe(
+    "rule 1 (a): its tags can be moved and deleted",
+  );
+});
