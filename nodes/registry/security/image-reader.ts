@@ -1,7 +1,7 @@
 import { isSupported, type Platform } from "../../../shared/oci/descriptor.ts";
-import type { Digest } from "../../../shared/oci/digest.ts";
+import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
-import { OCI_EMPTY } from "../../../shared/oci/media-types.ts";
+import { OCI_EMPTY, OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { isTag, type RepositoryName } from "../../../shared/oci/reference.ts";
 import { type ContentKind, contentKindOf } from "../../../shared/security/content-kind.ts";
 import { VERDICTS, type Verdict, verdictOf } from "../../../shared/security/verdict.ts";
@@ -59,6 +59,8 @@ export class ImageReader {
     if (manifest?.kind !== "image" || contentKindOf(manifest) === "image") return undefined;
     const { config, subject } = manifest;
     if (config.mediaType !== OCI_EMPTY || subject === undefined || !isSupported(subject)) return undefined;
+    // The type is only a label, and in Docker's format runtimes do not look at it.
+    if (config.digest !== digestOf(Buffer.from("{}")) || manifest.mediaType !== OCI_IMAGE_MANIFEST) return undefined;
     return (await this.#reader.tagsAt(this.repo, digest)).length === 0 ? subject.digest : undefined;
   }
 

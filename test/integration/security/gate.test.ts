@@ -113,6 +113,7 @@ test("a signature covers the files attached to its image, until they get a tag o
 
 test.each([
   ["image", config("unsigned"), content("layer", FILE)],
+  ["relabelled-image", { ...config("relabelled"), mediaType: EMPTY.mediaType }, content("layer", FILE)],
   ["chart", content("{}", "application/vnd.cncf.helm.config.v1+json"), content("chart", "application/x.chart")],
 ])("an unsigned %s is not opened by attaching it, or its layer, to a signed image", async (kind, itsConfig, file) => {
   const repo = `signed/${kind}`;
