@@ -1,21 +1,35 @@
+import type { ScanGap } from "../../shared/api/scans.ts";
+import type { Descriptor } from "../../shared/oci/descriptor.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
-import type { RepositoryName } from "../../shared/oci/reference.ts";
 
-/** An image for one platform. */
+/** An image for one platform. It has no name, because repositories share what a scan writes. */
 export type ScannedImage = {
-  readonly repo: RepositoryName;
   readonly manifest: { readonly mediaType: string; readonly digest: Digest; readonly bytes: Uint8Array };
+  readonly layers: readonly Pick<Descriptor, "digest" | "size">[];
+  /** Digests of the layers that are hosted elsewhere, or were not pushed. */
+  readonly absentLayers: readonly string[];
+  /** The config and the other layers. */
   readonly blobs: readonly Digest[];
   /** Each chunk is valid until the next is asked for. */
   readonly read: (blob: Digest) => AsyncIterable<Uint8Array>;
+};
+
+/** `report` is in Trivy's format. */
+export type SbomScan = { readonly report: Uint8Array; readonly gaps: readonly ScanGap[] };
+
+export type ImageScan = SbomScan & {
+  /** The image's packages as CycloneDX JSON. */
+  readonly sbom: Uint8Array;
+  /** Whether a scan of the SBOM equals one of the image, with any database. */
+  readonly sbomSuffices: boolean;
 };
 
 /** A vulnerability scanner. Every call rejects with a message for the user when it fails. */
 export type Scanner = {
   /** Updates the vulnerability database if that is due, and returns when it was built, in ms. */
   readonly refreshDatabase: (signal: AbortSignal) => Promise<number>;
-  /** Returns the image's packages as CycloneDX JSON. */
-  readonly createSbom: (image: ScannedImage, signal: AbortSignal) => Promise<Uint8Array>;
-  /** Returns the vulnerabilities of the packages as a Trivy report. */
-  readonly scanSbom: (sbom: Uint8Array, signal: AbortSignal) => Promise<Uint8Array>;
+  /** Whether a scan was rejected for want of something that `refreshDatabase` will download. */
+  readonly needsRefresh: () => boolean;
+  readonly scanImage: (image: ScannedImage, signal: AbortSignal) => Promise<ImageScan>;
+  readonly scanSbom: (sbom: Uint8Array, signal: AbortSignal) => Promise<SbomScan>;
 };

@@ -2,7 +2,7 @@
 import { type Static, Type } from "typebox";
 
 import { count } from "./fields.ts";
-import { SeverityCountsSchema } from "./scans.ts";
+import { ScanGapsSchema, SeverityCountsSchema } from "./scans.ts";
 
 export const EVENT_TYPES = [
   "image.pushed",
@@ -29,8 +29,9 @@ const EventDataSchema = Type.Object({
   previous: optionalText("The digest that the tag had before."),
   losers: Type.Optional(Type.Array(Type.String(), { description: "Digests that lost a conflict." })),
   status: optionalText("Of a scan: scanned or failed."),
-  reason: optionalText("Why a scan failed."),
+  reason: optionalText("Why a scan failed or is incomplete."),
   counts: Type.Optional(SeverityCountsSchema),
+  gaps: Type.Optional(ScanGapsSchema),
   peerRegion: optionalText("The region that became unreachable or reachable."),
 });
 export type EventData = Static<typeof EventDataSchema>;

@@ -31,14 +31,32 @@ export const FindingSchema = Type.Object({
 });
 export type Finding = Static<typeof FindingSchema>;
 
+const ScanGapSchema = Type.Object({
+  kind: Type.String({
+    description:
+      "unsupported: no advisories apply; expired: the system's support has ended; partial: a part was not read.",
+  }),
+  message: Type.String(),
+});
+export type ScanGap = Static<typeof ScanGapSchema>;
+
+export const ScanGapsSchema = Type.Array(ScanGapSchema, {
+  description: "What the scan could not judge. An image without findings is clean only if this is empty.",
+});
+
+export function formatGaps(gaps: readonly ScanGap[]): string {
+  return gaps.map(({ kind, message }) => `${kind}: ${message}`).join("; ");
+}
+
 const PlatformScanSchema = Type.Object({
   digest: Type.String(),
   platform: optionalText("Such as linux/amd64, if an index names it."),
   status: STATUS,
-  reason: optionalText("Why there is no result, why it is out of date, or why `findings` is absent."),
+  reason: optionalText("Why there is no result, why it is incomplete or out of date, or why `findings` is absent."),
   scannedAt: optionalText("When it was last scanned."),
   scannedBy: optionalText("The node that scanned it."),
   counts: Type.Optional(SeverityCountsSchema),
+  gaps: Type.Optional(ScanGapsSchema),
   findings: Type.Optional(Type.Array(FindingSchema, { description: "The most severe first." })),
   report: optionalText("Digest of the referrer that holds the scanner's report."),
   sbom: optionalText("Digest of the referrer that holds the CycloneDX SBOM."),

@@ -3,7 +3,7 @@ import type { MetricTable } from "./metric.ts";
 export const SECURITY_METRICS = {
   meridian_scans_total: {
     type: "counter",
-    help: "Vulnerability scans on this node, by result: scanned (from the layers), rescanned (from the SBOM) or failed.",
+    help: "Vulnerability scans on this node, by result: scanned (from the layers), rescanned (from the SBOM), copied (from another repository) or failed.",
     labels: ["result"],
   },
   meridian_scans_queued: { type: "gauge", help: "Images that wait for this node's scanner.", labels: [] },
@@ -14,7 +14,7 @@ export const SECURITY_METRICS = {
   },
   meridian_gate_refusals_total: {
     type: "counter",
-    help: "Reads that the security policy refused, by reason: vulnerable, unscanned, unsigned or unverified.",
+    help: "Reads that the security policy refused, by reason: vulnerable, unscanned, unsupported, unsigned or unverified.",
     labels: ["reason"],
   },
 } as const satisfies MetricTable;

@@ -1,10 +1,16 @@
-/** Classifies manifests by the media types of their parts. Any image could carry a tag, a subject or an artifact type. */
-import type { Manifest } from "../oci/manifest.ts";
-import { isImageConfigMediaType, OCTET_STREAM } from "../oci/media-types.ts";
+/** What a manifest claims to be. A claim to be no image counts only once the `Classifier` has read the content. */
+import { Type } from "typebox";
+import type { Descriptor } from "../oci/descriptor.ts";
+import { digestOf } from "../oci/digest.ts";
+import type { ImageManifest, Manifest } from "../oci/manifest.ts";
+import { DOCKER_MANIFEST, isImageConfigMediaType, OCTET_STREAM } from "../oci/media-types.ts";
 import { isSignatureType } from "./cosign.ts";
+import { readJson } from "./read-json.ts";
 
 export const CYCLONEDX = "application/vnd.cyclonedx+json";
 export const TRIVY_REPORT = "application/vnd.aquasec.trivy.report+json";
+/** The config of most artifacts, and of their signatures too. */
+export const EMPTY_JSON = digestOf(Buffer.from("{}"));
 
 const ATTACHMENT_TYPES = new Set([
   CYCLONEDX,
@@ -22,7 +28,7 @@ const ATTACHMENT_TYPES = new Set([
 ]);
 /** Early clients labelled the config of an image like this, so a runtime may still run it. */
 const UNTYPED_CONFIG_TYPES = new Set([OCTET_STREAM, "application/json", "text/html", ""]);
-const FILESYSTEM_LAYER = /^application\/vnd\.(?:oci\.image|docker)/i;
+const FILESYSTEM_LAYER = /^application\/vnd\.(?:oci|docker)\.image/i;
 
 /** `attachment`: a signature, SBOM, attestation or report. `artifact`: a chart, or anything else that no runtime runs. */
 export type ContentKind = "image" | "index" | "attachment" | "artifact";
@@ -35,6 +41,37 @@ export function contentKindOf(manifest: Manifest | undefined): ContentKind {
     return "attachment";
   }
   const config = manifest.config.mediaType;
-  const isUntypedImage = UNTYPED_CONFIG_TYPES.has(config) && types.some((type) => FILESYSTEM_LAYER.test(type));
+  const isUntypedImage = UNTYPED_CONFIG_TYPES.has(config) && manifest.layers.some(isFilesystemLayer);
   return isImageConfigMediaType(config) || isUntypedImage ? "image" : "artifact";
+}
+
+export function isFilesystemLayer({ mediaType }: Descriptor): boolean {
+  return FILESYSTEM_LAYER.test(mediaType);
+}
+
+/** Docker's format is for images only, so runtimes need not look at the type of its config. */
+export function claimsImageConfig({ mediaType, config }: ImageManifest): boolean {
+  return mediaType === DOCKER_MANIFEST || isImageConfigMediaType(config.mediaType);
+}
+
+/** False if it takes no reading to rule that out: the digest of the config shows that it is empty. */
+export function mayBeImage(manifest: Manifest | undefined): boolean {
+  if (manifest?.kind !== "image") return false;
+  return manifest.config.digest !== EMPTY_JSON || claimsImageConfig(manifest) || contentKindOf(manifest) === "image";
+}
+
+export function hasRootFilesystem(config: Uint8Array): boolean {
+  return mayHaveField(config, /^rootfs$/iu);
+}
+
+/** A runtime may take a manifest of an unknown type for what its fields, or an index above it, suggest. */
+export function hasImageFields(manifest: Uint8Array): boolean {
+  return mayHaveField(manifest, /^(?:layers|fsLayers|manifests)$/iu);
+}
+
+/** Go matches field names by Unicode case folding, and its stream decoder ignores what follows an object. */
+function mayHaveField(json: Uint8Array, name: RegExp): boolean {
+  const object = readJson(Type.Object({}), json);
+  if (object === undefined) return new TextDecoder().decode(json).trimStart().startsWith("{");
+  return Object.keys(object).some((key) => name.test(key));
 }

@@ -3,7 +3,7 @@
  * holds all that a gate needs. The report is a referrer, and is trusted only because the verdict names its digest.
  */
 import { type Static, Type } from "typebox";
-import { type Finding, SEVERITIES, type Severity, SeverityCountsSchema } from "../api/scans.ts";
+import { type Finding, ScanGapsSchema, SEVERITIES, type Severity, SeverityCountsSchema } from "../api/scans.ts";
 import { type ClusterDocument, defineCollection } from "../crdt/document.ts";
 import type { RegisterKey } from "../crdt/register.ts";
 import { type Digest, isDigest } from "../oci/digest.ts";
@@ -32,6 +32,14 @@ const ResultSchema = Type.Object({
   fingerprint: Type.String(),
   report: AttachmentSchema,
   sbom: AttachmentSchema,
+  /** Absent if an older release wrote it. That scanned only the SBOM, and may have missed vulnerabilities. */
+  gaps: Type.Optional(ScanGapsSchema),
+  /** A rescan need not read the layers. */
+  sbomSuffices: Type.Optional(Type.Boolean()),
+  /** Taken from another repository at the push. A scanner has yet to bring the report and the SBOM. */
+  isInherited: Type.Optional(Type.Boolean()),
+  /** Of a manifest that was pushed without some layers. It says nothing about a whole copy. */
+  isSparse: Type.Optional(Type.Boolean()),
 });
 export type ScanResult = Static<typeof ResultSchema>;
 
@@ -39,6 +47,8 @@ const VerdictSchema = Type.Object({
   /** Of the last scan that succeeded. A later failure keeps it, so that a vulnerable image stays blocked. */
   result: Type.Optional(ResultSchema),
   failure: Type.Optional(Type.Object({ ...ATTEMPT, cause: Type.String(), attempts: Type.Integer({ minimum: 1 }) })),
+  /** A scanner has read the content, and no runtime can run it. Other nodes need not fetch it to know. */
+  isNoImage: Type.Optional(Type.Boolean()),
 });
 export type Verdict = Static<typeof VerdictSchema>;
 
@@ -57,7 +67,34 @@ export function imageOfVerdict(
 /** Of concurrent verdicts, the one from the newest database counts, even if another was written later. */
 export function verdictOf({ versions }: ClusterDocument<Verdict>): Verdict | undefined {
   const databaseMs = ({ result }: Verdict): number => result?.databaseMs ?? -1;
-  return versions.flatMap(({ value }) => value ?? []).toSorted((a, b) => databaseMs(b) - databaseMs(a))[0];
+  return versions
+    .flatMap(({ value }) => value ?? [])
+    .toSorted((a, b) => qualityOf(b.result) - qualityOf(a.result))
+    .toSorted((a, b) => databaseMs(b) - databaseMs(a))[0];
+}
+
+/**
+ * Reports whether a scanner with this database leaves the result alone. Older releases replace a result only with a
+ * newer database, and this one renews theirs only with one as new, so they never take turns.
+ */
+export function isCurrent(result: ScanResult, databaseMs: number): boolean {
+  return result.databaseMs === databaseMs ? isFinal(result) : result.databaseMs > databaseMs;
+}
+
+/** Reports whether a scanner of this release has stored it. */
+export function isFinal({ gaps, isInherited }: ScanResult): boolean {
+  return gaps !== undefined && isInherited !== true;
+}
+
+/** Reports whether the result of a copy is ahead in its database or its quality, and behind in neither. */
+export function isBetter(ofCopy: ScanResult, than: ScanResult | undefined): boolean {
+  const leads = [ofCopy.databaseMs - (than?.databaseMs ?? 0), qualityOf(ofCopy) - qualityOf(than)];
+  return ofCopy.isSparse !== true && Math.min(...leads) >= 0 && Math.max(...leads) > 0;
+}
+
+function qualityOf(result: ScanResult | undefined): number {
+  if (result === undefined || result.isSparse === true) return 0;
+  return (result.gaps === undefined ? 1 : 3) + (result.isInherited === true ? 0 : 1);
 }
 
 export function summarize(findings: readonly Finding[]): Pick<ScanResult, "counts" | "ids"> {

@@ -9,10 +9,12 @@
     failed: "The scan failed",
     unscanned: "Not scanned",
   };
+  const GAPS: Record<string, string> = { unsupported: "Unsupported", expired: "End of life", partial: "Partly read" };
 
   const { scan }: { scan: PlatformScanJson } = $props();
   const findings = $derived(scan.findings ?? []);
   const counts: Record<string, number> = $derived(scan.counts ?? {});
+  const gaps = $derived([...new Set(scan.gaps?.map(({ kind }) => GAPS[kind] ?? kind))]);
   let shownMax = $state(SHOWN_AT_FIRST);
 </script>
 
@@ -20,7 +22,12 @@
   {#each Object.entries(TONES).filter(([severity]) => counts[severity]) as [severity, tone] (severity)}
     <span class="badge dot {tone}">{counts[severity]} {severity}</span>
   {:else}
-    <span class={["badge dot", { good: scan.status === "scanned" }]}>{STATUSES[scan.status] ?? "None found"}</span>
+    {#if gaps.length === 0 || scan.status !== "scanned"}
+      <span class={["badge dot", { good: scan.status === "scanned" }]}>{STATUSES[scan.status] ?? "None found"}</span>
+    {/if}
+  {/each}
+  {#each gaps as gap (gap)}
+    <span class="badge dot warn">{gap}</span>
   {/each}
   <span class="muted grow">{scan.reason}</span>
   {#if scan.scannedAt}

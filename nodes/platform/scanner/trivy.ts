@@ -3,27 +3,52 @@
  * way around the gates.
  */
 import { execFile } from "node:child_process";
+import { existsSync } from "node:fs";
 import { mkdir, mkdtempDisposable, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import process from "node:process";
 import { promisify } from "node:util";
 
 import type { TrivyConfig } from "../../../shared/config/sections/scanner.ts";
+import { hexOf } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
-import { databaseTimeIn, SCAN_OUTPUT_BYTES_MAX } from "../../../shared/security/trivy-formats.ts";
-import type { ScannedImage, Scanner } from "../../ports/scanner.ts";
+import { gapsIn, survivesInSbom } from "../../../shared/security/trivy-coverage.ts";
+import {
+  databaseTimeIn,
+  encodeWithout,
+  parseReport,
+  SCAN_OUTPUT_BYTES_MAX,
+  type TrivyReport,
+} from "../../../shared/security/trivy-formats.ts";
+import type { ImageScan, SbomScan, ScannedImage, Scanner } from "../../ports/scanner.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { codeOf } from "../system/system-error.ts";
-import { writeLayout } from "./write-layout.ts";
+import { scanLayers, type TrivyOutput } from "./scan-layers.ts";
 
-/** The default cache is locked by one process at a time, and grows without bound. */
-const SCAN_FLAGS = ["--skip-db-update", "--offline-scan", "--cache-backend=memory"];
+const SCAN_FLAGS = [
+  // A download replaces files that other scans are reading.
+  "--skip-db-update",
+  "--skip-java-db-update",
+  "--offline-scan",
+  // The default cache is locked by one process at a time, and grows without bound.
+  "--cache-backend=memory",
+  "--scanners=vuln",
+  "--format=json",
+  "--list-all-pkgs",
+];
+/** The SBOM has the packages. The config is refused to those who may read the report of a blocked image. */
+const NOT_REPORTED = ["Packages", "ImageConfig"];
+/** No scan runs during a download, so one that fails slowly must be rare. */
+const JAVA_RETRY_MS = 60 * 60_000;
 
 export class Trivy implements Scanner {
   readonly #config: TrivyConfig;
   readonly #work: string;
   readonly #cache: string;
   readonly #telemetry: Pick<Telemetry, "log">;
+  /** The index is large, and most registries need none. */
+  #javaIndex: "unused" | "missed" | "used" = "unused";
+  #javaRetryAtMs = 0;
 
   private constructor(config: TrivyConfig, data: string, telemetry: Pick<Telemetry, "log">) {
     this.#config = { skipDbUpdate: process.env["TRIVY_SKIP_DB_UPDATE"] === "true", ...config };
@@ -40,10 +65,58 @@ export class Trivy implements Scanner {
   }
 
   async refreshDatabase(signal: AbortSignal): Promise<number> {
+    const isJavaUsed =
+      this.#javaIndex !== "unused" ||
+      this.#config.javaDbRepository !== undefined ||
+      existsSync(join(this.#cache, "java-db"));
+    if (isJavaUsed) this.#javaIndex = "used";
+    const builtMs = await this.#refreshAdvisories(signal);
+    if (isJavaUsed) await this.#refreshJavaIndex(signal);
+    return builtMs;
+  }
+
+  needsRefresh(): boolean {
+    return this.#javaIndex === "missed";
+  }
+
+  async scanImage(image: ScannedImage, signal: AbortSignal): Promise<ImageScan> {
+    await using folder = await this.#newFolder();
+    // The report and the SBOM are named after the input.
+    const input = `image/${hexOf(image.manifest.digest)}`;
+    const { report, log, gaps } = await scanLayers(image, {
+      layout: join(folder.path, input),
+      run: async (flags) =>
+        await this.#run(["image", ...SCAN_FLAGS, ...flags, `--input=${input}`], folder.path, signal),
+      onNoJavaIndex: () => this.#askForJavaIndex(),
+    });
+    await writeFile(join(folder.path, "packages.json"), encodeWithout(report, "Vulnerabilities"));
+    const { stdout: sbom } = await this.#run(["convert", "--format=cyclonedx", "packages.json"], folder.path, signal);
+    // An SBOM that Trivy cannot read back only means that rescans need the layers.
+    const ofSbom = gaps.length > 0 ? undefined : await this.#reportOf(sbom, signal).catch(() => undefined);
+    return {
+      report: encodeWithout(report, ...NOT_REPORTED),
+      gaps: [...gaps, ...gapsIn(report)],
+      sbom,
+      sbomSuffices: ofSbom !== undefined && survivesInSbom(report, ofSbom, log),
+    };
+  }
+
+  async scanSbom(sbom: Uint8Array, signal: AbortSignal): Promise<SbomScan> {
+    const report = await this.#reportOf(sbom, signal);
+    return { report: encodeWithout(report, ...NOT_REPORTED), gaps: gapsIn(report) };
+  }
+
+  async #reportOf(sbom: Uint8Array, signal: AbortSignal): Promise<TrivyReport> {
+    await using folder = await this.#newFolder();
+    await writeFile(join(folder.path, "sbom.json"), sbom);
+    return parseReport((await this.#run(["sbom", ...SCAN_FLAGS, "sbom.json"], folder.path, signal)).stdout);
+  }
+
+  async #refreshAdvisories(signal: AbortSignal): Promise<number> {
     const { server, skipDbUpdate } = this.#config;
     if (server !== undefined) return await serverDatabaseTime(server, signal);
     try {
-      if (skipDbUpdate !== true) await this.#run(["image", "--download-db-only"], signal);
+      if (skipDbUpdate !== true) await this.#download("--download-db-only", signal);
     } catch (error) {
       if (signal.aborted || (await this.#localDatabaseTime()) === undefined) throw error;
       this.#telemetry.log("warn", "cannot update the vulnerability database; using the current one", { error });
@@ -53,17 +126,29 @@ export class Trivy implements Scanner {
     return timeMs;
   }
 
-  async createSbom(image: ScannedImage, signal: AbortSignal): Promise<Uint8Array> {
-    // The SBOM is named after its input.
-    const input = `image/${image.repo}`;
-    const prepare = async (folder: string): Promise<void> => await writeLayout(join(folder, input), image);
-    return await this.#run(["image", ...SCAN_FLAGS, "--format=cyclonedx", `--input=${input}`], signal, prepare);
+  async #refreshJavaIndex(signal: AbortSignal): Promise<void> {
+    if (!this.#mayDownloadJavaIndex() || performance.now() < this.#javaRetryAtMs) return;
+    try {
+      await this.#download("--download-java-db-only", signal);
+    } catch (error) {
+      this.#javaRetryAtMs = performance.now() + JAVA_RETRY_MS;
+      this.#telemetry.log("warn", "cannot update the Java index", { error });
+    }
   }
 
-  async scanSbom(sbom: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-    const prepare = async (folder: string): Promise<void> => await writeFile(join(folder, "sbom.json"), sbom);
-    const flags = [...SCAN_FLAGS, "--scanners=vuln", "--format=json", "--list-all-pkgs=false"];
-    return await this.#run(["sbom", ...flags, "sbom.json"], signal, prepare);
+  #askForJavaIndex(): void {
+    if (this.#javaIndex === "used" || !this.#mayDownloadJavaIndex()) return;
+    this.#javaIndex = "missed";
+    throw new Error("the Java index has to be downloaded first");
+  }
+
+  #mayDownloadJavaIndex(): boolean {
+    return this.#config.skipDbUpdate !== true && process.env["TRIVY_SKIP_JAVA_DB_UPDATE"] !== "true";
+  }
+
+  async #download(flag: string, signal: AbortSignal): Promise<void> {
+    await using folder = await this.#newFolder();
+    await this.#run(["image", flag], folder.path, signal);
   }
 
   /** A database that does not say when it was built counts from when its file was written. */
@@ -77,26 +162,24 @@ export class Trivy implements Scanner {
     }
   }
 
-  /** Runs in a folder of its own, where no `trivy.yaml` or `.trivyignore` can hide findings. Returns standard output. */
-  async #run(
-    args: readonly string[],
-    signal: AbortSignal,
-    prepare?: (folder: string) => Promise<void>,
-  ): Promise<Buffer> {
+  /** Trivy runs in a folder of its own, where no `trivy.yaml` or `.trivyignore` can hide findings. */
+  async #newFolder(): Promise<AsyncDisposable & { readonly path: string }> {
     await mkdir(this.#work, { recursive: true });
-    await using folder = await mkdtempDisposable(join(this.#work, "run-"));
-    await prepare?.(folder.path);
+    return await mkdtempDisposable(join(this.#work, "run-"));
+  }
+
+  async #run(args: readonly string[], folder: string, signal: AbortSignal): Promise<TrivyOutput> {
     const { command = "trivy" } = this.#config;
     signal.throwIfAborted();
     const running = promisify(execFile)(command.includes("/") ? resolve(command) : command, args, {
-      cwd: folder.path,
-      env: { ...process.env, ...this.#environment(), TMPDIR: folder.path },
+      cwd: folder,
+      env: { ...process.env, ...this.#environment(), TMPDIR: folder },
       encoding: "buffer",
       maxBuffer: SCAN_OUTPUT_BYTES_MAX,
       signal,
     });
     try {
-      return (await running).stdout;
+      return await running;
     } catch (cause) {
       // An abort sends SIGTERM, which Trivy handles only between steps.
       if (signal.aborted) running.child.kill("SIGKILL");
@@ -107,10 +190,12 @@ export class Trivy implements Scanner {
 
   /** Variables rather than flags, because a version of Trivy that does not know one ignores it. */
   #environment(): Record<string, string> {
-    const { dbRepository, javaDbRepository, server, skipDbUpdate } = this.#config;
+    const { dbRepository, javaDbRepository, server } = this.#config;
     return {
       TRIVY_CACHE_DIR: this.#cache,
-      TRIVY_QUIET: "true",
+      // Some of what it has detected is only in its log.
+      TRIVY_QUIET: "false",
+      TRIVY_NO_PROGRESS: "true",
       TRIVY_DISABLE_TELEMETRY: "true",
       TRIVY_SKIP_VERSION_CHECK: "true",
       // The caller's signal limits the time.
@@ -118,7 +203,6 @@ export class Trivy implements Scanner {
       ...(dbRepository === undefined ? {} : { TRIVY_DB_REPOSITORY: dbRepository }),
       ...(javaDbRepository === undefined ? {} : { TRIVY_JAVA_DB_REPOSITORY: javaDbRepository }),
       ...(server === undefined ? {} : { TRIVY_SERVER: server }),
-      ...(skipDbUpdate === true ? { TRIVY_SKIP_JAVA_DB_UPDATE: "true" } : {}),
     };
   }
 }

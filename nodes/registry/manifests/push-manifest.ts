@@ -14,6 +14,7 @@ import { algorithmOf, type Digest, digestOf } from "../../../shared/oci/digest.t
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { type Manifest, parseManifest, readManifest } from "../../../shared/oci/manifest.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { untaggedRuleFor } from "../../../shared/policy/sections/retention.ts";
@@ -28,6 +29,7 @@ import { standingOf } from "../blobs/blob-link-state.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import type { Quotas } from "../policy/quotas.ts";
+import { inheritResult } from "../security/shared-results.ts";
 import { type Elsewhere, expectParts, hasBlob, type Pushed, sparseChildren } from "./manifest-parts.ts";
 import { expectPrecondition, type Precondition } from "./precondition.ts";
 
@@ -103,6 +105,7 @@ export class PushManifest {
       const value = linkValue({ mediaType: manifest.mediaType, size: bytes.length }, unawaited);
       // Written even if nothing changes: otherwise a delete that has not arrived here yet would remove it.
       await transaction.set({ kind: "manifest", repo, digest }, value, bytes, true);
+      if (securityRulesFor(policy, repo).length > 0) await inheritResult(transaction, { repo, digest });
       await renewChildren(transaction, { repo, digest, manifest }, policy);
       for (const tag of tags) {
         await transaction.set({ kind: "tag", repo, tag }, { kind: "tag", digest }, undefined, true);

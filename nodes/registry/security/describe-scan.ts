@@ -1,4 +1,10 @@
-import { type PlatformScanJson, SCAN_STATUSES, type ScanJson, type SeverityCounts } from "../../../shared/api/scans.ts";
+import {
+  formatGaps,
+  type PlatformScanJson,
+  SCAN_STATUSES,
+  type ScanJson,
+  type SeverityCounts,
+} from "../../../shared/api/scans.ts";
 import { formatPlatform } from "../../../shared/oci/descriptor.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -6,21 +12,24 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { dayOf, isIgnored } from "../../../shared/policy/sections/security.ts";
-import { findingsIn, SCAN_OUTPUT_BYTES_MAX } from "../../../shared/security/trivy-formats.ts";
+import { findingsIn, parseReport, SCAN_OUTPUT_BYTES_MAX } from "../../../shared/security/trivy-formats.ts";
 import { bySeverity, type ScanResult, type Verdict } from "../../../shared/security/verdict.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { BlobContent } from "./blob-content.ts";
+import { type Classifier, UnclassifiedError } from "./classifier.ts";
 import type { Gate } from "./gate/gate.ts";
-import { ImageReader } from "./image-reader.ts";
+import { ImageReader, isListedAttestation, type Leaf } from "./image-reader.ts";
 import { hasScanner, scannersFor } from "./scanning/scan-owner.ts";
+import { bestResult, type SharedResult } from "./shared-results.ts";
 
 type DescribeScanDeps = MemberSources & {
   readonly metadata: Metadata;
   readonly policy: Pick<PolicyView, "current">;
   readonly content: BlobContent;
+  readonly classifier: Classifier;
   readonly gate: Gate;
   readonly clock: Clock;
 };
@@ -44,16 +53,22 @@ export class DescribeScan {
     const images = new ImageReader(metadata.reader, repo);
     const platforms: PlatformScanJson[] = [];
     const results: ScanResult[] = [];
-    for (const leaf of (await images.leavesOf(digest)).filter(({ kind }) => kind === "image")) {
-      const verdict = await images.verdict(leaf.digest);
-      const result = verdict?.result;
-      if (result !== undefined) results.push(result);
+    const leaves = await images.leavesOf(digest);
+    for (const leaf of leaves) {
+      const best = await bestResult(metadata.reader, { repo, digest: leaf.digest });
+      if (best !== undefined) results.push(best.result);
+      else if (isListedAttestation(leaf, leaves) || !(await this.#mayBeImage(images, leaf, signal))) continue;
+      const { status, reason } =
+        statusOf({ ...(await images.ownVerdict(leaf.digest)), ...best }) ?? this.#statusWithoutVerdict(repo, leaf);
+      const findings = best === undefined || !withFindings ? {} : await this.#findingsOf(repo, best, signal);
+      const reasons = [reason, findings.reason].filter((one) => one !== undefined);
       platforms.push({
         digest: leaf.digest,
         ...(leaf.platform === undefined ? {} : { platform: formatPlatform(leaf.platform) }),
-        ...(result === undefined ? {} : resultJson(result)),
-        ...(result === undefined || !withFindings ? {} : await this.#findingsOf(repo, result, signal)),
-        ...(verdict === undefined ? this.#statusWithoutVerdict(repo) : statusOf(verdict)),
+        ...(best === undefined ? {} : resultJson(repo, best)),
+        ...findings,
+        status,
+        ...(reasons.length === 0 ? {} : { reason: reasons.join("; ") }),
       });
     }
 
@@ -71,7 +86,17 @@ export class DescribeScan {
     };
   }
 
-  #statusWithoutVerdict(repo: RepositoryName): Status {
+  async #mayBeImage(images: ImageReader, leaf: Leaf, signal: AbortSignal): Promise<boolean> {
+    try {
+      return await this.#deps.classifier.isImage({ images, signal }, leaf);
+    } catch (cause) {
+      if (cause instanceof UnclassifiedError) return true;
+      throw cause;
+    }
+  }
+
+  #statusWithoutVerdict(repo: RepositoryName, { manifest }: Leaf): Status {
+    if (manifest?.kind === "index") return { status: "unscanned", reason: "it lists images that are hosted elsewhere" };
     const members = this.#deps.membership.members();
     const scanners = scannersFor(members, this.#deps.policy.current(), repo);
     if (!members.some(hasScanner)) return { status: "unscanned", reason: "no node has a scanner" };
@@ -86,7 +111,7 @@ export class DescribeScan {
 
   async #findingsOf(
     repo: RepositoryName,
-    { report }: ScanResult,
+    { repo: holder, result }: SharedResult,
     signal: AbortSignal,
   ): Promise<Pick<PlatformScanJson, "findings" | "reason">> {
     const { content, policy, clock } = this.#deps;
@@ -94,30 +119,37 @@ export class DescribeScan {
     const isExcepted = (id: string): boolean =>
       rules.length > 0 && rules.every((rule) => isIgnored(rule, id, dayOf(clock.wallMs())));
     try {
-      const findings = findingsIn(await content.bytes(repo, parseDigest(report.blob), SCAN_OUTPUT_BYTES_MAX, signal));
+      const report = await content.bytes(holder, parseDigest(result.report.blob), SCAN_OUTPUT_BYTES_MAX, signal);
+      const findings = findingsIn(parseReport(report));
       return {
         findings: findings.map((finding) => (isExcepted(finding.id) ? { ...finding, ignored: true } : finding)),
       };
     } catch (cause) {
-      if (cause instanceof RegistryError) return { reason: `the report cannot be read: ${cause.message}` };
-      throw cause;
+      if (!(cause instanceof RegistryError)) throw cause;
+      // The error may name the other repository.
+      return { reason: `the report cannot be read: ${holder === repo ? cause.message : "it is not attached yet"}` };
     }
   }
 }
 
-function statusOf({ failure }: Verdict): Status {
-  return failure === undefined
-    ? { status: "scanned" }
-    : { status: "failed", reason: `${failure.cause} (on ${failure.node})` };
+/** Gaps have no status of their own, because released clients refuse one that they do not know. They show the reason. */
+function statusOf({ result, failure }: Verdict): Status | undefined {
+  if (failure !== undefined) return { status: "failed", reason: `${failure.cause} (on ${failure.node})` };
+  if (result === undefined) return undefined;
+  if (result.gaps === undefined) {
+    return { status: "scanned", reason: "the result of an older release; a new scan is due" };
+  }
+  return result.gaps.length === 0 ? { status: "scanned" } : { status: "scanned", reason: formatGaps(result.gaps) };
 }
 
-function resultJson({ atMs, node, counts, report, sbom }: ScanResult): Partial<PlatformScanJson> {
+function resultJson(repo: RepositoryName, { repo: holder, result }: SharedResult): Partial<PlatformScanJson> {
+  const { atMs, node, counts, gaps, report, sbom, isInherited = false } = result;
   return {
     scannedAt: new Date(atMs).toISOString(),
     scannedBy: node,
     counts,
-    report: report.manifest,
-    sbom: sbom.manifest,
+    ...(gaps === undefined ? {} : { gaps }),
+    ...(holder === repo && !isInherited ? { report: report.manifest, sbom: sbom.manifest } : {}),
   };
 }
 

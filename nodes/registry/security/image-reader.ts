@@ -1,15 +1,25 @@
 import { isSupported, type Platform } from "../../../shared/oci/descriptor.ts";
-import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
-import { OCI_EMPTY, OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
+import { canonicalMediaType, isManifestMediaType, OCI_EMPTY } from "../../../shared/oci/media-types.ts";
 import { isTag, type RepositoryName } from "../../../shared/oci/reference.ts";
-import { type ContentKind, contentKindOf } from "../../../shared/security/content-kind.ts";
-import { VERDICTS, type Verdict, verdictOf } from "../../../shared/security/verdict.ts";
-import { formatManifestName } from "../../storage/images/images.ts";
+import { type ContentKind, contentKindOf, hasImageFields, mayBeImage } from "../../../shared/security/content-kind.ts";
+import type { Verdict } from "../../../shared/security/verdict.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
 import * as keys from "../../storage/schema/keys.ts";
+import { bestResult, storedVerdict } from "./shared-results.ts";
 
-export type Leaf = { readonly digest: Digest; readonly kind: ContentKind; readonly platform: Platform | undefined };
+/** `kind` is what the manifest claims to be. The `Classifier` checks that. */
+export type Labelled = { readonly digest: Digest; readonly kind: ContentKind; readonly manifest: Manifest | undefined };
+export type Leaf = Labelled & { readonly platform: Platform | undefined };
+
+/**
+ * Reports whether an index lists it as BuildKit lists attestations. No runtime selects such an entry, and it is gated by
+ * itself, so the index need not wait for its content, which a region that pulls only images does not have.
+ */
+export function isListedAttestation({ kind, platform }: Leaf, leaves: readonly Leaf[]): boolean {
+  return kind === "attachment" && platform?.os === "unknown" && leaves.some((leaf) => leaf.kind === "image");
+}
 
 /** What scans and gates ask of the metadata of one repository. */
 export class ImageReader {
@@ -26,8 +36,23 @@ export class ImageReader {
     return record === undefined ? undefined : await this.#reader.presentParts(this.repo, record);
   }
 
+  async labelled(digest: Digest): Promise<Labelled | undefined> {
+    const record = await this.#reader.manifest(this.repo, digest);
+    if (record === undefined) return undefined;
+    const manifest = await this.#reader.presentParts(this.repo, record);
+    const isUnknown = manifest === undefined || manifest.kind === "opaque";
+    return { digest, manifest, kind: isUnknown && hasImageFields(record.bytes) ? "image" : contentKindOf(manifest) };
+  }
+
+  async ownVerdict(digest: Digest): Promise<Verdict | undefined> {
+    return await storedVerdict(this.#reader, { repo: this.repo, digest });
+  }
+
+  /** Has the best result that any copy of the image has. */
   async verdict(digest: Digest): Promise<Verdict | undefined> {
-    return verdictOf(await this.#reader.document(VERDICTS, formatManifestName({ repo: this.repo, digest })));
+    const own = await this.ownVerdict(digest);
+    const best = await bestResult(this.#reader, { repo: this.repo, digest });
+    return best === undefined ? own : { ...own, result: best.result };
   }
 
   /** Returns the manifest itself, or for an index all that is below it and is no index. */
@@ -35,18 +60,26 @@ export class ImageReader {
     const leaves: Leaf[] = [];
     const visited = new Map<Digest, Platform | undefined>([[root, undefined]]);
     for (const [digest, platform] of visited) {
-      const manifest = await this.manifest(digest);
-      if (manifest?.kind !== "index") leaves.push({ digest, platform, kind: contentKindOf(manifest) });
-      else for (const entry of [...manifest.children, ...manifest.others]) visited.set(entry.digest, entry.platform);
+      const found = (await this.labelled(digest)) ?? { digest, kind: "artifact", manifest: undefined };
+      if (found.manifest?.kind !== "index") {
+        leaves.push({ ...found, platform });
+        continue;
+      }
+      const { entries, external } = found.manifest;
+      for (const entry of entries.filter(isSupported)) visited.set(entry.digest, entry.platform);
+      // A runtime fetches these from elsewhere, so the index stands for images that are never scanned.
+      if (external.some(({ mediaType }) => isManifestMediaType(canonicalMediaType(mediaType)))) {
+        leaves.push({ ...found, kind: "image", platform });
+      }
     }
     return leaves;
   }
 
   /** Yields the manifests that name a blob or a manifest as one of their parts. */
-  async *parentsOf(part: Digest): AsyncIterable<{ readonly digest: Digest; readonly kind: ContentKind }> {
+  async *parentsOf(part: Digest): AsyncIterable<Labelled> {
     for (const digest of await this.#digestsIn(keys.namedBy(part, this.repo))) {
       const manifest = await this.manifest(digest);
-      if (manifest !== undefined) yield { digest, kind: contentKindOf(manifest) };
+      if (manifest !== undefined) yield { digest, manifest, kind: contentKindOf(manifest) };
     }
   }
 
@@ -56,11 +89,9 @@ export class ImageReader {
    */
   async attachedTo(digest: Digest): Promise<Digest | undefined> {
     const manifest = await this.manifest(digest);
-    if (manifest?.kind !== "image" || contentKindOf(manifest) === "image") return undefined;
+    if (manifest?.kind !== "image" || mayBeImage(manifest)) return undefined;
     const { config, subject } = manifest;
     if (config.mediaType !== OCI_EMPTY || subject === undefined || !isSupported(subject)) return undefined;
-    // The type is only a label, and in Docker's format runtimes do not look at it.
-    if (config.digest !== digestOf(Buffer.from("{}")) || manifest.mediaType !== OCI_IMAGE_MANIFEST) return undefined;
     return (await this.#reader.tagsAt(this.repo, digest)).length === 0 ? subject.digest : undefined;
   }
 

@@ -12,6 +12,7 @@ import type { Uploads } from "../../storage/uploads/uploads.ts";
 import { allowedUploads } from "../blobs/allowed-uploads.ts";
 import { PushBlob } from "../blobs/push-blob.ts";
 import { BlobContent } from "./blob-content.ts";
+import { Classifier } from "./classifier.ts";
 import { DescribeScan } from "./describe-scan.ts";
 import { Gate } from "./gate/gate.ts";
 import { ScanWatcher } from "./scanning/scan-watcher.ts";
@@ -35,8 +36,9 @@ export class Security {
   constructor(deps: SecurityDeps) {
     const { config, metadata, uploads, transfers, scanner } = deps;
     const content = new BlobContent(transfers);
-    this.gate = new Gate({ ...deps, content, rows: metadata.rowSource() });
-    this.describeScan = new DescribeScan({ ...deps, content, gate: this.gate });
+    const classifier = new Classifier(content);
+    this.gate = new Gate({ ...deps, content, classifier, rows: metadata.rowSource() });
+    this.describeScan = new DescribeScan({ ...deps, content, classifier, gate: this.gate });
     if (config.scanner === undefined) return;
 
     invariant(scanner !== undefined, "a node that is configured to scan has a scanner");
@@ -48,6 +50,7 @@ export class Security {
       ...limits,
       scanner,
       content,
+      classifier,
       verdicts: new VerdictStore({ metadata, pushBlob }),
     });
   }

@@ -1,4 +1,5 @@
 import type { EventData } from "../../../shared/api/events.ts";
+import { formatGaps } from "../../../shared/api/scans.ts";
 import { documentOf } from "../../../shared/crdt/document.ts";
 import { hasDot, type Register, type RegisterKey, type Version } from "../../../shared/crdt/register.ts";
 import { imageOfVerdict, VERDICTS, type Verdict, verdictOf } from "../../../shared/security/verdict.ts";
@@ -16,11 +17,15 @@ export function finishedScan(key: RegisterKey, before: Register, after: Register
   if (outcomeOf(verdict) === outcomeOf(verdictOf(documentOf(VERDICTS, "", before)))) return undefined;
 
   const { result, failure } = verdict;
-  const status = failure === undefined ? { status: "scanned" } : { status: "failed", reason: failure.cause };
+  if (result === undefined && failure === undefined) return undefined;
+  const gaps = result?.gaps ?? [];
+  const coverage = gaps.length === 0 ? {} : { reason: formatGaps(gaps), gaps };
+  const status =
+    failure === undefined ? { status: "scanned", ...coverage } : { status: "failed", reason: failure.cause };
   const counts = result === undefined ? {} : { counts: result.counts };
   return { version, data: { repository: image.repo, digest: image.digest, ...status, ...counts } };
 }
 
 function outcomeOf({ result, failure }: Verdict = {}): string | undefined {
-  return failure === undefined ? result?.fingerprint : "failed";
+  return failure === undefined ? result && `${result.fingerprint} ${formatGaps(result.gaps ?? [])}` : "failed";
 }

@@ -32,7 +32,10 @@ export const SECURITY_RULE = closedObject({
     Type.Enum(["allow", "block"], { default: "allow", description: "For images without a successful scan." }),
   ),
   unsupported: Type.Optional(
-    Type.Enum(["allow", "block"], { default: "allow", description: "For images that the scanner cannot judge." }),
+    Type.Enum(["allow", "block"], {
+      description:
+        "For images of an unsupported or expired system, or read only in part. By default they are allowed, but the last follow `unscanned`.",
+    }),
   ),
   ignore: Type.Optional(Type.Array(EXCEPTION, { description: "Vulnerabilities that do not block." })),
   signedBy: Type.Optional(
@@ -43,6 +46,9 @@ export const SECURITY_RULE = closedObject({
 export type SecurityRule = Rule & {
   readonly blockSeverity: Severity | undefined;
   readonly blocksUnscanned: boolean;
+  readonly blocksUnsupported: boolean;
+  /** A pusher can make a layer unreadable for the scanner, which must be no way around `unscanned`. */
+  readonly blocksPartlyRead: boolean;
   readonly exceptions: readonly { readonly id: string; readonly lastDay: number }[];
   readonly keys: readonly KeyObject[];
 };
@@ -52,6 +58,8 @@ export function parseSecurityRule(rule: Static<typeof SECURITY_RULE>, index: num
     ...parseRule(rule, index),
     blockSeverity: rule.blockSeverity,
     blocksUnscanned: rule.unscanned === "block",
+    blocksUnsupported: rule.unsupported === "block",
+    blocksPartlyRead: (rule.unsupported ?? rule.unscanned) === "block",
     exceptions: (rule.ignore ?? []).map(({ id, until }) => ({
       id: id.toUpperCase(),
       lastDay: until === undefined ? Number.POSITIVE_INFINITY : dayOf(Date.parse(until)),

@@ -79,6 +79,8 @@ describe.skipIf(!requirements.cosign().available)("a gate that requires a cosign
       const referrers = await eu.client.get(`/v2/prod/app/referrers/${signed.digest}`);
       const { manifests }: { manifests: { digest: string }[] } = JSON.parse(referrers.body.toString());
       for (const reference of isBundle ? manifests.map(({ digest }) => digest) : [signatureTag(signed.digest)]) {
+        const separator = isBundle ? "@" : ":";
+        expect(await cluster.pull(ap, `prod/app${separator}${reference}`)).toBe("pulled");
         const signature: object = JSON.parse((await eu.client.getManifest("prod/app", reference)).body.toString());
         const moved = manifest({ ...signature, subject: descriptorOf(impostor) }, signed.mediaType);
         await eu.client.pushManifest("prod/app", signatureTag(impostor.digest), moved);

@@ -1,9 +1,10 @@
 /** Simulated nodes whose scanner takes simulated time, reads every layer, and finds what its database lists. */
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
-import type { ScannedImage, Scanner } from "../../../nodes/ports/scanner.ts";
-import type { ScanJson } from "../../../shared/api/scans.ts";
+import type { ImageScan, SbomScan, ScannedImage, Scanner } from "../../../nodes/ports/scanner.ts";
+import type { ScanGap, ScanJson } from "../../../shared/api/scans.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import type { Content } from "../../support/fixtures/oci-fixtures.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
 import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 
@@ -14,6 +15,7 @@ export class SimScanner implements Scanner {
   /** Each entry makes the database newer. */
   readonly advisories = ["CVE-2099-1"];
   readonly read: Digest[] = [];
+  readonly gaps: ScanGap[] = [];
   refreshMs = 0;
   isBroken = false;
   readonly #timers: SimTimers;
@@ -27,17 +29,24 @@ export class SimScanner implements Scanner {
     return this.advisories.length;
   }
 
-  async createSbom({ manifest, blobs, read }: ScannedImage, signal: AbortSignal): Promise<Uint8Array> {
+  needsRefresh(): boolean {
+    return false;
+  }
+
+  async scanImage({ manifest, blobs, absentLayers, read }: ScannedImage, signal: AbortSignal): Promise<ImageScan> {
     for (const blob of blobs) await Array.fromAsync(read(blob));
     await this.#timers.sleep(SCAN_MS, signal);
     this.read.push(manifest.digest);
-    return Buffer.from(manifest.digest);
+    // As with Trivy, no two SBOMs are alike.
+    const sbom = Buffer.from(`${manifest.digest} ${this.read.length}`);
+    return { ...(await this.scanSbom()), sbom, sbomSuffices: absentLayers.length === 0 };
   }
 
-  async scanSbom(): Promise<Uint8Array> {
+  async scanSbom(): Promise<SbomScan> {
     if (this.isBroken) throw new Error("out of memory");
     const found = this.advisories.map((id) => ({ VulnerabilityID: id, Severity: "HIGH" }));
-    return Buffer.from(JSON.stringify({ SchemaVersion: 2, Results: [{ Vulnerabilities: found }] }));
+    const report = Buffer.from(JSON.stringify({ SchemaVersion: 2, Results: [{ Vulnerabilities: found }] }));
+    return { report, gaps: [...this.gaps] };
   }
 }
 
@@ -68,10 +77,17 @@ export async function threeRegions(): Promise<ThreeRegions> {
   return { cluster, world: cluster.world, scanners, eu: cluster.at("eu-1"), ap: cluster.at("ap-1") };
 }
 
+export async function push(
+  member: Member,
+  [{ bytes }, parts]: readonly [Content, readonly Content[]],
+  repo = REPO,
+): Promise<Digest> {
+  for (const part of parts) await member.upload(repo, part.bytes);
+  return await member.putManifest(repo, bytes);
+}
+
 export async function pushImage(member: Member, version = "1"): Promise<Digest> {
-  const [manifest, parts] = alpineWithMusl(version);
-  for (const { bytes } of parts) await member.upload(REPO, bytes);
-  return await member.putManifest(REPO, manifest.bytes);
+  return await push(member, alpineWithMusl(version));
 }
 
 export async function scanAt(member: Member, digest: Digest): Promise<Omit<ScanJson, "image">> {

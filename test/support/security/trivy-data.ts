@@ -12,11 +12,21 @@ export type Pushable = readonly [manifest: Content, parts: readonly [config: Con
 /** Critical vulnerabilities of musl, each with the version that fixes it. */
 type Advisories = Readonly<Record<string, string>>;
 
+export type Files = Readonly<Record<string, string>>;
+
+export function muslFiles(version: string): Files {
+  return { "lib/apk/db/installed": `P:musl\nV:${version}\no:musl\n\n` };
+}
+
+/** Trivy knows no end of life for this release, so no test depends on the date. */
+export const ALPINE: Files = { "etc/alpine-release": "3.99.0\n" };
+
 export function alpineWithMusl(version: string, architecture = "amd64"): Pushable {
-  const tar = tarOf([
-    { name: "etc/alpine-release", bytes: "3.20.0\n" },
-    { name: "lib/apk/db/installed", bytes: `P:musl\nV:${version}\no:musl\n\n` },
-  ]);
+  return imageWith({ ...ALPINE, ...muslFiles(version) }, architecture);
+}
+
+export function imageWith(files: Files, architecture = "amd64"): Pushable {
+  const tar = tarOf(Object.entries(files).map(([name, bytes]) => ({ name, bytes })));
   const rootfs = { type: "layers", diff_ids: [digestOf(tar)] };
   const config = content(JSON.stringify({ architecture, os: "linux", rootfs }), OCI_IMAGE_CONFIG);
   const layer = content(gzipSync(tar), OCI_LAYER_TAR_GZIP);
@@ -33,6 +43,17 @@ export function databaseArtifact(advisories: Advisories): Pushable {
   return [image({ layers: [{ ...descriptorOf(layer), annotations }] }), [EMPTY, layer]];
 }
 
+/** An index that knows no JAR. */
+export function javaIndexArtifact(): Pushable {
+  const files = [
+    { name: "trivy-java.db", bytes: "" },
+    { name: "metadata.json", bytes: JSON.stringify({ Version: 1, NextUpdate: "2099-01-01T00:00:00Z" }) },
+  ];
+  const layer = content(gzipSync(tarOf(files)), "application/vnd.aquasec.trivy.javadb.layer.v1.tar+gzip");
+  const annotations = { "org.opencontainers.image.title": "javadb.tar.gz" };
+  return [image({ layers: [{ ...descriptorOf(layer), annotations }] }), [EMPTY, layer]];
+}
+
 export async function installDatabase(cacheDir: string, advisories: Advisories): Promise<void> {
   await mkdir(join(cacheDir, "db"), { recursive: true });
   for (const { name, bytes } of databaseFiles(advisories)) {
@@ -44,8 +65,11 @@ export async function installDatabase(cacheDir: string, advisories: Advisories):
 function databaseFiles(advisories: Advisories) {
   const bucketOf = (describe: (fixed: string) => object) =>
     Object.fromEntries(Object.entries(advisories).map(([id, fixed]) => [id, JSON.stringify(describe(fixed))]));
+  const musl = bucketOf((fixed) => ({ FixedVersion: fixed }));
   const buckets = {
-    "alpine 3.20": { musl: bucketOf((fixed) => ({ FixedVersion: fixed })) },
+    "alpine 3.99": { musl },
+    "alpine edge": { musl },
+    "ubuntu 16.04-ESM": { musl },
     vulnerability: bucketOf(() => ({ Severity: "CRITICAL", Title: "overflow" })),
   };
   const metadata = { Version: 2, UpdatedAt: new Date(), DownloadedAt: new Date(), NextUpdate: "2099-01-01T00:00:00Z" };

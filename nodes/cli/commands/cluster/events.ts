@@ -74,8 +74,14 @@ async function* messagesOf(body: AsyncIterable<Uint8Array>): AsyncIterable<Event
   }
 }
 
-function eventLine({ time, type, subject, data: { node, actor, tag, digest = "(deleted)" } }: EventJson): string {
+function eventLine({
+  time,
+  type,
+  subject,
+  data: { node, actor, tag, reason, digest = "(deleted)" },
+}: EventJson): string {
   const target = tag === undefined ? "" : ` → ${digest}`;
   const who = actor === undefined ? `at ${node}` : `by ${actor} at ${node}`;
-  return `${safeText(`${time}  ${type.padEnd(TYPE_WIDTH)}  ${subject}${target}  ${who}`)}\n`;
+  const why = reason === undefined ? "" : `  ${reason}`;
+  return `${safeText(`${time}  ${type.padEnd(TYPE_WIDTH)}  ${subject}${target}  ${who}${why}`)}\n`;
 }

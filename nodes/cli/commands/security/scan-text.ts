@@ -13,11 +13,12 @@ export function scanText({ image, platforms, gate }: ScanJson): string {
   return sections.join("\n");
 }
 
-function summaryOf({ status, reason, counts, scannedAt, scannedBy }: PlatformScanJson): string {
+function summaryOf({ status, reason, counts, gaps = [], scannedAt, scannedBy }: PlatformScanJson): string {
   const why = reason === undefined ? "" : `; ${reason}`;
   if (status !== "scanned" || counts === undefined) return `${status.replace("-", " ")}${why}`;
   const found = SEVERITIES.flatMap((severity) => (counts[severity] === 0 ? [] : `${counts[severity]} ${severity}`));
-  return `${found.length === 0 ? "no known vulnerabilities" : found.join(", ")}; scanned by ${scannedBy} at ${scannedAt}${why}`;
+  const none = gaps.length === 0 ? "no known vulnerabilities" : "vulnerabilities cannot be ruled out";
+  return `${found.length === 0 ? none : found.join(", ")}; scanned by ${scannedBy} at ${scannedAt}${why}`;
 }
 
 function rowOf(finding: Finding): readonly string[] {

@@ -40,7 +40,7 @@ export function define(program: Command, session: Session): void {
     .addOption(
       new Option(
         "--fail-on <severity>",
-        "exit with 1 for a finding this severe or worse, unless the policy ignores it",
+        "exit with 1 for a finding this severe or worse, unless the policy ignores it, and for a partly read image",
       ).choices(SEVERITIES),
     )
     .addOption(timeoutOption("longest time to wait", WAIT_MS_DEFAULT))
@@ -98,13 +98,22 @@ function failureOf(result: ScanJson, { failOn, timeout }: ScanOptions): Failure 
         hint: "it is retried automatically; see docs/scanning.md",
       };
     default:
-      if (failOn === undefined || !result.platforms.some((platform) => reaches(platform, failOn))) return undefined;
-      return {
-        exitCode: EXIT.failed,
-        what: `the image has vulnerabilities of severity ${failOn} or worse`,
-        hint: "rebuild it with the fixed versions, or add an exception under `ignore` in the policy",
-      };
+      return failOn === undefined ? undefined : thresholdFailureOf(result, failOn);
   }
+}
+
+function thresholdFailureOf({ platforms }: ScanJson, failOn: Severity): Failure | undefined {
+  if (platforms.some((platform) => reaches(platform, failOn))) {
+    return {
+      exitCode: EXIT.failed,
+      what: `the image has vulnerabilities of severity ${failOn} or worse`,
+      hint: "rebuild it with the fixed versions, or add an exception under `ignore` in the policy",
+    };
+  }
+  const unread = platforms.flatMap(({ gaps = [] }) => gaps).find(({ kind }) => kind === "partial");
+  return (
+    unread && { exitCode: EXIT.failed, what: "the image was scanned only in part", hint: safeText(unread.message) }
+  );
 }
 
 /** Without the report, the counts decide. */

@@ -1,35 +1,59 @@
 /** What the security rules mean for a manifest and for a blob. */
-import { type Digest, digestOf } from "../../../../shared/oci/digest.ts";
+import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { SecurityRule } from "../../../../shared/policy/sections/security.ts";
+import { EMPTY_JSON } from "../../../../shared/security/content-kind.ts";
+import { type Classifier, UnclassifiedError } from "../classifier.ts";
+import { isListedAttestation, type Labelled, type Leaf } from "../image-reader.ts";
 import { checkSignatures, type SignatureSource } from "./check-signatures.ts";
 import { scanViolation, type Violation, violation } from "./violation.ts";
 
-/** The config of most artifacts, and of their signatures too. */
-const EMPTY_JSON = digestOf(Buffer.from("{}"));
+export type CheckContext = SignatureSource & {
+  readonly classifier: Classifier;
+  readonly rules: readonly SecurityRule[];
+  readonly day: number;
+};
 
-export type CheckContext = SignatureSource & { readonly rules: readonly SecurityRule[]; readonly day: number };
-
-/** An index is blocked if any of its images is. */
+/** An index is blocked if any of its images is. Content is read only where an exemption would change the answer. */
 export async function checkManifest(context: CheckContext, digest: Digest): Promise<Violation | undefined> {
-  const { images, rules, day } = context;
-  const leaves = await images.leavesOf(digest);
-  if (leaves.every(({ kind }) => kind === "attachment")) return undefined;
+  const leaves = await context.images.leavesOf(digest);
+  return await checkLeaves(context, digest, leaves).catch(unverified);
+}
 
-  for (const leaf of leaves.filter(({ kind }) => kind === "image")) {
+async function checkLeaves(
+  context: CheckContext,
+  digest: Digest,
+  leaves: readonly Leaf[],
+): Promise<Violation | undefined> {
+  return (await checkScans(context, leaves)) ?? (await checkSigned(context, digest, leaves));
+}
+
+async function checkScans(context: CheckContext, leaves: readonly Leaf[]): Promise<Violation | undefined> {
+  const { images, classifier, rules, day } = context;
+  for (const leaf of leaves) {
     const verdict = await images.verdict(leaf.digest);
+    if (verdict?.result === undefined && isListedAttestation(leaf, leaves)) continue;
     const [found] = rules.flatMap((rule) => scanViolation(rule, verdict, day) ?? []);
-    if (found !== undefined) return found;
+    if (found !== undefined && (await classifier.isImage(context, leaf))) return found;
   }
-  for (const { keys } of rules) {
+  return undefined;
+}
+
+async function checkSigned(
+  context: CheckContext,
+  digest: Digest,
+  leaves: readonly Leaf[],
+): Promise<Violation | undefined> {
+  for (const { keys } of context.rules) {
     const found = keys.length === 0 ? undefined : await checkSignatures(context, digest, keys);
-    if (found !== undefined) return found;
+    if (found === undefined) continue;
+    for (const leaf of leaves) if (!(await context.classifier.isAttachment(context, leaf))) return found;
   }
   return undefined;
 }
 
 /**
- * Images share layers, so a blob passes if any image with it does. Artifacts count only for a blob that is in no image,
- * and attachments after those: otherwise a pusher could read a blocked layer by declaring it a chart or an SBOM.
+ * Images share layers, so a blob passes if any image with it does. Other manifests count only for a blob that is in no
+ * image, and then only the most strictly gated: otherwise a pusher could read a blocked layer by declaring it an SBOM.
  */
 export async function checkBlob(context: CheckContext, blob: Digest): Promise<Violation | undefined> {
   if (blob === EMPTY_JSON) return undefined;
@@ -40,20 +64,32 @@ export async function checkBlob(context: CheckContext, blob: Digest): Promise<Vi
     return found === undefined;
   };
 
-  const artifacts: Digest[] = [];
-  const attachedFiles: Digest[] = [];
-  let isAttached = false;
-  for await (const { digest, kind } of context.images.parentsOf(blob)) {
-    if (kind === "attachment") isAttached = true;
-    else if (kind === "artifact" && (await context.images.attachedTo(digest)) !== undefined) attachedFiles.push(digest);
-    else if (kind !== "image") artifacts.push(digest);
-    else if (await passes(digest)) return undefined;
+  const others: Labelled[] = [];
+  for await (const parent of context.images.parentsOf(blob)) {
+    if (parent.kind !== "image") others.push(parent);
+    else if (await passes(parent.digest)) return undefined;
   }
-  for (const parents of [artifacts, attachedFiles]) {
-    for (const digest of violations.length === 0 ? parents : []) if (await passes(digest)) return undefined;
-  }
-  const found = violations.find(({ reason }) => reason === "unverified") ?? violations[0];
-  return found ?? (isAttached ? undefined : checkUnreferenced(context.rules));
+  const counted = violations.length === 0 ? await strictestOf(context, others).catch(unverified) : [];
+  if ("reason" in counted) return counted;
+  for (const { digest } of counted) if (await passes(digest)) return undefined;
+  return violations.find(({ reason }) => reason === "unverified") ?? violations[0] ?? checkUnreferenced(context.rules);
+}
+
+/** Returns the first that there are of: images under another label, artifacts, attached files, attachments. */
+async function strictestOf(context: CheckContext, parents: readonly Labelled[]): Promise<readonly Labelled[]> {
+  if (parents.length <= 1) return parents;
+  const ranks = await Array.fromAsync(parents, async (parent): Promise<number> => {
+    if (await context.classifier.isImage(context, parent)) return 0;
+    if (parent.kind === "attachment") return 3;
+    return (await context.images.attachedTo(parent.digest)) === undefined ? 1 : 2;
+  });
+  const first = Math.min(...new Set(ranks));
+  return parents.filter((_, at) => ranks[at] === first);
+}
+
+function unverified(cause: unknown): Violation {
+  if (cause instanceof UnclassifiedError) return violation("unverified", cause.message);
+  throw cause;
 }
 
 /** Its manifest may be deleted, or not have arrived here yet. */

@@ -11,6 +11,7 @@ import { within } from "../../../cluster/runtime/deadline.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import { QueryCache, type RowSource } from "../../../storage/metadata/query-cache.ts";
 import type { BlobContent } from "../blob-content.ts";
+import type { Classifier } from "../classifier.ts";
 import { ImageReader } from "../image-reader.ts";
 import { checkBlob, checkManifest } from "./check-rules.ts";
 import { refusalOf, type Violation } from "./violation.ts";
@@ -26,6 +27,7 @@ type GateDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly rows: RowSource;
   readonly policy: Pick<PolicyView, "current" | "revision">;
   readonly content: BlobContent;
+  readonly classifier: Classifier;
 };
 
 export class Gate {
@@ -46,14 +48,14 @@ export class Gate {
   }
 
   async check(part: Part, repo: RepositoryName, digest: Digest): Promise<Violation | undefined> {
-    const { policy, content, clock, timers } = this.#deps;
+    const { policy, content, classifier, clock, timers } = this.#deps;
     expectKnown(policy.current());
     const rules = securityRulesFor(policy.current(), repo);
     if (rules.length === 0) return undefined;
 
     let found: Violation | undefined;
     const cached = await this.#decisions.get(this.#keyOf(part, repo, digest), async (reader) => {
-      const context = { images: new ImageReader(reader, repo), content, rules, day: dayOf(clock.wallMs()) };
+      const context = { images: new ImageReader(reader, repo), content, classifier, rules, day: dayOf(clock.wallMs()) };
       found = await within(
         timers,
         SIGNATURE_FETCH_MS_MAX,

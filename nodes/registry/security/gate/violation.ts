@@ -1,12 +1,13 @@
+import { formatGaps } from "../../../../shared/api/scans.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 import { isIgnored, type SecurityRule } from "../../../../shared/policy/sections/security.ts";
-import { severitiesFrom, type Verdict } from "../../../../shared/security/verdict.ts";
+import { type ScanResult, severitiesFrom, type Verdict } from "../../../../shared/security/verdict.ts";
 
 const NAMED_IDS_MAX = 5;
 
 export type Violation = {
-  /** `unverified`: there is a signature whose bytes cannot be had now. */
-  readonly reason: "vulnerable" | "unscanned" | "unsigned" | "unverified";
+  /** `unverified`: a signature, or content that may be exempt, cannot be had now. */
+  readonly reason: "vulnerable" | "unscanned" | "unsupported" | "unsigned" | "unverified";
   readonly message: string;
 };
 
@@ -24,8 +25,25 @@ export function scanViolation(rule: SecurityRule, verdict: Verdict | undefined, 
   const { result, failure } = verdict ?? {};
   if (result === undefined) {
     const why = failure === undefined ? "the image has not been scanned yet" : `the scan failed: ${failure.cause}`;
-    return rule.blocksUnscanned ? violation("unscanned", why) : undefined;
+    // What could not be read at all must not fare better than what was read in part.
+    const isBlocked = rule.blocksUnscanned || (rule.blocksUnsupported && failure !== undefined);
+    return isBlocked ? violation("unscanned", why) : undefined;
   }
+  return severityViolation(rule, result, day) ?? coverageViolation(rule, result);
+}
+
+function coverageViolation(rule: SecurityRule, { gaps }: ScanResult): Violation | undefined {
+  if (gaps === undefined) {
+    const why = "an older release has scanned the image, and did not check whether it is supported; a new scan is due";
+    return rule.blocksUnsupported ? violation("unscanned", why) : undefined;
+  }
+  const blocking = gaps.filter(({ kind }) => (kind === "partial" ? rule.blocksPartlyRead : rule.blocksUnsupported));
+  return blocking.length === 0
+    ? undefined
+    : violation("unsupported", `the scan is incomplete (${formatGaps(blocking)})`);
+}
+
+function severityViolation(rule: SecurityRule, result: ScanResult, day: number): Violation | undefined {
   if (rule.blockSeverity === undefined) return undefined;
 
   const blocking: string[] = [];

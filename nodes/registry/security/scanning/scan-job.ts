@@ -2,10 +2,11 @@
 
 import { wallMsOf } from "../../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../../shared/crdt/register.ts";
-import { contentKindOf } from "../../../../shared/security/content-kind.ts";
+import { mayBeImage } from "../../../../shared/security/content-kind.ts";
 import type { ManifestName } from "../../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../../storage/metadata/metadata-reader.ts";
 import { ImageReader } from "../image-reader.ts";
+import { isSettled } from "../shared-results.ts";
 
 const RETRY_MS_MIN = 10_000;
 const RETRY_MS_MAX = 6 * 60 * 60_000;
@@ -29,7 +30,7 @@ export async function jobFor(
   const images = new ImageReader(reader, repo);
   const written = winnerOf(await reader.register({ kind: "manifest", repo, digest }));
   if (written === undefined) return undefined;
-  const verdict = await images.verdict(digest);
+  const verdict = await images.ownVerdict(digest);
   const job: ScanJob = {
     kind: "scan",
     repo,
@@ -42,10 +43,12 @@ export async function jobFor(
   if (written.value.kind !== "manifest") return verdict === undefined ? undefined : { ...job, kind: "forget" };
 
   const { result, failure } = verdict ?? {};
-  if (result !== undefined && result.databaseMs >= databaseMs) return undefined;
-  if (contentKindOf(await images.manifest(digest)) !== "image") return undefined;
+  if (await isSettled(reader, job, databaseMs)) return undefined;
+  const labelled = await images.labelled(digest);
+  if (labelled?.kind !== "image" && !mayBeImage(labelled?.manifest)) return undefined;
   const pushedMs = wallMsOf(written.hlc);
-  if (failure === undefined) return result === undefined ? { ...job, priority: pushedMs } : job;
+  const isFirst = result === undefined || result.isInherited === true;
+  if (failure === undefined) return isFirst ? { ...job, priority: pushedMs } : job;
 
   const backoffMs = Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** (failure.attempts - 1));
   return {

@@ -32,6 +32,7 @@ export class ScanWatcher {
   readonly #queue: ScanQueue;
   readonly #dirty = new DirtyManifests();
   readonly #changed = new Notifier();
+  readonly #refreshNeeded = new Notifier();
   readonly #tasks = new Tasks();
   readonly #stopping = new AbortController();
   #sweptFor: string | undefined;
@@ -71,7 +72,7 @@ export class ScanWatcher {
       });
       this.#changed.notify();
       const pauseMs = this.#queue.database.problem === undefined ? refreshMs : Math.min(refreshMs, RETRY_MS);
-      await new Notifier().nextWithin(timers, pauseMs, signal);
+      await this.#refreshNeeded.nextWithin(timers, pauseMs, signal);
     }
   }
 
@@ -99,6 +100,7 @@ export class ScanWatcher {
     const { signal } = this.#stopping;
     while (!signal.aborted) {
       try {
+        if (this.#deps.scanner.needsRefresh()) this.#refreshNeeded.notify();
         await this.#considerChanges();
         await this.#changed.nextWithin(timers, POLL_PERIOD_MS, signal);
       } catch (error) {

@@ -1,0 +1,74 @@
+/**
+ * Gets as much of an image scanned as can be. Trivy gives up at the first part that it cannot read, and it finds layers
+ * through the config's `diff_ids`, where a pusher can leave some out. In both cases it is run again, on a manifest and
+ * a config that list exactly the readable layers.
+ */
+import type { ScanGap } from "../../../shared/api/scans.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import { parseReport, type TrivyReport } from "../../../shared/security/trivy-formats.ts";
+import type { ScannedImage } from "../../ports/scanner.ts";
+import { listOnly, writeLayout } from "./write-layout.ts";
+
+/** Trivy ignores the case of these extensions, but not that of a pattern. */
+const SKIP_JAVA = "--skip-files=**/*.[jJwWeEpP][aA][rR]";
+const NO_JAVA_INDEX = "Unable to initialize the Java DB";
+const BAD_LAYER = /failed to analyze layer \(([^)]+)\).*(?:archive\/tar|gzip|flate|unexpected EOF)/;
+const BAD_LAYER_LIST = /invalid layer ID|failed to get the layer \(|unable to get the image's config file/;
+
+export type TrivyOutput = { readonly stdout: Buffer; readonly stderr: Buffer };
+
+type LayerScan = {
+  readonly layout: string;
+  readonly run: (flags: readonly string[]) => Promise<TrivyOutput>;
+  /** Throws to put the scan off; otherwise it goes on without Java archives. */
+  readonly onNoJavaIndex: () => void;
+};
+
+/** @throws when Trivy fails for another cause, or can read no layer at all. */
+export async function scanLayers(
+  image: ScannedImage,
+  { layout, run, onNoJavaIndex }: LayerScan,
+): Promise<{ readonly report: TrivyReport; readonly log: string; readonly gaps: readonly ScanGap[] }> {
+  await writeLayout(layout, image);
+  const unread = new Set(image.absentLayers);
+  let isRelisted = unread.size > 0;
+  let skipsJava = false;
+  for (;;) {
+    const layers = image.layers.filter(({ digest }) => !unread.has(digest));
+    const digests = new Set<string>(layers.map(({ digest }) => digest));
+    if (isRelisted) await listOnly(layout, layers);
+    try {
+      const { stdout, stderr } = await run(skipsJava ? [SKIP_JAVA] : []);
+      const report = parseReport(stdout);
+      if (isRelisted || hasReadAll(report, layers)) {
+        return { report, log: stderr.toString(), gaps: gapsOf([...unread], skipsJava) };
+      }
+      isRelisted = true;
+    } catch (cause) {
+      const message = messageOf(cause);
+      const bad = BAD_LAYER.exec(message)?.[1];
+      if (!skipsJava && message.includes(NO_JAVA_INDEX)) {
+        onNoJavaIndex();
+        skipsJava = true;
+      } else if (!isRelisted && (bad !== undefined || BAD_LAYER_LIST.test(message))) isRelisted = true;
+      else if (bad !== undefined && digests.has(bad) && digests.size > 1) unread.add(bad);
+      else throw cause;
+    }
+  }
+}
+
+/** Of the layers that have the same ID, Trivy reads the first. */
+function hasReadAll(report: TrivyReport, layers: ScannedImage["layers"]): boolean {
+  const ids = report.Metadata?.DiffIDs ?? [];
+  return ids.length === layers.length && ids.every((id, at) => layers[ids.indexOf(id)]?.digest === layers[at]?.digest);
+}
+
+function gapsOf([first, ...others]: readonly string[], skipsJava: boolean): readonly ScanGap[] {
+  const more = others.length === 0 ? "" : ` and ${others.length} more`;
+  return [
+    ...(first === undefined
+      ? []
+      : [`layer ${first}${more} could not be read: not in the registry, or not a tar archive`]),
+    ...(skipsJava ? ["Java archives were not read, because the scanner has no Java index"] : []),
+  ].map((message) => ({ kind: "partial", message }));
+}

@@ -1,0 +1,94 @@
+/**
+ * Decides what gates and scans may leave out. Media types, tags, subjects and annotations are the pusher's choice, so
+ * they can make a manifest an image but never exempt it: that takes the bytes of its config or layers. The config alone
+ * would not do, because cosign and BuildKit give their documents the config of an image.
+ */
+import { LRUCache } from "lru-cache";
+import { InvariantError } from "../../../shared/invariant.ts";
+import { type Descriptor, isExternal, isSupported } from "../../../shared/oci/descriptor.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+import { type BlobFormat, formatOf } from "../../../shared/security/blob-format.ts";
+import {
+  claimsImageConfig,
+  EMPTY_JSON,
+  hasRootFilesystem,
+  isFilesystemLayer,
+  mayBeImage,
+} from "../../../shared/security/content-kind.ts";
+import type { BlobContent } from "./blob-content.ts";
+import type { ImageReader, Labelled } from "./image-reader.ts";
+
+const CONFIG_BYTES_MAX = 4 * 1024 * 1024;
+const CACHE = { maxSize: 50_000, sizeCalculation: () => 1 };
+
+type Source = { readonly images: ImageReader; readonly signal: AbortSignal };
+
+/** The bytes that would decide cannot be had now. */
+export class UnclassifiedError extends Error {}
+
+export class Classifier {
+  readonly #content: BlobContent;
+  readonly #formats = new LRUCache<string, BlobFormat>(CACHE);
+
+  constructor(content: BlobContent) {
+    this.#content = content;
+  }
+
+  /** Reports whether a runtime may be able to run it. @throws {UnclassifiedError} */
+  async isImage(source: Source, { digest, kind, manifest }: Labelled): Promise<boolean> {
+    if (kind === "image") return true;
+    if (manifest?.kind !== "image" || !mayBeImage(manifest)) return false;
+    const { result, isNoImage } = (await source.images.ownVerdict(digest)) ?? {};
+    if (result !== undefined || isNoImage === true) return result !== undefined;
+
+    const isClaimed = claimsImageConfig(manifest);
+    if (!isClaimed && !(await this.#isImageConfig(source, manifest.config))) return false;
+    for (const layer of manifest.layers) {
+      const format = isFilesystemLayer(layer) ? "archive" : await this.#formatOf(source, layer);
+      // Some artifacts, such as models, have a `rootfs` of plain binary files.
+      if (isClaimed ? format !== "text" : format === "archive") return true;
+    }
+    return false;
+  }
+
+  /** Reports whether it is called a signature, SBOM or the like, and has only documents. @throws {UnclassifiedError} */
+  async isAttachment(source: Source, leaf: Labelled): Promise<boolean> {
+    const { kind, manifest } = leaf;
+    if (kind !== "attachment" || manifest?.kind !== "image" || (await this.isImage(source, leaf))) return false;
+    for (const part of [manifest.config, ...manifest.layers]) {
+      if (!["text", "cose"].includes(await this.#formatOf(source, part))) return false;
+    }
+    return true;
+  }
+
+  async #isImageConfig({ images, signal }: Source, config: Descriptor): Promise<boolean> {
+    if (isExternal(config) || !isSupported(config)) return true;
+    try {
+      return hasRootFilesystem(await this.#content.bytes(images.repo, config.digest, CONFIG_BYTES_MAX, signal));
+    } catch (cause) {
+      if (cause instanceof RegistryError && cause.code === "SIZE_INVALID") return true;
+      throw unclassified(config.digest, cause);
+    }
+  }
+
+  async #formatOf({ images: { repo }, signal }: Source, part: Descriptor): Promise<BlobFormat> {
+    if (part.digest === EMPTY_JSON) return "text";
+    if (isExternal(part) || !isSupported(part)) return "archive";
+    const key = `${repo}@${part.digest}`;
+    try {
+      const format =
+        this.#formats.get(key) ??
+        (await formatOf(this.#content.chunks(repo, part.digest, Number.POSITIVE_INFINITY, signal)));
+      this.#formats.set(key, format);
+      return format;
+    } catch (cause) {
+      throw unclassified(part.digest, cause);
+    }
+  }
+}
+
+function unclassified(blob: Digest, cause: unknown): Error {
+  if (cause instanceof InvariantError) return cause;
+  return new UnclassifiedError(`it may be an image, and ${blob} cannot be read: ${messageOf(cause)}`, { cause });
+}

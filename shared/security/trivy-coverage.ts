@@ -1,0 +1,51 @@
+/** Tells from reports that list all packages what Trivy could not judge, and whether an SBOM can stand in for its image. */
+import type { ScanGap } from "../api/scans.ts";
+import { findingsIn, type TrivyPackage, type TrivyReport } from "./trivy-formats.ts";
+
+/** The name comes from a file of the image. */
+const SYSTEM_LENGTH_MAX = 80;
+
+/** Trivy only logs these cases, and reports no findings for them. */
+export function gapsIn(report: TrivyReport): readonly ScanGap[] {
+  const { Metadata, Results = [] } = report;
+  const unsupported = (message: string): readonly ScanGap[] => [{ kind: "unsupported", message }];
+  if (Metadata?.OS === undefined) {
+    return Results.length > 0 ? [] : unsupported("the scanner recognizes no system and no package in the image");
+  }
+
+  const { Family, Name = "", EOSL = false } = Metadata.OS;
+  const system = Family === "none" ? "the image's system" : `${Family} ${Name}`.trim().slice(0, SYSTEM_LENGTH_MAX);
+  const judged = Results.find(({ Class }) => Class === "os-pkgs");
+  if (judged === undefined) return unsupported(`the scanner has no advisories for ${system}`);
+  if ((judged.Packages ?? []).length === 0) return unsupported(`${system} has no list of installed packages`);
+  return EOSL ? [{ kind: "expired", message: `${system} has reached its end of life and gets no advisories` }] : [];
+}
+
+/**
+ * Reports whether the SBOM gives the image's findings with any database. Equal findings today do not show that: all that
+ * advisories are selected by has to survive. `log` is that of the image's scan.
+ */
+export function survivesInSbom(ofImage: TrivyReport, ofSbom: TrivyReport, log: string): boolean {
+  const family = ofImage.Metadata?.OS?.Family;
+  // Their advisories depend on the content sets of each layer.
+  if (family === "redhat" || family === "centos") return false;
+  // The release of Alpine's package repository overrides that of the system, and is in no report.
+  if (family === "alpine" && !/\[alpine\] Detecting.*os_version="([^"]+)" repository="\1?"/.test(log)) return false;
+  return inventoryOf(ofImage) === inventoryOf(ofSbom);
+}
+
+function inventoryOf(report: TrivyReport): string {
+  const { Metadata, Results = [] } = report;
+  const packages = Results.flatMap(({ Type, Packages = [] }) => Packages.map((one) => `${Type} ${identityOf(one)}`));
+  return JSON.stringify([Metadata?.OS, [...new Set(packages)].toSorted(), findingsIn(report), gapsIn(report)]);
+}
+
+function identityOf(one: TrivyPackage): string {
+  // An SBOM has the release as a part of the version.
+  const joined = (version = "", release = ""): string => (release === "" ? version : `${version}-${release}`);
+  return JSON.stringify([
+    [one.Name, one.Epoch, joined(one.Version, one.Release)],
+    [one.SrcName, one.SrcEpoch, joined(one.SrcVersion, one.SrcRelease)],
+    [one.Arch, one.Modularitylabel, one.Repository?.Class === "third-party"],
+  ]);
+}
