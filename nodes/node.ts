@@ -8,7 +8,7 @@ import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from "../shared/limits.ts"
 import { VERSION } from "../shared/version.ts";
 import { Accounts } from "./cluster/accounts/accounts.ts";
 import { Enforcement } from "./cluster/accounts/enforcement.ts";
-import { guardPeers } from "./cluster/accounts/guard-peers.ts";
+import { Strangers } from "./cluster/admission/strangers.ts";
 import { AuditState } from "./cluster/audit/audit-state.ts";
 import { VerifyState } from "./cluster/audit/verify-state.ts";
 import { Events } from "./cluster/events/events.ts";
@@ -103,10 +103,10 @@ export async function createNode(
   const identity = (): NodeInfo => enforcement.announce({ ...metadata.self, protocol, advertise, version: VERSION });
   const self = (): NodeInfo => announcePolicy(identity(), policy);
 
-  const replication = await openReplication(config, ports, { metadata, self, tunables });
+  const replication = await openReplication(config, ports, { metadata, self, enforcement, tunables });
   const { directory, membership, replicate, audit, verifyState, probeMiss, watchDisk } = replication;
   policy.onChange(() => directory.introduce(self()));
-  const accounts = await Accounts.open({ ...ports, config, self, metadata, enforcement, directory, membership });
+  const accounts = await Accounts.open({ ...ports, ...replication, config, self, metadata, enforcement });
   const transfers = createTransfers({ ...ports, metadata, blobs, directory, membership, policy });
   const { fetchBlob } = transfers;
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal);
@@ -134,11 +134,11 @@ export async function createNode(
       return identity();
     },
     operations: createOperations({ drain: replication.drain, ...served, ...told, directory, ...switches }),
-    peerService: guardPeers(guardPolicy(peerService, policy, self()), config, enforcement),
     health: () => ({
       isStarted,
       checks: [...healthChecks({ metadata, policy, ...replication }), ...accounts.checks()],
     }),
+    peerService: accounts.guard(guardPolicy(peerService, policy, self())),
     writes: metadata,
     isEvicted: (node) => membership.isEvicted(node),
     start: () => {
@@ -156,18 +156,27 @@ export async function createNode(
   };
 }
 
+type ReplicationParts = {
+  readonly metadata: Metadata;
+  readonly self: () => NodeInfo;
+  readonly enforcement: Enforcement;
+  readonly tunables: Tunables;
+};
+
 /** Builds what finds the other nodes and keeps the metadata in step with them. */
 async function openReplication(
   { join, forceSolo, labels, routes, peers: peerConfig }: NodeConfig,
   ports: Ports,
-  { metadata, self, tunables }: { metadata: Metadata; self: () => NodeInfo; tunables: Tunables },
+  { metadata, self, enforcement, tunables }: ReplicationParts,
 ) {
   const { clock, timers, random, telemetry } = ports;
   const { holds } = metadata;
   const fence = (cause: Error): void => metadata.fence(cause);
   const world = { clock, timers, random, telemetry };
   const peers = ports.peers(self);
-  const directory = new PeerDirectory({ self: self(), join, peers, fence, holds, ...world });
+  const strangers = new Strangers({ enforcement, clock, self });
+  const accepts: Strangers["meet"] = (said, address) => strangers.meet(said, address);
+  const directory = new PeerDirectory({ self: self(), join, peers, fence, holds, accepts, ...world });
   const onNewOrigin = (): void => {
     directory.introduce(self());
     membership.introduce();
@@ -201,7 +210,7 @@ async function openReplication(
   const probeMiss = new ProbeMiss({ metadata, directory, timers, telemetry });
   const drain = await Drain.open({ metadata, directory, membership, timers });
   const background = [discovery, replicate, fetchContent, audit, rollbackCheck, watchClock, watchDisk, watchParked];
-  return { directory, membership, drain, replicate, audit, verifyState, probeMiss, watchDisk, background };
+  return { directory, strangers, membership, drain, replicate, audit, verifyState, probeMiss, watchDisk, background };
 }
 
 /** Opens the storage. When it resolves, the node knows what earlier runs acknowledged, and what of it is missing. */

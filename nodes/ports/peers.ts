@@ -8,6 +8,7 @@
  */
 
 import type { GcAction, GcReport } from "../../shared/api/gc.ts";
+import type { DomainReport } from "../../shared/auth/trust-domain.ts";
 import type { NodeId, NodeIdentity, Origin, Region } from "../../shared/cluster/identity.ts";
 import type { MemberNews } from "../../shared/cluster/member.ts";
 import type { CausalToken } from "../../shared/crdt/causal-token.ts";
@@ -28,6 +29,8 @@ export type NodeInfo = NodeIdentity & {
   readonly version: string;
   /** Absent while accounts are off; `ready` once the node has caught up with them. */
   readonly accounts?: "pending" | "ready";
+  /** See `shared/auth/trust-domain.ts`. Absent from older releases. */
+  readonly domain?: string;
 };
 
 /** Consecutive ops of one origin, `from` first, each as its origin encoded it. */
@@ -209,6 +212,8 @@ export type NodeReport = {
   /** Absent in protocol version 1. */
   readonly placement?: PlacementReport | undefined;
   readonly disk?: DiskSpace | undefined;
+  /** Only for a stranger that inspects this node. */
+  readonly domainReport?: DomainReport;
 };
 
 export type DiskSpace = { readonly freeBytes: number; readonly totalBytes: number };

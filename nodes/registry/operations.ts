@@ -217,7 +217,7 @@ export function createOperations(deps: OperationsDeps): Operations {
     backups: deps.backups,
     placement: deps.placement,
     drain: deps.drain,
-    changeMember: new ChangeMember({ membership, leaveCluster, auditLog: deps.accounts.auditLog }),
+    changeMember: new ChangeMember({ membership, leaveCluster, accounts: deps.accounts }),
 
     accounts: deps.accounts,
     manageAccounts: new ManageAccounts(deps),

@@ -1,5 +1,6 @@
 import { type Static, Type } from "typebox";
 import { MEMBER_STATUSES } from "../cluster/member.ts";
+import { UnadmittedSchema } from "./admission.ts";
 import { CopiesSchema } from "./copies.ts";
 import { WebhookStatusSchema } from "./events.ts";
 import { CLOSED, count } from "./fields.ts";
@@ -100,7 +101,7 @@ export const MemberChangeSchema = Type.Object(
     node: Type.String({ description: "Name of the member." }),
     action: Type.Enum(MEMBER_ACTIONS, {
       description:
-        "evict: give it up; admit: take it back; leave: sent to the node itself, which hands over what only it has and leaves; drain, undrain: turn its /healthz/region red, and green again.",
+        "evict: give it up; admit: take it back, or merge what it accepted before it met the cluster; leave: sent to the node itself, which hands over what only it has and leaves; drain, undrain: turn its /healthz/region red, and green again.",
     }),
   },
   CLOSED,
@@ -134,6 +135,9 @@ export const ClusterSchema = Type.Object({
   members: Type.Array(MemberSchema, { description: "The answering node first." }),
   parked: Type.Optional(
     Type.Array(ParkedSchema, { description: "Origins whose changes the answering node holds back." }),
+  ),
+  unadmitted: Type.Optional(
+    Type.Array(UnadmittedSchema, { description: "Nodes that are kept out until an administrator admits them." }),
   ),
   gc: Type.Optional(GcStateSchema),
   scrub: Type.Optional(ScrubSchema),

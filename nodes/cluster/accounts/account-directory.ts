@@ -23,12 +23,14 @@ import {
 } from "../../../shared/auth/removal.ts";
 import { Rights } from "../../../shared/auth/rights.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
+import { ADMISSIONS, type Admitted, admittedOps } from "../../../shared/auth/trust-domain.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
-import type { ClusterDocument } from "../../../shared/crdt/document.ts";
+import type { ClusterDocument, DocumentVersion } from "../../../shared/crdt/document.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
 import { goneMembers } from "../membership/other-members.ts";
+import type { Enforcement } from "./enforcement.ts";
 
 /** One way to log in as an account. */
 export type Credential = {
@@ -59,6 +61,7 @@ export type AuthFiles = {
 
 type Deps = {
   readonly auth: NodeConfig["auth"];
+  readonly enforcement: Pick<Enforcement, "domain" | "onDomainChanged">;
   readonly metadata: Metadata;
   readonly membership: Pick<Membership, "members" | "onChanged">;
 };
@@ -69,6 +72,7 @@ type Views = {
   readonly providers: DocumentView<Providers>;
   readonly removals: DocumentView<Removal>;
   readonly retired: DocumentView<object>;
+  readonly admissions: DocumentView<Admitted>;
   readonly keys: DocumentView<SigningKey>;
 };
 
@@ -86,6 +90,7 @@ export class AccountDirectory {
     };
     for (const view of Object.values(views)) view.onChange(invalidate);
     deps.membership.onChanged(invalidate);
+    deps.enforcement.onDomainChanged(invalidate);
   }
 
   static async open(deps: Deps, keys: Views["keys"]): Promise<AccountDirectory> {
@@ -93,6 +98,7 @@ export class AccountDirectory {
       accounts: await DocumentView.open(deps.metadata, ACCOUNTS),
       grants: await DocumentView.open(deps.metadata, GRANTS),
       providers: await DocumentView.open(deps.metadata, PROVIDERS),
+      admissions: await DocumentView.open(deps.metadata, ADMISSIONS),
       removals: await DocumentView.open(deps.metadata, REMOVALS),
       retired: await DocumentView.open(deps.metadata, RETIRED_CREDENTIALS),
       keys,
@@ -128,7 +134,7 @@ export class AccountDirectory {
     document: ClusterDocument<StoredAccount> | undefined,
     removals: ClusterDocument<Removal> | undefined,
   ): StoredAccount | undefined {
-    return valuesInForce(document?.versions ?? [], removals)[0];
+    return valuesInForce(this.#ownVersions(document), removals)[0];
   }
 
   /** Returns the fields that tie a grant to whoever has the name now. */
@@ -151,6 +157,22 @@ export class AccountDirectory {
   linesToHide(name: string): string[] {
     const lines = this.#providers().flatMap(({ htpasswd }) => htpasswd.filter((line) => line.name === name));
     return [...new Set([...this.#hiddenLines(name), ...lines.map(({ hash }) => hashSecret(hash))])];
+  }
+
+  /** Returns what the administrators of this trust domain have admitted. */
+  admissions(): readonly Admitted[] {
+    return this.#views.admissions
+      .all()
+      .flatMap(({ value }) => (value?.by === this.#deps.enforcement.domain ? value : []));
+  }
+
+  /** Leaves out what an admitted node brought along, if the cluster has a version of its own. */
+  #ownVersions<Value>(document: ClusterDocument<Value> | undefined): readonly DocumentVersion<Value>[] {
+    const versions = document?.versions ?? [];
+    if (versions.length < 2) return versions;
+    const admitted = admittedOps(this.admissions());
+    const own = versions.filter(({ dot }) => !admitted.includes(dot));
+    return own.some(({ value }) => value !== undefined) ? own : versions;
   }
 
   #hiddenLines(name: string): readonly string[] {
@@ -194,7 +216,7 @@ export class AccountDirectory {
       credentials,
       byName: Map.groupBy(credentials, ({ name }) => name),
       rights: new Rights(granted, [ADMIN, ...(this.#deps.auth?.admins ?? [])]),
-      keys: keys.get(SIGNING_KEY_NAME)?.versions.flatMap(({ value }) => value ?? []) ?? [],
+      keys: this.#ownVersions(keys.get(SIGNING_KEY_NAME)).flatMap(({ value }) => value ?? []),
     };
   }
 

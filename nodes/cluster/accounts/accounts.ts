@@ -2,33 +2,41 @@
 
 import { PROVIDERS, SIGNING_KEY_NAME, SIGNING_KEYS, type SigningKey } from "../../../shared/auth/account.ts";
 import { RETIRED_CREDENTIALS } from "../../../shared/auth/removal.ts";
+import { hashSecret } from "../../../shared/auth/secret-hash.ts";
+import { DOMAIN_NAME, DOMAINS, isDomainId, NO_DOMAIN } from "../../../shared/auth/trust-domain.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
 import { hasLiveVersion } from "../../../shared/crdt/document.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
-import type { NodeInfo } from "../../ports/peers.ts";
+import type { NodeInfo, PeerService } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Random } from "../../ports/random.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { Admission } from "../admission/admission.ts";
+import { guardDomain } from "../admission/guard-domain.ts";
+import { Inspector } from "../admission/inspector.ts";
+import { JoinDomain } from "../admission/join-domain.ts";
+import type { Strangers } from "../admission/strangers.ts";
 import type { HealthCheck } from "../health/health-checks.ts";
 import type { Membership } from "../membership/membership.ts";
-import { isReachable, type PeerDirectory } from "../membership/peer-directory.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { Tasks } from "../runtime/tasks.ts";
 import { AccountDirectory } from "./account-directory.ts";
 import { AuditLog } from "./audit-log.ts";
-import type { AccountsPhase, Enforcement } from "./enforcement.ts";
+import { type AccountsPhase, domainOfData, type Enforcement } from "./enforcement.ts";
 import { FirstCatchUp } from "./first-catch-up.ts";
-import { isPeerListenerOpen, NEEDS_PEER_TLS } from "./guard-peers.ts";
+import { guardPeers, isPeerListenerOpen, NEEDS_PEER_TLS } from "./guard-peers.ts";
 
 const PENDING_POLL_MS = 200;
 const READY_WAIT_MS = 2_000;
 const READY_POLL_MS = 1_000;
 
-export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
+export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "peers"> & {
   readonly config: NodeConfig;
   readonly self: () => NodeInfo;
   readonly metadata: Metadata;
   readonly enforcement: Enforcement;
+  readonly strangers: Strangers;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
 };
@@ -36,6 +44,9 @@ export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetr
 export class Accounts {
   readonly directory: AccountDirectory;
   readonly auditLog: AuditLog;
+  readonly admission: Admission;
+  readonly #inspector: Inspector;
+  readonly #joinDomain: JoinDomain;
   readonly #deps: AccountsDeps;
   readonly #catchUp: FirstCatchUp;
   readonly #tasks = new Tasks();
@@ -47,8 +58,14 @@ export class Accounts {
     this.directory = directory;
     this.auditLog = new AuditLog(deps);
     this.#catchUp = new FirstCatchUp(deps);
-    deps.directory.onChanged((peers) => {
-      if (peers.some((peer) => isReachable(peer) && peer.nodeInfo.accounts !== undefined)) deps.enforcement.turnOn();
+    this.#inspector = new Inspector({ ...deps, accounts: directory });
+    const parts = { ...deps, inspector: this.#inspector, auditLog: this.auditLog };
+    this.#joinDomain = new JoinDomain(parts);
+    this.admission = new Admission({ ...parts, joinDomain: this.#joinDomain });
+    deps.enforcement.onDomainChanged(() => {
+      this.#catchUp.reset();
+      deps.directory.introduce(deps.self());
+      deps.directory.reconnect();
     });
   }
 
@@ -58,6 +75,12 @@ export class Accounts {
 
   get phase(): AccountsPhase {
     return this.#deps.enforcement.phase;
+  }
+
+  /** Refuses the peers through which accounts could be bypassed. */
+  guard(service: PeerService): PeerService {
+    const { config, enforcement } = this.#deps;
+    return guardPeers(guardDomain(service, { ...this.#deps, inspector: this.#inspector }), config, enforcement);
   }
 
   start(): void {
@@ -96,7 +119,8 @@ export class Accounts {
     if (this.phase === "off") return [];
     if (isPeerListenerOpen(this.#deps.config)) return [{ name, isPassing: false, reason: NEEDS_PEER_TLS }];
     if (this.phase === "ready") return [{ name, isPassing: true }];
-    return [{ name, isPassing: false, isTrafficOnly: this.#catchUp.awaited().length > 0, reason: this.#whyPending() }];
+    const isTrafficOnly = this.#catchUp.awaited().length > 0 && this.admission.whyWaiting() === undefined;
+    return [{ name, isPassing: false, isTrafficOnly, reason: this.#whyPending() }];
   }
 
   /** Ends every issued token. Returns the ID of the new key. */
@@ -111,19 +135,22 @@ export class Accounts {
   }
 
   #whyPending(): string {
+    const waiting = this.admission.whyWaiting();
+    if (waiting !== undefined) return `this node is not admitted: ${waiting}`;
     const awaited = this.#catchUp.awaited();
-    const reason = awaited.length > 0 ? `it waits for ${awaited.join(", ")}` : (this.#problem ?? "it is catching up");
+    const reason =
+      awaited.length > 0 ? `it waits for ${awaited.join(", ")}` : (this.#problem ?? "it has to catch up with a member");
     return `this node does not know the cluster's accounts yet: ${reason}`;
   }
 
   async #run(signal: AbortSignal): Promise<void> {
-    const { timers, telemetry, directory, self } = this.#deps;
+    const { timers, telemetry, directory, strangers, self } = this.#deps;
     // Not within the directory's or the writer's callback that turned accounts on.
     await Promise.resolve();
     directory.introduce(self());
     while (!signal.aborted) {
       try {
-        await (this.phase === "ready" ? this.#publish() : this.#prepare(signal));
+        await this.#step(signal);
         this.#problem = undefined;
       } catch (cause) {
         if (cause instanceof InvariantError) throw cause;
@@ -131,24 +158,53 @@ export class Accounts {
         if (problem !== this.#problem) telemetry.log("warn", "cannot store account settings yet", { problem });
         this.#problem = problem;
       }
-      await timers.sleep(this.phase === "ready" ? READY_POLL_MS : PENDING_POLL_MS, signal).catch(() => undefined);
+      await strangers.news.nextWithin(timers, this.phase === "ready" ? READY_POLL_MS : PENDING_POLL_MS, signal);
     }
   }
 
-  async #prepare(signal: AbortSignal): Promise<void> {
-    const { config, metadata, enforcement, random, telemetry } = this.#deps;
-    const { node } = metadata.self;
-    await enforcement.store("pending");
-    if (!config.forceSolo && !(await this.#catchUp.isDone(signal))) return;
+  async #step(signal: AbortSignal): Promise<void> {
+    const { config, enforcement } = this.#deps;
+    await enforcement.store();
+    if (this.phase === "pending" && config.forceSolo && !enforcement.hasGivenWay) {
+      await this.#becomeReady(isDomainId(enforcement.domain) ? enforcement.domain : this.#newDomain([]));
+    }
+    await this.#joinDomain.step(signal);
+    this.admission.log();
+    const domain = this.phase === "pending" ? await this.#caughtUpDomain(signal) : undefined;
+    if (domain !== undefined) await this.#becomeReady(domain);
+    if (this.phase === "ready") await this.#publish();
+  }
 
-    await metadata.transact(node, async (transaction) => {
+  /** Returns the domain in which this node can be ready now. */
+  async #caughtUpDomain(signal: AbortSignal): Promise<string | undefined> {
+    const { enforcement, metadata, strangers } = this.#deps;
+    const sources = await this.#catchUp.sources(signal);
+    if (sources === undefined) return undefined;
+    const { domain } = enforcement;
+    const ready = sources.find(({ accounts }) => accounts === "ready");
+    if (ready === undefined)
+      return domain === NO_DOMAIN && strangers.all().length === 0 ? this.#newDomain(sources) : undefined;
+    if (isDomainId(domain)) return domain;
+    return ready.domain === undefined ? await domainOfData(metadata) : undefined;
+  }
+
+  /** Nodes that turn accounts on together arrive at the same ID. */
+  #newDomain(others: readonly NodeInfo[]): string {
+    const nonces = new Set([this.#deps.self(), ...others].map(({ nonce }) => nonce));
+    return hashSecret([...nonces].toSorted().join());
+  }
+
+  async #becomeReady(domain: string): Promise<void> {
+    const { metadata, enforcement, random, telemetry } = this.#deps;
+    const { node } = metadata.self;
+    await enforcement.store("ready", domain, async (transaction) => {
+      if (!hasLiveVersion(await transaction.document(DOMAINS, DOMAIN_NAME)))
+        await transaction.putDocument(DOMAINS, DOMAIN_NAME, { id: domain });
       if (hasLiveVersion(await transaction.document(SIGNING_KEYS, SIGNING_KEY_NAME))) return;
       await transaction.putDocument(SIGNING_KEYS, SIGNING_KEY_NAME, newSigningKey(random));
     });
-    await enforcement.store("ready");
     telemetry.log("info", "this node enforces the cluster's accounts");
     await this.auditLog.record(node, { action: "member.join", subject: node });
-    await this.#publish();
   }
 
   async #publish(): Promise<void> {

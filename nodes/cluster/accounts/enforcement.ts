@@ -1,5 +1,6 @@
 /**
- * Whether this node enforces accounts. The phase only advances, and is stored, so a restart never reopens a node.
+ * Whether this node enforces accounts, and whose. Both are stored, so a restart never reopens a node. A ready node
+ * becomes pending again only to join another trust domain.
  *
  *   off      everybody may do everything
  *   pending  accounts are on, but revocations may not have arrived yet: nobody may do anything
@@ -9,40 +10,72 @@
  * before any data, so a new node never serves what it receives ahead of the key.
  */
 
-import { SIGNING_KEYS, type SigningKey } from "../../../shared/auth/account.ts";
+import { AUDIT_LOG, SIGNING_KEYS, type SigningKey } from "../../../shared/auth/account.ts";
+import { ANONYMOUS } from "../../../shared/auth/caller.ts";
+import { DOMAIN_NAME, DOMAINS, isDomainId, NO_DOMAIN, WAITING } from "../../../shared/auth/trust-domain.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
+import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { Transaction } from "../../storage/metadata/transaction.ts";
 import { DOCUMENTS_PROTOCOL, isTooOld } from "../membership/outdated-members.ts";
 
 const PHASES = ["off", "pending", "ready"] as const;
 export type AccountsPhase = (typeof PHASES)[number];
 
+type State = { readonly phase: AccountsPhase; readonly domain: string };
+
 export class Enforcement {
   readonly keys: DocumentView<SigningKey>;
   readonly #metadata: Metadata;
   readonly #turnedOn = new AbortController();
-  #stored: AccountsPhase;
+  readonly #listeners = new Set<() => void>();
+  #domainLeft = new AbortController();
+  #state: State;
+  #stored: State | undefined;
+  #hasGivenWay = false;
 
-  private constructor(metadata: Metadata, keys: DocumentView<SigningKey>, stored: AccountsPhase) {
+  private constructor(metadata: Metadata, keys: DocumentView<SigningKey>, state: State) {
     this.#metadata = metadata;
     this.keys = keys;
-    this.#stored = stored;
+    this.#state = state;
+    metadata.holds.expectAllowed = (key, actor) => this.#expectAllowed(key, actor);
   }
 
   static async open({ auth }: Pick<NodeConfig, "auth">, metadata: Metadata): Promise<Enforcement> {
     const keys = await DocumentView.open(metadata, SIGNING_KEYS);
     const stored = PHASES[await metadata.reader.accountsPhase()] ?? "pending";
-    const enforcement = new Enforcement(metadata, keys, stored);
+    const row = (stored === "off" ? undefined : await metadata.reader.trustDomain()) ?? NO_DOMAIN;
+    const domain = stored === "ready" && !isDomainId(row) ? await domainOfData(metadata) : row;
+    const enforcement = new Enforcement(metadata, keys, { phase: stored, domain });
+    enforcement.#stored = { phase: stored, domain: row };
     if (auth !== undefined || stored !== "off" || keys.all().length > 0) enforcement.turnOn();
     keys.onChange(() => enforcement.turnOn());
     return enforcement;
   }
 
   get phase(): AccountsPhase {
-    return this.#stored === "off" && this.turnedOn.aborted ? "pending" : this.#stored;
+    return this.#state.phase === "off" && this.turnedOn.aborted ? "pending" : this.#state.phase;
+  }
+
+  get domain(): string {
+    return this.#state.domain;
+  }
+
+  /** Aborts when `domain` changes. */
+  get domainLeft(): AbortSignal {
+    return this.#domainLeft.signal;
+  }
+
+  /** Whether this process has met a domain that it has to join. */
+  get hasGivenWay(): boolean {
+    return this.#hasGivenWay;
+  }
+
+  onDomainChanged(listener: () => void): void {
+    this.#listeners.add(listener);
   }
 
   /** Aborts when the phase leaves `off`. */
@@ -54,22 +87,65 @@ export class Enforcement {
     this.#turnedOn.abort(new RegistryError("UNSUPPORTED", undefined, { message: "accounts were turned on" }));
   }
 
-  async store(phase: "pending" | "ready"): Promise<void> {
-    if (this.#stored === phase) return;
-    await this.#metadata.transact(this.#metadata.self.node, async (transaction) =>
-      transaction.putAccountsPhase(PHASES.indexOf(phase)),
-    );
-    this.#stored = phase;
+  /** Takes effect once it is durable, together with what `write` adds. */
+  async store(
+    phase = this.phase,
+    domain = this.domain,
+    write?: (transaction: Transaction) => Promise<void>,
+  ): Promise<void> {
+    if (this.#stored?.phase === phase && this.#stored.domain === domain) return this.#enter(this.#stored);
+    await this.#metadata.transact(this.#metadata.self.node, async (transaction) => {
+      await write?.(transaction);
+      transaction.putAccountsPhase(PHASES.indexOf(phase), domain);
+    });
+    this.#stored = { phase, domain };
+    this.#enter(this.#stored);
+  }
+
+  /** Stops taking anything from clients and peers, at once. What was under way is durable when it resolves. */
+  async isolate(): Promise<void> {
+    this.#hasGivenWay = true;
+    this.#enter({ phase: "pending", domain: WAITING });
+    await this.store();
+  }
+
+  #enter(state: State): void {
+    const hasMoved = state.domain !== this.domain;
+    this.#state = state;
+    if (!hasMoved) return;
+    const left = this.#domainLeft;
+    this.#domainLeft = new AbortController();
+    left.abort(new RegistryError("UNAVAILABLE", undefined, { message: "this node has changed its trust domain" }));
+    for (const listener of this.#listeners) listener();
+  }
+
+  #expectAllowed(key: RegisterKey, actor: string): void {
+    const { phase } = this;
+    if (phase === "off" || (phase === "ready" && actor !== ANONYMOUS)) return;
+    const isOwn = key.kind === "document" && [SIGNING_KEYS.name, DOMAINS.name].includes(key.collection);
+    if (isOwn && actor === this.#metadata.self.node) return;
+    const message = "this node has met a cluster with accounts since the request began";
+    throw new RegistryError("UNAVAILABLE", undefined, { message, retryAfterSeconds: 1 });
   }
 
   /** Adds the phase to this node's greeting, and drops the protocol versions whose nodes would not enforce accounts. */
   announce(info: NodeInfo): NodeInfo {
-    const { phase } = this;
-    if (phase === "off" || isTooOld(info)) return info;
+    const { phase, domain } = this;
+    if (isTooOld(info)) return info;
+    if (phase === "off") return { ...info, domain };
     return {
       ...info,
       accounts: phase,
+      domain,
       protocol: { ...info.protocol, min: Math.max(info.protocol.min, DOCUMENTS_PROTOCOL) },
     };
   }
+}
+
+/** Returns the domain of data that an older release wrote or passed on. All its holders find the same. */
+export async function domainOfData({ reader, self }: Metadata): Promise<string> {
+  const [named] = (await reader.document(DOMAINS, DOMAIN_NAME)).versions.flatMap(({ value }) => value ?? []);
+  if (named !== undefined) return named.id;
+  for await (const { name } of reader.documents(AUDIT_LOG)) return name;
+  return self.nonce;
 }

@@ -4,7 +4,7 @@
  */
 
 import { InvariantError } from "../../../shared/invariant.ts";
-import type { NodeReport, PeerAddress } from "../../ports/peers.ts";
+import type { NodeInfo, NodeReport, PeerAddress } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { goneMembers } from "../membership/other-members.ts";
@@ -32,7 +32,13 @@ export class FirstCatchUp {
     return peers.filter((peer) => !isReachable(peer)).map(({ address }) => address);
   }
 
-  async isDone(signal: AbortSignal): Promise<boolean> {
+  /** Forgets what the peers of another trust domain held. */
+  reset(): void {
+    this.#targets.clear();
+  }
+
+  /** Returns the peers that this node has caught up with, once they are enough. */
+  async sources(signal: AbortSignal): Promise<readonly NodeInfo[] | undefined> {
     await Promise.all(
       this.#peers()
         .filter(isReachable)
@@ -42,8 +48,11 @@ export class FirstCatchUp {
     const peers = this.#peers();
     const reached = peers
       .flatMap(({ address }) => this.#targets.get(address) ?? [])
-      .filter((report) => held.covers(report.held));
-    return reached.length === peers.length || reached.some(({ nodeInfo }) => nodeInfo.accounts === "ready");
+      .filter((report) => held.covers(report.held))
+      .map(({ nodeInfo }) => nodeInfo);
+    return reached.length === peers.length || reached.some(({ accounts }) => accounts === "ready")
+      ? reached
+      : undefined;
   }
 
   /** Leaves out members that are gone, and those too old to hold accounts. */
@@ -67,6 +76,8 @@ export class FirstCatchUp {
         async (limit) => await link.report(limit),
         signal,
       );
+      // A peer that is still open may take more pushes.
+      if (report.nodeInfo.accounts === undefined) return;
       if (known === undefined || report.nodeInfo.accounts === "ready") this.#targets.set(address, report);
     } catch (cause) {
       // A peer that fails is asked again in the next round.

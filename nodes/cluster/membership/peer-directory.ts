@@ -53,6 +53,8 @@ export type PeerDirectoryDeps = {
   readonly fence: (cause: Error) => void;
   /** Holds writes while another node has this one's name, because they would reach nobody. */
   readonly holds: Pick<WriteGate, "hold" | "lift">;
+  /** Told of each other node that answers. One that it refuses counts as unreachable. */
+  readonly accepts?: (said: NodeInfo, address: PeerAddress) => boolean;
 };
 
 /** Distances that differ by less count as equal, so that the order of sources does not flicker. */
@@ -176,6 +178,15 @@ export class PeerDirectory {
     this.#give({ kind: "renamed", self, nowMs: this.#nowMs() });
   }
 
+  /** Ends all calls that are under way. No peer is reachable until it has answered again. */
+  reconnect(): void {
+    if (this.#stopping.signal.aborted) return;
+    const addresses = [...this.#links.keys()];
+    for (const link of this.#links.values()) link.close();
+    for (const address of addresses) this.reportBroken(address);
+    for (const address of this.#links.keys()) this.#perform({ kind: "redial", address });
+  }
+
   /** Reports that a stream with the peer ended with an error, or fell silent. */
   reportBroken(address: PeerAddress): void {
     this.#give({ kind: "broken", address, nowMs: this.#nowMs() });
@@ -282,6 +293,11 @@ export class PeerDirectory {
     this.#holdOrLiftName(said !== undefined, nowMs);
     if (said === undefined) return this.#give({ kind: "failed", address, handshakeNumber, nowMs });
     this.#refusals.delete(address);
+    // The machine has to see copies and twins of this node, whatever they say.
+    if (said.node !== this.#self.node && this.#deps.accepts?.(said, address) === false) {
+      this.reportBroken(address);
+      return this.#give({ kind: "failed", address, handshakeNumber, nowMs });
+    }
     this.#give({ kind: "answered", address, handshakeNumber, said, roundTripMs: nowMs - startedMs, nowMs });
     this.#tellRoundTrip(address);
   }

@@ -1,3 +1,5 @@
+import { Type } from "typebox";
+import { AdmissionReviewSchema } from "../../../shared/api/admission.ts";
 import {
   ClusterSchema,
   LagSchema,
@@ -39,8 +41,10 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       const parked = operations.releaseOrigin.list().map(parkedJson);
       const unapplied = operations.listUnapplied.run().map(unappliedJson);
       const { conflicts } = await operations.policyHistory.state();
+      const unadmitted = operations.accounts.admission.unadmitted();
       const alarms = {
         ...operations.policyAlerts.run(caller.isClusterAdmin()),
+        ...(unadmitted.length > 0 ? { unadmitted } : {}),
         ...(conflicts.length > 0 ? { policyConflict: true as const } : {}),
         ...(parked.length > 0 ? { parked } : {}),
         ...(unapplied.length > 0 ? { unapplied } : {}),
@@ -105,6 +109,15 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       const status = await operations.changeMember.run(node, action, signal, actor);
       return { node, status };
     },
+  }),
+  apiRoute({
+    method: "GET",
+    path: "/members/unadmitted",
+    access: "manage",
+    summary: "What admitting a node would merge",
+    query: Type.Object({ node: Type.String({ description: "Name of the node." }) }),
+    response: AdmissionReviewSchema,
+    handle: async ({ query, signal }, { operations }) => await operations.accounts.admission.review(query.node, signal),
   }),
   apiRoute({
     method: "POST",

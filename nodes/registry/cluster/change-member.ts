@@ -3,7 +3,7 @@ import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { ClusterMember, MemberStatus } from "../../../shared/cluster/member.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { AuditLog } from "../../cluster/accounts/audit-log.ts";
+import type { Accounts } from "../../cluster/accounts/accounts.ts";
 import type { LeaveCluster } from "../../cluster/membership/leave-cluster.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 
@@ -12,11 +12,11 @@ const LEAVE_MS_MAX = 60_000;
 
 export type ChangeMemberDeps = {
   readonly membership: Pick<Membership, "decide" | "members">;
-  readonly auditLog: Pick<AuditLog, "record">;
+  readonly accounts: Pick<Accounts, "auditLog" | "admission">;
   readonly leaveCluster: Pick<LeaveCluster, "run">;
 };
 
-/** Carries out an operator's decision about a member: evicts it, admits it again, or lets this node leave. */
+/** Carries out an operator's decision about a member: evicts it, admits it, or lets this node leave. */
 export class ChangeMember {
   readonly #deps: ChangeMemberDeps;
 
@@ -42,7 +42,13 @@ export class ChangeMember {
     signal: AbortSignal,
     actor = ANONYMOUS,
   ): Promise<MemberStatus> {
-    const { membership, leaveCluster, auditLog } = this.#deps;
+    const { membership, leaveCluster } = this.#deps;
+    const { auditLog, admission } = this.#deps.accounts;
+    if (action === "admit" && admission.isStranger(node)) {
+      await admission.admit(node, actor, signal);
+      if (membership.members().some((one) => one.node === node)) await membership.decide(node, false);
+      return "alive";
+    }
     const member = this.find(node);
     const entry = { action: `member.${action}`, subject: node };
     if (action !== "leave") {

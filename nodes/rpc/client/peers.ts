@@ -92,8 +92,12 @@ export function createGrpcPeers(deps: GrpcPeersDeps): (self: () => NodeInfo) => 
   const resolver = new HostResolver();
   return (self) => {
     const headers = new Map<string, Metadata>();
-    const metadata = (): Metadata =>
-      headers.getOrInsertComputed(`${self().origin} ${self().protocol.min}`, () => headersOf(deps.proto, self()));
+    const metadata = (): Metadata => {
+      const info = self();
+      return headers.getOrInsertComputed([info.origin, info.protocol.min, info.accounts, info.domain].join(), () =>
+        headersOf(deps.proto, info),
+      );
+    };
     return {
       dial: (address) => dial({ ...deps, owners, resolver, metadata }, address),
       resolve: async (address) => await resolver.all(address),

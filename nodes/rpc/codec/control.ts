@@ -4,6 +4,7 @@ import type { LagFrom__Output } from "../../../proto/gen/meridian/v1/LagFrom.ts"
 import type { NodeInfo__Output, NodeInfo as NodeInfoMessage } from "../../../proto/gen/meridian/v1/NodeInfo.ts";
 import type { NodeReport__Output, NodeReport as NodeReportMessage } from "../../../proto/gen/meridian/v1/NodeReport.ts";
 import type { PlacementReport__Output } from "../../../proto/gen/meridian/v1/PlacementReport.ts";
+import { type DomainReport, isDomainReport } from "../../../shared/auth/trust-domain.ts";
 import { isClusterId, isNodeId, isOrigin, isRegion } from "../../../shared/cluster/identity.ts";
 import { decodeVersionVector, encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { LagFrom, NodeInfo, NodeReport, PlacementReport } from "../../ports/peers.ts";
@@ -27,6 +28,7 @@ export function nodeInfoToMessage(nodeInfo: NodeInfo): NodeInfoMessage {
     version,
     hasAccounts: nodeInfo.accounts !== undefined,
     knowsAccounts: nodeInfo.accounts === "ready",
+    domain: nodeInfo.domain ?? "",
   };
 }
 
@@ -49,6 +51,7 @@ export function nodeInfoFromMessage(message: NodeInfo__Output): NodeInfo {
     advertise: { registry: message.advertisedRegistry, peer: message.advertisedPeer },
     version: message.version,
     ...(message.hasAccounts ? { accounts: message.knowsAccounts ? "ready" : "pending" } : {}),
+    ...(message.domain === "" ? {} : { domain: message.domain }),
   };
 }
 
@@ -67,6 +70,7 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
     lag: lag.map((from) => ({ ...from, roundTripMs: from.roundTripMs ?? 0 })),
     diskFreeBytes: report.disk?.freeBytes ?? 0,
     diskTotalBytes: report.disk?.totalBytes ?? 0,
+    domainReportJson: report.domainReport === undefined ? "" : JSON.stringify(report.domainReport),
     writeRefusal: report.writeRefusal ?? "",
     placement:
       report.placement === undefined ? null : { ...report.placement, pauseReason: report.placement.pauseReason ?? "" },
@@ -91,7 +95,19 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
     disk: disk.totalBytes === 0 ? undefined : disk,
     lag: message.lag.map((from) => lagFromMessage(from)),
     placement: message.placement === null ? undefined : placementFromMessage(message.placement),
+    ...(message.domainReportJson === "" ? {} : { domainReport: parsedDomainReport(message.domainReportJson) }),
   };
+}
+
+function parsedDomainReport(json: string): DomainReport {
+  let report: unknown;
+  try {
+    report = JSON.parse(json);
+  } catch (cause) {
+    throw new MalformedMessageError("a domain report is no JSON", { cause });
+  }
+  if (isDomainReport(report)) return report;
+  throw new MalformedMessageError("a domain report does not fit its schema");
 }
 
 function placementFromMessage({ blobChanges, blobLosses, pauseReason }: PlacementReport__Output): PlacementReport {

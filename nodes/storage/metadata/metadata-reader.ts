@@ -355,6 +355,17 @@ export class MetadataReader {
     }
   }
 
+  /** Returns `undefined` if the row is absent or damaged. */
+  async trustDomain(): Promise<string | undefined> {
+    try {
+      const row = await this.view.get(keys.TRUST_DOMAIN);
+      return row === undefined ? undefined : Buffer.from(row).toString();
+    } catch (cause) {
+      if (cause instanceof DamagedRowError) return undefined;
+      throw cause;
+    }
+  }
+
   async scrub(): Promise<ScrubRow> {
     const row = await this.view.get(keys.SCRUB);
     return row === undefined ? NO_SCRUB : decodeScrub(row);

@@ -38,7 +38,7 @@ export type TransactionDeps = {
   /** Returns the identity at the moment of a write: while a transaction reads, the node may go on under a new origin. */
   readonly self: () => NodeIdentity;
   readonly actor: string;
-  readonly holds: Pick<WriteGate, "expectNone" | "isDeferring">;
+  readonly holds: Pick<WriteGate, "expectNone" | "expectAllowed" | "isDeferring">;
   readonly rate: Pick<WriteRate, "expectSpace" | "spend">;
   readonly wallMs: number;
   /** Timestamp up to which this node has promised to write nothing more. */
@@ -97,6 +97,7 @@ export class Transaction extends MetadataReader {
       return { dot: only.dot, isNew: false };
     }
 
+    holds.expectAllowed(key, actor);
     holds.expectNone();
     if (holds.isDeferring) throw new WriteDeferredError();
     if (!this.#hasWritten) rate.expectSpace();
@@ -191,7 +192,8 @@ export class Transaction extends MetadataReader {
     this.#deps.rows.put(keys.SCRUB, encodeScrub(scrub));
   }
 
-  putAccountsPhase(phase: number): void {
+  putAccountsPhase(phase: number, domain: string): void {
+    this.#deps.rows.put(keys.TRUST_DOMAIN, Buffer.from(domain));
     this.#deps.rows.put(keys.ACCOUNTS_PHASE, encodeNumber(phase));
   }
 

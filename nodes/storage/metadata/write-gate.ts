@@ -5,6 +5,7 @@
  * this node. Only a node that leaves refuses uploads too: it would take them along.
  */
 
+import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -20,6 +21,8 @@ export class WriteDeferredError extends Error {
 type Deferral = { readonly onWrite: () => void; readonly ended: PromiseWithResolvers<undefined> };
 
 export class WriteGate {
+  /** Throws to refuse one op. Accounts set it, because they may be turned on after a request was authorized. */
+  expectAllowed: (key: RegisterKey, actor: string) => void = () => undefined;
   readonly #telemetry: Pick<Telemetry, "set" | "log">;
   readonly #reasons = new Map<HoldName, string>();
   #deferral: Deferral | undefined;

@@ -28,8 +28,8 @@
  *   E                     ceiling of the own closed timestamp
  *   L                     whether the cluster was upgraded from a release without policies
  *   A repo digest         an image that this node has announced as resident
- *   Q                     whether accounts are on, and have been caught up with
  *   L policy              the last policy that this node could read
+ *   Q                     whether accounts are on, and have been caught up with         Q domain  the trust domain
  *   J                     how much of the journal is in this store        S  acknowledged rows may be missing
  *   V seq                 an event                W name                  where the event log and its consumers are
  *   g digest              since when it is garbage        G digest time   pins and last use       K  running time
@@ -172,6 +172,7 @@ export const SCRUB: Key = text("Z");
 export const EVENTS_HEAD: Key = text("W", "head");
 export const UNREACHABLE_REGIONS: Key = text("W", "regions");
 export const ACCOUNTS_PHASE: Key = text("Q");
+export const TRUST_DOMAIN: Key = text("Q", "domain");
 export const UPLOAD_SECRET: Key = text("U");
 
 /** In bytes, like every key below the views. */

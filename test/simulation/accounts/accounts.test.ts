@@ -148,6 +148,9 @@ test("one node turns accounts on for all, and a member that is too old exchanges
   expect([eu, us].map(phaseOf)).toEqual(["ready", "ready"]);
   expect([await reposOf(us), await reposOf(ap)]).toEqual([["private"], ["unchecked"]]);
   await restart(ap, {});
+  expect([phaseOf(ap), await reposOf(us)]).toEqual(["pending", ["private"]]);
+  await us.run(async ({ changeMember }) => await changeMember.run(ap.name, "admit", SIGNAL, "admin"));
+  await cluster.world.runFor(5_000);
   expect(phaseOf(ap)).toBe("ready");
 });
 

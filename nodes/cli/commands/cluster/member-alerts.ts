@@ -10,11 +10,12 @@ export function imageLines({ count, images }: SomeImages): string {
   return [...images, ...rest].map((line) => `    ${safeText(line)}\n`).join("");
 }
 
-export function memberAlerts({ node: self, members, stranded }: ClusterJson): string {
+export function memberAlerts({ node: self, members, stranded, unadmitted = [] }: ClusterJson): string {
   const alerts = members.flatMap(({ node, writeRefusal, drained }) => [
     ...(writeRefusal === undefined ? [] : [`${node} refuses pushes: ${writeRefusal}`]),
     ...(drained === true ? [`${node} is drained; meridian members undrain ${node} sends it traffic again`] : []),
   ]);
+  alerts.push(...unadmitted.map(({ node, reason }) => `${node} is not admitted: ${reason}`));
   const text = alerts.map((alert) => `\n! ${safeText(alert)}\n`).join("");
   if (stranded === undefined || stranded.count === 0) return text;
   return `${text}\n! stranded on ${safeText(self)} until it is admitted:\n${imageLines(stranded)}`;

@@ -11,6 +11,7 @@ import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable } from "../../terminal/table.ts";
 import { imageLines } from "./member-alerts.ts";
+import { reviewAdmission } from "./review-admission.ts";
 
 const COLUMNS: readonly Column[] = [
   { title: "NODE" },
@@ -34,11 +35,13 @@ export function define(program: Command, session: Session): void {
   withServerOption(withWireOptions(withOutputOptions(program.command("members"))))
     .description(
       "List every node: its status in the cluster, and whether the queried node reaches it. `evict NODE` gives one up for " +
-        "good, `admit NODE` takes it back, `leave NODE` lets one hand over what only it has, and then leave. " +
+        "good, `admit NODE` takes it back or merges what it accepted before it met the cluster, " +
+        "`leave NODE` lets one hand over what only it has, and then leave. " +
         "`drain NODE` turns its /healthz/region red while it keeps serving and replicating, until `undrain NODE`.",
     )
     .addArgument(new Argument("[action]", "what to do").choices([...MEMBER_ACTIONS]))
     .argument("[node]", "the member's name")
+    .option("--dry-run", "with admit: only list what would be merged")
     .addHelpText(
       "after",
       examples([
@@ -48,16 +51,31 @@ export function define(program: Command, session: Session): void {
         ["meridian members evict ap-1", "when it is lost for good: nothing waits for it any more"],
       ]),
     )
-    .action(async (action: MemberAction | undefined, node: string | undefined, options: ServerOptions) => {
-      if (action === undefined) return await list(options, session);
-      if (node !== undefined) return await change(action, node, options, session);
-      throw new CliError({
-        exitCode: EXIT.usage,
-        what: `\`members ${action}\` needs the name of a node`,
-        where: "meridian members",
-        hint: "`meridian members` lists them",
-      });
-    });
+    .action(
+      async (
+        action: MemberAction | undefined,
+        node: string | undefined,
+        options: ServerOptions & { dryRun?: true },
+      ) => {
+        if (options.dryRun === true) {
+          if (action === "admit" && node !== undefined) return await reviewAdmission(node, options, session);
+          throw new CliError({
+            exitCode: EXIT.usage,
+            what: "--dry-run works only with `members admit NODE`",
+            where: "meridian members",
+            hint: "`meridian status` names the nodes that wait for admission",
+          });
+        }
+        if (action === undefined) return await list(options, session);
+        if (node !== undefined) return await change(action, node, options, session);
+        throw new CliError({
+          exitCode: EXIT.usage,
+          what: `\`members ${action}\` needs the name of a node`,
+          where: "meridian members",
+          hint: "`meridian members` lists them",
+        });
+      },
+    );
 }
 
 async function list(options: ServerOptions, session: Session): Promise<void> {

@@ -16,6 +16,7 @@ export interface NodeInfo {
   'nonce'?: (string);
   'hasAccounts'?: (boolean);
   'knowsAccounts'?: (boolean);
+  'domain'?: (string);
 }
 
 export interface NodeInfo__Output {
@@ -32,4 +33,5 @@ export interface NodeInfo__Output {
   'nonce': (string);
   'hasAccounts': (boolean);
   'knowsAccounts': (boolean);
+  'domain': (string);
 }

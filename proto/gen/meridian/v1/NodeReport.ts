@@ -20,6 +20,7 @@ export interface NodeReport {
   'writeRefusal'?: (string);
   'diskFreeBytes'?: (number | string | Long);
   'diskTotalBytes'?: (number | string | Long);
+  'domainReportJson'?: (string);
 }
 
 export interface NodeReport__Output {
@@ -37,4 +38,5 @@ export interface NodeReport__Output {
   'writeRefusal': (string);
   'diskFreeBytes': (string);
   'diskTotalBytes': (string);
+  'domainReportJson': (string);
 }

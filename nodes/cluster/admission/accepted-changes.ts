@@ -1,0 +1,80 @@
+/** Finds what clients changed in the frames of a catch-up session, without applying them. */
+
+import type { AcceptedChange } from "../../../shared/api/admission.ts";
+import { ACCOUNTS, AUDIT_LOG, GRANTS, PROVIDERS, SIGNING_KEYS } from "../../../shared/auth/account.ts";
+import { REMOVALS, RETIRED_CREDENTIALS } from "../../../shared/auth/removal.ts";
+import { ADMISSIONS, DOMAINS, type Evictions } from "../../../shared/auth/trust-domain.ts";
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { type Change, decodeChange, UnknownKindError } from "../../../shared/crdt/change.ts";
+import { documentOf } from "../../../shared/crdt/document.ts";
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { type RegisterKey, registerOf, type Version } from "../../../shared/crdt/register.ts";
+import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
+import { VERDICTS } from "../../../shared/security/verdict.ts";
+import type { PullFrame } from "../../ports/peers.ts";
+
+/** What nodes write by themselves, and admissions, which count only where they were made. */
+const BOOKKEEPING = new Set(
+  [SIGNING_KEYS, PROVIDERS, RETIRED_CREDENTIALS, DOMAINS, ADMISSIONS, VERDICTS].map(({ name }) => name),
+);
+const BOOKKEEPING_ACTIONS = new Set(["member.join", "member.admit", "providers.change"]);
+const AUDITED = new Set([ACCOUNTS, GRANTS, REMOVALS].flatMap(({ name }) => [`${name}.set`, `${name}.delete`]));
+
+const UNREADABLE: AcceptedChange = { action: "unknown", subject: "a change that this version cannot read" };
+
+/** @throws {PeerError} when the session ends early, since what is missing could be anything. */
+export async function* changesIn(
+  frames: AsyncIterable<PullFrame>,
+  known: VersionVector,
+): AsyncGenerator<AcceptedChange> {
+  for await (const frame of frames) {
+    if (frame.kind === "end") return;
+    if (frame.kind === "unapplied") yield UNREADABLE;
+    else for (const bytes of frame.kind === "ops" ? frame.batch.ops : frame.changes) yield* changesOf(bytes, known);
+  }
+  throw new PeerError("failed", "the list of its changes broke off");
+}
+
+export function evictionsBeyond(evictions: Evictions, known: readonly Evictions[]): readonly AcceptedChange[] {
+  return Object.entries(evictions)
+    .filter(([node, count]) => count > 0 && !known.some((other) => (other[node] ?? 0) >= count))
+    .map(([subject, count]) => ({ action: count % 2 === 1 ? "member.evict" : "member.admit", subject }));
+}
+
+/** Whether an audit entry says the same in the administrator's terms. */
+export function isAudited({ action }: AcceptedChange): boolean {
+  return AUDITED.has(action);
+}
+
+function changesOf(bytes: Uint8Array, known: VersionVector): readonly AcceptedChange[] {
+  let change: Change;
+  try {
+    change = decodeChange(bytes);
+  } catch (cause) {
+    if (cause instanceof MalformedBytesError || cause instanceof UnknownKindError) return [UNREADABLE];
+    throw cause;
+  }
+  return change.register.versions.flatMap((version) => {
+    const what = known.includes(version.dot) ? undefined : describe(change.key, version);
+    const time = new Date(wallMsOf(version.hlc)).toISOString();
+    return what === undefined ? [] : { ...what, actor: version.author.actor, time };
+  });
+}
+
+function describe(key: RegisterKey, version: Version): AcceptedChange | undefined {
+  const { value } = version;
+  const isDelete = value.kind === "removed";
+  if (key.kind !== "document") {
+    return {
+      action: `${key.kind}.${isDelete ? "delete" : "push"}`,
+      subject: key.kind === "tag" ? `${key.repo}:${key.tag}` : `${key.repo}@${key.digest}`,
+      ...(value.kind === "tag" ? { detail: value.digest } : {}),
+    };
+  }
+  if (BOOKKEEPING.has(key.collection)) return undefined;
+  if (key.collection !== AUDIT_LOG.name)
+    return { action: `${key.collection}.${isDelete ? "delete" : "set"}`, subject: key.name };
+  const entry = documentOf(AUDIT_LOG, key.name, registerOf(version)).value ?? UNREADABLE;
+  return BOOKKEEPING_ACTIONS.has(entry.action) ? undefined : entry;
+}

@@ -1,0 +1,43 @@
+import { INSPECTING } from "../../../shared/auth/trust-domain.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { NodeInfo, PeerCalls, PeerService } from "../../ports/peers.ts";
+import type { JoinDomainDeps } from "./join-domain.ts";
+
+type Deps = Pick<JoinDomainDeps, "metadata" | "enforcement" | "strangers" | "inspector">;
+
+/** Lets a stranger only greet and inspect this node, and ends the streams of peers that become strangers. */
+export function guardDomain(service: PeerService, { metadata, enforcement, strangers, inspector }: Deps): PeerService {
+  return (caller) => {
+    const calls = service(caller);
+    // Whoever turns accounts on goes by this report, so it must include the last pushes from before.
+    const settledReport: PeerCalls["report"] = async (signal) => {
+      if (metadata.fenceReason() === undefined) await metadata.settled();
+      return await calls.report(signal);
+    };
+    if (caller.domain === INSPECTING) {
+      return {
+        ...greetingOnly(calls, caller),
+        pull: calls.pull,
+        report: async (signal) => ({ domainReport: await inspector.domainReport(), ...(await settledReport(signal)) }),
+      };
+    }
+    if (!strangers.meet(caller)) return greetingOnly(calls, caller);
+
+    const { domainLeft } = enforcement;
+    const whileInside = (signal: AbortSignal): AbortSignal => AbortSignal.any([signal, domainLeft]);
+    return {
+      ...calls,
+      report: enforcement.phase === "pending" ? settledReport : calls.report,
+      replicate: (acks, signal) => calls.replicate(acks, whileInside(signal)),
+      pull: (have, signal) => calls.pull(have, whileInside(signal)),
+      auditLane: (lane, known, signal) => calls.auditLane(lane, known, whileInside(signal)),
+    };
+  };
+}
+
+function greetingOnly(calls: PeerCalls, { node }: NodeInfo): PeerCalls {
+  const refuse = (): never => {
+    throw new RegistryError("UNAVAILABLE", undefined, { message: `${node} does not share this node's accounts yet` });
+  };
+  return { ...calls, ...Object.fromEntries(Object.keys(calls).map((name) => [name, refuse])), greet: calls.greet };
+}

@@ -1,0 +1,153 @@
+/** Compares this node with a stranger, over a link of its own from which nothing is ever applied. */
+
+import type { AcceptedChange } from "../../../shared/api/admission.ts";
+import { AUDIT_LOG } from "../../../shared/auth/account.ts";
+import { type Admitted, admittedOps, type DomainReport, INSPECTING } from "../../../shared/auth/trust-domain.ts";
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import type { NodeConfig } from "../../../shared/config/sections.ts";
+import { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import type { NodeInfo, NodeReport, PeerAddress, Peers, PullFrame } from "../../ports/peers.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Meeting, Party } from "../../protocol/admission.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { AccountDirectory } from "../accounts/account-directory.ts";
+import { changesIn, evictionsBeyond } from "./accepted-changes.ts";
+import type { Stranger } from "./strangers.ts";
+
+/** A node that has ever been a member holds one of the first entries. */
+const AUDIT_ENTRIES_COMPARED = 100;
+
+export type InspectorDeps = Pick<Ports, "peers"> & {
+  readonly config: Pick<NodeConfig, "routes" | "join">;
+  readonly self: () => NodeInfo;
+  readonly metadata: Metadata;
+  readonly accounts: Pick<AccountDirectory, "admissions">;
+};
+
+export type Side = Pick<NodeReport, "nodeInfo" | "held" | "parked" | "domainReport"> & {
+  readonly pull: (have: VersionVector) => AsyncIterable<PullFrame>;
+};
+export type Sides = { readonly own: Side; readonly theirs: Side };
+
+export class Inspector {
+  readonly #deps: InspectorDeps;
+  #peers: Peers | undefined;
+
+  constructor(deps: InspectorDeps) {
+    this.#deps = deps;
+  }
+
+  addressOf({ address, nodeInfo }: Stranger): PeerAddress {
+    return address ?? this.#deps.config.routes.get(nodeInfo.node) ?? nodeInfo.advertise.peer;
+  }
+
+  /** Calls `look` while the link is open. @throws {PeerError} */
+  async visit<Result>(
+    stranger: Stranger,
+    signal: AbortSignal,
+    look: (sides: Sides) => Promise<Result>,
+  ): Promise<Result> {
+    const { self, peers } = this.#deps;
+    const greeting = (): NodeInfo => ({ ...self(), domain: INSPECTING });
+    this.#peers ??= peers(greeting);
+    const link = this.#peers.dial(this.addressOf(stranger));
+    try {
+      const { node } = await link.greet(greeting(), signal);
+      if (node !== stranger.nodeInfo.node) throw new PeerError("failed", `${node} answers at its address`);
+      const theirs: Side = { ...(await link.report(signal)), pull: (have) => link.pull(have, signal) };
+      return await look({ own: await this.#ownSide(), theirs });
+    } finally {
+      link.close();
+    }
+  }
+
+  async meeting(sides: Sides): Promise<Meeting> {
+    const { own, theirs } = sides;
+    const isAlone = Object.keys(own.domainReport?.evictions ?? {}).every((node) => node === own.nodeInfo.node);
+    return {
+      own: await partyOf(own, theirs),
+      stranger: await partyOf(theirs, own),
+      isStrangerOlder: isOlder(theirs, own),
+      hasConsent: this.#deps.accounts.admissions().some(({ from }) => from === theirs.nodeInfo.domain),
+      isNewcomer: isAlone && this.#deps.config.join.length > 0,
+    };
+  }
+
+  async hasSharedHistory({ held }: Side): Promise<boolean> {
+    let left = AUDIT_ENTRIES_COMPARED;
+    for await (const { versions } of this.#deps.metadata.reader.documents(AUDIT_LOG)) {
+      if (versions.some(({ dot }) => held.includes(dot))) return true;
+      left -= 1;
+      if (left === 0) break;
+    }
+    return false;
+  }
+
+  async domainReport(): Promise<DomainReport> {
+    const { metadata, accounts } = this.#deps;
+    const members = await Array.fromAsync(metadata.reader.members(() => undefined));
+    const evictions = Object.fromEntries(members.map((member) => [member.node, member.evictions]));
+    const report = { evictions, admissions: [...accounts.admissions()] };
+    for await (const { name } of metadata.reader.documents(AUDIT_LOG)) return { ...report, since: name };
+    return report;
+  }
+
+  async #ownSide(): Promise<Side> {
+    const { self, metadata } = this.#deps;
+    return {
+      domainReport: await this.domainReport(),
+      nodeInfo: self(),
+      held: metadata.versionVector(),
+      parked: VersionVector.upto(metadata.parked().map(({ origin, upto }) => [origin, upto])),
+      pull: (have) => metadata.missing(have),
+    };
+  }
+}
+
+/** A total order, on which both sides agree. A side without an audit entry has only just begun. */
+export function isOlder(left: Side, right: Side): boolean {
+  const rank = ({ domainReport, nodeInfo }: Side): string => `${domainReport?.since ?? "~"} ${nodeInfo.domain ?? ""}`;
+  return rank(left) < rank(right);
+}
+
+/** Includes the ops that are parked, because they merge later. */
+export function opsOf({ held, parked }: Side): VersionVector {
+  const all = held.clone();
+  all.merge(parked);
+  return all;
+}
+
+/** Yields what clients changed at `source`, unless `target` holds it or `admissions` include it. */
+export async function* changesBeyond(
+  source: Side,
+  target: Side,
+  admissions: readonly Admitted[] = [],
+): AsyncGenerator<AcceptedChange> {
+  const known = admittedOps(admissions);
+  known.merge(opsOf(target));
+  if (source.domainReport !== undefined && target.domainReport !== undefined) {
+    yield* evictionsBeyond(
+      source.domainReport.evictions,
+      [target.domainReport, ...admissions].map(({ evictions }) => evictions),
+    );
+  }
+  if (!known.covers(source.parked)) yield { action: "unknown", subject: "changes that the node itself holds back" };
+  if (!known.covers(source.held)) yield* changesIn(source.pull(known.tellable()), known);
+}
+
+async function partyOf(side: Side, other: Side): Promise<Party> {
+  const { admissions = [], evictions = {} } = other.domainReport ?? {};
+  const hasChanges = await hasAny(changesBeyond(side, other));
+  return {
+    isReady: side.nodeInfo.accounts === "ready",
+    hasChanges,
+    isAdmitted: !hasChanges || (admissions.length > 0 && !(await hasAny(changesBeyond(side, other, admissions)))),
+    isListed: Object.hasOwn(evictions, side.nodeInfo.node),
+  };
+}
+
+async function hasAny(changes: AsyncGenerator<AcceptedChange>): Promise<boolean> {
+  const { done } = await changes.next();
+  await changes.return(undefined);
+  return done !== true;
+}

@@ -1,0 +1,154 @@
+/**
+ * Inspects strangers, and moves this node into another trust domain when `protocol/admission.ts` says so.
+ *
+ * A node joins in two steps. First it stops taking anything from clients and peers. Only an inspection that began after
+ * that shows all that it would bring along, and so may let it in.
+ */
+
+import { SIGNING_KEY_NAME, SIGNING_KEYS } from "../../../shared/auth/account.ts";
+import { DOMAIN_NAME, DOMAINS, NO_DOMAIN, WAITING } from "../../../shared/auth/trust-domain.ts";
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { type Collection, hasLiveVersion } from "../../../shared/crdt/document.ts";
+import type { Ports } from "../../ports/ports.ts";
+import { givesWay, judgeLegacy, type Meeting, mayJoin } from "../../protocol/admission.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { Enforcement } from "../accounts/enforcement.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { within } from "../runtime/deadline.ts";
+import { type Inspector, isOlder, type Side } from "./inspector.ts";
+import type { Stranger, Strangers } from "./strangers.ts";
+
+const INSPECTION_TIMEOUT_MS = 10_000;
+const INSPECTION_PERIOD_MS = 2_000;
+const INSPECTIONS_AT_ONCE = 8;
+
+export type JoinDomainDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
+  readonly metadata: Metadata;
+  readonly enforcement: Enforcement;
+  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly strangers: Strangers;
+  readonly inspector: Inspector;
+};
+
+type Found = { readonly theirs: Side; readonly meeting: Meeting };
+export type Inspection = { readonly found?: Found; readonly problem?: string };
+type Remembered = Inspection & { readonly state: string; readonly atMs: number };
+
+export class JoinDomain {
+  readonly #deps: JoinDomainDeps;
+  readonly #inspections = new Map<NodeId, Remembered>();
+
+  constructor(deps: JoinDomainDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the last inspection, unless either side has restarted or changed its domain since. */
+  inspectionOf(stranger: Stranger): Remembered | undefined {
+    const last = this.#inspections.get(stranger.nodeInfo.node);
+    return last?.state === this.#stateOf(stranger) ? last : undefined;
+  }
+
+  /** Must not run beside anything else that changes the phase or the domain. */
+  async step(signal: AbortSignal): Promise<void> {
+    const { enforcement, strangers } = this.#deps;
+    const hasMetDomain = strangers.all().some(({ nodeInfo }) => nodeInfo.domain !== undefined);
+    if (enforcement.domain === NO_DOMAIN && hasMetDomain) await this.#giveWay();
+
+    const { domain } = enforcement;
+    const inspected = await Promise.all(this.#due().map(async (stranger) => await this.#inspect(stranger, signal)));
+    const all = inspected.flatMap(({ found }) => found ?? []);
+    for (const found of all.toSorted((left, right) => (isOlder(left.theirs, right.theirs) ? -1 : 1))) {
+      if (enforcement.domain === domain) await this.#actOn(found);
+    }
+  }
+
+  #due(): readonly Stranger[] {
+    const all = this.#deps.strangers.all();
+    const names = new Set(all.map(({ nodeInfo }) => nodeInfo.node));
+    for (const node of this.#inspections.keys()) if (!names.has(node)) this.#inspections.delete(node);
+    const lastMs = (stranger: Stranger): number => this.inspectionOf(stranger)?.atMs ?? Number.MIN_SAFE_INTEGER;
+    return all
+      .filter((stranger) => stranger.heardMs >= lastMs(stranger) + INSPECTION_PERIOD_MS)
+      .toSorted((left, right) => lastMs(left) - lastMs(right))
+      .slice(0, INSPECTIONS_AT_ONCE);
+  }
+
+  #stateOf({ nodeInfo: { nonce, domain, accounts } }: Stranger): string {
+    // The calls of older releases go on saying `pending` when they are ready.
+    const phase = domain === undefined ? accounts !== undefined : accounts;
+    return [nonce, domain, phase, this.#deps.enforcement.domain].join();
+  }
+
+  async #inspect(stranger: Stranger, signal: AbortSignal): Promise<Inspection> {
+    const { inspector, timers, clock } = this.#deps;
+    const visit = async (limit: AbortSignal): Promise<Found> =>
+      await inspector.visit(stranger, limit, async (sides) => ({
+        theirs: sides.theirs,
+        meeting: await inspector.meeting(sides),
+      }));
+    let inspection: Inspection;
+    try {
+      inspection = { found: await within(timers, INSPECTION_TIMEOUT_MS, visit, signal) };
+    } catch (cause) {
+      if (!(cause instanceof PeerError)) throw cause;
+      inspection = { problem: cause.message };
+    }
+    this.#inspections.set(stranger.nodeInfo.node, {
+      ...inspection,
+      state: this.#stateOf(stranger),
+      atMs: clock.monotonicMs(),
+    });
+    return inspection;
+  }
+
+  async #actOn({ theirs, meeting }: Found): Promise<void> {
+    const { enforcement, directory, telemetry } = this.#deps;
+    const { node: peer, domain } = theirs.nodeInfo;
+    if (domain === undefined) return await this.#actOnLegacy({ theirs, meeting });
+    if (domain === enforcement.domain) return;
+    if (enforcement.phase === "ready") {
+      if (givesWay(meeting)) await this.#giveWay();
+      return;
+    }
+
+    const isCatchingUp = directory.reachable().some(({ nodeInfo }) => nodeInfo.accounts === "ready");
+    if (isCatchingUp || !mayJoin(meeting)) return;
+    if (enforcement.domain !== WAITING) return await this.#giveWay();
+    await this.#dropOwnKey(theirs);
+    await enforcement.store("pending", domain);
+    telemetry.log("info", "this node joins a cluster with accounts", { peer });
+  }
+
+  async #actOnLegacy({ theirs, meeting }: Found): Promise<void> {
+    const { enforcement, strangers, inspector } = this.#deps;
+    // It takes anybody's pushes until it has greeted this node.
+    if (theirs.nodeInfo.accounts === undefined) return;
+    const outside = enforcement.domain === WAITING ? "waiting" : undefined;
+    const position = enforcement.domain === NO_DOMAIN ? "founding" : (outside ?? "member");
+    const verdict = judgeLegacy(meeting, position, await inspector.hasSharedHistory(theirs));
+    if (verdict === "give-way") await this.#giveWay();
+    if (verdict !== "trust") return;
+    if (position === "waiting") await this.#dropOwnKey(theirs);
+    strangers.trust(theirs.nodeInfo);
+  }
+
+  async #giveWay(): Promise<void> {
+    await this.#deps.enforcement.isolate();
+    this.#deps.strangers.news.notify();
+  }
+
+  /** Tokens that this node issued by itself must not hold in the domain that it joins. */
+  async #dropOwnKey({ held }: Side): Promise<void> {
+    const { metadata } = this.#deps;
+    await metadata.transact(metadata.self.node, async (transaction) => {
+      const drop = async (collection: Collection<unknown>, name: string): Promise<void> => {
+        const document = await transaction.document(collection, name);
+        const isShared = document.versions.some(({ dot }) => held.includes(dot));
+        if (hasLiveVersion(document) && !isShared) await transaction.deleteDocument(collection, name);
+      };
+      await drop(SIGNING_KEYS, SIGNING_KEY_NAME);
+      await drop(DOMAINS, DOMAIN_NAME);
+    });
+  }
+}

@@ -1,0 +1,73 @@
+/** Decides for each greeting and call whether the peer is inside the trust domain, and remembers those that are not. */
+
+import { NO_DOMAIN, WAITING } from "../../../shared/auth/trust-domain.ts";
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { PEERS_MAX } from "../../../shared/limits.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { NodeInfo, PeerAddress } from "../../ports/peers.ts";
+import type { Enforcement } from "../accounts/enforcement.ts";
+import { isTooOld } from "../membership/outdated-members.ts";
+import { Notifier } from "../runtime/notifier.ts";
+
+/** Longer than the pause between two greetings, also in a large cluster. */
+const REMEMBERED_MS = 30_000;
+
+export type Stranger = {
+  readonly nodeInfo: NodeInfo;
+  /** Where it has answered; `undefined` if it has only called. */
+  readonly address: PeerAddress | undefined;
+  readonly heardMs: number;
+};
+
+type Deps = { readonly enforcement: Enforcement; readonly clock: Clock; readonly self: () => NodeInfo };
+
+export class Strangers {
+  /** Notified when a stranger appears or changes its domain. */
+  readonly news = new Notifier();
+  readonly #deps: Deps;
+  readonly #byName = new Map<NodeId, Stranger>();
+  /** Nonces of the processes without a domain in their greeting that were inspected and found to belong here. */
+  readonly #trusted = new Map<NodeId, string>();
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+    deps.enforcement.onDomainChanged(() => this.#trusted.clear());
+  }
+
+  /** Returns whether data may flow to and from the peer. Turns accounts on if it has them. */
+  meet(peer: NodeInfo, address?: PeerAddress): boolean {
+    const { enforcement, clock, self } = this.#deps;
+    // The protocol check refuses these.
+    if (isTooOld(peer)) return true;
+    if (peer.accounts !== undefined) enforcement.turnOn();
+    if (this.#isInside(peer)) {
+      this.#byName.delete(peer.node);
+      return true;
+    }
+    const known = this.#byName.get(peer.node);
+    if (peer.node === self().node) return peer.nonce === self().nonce;
+    if (known === undefined && this.all().length >= PEERS_MAX) return false;
+    const same = known?.nodeInfo.nonce === peer.nonce ? known : undefined;
+    this.#byName.set(peer.node, { nodeInfo: peer, address: address ?? same?.address, heardMs: clock.monotonicMs() });
+    if (same === undefined || same.nodeInfo.domain !== peer.domain) this.news.notify();
+    return false;
+  }
+
+  trust({ node, nonce }: NodeInfo): void {
+    this.#trusted.set(node, nonce);
+  }
+
+  all(): readonly Stranger[] {
+    const oldestMs = this.#deps.clock.monotonicMs() - REMEMBERED_MS;
+    for (const [node, { nodeInfo, heardMs }] of this.#byName) {
+      if (heardMs < oldestMs || this.#isInside(nodeInfo)) this.#byName.delete(node);
+    }
+    return [...this.#byName.values()];
+  }
+
+  #isInside({ node, nonce, domain, accounts }: NodeInfo): boolean {
+    const own = this.#deps.enforcement.domain;
+    if (domain !== undefined) return domain === own && own !== WAITING;
+    return (own === NO_DOMAIN && accounts === undefined) || this.#trusted.get(node) === nonce;
+  }
+}

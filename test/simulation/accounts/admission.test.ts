@@ -1,0 +1,217 @@
+import { expect, test } from "vitest";
+import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { AUTH, accountsOf, hashesOf, phaseOf, reposOf, setPassword } from "./secure-cluster.ts";
+
+const ALONE = { config: { ...AUTH, join: [] } };
+const joining = (...names: string[]) => ({ config: { join: names.map((name) => `${name}.test:7000`) } });
+const keysOf = (member: Member) => accountsOf(member).directory.current.keys;
+const unadmittedAt = (member: Member) =>
+  accountsOf(member)
+    .admission.unadmitted()
+    .map(({ node }) => node);
+const push = async (member: Member, repo: string) => await member.push(repo, Buffer.from(repo));
+
+async function decide(at: Member, action: "admit" | "evict", { name }: Member): Promise<void> {
+  await at.run(async ({ changeMember }) => await changeMember.run(name, action, SIGNAL, "admin"));
+}
+
+async function review(at: Member, { name }: Member) {
+  return (await at.run(async ({ accounts }) => await accounts.admission.review(name, SIGNAL))).changes;
+}
+
+async function start(config: object = AUTH) {
+  const cluster = await BlobCluster.start(["eu-1", "us-1"], { config });
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  const settle = async () => await cluster.world.runFor(6_000);
+  await push(eu, "genuine");
+  if (config === AUTH) await setPassword(eu, "admin", "second");
+  await settle();
+  /** Starts a node with an empty disk that cannot reach the cluster until `meet`. */
+  const startApart = async (name: string, settings = {}) => {
+    const node = new Member(cluster, name);
+    const heal = cluster.isolate(node);
+    await node.start(settings);
+    await settle();
+    const meet = async () => {
+      heal();
+      await settle();
+    };
+    return { node, meet };
+  };
+  const restart = async (member: Member, settings?: object) => {
+    await member.stop();
+    await member.start(settings);
+    await settle();
+  };
+  return { cluster, eu, us, settle, startApart, restart };
+}
+
+test("what an open node accepted stays out, across restarts, until it is admitted", async () => {
+  const { eu, us, settle, startApart, restart } = await start();
+  const { node, meet } = await startApart("sa-1");
+  const digest = await push(node, "stranger");
+  await restart(node);
+
+  await meet();
+  await restart(node);
+  await restart(eu);
+
+  expect([await reposOf(eu), await reposOf(node)]).toEqual([["genuine"], ["stranger"]]);
+  expect([eu, us].map(unadmittedAt)).toEqual([["sa-1"], ["sa-1"]]);
+  expect(() => accountsOf(node).expectReady()).toThrow("meridian members admit sa-1");
+  await expect(push(node, "later")).rejects.toMatchObject({ code: "UNAVAILABLE" });
+  expect(await review(us, node)).toMatchObject([{ action: "manifest.push", subject: `stranger@${digest}` }]);
+
+  await decide(us, "admit", node);
+  await settle();
+  for (const member of [eu, us, node]) {
+    expect([phaseOf(member), await reposOf(member), unadmittedAt(member)]).toEqual([
+      "ready",
+      ["genuine", "stranger"],
+      [],
+    ]);
+  }
+});
+
+test("a third new node does not carry it in, and admitting that node covers nothing later", async () => {
+  const { cluster, eu, settle, startApart } = await start();
+  const { node: writer } = await startApart("sa-1", joining());
+  const { node: relay, meet } = await startApart("sa-2", joining("sa-1", "eu-1"));
+  await push(writer, "relayed");
+  await settle();
+  cluster.network.cut(writer.name, relay.name);
+
+  await meet();
+  expect(await reposOf(eu)).toEqual(["genuine"]);
+
+  await decide(eu, "admit", relay);
+  await push(writer, "later");
+  await settle();
+  cluster.network.heal(writer.name, relay.name);
+  await settle();
+  expect([await reposOf(eu), await reposOf(writer)]).toEqual([
+    ["genuine", "relayed"],
+    ["later", "relayed"],
+  ]);
+});
+
+test("an eviction that an open node accepted stays out", async () => {
+  const { cluster, eu, us, settle, startApart } = await start();
+  await us.stop();
+  const { node: wiped } = await startApart("us-1", joining());
+  const { node, meet } = await startApart("sa-1");
+  cluster.network.heal(node.name, wiped.name);
+  await settle();
+  await decide(node, "evict", wiped);
+
+  await meet();
+
+  expect(eu.node.isEvicted(us.name)).toBe(false);
+  expect(await review(eu, node)).toEqual([{ action: "member.evict", subject: "us-1" }]);
+});
+
+test("the retired password at a wiped node gives nothing, even after its pushes are admitted", async () => {
+  const { eu, us, settle, startApart } = await start();
+  const keys = keysOf(us);
+  await eu.stop();
+  const { node, meet } = await startApart("eu-1", ALONE);
+  await setPassword(node, "admin", "third");
+  await push(node, "stranger");
+
+  await meet();
+  expect([hashesOf(us, "admin"), keysOf(us), phaseOf(node)]).toEqual([["second"], keys, "pending"]);
+  expect(await review(us, node)).toMatchObject([
+    { action: "user.passwd", subject: "admin" },
+    { action: "manifest.push" },
+  ]);
+
+  await decide(us, "admit", node);
+  await settle();
+  for (const member of [us, node]) {
+    expect([hashesOf(member, "admin"), keysOf(member), await reposOf(member)]).toEqual([
+      ["second"],
+      keys,
+      ["genuine", "stranger"],
+    ]);
+  }
+});
+
+test.each([
+  ["auth and no join", ALONE],
+  ["auth and join", { config: AUTH }],
+  ["neither", joining()],
+  ["forceSolo", { config: { ...AUTH, forceSolo: true } }],
+])("a wiped node with %s that accepted nothing joins by itself, without its own key", async (_, settings) => {
+  const { eu, us, startApart } = await start();
+  const keys = keysOf(us);
+  await eu.stop();
+  const { node, meet } = await startApart("eu-1", settings);
+
+  await meet();
+
+  expect([phaseOf(node), await reposOf(node), keysOf(node), keysOf(us)]).toEqual(["ready", ["genuine"], keys, keys]);
+});
+
+test("wiping a node that waits discards what it accepted", async () => {
+  const { eu, startApart } = await start();
+  const first = await startApart("sa-1");
+  await push(first.node, "stranger");
+  await first.meet();
+
+  await first.node.stop();
+  const { node, meet } = await startApart("sa-1");
+  await meet();
+
+  expect([await reposOf(node), phaseOf(node), unadmittedAt(eu)]).toEqual([["genuine"], "ready", []]);
+});
+
+test.each(["older", "younger"])(
+  "two clusters with accounts merge only when both admit, the %s first",
+  async (first) => {
+    const { eu, settle, startApart, restart } = await start();
+    const { node, meet } = await startApart("sa-1", ALONE);
+    await push(node, "other");
+    await restart(node, joining("eu-1"));
+    await meet();
+    const [one, other] = first === "older" ? [eu, node] : [node, eu];
+
+    expect([await reposOf(eu), await reposOf(node)]).toEqual([["genuine"], ["other"]]);
+    await expect(review(node, eu)).rejects.toMatchObject({ code: "DENIED" });
+    await decide(one, "admit", other);
+    await settle();
+    expect([await reposOf(eu), await reposOf(node), phaseOf(eu), phaseOf(node)]).toEqual([
+      ["genuine"],
+      ["other"],
+      "ready",
+      "ready",
+    ]);
+
+    await decide(other, "admit", one);
+    await settle();
+    for (const member of [eu, node]) expect(await reposOf(member)).toEqual(["genuine", "other"]);
+  },
+);
+
+test("turning accounts on keeps what every member had, without an admission", async () => {
+  const { eu, us, settle } = await start({});
+  await eu.stop();
+  await push(us, "meanwhile");
+
+  await eu.start(ALONE);
+  await settle();
+
+  for (const member of [eu, us])
+    expect([phaseOf(member), await reposOf(member)]).toEqual(["ready", ["genuine", "meanwhile"]]);
+});
+
+test("a member that stayed open while accounts were turned on needs an admission", async () => {
+  const { cluster, eu, us, settle, restart } = await start({});
+  const heal = cluster.isolate(us);
+  await restart(eu, { config: { ...AUTH, forceSolo: true } });
+  await push(us, "stranger");
+
+  heal();
+  await settle();
+
+  expect([await reposOf(eu), phaseOf(us)]).toEqual([["genuine"], "pending"]);
+});
