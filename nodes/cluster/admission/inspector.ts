@@ -3,6 +3,7 @@
 import type { AcceptedChange } from "../../../shared/api/admission.ts";
 import { AUDIT_LOG } from "../../../shared/auth/account.ts";
 import { type Admitted, admittedOps, type DomainReport, INSPECTING } from "../../../shared/auth/trust-domain.ts";
+import type { MemberNews } from "../../../shared/cluster/member.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
@@ -26,6 +27,8 @@ export type InspectorDeps = Pick<Ports, "peers"> & {
 
 export type Side = Pick<NodeReport, "nodeInfo" | "held" | "parked" | "domainReport"> & {
   readonly pull: (have: VersionVector) => AsyncIterable<PullFrame>;
+  /** Only of an older release. */
+  readonly members?: readonly MemberNews[] | undefined;
 };
 export type Sides = { readonly own: Side; readonly theirs: Side };
 
@@ -52,9 +55,11 @@ export class Inspector {
     this.#peers ??= peers(greeting);
     const link = this.#peers.dial(this.addressOf(stranger));
     try {
-      const { node } = await link.greet(greeting(), signal);
+      const { node, domain } = await link.greet(greeting(), signal);
       if (node !== stranger.nodeInfo.node) throw new PeerError("failed", `${node} answers at its address`);
-      const theirs: Side = { ...(await link.report(signal)), pull: (have) => link.pull(have, signal) };
+      const members =
+        domain === undefined ? await link.compareMembers({ digest: new Uint8Array(16), news: [] }, signal) : undefined;
+      const theirs: Side = { ...(await link.report(signal)), members, pull: (have) => link.pull(have, signal) };
       return await look({ own: await this.#ownSide(), theirs });
     } finally {
       link.close();

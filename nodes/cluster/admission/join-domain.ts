@@ -14,6 +14,7 @@ import type { Ports } from "../../ports/ports.ts";
 import { givesWay, judgeLegacy, type Meeting, mayJoin } from "../../protocol/admission.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Enforcement } from "../accounts/enforcement.ts";
+import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
 import { type Inspector, isOlder, type Side } from "./inspector.ts";
@@ -27,6 +28,7 @@ export type JoinDomainDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Metadata;
   readonly enforcement: Enforcement;
   readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly membership: Pick<Membership, "hear">;
   readonly strangers: Strangers;
   readonly inspector: Inspector;
 };
@@ -131,6 +133,8 @@ export class JoinDomain {
     if (verdict !== "trust") return;
     if (position === "waiting") await this.#dropOwnKey(theirs);
     strangers.trust(theirs.nodeInfo);
+    // It introduces itself only once, and that call was refused.
+    this.#deps.membership.hear(theirs.nodeInfo.node, theirs.members ?? []);
   }
 
   async #giveWay(): Promise<void> {
