@@ -27,6 +27,8 @@ export type Invariant =
   | "placement follows the policy"
   | "never is obeyed"
   | "write concern is met"
+  | "ended access stays ended"
+  | "nothing enters unadmitted"
   | "as the story says"
   | "no mistake of ours";
 

@@ -393,6 +393,11 @@ export class NodeHost {
     this.#address = address;
   }
 
+  /** Replaces keys of the configuration from the next start on. */
+  configure(keys: Partial<NodeConfig>): void {
+    this.#config = { ...this.#config, ...keys };
+  }
+
   /** What a backup made now would hold. */
   image(): HostImage {
     return { store: this.#store.image(), disk: this.#disk.image() };

@@ -16,13 +16,14 @@ import { HEALTH_MAX, PROBE_PERIOD_MS } from "../../nodes/protocol/membership/sus
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import { DEFAULT_POLICY, type Policy } from "../../shared/policy/policy.ts";
+import { AccountsRun } from "../accounts/accounts-run.ts";
 import { AuditSilence } from "../checkers/audit-silence.ts";
 import { Bounds } from "../checkers/bounds.ts";
 import { clocksMisjudged } from "../checkers/clocks.ts";
 import { Convergence } from "../checkers/convergence.ts";
 import { Departures } from "../checkers/departures.ts";
 import { Durability } from "../checkers/durability.ts";
-import { type Finding, Findings } from "../checkers/findings.ts";
+import { Findings } from "../checkers/findings.ts";
 import { Footprints } from "../checkers/footprint.ts";
 import { Honesty } from "../checkers/honesty.ts";
 import { Members } from "../checkers/members.ts";
@@ -37,14 +38,13 @@ import type { Line } from "../faults/lines.ts";
 import { admitAgain } from "../faults/member-faults.ts";
 import { type HostDeps, type HostImage, NodeHost, ProcessGoneError, type Started } from "../host/node-host.ts";
 import { latencyMsBetween } from "../network/regions.ts";
-import type { Wire } from "../network/sim-message.ts";
 import { SimNetwork } from "../network/sim-network.ts";
-import type { EventLog } from "../report/event-log.ts";
 import { Trace } from "../trace.ts";
 import { Oracle } from "../workload/oracle.ts";
-import { Workload, type WorkloadCounts } from "../workload/workload.ts";
+import { Workload } from "../workload/workload.ts";
 import { World } from "../world.ts";
-import { type ProbeCounts, Probes } from "./probes.ts";
+import type { RunOutcome, Telling } from "./outcome.ts";
+import { Probes } from "./probes.ts";
 import type { Place } from "./settings.ts";
 import type { Story } from "./story.ts";
 
@@ -62,34 +62,11 @@ const DOUBT_PERIODS_MAX = (HEALTH_MAX * (HEALTH_MAX + 1)) / 2;
 /** Requests and checks that have not ended after this time hang. */
 const END_MS_MAX = 300_000;
 
-export type RunOutcome = {
-  readonly story: Story;
-  readonly findings: readonly Finding[];
-  readonly traceHash: string;
-  readonly lines: readonly string[];
-  /** Simulated time, in ms. */
-  readonly virtualMs: number;
-  readonly ops: number;
-  readonly requests: WorkloadCounts;
-  readonly probes: ProbeCounts;
-  /** Time until all nodes agreed, after the healing and the last write, to 250 ms; `undefined` when they did not. */
-  readonly agreedAfterMs: number | undefined;
-  /** Virtual time of the first finding. */
-  readonly foundAtMs: number | undefined;
-};
-
-export type Telling = {
-  /** Records what a picture of the run needs. */
-  readonly eventLog?: EventLog | undefined;
-  /** Copies or encodes the messages between nodes. */
-  readonly wire?: Wire;
-  /** Called for each wait of a node for its disk or store while faults happen, with a fault's `atMs` that hits it. */
-  readonly onStep?: (node: NodeId, atMs: number) => void;
-};
+export type { RunOutcome };
 
 /** Runs a story. Never rejects because of what the nodes do: any failure in them is a finding. */
 export async function runStory(story: Story, telling: Telling = {}): Promise<RunOutcome> {
-  const run = new Run(story, telling);
+  const run = story.settings.accountSteps === undefined ? new Run(story, telling) : new AccountsRun(story, telling);
   const onRejection = (cause: unknown): void => run.mistake("a rejection that nobody heard", cause);
   process.on("unhandledRejection", onRejection);
   try {

@@ -6,6 +6,7 @@
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import { parseNodeId } from "../../shared/cluster/identity.ts";
 import { AUDIT_PERIOD_MS, BLOB_INLINE_BYTES_MAX } from "../../shared/limits.ts";
+import type { AccountStep } from "../accounts/account-plan.ts";
 import type { NetworkFaultKind } from "../faults/network-faults.ts";
 import { REGION_NAMES, type RegionName } from "../network/regions.ts";
 import type { Prng } from "../prng.ts";
@@ -32,6 +33,7 @@ export const SCENARIOS = [
   "policies",
   "garbage",
   "lifecycle",
+  "accounts",
   "sessions",
   "lite",
   "performance",
@@ -98,6 +100,8 @@ export type Settings = {
   readonly releaseMs?: number;
   /** Mean time between two requests of the operators, who edit the policy; there is no policy when left out. */
   readonly operatorMs?: number;
+  /** Makes this a run of `accounts/`, which has these steps in place of faults and work. */
+  readonly accountSteps?: readonly AccountStep[];
   /** Whether the cluster counts as upgraded, so that without a policy blobs move only when they are pulled. */
   readonly isUpgraded?: boolean;
   /** Keys of every node's configuration. With `gc`, garbage must be gone at the end. */
@@ -130,6 +134,8 @@ export type Settings = {
 const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   swarm: ["cut", "cut", "slow", "weather", "stall", "reset", "crash", "exit", "stop", "clock", "lie"],
   calm: [],
+  // Its faults are among its steps.
+  accounts: [],
   cuts: ["cut", "slow"],
   weather: ["weather", "stall", "reset", "cut"],
   disks: ["ailment", "ailment", "rot", "crash"],

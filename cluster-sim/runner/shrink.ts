@@ -80,6 +80,11 @@ class Shrinking {
 
   async dropWork(): Promise<void> {
     await this.#dropItems(this.story.work, (work) => ({ ...this.story, work }));
+    const { settings } = this.story;
+    await this.#dropItems(settings.accountSteps ?? [], (accountSteps) => ({
+      ...this.story,
+      settings: { ...settings, accountSteps },
+    }));
   }
 
   async shorten(): Promise<void> {

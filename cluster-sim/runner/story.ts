@@ -8,6 +8,7 @@
  * on that a smaller story does not make.
  */
 
+import { planAccounts } from "../accounts/account-plan.ts";
 import { type Fault, planFaults } from "../faults/faults.ts";
 import { Prng } from "../prng.ts";
 import { planOperators } from "../workload/policies.ts";
@@ -30,6 +31,8 @@ export type Drawing = { readonly seed: number; readonly scenario: Scenario; read
 export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
   const prng = new Prng(seed);
   const settings = drawSettings(prng.branch("settings"), scenario, safetyMs);
+  if (scenario === "accounts")
+    return { seed, settings: planAccounts(prng.branch("accounts"), settings), faults: [], work: [] };
   const faults = planFaults(prng.branch("faults"), settings);
   return {
     seed,

@@ -6,6 +6,7 @@
 
 import type { Invariant } from "../../../cluster-sim/checkers/findings.ts";
 import type { Scenario } from "../../../cluster-sim/runner/settings.ts";
+import { ACCOUNT_BUGS } from "./account-bugs.ts";
 import { PLACEMENT_BUGS } from "./placement-bugs.ts";
 
 export type SourceChange = {
@@ -738,4 +739,5 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     scenario: "story-86",
   },
   ...PLACEMENT_BUGS,
+  ...ACCOUNT_BUGS,
 ];

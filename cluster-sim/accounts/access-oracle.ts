@@ -1,0 +1,61 @@
+/**
+ * Remembers which credentials, signing keys and grants were ended, by what each request's caller saw. It knows nothing
+ * of how nodes decide that. An ending whose op was lost with a wiped disk does not count.
+ */
+import type { Node } from "../../nodes/node.ts";
+import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
+import type { Findings } from "../checkers/findings.ts";
+
+/** One account from its creation to its removal. A later one of the same name is another. */
+export type Holder = { readonly removals: Dot[] };
+
+type Granted = {
+  readonly name: string;
+  readonly repo: string;
+  /** `undefined` for an htpasswd name. */
+  readonly holder: Holder | undefined;
+  /** What its node held by the time it was durable. */
+  readonly seen: VersionVector;
+};
+
+export class AccessOracle {
+  /** By the hash of a password or robot token. */
+  readonly holders = new Map<string, Holder>();
+  /** Hashes, and IDs of credentials and keys. Without `by`, it must never hold in the cluster. */
+  readonly ended: { readonly what: "password" | "token" | "key"; readonly id: string; readonly by?: Dot }[] = [];
+  readonly granted: Granted[] = [];
+  readonly revoked: { readonly name: string; readonly repo: string; readonly by: Dot }[] = [];
+  /** Ops that nodes accepted before they met the cluster. */
+  readonly outside: Dot[] = [];
+
+  /** Checks a node of the healed cluster. Returns the kind of each ended thing that it examined. */
+  check(node: Node, held: VersionVector, findings: Findings): readonly string[] {
+    const { credentials, keys, rights } = node.operations.accounts.directory.current;
+    const working = new Set([...credentials.flatMap(({ id, hash }) => [id, hash]), ...keys.map(({ id }) => id)]);
+    const isRemoved = (holder: Holder | undefined): boolean =>
+      holder?.removals.some((dot) => held.includes(dot)) === true;
+    const isEnded = ({ name, repo, holder, seen }: Granted): boolean =>
+      isRemoved(holder) ||
+      this.revoked.some(
+        (one) => one.name === name && one.repo === repo && held.includes(one.by) && !seen.includes(one.by),
+      );
+    const examined: string[] = [];
+    const examine = (what: string, id: string, works: boolean): void => {
+      examined.push(what);
+      findings.expect(!works, "ended access stays ended", () => `the ended ${what} ${id} works at ${node.self.node}`);
+    };
+
+    for (const [hash, holder] of this.holders) if (isRemoved(holder)) examine("account", hash, working.has(hash));
+    for (const { what, id, by } of this.ended)
+      if (by === undefined || held.includes(by)) examine(what, id, working.has(id));
+    for (const [id, grants] of Map.groupBy(this.granted, ({ name, repo }) => `of ${name} on ${repo}`)) {
+      if (grants.every(isEnded))
+        examine(
+          "right",
+          id,
+          grants.some(({ name, repo }) => rights.find(name, "pull", repo) !== undefined),
+        );
+    }
+    return examined;
+  }
+}

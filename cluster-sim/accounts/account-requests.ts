@@ -1,0 +1,147 @@
+/** Makes the requests of the scenario `accounts`, and tells the oracle what they ended. */
+import type { Node } from "../../nodes/node.ts";
+import { ADMIN } from "../../shared/auth/account.ts";
+import { ANONYMOUS } from "../../shared/auth/caller.ts";
+import type { Dot } from "../../shared/crdt/version-vector.ts";
+import { unreachable } from "../../shared/invariant.ts";
+import { parseReference, parseRepositoryName } from "../../shared/oci/reference.ts";
+import { reportOf } from "../host/node-host.ts";
+import { EMPTY_INDEX } from "../workload/images.ts";
+import type { World } from "../world.ts";
+import type { AccessOracle } from "./access-oracle.ts";
+import type { RequestKind } from "./account-plan.ts";
+
+/** An account that the cluster gets first and keeps, by which the simulator tells its members from other nodes. */
+export const FOUNDER = "founder";
+/** A node publishes its htpasswd file once a second. */
+const PUBLISH_MS = 1_500;
+
+export function isMember({ operations: { accounts } }: Node): boolean {
+  return accounts.phase === "ready" && accounts.directory.current.byName.has(FOUNDER);
+}
+
+export class AccountRequests {
+  readonly #oracle: AccessOracle;
+  readonly #world: World;
+  readonly #listed = new WeakMap<Node, string>();
+  #count = 0;
+
+  constructor(oracle: AccessOracle, world: World) {
+    this.#oracle = oracle;
+    this.#world = world;
+  }
+
+  /** @throws {RegistryError} when the node refuses. */
+  async atMember(node: Node, kind: RequestKind, name: string, repo = ""): Promise<void> {
+    switch (kind) {
+      case "add":
+        return await this.#add(node, name);
+      case "remove":
+        return await this.#remove(node, name);
+      case "replace":
+        await this.#remove(node, name);
+        return await this.#add(node, name);
+      case "passwd":
+        return await this.#setPassword(node, name);
+      case "admin-passwd":
+        return await this.#setPassword(node, ADMIN);
+      case "grant":
+      case "revoke":
+        return await this.#changeRight(node, kind, name, repo);
+      case "htpasswd":
+        return await this.#toggleLine(node, name);
+      case "rotate-key":
+        return await this.#rotateKey(node);
+      case "push":
+        return await this.#push(node, ADMIN);
+      default:
+        return unreachable(kind);
+    }
+  }
+
+  /** Does what anybody can do at an open node, or the holder of the first password at one with its own accounts. */
+  async atOutsider(node: Node, kind: RequestKind): Promise<boolean> {
+    const { accounts, manageAccounts } = node.operations;
+    if (accounts.phase === "pending") return false;
+    for (const { id } of accounts.directory.current.keys) this.#oracle.ended.push({ what: "key", id });
+    if (kind === "push" || kind === "add") await this.#push(node, accounts.phase === "off" ? ANONYMOUS : ADMIN);
+    else if (kind === "passwd") {
+      const id = this.#unique("outsider");
+      await manageAccounts.setPassword(ADMIN, ADMIN, id);
+      this.#oracle.ended.push({ what: "password", id });
+    } else return false;
+    this.#oracle.outside.push(await lastDotOf(node));
+    return true;
+  }
+
+  async #add(node: Node, name: string): Promise<void> {
+    const hash = this.#unique(name);
+    await node.operations.manageAccounts.add(ADMIN, name, { kind: this.#count % 4 === 0 ? "robot" : "user", hash });
+    this.#oracle.holders.set(hash, { removals: [] });
+  }
+
+  async #remove(node: Node, name: string): Promise<void> {
+    const { kind, hash = "" } = accountAt(node, name) ?? {};
+    await node.operations.manageAccounts.remove(ADMIN, name, kind === "robot" ? "robot" : "user");
+    this.#oracle.holders.get(hash)?.removals.push(await lastDotOf(node));
+  }
+
+  async #setPassword(node: Node, name: string): Promise<void> {
+    const before = accountAt(node, name);
+    const hash = this.#unique(name);
+    await node.operations.manageAccounts.setPassword(name, name, hash);
+    this.#oracle.holders.set(hash, this.#oracle.holders.get(before?.hash ?? "") ?? { removals: [] });
+    if (before !== undefined) this.#oracle.ended.push({ what: "password", id: before.id, by: await lastDotOf(node) });
+  }
+
+  async #changeRight(node: Node, action: "grant" | "revoke", name: string, repo: string): Promise<void> {
+    const holder = this.#oracle.holders.get(accountAt(node, name)?.hash ?? "");
+    await node.operations.changeRights.run({ action, actor: ADMIN, who: name, rights: ["pull"], match: repo });
+    if (action === "revoke") this.#oracle.revoked.push({ name, repo, by: await lastDotOf(node) });
+    else this.#oracle.granted.push({ name, repo, holder, seen: (await reportOf(node)).held });
+  }
+
+  /** Puts the same line into the node's htpasswd file each time, or takes it out. */
+  async #toggleLine(node: Node, name: string): Promise<void> {
+    const { directory } = node.operations.accounts;
+    const listed = this.#listed.get(node);
+    const line = { name, hash: `${name} in the file of ${node.self.node}` };
+    const before = directory.unpublished() === undefined ? directory.current.credentials : [];
+    if (!this.#listed.delete(node)) this.#listed.set(node, line.hash);
+    directory.setFiles({ adminPassword: undefined, htpasswd: listed === undefined ? [line] : [] });
+    const dropped = before.find(({ kind, hash }) => kind === "htpasswd" && hash === listed);
+    if (dropped === undefined) return;
+    await this.#world.delay(PUBLISH_MS);
+    if (directory.unpublished() === undefined)
+      this.#oracle.ended.push({ what: "token", id: dropped.id, by: await lastDotOf(node) });
+  }
+
+  async #rotateKey(node: Node): Promise<void> {
+    const { accounts } = node.operations;
+    const { keys } = accounts.directory.current;
+    await accounts.rotateKey(ADMIN);
+    const by = await lastDotOf(node);
+    for (const { id } of keys) this.#oracle.ended.push({ what: "key", id, by });
+  }
+
+  async #push(node: Node, actor: string): Promise<void> {
+    const name = { repo: parseRepositoryName("app"), reference: parseReference(this.#unique("v")), tags: [] };
+    const precondition = { oneOf: undefined, noneOf: undefined };
+    const request = { ...name, bytes: EMPTY_INDEX.bytes, contentType: undefined, precondition, actor };
+    await node.operations.pushManifest.run(request, new AbortController().signal);
+  }
+
+  #unique(prefix: string): string {
+    this.#count += 1;
+    return `${prefix}-${this.#count}`;
+  }
+}
+
+function accountAt(node: Node, name: string) {
+  return node.operations.accounts.directory.current.byName.get(name)?.[0];
+}
+
+async function lastDotOf(node: Node): Promise<Dot> {
+  const { origin } = node.self;
+  return { origin, seq: (await reportOf(node)).held.upto(origin) };
+}

@@ -1,0 +1,278 @@
+/**
+ * One run of the scenario `accounts`. Accounts and grants change while nodes are cut off, crash, lose their disks and
+ * join. After the healing, nodes that accepted nothing must join by themselves, and the others must be kept out. Those
+ * are then admitted or wiped. Before and after that, nothing that was ended may work.
+ *
+ * It has a runner of its own because the checkers of `runner/run.ts` require every acknowledged op to reach every node.
+ */
+import type { Node } from "../../nodes/node.ts";
+import { ADMIN } from "../../shared/auth/account.ts";
+import { invariant } from "../../shared/invariant.ts";
+import { RegistryError } from "../../shared/oci/errors.ts";
+import { Bounds } from "../checkers/bounds.ts";
+import { Findings } from "../checkers/findings.ts";
+import { Footprints } from "../checkers/footprint.ts";
+import { type HostDeps, NodeHost, ProcessGoneError, reportOf } from "../host/node-host.ts";
+import { latencyMsBetween } from "../network/regions.ts";
+import { SimNetwork } from "../network/sim-network.ts";
+import type { RunOutcome, Telling } from "../runner/outcome.ts";
+import { Probes } from "../runner/probes.ts";
+import type { Story } from "../runner/story.ts";
+import { Trace } from "../trace.ts";
+import { World } from "../world.ts";
+import { AccessOracle } from "./access-oracle.ts";
+import { type AccountStep, NAMES, NEWCOMER, REPOS, type Setup } from "./account-plan.ts";
+import { AccountRequests, FOUNDER, isMember } from "./account-requests.ts";
+
+const LIVENESS_MS_MAX = 90_000;
+const SLICE_MS = 250;
+/** Time in which a node that ought to stay out would get in. */
+const EXPOSURE_MS = 4_000;
+const AUTH = { adminPasswordFile: "password" };
+
+const ignore = (): void => undefined;
+
+export class AccountsRun {
+  readonly #story: Story;
+  readonly #world: World;
+  readonly #network: SimNetwork;
+  readonly #trace: Trace;
+  readonly #note: HostDeps["note"];
+  readonly #findings: Findings;
+  readonly #hosts: readonly NodeHost[];
+  readonly #requests: AccountRequests;
+  readonly #oracle = new AccessOracle();
+  readonly #probes = new Probes();
+  readonly #counts: Record<string, number> = {};
+  #foundAtMs: number | undefined;
+  #agreedAfterMs: number | undefined;
+  #ops = 0;
+
+  constructor(story: Story, { eventLog, wire }: Telling) {
+    const { settings, seed } = story;
+    const world = new World(seed);
+    const network = new SimNetwork(world, { wire, witness: eventLog?.carried });
+    [this.#story, this.#world, this.#network] = [story, world, network];
+    this.#trace = new Trace(() => world.nowMs);
+    this.#note = (subject, event) => {
+      this.#trace.note(subject, event);
+      eventLog?.note({ atMs: world.nowMs, subject, event });
+    };
+    this.#findings = new Findings(({ invariant: broken, what }) => {
+      this.#foundAtMs ??= world.nowMs;
+      this.#note("FOUND", `${broken}: ${what}`);
+    });
+    this.#requests = new AccountRequests(this.#oracle, world);
+    const unused = { onDurable: ignore, onHeld: ignore, onStarted: ignore, onPromised: ignore, onNamed: ignore };
+    const checkers = {
+      probes: this.#probes,
+      bounds: new Bounds(this.#findings),
+      footprints: new Footprints(this.#findings),
+    };
+    const onRisk = (what: string): void => this.#findings.add("I3 no lost acknowledged op", what);
+    const deps = { world, network, settings, note: this.#note, onRisk, ...checkers, ...unused };
+    const { places, jitterMs } = settings;
+    this.#hosts = places.map((place) => new NodeHost(deps, place, []));
+    for (const left of places) {
+      for (const right of places)
+        network.set(left.name, right.name, { latencyMs: latencyMsBetween(left.region, right.region), jitterMs });
+    }
+  }
+
+  mistake(what: string, cause: unknown): void {
+    if (cause instanceof ProcessGoneError) return;
+    this.#findings.add("no mistake of ours", `${what}: ${cause instanceof Error ? cause.stack : String(cause)}`);
+  }
+
+  async play(): Promise<RunOutcome> {
+    await this.#world.run(this.#phases()).catch((cause: unknown) => this.mistake("the run came to no end", cause));
+    return {
+      story: this.#story,
+      findings: this.#findings.all,
+      lines: this.#trace.lines(),
+      traceHash: this.#trace.end(),
+      virtualMs: this.#world.nowMs,
+      ops: this.#ops,
+      requests: this.#counts,
+      probes: this.#probes.counts,
+      agreedAfterMs: this.#agreedAfterMs,
+      foundAtMs: this.#foundAtMs,
+    };
+  }
+
+  async #phases(): Promise<void> {
+    if (!(await this.#found())) return;
+    const { accountSteps = [], safetyMs } = this.#story.settings;
+    const beganMs = this.#world.nowMs;
+    for (const step of accountSteps.filter(({ atMs }) => atMs < safetyMs)) {
+      await this.#world.delay(Math.max(0, beganMs + step.atMs - this.#world.nowMs));
+      await this.#perform(step);
+    }
+
+    this.#note("run", "everything is healed");
+    const healedMs = this.#world.nowMs;
+    for (const host of this.#hosts) this.#heal(host);
+    await this.#world.delay(EXPOSURE_MS);
+    if (!(await this.#agree((host) => !this.#isKeptOut(host)))) return;
+    this.#agreedAfterMs = this.#world.nowMs - healedMs;
+    this.#checkNothingEntered();
+    await this.#checkAccess();
+    if (this.#findings.all.length > 0) return;
+
+    await this.#admitOrDiscard();
+    if (await this.#agree(() => true)) await this.#checkAccess();
+    await Promise.all(this.#hosts.map(async (host) => await host.stop()));
+  }
+
+  /** Starts the cluster, retires the first password, and adds the first accounts. */
+  async #found(): Promise<boolean> {
+    await Promise.all(this.#founders().map(async (host) => await this.#startEmpty(host, "auth and join")));
+    if (!(await this.#until("the first node is ready", () => this.#first().operations.accounts.phase === "ready")))
+      return false;
+    await this.#requests.atMember(this.#first(), "passwd", ADMIN);
+    for (const name of [FOUNDER, ...NAMES]) {
+      await this.#requests.atMember(this.#first(), "add", name);
+      await this.#requests.atMember(this.#first(), "grant", name, REPOS[0]);
+    }
+    return await this.#agree(() => true);
+  }
+
+  async #perform(step: AccountStep): Promise<void> {
+    const host = this.#hosts.find(({ name }) => name === step.node);
+    if (host === undefined || (host.node === undefined && step.kind !== "wipe")) return;
+    if ("name" in step) return await host.ask(async (node) => await this.#request(node, step));
+    if (step.kind === "wipe" && host === this.#hosts[0]) return;
+    this.#count(host.node === undefined ? "join" : step.kind);
+    this.#note(host.name, JSON.stringify(step));
+    if (step.kind === "heal") return this.#heal(host);
+    if (step.kind === "crash") {
+      host.kill("power");
+      return await host.start();
+    }
+    for (const other of step.from) this.#network.cut(host.name, other);
+    if (step.kind === "wipe") await this.#startEmpty(host, step.setup);
+  }
+
+  async #request(node: Node, { kind, name, repo }: Extract<AccountStep, { name: string }>): Promise<void> {
+    const isInside = isMember(node);
+    try {
+      if (isInside) await this.#requests.atMember(node, kind, name, repo);
+      else if (!(await this.#requests.atOutsider(node, kind))) return;
+      this.#count(isInside ? kind : "accepted outside");
+      this.#note(node.self.node, `${kind} ${isInside ? `${name} ${repo}` : "outside"}`);
+    } catch (cause) {
+      if (!(cause instanceof RegistryError)) throw cause;
+      this.#count("refused");
+    }
+  }
+
+  async #startEmpty(host: NodeHost, setup: Setup): Promise<void> {
+    const join = setup === "auth" ? [] : this.#founders().map(({ address }) => address);
+    host.kill("power");
+    host.putBack(undefined);
+    host.configure({ join, auth: setup === "join" ? undefined : AUTH, forceSolo: setup === "forceSolo" });
+    await host.start();
+    // As the manual asks: left on, it would make a node that crashes while it catches up go by half the accounts.
+    host.configure({ forceSolo: false });
+  }
+
+  /** Whether the node has a reason to stay out, and the cluster's status names it. */
+  #isKeptOut(host: NodeHost): boolean {
+    const unadmitted = this.#first().operations.accounts.admission.unadmitted();
+    return unadmitted.some(({ node }) => node === host.name) && this.#oracle.outside.some((dot) => host.holds(dot));
+  }
+
+  #checkNothingEntered(): void {
+    for (const host of this.#hosts.filter(({ node }) => node !== undefined && isMember(node))) {
+      const entered = this.#oracle.outside.filter((dot) => host.holds(dot));
+      this.#findings.expect(
+        entered.length === 0,
+        "nothing enters unadmitted",
+        () => `${host.name} holds ${JSON.stringify(entered)}`,
+      );
+    }
+  }
+
+  async #checkAccess(): Promise<void> {
+    const examined: string[] = [];
+    for (const node of this.#hosts.flatMap((host) => host.node ?? []).filter(isMember)) {
+      const { held, stateHash } = await reportOf(node);
+      this.#note(node.self.node, `is checked at ${stateHash}`);
+      this.#ops = held.entries().reduce((sum, { upto }) => sum + upto, 0);
+      examined.push(...this.#oracle.check(node, held, this.#findings));
+      const { rights, keys } = node.operations.accounts.directory.current;
+      const works = keys.length > 0 && rights.find(FOUNDER, "pull", REPOS[0]) !== undefined;
+      this.#findings.expect(works, "I22 liveness", () => `access that nobody ended fails at ${node.self.node}`);
+    }
+    for (const what of examined) this.#count(`ended ${what}s examined`);
+    this.#findings.expect(examined.length > 0, "ended access stays ended", () => "nothing was examined");
+  }
+
+  async #admitOrDiscard(): Promise<void> {
+    const waiting = this.#hosts.filter(({ node }) => node !== undefined && !isMember(node));
+    const isAdmitted = this.#world.prngFor("administrator").chance(0.7);
+    if (!isAdmitted) for (const host of waiting) host.kill("power");
+    for (const host of waiting) {
+      this.#count(isAdmitted ? "admitted" : "discarded");
+      this.#note(host.name, isAdmitted ? "is admitted" : "is wiped");
+      if (isAdmitted)
+        await this.#until(
+          `${host.name} is admitted`,
+          async () => await host.ask(async (node) => await admit(this.#first(), node)),
+        );
+      else await this.#startEmpty(host, "auth and join");
+    }
+  }
+
+  /** Waits until the running nodes that `isDue` selects are members with the same state. */
+  async #agree(isDue: (host: NodeHost) => boolean): Promise<boolean> {
+    return await this.#until("the nodes agree", async () => {
+      const nodes = this.#hosts.filter(isDue).flatMap(({ node }) => node ?? []);
+      if (!nodes.every(isMember)) return false;
+      const { held } = await reportOf(this.#first());
+      return (await Promise.all(nodes.map(reportOf))).every((report) => report.held.equals(held));
+    });
+  }
+
+  async #until(what: string, isSo: () => boolean | Promise<boolean>): Promise<boolean> {
+    for (let waitedMs = 0; waitedMs < LIVENESS_MS_MAX; waitedMs += SLICE_MS) {
+      if (await isSo()) return true;
+      await this.#world.delay(SLICE_MS);
+    }
+    const states = this.#hosts.map(({ name, node }) => [name, node?.self.domain, node?.operations.accounts.checks()]);
+    this.#findings.add("I22 liveness", `it never happens that ${what}: ${JSON.stringify(states)}`);
+    return false;
+  }
+
+  #founders(): readonly NodeHost[] {
+    return this.#hosts.filter(({ name }) => name !== NEWCOMER);
+  }
+
+  #first(): Node {
+    const node = this.#hosts[0]?.node;
+    invariant(node !== undefined, "the first node runs");
+    return node;
+  }
+
+  #heal(host: NodeHost): void {
+    for (const other of this.#hosts) this.#network.heal(host.name, other.name);
+  }
+
+  #count(what: string): void {
+    this.#counts[what] = (this.#counts[what] ?? 0) + 1;
+  }
+}
+
+/** Returns false when it has to be tried again. A node with accounts of its own has to admit the cluster as well. */
+async function admit(member: Node, node: Node): Promise<boolean> {
+  const { signal } = new AbortController();
+  try {
+    await member.operations.changeMember.run(node.self.node, "admit", signal, ADMIN);
+    if (node.operations.accounts.phase === "ready")
+      await node.operations.changeMember.run(member.self.node, "admit", signal, ADMIN);
+    return true;
+  } catch (cause) {
+    if (!(cause instanceof RegistryError)) throw cause;
+    return false;
+  }
+}

@@ -1,0 +1,27 @@
+/** Deliberate bugs in accounts and admission. See `deliberate-bugs.ts`. */
+export const ACCOUNT_BUGS = [
+  {
+    name: "join a cluster with changes that it has not admitted",
+    breaks: "nothing enters unadmitted",
+    file: "nodes/protocol/admission.ts",
+    correct: "return stranger.isReady && own.isAdmitted;",
+    wrong: "return stranger.isReady;",
+    scenario: "accounts",
+  },
+  {
+    name: "let the clock decide whether a write saw a removal",
+    breaks: "ended access stays ended",
+    file: "shared/auth/removal.ts",
+    correct: "if (value?.after === undefined) return",
+    wrong: "return",
+    scenario: "accounts",
+  },
+  {
+    name: "bring the own signing key into the cluster",
+    breaks: "ended access stays ended",
+    file: "nodes/cluster/admission/join-domain.ts",
+    correct: "await drop(SIGNING_KEYS, SIGNING_KEY_NAME);",
+    wrong: "",
+    scenario: "accounts",
+  },
+] as const;
