@@ -36,6 +36,8 @@ export class Principal implements Caller {
   isValid(): boolean {
     const { accounts, clock } = this.#deps;
     if (this.login === undefined) return accounts.phase === "off";
+    // The node has given up the accounts by which this login was verified.
+    if (accounts.phase === "pending") return false;
     const { name, credentialId, expiresMs, keyId } = this.login;
     const { byName, keys } = accounts.directory.current;
     const nowMs = clock.wallMs();

@@ -13,6 +13,7 @@ import {
 import type { Precondition } from "../../registry/manifests/precondition.ts";
 import type { PulledManifest } from "../../registry/manifests/pull-manifest.ts";
 import type { PushedManifest } from "../../registry/manifests/push-manifest.ts";
+import { authorize } from "../auth/authorize.ts";
 import { type CacheableRead, type Call, type HandlerDeps, headerOf, pathParam } from "../request/call.ts";
 import { expectNoEncoding } from "../request/content-encoding.ts";
 import { MIN_VERSION, stalenessHeaders, versionHeader } from "../request/meridian-headers.ts";
@@ -102,8 +103,12 @@ export async function putManifest(call: Call, { operations, largePushes }: Handl
 
   const body = await call.body.gather(MANIFEST_BYTES_MAX);
   const request = { repo, reference, tags, contentType: call.headers["content-type"], precondition, actor: call.actor };
-  const push = async (): Promise<PushedManifest> =>
-    await operations.pushManifest.run({ ...request, bytes: await body.take() }, call.signal);
+  const push = async (): Promise<PushedManifest> => {
+    const bytes = await body.take();
+    // A client can hold its body back until its rights have ended.
+    authorize(call.caller, "push", repo);
+    return await operations.pushManifest.run({ ...request, bytes }, call.signal);
+  };
   // Parsed manifests cannot be evicted from memory, so only a few large ones are parsed at a time.
   const isLarge = call.body.receivedBytes > HELD_SMALL_BYTES;
   const { digest, subject, token, warnings } = await (isLarge ? largePushes.run(repo, push) : push());

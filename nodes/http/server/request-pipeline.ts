@@ -172,6 +172,8 @@ export class RequestPipeline {
     const { route, call: admitted } = admittedOf(request);
     const call = { ...admitted, query: request.query, json: request.body };
     if (route.repository !== undefined) authorize(call.caller, route.access, route.repository(call));
+    // A client can hold its body back until its rights have ended.
+    else if (call.json !== undefined) authorize(call.caller, route.access, call.params.get("name"));
 
     const forwarded = await forwardIfBehind(call, route, { deps, telemetry }, this.responder.budget);
     return withNamespace(forwarded ?? (await runHandler(route, call, deps)), call.target);

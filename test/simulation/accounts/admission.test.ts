@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
+import { Principal } from "../../../nodes/http/auth/principal.ts";
 import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
-import { AUTH, accountsOf, hashesOf, phaseOf, reposOf, setPassword } from "./secure-cluster.ts";
+import { AUTH, accountsOf, credentialsOf, hashesOf, phaseOf, reposOf, setPassword } from "./secure-cluster.ts";
 
 const ALONE = { config: { ...AUTH, join: [] } };
 const joining = (...names: string[]) => ({ config: { join: names.map((name) => `${name}.test:7000`) } });
@@ -117,8 +118,16 @@ test("the retired password at a wiped node gives nothing, even after its pushes 
   const { node, meet } = await startApart("eu-1", ALONE);
   await setPassword(node, "admin", "third");
   await push(node, "stranger");
+  const login = {
+    name: "admin",
+    credentialId: credentialsOf(node, "admin")[0]?.id ?? "",
+    expiresMs: Number.POSITIVE_INFINITY,
+  };
+  const loggedIn = new Principal({ accounts: accountsOf(node), clock: node.clock }, login);
+  expect(loggedIn.isClusterAdmin()).toBe(true);
 
   await meet();
+  expect(loggedIn.isClusterAdmin()).toBe(false);
   expect([hashesOf(us, "admin"), keysOf(us), phaseOf(node)]).toEqual([["second"], keys, "pending"]);
   expect(await review(us, node)).toMatchObject([
     { action: "user.passwd", subject: "admin" },
@@ -200,8 +209,9 @@ test("turning accounts on keeps what every member had, without an admission", as
   await eu.start(ALONE);
   await settle();
 
-  for (const member of [eu, us])
+  for (const member of [eu, us]) {
     expect([phaseOf(member), await reposOf(member)]).toEqual(["ready", ["genuine", "meanwhile"]]);
+  }
 });
 
 test("a member that stayed open while accounts were turned on needs an admission", async () => {

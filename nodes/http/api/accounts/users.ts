@@ -36,11 +36,11 @@ export const USER_ROUTES: readonly Route[] = [
     summary: "Adds a user, without rights",
     body: AddUserSchema,
     response: AccountSchema,
-    handle: async ({ json: { name, password }, actor, client }, { operations, authenticator }) => {
-      await operations.manageAccounts.add(actor, name, {
-        kind: "user",
-        hash: await authenticator.hasher.hash(password, client),
-      });
+    handle: async ({ json: { name, password }, actor, caller, client }, { operations, authenticator }) => {
+      const hash = await authenticator.hasher.hash(password, client);
+      // Hashes wait in a queue, and the caller may have been removed meanwhile.
+      authorize(caller, "manage", undefined);
+      await operations.manageAccounts.add(actor, name, { kind: "user", hash });
       return accountJson({ name, kind: "user" });
     },
   }),
@@ -54,11 +54,9 @@ export const USER_ROUTES: readonly Route[] = [
     handle: async (call, { operations, authenticator }) => {
       const name = pathParam(call, "account");
       if (name !== call.actor) authorize(call.caller, "manage", undefined);
-      await operations.manageAccounts.setPassword(
-        call.actor,
-        name,
-        await authenticator.hasher.hash(call.json.password, call.client),
-      );
+      const hash = await authenticator.hasher.hash(call.json.password, call.client);
+      authorize(call.caller, name === call.actor ? "account" : "manage", undefined);
+      await operations.manageAccounts.setPassword(call.actor, name, hash);
       return accountJson({ name, kind: "user" });
     },
   }),
