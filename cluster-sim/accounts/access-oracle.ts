@@ -46,15 +46,17 @@ export class AccessOracle {
     };
 
     for (const [hash, holder] of this.holders) if (isRemoved(holder)) examine("account", hash, working.has(hash));
-    for (const { what, id, by } of this.ended)
+    for (const { what, id, by } of this.ended) {
       if (by === undefined || held.includes(by)) examine(what, id, working.has(id));
+    }
     for (const [id, grants] of Map.groupBy(this.granted, ({ name, repo }) => `of ${name} on ${repo}`)) {
-      if (grants.every(isEnded))
+      if (grants.every(isEnded)) {
         examine(
           "right",
           id,
           grants.some(({ name, repo }) => rights.find(name, "pull", repo) !== undefined),
         );
+      }
     }
     return examined;
   }

@@ -1,40 +1,11 @@
-/** The steps of the scenario `accounts`. Few names and repositories, so that the sides of a cut collide. */
-import { type NodeId, parseNodeId } from "../../shared/cluster/identity.ts";
+/** Draws the steps of the scenario `accounts`. Few names and repositories, so that the sides of a cut collide. */
+import { parseNodeId } from "../../shared/cluster/identity.ts";
 import type { Prng } from "../prng.ts";
 import type { Settings } from "../runner/settings.ts";
+import { type AccountStep, FAULTS, REQUESTS, SETUPS } from "./account-step.ts";
 
 export const NAMES = ["alice", "bob"] as const;
 export const REPOS = ["a", "b", "c"] as const;
-
-/** Kinds that are listed twice are twice as common. */
-const REQUESTS = [
-  "add",
-  "add",
-  "remove",
-  "replace",
-  "passwd",
-  "passwd",
-  "admin-passwd",
-  "grant",
-  "grant",
-  "grant",
-  "revoke",
-  "htpasswd",
-  "rotate-key",
-  "push",
-] as const;
-const FAULTS = ["cut", "cut", "heal", "heal", "crash", "wipe"] as const;
-/** How a node with an empty disk is configured. */
-const SETUPS = ["auth and join", "join", "auth", "forceSolo"] as const;
-
-export type RequestKind = (typeof REQUESTS)[number];
-export type Setup = (typeof SETUPS)[number];
-
-export type AccountStep = { readonly atMs: number; readonly node: NodeId } & (
-  | { readonly kind: RequestKind; readonly name: string; readonly repo: string }
-  /** `from` are the nodes from which a cut separates `node`, or that it cannot reach when it starts empty. */
-  | { readonly kind: (typeof FAULTS)[number]; readonly from: readonly NodeId[]; readonly setup: Setup }
-);
 
 /** The first node is never wiped, so the cluster survives. This one is no member at first; its first wipe is its join. */
 export const NEWCOMER = parseNodeId("new");

@@ -9,7 +9,7 @@ import { reportOf } from "../host/node-host.ts";
 import { EMPTY_INDEX } from "../workload/images.ts";
 import type { World } from "../world.ts";
 import type { AccessOracle } from "./access-oracle.ts";
-import type { RequestKind } from "./account-plan.ts";
+import type { RequestKind } from "./account-step.ts";
 
 /** An account that the cluster gets first and keeps, by which the simulator tells its members from other nodes. */
 export const FOUNDER = "founder";
@@ -112,8 +112,9 @@ export class AccountRequests {
     const dropped = before.find(({ kind, hash }) => kind === "htpasswd" && hash === listed);
     if (dropped === undefined) return;
     await this.#world.delay(PUBLISH_MS);
-    if (directory.unpublished() === undefined)
+    if (directory.unpublished() === undefined) {
       this.#oracle.ended.push({ what: "token", id: dropped.id, by: await lastDotOf(node) });
+    }
   }
 
   async #rotateKey(node: Node): Promise<void> {

@@ -21,8 +21,9 @@ import type { Story } from "../runner/story.ts";
 import { Trace } from "../trace.ts";
 import { World } from "../world.ts";
 import { AccessOracle } from "./access-oracle.ts";
-import { type AccountStep, NAMES, NEWCOMER, REPOS, type Setup } from "./account-plan.ts";
+import { NAMES, NEWCOMER, REPOS } from "./account-plan.ts";
 import { AccountRequests, FOUNDER, isMember } from "./account-requests.ts";
+import type { AccountStep, Setup } from "./account-step.ts";
 
 const LIVENESS_MS_MAX = 90_000;
 const SLICE_MS = 250;
@@ -74,8 +75,9 @@ export class AccountsRun {
     const { places, jitterMs } = settings;
     this.#hosts = places.map((place) => new NodeHost(deps, place, []));
     for (const left of places) {
-      for (const right of places)
+      for (const right of places) {
         network.set(left.name, right.name, { latencyMs: latencyMsBetween(left.region, right.region), jitterMs });
+      }
     }
   }
 
@@ -127,8 +129,9 @@ export class AccountsRun {
   /** Starts the cluster, retires the first password, and adds the first accounts. */
   async #found(): Promise<boolean> {
     await Promise.all(this.#founders().map(async (host) => await this.#startEmpty(host, "auth and join")));
-    if (!(await this.#until("the first node is ready", () => this.#first().operations.accounts.phase === "ready")))
+    if (!(await this.#until("the first node is ready", () => this.#first().operations.accounts.phase === "ready"))) {
       return false;
+    }
     await this.#requests.atMember(this.#first(), "passwd", ADMIN);
     for (const name of [FOUNDER, ...NAMES]) {
       await this.#requests.atMember(this.#first(), "add", name);
@@ -215,12 +218,12 @@ export class AccountsRun {
     for (const host of waiting) {
       this.#count(isAdmitted ? "admitted" : "discarded");
       this.#note(host.name, isAdmitted ? "is admitted" : "is wiped");
-      if (isAdmitted)
+      if (isAdmitted) {
         await this.#until(
           `${host.name} is admitted`,
           async () => await host.ask(async (node) => await admit(this.#first(), node)),
         );
-      else await this.#startEmpty(host, "auth and join");
+      } else await this.#startEmpty(host, "auth and join");
     }
   }
 
@@ -268,8 +271,9 @@ async function admit(member: Node, node: Node): Promise<boolean> {
   const { signal } = new AbortController();
   try {
     await member.operations.changeMember.run(node.self.node, "admit", signal, ADMIN);
-    if (node.operations.accounts.phase === "ready")
+    if (node.operations.accounts.phase === "ready") {
       await node.operations.changeMember.run(member.self.node, "admit", signal, ADMIN);
+    }
     return true;
   } catch (cause) {
     if (!(cause instanceof RegistryError)) throw cause;

@@ -6,7 +6,7 @@
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import { parseNodeId } from "../../shared/cluster/identity.ts";
 import { AUDIT_PERIOD_MS, BLOB_INLINE_BYTES_MAX } from "../../shared/limits.ts";
-import type { AccountStep } from "../accounts/account-plan.ts";
+import type { AccountStep } from "../accounts/account-step.ts";
 import type { NetworkFaultKind } from "../faults/network-faults.ts";
 import { REGION_NAMES, type RegionName } from "../network/regions.ts";
 import type { Prng } from "../prng.ts";

@@ -31,8 +31,9 @@ export type Drawing = { readonly seed: number; readonly scenario: Scenario; read
 export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
   const prng = new Prng(seed);
   const settings = drawSettings(prng.branch("settings"), scenario, safetyMs);
-  if (scenario === "accounts")
+  if (scenario === "accounts") {
     return { seed, settings: planAccounts(prng.branch("accounts"), settings), faults: [], work: [] };
+  }
   const faults = planFaults(prng.branch("faults"), settings);
   return {
     seed,

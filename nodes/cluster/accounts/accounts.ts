@@ -182,8 +182,9 @@ export class Accounts {
     if (sources === undefined) return undefined;
     const { domain } = enforcement;
     const ready = sources.find(({ accounts }) => accounts === "ready");
-    if (ready === undefined)
+    if (ready === undefined) {
       return domain === NO_DOMAIN && strangers.all().length === 0 ? this.#newDomain(sources) : undefined;
+    }
     if (isDomainId(domain)) return domain;
     return ready.domain === undefined ? await domainOfData(metadata) : undefined;
   }
@@ -198,8 +199,9 @@ export class Accounts {
     const { metadata, enforcement, random, telemetry } = this.#deps;
     const { node } = metadata.self;
     await enforcement.store("ready", domain, async (transaction) => {
-      if (!hasLiveVersion(await transaction.document(DOMAINS, DOMAIN_NAME)))
+      if (!hasLiveVersion(await transaction.document(DOMAINS, DOMAIN_NAME))) {
         await transaction.putDocument(DOMAINS, DOMAIN_NAME, { id: domain });
+      }
       if (hasLiveVersion(await transaction.document(SIGNING_KEYS, SIGNING_KEY_NAME))) return;
       await transaction.putDocument(SIGNING_KEYS, SIGNING_KEY_NAME, newSigningKey(random));
     });

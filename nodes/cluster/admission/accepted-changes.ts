@@ -73,8 +73,9 @@ function describe(key: RegisterKey, version: Version): AcceptedChange | undefine
     };
   }
   if (BOOKKEEPING.has(key.collection)) return undefined;
-  if (key.collection !== AUDIT_LOG.name)
+  if (key.collection !== AUDIT_LOG.name) {
     return { action: `${key.collection}.${isDelete ? "delete" : "set"}`, subject: key.name };
+  }
   const entry = documentOf(AUDIT_LOG, key.name, registerOf(version)).value ?? UNREADABLE;
   return BOOKKEEPING_ACTIONS.has(entry.action) ? undefined : entry;
 }

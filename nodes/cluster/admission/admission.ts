@@ -147,8 +147,9 @@ function whyKeptOut(node: string, self: string, { found, problem }: Inspection):
   if (found === undefined || !found.meeting.stranger.hasChanges) return undefined;
   const { isReady, isAdmitted } = found.meeting.stranger;
   const what = "what it accepted before it met this cluster takes no effect here";
-  if (found.theirs.nodeInfo.domain === undefined)
+  if (found.theirs.nodeInfo.domain === undefined) {
     return `${what}; upgrade it and admit it, or empty its data directory`;
+  }
   if (isReady) {
     return `it has accounts of its own, and ${what}; to merge, run \`meridian members admit ${node}\` here and \`meridian members admit ${self}\` there`;
   }
