@@ -9,22 +9,25 @@ import type { Findings } from "../checkers/findings.ts";
 /** One account from its creation to its removal. A later one of the same name is another. */
 export type Holder = { readonly removals: Dot[] };
 
-type Granted = {
+type RightChange = {
+  readonly by: Dot;
   readonly name: string;
   readonly repo: string;
   /** `undefined` for an htpasswd name. */
   readonly holder: Holder | undefined;
-  /** What its node held by the time it was durable. */
+  /** What its node held before a revocation, or after a grant: ops arrive while a request runs. */
   readonly seen: VersionVector;
 };
+
+const rightOf = ({ name, repo }: RightChange): string => `of ${name} on ${repo}`;
 
 export class AccessOracle {
   /** By the hash of a password or robot token. */
   readonly holders = new Map<string, Holder>();
   /** Hashes, and IDs of credentials and keys. Without `by`, it must never hold in the cluster. */
   readonly ended: { readonly what: "password" | "token" | "key"; readonly id: string; readonly by?: Dot }[] = [];
-  readonly granted: Granted[] = [];
-  readonly revoked: { readonly name: string; readonly repo: string; readonly by: Dot }[] = [];
+  readonly granted: RightChange[] = [];
+  readonly revoked: RightChange[] = [];
   /** Ops that nodes accepted before they met the cluster. */
   readonly outside: Dot[] = [];
 
@@ -34,11 +37,12 @@ export class AccessOracle {
     const working = new Set([...credentials.flatMap(({ id, hash }) => [id, hash]), ...keys.map(({ id }) => id)]);
     const isRemoved = (holder: Holder | undefined): boolean =>
       holder?.removals.some((dot) => held.includes(dot)) === true;
-    const isEnded = ({ name, repo, holder, seen }: Granted): boolean =>
-      isRemoved(holder) ||
-      this.revoked.some(
-        (one) => one.name === name && one.repo === repo && held.includes(one.by) && !seen.includes(one.by),
-      );
+    const isEnded = (id: string, grants: readonly RightChange[]): boolean => {
+      const revocations = this.revoked.filter((one) => rightOf(one) === id && held.includes(one.by));
+      // A revocation beats concurrent grants, until somebody who has seen it grants again.
+      if (revocations.some(({ by }) => !grants.some(({ seen }) => seen.includes(by)))) return true;
+      return grants.every(({ holder, by }) => isRemoved(holder) || revocations.some(({ seen }) => seen.includes(by)));
+    };
     const examined: string[] = [];
     const examine = (what: string, id: string, works: boolean): void => {
       examined.push(what);
@@ -49,8 +53,8 @@ export class AccessOracle {
     for (const { what, id, by } of this.ended) {
       if (by === undefined || held.includes(by)) examine(what, id, working.has(id));
     }
-    for (const [id, grants] of Map.groupBy(this.granted, ({ name, repo }) => `of ${name} on ${repo}`)) {
-      if (grants.every(isEnded)) {
+    for (const [id, grants] of Map.groupBy(this.granted, rightOf)) {
+      if (isEnded(id, grants)) {
         examine(
           "right",
           id,

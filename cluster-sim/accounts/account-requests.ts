@@ -96,9 +96,11 @@ export class AccountRequests {
 
   async #changeRight(node: Node, action: "grant" | "revoke", name: string, repo: string): Promise<void> {
     const holder = this.#oracle.holders.get(accountAt(node, name)?.hash ?? "");
+    const { held: before } = await reportOf(node);
     await node.operations.changeRights.run({ action, actor: ADMIN, who: name, rights: ["pull"], match: repo });
-    if (action === "revoke") this.#oracle.revoked.push({ name, repo, by: await lastDotOf(node) });
-    else this.#oracle.granted.push({ name, repo, holder, seen: (await reportOf(node)).held });
+    const change = { name, repo, holder, by: await lastDotOf(node) };
+    if (action === "revoke") this.#oracle.revoked.push({ ...change, seen: before });
+    else this.#oracle.granted.push({ ...change, seen: (await reportOf(node)).held });
   }
 
   /** Puts the same line into the node's htpasswd file each time, or takes it out. */
