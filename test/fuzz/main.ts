@@ -3,11 +3,13 @@
  * and the command that runs it again. Exits with 1 when anything was found, and with 2 when the arguments make no
  * sense.
  */
+
 import { readFileSync } from "node:fs";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { keepInput, keptInputs, writeInput } from "../support/fuzz/corpus.ts";
 import { type FuzzOutcome, type FuzzTarget, fuzz } from "../support/fuzz/fuzzer.ts";
+import { runInput } from "../support/fuzz/run-input.ts";
 import { FUZZ_TARGETS } from "./targets.ts";
 
 const FINDINGS = ".cache/fuzz";
@@ -40,10 +42,10 @@ function readOrder(): Order | undefined {
   return { targets, seconds, seed: values.seed, isKeeping: values.keep, input: values.input };
 }
 
-function fuzzFor(target: FuzzTarget, { seconds, seed, isKeeping }: Order): FuzzOutcome {
+async function fuzzFor(target: FuzzTarget, { seconds, seed, isKeeping }: Order): Promise<FuzzOutcome> {
   const kept = keptInputs(target.name);
   const endMs = performance.now() + seconds * 1000;
-  const outcome = fuzz(target, { seed, corpus: kept, goesOn: () => performance.now() < endMs });
+  const outcome = await fuzz(target, { seed, corpus: kept, goesOn: () => performance.now() < endMs });
   if (isKeeping) {
     const known = new Set(kept.map((input) => Buffer.from(input).toString("latin1")));
     const fresh = outcome.corpus.filter(
@@ -61,7 +63,7 @@ function tell(target: FuzzTarget, input: Uint8Array, error: unknown): void {
   console.log(`  run it again: make fuzz TARGET=${target.name} INPUT=${path}`);
 }
 
-function main(): number {
+async function main(): Promise<number> {
   const order = readOrder();
   if (order === undefined) {
     console.error(`usage: make fuzz [SECONDS=n] [SEED=n] [TARGET=${FUZZ_TARGETS.map(({ name }) => name).join("|")}]`);
@@ -70,13 +72,13 @@ function main(): number {
   }
   const [only] = order.targets;
   if (order.input !== undefined && only !== undefined) {
-    only.run(Uint8Array.from(readFileSync(order.input)));
+    await runInput(only, readFileSync(order.input));
     console.log(`${only.name}: ${order.input} passes`);
     return 0;
   }
   let [runs, failed] = [0, 0];
   for (const target of order.targets) {
-    const outcome = fuzzFor(target, order);
+    const outcome = await fuzzFor(target, order);
     runs += outcome.runs;
     console.log(`${target.name}: ${outcome.runs} runs, ${outcome.corpus.length} inputs that differ in what they do`);
     if (outcome.finding === undefined) continue;
@@ -87,4 +89,4 @@ function main(): number {
   return failed > 0 ? 1 : 0;
 }
 
-process.exitCode = main();
+process.exitCode = await main();

@@ -38,6 +38,7 @@ import { parseManifest } from "../../shared/oci/manifest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
 import { parseYaml } from "../../shared/yaml/read-yaml.ts";
 import type { FuzzTarget } from "../support/fuzz/fuzzer.ts";
+import { GUARD_TARGETS } from "./guard-targets.ts";
 import { WIRE_TARGETS } from "./wire-targets.ts";
 
 const SIZE = 1_000_000;
@@ -268,5 +269,6 @@ export const FUZZ_TARGETS: readonly FuzzTarget[] = [
     // The bytes may differ, because the fields of a later version are skipped.
     if (news !== undefined) expectSame("news of members", decodeMemberNews(encodeMemberNews(news)), news);
   }),
+  ...GUARD_TARGETS,
   ...WIRE_TARGETS,
 ];

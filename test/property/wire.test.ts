@@ -46,8 +46,11 @@ test("any news of members is unchanged after encoding and decoding", () => {
   );
 });
 
-test.each(WIRE_TARGETS)("damaged and random bytes are read or refused as malformed: $name", ({ name, run }) => {
+test.each(WIRE_TARGETS)("damaged and random bytes are read or refused as malformed: $name", async ({ name, run }) => {
   const inputs = fc.oneof(damaged(fc.constantFrom(...keptInputs(name))), fc.uint8Array());
 
-  fc.assert(fc.property(inputs, run), { numRuns: 500 });
+  await fc.assert(
+    fc.asyncProperty(inputs, async (input) => await run(input)),
+    { numRuns: 500 },
+  );
 });

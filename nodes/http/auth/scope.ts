@@ -15,7 +15,7 @@ export type Scope = Static<typeof ScopeSchema>;
 const CATALOG: Scope = { type: "registry", name: "catalog", actions: ["*"] };
 
 /** Returns what was requested and is allowed. Less than requested is no error. */
-export function grantScopes(requested: readonly string[], caller: Caller): Scope[] {
+export function grantScopes(requested: readonly string[], caller: Pick<Caller, "may">): Scope[] {
   return requested.flatMap((text) => {
     if (text === formatScope(CATALOG)) return [CATALOG];
     const [, name = "", list = ""] = /^repository(?:\([a-z]+\))?:([^:]+):([^:]*)$/.exec(text) ?? [];

@@ -7,18 +7,20 @@
  *
  * Source: M. Zalewski, "american fuzzy lop", technical details: the corpus by new coverage, and its mutations.
  */
+
 import { hash } from "node:crypto";
 import { Prng } from "../../../cluster-sim/prng.ts";
 import { Coverage } from "./coverage.ts";
 import { mutated } from "./mutate.ts";
+import { type BoundedTarget, runInput, TooSlowError } from "./run-input.ts";
 
-export type FuzzTarget = {
+export type FuzzTarget = BoundedTarget & {
   /** Lower-case letters and hyphens; also the folder of its corpus. */
   readonly name: string;
   readonly dictionary: readonly string[];
   readonly bytesMax: number;
-  /** Parses the input. Throws unless the parser returned a valid value or refused the input. */
-  readonly run: (input: Uint8Array) => void;
+  /** Inputs to start from that chance would not find, such as signed ones. */
+  readonly seeds?: readonly string[];
 };
 
 export type Finding = { readonly input: Uint8Array; readonly error: unknown };
@@ -41,15 +43,13 @@ export type FuzzOptions = {
 
 const BATCH = 256;
 const SINGLE_LOOKS = 2;
-/** Time after which a run is a failure: a parser that takes longer for a few kilobytes backtracks, or worse. */
-const RUN_MS_MAX = 2_000;
 const SHRINKS_MAX = 2_000;
 
 /** Fuzzes until a finding, or until `goesOn` says no. The same seed and corpus make the same inputs. */
-export function fuzz(target: FuzzTarget, options: FuzzOptions): FuzzOutcome {
+export async function fuzz(target: FuzzTarget, options: FuzzOptions): Promise<FuzzOutcome> {
   const coverage = new Coverage(options.isCounted ?? isProduction);
   try {
-    return new Fuzzing(target, options, coverage).run();
+    return await new Fuzzing(target, options, coverage).run();
   } finally {
     coverage.close();
   }
@@ -74,35 +74,36 @@ class Fuzzing {
     this.#prng = new Prng(`${target.name} ${options.seed}`);
   }
 
-  run(): FuzzOutcome {
-    for (const input of [new Uint8Array(), ...this.#options.corpus]) {
-      const finding = this.#tryOne(input);
-      if (finding !== undefined) return this.#end(finding);
+  async run(): Promise<FuzzOutcome> {
+    const seeds = (this.#target.seeds ?? []).map((seed) => Buffer.from(seed));
+    for (const input of [new Uint8Array(), ...seeds, ...this.#options.corpus]) {
+      const finding = await this.#tryOne(input);
+      if (finding !== undefined) return await this.#end(finding);
     }
     if (this.#corpus.length === 0) this.#corpus.push(new Uint8Array());
     while (this.#options.goesOn(this.#runs)) {
       const batch = Array.from({ length: BATCH }, () => this.#next());
       for (const input of batch) {
-        const error = this.#errorOf(input);
-        if (error !== undefined) return this.#end({ input, error });
+        const error = await this.#errorOf(input);
+        if (error !== undefined) return await this.#end({ input, error });
       }
       // Reads the coverage once for the whole batch, and looks for the responsible inputs only when new code has run.
       // That an input runs known code more often than any before shows only when it runs alone, so a few do.
-      if (this.#coverage.look() === "other-code") this.#search(batch);
-      for (const input of batch.slice(0, SINGLE_LOOKS)) this.#tryOne(input);
+      if (this.#coverage.look() === "other-code") await this.#search(batch);
+      for (const input of batch.slice(0, SINGLE_LOOKS)) await this.#tryOne(input);
     }
-    return this.#end(undefined);
+    return await this.#end(undefined);
   }
 
   /** Finds the inputs of `batch` that run new code, by halving. Of several with the same code, the first counts. */
-  #search(batch: readonly Uint8Array[]): void {
+  async #search(batch: readonly Uint8Array[]): Promise<void> {
     const [only, ...others] = batch;
     if (only === undefined) return;
-    if (others.length === 0) return void this.#tryOne(only);
+    if (others.length === 0) return void (await this.#tryOne(only));
     const middle = batch.length >> 1;
     for (const half of [batch.slice(0, middle), batch.slice(middle)]) {
-      for (const input of half) this.#errorOf(input);
-      if (this.#coverage.look() === "other-code") this.#search(half);
+      for (const input of half) await this.#errorOf(input);
+      if (this.#coverage.look() === "other-code") await this.#search(half);
     }
   }
 
@@ -116,39 +117,39 @@ class Fuzzing {
     return mutated(pick(), { prng: this.#prng, dictionary, other: pick(), bytesMax });
   }
 
-  #tryOne(input: Uint8Array): Finding | undefined {
-    const error = this.#errorOf(input);
+  async #tryOne(input: Uint8Array): Promise<Finding | undefined> {
+    const error = await this.#errorOf(input);
     if (error !== undefined) return { input, error };
     if (this.#coverage.learn() !== "nothing") this.#corpus.push(input);
     return undefined;
   }
 
-  #errorOf(input: Uint8Array): unknown {
+  async #errorOf(input: Uint8Array): Promise<unknown> {
     this.#runs += 1;
-    const startedMs = performance.now();
     try {
-      this.#target.run(Uint8Array.from(input));
+      await runInput(this.#target, input);
     } catch (error) {
       return error ?? new Error("something that is no error was thrown");
     }
-    const tookMs = performance.now() - startedMs;
-    return tookMs > RUN_MS_MAX ? new Error(`took ${Math.round(tookMs)} ms for ${input.length} bytes`) : undefined;
+    return undefined;
   }
 
-  #end(finding: Finding | undefined): FuzzOutcome {
-    const shrunk = finding === undefined ? undefined : this.#shrunk(finding);
+  async #end(finding: Finding | undefined): Promise<FuzzOutcome> {
+    // Shrinking a slow input takes long, and ends at one that only sometimes exceeds the bound.
+    const shrunk =
+      finding === undefined || finding.error instanceof TooSlowError ? finding : await this.#shrunk(finding);
     return { runs: this.#runs, corpus: this.#corpus, finding: shrunk };
   }
 
   /** Leaves out what the failure does not need: halves first, single bytes last. */
-  #shrunk(finding: Finding): Finding {
+  async #shrunk(finding: Finding): Promise<Finding> {
     let { input, error } = finding;
     let triesLeft = SHRINKS_MAX;
     for (let size = Math.ceil(input.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
       for (let at = 0; at < input.length && triesLeft > 0; ) {
         const less = Buffer.concat([input.subarray(0, at), input.subarray(at + size)]);
         triesLeft -= 1;
-        const stillFails = this.#errorOf(less);
+        const stillFails = await this.#errorOf(less);
         if (stillFails === undefined) {
           at += size;
           continue;
