@@ -159,6 +159,8 @@ const securityLosses: Losses<SecurityRule> = (old, next) => {
   return [
     unblocked.length > 0 && `${unblocked.join(", ")} vulnerabilities no longer block`,
     old.blocksUnscanned && next?.blocksUnscanned !== true && "unscanned images can be pulled",
+    old.blocksUnsupported && next?.blocksUnsupported !== true && "images of unsupported systems can be pulled",
+    old.blocksPartlyRead && next?.blocksPartlyRead !== true && "partly scanned images can be pulled",
     ...exceptions.map(
       ({ id, lastDay }) =>
         lastDay > (ignoredUntil.get(id) ?? 0) && `${id} is ignored${ignoredUntil.has(id) ? " for longer" : ""}`,

@@ -1,6 +1,10 @@
 /** Policies that another release has stored: those that this one cannot read, and those that it would refuse. */
+
 import { expect, test } from "vitest";
+import { PolicyAlerts } from "../../../nodes/registry/policy/policy-alerts.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
+import { parseNodeConfig } from "../../../shared/config/config.ts";
+import { invariant } from "../../../shared/invariant.ts";
 import { ANY_POLICY, historyName, POLICY, POLICY_HISTORY, POLICY_NAME } from "../../../shared/policy/stored-policy.ts";
 import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
 import { named, Repository } from "./repository.ts";
@@ -112,4 +116,17 @@ test("a stored glob that is now refused keeps its meaning, is named to administr
     { refusedGlobs: [expect.stringContaining('immutable.0.match is "[!c]i/**"')] },
     {},
   ]);
+});
+
+test("a configuration may keep such a glob in a webhook, and it is named too", async () => {
+  const webhooks = [{ url: "http://hook.test/", match: "app,web" }];
+  const cluster = await BlobCluster.start(["eu-1"]);
+  const parsed = parseNodeConfig({ webhooks });
+  invariant(parsed.kind === "valid", "the configuration is still accepted");
+  const { accounts } = cluster.at("eu-1").node.operations;
+  const policy = { unreadable: () => undefined, refusedGlobs: () => [] };
+
+  expect(new PolicyAlerts({ accounts, policy, config: parsed.config }).run(true)).toEqual({
+    refusedGlobs: [`this node's webhooks.0.match is "app,web", but a list needs braces; write "{app,web}"`],
+  });
 });
