@@ -2,6 +2,7 @@
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { encodeBatch, HEAD_BYTES } from "../../nodes/storage/kv/journal-record.ts";
 import { BLOB_INLINE_BYTES_MAX } from "../../shared/limits.ts";
 import { digestOf, hexOf } from "../../shared/oci/digest.ts";
 import { eventually } from "../support/eventually.ts";
@@ -83,4 +84,30 @@ describe.skipIf(!requirements.linux().available || !requirements.strace().availa
       expect(orderFaults(recording, data).join("\n")).toContain(fault);
     },
   );
+});
+
+describe("the check of a recording", () => {
+  const SEGMENT = "3</data/journal/segment-1>";
+  const DIGEST = digestOf(LEFT);
+  const SYNC = `2 fdatasync(${SEGMENT}) = 0`;
+  const ANSWER = `1 write(4<socket:[1]>, "HTTP/1.1 201 Created\\r\\nDocker-Content-Digest: ${DIGEST}\\r\\n", 9) = 9`;
+  const [LINK, RESIDENT] = [`lapp\0${DIGEST}\0`, `Aapp\0${DIGEST}\0`].map((key) => {
+    const batch = encodeBatch({ seq: 1, writes: [{ kind: "put", key: Buffer.from(key), value: Buffer.of(1) }] });
+    const record = [...Buffer.alloc(HEAD_BYTES), ...batch].map((byte) => `\\${byte.toString(8)}`);
+    return `2 pwrite64(${SEGMENT}, "${record.join("")}", ${record.length}, 49) = ${record.length}`;
+  });
+  const faultsOf = (...calls: readonly unknown[]) => orderFaults(calls.join("\n"), "/data");
+
+  test("allows an answer while a batch of the node's own is being written", () => {
+    expect(faultsOf(LINK, SYNC, RESIDENT, ANSWER, SYNC)).toEqual([]);
+  });
+
+  test("reports an answer before the client's batch is synced, or written", () => {
+    expect(faultsOf(LINK, RESIDENT, ANSWER, SYNC)).toEqual([
+      "a client was answered before the journal was synced: journal/segment-1",
+    ]);
+    expect(faultsOf(RESIDENT, SYNC, ANSWER, LINK, SYNC)).toEqual([
+      `a client was answered before the journal had ${DIGEST}`,
+    ]);
+  });
 });

@@ -38,8 +38,8 @@ export type DiskCall = (typeof DISK_CALLS)[number];
 /** Identifies a thread by what stays the same from one start of the process to the next. */
 export type ThreadName = { readonly name: string; readonly rank: number };
 
-/** Bytes shown of each write: enough to see which blobs the journal mentions. */
-const TEXT_BYTES = 4096;
+/** Bytes shown of each write: enough for a whole batch of the journal. */
+const TEXT_BYTES = 16_384;
 const THREAD = /^(?<name>.*)$/m;
 const STRACE = "strace";
 /** Word that strace prints when it has attached. */

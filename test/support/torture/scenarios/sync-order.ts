@@ -5,7 +5,9 @@
  *   - a file gets its final name only after its bytes are synced, and a folder only after everything in it is
  *   - the journal mentions a blob only after this process has synced the blob's name and that of its folder
  *   - the store is written only after its own name is synced
- *   - the store is written, and a client told of success, only after the journal is synced
+ *   - the store is written only after the journal is synced
+ *   - a client is told of success only after the batches with its changes are synced. The node's own batches, such as
+ *     the event that an image is resident, may be under way at that moment
  *   - the format changes only after the name of the backup is synced
  *   - a file of the journal is deleted only after the names of those that replace it are synced
  *
@@ -13,6 +15,7 @@
  * request.
  */
 import { basename, dirname } from "node:path";
+import { keysWrittenBy } from "../harness/traced-batch.ts";
 
 const WHOLE = /^(?<thread>\d+) +(?<call>\w+)\((?<rest>.*)\) += (?<result>-?\d+)/;
 const BEGUN = /^(?<thread>\d+) +(?<call>\w+)\((?<rest>.*) <unfinished \.\.\.>/;
@@ -23,8 +26,11 @@ const PATH = /"(?<path>[^"]*)"/g;
 const FLUSH = /, 22$/;
 /** The key of a durable blob, as it stands in the journal. */
 const MENTION = /bsha(?<bits>\d+):(?<hex>[0-9a-f]+)/g;
+/** Rows that hold what clients are told: ops, registers, manifests, blobs, links and uploads. See `schema/keys.ts`. */
+const CLIENT_ROW = /^[qtmxMbBlu]/;
 const BACKUP = /\.backup$/;
 const SUCCESS = /"HTTP\/1\.1 2\d\d/;
+const CREATED = /"HTTP\/1\.1 201 .*Docker-Content-Digest: (?<digest>\w+:[0-9a-f]+)/;
 
 /** Returns what is wrong in `recording`, made by `recordingTo`, of a node with its data in `data`. */
 export function orderFaults(recording: string, data: string): readonly string[] {
@@ -54,6 +60,10 @@ class SyncOrder {
   readonly #bytes = new Map<string, number>();
   readonly #names = new Map<string, number>();
   readonly #syncedFolders = new Set<string>();
+  /** Segments with unsynced changes of a client, likewise. */
+  readonly #changes = new Map<string, number>();
+  /** The keys of all of the client's changes. */
+  readonly #changedKeys: string[] = [];
 
   constructor(data: string) {
     this.#data = data;
@@ -73,7 +83,7 @@ class SyncOrder {
   ended(call: string, rest: string, began: number): void {
     if (call !== "fsync" && call !== "fdatasync") return;
     const synced = DESCRIPTOR.exec(rest)?.groups?.["path"] ?? "";
-    if ((this.#bytes.get(synced) ?? began) < began) this.#bytes.delete(synced);
+    for (const files of [this.#bytes, this.#changes]) if ((files.get(synced) ?? began) < began) files.delete(synced);
     for (const [name, at] of this.#names) if (dirname(name) === synced && at < began) this.#names.delete(name);
     this.#syncedFolders.add(synced);
   }
@@ -87,13 +97,10 @@ class SyncOrder {
   }
 
   #written(path: string, rest: string, at: number): void {
-    if (path.startsWith("socket:") && SUCCESS.test(rest)) {
-      const unsynced = this.#unsyncedJournal();
-      if (unsynced.length > 0) this.#find(`a client was answered before the journal was synced: ${unsynced.join()}`);
-    }
+    if (path.startsWith("socket:") && SUCCESS.test(rest)) this.#answered(rest);
     // LevelDB writes `LOG` for people, and never reads it.
     if (!path.startsWith(this.#data) || basename(path) === "LOG") return;
-    if (path.startsWith(`${this.#data}/journal/segment`)) this.#mentioned(rest);
+    if (path.startsWith(`${this.#data}/journal/segment`)) this.#appended(path, rest, at);
     if (dirname(path) === `${this.#data}/meta` && this.#names.has(dirname(path))) {
       this.#find("the store was written before its name was synced");
     }
@@ -102,6 +109,22 @@ class SyncOrder {
       if (unsynced.length > 0) this.#find(`the store was written before the journal was synced: ${unsynced.join()}`);
     }
     this.#bytes.set(path, at);
+  }
+
+  #answered(text: string): void {
+    const unsynced = [...this.#changes.keys()];
+    if (unsynced.length > 0) this.#find(`a client was answered before the journal was synced: ${unsynced.join()}`);
+    const digest = CREATED.exec(text)?.groups?.["digest"];
+    if (digest !== undefined && !this.#changedKeys.some((key) => key.includes(digest))) {
+      this.#find(`a client was answered before the journal had ${digest}`);
+    }
+  }
+
+  #appended(segment: string, text: string, at: number): void {
+    this.#mentioned(text);
+    const keys = keysWrittenBy(text).filter((key) => CLIENT_ROW.test(key));
+    if (keys.length > 0) this.#changes.set(segment, at);
+    this.#changedKeys.push(...keys);
   }
 
   #mentioned(text: string): void {
@@ -132,6 +155,7 @@ class SyncOrder {
       this.#find(`${basename(path)} went before the name of what replaces it was synced`);
     }
     this.#bytes.delete(path);
+    this.#changes.delete(path);
     this.#names.delete(path);
   }
 
