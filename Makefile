@@ -22,7 +22,7 @@ CONSOLE_SOURCES := $(shell find nodes/console -name dist -prune -o -type f -prin
 SVELTE_CHECK := .cache/svelte-check
 VITEST := $(BIN)/vitest run --config test/vitest.config.ts
 
-.PHONY: help setup run demo test check unit sim e2e containers bench fuzz torture soak docs proto image console clean
+.PHONY: help setup run demo test check unit sim e2e containers bench fuzz torture soak docs proto image console bundle clean
 .PHONY: check-types check-console check-lint check-format check-dead check-tidy
 
 help: ## list the targets
@@ -30,16 +30,16 @@ help: ## list the targets
 
 setup: $(INSTALLED) ## bring Node 26 and the packages of the lock file into this folder
 
-run: console ## run one node on loopback with its data in ./data
+run: console bundle ## run one node on loopback with its data in ./data
 	@nodes/cli/meridian serve
 
-demo: console ## run three regions with wide-area latency and a prompt; DETACH=1 returns when they are ready, SECURE=1 adds TLS and accounts, SCAN=1 scans with trivy
+demo: console bundle ## run three regions with wide-area latency and a prompt; DETACH=1 returns when they are ready, SECURE=1 adds TLS and accounts, SCAN=1 scans with trivy
 	@nodes/cli/meridian lab up $(if $(filter 1,$(DETACH)),--detach) $(if $(filter 1,$(SECURE)),--secure) $(if $(filter 1,$(SCAN)),--scan)
 
-test: console ## run every kind of test this machine can run; REQUIRE_DOCKER=1 REQUIRE_ROOT=1 make a skip a failure
-	@MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST)
+test: console bundle ## run every kind of test this machine can run; REQUIRE_DOCKER=1 REQUIRE_ROOT=1 make a skip a failure; FILES=… picks some, SAMPLE=n replays a run
+	@MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(FILES)
 
-soak: console ## the same tests with their sweeps in full: all seeds, power cuts and planted bugs; FILES=… picks some
+soak: console bundle ## the same tests with their sweeps in full: all seeds, power cuts and planted bugs; FILES=… picks some
 	@MERIDIAN_SOAK=1 $(VITEST) $(FILES)
 
 check: setup ## types, lint, format, dead code and the architecture
@@ -51,7 +51,7 @@ unit: setup ## tests that start no process: tidy, unit, property, contract, stor
 
 sim: setup ## run the simulator: SEED=n COUNT=n TICKS=seconds SCENARIO=swarm|…|stories|story-N|lab|membership (HOURS=n NODES=n); JOBS=n TWICE=1 VERBOSE=1 SHRINK=1 SVG=FILE; or REPLAY=FILE; HELP=1
 ifeq ($(SCENARIO),lab)
-	@LAB_CYCLES=$(or $(COUNT),100) LAB_SEED=$(or $(SEED),1) $(VITEST) --project e2e test/e2e/histories.test.ts
+	@LAB_CYCLES=$(or $(COUNT),100) LAB_SEED=$(or $(SEED),1) $(VITEST) --reporter=default --project e2e test/e2e/histories.test.ts
 else ifeq ($(SCENARIO),membership)
 	@node cluster-sim/membership/main.ts --seed $(or $(SEED),1) --count $(or $(COUNT),100) --hours $(or $(HOURS),100) \
 		$(if $(NODES),--nodes $(NODES))
@@ -64,13 +64,13 @@ else
 		$(if $(JOBS),--jobs $(JOBS)) $(if $(filter 1,$(HELP)),--help)
 endif
 
-e2e: console ## tests over HTTP and with real processes: registry-api, integration, e2e
+e2e: console bundle ## tests over HTTP and with real processes: registry-api, integration, e2e
 	@$(VITEST) --project registry-api --project integration --project e2e
 
 containers: setup ## tests with Docker: the image, three containers, docker push and pull
 	@$(VITEST) --project containers
 
-bench: console ## compare with docker-registry and PEERS="name=http://host:port …": CELLS=GET-4K,push ROUNDS=n SECONDS=n
+bench: console bundle ## compare with docker-registry and PEERS="name=http://host:port …": CELLS=GET-4K,push ROUNDS=n SECONDS=n
 	@command -v docker-registry >/dev/null || { echo "make bench: needs docker-registry; apt-get install docker-registry" >&2; exit 1; }
 	@node test/bench/main.ts
 
@@ -78,7 +78,7 @@ fuzz: setup ## fuzz every parser, guided by coverage: SECONDS=n TARGET=name SEED
 	@node test/fuzz/main.ts --seconds $(or $(SECONDS),5) --seed $(or $(SEED),1) $(if $(TARGET),--target $(TARGET)) \
 		$(if $(filter 1,$(KEEP)),--keep) $(if $(INPUT),--input $(INPUT))
 
-torture: setup ## cut the power of a node, fill, fail and corrupt its disk for long, as root on Linux: HOURS=n SEED=text
+torture: bundle ## cut the power of a node, fill, fail and corrupt its disk for long, as root on Linux: HOURS=n SEED=text
 	@node test/torture/main.ts --hours $(or $(HOURS),1) $(if $(SEED),--seed $(SEED))
 
 docs: setup ## write the reference parts of docs/ from the help texts, the schema and the metrics table
@@ -90,14 +90,17 @@ proto: setup ## generate the types of proto/gen from the .proto files
 		--longs=String --enums=String --defaults --oneofs --includeDirs=proto --outDir=proto/gen \
 		$(patsubst proto/%,%,$(wildcard proto/meridian/v1/*.proto proto/grpc/health/v1/*.proto))
 
-image: console ## build the container image; IMAGE=NAME names it (meridian:dev)
+image: console bundle ## build the container image; IMAGE=NAME names it (meridian:dev)
 	@deploy/base-image "$$(command -v node)" $(NODE_IMAGE)
 	@deploy/image-context | docker build --build-arg NODE_IMAGE=$(NODE_IMAGE) --file deploy/Dockerfile --target prebuilt --tag $(IMAGE) -
 
 console: $(CONSOLE) ## build the web console, if its sources have changed
 
+bundle: setup ## bundle the sources for a faster start, if they have changed
+	@node nodes/bundle/build.ts
+
 clean: ## remove what make brought and built; ./data stays
-	@rm -rf node_modules .node .cache coverage nodes/console/dist
+	@rm -rf node_modules .node .cache coverage nodes/console/dist nodes/dist
 
 check-types: setup
 	@$(BIN)/tsc -p .

@@ -2,16 +2,19 @@
  * Ports for a lab. A user gets the same memorable ones each time, all moved by one offset when one of them is taken. A
  * test gets any that are free, below the range from which the system takes ports for outgoing connections: otherwise an
  * unrelated connection could take the port of a node while that restarts.
+ *
+ * A port looks free before its node listens, and while that restarts. So it is reserved by binding the UDP port of the
+ * same number: a lock that all processes and users share, and that the kernel releases however its owner ends.
  */
+import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer } from "node:net";
 
 const LOOPBACK = "127.0.0.1";
-const FREE_FROM = 20_000;
-const FREE_TO = 31_000;
+const FREE_FROM = 16_000;
+const FREE_TO = 28_000;
 const OFFSET_STEP = 10;
 const OFFSET_MAX = 500;
-const ATTEMPTS_MAX = 2_000;
 
 /** Port numbers of a lab. Each list has one for each node, in the order of the nodes. */
 export type LabPorts = {
@@ -21,6 +24,8 @@ export type LabPorts = {
   readonly control: number;
   /** How far all ports were moved because a usual one was taken. */
   readonly offset: number;
+  /** No other caller gets these ports until this is disposed, or the process ends. */
+  readonly reservation: AsyncDisposableStack;
 };
 
 /**
@@ -33,21 +38,23 @@ export async function defaultPorts(base: number, nodeCount: number): Promise<Lab
     const from = (start: number): readonly number[] =>
       Array.from({ length: nodeCount }, (_, index) => base + offset + start + index + 1);
     const ports = { registries: from(0), peers: from(2000), ops: from(4000), control: base + offset + 100, offset };
-    if (await areFree([...ports.registries, ...ports.peers, ...ports.ops, ports.control])) return ports;
+    await using reservation = new AsyncDisposableStack();
+    const all = [...ports.registries, ...ports.peers, ...ports.ops, ports.control];
+    if (await reserveAll(all, reservation)) return { ...ports, reservation: reservation.move() };
   }
   throw new Error(`no free ports for ${nodeCount} nodes from ${base} to ${base + OFFSET_MAX}`);
 }
 
-/** Ports are given out in turn, because one that was given out looks free until its node listens. */
-let turn = Math.floor(Math.random() * (FREE_TO - FREE_FROM));
-
 export async function anyPorts(nodeCount: number): Promise<LabPorts> {
+  const [count, range] = [3 * nodeCount + 1, FREE_TO - FREE_FROM];
+  // From a random place, so that a port is not reused at once while clients of its last owner still call it.
+  const first = Math.floor(Math.random() * range);
   const found: number[] = [];
-  for (let attempt = 0; found.length < 3 * nodeCount + 1; attempt += 1) {
-    if (attempt === ATTEMPTS_MAX) throw new Error(`no ${3 * nodeCount + 1} free ports from ${FREE_FROM} to ${FREE_TO}`);
-    turn += 1;
-    const port = FREE_FROM + (turn % (FREE_TO - FREE_FROM));
-    if (await isFree(port)) found.push(port);
+  await using reservation = new AsyncDisposableStack();
+  for (let step = 0; found.length < count; step += 1) {
+    if (step === range) throw new Error(`no ${count} free ports from ${FREE_FROM} to ${FREE_TO}`);
+    const port = FREE_FROM + ((first + step) % range);
+    if (await reserve(port, reservation)) found.push(port);
   }
   const [control = 0, ...others] = found;
   return {
@@ -56,23 +63,27 @@ export async function anyPorts(nodeCount: number): Promise<LabPorts> {
     ops: others.slice(2 * nodeCount),
     control,
     offset: 0,
+    reservation: reservation.move(),
   };
 }
 
-async function areFree(ports: readonly number[]): Promise<boolean> {
-  for (const port of ports) if (!(await isFree(port))) return false;
+async function reserveAll(ports: readonly number[], reservation: AsyncDisposableStack): Promise<boolean> {
+  for (const port of ports) if (!(await reserve(port, reservation))) return false;
   return true;
 }
 
-async function isFree(port: number): Promise<boolean> {
-  const server = createServer();
-  server.listen({ host: LOOPBACK, port, exclusive: true });
+async function reserve(port: number, reservation: AsyncDisposableStack): Promise<boolean> {
+  await using attempt = new AsyncDisposableStack();
+  const lock = attempt.use(createSocket("udp4").unref());
   try {
+    // The lock comes first: trying a port that another has reserved could make its node fail to listen.
+    await once(lock.bind({ address: LOOPBACK, port, exclusive: true }), "listening");
+    const server = createServer((socket) => socket.destroy()).listen({ host: LOOPBACK, port, exclusive: true });
     await once(server, "listening");
+    await once(server.close(), "close");
   } catch {
     return false;
   }
-  server.close();
-  await once(server, "close");
+  reservation.use(attempt.move());
   return true;
 }

@@ -142,7 +142,7 @@ async function createNode(address: LabAddress, index: number, context: NodeConte
   // JSON is YAML, and a lab needs no package to write it.
   await writeFile(files.config, `${JSON.stringify(config, undefined, 2)}\n`, { mode: 0o600 });
 
-  const child = new NodeProcess(files, ops);
+  const child = new NodeProcess(name, files, ops);
   let whenOff: NodeState = "down";
   return {
     name,
@@ -264,6 +264,7 @@ export class Lab {
     // The network closes first, so that a node which stops does not wait for peers behind a cut line.
     await this.#network.close();
     await Promise.all(this.nodes.map(async (node) => await node.stop()));
+    await this.ports.reservation.disposeAsync();
     if (!this.#isKept) await rm(this.dataDirectory, { recursive: true, force: true });
     process.removeListener("exit", this.#onExit);
   }

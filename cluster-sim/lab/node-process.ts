@@ -8,12 +8,14 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, openSync } from "node:fs";
+import { closeSync, fstatSync, openSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { START_FILE } from "../../shared/package-files.ts";
+import { explainStartFailure, NodeStartError } from "./start-failure.ts";
 
-const MAIN = fileURLToPath(new URL("../../nodes/main.ts", import.meta.url));
+const MAIN = fileURLToPath(START_FILE);
 /** Those of the launcher, `nodes/cli/meridian`, which gives the reasons. */
 const NODE_OPTIONS = [
   "--disable-warning=ExperimentalWarning",
@@ -25,21 +27,24 @@ const STARTED_WITHIN_MS = 30_000;
 const READY_WITHIN_MS = 5_000;
 /** A node gives requests under way 20 s to finish. One that has not stopped after this time is stuck. */
 const STOP_WITHIN_MS = 30_000;
-const LOG_TAIL_LINES = 5;
 /** Beginning of a line in `/readyz` about a check that fails. */
 const FAILING = "[-] ";
 
 export type NodeFiles = { readonly config: string; readonly log: string };
 
 export class NodeProcess {
+  readonly #name: string;
   readonly #files: NodeFiles;
   readonly #ops: string;
   #child: ChildProcess | undefined;
   #isPaused = false;
   #isServing = false;
+  /** Where the output of the latest process begins in the log. */
+  #logOffset = 0;
 
   /** `ops` is host:port of the ops listener, where the node says whether it is ready. */
-  constructor(files: NodeFiles, ops: string) {
+  constructor(name: string, files: NodeFiles, ops: string) {
+    this.#name = name;
     this.#files = files;
     this.#ops = ops;
   }
@@ -72,6 +77,7 @@ export class NodeProcess {
     // Nothing is awaited before the spawn: two callers at once must not start two processes.
     const log = openSync(this.#files.log, "a", 0o600);
     try {
+      this.#logOffset = fstatSync(log).size;
       const serve = [MAIN, "serve", "--config", this.#files.config, "--stop-with-input"];
       this.#child = spawn(process.execPath, [...NODE_OPTIONS, ...serve], {
         stdio: ["pipe", log, log],
@@ -129,7 +135,7 @@ export class NodeProcess {
       await this.#expectRunning(child);
       if (performance.now() - beganMs > STARTED_WITHIN_MS) {
         await this.kill();
-        throw new Error(`the node had not started after ${STARTED_WITHIN_MS / 1000} s: ${await this.#lastWords()}`);
+        throw await this.#failure(`had not started after ${STARTED_WITHIN_MS / 1000} s`, "it logged no error");
       }
       await sleep(POLL_MS);
     }
@@ -148,12 +154,12 @@ export class NodeProcess {
 
   async #expectRunning({ exitCode, signalCode }: ChildProcess): Promise<void> {
     if (exitCode === null && signalCode === null) return;
-    throw new Error(`the node ended while it started: ${await this.#lastWords()}`);
+    throw await this.#failure("ended while it started", signalCode ?? `exit code ${exitCode}`);
   }
 
-  async #lastWords(): Promise<string> {
-    const text = await readFile(this.#files.log, "utf8");
-    return text.trim().split("\n").slice(-LOG_TAIL_LINES).join("\n");
+  async #failure(what: string, ending: string): Promise<NodeStartError> {
+    const output = (await readFile(this.#files.log)).toString("utf8", this.#logOffset);
+    return new NodeStartError(`${this.#name} ${what}: ${explainStartFailure(output, ending)}`);
   }
 }
 

@@ -3,9 +3,10 @@ import { dirname, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { LAB_COMMANDS } from "../../../cluster-sim/lab/lab-command.ts";
 import { WAN } from "../../../cluster-sim/lab/network.ts";
+import { packageFile } from "../../../shared/package-files.ts";
 import { LabAccess } from "./lab-access.ts";
 
-const LAUNCHER = fileURLToPath(new URL("../meridian", import.meta.url));
+const LAUNCHER = fileURLToPath(packageFile("nodes/cli/meridian"));
 
 type Node = { readonly name: string; readonly region: string; readonly registry: string };
 

@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
 
 import { isJsonObject } from "../../../shared/encoding/json.ts";
+import { START_FILE } from "../../../shared/package-files.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { printResult } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
@@ -10,7 +11,7 @@ import { detachedText } from "./lab-banner.ts";
 import { findLab } from "./lab-control.ts";
 import type { UpOptions } from "./up-options.ts";
 
-const MAIN = fileURLToPath(new URL("../../main.ts", import.meta.url));
+const MAIN = fileURLToPath(START_FILE);
 
 export async function startDetachedLab(options: UpOptions, session: Session): Promise<void> {
   const { regions, latency, portBase, keep } = options;

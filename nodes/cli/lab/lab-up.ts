@@ -10,6 +10,7 @@ import { parseLabCommand, performLabCommand } from "../../../cluster-sim/lab/lab
 import { Load } from "../../../cluster-sim/lab/load.ts";
 import { untilCaughtUp } from "../../../cluster-sim/lab/mesh.ts";
 import { startPrompt } from "../../../cluster-sim/lab/prompt.ts";
+import { NodeStartError } from "../../../cluster-sim/lab/start-failure.ts";
 import { claimLab, LabRunsError, removeLabState, writeLabState } from "../../../cluster-sim/lab/state-file.ts";
 import { LAB_NODES_MAX, parseTopology } from "../../../cluster-sim/lab/topology.ts";
 import { lagText } from "../commands/cluster/lag.ts";
@@ -40,7 +41,9 @@ export async function holdLab(options: UpOptions, session: Session): Promise<voi
     await runLab(lab, options, session);
   } catch (cause) {
     if (isDetached && cause instanceof Error) process.send?.({ failed: cause.message });
-    throw cause;
+    if (!(cause instanceof NodeStartError)) throw cause;
+    const hint = "read the whole log of the node, which --keep DIR leaves in DIR";
+    throw new CliError({ exitCode: EXIT.failed, what: cause.message, where: undefined, hint });
   } finally {
     removeLabState(session.environment);
   }

@@ -9,6 +9,7 @@ import { Worker } from "node:worker_threads";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { threadFile } from "../../../shared/package-files.ts";
 
 /** 19 MiB and two passes. Source: OWASP, "Password Storage Cheat Sheet". */
 const ARGON2_COST = "$argon2id$v=19$m=19456,t=2,p=1$";
@@ -38,7 +39,7 @@ export class PasswordHasher {
 
   async #crypt(password: string, setting: string, client: string): Promise<string> {
     const compute = async (): Promise<string> => {
-      const worker = this.#worker ?? new Worker(new URL("./password-thread.ts", import.meta.url));
+      const worker = this.#worker ?? new Worker(threadFile("password-thread"));
       // A thread that fails is not used again.
       this.#worker = undefined;
       worker.postMessage([password, setting], []);

@@ -13,7 +13,7 @@ import type { HostPort } from "../../../shared/cluster/host-port.ts";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import type { ConnectionLimits } from "../../../shared/collections/client-connections.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
-import { invariant } from "../../../shared/invariant.ts";
+import { InvariantError, invariant } from "../../../shared/invariant.ts";
 import {
   CONNECTIONS_MAX,
   CONNECTIONS_PER_CLIENT_MAX,
@@ -188,6 +188,8 @@ function createApp(
   };
   return fastify({
     logger: false,
+    // The request pipeline brings its own compilers. Without this, fastify would load ajv all the same.
+    schemaController: { compilersFactory: { buildValidator: noCompiler, buildSerializer: noCompiler } },
     rewriteUrl: ({ url = "" }) => router.rewrite(url),
     routerOptions: { maxParamLength: 3 * REQUEST_TARGET_LENGTH_MAX },
     exposeHeadRoutes: false,
@@ -200,6 +202,10 @@ function createApp(
     ...(tls === undefined ? { http } : { https: { ...http, ...tls.current(), handshakeTimeout: headsMs } }),
     clientErrorHandler: onMalformed,
   });
+}
+
+function noCompiler(): never {
+  throw new InvariantError("the request pipeline sets both schema compilers");
 }
 
 async function close(

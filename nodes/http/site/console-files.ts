@@ -5,12 +5,14 @@
 import { hash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { packageFile } from "../../../shared/package-files.ts";
 import { type Call, getAndHead, headerOf, pathParam } from "../request/call.ts";
 import { bytesReply, emptyReply, type Reply } from "../response/reply.ts";
 
 /** The launcher sets the variable when it has built the console outside the package. */
-const FOLDER = process.env["MERIDIAN_CONSOLE_DIR"] ?? join(import.meta.dirname, "../../console/dist");
+const FOLDER = process.env["MERIDIAN_CONSOLE_DIR"] ?? fileURLToPath(packageFile("nodes/console/dist"));
 
 const CONTENT_TYPES = new Map([
   ["index.html", "text/html; charset=utf-8"],

@@ -9,7 +9,7 @@
  * missing as well as beats.
  */
 import { Worker } from "node:worker_threads";
-
+import { threadFile } from "../../../shared/package-files.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Watched } from "./watchdog-protocol.ts";
 
@@ -28,7 +28,7 @@ export function startWatchdog({ blockedMsMax, log }: WatchdogOptions): Watchdog 
   const beats = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   const tickMs = blockedMsMax / STEPS;
   const watched: Watched = { beats, tickMs, ticksMax: STEPS, blockedMsMax };
-  const worker = new Worker(new URL("./watchdog-thread.ts", import.meta.url), { workerData: watched, execArgv: [] });
+  const worker = new Worker(threadFile("watchdog-thread"), { workerData: watched, execArgv: [] });
   worker.unref();
   // For example when no file could be opened for the thread. The node itself is valid.
   worker.on("error", (cause) => log("error", "the node runs without its watchdog", { problem: String(cause) }));

@@ -11,12 +11,13 @@ import { Socket } from "node:net";
 import { parentPort } from "node:worker_threads";
 import { invariant } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
+import { threadFile } from "../../../shared/package-files.ts";
 import { cFunctions } from "../system/c-library.ts";
 import { codeOf } from "../system/system-error.ts";
 import { isSendOrder, LISTENING, type SendAnswer, type SendOrder } from "./send-protocol.ts";
 
 /** What to start; imported for the same reason as `WRITE_THREAD`. */
-export const SEND_THREAD: URL = new URL(import.meta.url);
+export const SEND_THREAD: URL = threadFile("send-thread");
 
 export const SENDFILE = { sendfile64: { arguments: ["i32", "i32", "pointer", "u64"], return: "i64" } } as const;
 

@@ -13,6 +13,7 @@ import { parentPort } from "node:worker_threads";
 import { invariant, unreachable } from "../../../shared/invariant.ts";
 import type { DigestAlgorithm } from "../../../shared/oci/digest.ts";
 import { hexOf } from "../../../shared/oci/digest.ts";
+import { threadFile } from "../../../shared/package-files.ts";
 import { codeOf } from "../system/system-error.ts";
 import { CheckpointedHash } from "./checkpointed-hash.ts";
 import { type Answer, isOrder, type Order } from "./write-protocol.ts";
@@ -21,7 +22,7 @@ import { type Answer, isOrder, type Order } from "./write-protocol.ts";
  * What to start. Importing it puts this file into the compile cache; a thread that does not find it there loads the type
  * stripper, which takes 20 MiB.
  */
-export const WRITE_THREAD: URL = new URL(import.meta.url);
+export const WRITE_THREAD: URL = threadFile("write-thread");
 
 type Lane = {
   readonly fd: number;

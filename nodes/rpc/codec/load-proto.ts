@@ -9,8 +9,9 @@ import type { BlobsDefinition } from "../../../proto/gen/meridian/v1/Blobs.ts";
 import type { ControlDefinition } from "../../../proto/gen/meridian/v1/Control.ts";
 import type { MetadataDefinition } from "../../../proto/gen/meridian/v1/Metadata.ts";
 import { invariant } from "../../../shared/invariant.ts";
+import { packageFile } from "../../../shared/package-files.ts";
 
-const PROTO_FOLDER = fileURLToPath(new URL("../../../proto/", import.meta.url));
+const PROTO_FOLDER = fileURLToPath(packageFile("proto/"));
 const FILES = [
   "meridian/v1/control.proto",
   "meridian/v1/metadata.proto",

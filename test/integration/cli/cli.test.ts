@@ -10,11 +10,12 @@ import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { type Lab, startLab } from "../../../cluster-sim/lab/lab.ts";
+import { START_FILE } from "../../../shared/package-files.ts";
 import { type Typed, type } from "../../support/clients/cli-session.ts";
 import { applyPolicy } from "../../support/fixtures/lazy-policy.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
-const MAIN = fileURLToPath(new URL("../../../nodes/main.ts", import.meta.url));
+const MAIN = fileURLToPath(START_FILE);
 const HELLO = "sha256:5cc7c8a97e51faed91cea41ddb1c1135d11d9a5f64846318afb9583539dc22d0";
 
 let lab: Lab;

@@ -9,8 +9,6 @@ import { type Typed, type, typeDrill } from "../../support/clients/cli-session.t
 import { eventually } from "../../support/eventually.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
-const KNOWN_WITHIN_MS = 20_000;
-
 let lab: Lab;
 let remove: () => Promise<void>;
 let folder: string;
@@ -51,7 +49,7 @@ async function knownAs(region: string, statuses: Readonly<Record<string, string>
     return Object.entries(statuses).every(([name, status]) =>
       shown.some((member) => member.node === name && member.status === status),
     );
-  }, KNOWN_WITHIN_MS);
+  });
 }
 
 async function members(...words: readonly string[]): Promise<Typed> {
@@ -132,7 +130,7 @@ describe("members leave", () => {
     await eventually(async () => {
       const others = (await membersAt("ap")).filter(({ self }) => !self);
       return others.every(({ reachability }) => reachability === "unreachable");
-    }, KNOWN_WITHIN_MS);
+    });
     // The command would go on trying for a minute. When it is aborted earlier, the node stays.
     const signal = AbortSignal.timeout(3_000);
     const given = await type(["members", "leave", "ap-1", "--server", at("ap")], { signal });
@@ -140,7 +138,7 @@ describe("members leave", () => {
     await eventually(async () => {
       const { exitCode } = await type(["push", "-q", "sample:other", `${at("ap")}/other:v1`]);
       return exitCode === 0;
-    }, KNOWN_WITHIN_MS);
+    });
 
     await lab.heal();
     await knownAs("eu", { "ap-1": "alive" });

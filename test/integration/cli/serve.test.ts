@@ -1,7 +1,7 @@
 /** `meridian serve` as a process: how it starts, how it refuses to, and how it ends. */
 import { type ChildProcessByStdio, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { open, readdir } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
@@ -10,14 +10,14 @@ import type { Readable, Writable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-
 import { anyPorts } from "../../../cluster-sim/lab/free-ports.ts";
 import { parseCausalToken } from "../../../shared/crdt/causal-token.ts";
 import { OCI_IMAGE_INDEX } from "../../../shared/oci/media-types.ts";
+import { START_FILE } from "../../../shared/package-files.ts";
 import { VERSION } from "../../../shared/version.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
-const MAIN = fileURLToPath(new URL("../../../nodes/main.ts", import.meta.url));
+const MAIN = fileURLToPath(START_FILE);
 const ANY = "127.0.0.1:0";
 /** An address where no node listens. */
 const NOBODY = "127.0.0.1:1";
@@ -218,7 +218,9 @@ describe("meridian serve", () => {
     child.kill("SIGKILL");
     await codeOf(child);
 
-    expect((await readdir(compiled, { recursive: true })).length).toBeGreaterThan(100);
+    const entries = await readdir(compiled, { recursive: true, withFileTypes: true });
+    const sizes = entries.map(({ parentPath, name }) => statSync(join(parentPath, name)).size);
+    expect(sizes.reduce((sum, size) => sum + size, 0)).toBeGreaterThan(500_000);
   });
 
   test("serves requests and stops on a signal even if its log cannot be written", async () => {

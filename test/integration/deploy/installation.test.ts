@@ -1,12 +1,16 @@
 /** The npm package outside the checkout. Installing it takes a registry and minutes, so only a soak does that. */
-import { mkdir, readdir, readFile, symlink, writeFile } from "node:fs/promises";
-import { delimiter, join } from "node:path";
-import { afterAll, describe, expect, test } from "vitest";
 
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdir, readdir, readFile, stat, symlink, utimes, writeFile } from "node:fs/promises";
+import { delimiter, dirname, join } from "node:path";
+import { afterAll, describe, expect, test } from "vitest";
+import { digestOf } from "../../../shared/oci/digest.ts";
 import { VERSION } from "../../../shared/version.ts";
 import { CHART } from "../../support/deploy/chart.ts";
 import { expectConsoleAt } from "../../support/deploy/console-check.ts";
 import { PROJECT, run } from "../../support/deploy/programs.ts";
+import { noise } from "../../support/fixtures/oci-fixtures.ts";
 import { IS_SOAK } from "../../support/runner/effort.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
@@ -55,10 +59,87 @@ test("the package has no script that would break a global installation from git"
   expect(await read("package.json")).not.toMatch(/"(?:prepare|prepack|build|(?:pre|post)?install)":/);
 });
 
+test("the container image and the lab give Node the same options as the launcher", async () => {
+  const optionsIn = async (file: string, command: RegExp): Promise<readonly string[] | undefined> =>
+    command.exec(await read(file))?.[0].match(/--[\w=-]+/g) ?? undefined;
+
+  const launched = await optionsIn("nodes/cli/meridian", /^exec .*/ms);
+
+  expect(launched).toContain("--max-semi-space-size=8");
+  expect(await optionsIn("deploy/Dockerfile", /^ENTRYPOINT .*/m)).toEqual(launched);
+  expect(await optionsIn("cluster-sim/lab/node-process.ts", /^const NODE_OPTIONS [^;]*/m)).toEqual(launched);
+});
+
+/** Unpacks the package below a folder `node_modules`, as npm does, with the named libraries or all of them. */
+async function unpack(name: string, libraries: readonly string[] = ["."]) {
+  const folder = join(root, name, "node_modules/meridian");
+  await mkdir(folder, { recursive: true });
+  await run("tar", ["-xzf", packed, "-C", folder, "--strip-components=1"]);
+  for (const library of libraries) {
+    const link = join(folder, "node_modules", library);
+    await mkdir(dirname(link), { recursive: true });
+    await symlink(join(PROJECT, "node_modules", library), link);
+  }
+  return { folder, launcher: join(folder, "nodes/cli/meridian") };
+}
+
+/** Runs a node through a push and a pull that need each of its worker threads. */
+async function expectToServe({ folder, launcher }: Awaited<ReturnType<typeof unpack>>): Promise<void> {
+  const [any, password, bytes] = ["127.0.0.1:0", "a long password", noise(8 * 2 ** 20, "layer")];
+  const config = { listen: { registry: any, peer: any, ops: any }, auth: { adminPasswordFile: "password" } };
+  await writeFile(join(folder, "password"), password, { mode: 0o600 });
+  await writeFile(join(folder, "node.yaml"), JSON.stringify(config));
+  const env = { PATH, XDG_CACHE_HOME: join(root, "cache") };
+  using node = spawn(launcher, ["serve", "--config=node.yaml"], { cwd: folder, env });
+  const closed = once(node, "close");
+  let log = "";
+  node.stderr.on("data", (chunk) => (log += String(chunk)));
+  await expect.poll(() => log).toMatch(/the node is ready.*\n/);
+  const blobs = `http://${/"registry":"([\d.:]+)"/.exec(log)?.[1]}/v2/app/blobs`;
+  const headers = { authorization: `Basic ${btoa(`admin:${password}`)}` };
+
+  await fetch(`${blobs}/uploads/?digest=${digestOf(bytes)}`, { method: "POST", headers, body: bytes });
+  const pulled = await (await fetch(`${blobs}/${digestOf(bytes)}`, { headers })).bytes();
+  node.kill("SIGTERM");
+
+  expect(digestOf(pulled)).toBe(digestOf(bytes));
+  expect(await closed).toEqual([0, null]);
+  expect(log).not.toMatch(/"level":"(?:warn|error|fatal)"/);
+}
+
+describe("the packed file, where npm installs it,", async () => {
+  // The sources could not start with so few libraries.
+  const bundled = await unpack("bundle only", ["level", "classic-level"]);
+
+  test("runs from its bundle, including its worker threads", async () => {
+    expect(await run(bundled.launcher, ["version"])).toEqual({ stdout: `${VERSION}\n`, stderr: "" });
+    await expectToServe(bundled);
+  });
+
+  test("names the sources and their lines in a stack trace", async () => {
+    const fault = join(root, "fault.cjs");
+    await writeFile(fault, 'process.stdout.write = () => { throw new Error("no output"); };');
+    const line = (await read("nodes/main.ts")).split("\n").findIndex((text) => text.includes("stream.write(data)")) + 1;
+
+    const failing = run(bundled.launcher, ["version"], { env: { MERIDIAN_DEBUG: "1", NODE_OPTIONS: `-r "${fault}"` } });
+
+    await expect(failing).rejects.toThrow(`meridian/nodes/main.ts:${line}:`);
+  });
+
+  test("runs the sources after an edit, even one that keeps the file's size and time", async () => {
+    const edited = await unpack("edited");
+    const [file, version] = [join(edited.folder, "shared/version.ts"), VERSION.replaceAll(/\d/g, "9")];
+    const { atime, mtime } = await stat(file);
+    await writeFile(file, (await read("shared/version.ts")).replace(VERSION, version));
+    await utimes(file, atime, mtime);
+
+    expect(await run(edited.launcher, ["version"])).toEqual({ stdout: `${version}\n`, stderr: "" });
+    await expectToServe(edited);
+  });
+});
+
 describe("the packed file on a Node that is too old", async () => {
-  const launcher = join(root, "package/nodes/cli/meridian");
-  await run("tar", ["-xzf", packed, "-C", root]);
-  await symlink(join(PROJECT, "node_modules"), join(root, "package/node_modules"));
+  const { launcher } = await unpack("old node");
   const oldNode = `#!/bin/sh\nif [ "$1" = --version ]; then echo v20.0.0; else exec "${process.execPath}" "$@"; fi\n`;
   await writeFile(join(root, "node"), oldNode, { mode: 0o755 });
   const offline = { PATH: root + delimiter + PATH, npm_config_offline: "true" };

@@ -1,18 +1,14 @@
-/** The lab, as used by tests and by people: what it starts, what it breaks, and that it leaves nothing behind. */
-import { type ChildProcess, type ChildProcessByStdio, spawn } from "node:child_process";
+/** The lab, as tests use it: what it starts, what it breaks, and that it leaves nothing behind. */
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { readdir, readFile } from "node:fs/promises";
-import { connect, createServer, type Server } from "node:net";
+import { createServer } from "node:net";
 import { join } from "node:path";
-import { PassThrough, type Readable, type Writable } from "node:stream";
-import { text } from "node:stream/consumers";
+import { PassThrough } from "node:stream";
 import { setImmediate } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
-import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { afterAll, afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 
-import { type LabStatus, startControl } from "../../../cluster-sim/lab/control.ts";
-import { anyPorts } from "../../../cluster-sim/lab/free-ports.ts";
+import { startControl } from "../../../cluster-sim/lab/control.ts";
 import { type Lab, startLab } from "../../../cluster-sim/lab/lab.ts";
 import { parseLabCommand, performLabCommand } from "../../../cluster-sim/lab/lab-command.ts";
 import { Load } from "../../../cluster-sim/lab/load.ts";
@@ -22,14 +18,18 @@ import { typeDrill } from "../../support/clients/cli-session.ts";
 import { RegionClient } from "../../support/clients/region-client.ts";
 import { eventually } from "../../support/eventually.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
-
-const MAIN = fileURLToPath(new URL("../../../nodes/main.ts", import.meta.url));
-const LOOPBACK = "127.0.0.1";
+import { isAlive, isListening, LOOPBACK, portOf } from "./leftovers.ts";
 
 let folder: string;
 let remove: () => Promise<void>;
 const labs: Lab[] = [];
-const children: ChildProcess[] = [];
+
+/** Shared by the tests that leave their nodes running. */
+const [single, pair] = await Promise.all([
+  startLab({ regions: ["eu"], latencies: "none" }),
+  startLab({ regions: ["eu", "us"], latencies: "none" }),
+]);
+afterAll(async () => void (await Promise.all([single.stop(), pair.stop()])));
 
 beforeEach(async () => {
   ({ path: folder, remove } = await temporaryFolder());
@@ -37,12 +37,7 @@ beforeEach(async () => {
 
 afterEach(async () => {
   for (const lab of labs.splice(0)) await lab.stop();
-  for (const child of children.splice(0)) {
-    if (child.exitCode !== null || child.signalCode !== null) continue;
-    const exited = once(child, "exit");
-    child.kill("SIGKILL");
-    await exited;
-  }
+  await pair.heal();
   await remove();
 });
 
@@ -50,30 +45,6 @@ async function start(options: Parameters<typeof startLab>[0]): Promise<Lab> {
   const lab = await startLab(options);
   labs.push(lab);
   return lab;
-}
-
-function isAlive(pid: number): boolean {
-  try {
-    return process.kill(pid, 0);
-  } catch {
-    return false;
-  }
-}
-
-async function isListening(port: number): Promise<boolean> {
-  const socket = connect({ host: LOOPBACK, port });
-  try {
-    await once(socket, "connect");
-    return true;
-  } catch {
-    return false;
-  } finally {
-    socket.destroy();
-  }
-}
-
-function portOf(address: string): number {
-  return Number(address.split(":")[1]);
 }
 
 async function reachabilityOf(lab: Lab, node: string, other: string): Promise<unknown> {
@@ -87,7 +58,7 @@ describe("a lab", () => {
   test("is a cluster of real processes that know each other, and leaves nothing behind when it stops", async () => {
     const lab = await start({ regions: ["eu", "us"], latencies: "none" });
     const pids = lab.nodes.map(({ pid }) => pid() ?? 0);
-    await eventually(async () => (await reachabilityOf(lab, "eu", "us")) === "reachable", 10_000);
+    await eventually(async () => (await reachabilityOf(lab, "eu", "us")) === "reachable");
     const ports = lab.nodes.flatMap(({ registry, peer, ops }) => [registry, peer, ops].map(portOf));
     expect(pids.every(isAlive)).toBe(true);
     expect(existsSync(lab.dataDirectory)).toBe(true);
@@ -121,7 +92,7 @@ describe("a lab", () => {
   });
 
   test("restarts a killed node with the same address and the same data", async () => {
-    const lab = await start({ regions: ["eu"], latencies: "none" });
+    const lab = single;
     const { registry, kill, restart, pid } = lab.node("eu");
     const client = createLoadClient();
     const limit = AbortSignal.timeout(30_000);
@@ -139,7 +110,7 @@ describe("a lab", () => {
   });
 
   test("restarts a node that is cut off, which is ready and takes pushes", async () => {
-    const lab = await start({ regions: ["eu", "us"], latencies: "none" });
+    const lab = pair;
     const load = new Load(lab, createLoadClient());
     const { registry } = lab.node("us");
     const client = createLoadClient();
@@ -154,7 +125,7 @@ describe("a lab", () => {
   });
 
   test("is not healthy while a node hangs", async () => {
-    const lab = await start({ regions: ["eu"], latencies: "none" });
+    const lab = single;
     const { pause, resume, restart } = lab.node("eu");
 
     pause();
@@ -167,22 +138,26 @@ describe("a lab", () => {
   });
 
   test("cuts, silences and heals the link between two nodes, and they notice", async () => {
-    const lab = await start({ regions: ["eu", "us"], latencies: "none" });
+    const lab = pair;
     const isReachable = async (): Promise<boolean> => (await reachabilityOf(lab, "eu", "us")) === "reachable";
-    await eventually(isReachable, 10_000);
+    await eventually(isReachable);
 
     for (const breakLink of [lab.cut.bind(lab), lab.refuse.bind(lab), lab.silence.bind(lab)]) {
       await breakLink("eu", "us-1");
       expect(lab.isWhole()).toBe(false);
-      await eventually(async () => !(await isReachable()), 20_000);
+      await eventually(async () => !(await isReachable()));
       await lab.heal();
       expect(lab.isWhole()).toBe(true);
-      await eventually(isReachable, 30_000);
+      await eventually(isReachable);
     }
   });
 
-  test("reports the state of its links", async () => {
+  test("has started only when its nodes reach each other, and reports the state of its links", async () => {
     const lab = await start({ regions: ["eu", "us", "ap"], latencies: "wan" });
+    for (const node of lab.nodes) {
+      expect(await new RegionClient(node).metric("meridian_peers", { reachability: "reachable" })).toBe(2);
+    }
+
     await lab.cut("eu", "us", { oneWay: true });
     await lab.slow("us", "ap", { roundTripMs: 500, bytesPerSecond: 1000 });
     await lab.refuse("eu", "ap");
@@ -208,7 +183,7 @@ describe("a lab", () => {
   });
 
   test("refuses a node that does not exist, and a link from a node to itself", async () => {
-    const lab = await start({ regions: ["eu", "us"], latencies: "none" });
+    const lab = pair;
 
     expect(() => lab.node("mars")).toThrow("no node is called mars; there are eu-1, us-1");
     await expect(lab.cut("eu", "mars")).rejects.toThrow("no node is called mars");
@@ -220,12 +195,14 @@ describe("a lab", () => {
     expect(lab.isWhole()).toBe(true);
   });
 
-  test("has started only when its nodes reach each other", async () => {
-    const { nodes } = await start({ regions: ["us", "ap"], latencies: "wan" });
+  test("whose node dies at a restart names the cause in the first line of its error", async () => {
+    const node = single.node("eu");
+    await node.stop();
+    onTestFinished(async () => void (await node.restart()));
+    await using stranger = createServer().listen(portOf(node.peer), LOOPBACK);
+    await once(stranger, "listening");
 
-    for (const node of nodes) {
-      expect(await new RegionClient(node).metric("meridian_peers", { reachability: "reachable" })).toBe(1);
-    }
+    await expect(node.restart()).rejects.toThrow(/^eu-1 ended while it started: [^\n{]*in use/);
   });
 
   test("whose node cannot start reports that node's own error, and leaves nothing behind", async () => {
@@ -242,7 +219,7 @@ describe("a lab", () => {
 
 describe("the load generator of a lab", () => {
   test("follows a new rate at once", async () => {
-    const lab = await start({ regions: ["eu"], latencies: "none" });
+    const lab = single;
     const load = new Load(lab, createLoadClient());
     load.setRate(0);
 
@@ -255,17 +232,17 @@ describe("the load generator of a lab", () => {
   });
 
   test("tracks every acknowledged push until it is everywhere, even across a partition", async () => {
-    const lab = await start({ regions: ["eu", "us"], latencies: "none" });
+    const lab = pair;
     const load = new Load(lab, createLoadClient());
     try {
       load.setRate(20);
-      await eventually(async () => await Promise.resolve(load.counters().everywhere >= 5), 20_000);
+      await eventually(async () => await Promise.resolve(load.counters().everywhere >= 5));
       await lab.cut("eu", "us");
       const before = load.counters().acknowledged;
-      await eventually(async () => await Promise.resolve(load.counters().acknowledged >= before + 10), 20_000);
+      await eventually(async () => await Promise.resolve(load.counters().acknowledged >= before + 10));
       load.setRate(0);
       await lab.heal();
-      await eventually(async () => await Promise.resolve(load.counters().pending === 0), 30_000);
+      await eventually(async () => await Promise.resolve(load.counters().pending === 0));
 
       const { acknowledged, everywhere, lost } = load.counters();
       expect({ everywhere, lost }).toEqual({ everywhere: acknowledged, lost: 0 });
@@ -276,7 +253,7 @@ describe("the load generator of a lab", () => {
 });
 
 test("a drill counts only losses since its own start, not those of an earlier drill", async () => {
-  const lab = await start({ regions: ["eu"], latencies: "none" });
+  const lab = single;
   const forgetful = {
     ...createLoadClient(),
     push: async () => await Promise.resolve("pushed"),
@@ -284,9 +261,9 @@ test("a drill counts only losses since its own start, not those of an earlier dr
   };
   const load = new Load(lab, forgetful, { lostAfterMs: 0 });
   load.setRate(10);
-  await eventually(async () => await Promise.resolve(load.counters().lost > 0), 10_000);
+  await eventually(async () => await Promise.resolve(load.counters().lost > 0));
   load.setRate(0);
-  await eventually(async () => await Promise.resolve(load.counters().pending === 0), 10_000);
+  await eventually(async () => await Promise.resolve(load.counters().pending === 0));
 
   const later = await typeDrill({ steps: [{ expect: "nothing lost", within: "10s" }] }, { lab, load, folder });
   const losing = await typeDrill(
@@ -299,7 +276,7 @@ test("a drill counts only losses since its own start, not those of an earlier dr
 });
 
 test("a drill does not say that nothing was lost while a push has no answer", async () => {
-  const lab = await start({ regions: ["eu"], latencies: "none" });
+  const lab = single;
   const answer = Promise.withResolvers<string>();
   const load = new Load(lab, {
     ...createLoadClient(),
@@ -335,10 +312,10 @@ describe("the control API", () => {
   }
 
   test("performs the commands of the prompt, and refuses requests that a web page could send", async () => {
-    const lab = await start({ regions: ["eu", "us"], latencies: "none" });
+    const lab = pair;
     const load = new Load(lab, createLoadClient());
     const down = new AbortController();
-    const { control: port } = await anyPorts(1);
+    const port = lab.ports.control;
     const control = await startControl(port, { lab, load, onDown: () => down.abort() });
     const json = { "content-type": "application/json" };
     const command = (words: readonly string[], headers: Record<string, string> = json): RequestInit => ({
@@ -372,125 +349,5 @@ describe("the control API", () => {
     } finally {
       await control.close();
     }
-  });
-});
-
-describe("meridian lab", () => {
-  type Ended = { readonly code: number | null; readonly out: string; readonly err: string };
-
-  function run(
-    words: readonly string[],
-    input = "",
-  ): { readonly child: ChildProcessByStdio<Writable, Readable, Readable>; readonly ended: Promise<Ended> } {
-    const env = { ...process.env, MERIDIAN_LAB_STATE: join(folder, "lab.json"), NODE_NO_WARNINGS: "1", TMPDIR: folder };
-    const child = spawn(process.execPath, [MAIN, "lab", ...words], { env, stdio: ["pipe", "pipe", "pipe"] });
-    children.push(child);
-    child.stdin.end(input);
-    const ended = (async () => {
-      const [out, err, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, "exit")]);
-      return { code: typeof code === "number" ? code : null, out, err };
-    })();
-    return { child, ended };
-  }
-
-  async function statusOf(): Promise<LabStatus> {
-    const { code, out, err } = await run(["status", "--format", "json"]).ended;
-    if (code !== 0) throw new Error(err);
-    const status: LabStatus = JSON.parse(out);
-    return status;
-  }
-
-  async function isUp(): Promise<boolean> {
-    return (await run(["status"]).ended).code === 0;
-  }
-
-  test("up performs typed commands, and quit leaves no process, port or file", async () => {
-    const { code, out, err } = await run(
-      ["up", "--port-base", "0", "--regions", "eu,us", "--latency", "none"],
-      "cut eu us\nnonsense\nstatus\nheal\nquit\nkill eu\n",
-    ).ended;
-
-    expect(code).toBe(0);
-    expect(out).toContain("push sample:hello 127.0.0.1:");
-    expect(err).toContain("eu is cut off from us\n");
-    expect(err).toContain('"nonsense" is not a lab command (help lists the commands)\n');
-    expect(err).toContain("the network is restored\n");
-    expect(err).not.toContain("killed");
-    const [registry] = /127\.0\.0\.1:\d+/.exec(out) ?? [""];
-    expect(await isListening(portOf(registry))).toBe(false);
-    expect(await readdir(folder)).toEqual([]);
-  });
-
-  test("up --detach returns when all nodes are ready; a second one says that a lab is running; down ends it", async () => {
-    const up = await run(["up", "--detach", "--port-base", "0", "--regions", "eu,us", "--latency", "none"]).ended;
-    expect({ code: up.code, err: up.err }).toEqual({ code: 0, err: "" });
-    const { pid, nodes } = await statusOf();
-    const pids = [pid, ...nodes.map((node) => node.pid ?? 0)];
-    expect(pids.every(isAlive)).toBe(true);
-    expect(await Promise.all(nodes.map(async ({ registry }) => await isListening(portOf(registry))))).toEqual([
-      true,
-      true,
-    ]);
-
-    const second = await run(["up", "--port-base", "0"]).ended;
-    expect(second.code).toBe(5);
-    expect(second.err).toContain(`a lab is already running, as process ${pid}`);
-
-    expect((await run(["cut", "eu", "us", "--one-way"]).ended).out).toBe("nothing gets from eu to us\n");
-    expect((await run(["kill", "us"]).ended).out).toBe("us-1: killed\n");
-
-    expect((await run(["down"]).ended).code).toBe(0);
-    await eventually(async () => await Promise.resolve(!pids.some(isAlive)), 10_000);
-    expect(await readdir(folder)).toEqual([]);
-    expect((await run(["down"]).ended).code).toBe(8);
-  });
-
-  test("up stops cleanly on SIGINT, and at once on a second one, and leaves nothing behind either way", async () => {
-    for (const isHurried of [false, true]) {
-      const { child, ended } = run(["up", "--background", "--port-base", "0", "--latency", "none"]);
-      await eventually(isUp, 30_000);
-      const { nodes } = await statusOf();
-
-      child.kill("SIGINT");
-      if (isHurried) {
-        await once(child.stderr, "data");
-        child.kill("SIGINT");
-      }
-      const { code } = await ended;
-
-      // A lab without latency may be down before the second signal comes.
-      expect(isHurried ? [0, 130] : [0]).toContain(code);
-      await eventually(async () => await Promise.resolve(!nodes.some(({ pid = 0 }) => isAlive(pid))), 10_000);
-      expect(await readdir(folder)).toEqual([]);
-    }
-  });
-
-  test("that is killed takes its nodes with it, and the next one replaces what it left behind", async () => {
-    const { child, ended } = run(["up", "--background", "--port-base", "0", "--regions", "eu", "--latency", "none"]);
-    await eventually(isUp, 30_000);
-    const { nodes } = await statusOf();
-    child.kill("SIGKILL");
-    await ended;
-    await eventually(async () => await Promise.resolve(!nodes.some(({ pid = 0 }) => isAlive(pid))), 20_000);
-
-    const next = await run(["up", "--port-base", "0", "--regions", "eu"], "quit\n").ended;
-
-    expect(next.code).toBe(0);
-  });
-
-  test("moves all its ports together, and says so, when one of the default ports is in use", async () => {
-    const { control: taken } = await anyPorts(1);
-    const stranger: Server = createServer();
-    stranger.listen(taken, LOOPBACK);
-    await once(stranger, "listening");
-
-    const { code, out } = await run(
-      ["up", "--port-base", String(taken - 1), "--regions", "eu", "--latency", "none"],
-      "quit\n",
-    ).ended;
-    stranger.close();
-
-    expect(code).toBe(0);
-    expect(out).toMatch(/ports {4}moved by \d+, because a default port is in use/);
   });
 });

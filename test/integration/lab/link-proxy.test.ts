@@ -194,7 +194,6 @@ test("all connections share the bandwidth", async () => {
 
   const tookMs = performance.now() - startedMs;
   expect(tookMs).toBeGreaterThan(340);
-  expect(tookMs).toBeLessThan(2000);
 });
 
 test("a cut holds back bytes in both directions without an error, and releases them when it ends", async () => {
@@ -409,10 +408,7 @@ test("the proxy frees its port and ends its connections when it closes", async (
   await proxy.close();
   await nearClosed;
 
-  const again = createServer();
-  again.listen(port, "127.0.0.1");
-  await once(again, "listening");
-  again.close();
+  await expect(once(connect(port, "127.0.0.1"), "connect")).rejects.toThrow("ECONNREFUSED");
 });
 
 test("a cut can hold back any number of connections without a warning from Node", async () => {

@@ -40,6 +40,7 @@ export const MODULES: readonly Module[] = [
   },
   // The process and its commands are one module: main.ts does nothing but start one of them.
   { name: "nodes/cli", holds: ["nodes/main.ts", "nodes/cli/", "nodes/server/"], tier: 7 },
+  { name: "nodes/bundle", holds: ["nodes/bundle/"], tier: 7 },
   { name: "test", holds: ["test/"], tier: 8 },
 ];
 
@@ -56,6 +57,7 @@ const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: rea
   { packages: /^(?:level|classic-level|prom-client|pino|@aws-sdk\/.+)$/, paths: ["nodes/platform/"] },
   { packages: /^@aws-sdk\/client-s3$/, paths: ["test/"] },
   { packages: /^(?:svelte|vite|@sveltejs\/.+|eventsource-parser|typebox)$/, paths: ["nodes/console/"] },
+  { packages: /^rolldown$/, paths: ["nodes/bundle/"] },
   { packages: /^p-queue$/, paths: ["nodes/cluster/", "nodes/registry/"] },
   { packages: /^@noble\/curves$/, paths: ["shared/security/"] },
   { packages: /^hashring$/, paths: ["nodes/protocol/placement.ts"] },

@@ -15,7 +15,7 @@ test("conflicts lists both moves of a tag, until a tag by the printed digest set
   const won = (await digestAfter(`push sample:b ${us}/app:1`)).slice(0, 19);
   await cluster.eu.restart();
   const conflicts = async (): Promise<string> => await meridian(`conflicts --server ${eu}`);
-  await eventually(async () => (await conflicts()) !== "", 30_000);
+  await eventually(async () => (await conflicts()) !== "");
 
   expect(await conflicts()).toMatch(new RegExp(`^IMAGE .*\napp:1 +won +${won} +us .*\napp:1 +lost +${lost} +eu `));
   await meridian(`tag ${eu}/app@${lost} 1`);

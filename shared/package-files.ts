@@ -1,0 +1,22 @@
+/** Where the package's own files are. The bundle moves code into other files, so no other module may go by its own URL. */
+const IS_BUNDLED = !import.meta.url.endsWith(".ts");
+
+/** `path` is relative to the root of the package. */
+export function packageFile(path: string): URL {
+  return new URL(`${IS_BUNDLED ? "../.." : ".."}/${path}`, import.meta.url);
+}
+
+/** What a process runs: it starts the bundle if that is up to date, or else the sources. */
+export const START_FILE: URL = packageFile("nodes/bundle/start.mjs");
+
+/** Each worker thread is an entry point of the bundle. */
+export const THREAD_SOURCES = {
+  "password-thread": "nodes/http/auth/password-thread.ts",
+  "send-thread": "nodes/platform/sendfile/send-thread.ts",
+  "watchdog-thread": "nodes/platform/process/watchdog-thread.ts",
+  "write-thread": "nodes/platform/staging/write-thread.ts",
+} as const;
+
+export function threadFile(name: keyof typeof THREAD_SOURCES): URL {
+  return packageFile(IS_BUNDLED ? `nodes/dist/${name}.js` : THREAD_SOURCES[name]);
+}
