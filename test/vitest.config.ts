@@ -11,12 +11,17 @@ import { availableParallelism } from "node:os";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { defineConfig } from "vitest/config";
+import { WAIT_MS_MAX } from "./support/eventually.ts";
 import { LongestFirst } from "./support/runner/longest-first.ts";
+import { ProgressReporter } from "./support/runner/progress-reporter.ts";
 import { RequirementsReporter } from "./support/runner/requirements-reporter.ts";
+import { sampleNumber } from "./support/runner/sample-number.ts";
 
 /** A phase with a lower order finishes before the next begins. */
 type Phase = { readonly order: number; readonly workers: number };
 
+const ROOT = fileURLToPath(new URL("..", import.meta.url));
+const SAMPLE = sampleNumber(process.env["SAMPLE"], ROOT);
 const CORES = availableParallelism();
 const COMPUTING: Phase = { order: 0, workers: CORES };
 const PROCESSES: Phase = { order: 1, workers: Math.ceil(CORES * 1.5) };
@@ -44,30 +49,25 @@ const KINDS: readonly Kind[] = [
   { name: "containers", include: "test/containers/**/*.test.ts", phase: CLUSTERS, timeoutMs: 600_000 },
 ];
 
-/** Kinds whose files share a process: loading the sources anew would take longer than most of their tests. */
-const SHARING_WORKERS = new Set(["unit", "property", "contract", "storage", "simulation", "registry-api"]);
-
 /**
- * Environment of all tests. They share a compile cache, because every test file is a process and many start others.
+ * Environment of all tests. They share a compile cache, because many start processes.
  *
  * Containers are reached on loopback, where Docker publishes their ports. The reaper of Testcontainers is off: it needs
  * an image of its own from the internet, and every test removes what it starts.
  */
 const ENVIRONMENT = {
+  SAMPLE: `${SAMPLE}`,
   NODE_COMPILE_CACHE: fileURLToPath(new URL("../.cache/compiled", import.meta.url)),
   TESTCONTAINERS_HOST_OVERRIDE: process.env["TESTCONTAINERS_HOST_OVERRIDE"] ?? "127.0.0.1",
   TESTCONTAINERS_RYUK_DISABLED: process.env["TESTCONTAINERS_RYUK_DISABLED"] ?? "true",
 };
 
-/** Maximum time that `expect.poll` waits. Generous, because a shared machine may be slow. */
-const POLL_MS_MAX = 20_000;
-
 export default defineConfig({
-  root: fileURLToPath(new URL("..", import.meta.url)),
+  root: ROOT,
   test: {
-    reporters: ["default", new RequirementsReporter()],
+    reporters: ["minimal", new RequirementsReporter(), new ProgressReporter(SAMPLE)],
     sequence: { sequencer: LongestFirst },
-    expect: { poll: { timeout: POLL_MS_MAX } },
+    expect: { poll: { timeout: WAIT_MS_MAX } },
     projects: KINDS.map(({ name, include, phase: { order, workers }, timeoutMs }) => ({
       extends: true,
       test: {
@@ -76,7 +76,10 @@ export default defineConfig({
         include: [include],
         setupFiles: ["test/support/runner/property-seed.ts"],
         pool: "forks",
-        isolate: !SHARING_WORKERS.has(name),
+        execArgv: ["--disable-warning=ExperimentalWarning"],
+        // Files share a process: loading the sources anew would take longer than most of their tests. The fuzzer must
+        // load them itself, to see their coverage.
+        isolate: name === "fuzz",
         maxWorkers: workers,
         sequence: { groupOrder: order },
         testTimeout: timeoutMs,

@@ -150,7 +150,7 @@ export const BYTES: readonly Row[] = [
     }),
   ),
   tested(90, "bombs, numbers without end, contexts without measure", "I20 I24", [
-    "test/integration/rpc/pack.test.ts",
+    "test/unit/rpc/pack.test.ts",
     "are refused before they fill the memory",
   ]),
   tested(91, "readers that take their bytes one by one", "I20", [

@@ -1,5 +1,5 @@
+import { getEventListeners } from "node:events";
 import { describe, expect, test } from "vitest";
-
 import type { Clock } from "../../nodes/ports/clock.ts";
 import type { Timers } from "../../nodes/ports/timers.ts";
 
@@ -127,14 +127,17 @@ export function timersContract(name: string, make: () => TimersUnderTest): void 
       await expect(run(timers.sleep(0, AbortSignal.abort(reason)))).rejects.toBe(reason);
     });
 
-    test("complete a sleep when the signal aborts only later", async () => {
+    test("complete a sleep when the signal aborts only later, and leave no listener on it", async () => {
       const { timers, run } = make();
       const controller = new AbortController();
 
-      await run(timers.sleep(1, controller.signal));
+      const sleeping = timers.sleep(1, controller.signal);
+      await run(sleeping);
+      const listeners = getEventListeners(controller.signal, "abort");
       controller.abort();
 
-      await run(timers.sleep(1));
+      expect(listeners).toEqual([]);
+      await expect(sleeping).resolves.toBeUndefined();
     });
   });
 }

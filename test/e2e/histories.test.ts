@@ -18,8 +18,8 @@ const ROUNDS = Math.max(effort(1, 3), Math.ceil(CYCLES / 4));
 const DIVERGENT_TAGS = 1_000;
 const PUSHES_AT_ONCE = 16;
 const CYCLE_MS_MAX = 40_000;
-/** A single round beside other tests says nothing about speed, and only has to converge. */
-const HEAL_MS_MAX = ROUNDS > 1 ? 5_000 : CYCLE_MS_MAX;
+/** Only `make sim` runs this file alone. Beside other tests, a round says nothing about speed and only has to converge. */
+const HEAL_MS_MAX = "LAB_CYCLES" in process.env ? 5_000 : CYCLE_MS_MAX;
 
 async function labThatKeeps(): Promise<Lab> {
   const dataDirectory = await mkdtemp(join(tmpdir(), "meridian-drill-"));

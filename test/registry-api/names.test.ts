@@ -1,20 +1,21 @@
 import { describe, expect } from "vitest";
 import { field, RawConnection, requestHead } from "../support/clients/raw-http.ts";
 import { jsonOf, refusalOf } from "../support/clients/registry-client.ts";
+import { cpuMs } from "../support/cpu-time.ts";
 import { EMPTY, image } from "../support/fixtures/oci-fixtures.ts";
 import { test } from "./one-node.ts";
 
 const TRIES_MAX = 200;
-/** Generous, because the machine may be busy. */
+/** Processor time of the client and the node, which share this thread. */
 const ANSWER_MS_MAX = 10;
 
-/** Returns the shortest time in ms, which is what the work costs when nothing else runs. Tries until that is short. */
+/** Returns the shortest time in ms, which is what the work costs without compiling and garbage collection. Tries until that is short. */
 async function fastest(act: () => Promise<unknown>): Promise<number> {
   let shortestMs = Number.POSITIVE_INFINITY;
   for (let count = 0; count < TRIES_MAX && shortestMs >= ANSWER_MS_MAX; count += 1) {
-    const startedMs = performance.now();
+    const startedMs = cpuMs();
     await act();
-    shortestMs = Math.min(shortestMs, performance.now() - startedMs);
+    shortestMs = Math.min(shortestMs, cpuMs() - startedMs);
   }
   return shortestMs;
 }

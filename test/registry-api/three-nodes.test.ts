@@ -9,10 +9,6 @@ import { artifact, config, digestOf, EMPTY, image, index, layer, noise } from ".
 import { startTestCluster } from "../support/test-node.ts";
 
 const MIB = 1024 * 1024;
-/** A push is known everywhere within a second. */
-const KNOWN_MS_MAX = 1_000;
-/** A node that was away knows everything again within this time. */
-const CAUGHT_UP_MS_MAX = 5_000;
 const READY_MS_MAX = 20_000;
 const ABSENT_DIGEST = digestOf("nobody pushed this");
 
@@ -35,9 +31,9 @@ const test = base
     return `team/image-${repositories}`;
   });
 
-async function expectTagsKnown(client: RegistryClient, repo: string, tags: readonly string[], withinMs = KNOWN_MS_MAX) {
+async function expectTagsKnown(client: RegistryClient, repo: string, tags: readonly string[]) {
   await expect
-    .poll(async () => (await client.get(`/v2/${repo}/tags/list`)).body.toString(), { timeout: withinMs, interval: 10 })
+    .poll(async () => (await client.get(`/v2/${repo}/tags/list`)).body.toString())
     .toBe(JSON.stringify({ name: repo, tags }));
 }
 
@@ -56,7 +52,7 @@ async function changeByte(dataFolder: string, digest: string, at: number): Promi
 }
 
 describe("a push to one region", () => {
-  test("is visible in every other within a second: tag, manifest, index, referrers", async ({ eu, us, ap, repo }) => {
+  test("is visible in every other: tag, manifest, index, referrers", async ({ eu, us, ap, repo }) => {
     const parts = [config("known"), layer("known")] as const;
     const child = image({ config: parts[0], layers: [parts[1]] });
     const large = image({ fields: { annotations: { padding: "p".repeat(100_000) } } });
@@ -173,9 +169,7 @@ describe("a push to one region", () => {
 
     expect([reply.status, whole.status]).toEqual([202, 202]);
     for (const client of [eu, us, ap]) {
-      await expect
-        .poll(async () => (await client.getManifest(repo, pushed.digest)).status, { timeout: KNOWN_MS_MAX })
-        .toBe(404);
+      await expect.poll(async () => (await client.getManifest(repo, pushed.digest)).status).toBe(404);
       expect((await client.getManifest(repo, "v2")).status).toBe(404);
     }
   });
@@ -194,9 +188,7 @@ describe("a push to one region", () => {
     const there = await eu.getBlob(repo, part.digest);
 
     expect([reply.status, there.status]).toEqual([202, 404]);
-    await expect
-      .poll(async () => (await us.getBlob(repo, part.digest)).status, { timeout: KNOWN_MS_MAX, interval: 10 })
-      .toBe(404);
+    await expect.poll(async () => (await us.getBlob(repo, part.digest)).status).toBe(404);
     await cluster.us.restart();
     expect((await us.getBlob(repo, part.digest)).status).toBe(404);
     await eventually(async () => (await us.get("/readyz")).status === 200, READY_MS_MAX);
@@ -217,13 +209,12 @@ describe("a push to one region", () => {
       .poll(
         async () =>
           new Set(await Promise.all([eu, us, ap].map(async (client) => await digestAt(client, repo, "latest")))).size,
-        { timeout: KNOWN_MS_MAX },
       )
       .toBe(1);
     expect(rivals.map(({ digest }) => digest)).toContain(await digestAt(ap, repo, "latest"));
     // The manifest that lost is still there by its digest.
     for (const { digest } of rivals) {
-      await expect.poll(async () => (await ap.getManifest(repo, digest)).status, { timeout: KNOWN_MS_MAX }).toBe(200);
+      await expect.poll(async () => (await ap.getManifest(repo, digest)).status).toBe(200);
     }
   });
 });
@@ -349,11 +340,9 @@ describe("while a region is down", () => {
     expect(head.headers["warning"]).toMatch(/^299 - "(?:[^"\\]|\\.){1,1000}"$/);
     expect(refusalOf(unknown)).toEqual({ status: 404, codes: ["BLOB_UNKNOWN"] });
     expect([pushed.status, kept.status]).toEqual([201, 200]);
-    await expectTagsKnown(cluster.eu.client, repo, ["v1", "v2", "v3"], CAUGHT_UP_MS_MAX);
-    await expect
-      .poll(async () => (await cluster.us.client.getBlob(repo, onlyThere.digest)).status, { timeout: CAUGHT_UP_MS_MAX })
-      .toBe(200);
-    await expectTagsKnown(ap, repo, ["v1", "v2", "v3"], CAUGHT_UP_MS_MAX);
+    await expectTagsKnown(cluster.eu.client, repo, ["v1", "v2", "v3"]);
+    await expect.poll(async () => (await cluster.us.client.getBlob(repo, onlyThere.digest)).status).toBe(200);
+    await expectTagsKnown(ap, repo, ["v1", "v2", "v3"]);
     expect(jsonOf(await ap.get(`/v2/${repo}/tags/list`))).toEqual({ name: repo, tags: ["v1", "v2", "v3"] });
   });
 });

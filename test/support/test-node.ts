@@ -27,7 +27,6 @@ import { RegistryClient } from "./clients/registry-client.ts";
 import { eventually } from "./eventually.ts";
 
 const HOST = "127.0.0.1";
-const REACHED_WITHIN_MS = 10_000;
 const STOP_GRACE_MS = 2_000;
 
 type Ports = { readonly registry: number; readonly peer: number };
@@ -164,7 +163,7 @@ export async function startTestCluster(
   ]);
   const nodes = new AsyncDisposableStack();
   for (const node of [eu, us, ap]) nodes.use(node);
-  for (const node of [eu, us, ap]) await eventually(async () => await hasReached(node, 2), REACHED_WITHIN_MS);
+  for (const node of [eu, us, ap]) await eventually(async () => await hasReached(node, 2));
   return { eu, us, ap, [Symbol.asyncDispose]: async () => await nodes.disposeAsync() };
 }
 

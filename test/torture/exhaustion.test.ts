@@ -1,8 +1,11 @@
 /** Disks that are full, out of inodes or too small, and a process that may open few files. */
 import { describe, expect, test } from "vitest";
-import { sample } from "../support/runner/effort.ts";
+import { effort, SAMPLE, sample } from "../support/runner/effort.ts";
 import { requirements } from "../support/runner/requirements.ts";
 import { inSandbox } from "../support/torture/harness/enter-sandbox.ts";
+
+/** The disk is filled before one request in this many. */
+const PARTS = effort(4, 1);
 
 const isPossible = requirements.linux().available && requirements.root().available && requirements.mounts().available;
 
@@ -10,12 +13,15 @@ describe.skipIf(!isPossible)("a disk that becomes full before each request of a 
   test.each(sample(["full-ext4", "full-tmpfs", "no-inodes"] as const, 1))(
     "leads to clear refusals, loses nothing, and needs no restart once there is room again (zot 3963, %s)",
     async (scenario) => {
-      const { steps, refused, restarts, findings } = await inSandbox.exhaustion(scenario);
+      const { steps, refused, restarts, findings } = await inSandbox.exhaustion(scenario, {
+        part: SAMPLE % PARTS,
+        parts: PARTS,
+      });
 
       expect(findings).toEqual([]);
       expect(restarts).toBe(0);
       expect(steps).toBeGreaterThan(10);
-      expect(refused).toBeGreaterThan(steps);
+      expect(refused).toBeGreaterThan(steps / PARTS);
     },
   );
 });

@@ -1,6 +1,6 @@
 /** One fault at each call that a push makes to the disk. */
 import { describe, expect, test } from "vitest";
-import { effort } from "../support/runner/effort.ts";
+import { effort, SAMPLE } from "../support/runner/effort.ts";
 import { requirements } from "../support/runner/requirements.ts";
 import { inSandbox } from "../support/torture/harness/enter-sandbox.ts";
 import { SWEEP_FAULTS } from "../support/torture/scenarios/sweep.ts";
@@ -9,7 +9,7 @@ import { SWEEP_FAULTS } from "../support/torture/scenarios/sweep.ts";
 const CALLS = ["fdatasync", "fsync", "mkdir", "openat", "pwrite64", "rename", "unlink", "write"];
 
 /** One call in this many gets the fault. Each fault begins at another call. */
-const PARTS = effort(16, 1);
+const PARTS = effort(24, 1);
 
 const isPossible =
   requirements.linux().available &&
@@ -21,7 +21,7 @@ describe.skipIf(!isPossible)("at every system call of a push that changes the di
   test.each(SWEEP_FAULTS)(
     "%s loses nothing acknowledged, and an error leads to a clear refusal while reads continue",
     async (fault) => {
-      const part = (SWEEP_FAULTS.indexOf(fault) * 3) % PARTS;
+      const part = (SAMPLE + SWEEP_FAULTS.indexOf(fault) * 3) % PARTS;
 
       const { calls, cells, hits, findings } = await inSandbox.sweep({ faults: [fault], part, parts: PARTS });
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { Availability } from "../support/runner/requirements.ts";
 import { answer } from "../support/runner/requirements.ts";
-import { reasonForSkip } from "../support/runner/requirements-reporter.ts";
+import { lackedBy, skipLine } from "../support/runner/requirements-reporter.ts";
 
 const THERE: Availability = { available: true, reason: "" };
 const MISSING: Availability = { available: false, reason: "not installed" };
@@ -23,13 +23,14 @@ describe("a requirement of a test", () => {
   test("is named when a test is skipped because of it", () => {
     const source = "describe.skipIf(!requirements.skopeo().available || !requirements.root().available)";
 
-    expect(reasonForSkip(source, () => MISSING)).toBe(
-      "skopeo: not installed (REQUIRE_DOCKER=1 makes this a failure); root: not installed (REQUIRE_ROOT=1 makes this a failure)",
-    );
+    expect(lackedBy(source, () => MISSING).map((name) => skipLine(name, MISSING))).toEqual([
+      "skopeo: not installed; apt-get install skopeo",
+      "root: not installed; run as root",
+    ]);
   });
 
   test("does not excuse a skip that names no requirement, or one that is met", () => {
-    expect(reasonForSkip('describe.skip("later", () => {});', () => MISSING)).toBeUndefined();
-    expect(reasonForSkip("describe.skipIf(!requirements.docker().available)", () => THERE)).toBeUndefined();
+    expect(lackedBy('describe.skip("later", () => {});', () => MISSING)).toEqual([]);
+    expect(lackedBy("describe.skipIf(!requirements.docker().available)", () => THERE)).toEqual([]);
   });
 });

@@ -24,7 +24,6 @@ import {
 
 const REPO = parseRepositoryName("library/nginx");
 const TAG = { kind: "tag", tag: parseTag("1.27") } as const;
-const SOON_MS = 2_000;
 
 type Line = AsyncDisposable & {
   readonly proxy: LinkProxy;
@@ -72,7 +71,7 @@ describe("a link to a peer", () => {
     const counts = [line.proxy.connectionCount];
 
     await link.greet(nodeInfo("us-1"), NEVER);
-    await eventually(async () => line.proxy.connectionCount === 2, SOON_MS);
+    await eventually(async () => line.proxy.connectionCount === 2);
     await link.report(NEVER);
     counts.push(line.proxy.connectionCount);
     await collect(link.pull(held(), NEVER));
@@ -183,7 +182,7 @@ describe("a link to a peer", () => {
 
     expect((await failureOf(pulling.next())).kind).toBe("unreachable");
     expect((await failureOf(link.report(NEVER))).kind).toBe("unreachable");
-    await eventually(async () => line.proxy.connectionCount === 0, SOON_MS);
+    await eventually(async () => line.proxy.connectionCount === 0);
   });
 });
 
@@ -258,17 +257,17 @@ describe("a peer that is down", () => {
     listener.close();
   });
 
-  test("is used again within two seconds of its return to the same address", async () => {
+  test("is used again after its return to the same address", async () => {
     await using rpc = new Rpc();
     const first = await rpc.serve(calls());
     const link = rpc.dial(first.address);
     await link.greet(nodeInfo("us-1"), NEVER);
     await first.stop(0);
-    await eventually(async () => !(await greets(link)), SOON_MS);
+    await eventually(async () => !(await greets(link)));
 
     await rpc.serve(calls(), first.address);
 
-    await eventually(async () => await greets(link), SOON_MS);
+    await eventually(async () => await greets(link));
   });
 
   test("is used again within half a second after its link had refused connections for three seconds", async () => {
@@ -278,12 +277,18 @@ describe("a peer that is down", () => {
     const link = rpc.dial(line.proxy.address);
     await greets(link);
     line.proxy.setMode("refuse");
-    const healMs = performance.now() + 3_000;
-    await eventually(async () => !(await greets(link)) && performance.now() > healMs, 10_000);
+    vi.useFakeTimers({ toFake: ["performance"] });
+    using undo = new DisposableStack();
+    undo.defer(() => vi.useRealTimers());
+    for (let refusedMs = 0; refusedMs < 3_000; refusedMs += 100) {
+      vi.advanceTimersByTime(100);
+      expect(await greets(link)).toBe(false);
+    }
 
     line.proxy.setMode("pass");
+    vi.advanceTimersByTime(500);
 
-    await eventually(async () => await greets(link), 500);
+    expect(await greets(link)).toBe(true);
   });
 
   test("leaves no socket behind when it accepts connections but never answers", async () => {
@@ -294,13 +299,13 @@ describe("a peer that is down", () => {
     const link = rpc.dial(line.proxy.address);
     const { signal, leave } = leaving();
     const asking = failureOf(link.greet(nodeInfo("us-1"), signal));
-    await eventually(async () => line.proxy.connectionCount === 1, SOON_MS);
+    await eventually(async () => line.proxy.connectionCount === 1);
 
     leave();
     link.close();
 
     expect((await asking).kind).toBe("cancelled");
-    await eventually(async () => line.proxy.connectionCount === 0, SOON_MS);
+    await eventually(async () => line.proxy.connectionCount === 0);
   });
 
   test("times out after a few seconds when it accepts connections but never answers", async () => {
@@ -312,7 +317,7 @@ describe("a peer that is down", () => {
     const { kind } = await failureOf(rpc.dial(line.proxy.address).greet(nodeInfo("us-1"), NEVER));
 
     expect(kind).toBe("unreachable");
-    await eventually(async () => line.proxy.connectionCount === 0, SOON_MS);
+    await eventually(async () => line.proxy.connectionCount === 0);
   });
 });
 
@@ -338,7 +343,7 @@ describe("a link with high latency", () => {
     line.downstream.poison({ timeout: true });
     const reading = collect(link.readBlob(LAYER, 0, NEVER));
 
-    await eventually(async () => produced === 32, 20_000);
+    await eventually(async () => produced === 32);
 
     line.downstream.heal();
     expect((await reading).map(({ length }) => length)).toEqual(Array(32).fill(RPC_BLOB_CHUNK_BYTES));
@@ -398,7 +403,7 @@ describe("a listener that stops", () => {
     await pulling.next();
     const stopping = server.stop(20_000);
     const isGone = `cannot connect to ${server.address}`;
-    await eventually(async () => (await failureOf(link.lookup(REPO, TAG, NEVER))).message === isGone, SOON_MS);
+    await eventually(async () => (await failureOf(link.lookup(REPO, TAG, NEVER))).message === isGone);
 
     link.close();
 

@@ -38,7 +38,7 @@ async function standsStill(count: () => number): Promise<void> {
     const before = count();
     await delay(STILL_MS);
     return before > 0 && count() === before;
-  }, 20_000);
+  });
 }
 
 /** Waits until the signal aborts, as a service does that has nothing to send. */
@@ -187,7 +187,7 @@ describe("a stream", () => {
     for await (const chunk of rpc.dial(address).readBlob(LAYER, 0, NEVER)) if (chunk.length > 0) break;
 
     await layer.closed();
-    await eventually(async () => rpc.server.counts["Blobs/Read server CANCELLED"] === 1, 2_000);
+    await eventually(async () => rpc.server.counts["Blobs/Read server CANCELLED"] === 1);
     expect(rpc.client.counts).toEqual({ "Blobs/Read client CANCELLED": 1 });
   });
 
@@ -197,7 +197,7 @@ describe("a stream", () => {
     const { address } = await rpc.serve(calls({ pull: (_have, signal) => source.waiting(signal) }));
     const leaving = new AbortController();
     const pulling = collect(rpc.dial(address).pull(held(), leaving.signal));
-    await eventually(async () => source.produced > 0, 2_000);
+    await eventually(async () => source.produced > 0);
 
     leaving.abort(new Error("enough"));
 

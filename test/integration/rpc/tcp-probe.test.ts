@@ -5,11 +5,12 @@ import process from "node:process";
 import { expect, test } from "vitest";
 import { tcpProbe } from "../../../nodes/rpc/client/tcp-probe.ts";
 import { NEVER } from "../../support/fixtures/rpc-fixture.ts";
+import { reservedPort } from "../../support/reserved-port.ts";
 
 /** A process that listens and prints its port. */
 const LISTENER = `
   const server = require("node:net").createServer();
-  server.listen(0, "127.0.0.1", () => console.log(server.address().port));
+  server.listen(${await reservedPort()}, "127.0.0.1", () => console.log(server.address().port));
 `;
 
 async function listener(): Promise<{ readonly child: ChildProcess; readonly address: string }> {

@@ -151,8 +151,8 @@ describe("distribution", () => {
       expect(refusalOf(await eu.client.delete(path))).toMatchObject({ status: 405 });
       expect((await eu.client.get(path)).status).toBe(200);
     }
-    await eventually(async () => (await us.client.delete(`/v2/${repo}/manifests/v1`)).status === 202, 10_000);
-    await eventually(async () => (await eu.client.getManifest(repo, "v1")).status === 404, 10_000);
+    await eventually(async () => (await us.client.delete(`/v2/${repo}/manifests/v1`)).status === 202);
+    await eventually(async () => (await eu.client.getManifest(repo, "v1")).status === 404);
   });
 
   test("distribution 4898, 4904: names that are prefixes of others are listed as well", async ({ client, repo }) => {

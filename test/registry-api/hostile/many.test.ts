@@ -17,7 +17,7 @@ test("a connection beyond a client's limit is refused with a reason and closed, 
   node,
 }) => {
   const held = await Promise.all(Array.from({ length: SHARE }, async () => await RawConnection.open(node.port)));
-  await eventually(async () => node.connections.open === SHARE, 5_000);
+  await eventually(async () => node.connections.open === SHARE);
 
   using refused = await RawConnection.open(node.port);
   const reply = await refused.reply();
@@ -30,7 +30,7 @@ test("a connection beyond a client's limit is refused with a reason and closed, 
     expect((await connection.reply()).status).toBe(200);
   }
   held[0]?.destroy();
-  await eventually(async () => node.connections.open < SHARE, 5_000);
+  await eventually(async () => node.connections.open < SHARE);
   using again = await RawConnection.open(node.port);
   await again.write(requestHead("GET", "/v2/"));
   expect((await again.reply()).status).toBe(200);

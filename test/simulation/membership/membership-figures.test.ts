@@ -1,22 +1,29 @@
 /** The figures of `make sim SCENARIO=membership`, on as many fleets as a test may take. */
 import { expect, test } from "vitest";
 import { stressed, timesToKnow, traffic } from "../../../cluster-sim/membership/figures.ts";
+import { effort } from "../../support/runner/effort.ts";
 
 function median(sorted: readonly number[]): number {
   return sorted[sorted.length >> 1] ?? Number.NaN;
 }
 
-test.each([
+const FLEETS = effort([10], [10, 100]);
+const DEATHS = [
   [10, 40, 12],
   [100, 8, 21],
-])("among %i nodes all learn of a death: in the median of %i deaths within %i s", (nodes, deaths, seconds) => {
-  const times = timesToKnow(nodes, deaths, 1);
+] as const;
 
-  expect(median(times)).toBeLessThanOrEqual(seconds);
-  expect(times.at(-1)).toBeLessThanOrEqual(30);
-});
+test.each(DEATHS.filter(([nodes]) => FLEETS.includes(nodes)))(
+  "among %i nodes all learn of a death: in the median of %i deaths within %i s",
+  (nodes, deaths, seconds) => {
+    const times = timesToKnow(nodes, deaths, 1);
 
-test.each([10, 100])("of %i nodes none is declared dead while a tenth repeatedly freeze for 16 s", (nodes) => {
+    expect(median(times)).toBeLessThanOrEqual(seconds);
+    expect(times.at(-1)).toBeLessThanOrEqual(30);
+  },
+);
+
+test.each(FLEETS)("of %i nodes none is declared dead while a tenth repeatedly freeze for 16 s", (nodes) => {
   expect(stressed(nodes, 5, 1)).toEqual({ falseDeaths: 0, nodeHours: 5 });
 });
 

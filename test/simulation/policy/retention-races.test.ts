@@ -1,11 +1,11 @@
 /** Clients tag images at the moment at which retention deletes them, among cuts and restarts. */
 import { expect, test } from "vitest";
 import type { Content } from "../../support/fixtures/oci-fixtures.ts";
-import { effort } from "../../support/runner/effort.ts";
+import { sampleSeeds } from "../../support/runner/effort.ts";
 import { SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { named, type Regions, signatureTag, startRegions } from "./repository.ts";
 
-const SEEDS = Array.from({ length: effort(3, 200) }, (_, index) => index + 1);
+const SEEDS = sampleSeeds(3, 200);
 const RACES = 12;
 
 type Outcome = { readonly pushed: Record<string, Content>; readonly owed: Record<string, Content> };

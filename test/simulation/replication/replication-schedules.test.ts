@@ -1,10 +1,11 @@
 import { expect, test } from "vitest";
-import { effort } from "../../support/runner/effort.ts";
+import { sampleSeeds } from "../../support/runner/effort.ts";
 import { ReplicationSchedule, visibleTags } from "../../support/simulated/replication-schedule.ts";
 
 // SEED=17 COUNT=1 repeats a single history.
-const FIRST_SEED = Number(process.env["SEED"] ?? 1);
-const SEEDS = Array.from({ length: Number(process.env["COUNT"] ?? effort(20, 200)) }, (_, index) => FIRST_SEED + index);
+const SAMPLED = sampleSeeds(20, 200);
+const FIRST_SEED = Number(process.env["SEED"] ?? SAMPLED[0]);
+const SEEDS = Array.from({ length: Number(process.env["COUNT"] ?? SAMPLED.length) }, (_, index) => FIRST_SEED + index);
 const STEPS = 40;
 
 test.each(SEEDS)(

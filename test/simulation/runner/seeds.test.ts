@@ -1,167 +1,47 @@
-/**
- * Runs the simulator over a fixed list of seeds, as `make sim` does. Bugs planted into the production code must be
- * found, each within some seeds, to prove that the simulator would notice.
- */
+/** Runs the simulator over fixed lists of seeds, as `make sim` does. */
 import { availableParallelism } from "node:os";
 import { describe, expect, test } from "vitest";
 import { RARE_PROBES } from "../../../cluster-sim/runner/probes.ts";
-import type { Scenario } from "../../../cluster-sim/runner/settings.ts";
-import { DELIBERATE_BUGS } from "../../support/bugs/deliberate-bugs.ts";
-import { effort, IS_SOAK, sample } from "../../support/runner/effort.ts";
+import { effort, IS_SOAK, sampleSeeds } from "../../support/runner/effort.ts";
 import { findingsOf, simulate } from "../../support/simulated/simulate.ts";
 
-/** Last seed of the fixed list, which begins at 1. */
-const SEEDS = effort(12, 500);
-const JOBS = `${effort(1, availableParallelism())}`;
-/** Generous, because the machine may be busy. */
-const SEEDS_MS_MAX = 1_800_000;
-/** Last seed by which a bug must be found. */
-const SEEDS_OF_BUG = 200;
-/** A finding of any checker. A crash is none: it may only mean that the bug was planted badly. */
-const ANY_PROMISE = /^ {2}(?:I\d+ |counters agree|staleness as told|reports are true|as the story says)/m;
-/** Seeds that run for a minute, which is long enough for a cut to end in a death, and for two restores. */
-const LONG_SEEDS = effort(1, 30);
-const FENCE_SEEDS = effort(1, 20);
-const GARBAGE_SEEDS = effort(2, 1_000);
-const RESTORE_SEEDS = effort(1, 10);
-/** Seeds that run twice. All of the fixed list would take three minutes more. */
-const TWICE_SEEDS = effort(2, 30);
-/** Further runs that once failed. Most have a test of their own too, since a seed changes with the code. */
-const ONCE_FAILED: readonly {
-  readonly seed: number;
-  readonly ticks?: number;
-  readonly scenario?: Scenario;
-  readonly what: string;
-}[] = [
-  { seed: 20, ticks: 20, what: "a node stops while it raises the ceiling of its closed timestamp" },
-  { seed: 39, ticks: 20, what: "a node has stopped before the streams to its followers have closed" },
-  { seed: 309, what: "a failing disk can neither commit an upload nor remove it" },
-  { seed: 120_134, what: "a node is copied just after it has moved" },
-  { seed: 120_207, what: "a machine is lost with batches that were not flushed" },
-  { seed: 201_682, what: "a batch fails after its disk has recovered" },
-  { seed: 201_729, what: "a machine is lost while a read waits for its peers" },
-  { seed: 202_336, what: "an older version holds an op from a wrong clock" },
-  { seed: 202_992, what: "a node leaves after a child of an index was deleted" },
-  { seed: 211_598, what: "a node is restored whose later ops are parked" },
-  { seed: 211_696, what: "a node is restored whose ops are all parked" },
-  { seed: 212_169, what: "sixteen nodes need two rounds of probes to compare their clocks" },
-  { seed: 220_473, what: "the latest ops that a client has seen are lost, and earlier ones are not" },
-  { seed: 220_571, what: "a machine is lost just before it stages a blob" },
-  { seed: 221_777, what: "a cut holds up the first frames of a stream" },
-  { seed: 301_507, what: "a delete empties a repository while it is being listed" },
-  { seed: 321_246, what: "a cut heals while its line is stalled" },
-  { seed: 324_821, what: "the clock of a node is set just before it leaves" },
-  { seed: 330_352, what: "two wiped nodes meet only each other" },
-  { seed: 331_444, what: "a node leaves whose blobs have rotted on the only other that has them" },
-  { seed: 343_439, what: "a tag moves to an index whose large child is lost with its only disk" },
-  { seed: 350_230, what: "the last node that is left restarts" },
-  { seed: 352_106, what: "a node with a wrong clock was deaf, and so probes rarely" },
-  { seed: 354_411, what: "a node leaves while the other copy of a blob is in the journal of one without power" },
-  { seed: 416_197, what: "a node leaves while its last writes wait for a slow sync" },
-  { seed: 416_717, what: "a node is restored while it closes a segment of its journal" },
-  { seed: 500_488, what: "a full disk recovers before its refusal reaches the client" },
-  { seed: 515_450, what: "the last copy of a blob is the file of a refused push" },
-  { seed: 515_693, what: "a node is sent away twice at once" },
-  { seed: 700_322, ticks: 60, what: "a node is restored twice, to an origin that it had given up" },
-  { seed: 814_077, what: "a blob rots after it was promised to a node that is still leaving" },
-  { seed: 1_101_714, what: "two nodes move while both are down, and the third is lost" },
-  { seed: 1_406_108, what: "a wiped node compares its clock with one node that leaves, and not with another" },
-  { seed: 1_812_502, what: "a tag is read before its commit has ended" },
-  { seed: 2_200_172, what: "a node with parked ops is still fenced when everything is healed" },
-  { seed: 2_201_936, what: "a wiped node is called by a seed that exits at once, and meets only another wiped node" },
-  { seed: 2_501_537, what: "a node stops while a peer does not read its catch-up session" },
-  { seed: 2_806_837, what: "a peer begins a catch-up session while a node stops" },
-  { seed: 18, ticks: 35, scenario: "restores", what: "an admission is lost with the only disk that knew of it" },
-  { seed: 4_000_131, ticks: 25, scenario: "members", what: "a node restarts after one of its seeds has moved" },
-  { seed: 4_200_812, what: "a wrong clock is set to another wrong time just before its node leaves" },
-  { seed: 158_125_954, ticks: 60, what: "the backlog of a stall among nineteen nodes arrives at once" },
-  { seed: 865, ticks: 4, scenario: "lifecycle", what: "a barred blob was deleted from its last allowed repository" },
+const JOBS = effort(1, availableParallelism());
+const SWEEP_MS_MAX = effort(600_000, 7_200_000);
+
+const SWEEPS = [
+  // A minute is long enough for a cut to end in a death, and for two restores.
+  { scenario: "swarm", ticks: 60, seeds: sampleSeeds(1, 30), what: "faults last up to a minute" },
+  { scenario: "fences", ticks: 12, seeds: sampleSeeds(1, 20), what: "a store is ahead of its node" },
+  { scenario: "restores", ticks: 35, seeds: sampleSeeds(1, 10), what: "backups are restored" },
+  { scenario: "outages", ticks: 20, seeds: sampleSeeds(2, 100), what: "nodes restart inside cuts" },
+  { scenario: "lifecycle", ticks: 8, seeds: sampleSeeds(2, 200), what: "policies change during collection" },
+  { scenario: "garbage", ticks: 20, seeds: sampleSeeds(2, 1_000), what: "garbage is collected" },
 ];
 
-describe("whole nodes under faults", () => {
-  test(`keep every promise over ${SEEDS} seeds, agree once everything is healed, and reach every situation that matters`, {
-    timeout: SEEDS_MS_MAX,
-  }, async () => {
-    const { code, told } = await simulate(
-      ["--count", `${SEEDS}`, "--ticks", "8", "--jobs", JOBS],
-      undefined,
-      SEEDS_MS_MAX,
-    );
+function wordsFor(seeds: readonly number[], ticks: number): readonly string[] {
+  return [`--seed=${seeds[0]}`, `--count=${seeds.length}`, `--ticks=${ticks}`, `--jobs=${JOBS}`];
+}
 
-    expect(told).toContain(`${SEEDS} seeds, 0 failed`);
+describe("whole nodes under faults", { timeout: SWEEP_MS_MAX }, () => {
+  test("keep every promise, agree once everything is healed, and reach every situation that matters", async () => {
+    const seeds = sampleSeeds(12, 500);
+
+    const { code, told } = await simulate(wordsFor(seeds, 8), undefined, SWEEP_MS_MAX);
+
+    expect(told).toContain(`${seeds.length} seeds, 0 failed`);
     const never = [...told.matchAll(/^ +0 {2}(.*)$/gm)].map(([, probe]) => probe);
     // Only the whole list is long enough to reach them all.
     if (IS_SOAK) expect(never.filter((probe) => !RARE_PROBES.some((rare) => rare === probe))).toEqual([]);
     expect(code).toBe(0);
   });
 
-  test(`keep every promise over ${LONG_SEEDS} seeds whose faults last up to a minute`, {
-    timeout: SEEDS_MS_MAX,
-  }, async () => {
-    const { told } = await simulate(
-      ["--count", `${LONG_SEEDS}`, "--ticks", "60", "--jobs", JOBS],
-      undefined,
-      SEEDS_MS_MAX,
-    );
-
-    expect(told).toContain(`${LONG_SEEDS} seeds, 0 failed`);
+  test.for(SWEEPS)("keep every promise when $what", async ({ scenario, ticks, seeds }) => {
+    expect(await findingsOf([...wordsFor(seeds, ticks), `--scenario=${scenario}`])).toEqual([]);
   });
 
-  test(`keep every promise over ${FENCE_SEEDS} seeds in which others depend on a node whose store is ahead of it`, async () => {
-    const { told } = await simulate(["--count", `${FENCE_SEEDS}`, "--ticks", "12", "--scenario", "fences"]);
+  test("replay a seed to the same history", async () => {
+    const unusedSeeds = sampleSeeds(2, 30).map((seed) => 500 + seed);
 
-    expect(told).toContain(`${FENCE_SEEDS} seeds, 0 failed`);
-  });
-
-  test(`keep every promise over ${RESTORE_SEEDS} seeds in which backups are restored amid other faults`, async () => {
-    expect(await findingsOf(["--count", `${RESTORE_SEEDS}`, "--ticks", "35", "--scenario", "restores"])).toEqual([]);
-  });
-
-  test(`collect all garbage, and nothing else, over ${GARBAGE_SEEDS} seeds`, {
-    timeout: 4 * SEEDS_MS_MAX,
-  }, async () => {
-    const words = ["--count", `${GARBAGE_SEEDS}`, "--ticks", "20", "--scenario", "garbage", "--jobs", JOBS];
-    const { told } = await simulate(words, undefined, 4 * SEEDS_MS_MAX);
-
-    expect(told).toContain(`${GARBAGE_SEEDS} seeds, 0 failed`);
-  });
-
-  test.for(sample(ONCE_FAILED, 2))(
-    "keep every promise when $what (seed $seed)",
-    async ({ seed, ticks = 8, scenario = "swarm" }) => {
-      expect(await findingsOf(["--seed", `${seed}`, "--ticks", `${ticks}`, "--scenario", scenario])).toEqual([]);
-    },
-  );
-
-  test(`replay each of ${TWICE_SEEDS} seeds to the same history`, async () => {
-    const seeds = ["--seed", `${SEEDS + 1}`, "--count", `${TWICE_SEEDS}`];
-    const { code, told } = await simulate([...seeds, "--ticks", "8", "--jobs", JOBS, "--twice"]);
-
-    expect(told).toContain(`${TWICE_SEEDS} seeds, 0 failed`);
-    expect(code).toBe(0);
-  });
-});
-
-describe("the simulator finds a planted bug", () => {
-  test.concurrent.for(sample(DELIBERATE_BUGS, 2))("$name", async (bug, { expect: expectHere }) => {
-    const { name, breaks, scenario = "swarm", seed = 1 } = bug;
-    const runs = ["--ticks", "12", "--scenario", scenario];
-    const seeds = ["--seed", `${seed}`, "--count", `${SEEDS_OF_BUG - seed + 1}`, "--first"];
-    const { code, told } = await simulate([...runs, ...seeds], name);
-
-    expectHere(told).toMatch(/^(?:seed|story) \d+.*: FAILED with \d+ findings, at commit \S+$/m);
-    expectHere(told).toMatch(breaks === undefined ? ANY_PROMISE : `\n  ${breaks}`);
-    const again = /^ {2}play it again: make sim (?:SEED=(\d+) (?:TICKS=12 )?)?SCENARIO=[\w-]+ VERBOSE=1$/m.exec(told);
-    expectHere(again).not.toBeNull();
-    expectHere(code).toBe(1);
-    // Without the bug, the same seed must pass. `stories.test.ts` shows that of the stories.
-    if (again?.[1] !== undefined) expectHere(await findingsOf([...runs, "--seed", again[1]])).toEqual([]);
-  });
-
-  test("and refuses the name of an unknown bug", async () => {
-    const { code, told } = await simulate(["--count", "1"], "a bug that nobody wrote down");
-
-    expect(told).toBe("plant-bug: there is no deliberate bug called a bug that nobody wrote down\n");
-    expect(code).toBe(70);
+    expect(await findingsOf([...wordsFor(unusedSeeds, 8), "--twice"])).toEqual([]);
   });
 });

@@ -43,4 +43,12 @@ export const PLACEMENT_BUGS = [
     wrong: "return;",
     scenario: "policies",
   },
+  {
+    name: "never evict a blob that the policy bars",
+    breaks: "I15 collection progress",
+    file: "nodes/cluster/gc/surplus.ts",
+    correct: "return [...surplus.values()].toSorted(",
+    wrong: 'return [...surplus.values()].filter(({ reason }) => reason !== "never").toSorted(',
+    scenario: "lifecycle",
+  },
 ] as const;

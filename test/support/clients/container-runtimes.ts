@@ -52,7 +52,7 @@ export async function pullWithContainerd({ folder, mirrors, image }: Pull): Prom
   const ctr = async (...words: readonly string[]): Promise<string> =>
     (await run("ctr", [`--address=${socket}`, ...words], { env })).stdout;
   try {
-    await eventually(async () => existsSync(socket), 20_000);
+    await eventually(async () => existsSync(socket));
     await ctr("images", "pull", "--snapshotter=native", `--hosts-dir=${hosts}`, image);
     return await ctr("images", "list");
   } finally {

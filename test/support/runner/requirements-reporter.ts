@@ -18,16 +18,16 @@ function requirementsNamedIn(source: string): readonly RequirementName[] {
   return REQUIREMENT_NAMES.filter((name) => new RegExp(`\\brequirements\\s*\\.\\s*${name}\\s*\\(`).test(source));
 }
 
-/** Why a file's tests were skipped, or `undefined` when nothing the machine lacks explains it. */
-export function reasonForSkip(
+/** Returns the requirements of a test file that the machine lacks. Without any, nothing explains a skip. */
+export function lackedBy(
   source: string,
   has: (name: RequirementName) => Availability = probe,
-): string | undefined {
-  const lacking = requirementsNamedIn(source).filter((name) => !has(name).available);
-  if (lacking.length === 0) return undefined;
-  return lacking
-    .map((name) => `${name}: ${has(name).reason} (${REQUIREMENTS[name].requiredBy}=1 makes this a failure)`)
-    .join("; ");
+): readonly RequirementName[] {
+  return requirementsNamedIn(source).filter((name) => !has(name).available);
+}
+
+export function skipLine(name: RequirementName, { reason }: Availability): string {
+  return `${name}: ${reason}; ${REQUIREMENTS[name].remedy}`;
 }
 
 /** Counts a file that could not be collected, or a suite whose hook failed, as one failure: it hides any number. */
@@ -82,14 +82,17 @@ function reportFailures(modules: readonly TestModule[]): void {
 }
 
 function reportSkips(modules: readonly TestModule[]): void {
-  const lines = modules
-    .filter((module) => skippedIn(module) > 0)
-    .map((module) => {
-      const reason = reasonForSkip(readFileSync(module.moduleId, "utf8"));
-      if (reason === undefined) process.exitCode = 1;
-      const where = path.relative(process.cwd(), module.moduleId);
-      return `  ${skippedIn(module)} in ${where}: ${reason ?? "NO REQUIREMENT NAMED, so this run fails"}`;
-    });
-  if (lines.length === 0) return;
-  process.stdout.write(`Skipped:\n${lines.join("\n")}\n`);
+  const lines = new Set<string>();
+  for (const module of modules) {
+    // The tests after a hook that failed count as skipped.
+    if (skippedIn(module) === 0 || !module.ok()) continue;
+    const lacked = lackedBy(readFileSync(module.moduleId, "utf8"));
+    for (const name of lacked) lines.add(skipLine(name, probe(name)));
+    if (lacked.length > 0) continue;
+    process.exitCode = 1;
+    lines.add(`${module.relativeModuleId}: NO REQUIREMENT NAMED, so this run fails`);
+  }
+  if (lines.size === 0) return;
+  const heading = "Skipped tests need the following (REQUIRE_DOCKER=1 REQUIRE_ROOT=1 REQUIRE_TOOLS=1 forbid skips):";
+  process.stdout.write(`${[heading, ...[...lines].toSorted()].join("\n  ")}\n`);
 }

@@ -10,6 +10,7 @@
  */
 import { spawnSync } from "node:child_process";
 import process from "node:process";
+import { codeOf } from "../../../nodes/platform/system/system-error.ts";
 
 export type Availability =
   | { readonly available: true; readonly reason: "" }
@@ -37,6 +38,8 @@ export type RequirementName =
 type Requirement = {
   /** The environment variable that makes absence a failure when it is `1`. */
   readonly requiredBy: string;
+  /** How to get it on Debian. */
+  readonly remedy: string;
   readonly probe: () => Availability;
 };
 
@@ -49,6 +52,7 @@ function absent(reason: string): Availability {
 
 function probeProgram(program: string, args: readonly string[], whenRefused: string): Availability {
   const result = spawnSync(program, args, { encoding: "utf8", timeout: PROBE_TIMEOUT_MS });
+  if (codeOf(result.error) === "ENOENT") return absent(`${program} is not installed`);
   if (result.error !== undefined) return absent(`${program} did not run: ${result.error.message}`);
   if (result.status !== 0) return absent(`${whenRefused}: ${result.stderr.trim().split("\n").at(-1) ?? ""}`);
   return AVAILABLE;
@@ -65,46 +69,57 @@ function firstAbsent(probes: readonly (() => Availability)[]): Availability {
 export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   docker: {
     requiredBy: "REQUIRE_DOCKER",
+    remedy: "apt-get install docker.io, and start its daemon",
     probe: () => probeProgram("docker", ["version", "--format", "{{.Server.Version}}"], "no Docker daemon answers"),
   },
   skopeo: {
     requiredBy: "REQUIRE_DOCKER",
+    remedy: "apt-get install skopeo",
     probe: () => probeProgram("skopeo", ["--version"], "skopeo does not run"),
   },
   podman: {
     requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install podman",
     probe: () => probeProgram("podman", ["--version"], "podman does not run"),
   },
   chromium: {
     requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install chromium",
     probe: () => probeProgram("chromium", ["--version"], "Chromium does not run"),
   },
   containerd: {
     requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install containerd",
     probe: () => probeProgram("containerd", ["--version"], "containerd does not run"),
   },
   trivy: {
     requiredBy: "REQUIRE_TOOLS",
+    remedy: "micromamba install -c conda-forge trivy",
     probe: () => probeProgram("trivy", ["--version"], "Trivy does not run"),
   },
   cosign: {
     requiredBy: "REQUIRE_TOOLS",
+    remedy: "micromamba install -c conda-forge cosign",
     probe: () => probeProgram("cosign", ["version"], "cosign does not run"),
   },
   seaweedfs: {
     requiredBy: "REQUIRE_TOOLS",
+    remedy: "micromamba install -c conda-forge seaweedfs",
     probe: () => probeProgram("weed", ["version"], "SeaweedFS does not run"),
   },
   distribution: {
     requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install docker-registry",
     probe: () => probeProgram("docker-registry", ["--version"], "docker-registry does not run"),
   },
   helm: {
     requiredBy: "REQUIRE_TOOLS",
+    remedy: "micromamba install -c conda-forge kubernetes-helm",
     probe: () => probeProgram("helm", ["version"], "helm does not run"),
   },
   kubernetes: {
     requiredBy: "REQUIRE_TOOLS",
+    remedy: "micromamba install -c conda-forge etcd kubernetes-server kubernetes-client",
     probe: () =>
       firstAbsent([
         () => probeProgram("etcd", ["--version"], "etcd does not run"),
@@ -114,22 +129,27 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   },
   compose: {
     requiredBy: "REQUIRE_TOOLS",
+    remedy: "micromamba install -c conda-forge docker-compose",
     probe: () => probeProgram("docker-compose", ["version"], "docker-compose does not run"),
   },
   promtool: {
     requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install prometheus",
     probe: () => probeProgram("promtool", ["--version"], "promtool does not run"),
   },
   linux: {
     requiredBy: "REQUIRE_ROOT",
+    remedy: "run on Linux",
     probe: () => (process.platform === "linux" ? AVAILABLE : absent(`this is ${process.platform}, not Linux`)),
   },
   root: {
     requiredBy: "REQUIRE_ROOT",
+    remedy: "run as root",
     probe: () => (process.getuid?.() === 0 ? AVAILABLE : absent("not running as root")),
   },
   mounts: {
     requiredBy: "REQUIRE_ROOT",
+    remedy: "apt-get install util-linux mount e2fsprogs, and run as root",
     probe: () =>
       firstAbsent([
         () => probeProgram("unshare", ["--mount", "--pid", "--fork", "true"], "namespaces are not to be had"),
@@ -139,6 +159,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   },
   strace: {
     requiredBy: "REQUIRE_ROOT",
+    remedy: "apt-get install strace",
     probe: () => probeProgram("strace", ["-o", "/dev/null", "true"], "no process can be traced"),
   },
 };

@@ -31,8 +31,15 @@ export async function simulate(args: readonly string[], bug?: string, limitMs = 
 
 const worlds = new OneAtATime();
 
-/** Returns what the simulator finds. For single seeds: a new process would need four times as long to warm up. */
+/** Returns what the simulator finds, and how to replay it. In this process, because a new one takes seconds to warm up. */
 export async function findingsOf(args: readonly string[]): Promise<readonly string[]> {
-  const runs = await worlds.run(async () => await Array.fromAsync(runAll(readOrder(args))));
-  return runs.flatMap(({ outcome }) => outcome.findings.map(({ invariant, what }) => `${invariant}: ${what}`));
+  const order = readOrder(args);
+  const runs = await worlds.run(
+    async () =>
+      await Array.fromAsync(runAll(order), ({ play, outcome }) =>
+        outcome.findings.map(({ invariant, what }) => `make sim ${play.again}: ${invariant}: ${what}`),
+      ),
+  );
+  if (runs.length !== order.plays.length) throw new Error(`only ${runs.length} of ${order.plays.length} stories ran`);
+  return runs.flat();
 }

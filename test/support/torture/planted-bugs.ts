@@ -147,12 +147,19 @@ export const UNCAUGHT: PlantedBug = {
   fault: "internal error: the node exits at once",
 };
 
-/** Makes the same writes in every run: a pause of the client no longer splits a chunk into two. */
+/** Makes the same writes in every run: no pause of the client splits a chunk, and no event is written meanwhile. */
 export const STEADY_WRITES: PlantedBug = {
   name: "never send a slot because its client pauses",
   file: "nodes/platform/staging/slot-pool.ts",
   correct: "const IDLE_CHECK_MS = 5;",
   wrong: "const IDLE_CHECK_MS = 60_000;",
+  also: [
+    {
+      file: "nodes/cluster/census/resident-events.ts",
+      correct: "const BATCH_MS = 200;",
+      wrong: "const BATCH_MS = 3_600_000;",
+    },
+  ],
   fault: "",
 };
 

@@ -4,6 +4,7 @@ import { ROUTES } from "../../../nodes/http/routes.ts";
 import { RouteTable } from "../../../nodes/http/server/route-table.ts";
 import { OPS_ROUTES } from "../../../nodes/http/site/health.ts";
 import { ACCESS_KINDS } from "../../../shared/api/access.ts";
+import { cpuMs } from "../../support/cpu-time.ts";
 import { listen } from "./listening-node.ts";
 
 const registry = new RouteTable(ROUTES);
@@ -92,10 +93,10 @@ describe("a path", () => {
     const name = "manifests/blobs/uploads/tags/list/".repeat(200);
     const target = parseTarget(`/v2/${name}manifests/latest`);
 
-    const startedMs = performance.now();
+    const startedMs = cpuMs();
     for (let round = 0; round < 100; round += 1) registry.match(target);
 
-    expect((performance.now() - startedMs) / 100).toBeLessThan(10);
+    expect((cpuMs() - startedMs) / 100).toBeLessThan(10);
   });
 
   test("for operators is served on the other listener", () => {

@@ -44,7 +44,8 @@ export const inSandbox = {
   sweep: async (options: Given) => await reportOf<SweepReport>("sweep", options),
   rot: async (options: Given) => await reportOf<CorruptionReport>("rot", options),
   corruptBesidePeer: async (options: Given) => await reportOf<PeerCorruptionReport>("rot-beside-peer", options),
-  exhaustion: async (scenario: "full-ext4" | "full-tmpfs" | "no-inodes") => await reportOf<ExhaustionReport>(scenario),
+  exhaustion: async (scenario: "full-ext4" | "full-tmpfs" | "no-inodes", options: Given = {}) =>
+    await reportOf<ExhaustionReport>(scenario, options),
   tooSmall: async (scenario: "small-ext4" | "small-tmpfs") => await reportOf<TooSmallReport>(scenario),
   failingDisk: async (scenario: "late-sync" | "read-only" | "lost-sectors") =>
     await reportOf<FailingDiskReport>(scenario),

@@ -6,10 +6,12 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
-
+import { packageFile, START_FILE } from "../../../../shared/package-files.ts";
 import { RegistryClient } from "../../clients/registry-client.ts";
 
-const MAIN = fileURLToPath(new URL("../../../../nodes/main.ts", import.meta.url));
+const MAIN = fileURLToPath(START_FILE);
+/** A bug is planted while the sources load, so it cannot run from the bundle. */
+const SOURCES = fileURLToPath(packageFile("nodes/main.ts"));
 const TOY = fileURLToPath(new URL("../toy-store.ts", import.meta.url));
 const PLANT_BUG = new URL("../../bugs/plant-bug.ts", import.meta.url).href;
 const ANY = "127.0.0.1:0";
@@ -78,7 +80,7 @@ export function meridian({ environment = {}, wrapper = [], bug }: NodeOptions = 
   return async (folder) =>
     await start({
       wrapper,
-      words: [MAIN, "serve"],
+      words: [bug === undefined ? MAIN : SOURCES, "serve"],
       environment: {
         MERIDIAN_DATA: `${folder}/data`,
         MERIDIAN_LISTEN_REGISTRY: ANY,

@@ -25,7 +25,6 @@ const BLOBS_AT_ONCE = 20;
 const LARGE_REPO = "rot/large";
 const LARGE_BYTES = [200_000, 700_000, 1_500_000, 5_000_000] as const;
 const TRIES_PER_INJECTION = 20;
-const LOGGED_WITHIN_MS = 5_000;
 
 /** Metadata files with contents that matter. LevelDB writes only messages to `LOG`, and nothing to `LOCK`. */
 const METADATA = /\/(?:journal|meta)\/(?!LOG|LOCK)[^/]+$|\.json$/;
@@ -242,7 +241,7 @@ function complaintsOf({ log }: StoreProcess): readonly string[] {
 /** Waits for the complaint, because a node writes its log after its answer. */
 async function complainsOf(store: StoreProcess, digest: string): Promise<boolean> {
   const isTold = async (): Promise<boolean> => complaintsOf(store).some((line) => line.includes(digest));
-  await eventually(isTold, LOGGED_WITHIN_MS).catch(() => undefined);
+  await eventually(isTold).catch(() => undefined);
   return await isTold();
 }
 

@@ -20,7 +20,7 @@ const POLL_MS = 100;
 export type Finding = { readonly when: string; readonly what: string };
 
 export type ExhaustionReport = {
-  /** Number of requests of a push, and so of times that the disk was filled. */
+  /** Number of requests of a push. */
   readonly steps: number;
   readonly refused: number;
   /** Number of times that the node did not go on by itself. */
@@ -28,9 +28,9 @@ export type ExhaustionReport = {
   readonly findings: readonly Finding[];
 };
 
-/** `folder` must be on a disk that `ballast` can fill. */
-export async function exhaust(folder: string, ballast: Ballast): Promise<ExhaustionReport> {
-  return await new Exhaustion(folder, ballast).run();
+/** `folder` must be on a disk that `ballast` can fill. Fills it before every `parts`th request, from number `part` on. */
+export async function exhaust(folder: string, ballast: Ballast, { part = 0, parts = 1 }): Promise<ExhaustionReport> {
+  return await new Exhaustion(folder, ballast).run(part, parts);
 }
 
 /** Answers of a node whose disk has less room than the node keeps free for itself. */
@@ -63,11 +63,11 @@ class Exhaustion {
     this.#ballast = ballast;
   }
 
-  async run(): Promise<ExhaustionReport> {
+  async run(part: number, parts: number): Promise<ExhaustionReport> {
     let store = await this.#start(this.#folder);
     await isReserveWhole(store);
     const steps = (await push(store, this.#oracle, "calm")).length;
-    for (let step = 0; step < steps; step += 1) {
+    for (let step = part; step < steps; step += parts) {
       await this.#fillBefore(store, step);
       store = await this.#expectToGoOn(store, step);
     }

@@ -11,8 +11,6 @@ import { noise } from "../../fixtures/oci-fixtures.ts";
 import type { PowerDisk } from "../harness/power-disk.ts";
 import { DidNotStartError, type StartStore } from "../harness/store-process.ts";
 
-const FIRST_START_MS = 1_500;
-
 export type FirstStartReport = { readonly starts: number; readonly findings: readonly string[] };
 
 export async function cutFirstStarts(
@@ -22,13 +20,17 @@ export async function cutFirstStarts(
 ): Promise<FirstStartReport> {
   const prng = new Prng(seed);
   const findings: string[] = [];
+  let startMs = 0;
   for (let cycle = 0; cycle < cycles; cycle += 1) {
     const folder = join(disk.path, `node-${cycle}`);
     await mkdir(folder);
+    const beganMs = performance.now();
     const starting = start(folder).catch(notStarted);
-    const afterMs = cycle % 2 === 0 ? undefined : prng.integer(0, FIRST_START_MS);
+    // The first half of a start only loads code.
+    const afterMs = cycle % 2 === 0 ? undefined : Math.round((startMs * prng.integer(50, 100)) / 100);
     await (afterMs === undefined ? starting : delay(afterMs));
     disk.cut();
+    if (afterMs === undefined) startMs = performance.now() - beganMs;
     await (await starting)?.kill();
     await disk.restore();
 

@@ -147,7 +147,7 @@ class CutRun {
   }
 
   async #randomCut(store: StoreProcess): Promise<void> {
-    const isLingering = this.#prng.chance(0.5);
+    const isLingering = this.#prng.chance(0.5) || !this.#hasAnsweredWithoutPower();
     const loads = this.#clients.map(async (client) => await this.#loadUntilCut(client, store));
     await delay(this.#prng.integer(LOAD_MS_MIN, LOAD_MS_MAX));
     this.#cut();
@@ -159,8 +159,12 @@ class CutRun {
   async #linger(): Promise<void> {
     for (let period = 0; period < LINGER_PERIODS_MAX; period += 1) {
       await delay(LINGER_MS);
-      if (this.#clients.some(({ answersWithoutPower }) => answersWithoutPower > 0)) return;
+      if (this.#hasAnsweredWithoutPower()) return;
     }
+  }
+
+  #hasAnsweredWithoutPower(): boolean {
+    return this.#clients.some(({ answersWithoutPower }) => answersWithoutPower > 0);
   }
 
   async #loadUntilCut(client: LoadClient, store: StoreProcess): Promise<void> {

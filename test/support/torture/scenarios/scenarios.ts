@@ -30,6 +30,7 @@ export type Options = {
   readonly kind?: FaultKind;
   /** For `sweep`. */
   readonly faults?: readonly SweepFault[];
+  /** For `sweep` and full disks: which share of the cases to run. */
   readonly part?: number;
   readonly parts?: number;
   /** For `rot` and `rot-beside-peer`. */
@@ -57,17 +58,18 @@ export const SCENARIOS: ReadonlyMap<string, (options: Options) => Promise<unknow
   ["toy", async (options: Options) => await cutToy(options, "power")],
   ["kill-toy", async (options: Options) => await cutToy(options, "kill")],
   ["rot", async (options: Options) => await rot({ ...NO_INJECTIONS, ...options })],
-  ["full-ext4", async ({ place }: Options) => await exhaustExt4(place, BYTES)],
+  ["full-ext4", async (options: Options) => await exhaustExt4(options, BYTES)],
   [
     "full-tmpfs",
-    async ({ place }: Options) => await onTmpfs(place, TIGHT_DISK_MIB, async () => await exhaust(place, BYTES)),
+    async (options: Options) =>
+      await onTmpfs(options.place, TIGHT_DISK_MIB, async () => await exhaust(options.place, BYTES, options)),
   ],
   ["small-ext4", async ({ place }: Options) => await startOnSmallExt4(place)],
   [
     "small-tmpfs",
     async ({ place }: Options) => await onTmpfs(place, SMALL_DISK_MIB, async () => await startTooSmall(place)),
   ],
-  ["no-inodes", async ({ place }: Options) => await exhaustExt4(place, INODES)],
+  ["no-inodes", async (options: Options) => await exhaustExt4(options, INODES)],
   ["late-sync", async ({ place }: Options) => await failLateSyncs(join(place, "disk"))],
   ["read-only", async ({ place }: Options) => await turnReadOnly(join(place, "disk"))],
   ["lost-sectors", async ({ place }: Options) => await loseSectors(join(place, "disk"))],
@@ -113,9 +115,9 @@ async function sweepMeridian({ place, faults = SWEEP_FAULTS, part = 0, parts = 1
   return report;
 }
 
-async function exhaustExt4(place: string, ballast: Ballast): Promise<ExhaustionReport> {
+async function exhaustExt4({ place, ...share }: Options, ballast: Ballast): Promise<ExhaustionReport> {
   const disk = await PowerDisk.create(join(place, "disk"), { sizeMiB: TIGHT_DISK_MIB, inodes: FEW_INODES });
-  const report = await exhaust(disk.path, ballast);
+  const report = await exhaust(disk.path, ballast, share);
   await disk.destroy();
   return report;
 }

@@ -77,7 +77,7 @@ describe("the record of a load", () => {
     await expect.poll(() => load.counters().acknowledged).toBeGreaterThan(0);
     load.setRate(0);
 
-    await expect.poll(() => load.counters().pending, { timeout: 5_000 }).toBe(0);
+    await expect.poll(() => load.counters().pending).toBe(0);
     const { acknowledged, lost } = load.counters();
     expect(lost).toBe(acknowledged);
     await load.stop();
@@ -92,7 +92,7 @@ describe("the record of a load", () => {
     await expect.poll(() => load.counters().acknowledged).toBeGreaterThan(0);
     load.setRate(0);
     const startedMs = performance.now();
-    await expect.poll(() => performance.now() - startedMs, { timeout: 5_000 }).toBeGreaterThan(4 * LOST_AFTER_MS);
+    await expect.poll(() => performance.now() - startedMs).toBeGreaterThan(4 * LOST_AFTER_MS);
     expect(load.counters().lost).toBe(0);
 
     expect(load.lagMsAt("us")).toBeGreaterThan(LOST_AFTER_MS);
@@ -100,7 +100,7 @@ describe("the record of a load", () => {
 
     isWhole = true;
     archive.maySpread = true;
-    await expect.poll(() => load.counters().pending, { timeout: 5_000 }).toBe(0);
+    await expect.poll(() => load.counters().pending).toBe(0);
     expect(load.counters().lost).toBe(0);
     await load.stop();
   });

@@ -92,7 +92,7 @@ test("a flood of one-byte chunks is cut off, while an upload line by line is not
   await Promise.allSettled(
     crowd.map(async (connection) => await connection.write(uploadIn(ITERATION_CHUNKS_MAX / 16, "x"))),
   );
-  await expect.poll(() => rejected(node, "chunks"), { timeout: 8_000 }).toBeGreaterThan(0);
+  await expect.poll(() => rejected(node, "chunks")).toBeGreaterThan(0);
   using honest = await sent(node.port, uploadIn(2 * ITERATION_CHUNKS_MAX, "x".repeat(40)));
 
   expect((await honest.reply()).status).toBe(201);

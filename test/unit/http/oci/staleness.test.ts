@@ -37,7 +37,7 @@ async function outOfTouch(): Promise<AsyncDisposable & { readonly url: string; r
   const url = `http://127.0.0.1:${us.port}/v2/shop/app/manifests/v1`;
   const body = JSON.stringify({ schemaVersion: 2, mediaType: OCI_IMAGE_INDEX, manifests: [] });
   await fetch(url, { method: "PUT", headers: { "content-type": OCI_IMAGE_INDEX }, body });
-  await eventually(async () => (await fetch(url)).headers.get("warning") === null, 5_000);
+  await eventually(async () => (await fetch(url)).headers.get("warning") === null);
   return Object.assign(nodes.move(), { url, pass: (ms: number) => void (laterMs += ms) });
 }
 

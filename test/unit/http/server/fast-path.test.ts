@@ -264,7 +264,7 @@ test.skipIf(!requirements.linux().available)(
     const sockets = new AnsweringSockets((socket) => narrow(socket, 32 * KIB));
     using still = await RawConnection.open(node.port);
     await still.write(requestHead("GET", page));
-    await eventually(async () => await Promise.resolve(sockets.isAnyHeldBack()), 10_000);
+    await eventually(async () => await Promise.resolve(sockets.isAnyHeldBack()));
     sockets[Symbol.dispose]();
 
     const served = await ask(node.port, "GET", page);

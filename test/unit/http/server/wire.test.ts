@@ -228,9 +228,7 @@ describe("a response", () => {
     socket.write(requestHead("GET", path));
     socket.pause();
 
-    await expect
-      .poll(() => node.telemetry.read("meridian_http_connections", { listener: "registry" }), { timeout: 5_000 })
-      .toBe(0);
+    await expect.poll(() => node.telemetry.read("meridian_http_connections", { listener: "registry" })).toBe(0);
     socket.destroy();
   });
 

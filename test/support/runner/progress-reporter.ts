@@ -1,0 +1,42 @@
+/** Prints a line as each kind of test ends, records how long each file took, and says how to repeat the run. */
+import { mkdirSync, writeFileSync } from "node:fs";
+import process from "node:process";
+import type { Reporter, TestModule, TestSpecification } from "vitest/node";
+import { IS_SOAK } from "./effort.ts";
+
+const CACHE = new URL("../../../.cache/", import.meta.url);
+
+export class ProgressReporter implements Reporter {
+  readonly #replay: string;
+  readonly #filesLeft = new Map<string, number>();
+
+  constructor(sample: number) {
+    this.#replay = `make ${IS_SOAK ? "soak" : "test"} SAMPLE=${sample}`;
+  }
+
+  onTestRunStart(files: readonly TestSpecification[]): void {
+    for (const [kind, own] of Map.groupBy(files, ({ project }) => project.name)) this.#filesLeft.set(kind, own.length);
+    process.stdout.write(`${files.length} files; to run the same samples again: ${this.#replay}\n`);
+  }
+
+  onTestModuleEnd({ project: { name } }: TestModule): void {
+    const left = (this.#filesLeft.get(name) ?? 0) - 1;
+    this.#filesLeft.set(name, left);
+    if (left === 0) process.stdout.write(`${process.uptime().toFixed(0).padStart(5)} s  ${name} ended\n`);
+  }
+
+  onTestRunEnd(modules: readonly TestModule[]): void {
+    const longestFirst = modules.toSorted((left, right) => secondsOf(right) - secondsOf(left));
+    const lines = longestFirst.map((module) => `${secondsOf(module).toFixed(1)}\t${module.relativeModuleId}\n`);
+    mkdirSync(CACHE, { recursive: true });
+    writeFileSync(new URL("test-seconds.tsv", CACHE), lines.join(""));
+
+    const failed = modules.filter((module) => !module.ok()).map(({ relativeModuleId }) => relativeModuleId);
+    if (failed.length > 0) process.stdout.write(`Replay: ${this.#replay} FILES="${failed.join(" ")}"\n`);
+  }
+}
+
+function secondsOf(module: TestModule): number {
+  const { collectDuration, duration } = module.diagnostic();
+  return (collectDuration + duration) / 1000;
+}
