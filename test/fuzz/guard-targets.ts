@@ -1,6 +1,6 @@
 /** Fuzz targets for what decides about access: globs, the policy, scopes, tokens and signatures. */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { createHmac, createPrivateKey, createPublicKey, generateKeyPairSync, sign } from "node:crypto";
+import { createHmac, createPrivateKey, createPublicKey, generateKeyPairSync, sign, timingSafeEqual } from "node:crypto";
 import { verifyToken } from "../../nodes/http/auth/bearer-token.ts";
 import { formatScope, grantScopes } from "../../nodes/http/auth/scope.ts";
 import type { Right } from "../../shared/auth/caller.ts";
@@ -123,7 +123,8 @@ const TOKEN = tokenOf(TOKEN_PARTS, SECRET);
 /** Tries the input as a token, and as the content of one, since no mutation gets past a signature. */
 async function runToken(input: Buffer): Promise<void> {
   const text = input.toString("latin1");
-  equal((await verifyToken(text, CONTEXT)) !== undefined, text === TOKEN);
+  const isIssued = input.length === TOKEN.length && timingSafeEqual(input, Buffer.from(TOKEN));
+  equal((await verifyToken(text, CONTEXT)) !== undefined, isIssued);
   equal(await verifyToken(tokenOf(text, Buffer.alloc(32, 2)), CONTEXT), undefined);
   const login = await verifyToken(tokenOf(text, SECRET), CONTEXT);
   if (login !== undefined) {
