@@ -1,6 +1,6 @@
 /**
  * One run of the scenario `accounts`. Accounts and grants change while nodes are cut off, crash, lose their disks and
- * join. After the healing, nodes that accepted nothing must join by themselves, and the others must be kept out. Those
+ * join. After each healing, nodes that accepted nothing must join by themselves, and the others must be kept out. Those
  * are then admitted or wiped. Before and after that, nothing that was ended may work.
  *
  * It has a runner of its own because the checkers of `runner/run.ts` require every acknowledged op to reach every node.
@@ -105,25 +105,31 @@ export class AccountsRun {
   async #phases(): Promise<void> {
     if (!(await this.#found())) return;
     const { accountSteps = [], safetyMs } = this.#story.settings;
-    const beganMs = this.#world.nowMs;
+    let lastMs = 0;
     for (const step of accountSteps.filter(({ atMs }) => atMs < safetyMs)) {
-      await this.#world.delay(Math.max(0, beganMs + step.atMs - this.#world.nowMs));
-      await this.#perform(step);
+      await this.#world.delay(step.atMs - lastMs);
+      lastMs = step.atMs;
+      await (step.kind === "check" ? this.#healAndCheck() : this.#perform(step));
+      if (this.#findings.all.length > 0) return;
     }
+    await this.#healAndCheck();
+    await Promise.all(this.#hosts.map(async (host) => await host.stop()));
+  }
 
+  async #healAndCheck(): Promise<void> {
     this.#note("run", "everything is healed");
     const healedMs = this.#world.nowMs;
     for (const host of this.#hosts) this.#heal(host);
-    await this.#world.delay(EXPOSURE_MS);
+    if (this.#oracle.outside.length > 0) await this.#world.delay(EXPOSURE_MS);
     if (!(await this.#agree((host) => !this.#isKeptOut(host)))) return;
     this.#agreedAfterMs = this.#world.nowMs - healedMs;
     this.#checkNothingEntered();
     await this.#checkAccess();
-    if (this.#findings.all.length > 0) return;
+    if (this.#findings.all.length > 0 || this.#oracle.outside.length === 0) return;
 
     await this.#admitOrDiscard();
+    this.#oracle.outside.length = 0;
     if (await this.#agree(() => true)) await this.#checkAccess();
-    await Promise.all(this.#hosts.map(async (host) => await host.stop()));
   }
 
   /** Starts the cluster, retires the first password, and adds the first accounts. */
@@ -140,7 +146,7 @@ export class AccountsRun {
     return await this.#agree(() => true);
   }
 
-  async #perform(step: AccountStep): Promise<void> {
+  async #perform(step: Exclude<AccountStep, { kind: "check" }>): Promise<void> {
     const host = this.#hosts.find(({ name }) => name === step.node);
     if (host === undefined || (host.node === undefined && step.kind !== "wipe")) return;
     if ("name" in step) return await host.ask(async (node) => await this.#request(node, step));
@@ -213,7 +219,7 @@ export class AccountsRun {
 
   async #admitOrDiscard(): Promise<void> {
     const waiting = this.#hosts.filter(({ node }) => node !== undefined && !isMember(node));
-    const isAdmitted = this.#world.prngFor("administrator").chance(0.7);
+    const isAdmitted = this.#world.prngFor(`administrator at ${this.#world.nowMs}`).chance(0.7);
     if (!isAdmitted) for (const host of waiting) host.kill("power");
     for (const host of waiting) {
       this.#count(isAdmitted ? "admitted" : "discarded");

@@ -1,5 +1,8 @@
 import { expect, test } from "vitest";
 import { Principal } from "../../../nodes/http/auth/principal.ts";
+import { bytesOf, registerRow, TRUST_DOMAIN } from "../../../nodes/storage/schema/keys.ts";
+import { DOMAIN_NAME, DOMAINS } from "../../../shared/auth/trust-domain.ts";
+import { documentKey } from "../../../shared/crdt/document.ts";
 import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { AUTH, accountsOf, credentialsOf, hashesOf, phaseOf, reposOf, setPassword } from "./secure-cluster.ts";
 
@@ -200,6 +203,23 @@ test.each(["older", "younger"])(
     for (const member of [eu, node]) expect(await reposOf(member)).toEqual(["genuine", "other"]);
   },
 );
+
+test("members whose data names no trust domain find the same one, even when upgraded during a cut", async () => {
+  const { cluster, eu, us, settle } = await start();
+  const rows = [TRUST_DOMAIN, registerRow(documentKey(DOMAINS, DOMAIN_NAME))];
+  const heal = cluster.isolate(us);
+  for (const member of [eu, us]) {
+    await member.stop();
+    await cluster.world.run(member.kv.commit(rows.map((row) => ({ kind: "delete", key: bytesOf(row) }))));
+    await member.start();
+    await push(member, member.region);
+  }
+
+  heal();
+  await settle();
+
+  for (const member of [eu, us]) expect(await reposOf(member)).toEqual(["eu", "genuine", "us"]);
+});
 
 test("turning accounts on keeps what every member had, without an admission", async () => {
   const { eu, us, settle } = await start({});

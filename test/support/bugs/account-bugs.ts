@@ -6,6 +6,7 @@ export const ACCOUNT_BUGS = [
     file: "nodes/protocol/admission.ts",
     correct: "return stranger.isReady && own.isAdmitted;",
     wrong: "return stranger.isReady;",
+    seed: 7,
     scenario: "accounts",
   },
   {
@@ -14,6 +15,7 @@ export const ACCOUNT_BUGS = [
     file: "shared/auth/removal.ts",
     correct: "if (value?.after === undefined) return",
     wrong: "return",
+    seed: 8,
     scenario: "accounts",
   },
   {
