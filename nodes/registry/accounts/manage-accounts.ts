@@ -35,10 +35,12 @@ export class ManageAccounts {
     });
   }
 
-  /** Ends the user's tokens as well. */
+  /** Ends the user's tokens as well. @throws {RegistryError} 409 if the account changes while the write waits. */
   async setPassword(actor: string, name: string, hash: string): Promise<void> {
-    await this.#change(actor, { action: "user.passwd", subject: name }, async (transaction, kind, after) => {
+    const meant = this.#deps.accounts.directory.current.byName.get(name)?.find(({ kind }) => kind === "user");
+    await this.#change(actor, { action: "user.passwd", subject: name }, async (transaction, kind, after, stored) => {
       if (name !== ADMIN) expectKind(name, kind, "user");
+      if (stored?.hash !== meant?.hash) throw conflict(`${name} was changed or replaced meanwhile; try again`);
       await transaction.putDocument(ACCOUNTS, name, { kind: "user", hash, after });
     });
   }
@@ -57,7 +59,12 @@ export class ManageAccounts {
   async #change(
     actor: string,
     entry: AuditEntry,
-    write: (transaction: Transaction, kind: AccountKind | undefined, after: SeenRemovals) => Promise<void>,
+    write: (
+      transaction: Transaction,
+      kind: AccountKind | undefined,
+      after: SeenRemovals,
+      stored: StoredAccount | undefined,
+    ) => Promise<void>,
   ): Promise<void> {
     const { metadata, accounts } = this.#deps;
     const name = entry.subject;
@@ -69,7 +76,7 @@ export class ManageAccounts {
       const configured = accounts.directory.current.byName
         .get(name)
         ?.find(({ kind }) => kind !== "user" && kind !== "robot");
-      await write(transaction, (stored ?? configured)?.kind, seenRemovals(removals, stored));
+      await write(transaction, (stored ?? configured)?.kind, seenRemovals(removals, stored), stored);
       await accounts.auditLog.append(transaction, entry);
     });
   }

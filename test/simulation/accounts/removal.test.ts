@@ -108,3 +108,19 @@ test("an htpasswd line that is put back does not bring back its tokens", async (
   expect(credentialsOf(ap)).toEqual(credentialsOf(eu));
   expect(credentialsOf(ap)[0]?.id).not.toBe(before?.id);
 });
+
+test("a password change that waits for the writer does not reach the account's successor", async () => {
+  const { eu } = await start();
+  await addAlice(eu, "first");
+
+  const [, , late] = await eu.run(
+    async ({ manageAccounts }) =>
+      await Promise.allSettled([
+        manageAccounts.remove("admin", "alice", "user"),
+        manageAccounts.add("admin", "alice", { kind: "user", hash: "successor" }),
+        manageAccounts.setPassword("alice", "alice", "removed"),
+      ]),
+  );
+
+  expect([late.status, hashesOf(eu)]).toEqual(["rejected", ["successor"]]);
+});
