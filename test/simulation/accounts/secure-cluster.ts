@@ -1,15 +1,18 @@
 /** Short forms of what the tests of accounts ask of simulated nodes. */
+import type { Credential } from "../../../nodes/cluster/accounts/account-directory.ts";
+import type { Accounts } from "../../../nodes/cluster/accounts/accounts.ts";
 import type { StoredAccount } from "../../../shared/auth/account.ts";
 import type { Member } from "../../support/simulated/blob-cluster.ts";
 
 export const AUTH = { auth: { adminPasswordFile: "password" } };
 
-export const accountsOf = ({ node }: Member) => node.operations.accounts;
-export const phaseOf = (member: Member) => accountsOf(member).phase;
-export const credentialsOf = (member: Member, name = "alice") =>
+export const accountsOf = ({ node }: Member): Accounts => node.operations.accounts;
+export const phaseOf = (member: Member): Accounts["phase"] => accountsOf(member).phase;
+export const credentialsOf = (member: Member, name = "alice"): readonly Credential[] =>
   accountsOf(member).directory.current.byName.get(name) ?? [];
-export const hashesOf = (member: Member, name = "alice") => credentialsOf(member, name).map(({ hash }) => hash);
-export const mayPull = (member: Member, repo = "app") =>
+export const hashesOf = (member: Member, name = "alice"): readonly Credential["hash"][] =>
+  credentialsOf(member, name).map(({ hash }) => hash);
+export const mayPull = (member: Member, repo = "app"): boolean =>
   accountsOf(member).directory.current.rights.find("alice", "pull", repo) !== undefined;
 
 export async function addAlice(member: Member, hash: string, kind: StoredAccount["kind"] = "user"): Promise<void> {
