@@ -7,13 +7,15 @@ import type { ScanGap } from "../../../shared/api/scans.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { parseReport, type TrivyReport } from "../../../shared/security/trivy-formats.ts";
 import type { ScannedImage } from "../../ports/scanner.ts";
-import { listOnly, writeLayout } from "./write-layout.ts";
+import { listedId, listOnly, writeLayout } from "./write-layout.ts";
 
 /** Trivy ignores the case of these extensions, but not that of a pattern. */
 const SKIP_JAVA = "--skip-files=**/*.[jJwWeEpP][aA][rR]";
 const NO_JAVA_INDEX = "Unable to initialize the Java DB";
-const BAD_LAYER = /failed to analyze layer \(([^)]+)\).*(?:archive\/tar|gzip|flate|unexpected EOF)/;
-const BAD_LAYER_LIST = /invalid layer ID|failed to get the layer \(|unable to get the image's config file/;
+const BAD_LAYER =
+  /failed to analyze layer \(([^)]+)\).*(?:failed to extract the archive|archive\/tar|gzip|flate|unexpected EOF)/;
+const BAD_LAYER_LIST =
+  /invalid layer ID|failed to get the layer \(|unable to get the image's config file|unsupported hash/;
 
 export type TrivyOutput = { readonly stdout: Buffer; readonly stderr: Buffer };
 
@@ -35,7 +37,7 @@ export async function scanLayers(
   let skipsJava = false;
   for (;;) {
     const layers = image.layers.filter(({ digest }) => !unread.has(digest));
-    const digests = new Set<string>(layers.map(({ digest }) => digest));
+    const digests = new Map<string | undefined, string>(layers.map(({ digest }) => [listedId(digest), digest]));
     if (isRelisted) await listOnly(layout, layers);
     try {
       const { stdout, stderr } = await run(skipsJava ? [SKIP_JAVA] : []);
@@ -47,11 +49,12 @@ export async function scanLayers(
     } catch (cause) {
       const message = messageOf(cause);
       const bad = BAD_LAYER.exec(message)?.[1];
+      const badDigest = digests.get(bad);
       if (!skipsJava && message.includes(NO_JAVA_INDEX)) {
         onNoJavaIndex();
         skipsJava = true;
       } else if (!isRelisted && (bad !== undefined || BAD_LAYER_LIST.test(message))) isRelisted = true;
-      else if (bad !== undefined && digests.has(bad) && digests.size > 1) unread.add(bad);
+      else if (badDigest !== undefined && digests.size > 1) unread.add(badDigest);
       else throw cause;
     }
   }

@@ -1,7 +1,8 @@
-import { mkdir, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { existsSync } from "node:fs";
+import { mkdir, rename, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
 
-import { algorithmOf, type Digest, digestOf, hexOf } from "../../../shared/oci/digest.ts";
+import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_CONFIG, OCI_IMAGE_MANIFEST, OCI_LAYER_TAR_GZIP } from "../../../shared/oci/media-types.ts";
 import type { ScannedImage } from "../../ports/scanner.ts";
 
@@ -14,15 +15,28 @@ export async function writeLayout(folder: string, { manifest, blobs, read }: Sca
 
 /** Replaces the layout's image by one of these layers. Trivy detects compression itself, and verifies no `diff_ids`. */
 export async function listOnly(folder: string, layers: ScannedImage["layers"]): Promise<void> {
-  const rootfs = { type: "layers", diff_ids: layers.map(({ digest }) => digest) };
+  const rootfs = { type: "layers", diff_ids: layers.map(({ digest }) => listedId(digest)) };
   const config = Buffer.from(JSON.stringify({ rootfs }));
   await writeBlob(folder, digestOf(config), config);
+  for (const { digest } of layers) {
+    const listed = pathOf(folder, listedId(digest));
+    if (!existsSync(listed)) await rename(pathOf(folder, digest), listed);
+  }
   const manifest = {
     schemaVersion: 2,
     config: { mediaType: OCI_IMAGE_CONFIG, digest: digestOf(config), size: config.length },
-    layers: layers.map(({ digest, size }) => ({ mediaType: OCI_LAYER_TAR_GZIP, digest, size })),
+    layers: layers.map(({ digest, size }) => ({ mediaType: OCI_LAYER_TAR_GZIP, digest: listedId(digest), size })),
   };
   await writeManifest(folder, OCI_IMAGE_MANIFEST, Buffer.from(JSON.stringify(manifest)));
+}
+
+/** Trivy knows only SHA-256, so `listOnly` gives other layers a name of that form, which no pushed content can have. */
+export function listedId(digest: string): string {
+  return digest.replace(/^sha512:(.{64}).*/, "sha256:$1");
+}
+
+function pathOf(folder: string, digest: string): string {
+  return join(folder, "blobs", ...digest.split(":"));
 }
 
 async function writeManifest(folder: string, mediaType: string, bytes: Uint8Array): Promise<void> {
@@ -33,7 +47,7 @@ async function writeManifest(folder: string, mediaType: string, bytes: Uint8Arra
 }
 
 async function writeBlob(folder: string, name: Digest, content: Uint8Array | AsyncIterable<Uint8Array>): Promise<void> {
-  const parent = join(folder, "blobs", algorithmOf(name));
-  await mkdir(parent, { recursive: true });
-  await writeFile(join(parent, hexOf(name)), content);
+  const path = pathOf(folder, name);
+  await mkdir(dirname(path), { recursive: true });
+  await writeFile(path, content);
 }
