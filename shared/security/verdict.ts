@@ -3,7 +3,14 @@
  * holds all that a gate needs. The report is a referrer, and is trusted only because the verdict names its digest.
  */
 import { type Static, Type } from "typebox";
-import { type Finding, ScanGapsSchema, SEVERITIES, type Severity, SeverityCountsSchema } from "../api/scans.ts";
+import {
+  type Finding,
+  type ScanGap,
+  ScanGapsSchema,
+  SEVERITIES,
+  type Severity,
+  SeverityCountsSchema,
+} from "../api/scans.ts";
 import { type ClusterDocument, defineCollection } from "../crdt/document.ts";
 import type { RegisterKey } from "../crdt/register.ts";
 import { type Digest, isDigest } from "../oci/digest.ts";
@@ -64,13 +71,36 @@ export function imageOfVerdict(
   return isRepositoryName(repo) && isDigest(digest) ? { repo, digest } : undefined;
 }
 
-/** Of concurrent verdicts, the one from the newest database counts, even if another was written later. */
+/** Of concurrent verdicts, the one from the newest database counts, unless it hides the findings of another. */
 export function verdictOf({ versions }: ClusterDocument<Verdict>): Verdict | undefined {
   const databaseMs = ({ result }: Verdict): number => result?.databaseMs ?? -1;
-  return versions
+  const ranked = versions
     .flatMap(({ value }) => value ?? [])
     .toSorted((a, b) => qualityOf(b.result) - qualityOf(a.result))
-    .toSorted((a, b) => databaseMs(b) - databaseMs(a))[0];
+    .toSorted((a, b) => databaseMs(b) - databaseMs(a));
+  const hidesNothing = ({ result }: Verdict): boolean =>
+    result !== undefined && ranked.every((other) => gapHiding(result, other.result) === undefined);
+  return ranked.find(hidesNothing) ?? ranked[0];
+}
+
+/**
+ * Returns the gap through which `result` may have lost findings of `other`: a scanner without the Java index must not
+ * clear what another has found in a JAR. That does not hold back a new finding that is worse than all the lost ones.
+ */
+export function gapHiding(
+  result: Pick<ScanResult, "ids" | "gaps">,
+  other: ScanResult | undefined,
+): ScanGap | undefined {
+  const known = new Set(other?.gaps?.map(({ message }) => message));
+  const unread = result.gaps?.find(({ kind, message }) => kind === "partial" && !known.has(message));
+  if (unread === undefined || other === undefined) return undefined;
+  const found = new Set(Object.values(result.ids).flat());
+  for (const severity of SEVERITIES) {
+    const earlier = new Set(other.ids[severity]);
+    if (!earlier.isSubsetOf(found)) return unread;
+    if (result.ids[severity].some((id) => !earlier.has(id))) return undefined;
+  }
+  return undefined;
 }
 
 /**
@@ -89,7 +119,8 @@ export function isFinal({ gaps, isInherited }: ScanResult): boolean {
 /** Reports whether the result of a copy is ahead in its database or its quality, and behind in neither. */
 export function isBetter(ofCopy: ScanResult, than: ScanResult | undefined): boolean {
   const leads = [ofCopy.databaseMs - (than?.databaseMs ?? 0), qualityOf(ofCopy) - qualityOf(than)];
-  return ofCopy.isSparse !== true && Math.min(...leads) >= 0 && Math.max(...leads) > 0;
+  if (ofCopy.isSparse === true || gapHiding(ofCopy, than) !== undefined) return false;
+  return Math.min(...leads) >= 0 && Math.max(...leads) > 0;
 }
 
 function qualityOf(result: ScanResult | undefined): number {

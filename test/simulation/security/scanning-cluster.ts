@@ -16,6 +16,7 @@ export class SimScanner implements Scanner {
   readonly advisories = ["CVE-2099-1"];
   readonly read: Digest[] = [];
   readonly gaps: ScanGap[] = [];
+  severity = "HIGH";
   refreshMs = 0;
   isBroken = false;
   readonly #timers: SimTimers;
@@ -44,7 +45,7 @@ export class SimScanner implements Scanner {
 
   async scanSbom(): Promise<SbomScan> {
     if (this.isBroken) throw new Error("out of memory");
-    const found = this.advisories.map((id) => ({ VulnerabilityID: id, Severity: "HIGH" }));
+    const found = this.advisories.map((id) => ({ VulnerabilityID: id, Severity: this.severity }));
     const report = Buffer.from(JSON.stringify({ SchemaVersion: 2, Results: [{ Vulnerabilities: found }] }));
     return { report, gaps: [...this.gaps] };
   }

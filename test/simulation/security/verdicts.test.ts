@@ -193,3 +193,30 @@ test("a scanner does not wait for the turn of one of an older release", async ()
 
   expect(scanner.read).toEqual([DIGEST]);
 });
+
+test.each([PRIVATE, REPO])("a partial scan of %s during a cut clears no finding of a whole one", async (repo) => {
+  const { cluster, world, eu, ap, pushAndScan } = await twoRegions();
+  const withoutJava = await addScanner(cluster, "ap-1");
+  withoutJava.advisories.splice(0, 1, "CVE-2099-2", "CVE-2099-3");
+  withoutJava.gaps.push({ kind: "partial", message: "no JAR was read" });
+  const heal = cluster.isolate(ap);
+  await world.runFor(REFRESH_MS);
+  await push(ap, IMAGE, repo);
+  await pushAndScan();
+  heal();
+  await world.runFor(3 * REFRESH_MS);
+
+  expect(withoutJava.read).toContain(DIGEST);
+  for (const member of [eu, ap]) expect((await scanAt(member, DIGEST)).gate?.reason).toContain("CVE-2099-1");
+});
+
+test("a scan that reads less than the last counts if it finds something worse", async () => {
+  const { world, scanner, ap, pushAndScan } = await twoRegions({ blockSeverity: "critical" });
+  await pushAndScan();
+  scanner.advisories.splice(0, 1, "CVE-2099-2", "CVE-2099-3");
+  scanner.severity = "CRITICAL";
+  scanner.gaps.push({ kind: "partial", message: "no JAR was read" });
+  await world.runFor(REFRESH_MS);
+
+  expect(await scanAt(ap, DIGEST)).toMatchObject({ status: "scanned", gate: { blocked: true } });
+});

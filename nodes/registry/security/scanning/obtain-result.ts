@@ -1,5 +1,4 @@
 /** Gets an image's result in the cheapest way that equals a scan of its layers: from a copy, its SBOM, or the layers. */
-import type { Finding, ScanGap } from "../../../../shared/api/scans.ts";
 import { isExternal, isSupported } from "../../../../shared/oci/descriptor.ts";
 import { type Digest, digestOf, parseDigest } from "../../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
@@ -7,6 +6,7 @@ import { parseManifest } from "../../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import { findingsIn, parseReport, SCAN_OUTPUT_BYTES_MAX } from "../../../../shared/security/trivy-formats.ts";
 import {
+  gapHiding,
   isCurrent,
   isFinal,
   type ScanAttachment,
@@ -63,7 +63,6 @@ async function scan(context: Context, name: ManifestName): Promise<ObtainedResul
       ? await scanner.scanImage(await openImage(context, name, absent), signal)
       : { ...(await scanner.scanSbom(storedSbom, signal)), sbom: storedSbom, sbomSuffices: true };
   const findings = findingsIn(parseReport(report));
-  if (last !== undefined) expectNothingLost(last, findings, gaps);
 
   const fingerprint = digestOf(Buffer.from(JSON.stringify(findings)));
   const attempt = {
@@ -73,6 +72,9 @@ async function scan(context: Context, name: ManifestName): Promise<ObtainedResul
     ...(absent.length > 0 ? { isSparse: true } : {}),
   };
   const summary = { ...summarize(findings), ...attempt, fingerprint, gaps: [...gaps], sbomSuffices };
+  const unread = gapHiding(summary, last);
+  if (unread !== undefined) throw new Error(unread.message);
+
   // Trivy stamps all that it writes, so the old bytes are kept while they say the same.
   const isSame = last?.fingerprint === fingerprint && JSON.stringify(last.gaps) === JSON.stringify(gaps);
   const kept = async (part: "report" | "sbom"): Promise<Uint8Array | undefined> =>
@@ -83,15 +85,6 @@ async function scan(context: Context, name: ManifestName): Promise<ObtainedResul
     report: (await kept("report")) ?? report,
     sbom: storedSbom ?? (await kept("sbom")) ?? sbom,
   };
-}
-
-/** A scanner without the Java index must not clear what another has found in a JAR. */
-function expectNothingLost(last: ScanResult, findings: readonly Finding[], gaps: readonly ScanGap[]): void {
-  const known = new Set(last.gaps?.map(({ message }) => message));
-  const unread = gaps.find(({ kind, message }) => kind === "partial" && !known.has(message));
-  if (unread === undefined) return;
-  const found = new Set(findings.map(({ id }) => id));
-  if (!new Set(Object.values(last.ids).flat()).isSubsetOf(found)) throw new Error(unread.message);
 }
 
 async function openImage(
