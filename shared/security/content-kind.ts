@@ -41,8 +41,12 @@ export function contentKindOf(manifest: Manifest | undefined): ContentKind {
     return "attachment";
   }
   const config = manifest.config.mediaType;
-  const isUntypedImage = UNTYPED_CONFIG_TYPES.has(config) && manifest.layers.some(isFilesystemLayer);
+  const isUntypedImage = hasUntypedConfig(manifest) && manifest.layers.some(isFilesystemLayer);
   return isImageConfigMediaType(config) || isUntypedImage ? "image" : "artifact";
+}
+
+export function hasUntypedConfig({ config }: ImageManifest): boolean {
+  return UNTYPED_CONFIG_TYPES.has(config.mediaType);
 }
 
 export function isFilesystemLayer({ mediaType }: Descriptor): boolean {
@@ -62,6 +66,19 @@ export function mayBeImage(manifest: Manifest | undefined): boolean {
 
 export function hasRootFilesystem(config: Uint8Array): boolean {
   return mayHaveField(config, /^rootfs$/iu);
+}
+
+/**
+ * Reports whether a config lists other layers than these, which are not compressed. A runtime that has them already
+ * downloads nothing. The text is searched, because Go merges repeated fields where `JSON.parse` keeps the last.
+ */
+export function listsOtherLayers(config: Uint8Array, layers: readonly Descriptor[]): boolean {
+  const own = new Set(["", ...layers.map(({ digest }) => `"${digest}"`)]);
+  return new TextDecoder()
+    .decode(config)
+    .replaceAll(/\\u([\da-f]{4})/gi, (_, hex: string) => String.fromCodePoint(Number.parseInt(hex, 16)))
+    .matchAll(/"diff_ids"\s*:\s*\[([^\]]*)/giu)
+    .some(([, ids = ""]) => ids.split(",").some((id) => !own.has(id.trim())));
 }
 
 /** A runtime may take a manifest of an unknown type for what its fields, or an index above it, suggest. */

@@ -11,8 +11,16 @@ import type { UnauthorizedError } from "./unauthorized-error.ts";
 /** Tools that tag, sign or combine images, and give up at a second challenge to one request. */
 const CHALLENGED_ONCE = /^(?:oras|notation|buildx)\b/;
 
+/** Stricter than RFC 6750, for clients that split a challenge at each comma. */
+const NOT_IN_DESCRIPTION = /[^ -~]|["\\,=]/g;
+const DESCRIPTION_LENGTH_MAX = 400;
+
 /** Bearer only, although Basic is accepted: offered both, docker sends its password in place of the token. */
-export function challengeHeader({ reason, right }: UnauthorizedError, exchange: Exchange, deps: HandlerDeps): Headers {
+export function challengeHeader(
+  { reason, right, message }: UnauthorizedError,
+  exchange: Exchange,
+  deps: HandlerDeps,
+): Headers {
   const { request, source, route, params } = exchange;
   const also = right === undefined ? rightsInAdvance(exchange) : [right];
   const scope = route === undefined ? undefined : scopeFor(route.access, params?.get("name"), also);
@@ -21,6 +29,9 @@ export function challengeHeader({ reason, right }: UnauthorizedError, exchange: 
     service: deps.self.cluster,
     scope: scope === undefined ? undefined : formatScope(scope),
     error: reason,
+    // docker fetches no other token, and shows this in place of the body.
+    error_description:
+      right === undefined ? undefined : message.replaceAll(NOT_IN_DESCRIPTION, "").slice(0, DESCRIPTION_LENGTH_MAX),
   });
   const parameters = Object.entries(fields).map(([name, value]) => `${name}="${value}"`);
   return { "WWW-Authenticate": `Bearer ${parameters.join(",")}` };

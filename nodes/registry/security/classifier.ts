@@ -13,7 +13,9 @@ import {
   claimsImageConfig,
   EMPTY_JSON,
   hasRootFilesystem,
+  hasUntypedConfig,
   isFilesystemLayer,
+  listsOtherLayers,
   mayBeImage,
 } from "../../../shared/security/content-kind.ts";
 import type { BlobContent } from "./blob-content.ts";
@@ -43,13 +45,10 @@ export class Classifier {
     if (result !== undefined || isNoImage === true) return result !== undefined;
 
     const isClaimed = claimsImageConfig(manifest);
-    if (!isClaimed && !(await this.#isImageConfig(source, manifest.config))) return false;
-    for (const layer of manifest.layers) {
-      const format = isFilesystemLayer(layer) ? "archive" : await this.#formatOf(source, layer);
-      // Some artifacts, such as models, have a `rootfs` of plain binary files.
-      if (isClaimed ? format !== "text" : format === "archive") return true;
-    }
-    return false;
+    if (!isClaimed && !(await this.#configMayMatch(source, manifest.config, hasRootFilesystem))) return false;
+    if (await this.#hasUnpackableLayer(source, manifest.layers, isClaimed)) return true;
+    if (!isClaimed && kind !== "attachment" && !hasUntypedConfig(manifest)) return false;
+    return await this.#configMayMatch(source, manifest.config, (bytes) => listsOtherLayers(bytes, manifest.layers));
   }
 
   /** Reports whether it is called a signature, SBOM or the like, and has only documents. @throws {UnclassifiedError} */
@@ -62,10 +61,24 @@ export class Classifier {
     return true;
   }
 
-  async #isImageConfig({ images, signal }: Source, config: Descriptor): Promise<boolean> {
+  async #hasUnpackableLayer(source: Source, layers: readonly Descriptor[], isClaimed: boolean): Promise<boolean> {
+    for (const layer of layers) {
+      const format = isFilesystemLayer(layer) ? "archive" : await this.#formatOf(source, layer);
+      // Some artifacts, such as models, have a `rootfs` of plain binary files.
+      if (isClaimed ? format !== "text" : format === "archive") return true;
+    }
+    return false;
+  }
+
+  async #configMayMatch(
+    { images, signal }: Source,
+    config: Descriptor,
+    matches: (bytes: Uint8Array) => boolean,
+  ): Promise<boolean> {
+    if (config.digest === EMPTY_JSON) return false;
     if (isExternal(config) || !isSupported(config)) return true;
     try {
-      return hasRootFilesystem(await this.#content.bytes(images.repo, config.digest, CONFIG_BYTES_MAX, signal));
+      return matches(await this.#content.bytes(images.repo, config.digest, CONFIG_BYTES_MAX, signal));
     } catch (cause) {
       if (cause instanceof RegistryError && cause.code === "SIZE_INVALID") return true;
       throw unclassified(config.digest, cause);

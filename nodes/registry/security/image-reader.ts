@@ -1,3 +1,4 @@
+import { winnerOf } from "../../../shared/crdt/register.ts";
 import { isSupported, type Platform } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
@@ -57,27 +58,32 @@ export class ImageReader {
 
   /** Returns the manifest itself, or for an index all that is below it and is no index. */
   async leavesOf(root: Digest): Promise<readonly Leaf[]> {
-    const leaves: Leaf[] = [];
+    const leaves: Labelled[] = [];
     const visited = new Map<Digest, Platform | undefined>([[root, undefined]]);
-    for (const [digest, platform] of visited) {
+    for (const digest of visited.keys()) {
       const found = (await this.labelled(digest)) ?? { digest, kind: "artifact", manifest: undefined };
       if (found.manifest?.kind !== "index") {
-        leaves.push({ ...found, platform });
+        leaves.push(found);
         continue;
       }
       const { entries, external } = found.manifest;
-      for (const entry of entries.filter(isSupported)) visited.set(entry.digest, entry.platform);
+      for (const entry of entries.filter(isSupported)) {
+        // Of two listings of one manifest, the one that a runtime may select counts.
+        if (!visited.has(entry.digest) || entry.platform?.os !== "unknown") visited.set(entry.digest, entry.platform);
+      }
       // A runtime fetches these from elsewhere, so the index stands for images that are never scanned.
       if (external.some(({ mediaType }) => isManifestMediaType(canonicalMediaType(mediaType)))) {
-        leaves.push({ ...found, kind: "image", platform });
+        leaves.push({ ...found, kind: "image" });
       }
     }
-    return leaves;
+    return leaves.map((leaf) => ({ ...leaf, platform: visited.get(leaf.digest) }));
   }
 
   /** Yields the manifests that name a blob or a manifest as one of their parts. */
   async *parentsOf(part: Digest): AsyncIterable<Labelled> {
-    for (const digest of await this.#digestsIn(keys.namedBy(part, this.repo))) {
+    // A blob that is marked as linked names itself.
+    const indexed = (await this.#digestsIn(keys.namedBy(part, this.repo))).filter((digest) => digest !== part);
+    for (const digest of indexed.length > 0 ? indexed : await this.#namingAsExternal(part)) {
       const manifest = await this.manifest(digest);
       if (manifest !== undefined) yield { digest, manifest, kind: contentKindOf(manifest) };
     }
@@ -101,6 +107,18 @@ export class ImageReader {
     const tag = `${digest.replace(":", "-")}.sig`;
     const tagged = isTag(tag) ? await this.#reader.tag(this.repo, tag) : undefined;
     return tagged === undefined ? referrers : [tagged.digest, ...referrers];
+  }
+
+  /** Parts that are hosted elsewhere are not indexed. Few are pushed as well, and a push marks those as linked. */
+  async #namingAsExternal(blob: Digest): Promise<readonly Digest[]> {
+    const mark = winnerOf(await this.#reader.register({ kind: "blob", repo: this.repo, digest: blob }));
+    if (mark?.value.kind !== "linked") return [];
+    const naming: Digest[] = [];
+    for await (const { key } of this.#reader.view.rows(keys.manifestRegistersIn(this.repo))) {
+      const digest = keys.digestPart(key, 1);
+      if ((await this.manifest(digest))?.external.some((part) => part.digest === blob) === true) naming.push(digest);
+    }
+    return naming;
   }
 
   async #digestsIn(span: keys.KeySpan): Promise<readonly Digest[]> {

@@ -69,9 +69,11 @@ export type SecuredNode = ConfiguredNode & {
 export async function startSecuredNode({
   auth = {},
   seed,
+  config = {},
 }: {
   auth?: object;
   seed?: SecuredNode;
+  config?: object;
 } = {}): Promise<SecuredNode> {
   const stack = new AsyncDisposableStack();
   const { path: folder } = stack.use(await mkdtempDisposable(join(tmpdir(), "meridian-accounts-")));
@@ -81,7 +83,7 @@ export async function startSecuredNode({
     seed === undefined ? { auth: { adminPasswordFile, ...auth } } : { node: "ap-1", region: "ap", join: [seed.peer] };
   const logged: string[] = [];
   const node = stack.use(
-    await startConfiguredNode({ data: join(folder, "data"), ...keys }, (_level, event, fields) => {
+    await startConfiguredNode({ data: join(folder, "data"), ...keys, ...config }, (_level, event, fields) => {
       logged.push(`${event} ${inspect(typeof fields === "function" ? fields() : fields)}`);
     }),
   );

@@ -6,7 +6,7 @@ import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { Trivy } from "../../../nodes/platform/scanner/trivy.ts";
 import type { ScanJson } from "../../../shared/api/scans.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
-import { type Content, config, descriptorOf, image, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { type Content, config, content, descriptorOf, image, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { requirements } from "../../support/runner/requirements.ts";
 import { GatedCluster } from "../../support/security/gated-cluster.ts";
 import {
@@ -25,6 +25,7 @@ const ADVISORIES = { "CVE-2099-1": "1.2.5-r1" };
 const MUSL = muslFiles("1.2.5-r0");
 const [, [CONFIG, LAYER]] = alpineWithMusl("1.2.5-r0");
 const NOISE = layer("no tar", 2048);
+const BAD_ZSTD = content(Buffer.from("28b52ffd".padEnd(64, "f"), "hex"), LAYER.mediaType);
 const repository = (release: string) => ({ "etc/apk/repositories": `https://mirror.invalid/alpine/${release}/main\n` });
 
 const LATER_MUSL = muslFiles("1.2.9-r0");
@@ -96,11 +97,32 @@ describe.skipIf(!requirements.trivy().available)("what Trivy covers", () => {
   test.each<[string, string, Pushable]>([
     ["jar", "Java index", imageWith({ ...ALPINE, ...MUSL, "app/lib.JAR": "x" })],
     ["foreign", foreign.digest, [image({ config: CONFIG, layers: [foreign, LAYER] }), [CONFIG, LAYER]]],
+    ["zstd", BAD_ZSTD.digest, [image({ config: CONFIG, layers: [BAD_ZSTD, LAYER] }), [CONFIG, BAD_ZSTD, LAYER]]],
     ["corrupt", NOISE.digest, [image({ config: CONFIG, layers: [NOISE, LAYER] }), [CONFIG, NOISE, LAYER]]],
   ])("an image with a %s part has the findings of the rest, and says what was not read", async (tag, words, parts) => {
     const gaps = [{ kind: "partial", message: expect.stringContaining(words) }];
 
     expect((await scanOf(tag, parts)).platforms).toMatchObject([{ status: "scanned", counts: { critical: 1 }, gaps }]);
+  });
+
+  test("layers that are named by SHA-512 are scanned", async () => {
+    const layers = [LAYER, NOISE].map(({ bytes, mediaType }) => content(bytes, mediaType, "sha512"));
+    for (const { bytes } of layers) await node.client.pushBlob("app", bytes, "sha512");
+
+    const { platforms } = await scanOf("sha512", [image({ config: CONFIG, layers }), [CONFIG]]);
+
+    expect(platforms).toMatchObject([{ status: "scanned", counts: { critical: 1 } }]);
+    expect(platforms[0]?.reason).toContain(`layer ${layers[1]?.digest} could not be read`);
+  });
+
+  test("without accounts the manifest and the config of an unsupported image are refused", async () => {
+    const [manifest, parts] = imageWith(ALPINE);
+    await cluster.apply({ security: [{ match: "strict", unsupported: "block" }] });
+    await node.client.pushManifest("strict", "v1", manifest, parts);
+    await cluster.type(`scan ${node.registry}/strict:v1`);
+
+    expect((await node.client.getManifest("strict", "v1")).status).toBe(403);
+    expect((await node.client.getBlob("strict", parts[0].digest)).status).toBe(403);
   });
 
   test("--fail-on does not pass an image that was read in part", async () => {

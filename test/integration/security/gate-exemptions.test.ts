@@ -4,7 +4,7 @@ import { podmanIn } from "../../support/clients/container-runtimes.ts";
 import { config, descriptorOf, image, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { requirements } from "../../support/runner/requirements.ts";
 import { Signer } from "../../support/security/signer.ts";
-import { alpineWithMusl } from "../../support/security/trivy-data.ts";
+import { alpineWithMusl, installDatabase } from "../../support/security/trivy-data.ts";
 import { type AccountClient, ADMIN_PASSWORD, type SecuredNode, startSecuredNode } from "../accounts/secured-node.ts";
 
 const [IMAGE, [CONFIG, LAYER]] = alpineWithMusl("1");
@@ -48,6 +48,7 @@ test("a pusher's pull token is told why the image is blocked, and which scope re
   const { headers, body } = await (await withToken("repository:app:pull")).get(MANIFEST);
 
   expect(headers["www-authenticate"]).toContain('scope="repository:app:pull,push",error="insufficient_scope"');
+  expect(headers["www-authenticate"]).toMatch(/,error_description="blocked .* no cosign signature"$/);
   expect(body.toString()).toContain("the image has no cosign signature");
 });
 
@@ -90,4 +91,19 @@ test("a blocked layer is not read by a range, a mount without a source, or anoth
   expect((await admin.post(`/v2/open/blobs/uploads/?mount=${LAYER.digest}`)).status).toBe(202);
   expect((await admin.putManifest("open", "v1", image({ config: config("open"), layers: [LAYER] }))).status).toBe(400);
   expect((await admin.getBlob("open", LAYER.digest)).status).toBe(404);
+});
+
+test.skipIf(!requirements.trivy().available)("a pusher reads a vulnerable manifest, but not its config", async () => {
+  // No header can hold this ID as it is.
+  await installDatabase(node.folder, { 'CVE-2099-1,"\n"': "2" });
+  const scanner = { trivy: { cacheDir: node.folder, skipDbUpdate: true } };
+  await using scanning = await startSecuredNode({ config: { scanner } });
+  const { admin } = scanning;
+  await admin.api("PUT", "policies", { text: "security: [{ match: app, blockSeverity: critical }]" });
+  await admin.pushManifest("app", "v1", IMAGE, [CONFIG, LAYER]);
+  await expect.poll(async () => (await admin.getBlob("app", LAYER.digest)).status, { timeout: 45_000 }).toBe(403);
+  const { headers } = await scanning.as(`Bearer ${await admin.token("repository:app:pull")}`).get(MANIFEST);
+
+  expect(await statusesFor(admin)).toEqual([200, 403, 403]);
+  expect(headers["www-authenticate"]).toMatch(/the image has CVE-2099-1 \(critical\)"$/);
 });

@@ -84,6 +84,13 @@ test("without accounts an unsigned config is served while a layer still stops it
   expect([await statusOf("signed/platform", CONFIG), await statusOf("signed/platform")]).toEqual([200, 403]);
 });
 
+test("without accounts an unsigned config is refused if its layers can be had elsewhere", async () => {
+  const layers = [{ ...descriptorOf(LAYER), urls: ["https://layers.invalid/1"] }];
+  await client.pushManifest("signed/foreign", "v1", image({ config: CONFIG, layers }), [CONFIG]);
+
+  expect(await statusOf("signed/foreign", CONFIG)).toBe(403);
+});
+
 /** Pushes what `oras attach` does. */
 async function attach(repo: string, subject: Content, file: Content, itsConfig = EMPTY): Promise<Content> {
   const fields = { artifactType: "application/x.notes", subject: descriptorOf(subject) };

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { OCI_IMAGE_CONFIG } from "../../../shared/oci/media-types.ts";
+import { OCI_IMAGE_CONFIG, OCTET_STREAM } from "../../../shared/oci/media-types.ts";
 import { parseReference } from "../../../shared/oci/reference.ts";
 import {
   type Content,
@@ -55,6 +55,12 @@ const RUNNABLE: Record<string, Shape> = {
   "a layer after a real statement": shape(CONFIG, STATEMENT, RELABELLED),
   "a tar header that begins like JSON": shape(CONFIG, content(textOnlyTar, IN_TOTO)),
   "an archive behind text": shape(CONFIG, content(Buffer.concat([Buffer.alloc(9_000, "{"), LAYER.bytes]), IN_TOTO)),
+  "a statement in place of a layer that the runtime has": shape(CONFIG, STATEMENT),
+  "a statement in place of a layer, with an untyped config": shape(content(CONFIG.bytes, OCTET_STREAM), STATEMENT),
+  "a statement in place of a layer that only Go sees": shape(
+    content(`{"rootfs":{"DIFF_ID\\u017f" : ["${LAYER.digest}"]},"rootfs":{}}`, OCI_IMAGE_CONFIG),
+    STATEMENT,
+  ),
   "a config called a chart's": shape(content(CONFIG.bytes, HELM), LAYER),
   "a config called empty": shape(content(CONFIG.bytes, EMPTY.mediaType), RELABELLED),
   "a config that only Go reads": shape(content('{"ROOTF\\u017f":{}}', HELM), LAYER),
@@ -164,4 +170,30 @@ test("content that is out of reach is not exempt, but an attestation does not ho
   heal();
   await cluster.world.runFor(30_000);
   expect(await answersFor(ap, ATTESTATION)).toEqual(["served"]);
+});
+
+test("an entry that is listed for a platform is no attestation, even if it is listed as one too", async () => {
+  const { cluster, eu } = await gatedBy(SCANNED);
+  await addScanner(cluster, "eu-1");
+  await pushImage(eu);
+  await cluster.world.runFor(2 * SCAN_MS);
+  const disguised = shape(CONFIG, RELABELLED);
+  const entry = descriptorOf(disguised[0]);
+  const list: Shape = [index([entry, IMAGE, { ...entry, platform: UNKNOWN }]), []];
+  for (const pushable of [disguised, list]) await push(eu, pushable);
+
+  expect(await answersFor(eu, list)).toEqual(["unscanned"]);
+});
+
+test.each([
+  ["vulnerable", { blockSeverity: "high" }],
+  ["served", SCANNED],
+])("a layer that was pushed although it is hosted elsewhere is %s like its image", async (answer, rule) => {
+  const { cluster, eu } = await gatedBy(rule, "ap-1");
+  await addScanner(cluster, "eu-1");
+  const pushable: Shape = [image({ config: CONFIG, layers: [elsewhere(LAYER)] }), [CONFIG, LAYER]];
+  await push(eu, pushable);
+  await cluster.world.runFor(2 * SCAN_MS);
+
+  expect(await answersFor(cluster.at("ap-1"), pushable)).toEqual([answer]);
 });

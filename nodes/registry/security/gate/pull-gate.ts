@@ -5,7 +5,7 @@
  * Without accounts runtimes have every right too, so there the exemptions leave a part of each blocked image refused.
  */
 import type { Caller, Right } from "../../../../shared/auth/caller.ts";
-import { isSupported } from "../../../../shared/oci/descriptor.ts";
+import { type Descriptor, isExternal, isSupported } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import type { Accounts } from "../../../cluster/accounts/accounts.ts";
@@ -43,7 +43,7 @@ export class PullGate {
   async expectManifest(repo: RepositoryName, digest: Digest, { caller, isLookup = false }: Puller): Promise<void> {
     const violation = await this.#deps.gate.check("manifest", repo, digest);
     if (violation === undefined) return;
-    const hasExemptions = isLookup || !this.#isRefusedToAll(violation);
+    const hasExemptions = isLookup || this.#deps.accounts.phase !== "off" || !isRejectedByScan(violation);
     this.#refuseUnless(hasExemptions ? ["push", "delete"] : [], caller, repo, violation);
   }
 
@@ -51,7 +51,7 @@ export class PullGate {
   async expectBlob(repo: RepositoryName, digest: Digest, { caller }: Puller): Promise<void> {
     const violation = await this.#deps.gate.check("blob", repo, digest);
     if (violation === undefined) return;
-    const hasExemptions = !this.#isRefusedToAll(violation) && (await this.#isExemptConfig(repo, digest));
+    const hasExemptions = !isRejectedByScan(violation) && (await this.#isExemptConfig(repo, digest));
     this.#refuseUnless(hasExemptions ? ["push"] : [], caller, repo, violation);
   }
 
@@ -67,11 +67,6 @@ export class PullGate {
     this.#deps.gate.enforce(violation);
   }
 
-  /** No signature would help a vulnerable image, and a runtime may have its layers from before the finding. */
-  #isRefusedToAll({ reason }: Violation): boolean {
-    return this.#deps.accounts.phase === "off" && reason === "vulnerable";
-  }
-
   /** It must be nothing but a config: otherwise a pusher could read a blocked layer by declaring it one. */
   async #isExemptConfig(repo: RepositoryName, blob: Digest): Promise<boolean> {
     const images = new ImageReader(this.#deps.reader, repo);
@@ -79,16 +74,24 @@ export class PullGate {
     for await (const parent of images.parentsOf(blob)) {
       const manifest = await images.manifest(parent.digest);
       if (manifest?.kind !== "image" || manifest.config.digest !== blob) return false;
-      const layers = manifest.layers.filter(isSupported).map(({ digest }) => digest);
-      if (layers.includes(blob)) return false;
+      const { layers } = manifest;
+      if (layers.some(({ digest }) => digest === blob)) return false;
       if (this.#deps.accounts.phase === "off" && !(await this.#isAnyBlocked(repo, layers))) return false;
       isConfig = true;
     }
     return isConfig;
   }
 
-  async #isAnyBlocked(repo: RepositoryName, layers: readonly Digest[]): Promise<boolean> {
-    for (const layer of layers) if ((await this.#deps.gate.check("blob", repo, layer)) !== undefined) return true;
+  async #isAnyBlocked(repo: RepositoryName, layers: readonly Descriptor[]): Promise<boolean> {
+    for (const layer of layers.filter(isSupported)) {
+      // Refusing a layer that can be had elsewhere stops nobody.
+      if (!isExternal(layer) && (await this.#deps.gate.check("blob", repo, layer.digest)) !== undefined) return true;
+    }
     return false;
   }
+}
+
+/** No signature would help such an image or an index of it, and a runtime may have its layers from before the scan. */
+function isRejectedByScan({ reason }: Violation): boolean {
+  return reason === "vulnerable" || reason === "unsupported";
 }
