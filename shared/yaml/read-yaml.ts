@@ -5,11 +5,14 @@ import { type CollectionTag, type Document, isMap, isNode, isScalar, LineCounter
 import { formatSize } from "../config/units.ts";
 import { messageOf } from "../oci/errors.ts";
 import { checkValue } from "./check-value.ts";
-import { inlineAliases } from "./inline-aliases.ts";
 import { describeProblem, type KeyPath, type Mistake, type Problem } from "./problem.ts";
+import { resolveAliases } from "./resolve-aliases.ts";
 import { decodeText, findSourceMistake } from "./source-text.ts";
 
 export const YAML_BYTES_MAX = 1024 * 1024;
+/** Must not rise: a node of an earlier release drops all rules of a policy with more. */
+const ALIASES_MAX = 100;
+const TOO_MANY_ALIASES = `Excessive alias count: a value may appear ${ALIASES_MAX} times, fewer if it has aliases itself; repeat it under another anchor`;
 const SYNTAX_ERRORS_MAX = 10;
 /** These would be read as a `Map` or `Set`, which a schema takes for an empty mapping. */
 const REFUSED_TAGS = [refusedTag("omap", "seq"), refusedTag("set", "map")];
@@ -67,17 +70,17 @@ export function parseYaml(source: Uint8Array | string, sizeMax = Number.POSITIVE
       mistakeAt(pos[0], code === "MULTIPLE_DOCS" ? "a second document begins here; a file holds only one" : message),
     );
   if (mistakes.length > 0) return { kind: "invalid", mistakes };
-  const inTree = inlineAliases(document, sizeMax).slice(0, SYNTAX_ERRORS_MAX);
+  const inTree = resolveAliases(document, sizeMax).slice(0, SYNTAX_ERRORS_MAX);
   if (inTree.length > 0) {
     return { kind: "invalid", mistakes: inTree.map(({ offset, message }) => mistakeAt(offset, message)) };
   }
 
   const locate = (problem: Problem): Mistake => mistakeAt(offsetOf(document, problem.path), describeProblem(problem));
   try {
-    return { kind: "valid", value: document.toJS(), text, locate };
+    return { kind: "valid", value: document.toJS({ maxAliasCount: ALIASES_MAX }), text, locate };
   } catch (cause) {
-    // A merge of something that is no mapping is found only while the values are built.
-    return refused(messageOf(cause));
+    // Too many aliases, and a merge of something that is no mapping, are found only while the values are built.
+    return refused(cause instanceof ReferenceError ? TOO_MANY_ALIASES : messageOf(cause));
   }
 }
 

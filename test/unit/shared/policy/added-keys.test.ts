@@ -1,7 +1,9 @@
 import { IsItemsUnsized, IsProperties, type XSchema } from "typebox/schema";
 import { expect, test } from "vitest";
+import { parse } from "yaml";
 import { ADDED_KEYS, storedTextOf } from "../../../../shared/policy/added-keys.ts";
 import { POLICY_SCHEMA } from "../../../../shared/policy/policy.ts";
+import { readPolicy } from "../../../../shared/policy/read-policy.ts";
 import { parseYaml } from "../../../../shared/yaml/read-yaml.ts";
 
 /** What nodes of protocol 2 read. This list never changes. */
@@ -42,4 +44,17 @@ test("an older release finds the prohibitions that it knows, and no retention", 
 
   expect(parseYaml(text)).toHaveProperty("value", { immutable, security: [gate] });
   expect(extended).toEqual({ text: "as written", keys: ["security[].unsupported"], protocol: 3 });
+});
+
+test.each([
+  ["plain", "immutable: [{match: &a x}", ", {match: *a}", 99],
+  ["nested", "immutable: [{match: &a x}, &b {match: *a}", ", *b", 49],
+  ["merged", "%YAML 1.1\n---\nimmutable: [{match: &a x}, &b {match: *a, tags: *a}", ", {<<: *b}", 32],
+])("a policy may have exactly as many %s aliases as an older release reads", (_, start, rule, countMax) => {
+  const [most, tooMany] = [`${start}${rule.repeat(countMax)}]`, `${start}${rule.repeat(countMax + 1)}]`];
+  const readAsReleased = (text: string): unknown => parse(text, { maxAliasCount: 100 });
+
+  expect(readPolicy(most, [])).toHaveProperty("value.document", readAsReleased(most));
+  expect(() => readAsReleased(tooMany)).toThrow("Excessive alias count");
+  expect(readPolicy(tooMany, [])).toHaveProperty("mistakes.0.message", expect.stringContaining("another anchor"));
 });
