@@ -14,8 +14,8 @@ import { DEFAULT_RULE, modeInRule, OTHER_REGIONS, type ReplicationRule } from ".
 import type { RetentionRule } from "./sections/retention.ts";
 import type { SecurityRule } from "./sections/security.ts";
 
-/** What an image loses when it meets `next`, or no rule, in place of `old`. */
-type Losses<Kind> = (old: Kind, next: Kind | undefined) => readonly (string | false)[];
+/** What an image loses when it meets `next`, or no rule, in place of `old`. `isWider`: no old rule includes `next`. */
+type Losses<Kind> = (old: Kind, next: Kind | undefined, isWider: boolean) => readonly (string | false)[];
 
 export function removedProtections(before: Policy, after: Policy, regions: readonly string[]): RemovedProtectionJson[] {
   if (before.isUnknown) return [{ section: "policy", message: "any rule of the policy that this node cannot read" }];
@@ -59,7 +59,9 @@ function compare<Kind extends Rule>(
       return (reached < 0 || reached >= index) && overlaps(old, next);
     });
     const successors = [...partial, after[last]];
-    const losses = successors.flatMap((next) => [...new Set(lossesOf(old, next))]).filter((loss) => loss !== false);
+    const losses = successors
+      .flatMap((next) => [...new Set(lossesOf(old, next, next !== undefined && reach.get(next) === -1))])
+      .filter((loss) => loss !== false);
     const subject = `${section} ${old.number === DEFAULT_RULE.number ? "default" : formatRule(ruleJson(old))}`;
     return Array.from(Map.groupBy(losses, String), ([loss, { length }]) => ({
       section,
@@ -69,8 +71,11 @@ function compare<Kind extends Rule>(
 }
 
 function includes(outer: Rule, inner: Rule): boolean {
-  const hasTags = outer.tags === undefined || (inner.tags !== undefined && covers(outer.tags, inner.tags));
-  return hasTags && covers(outer.match, inner.match);
+  return includesTags(outer.tags, inner.tags) && covers(outer.match, inner.match);
+}
+
+function includesTags(outer: Rule["tags"], inner: Rule["tags"]): boolean {
+  return outer === undefined || (inner !== undefined && covers(outer, inner));
 }
 
 function overlaps(left: Rule, right: Rule): boolean {
@@ -121,13 +126,15 @@ function includesLink({ from, to, window }: BandwidthRule, inner: BandwidthRule)
   return hasHours && (from === OTHER_REGIONS || from === inner.from) && (to === OTHER_REGIONS || to === inner.to);
 }
 
-const tagLosses: Losses<RetentionRule> = ({ keep: old }, next) => {
+const tagLosses: Losses<RetentionRule> = ({ keep: old, tags: counted }, next, isWider) => {
   if (next?.keep === undefined) return [];
   if (old === undefined) return ["its tags are no longer all kept"];
   const { last, forMs = 0, tags } = next.keep;
   // By their text alone, because these lists have no limit.
   const kept = new Set(tags.map(({ pattern }) => pattern));
   return [
+    isWider && "tags that it left out can be deleted",
+    old.last > 0 && !includesTags(counted, next.tags) && "keepLast counts other tags too",
     last < old.last && `keepLast falls below ${old.last}`,
     old.forMs !== undefined && forMs < old.forMs && `keepFor falls below ${formatDuration(old.forMs)}`,
     ...old.tags.map(({ pattern }) => !kept.has(pattern) && `keepTags no longer lists ${pattern}`),
@@ -141,12 +148,15 @@ function untaggedRules({ retention }: Policy): readonly RetentionRule[] {
   );
 }
 
-const untaggedLosses: Losses<RetentionRule> = ({ untaggedMs = Number.POSITIVE_INFINITY }, next) => [
+const untaggedLosses: Losses<RetentionRule> = ({ untaggedMs = Number.POSITIVE_INFINITY }, next, isWider) => [
+  next?.untaggedMs !== undefined && isWider && "untagged manifests that it left out can be deleted",
   next?.untaggedMs !== undefined && next.untaggedMs < untaggedMs && "untagged manifests are deleted sooner",
 ];
 
-const quotaLosses: Losses<QuotaRule> = ({ limitBytes }, next) => [
-  (next === undefined || next.limitBytes > limitBytes) && `it may hold more than ${formatSize(limitBytes)}`,
+/** A rule for some of the repositories gives them room of their own. */
+const quotaLosses: Losses<QuotaRule> = (old, next) => [
+  (next === undefined || next.limitBytes > old.limitBytes || !includes(next, old)) &&
+    `it may hold more than ${formatSize(old.limitBytes)}`,
 ];
 
 const securityLosses: Losses<SecurityRule> = (old, next) => {

@@ -1,7 +1,8 @@
 /** Compares globs by their text. An exact comparison takes exponential time, so each answer errs to one side. */
 import type { Glob } from "../glob.ts";
 
-const WILDCARD = /[*?[{!]/;
+/** A stored glob may begin with `./`, which means nothing. */
+const WILDCARD = /[*?[{!]|^\./;
 
 /** Reports whether `outer` certainly matches all that `inner` does. */
 export function covers(outer: Glob, { pattern }: Glob): boolean {
@@ -22,7 +23,6 @@ export function mayOverlap(left: Glob, right: Glob): boolean {
   return one.startsWith(other) || other.startsWith(one);
 }
 
-/** A stored glob may begin with `./`, which means nothing. */
 function prefixOf(pattern: string): string {
-  return pattern.startsWith(".") ? "" : (pattern.split(WILDCARD, 1)[0] ?? "");
+  return pattern.split(WILDCARD, 1)[0] ?? "";
 }

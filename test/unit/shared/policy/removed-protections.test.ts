@@ -84,6 +84,32 @@ test.each([
     "rule 1 (a): untagged manifests are deleted sooner",
   ],
   ["retention", "{match: a, keepLast: 5}", "", ""],
+  ["retention", "{match: a, keepLast: 5}", "{match: b, keepLast: 1}, {match: a, tags: v*, keepLast: 5}", ""],
+  [
+    "retention",
+    "{match: a, tags: '!v*', keepFor: 1d}",
+    "{match: a, keepFor: 1d}",
+    "rule 1 (a:!v*): tags that it left out can be deleted",
+  ],
+  [
+    "retention",
+    "{match: '!a', untagged: 1d}",
+    "{match: '**', untagged: 1d}",
+    "rule 1 (!a): untagged manifests that it left out can be deleted",
+  ],
+  [
+    "retention",
+    "{match: a, tags: v*, keepLast: 5}, {match: a, keepLast: 5}",
+    "{match: a, keepLast: 5}",
+    "rule 1 (a:v*): keepLast counts other tags too",
+  ],
+  ["immutable", "{match: ./a}", "{match: '!a'}", "rule 1 (./a), in part: its tags can be moved and deleted"],
+  [
+    "quotas",
+    "{match: a/**, size: 1GiB}",
+    "{match: a/b, size: 1GiB}, {match: a/**, size: 1GiB}",
+    "rule 1 (a/**), in part: it may hold more than 1GiB",
+  ],
   ["quotas", "{match: a, size: 1GiB}", "{match: a, size: 2GiB}", "rule 1 (a): it may hold more than 1GiB"],
   ["bandwidth", LIMIT, `{from: eu, to: us, limit: 2MiB/s}, ${LIMIT}`, "rule 1 (eu to *): transfers may exceed 1MiB/s"],
 ])("a change of %s lists what it takes away (%#)", (section, before, after, expected) => {
