@@ -1,12 +1,16 @@
 /** Builds the bundle in `nodes/dist`, unless it is up to date. Loading modules is most of what a start costs. */
-import { rm, writeFile } from "node:fs/promises";
+import { existsSync, renameSync } from "node:fs";
+import { chmod, mkdir, mkdtempDisposable, writeFile } from "node:fs/promises";
 import { join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build, type Plugin } from "rolldown";
 import { THREAD_SOURCES } from "../../shared/package-files.ts";
 import { BUNDLE, FINGERPRINT_FILE, hashOf, isBundleCurrent, lockHash, ROOT, readSource } from "./fingerprint.mjs";
+import { licensesOf } from "./licenses.ts";
 
 const FOLDER = fileURLToPath(BUNDLE);
+/** A folder in here is as deep as the bundle, so the relative paths in its source maps hold after the move. */
+const DRAFTS = join(ROOT, ".cache");
 const ENTRIES = { main: "nodes/main.ts", ...THREAD_SOURCES };
 /** Files that shape the bundle without being part of it. */
 const SETTINGS = ["package.json", "nodes/bundle/build.ts"];
@@ -30,12 +34,13 @@ function readingInto(sources: Map<string, string>): Plugin {
   };
 }
 
-async function buildBundle(): Promise<void> {
+async function buildInto(folder: string): Promise<void> {
   const sources = new Map(SETTINGS.map((path) => [path, readSource(path)]));
-  await rm(FOLDER, { recursive: true, force: true });
+  const libraries = lockHash();
+  const modules: string[] = [];
   // One build each: code that tests `import.meta.main` must not move into a chunk that entries share.
   for (const [name, source] of Object.entries(ENTRIES)) {
-    await build({
+    const { output } = await build({
       cwd: ROOT,
       input: { [name]: source },
       platform: "node",
@@ -44,7 +49,7 @@ async function buildBundle(): Promise<void> {
       plugins: [readingInto(sources)],
       checks: { bundlerTimings: false, ineffectiveDynamicImport: false },
       output: {
-        dir: FOLDER,
+        dir: folder,
         // Stable names, so that a running node still finds the chunks that it loads late after a rebuild.
         chunkFileNames: `${name}.[name].js`,
         minifyInternalExports: false,
@@ -54,10 +59,22 @@ async function buildBundle(): Promise<void> {
         sourcemapExcludeSources: true,
       },
     });
+    modules.push(...output.flatMap((file) => (file.type === "chunk" ? file.moduleIds : [])));
   }
-  // Written last: until then, and after a build that failed, processes run the sources.
-  const fingerprint = { sources: [...sources.keys()], sourcesHash: hashOf(sources.values()), lockHash: lockHash() };
-  await writeFile(join(FOLDER, FINGERPRINT_FILE), JSON.stringify(fingerprint));
+  await writeFile(join(folder, "LICENSES.txt"), licensesOf(modules));
+  const fingerprint = { sources: [...sources.keys()], sourcesHash: hashOf(sources.values()), lockHash: libraries };
+  await writeFile(join(folder, FINGERPRINT_FILE), JSON.stringify(fingerprint));
 }
 
-if (!isBundleCurrent()) await buildBundle();
+/** Running nodes load threads and chunks late, so the old bundle stays until the new one is complete. */
+async function replaceBundle(): Promise<void> {
+  await mkdir(DRAFTS, { recursive: true });
+  await using draft = await mkdtempDisposable(join(DRAFTS, "bundle-"));
+  await using replaced = await mkdtempDisposable(join(DRAFTS, "bundle-"));
+  await buildInto(draft.path);
+  await chmod(draft.path, 0o755);
+  if (existsSync(FOLDER)) renameSync(FOLDER, join(replaced.path, "dist"));
+  renameSync(draft.path, FOLDER);
+}
+
+if (!isBundleCurrent()) await replaceBundle();

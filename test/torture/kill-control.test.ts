@@ -1,11 +1,11 @@
 /** The control of the power cuts: the same run, in which only the process dies. */
 import { describe, expect, test } from "vitest";
-import { effort, SAMPLE } from "../support/runner/effort.ts";
+import { effort } from "../support/runner/effort.ts";
 import { requirements } from "../support/runner/requirements.ts";
 import { inSandbox } from "../support/torture/harness/enter-sandbox.ts";
 
 const CYCLES = effort(4, 200);
-const SEED = `kill ${SAMPLE}`;
+const SEED = "kill";
 
 const isPossible = requirements.linux().available && requirements.root().available && requirements.mounts().available;
 

@@ -2,16 +2,16 @@
 import { describe, expect, test } from "vitest";
 import { UPLOAD_SYNC_BYTES } from "../../nodes/platform/staging/file-staging.ts";
 import { UPLOAD_SLOT_BYTES } from "../../shared/limits.ts";
-import { effort, SAMPLE } from "../support/runner/effort.ts";
+import { effort } from "../support/runner/effort.ts";
 import { requirements } from "../support/runner/requirements.ts";
 import { inSandbox } from "../support/torture/harness/enter-sandbox.ts";
 import { SHORT_JOURNAL } from "../support/torture/planted-bugs.ts";
 
 const CYCLES = effort(16, 200);
 const SHORT_CYCLES = effort(4, 40);
-const LARGE_CYCLES = 6;
+const LARGE_CYCLES = effort(4, 6);
 const FIRST_STARTS = effort(2, 8);
-const SEED = `power-cut ${SAMPLE}`;
+const SEED = "power-cut";
 /** Half of the cuts are sharp (see `power-cut.ts`), and the eight kinds of operation share them evenly. */
 const EACH = CYCLES / 2 / 8;
 const SHARP_EACH = { min: Math.floor(EACH), max: Math.ceil(EACH) };

@@ -109,5 +109,8 @@ describe("the check of a recording", () => {
     expect(faultsOf(RESIDENT, SYNC, ANSWER, LINK, SYNC)).toEqual([
       `a client was answered before the journal had ${DIGEST}`,
     ]);
+    expect(faultsOf(LINK, SYNC, ANSWER, '1 write(4<socket:[1]>, "HTTP/1.1 202 Accepted", 9) = 9')).toEqual([
+      "a client was answered before the journal had its delete",
+    ]);
   });
 });

@@ -132,9 +132,12 @@ describe("members leave", () => {
       return others.every(({ reachability }) => reachability === "unreachable");
     });
     // The command would go on trying for a minute. When it is aborted earlier, the node stays.
-    const signal = AbortSignal.timeout(3_000);
-    const given = await type(["members", "leave", "ap-1", "--server", at("ap")], { signal });
-    expect(given.exitCode).not.toBe(0);
+    const logOf = async () => await readFile(lab.node("ap").log, "utf8");
+    const [before, interrupt] = [await logOf(), new AbortController()];
+    const leaving = type(["members", "leave", "ap-1", "--server", at("ap")], { signal: interrupt.signal });
+    await eventually(async () => (await logOf()).includes("accepts no writes for now", before.length));
+    interrupt.abort();
+    expect((await leaving).exitCode).not.toBe(0);
     await eventually(async () => {
       const { exitCode } = await type(["push", "-q", "sample:other", `${at("ap")}/other:v1`]);
       return exitCode === 0;

@@ -2,7 +2,7 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, readdir, readFile, stat, symlink, utimes, writeFile } from "node:fs/promises";
+import { mkdir, readdir, readFile, rename, stat, symlink, utimes, writeFile } from "node:fs/promises";
 import { delimiter, dirname, join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
@@ -124,6 +124,24 @@ describe("the packed file, where npm installs it,", async () => {
     const failing = run(bundled.launcher, ["version"], { env: { MERIDIAN_DEBUG: "1", NODE_OPTIONS: `-r "${fault}"` } });
 
     await expect(failing).rejects.toThrow(`meridian/nodes/main.ts:${line}:`);
+  });
+
+  test("carries the licences of the bundled libraries", async () => {
+    const licenses = await readFile(join(bundled.folder, "nodes/dist/LICENSES.txt"), "utf8");
+
+    expect(licenses).toContain(await read("node_modules/fastify/LICENSE"));
+  });
+
+  test("keeps its bundle, which running nodes still load from, when a build fails", async () => {
+    const { folder } = await unpack("broken");
+    const checkout = join(root, "broken/checkout");
+    await rename(folder, checkout);
+    const before = await readdir(join(checkout, "nodes/dist"));
+    await writeFile(join(checkout, "shared/version.ts"), "export const = ;");
+
+    await expect(run(process.execPath, ["nodes/bundle/build.ts"], { cwd: checkout })).rejects.toThrow("version.ts");
+
+    expect(await readdir(join(checkout, "nodes/dist"))).toEqual(before);
   });
 
   test("runs the sources after an edit, even one that keeps the file's size and time", async () => {

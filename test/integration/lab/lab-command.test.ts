@@ -149,10 +149,11 @@ describe("meridian lab", () => {
   });
 
   test("moves all its ports together, and says so, when one of the default ports is in use", async () => {
-    const { control: taken } = await anyPorts(1);
+    const { control: taken, reservation } = await anyPorts(0);
     const stranger: Server = createServer();
     stranger.listen(taken, LOOPBACK);
     await once(stranger, "listening");
+    await reservation.disposeAsync();
 
     const { code, out } = await run(
       ["up", "--port-base", String(taken - 1), "--regions", "eu", "--latency", "none"],

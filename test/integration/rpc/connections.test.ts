@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { LinkDirection } from "../../../cluster-sim/lab/link-direction.ts";
 import { LinkProxy } from "../../../cluster-sim/lab/link-proxy.ts";
 import type { PeerLink } from "../../../nodes/ports/peers.ts";
@@ -191,10 +191,10 @@ describe("a peer", () => {
     await using rpc = new Rpc();
     const { address } = await rpc.serve(calls());
     vi.stubEnv("grpc_proxy", "http://127.0.0.1:1");
+    onTestFinished(() => void vi.unstubAllEnvs());
 
     const said = await greets(rpc.dial(address));
 
-    vi.unstubAllEnvs();
     expect(said).toBe(true);
   });
 });

@@ -27,6 +27,7 @@ for (const name of [
 ]) {
   vi.stubEnv(`TRIVY_${name}`, "true");
 }
+afterAll(() => void vi.unstubAllEnvs());
 
 describe.skipIf(!requirements.trivy().available)("two regions with Trivy", () => {
   let cluster: GatedCluster;

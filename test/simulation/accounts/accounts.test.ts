@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { effort } from "../../support/runner/effort.ts";
+import { sampleSeeds } from "../../support/runner/effort.ts";
 import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { AUTH, accountsOf, change, mayPull, phaseOf, reposOf } from "./secure-cluster.ts";
 
@@ -33,7 +33,7 @@ test("a revocation reaches the other regions within a second", async () => {
   }
 });
 
-test.each(Array.from({ length: effort(3, 100) }, (_, seed) => seed))(
+test.each(sampleSeeds(3, 100))(
   "across cuts and restarts, a right holds only if no side's last word was a revocation (seed %i)",
   async (seed) => {
     const cluster = await startWithAlice();

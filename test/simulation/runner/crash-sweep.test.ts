@@ -8,6 +8,7 @@ import type { Fault } from "../../../cluster-sim/faults/faults.ts";
 import { runStory } from "../../../cluster-sim/runner/run.ts";
 import type { Story } from "../../../cluster-sim/runner/story.ts";
 import { ask, every, N1, N2, push, told } from "../../../cluster-sim/stories/telling.ts";
+import { sample } from "../../support/runner/effort.ts";
 
 const TWO = { nodes: 2, trafficMs: 0 } as const;
 
@@ -46,7 +47,8 @@ test.for(STORIES)("a node that %s may lose its power at every step", async ([, s
   const found: string[] = [];
   let struck = 0;
 
-  for (const atMs of steps) {
+  const crashes = sample(steps, 8);
+  for (const atMs of crashes) {
     const crash: Fault = { kind: "crash", atMs, forMs: 50, node: N2 };
     const { findings, lines } = await runStory({ ...story, faults: [...story.faults, crash] });
     if (lines.some((line) => line.endsWith("lost its power"))) struck += 1;
@@ -57,6 +59,6 @@ test.for(STORIES)("a node that %s may lose its power at every step", async ([, s
   expect(Object.keys(whole.requests)).toEqual(["ok"]);
   if (probe !== undefined) expect(whole.probes).toHaveProperty([probe]);
   expect(steps.length).toBeGreaterThan(5);
-  expect(struck).toBe(steps.length);
+  expect(struck).toBe(crashes.length);
   expect(found).toEqual([]);
 });

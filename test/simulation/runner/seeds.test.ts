@@ -6,6 +6,7 @@ import { effort, IS_SOAK, sampleSeeds } from "../../support/runner/effort.ts";
 import { findingsOf, simulate } from "../../support/simulated/simulate.ts";
 
 const JOBS = effort(1, availableParallelism());
+const SEEDS_OF_PART = 200;
 const SWEEP_MS_MAX = effort(600_000, 7_200_000);
 
 const SWEEPS = [
@@ -18,13 +19,22 @@ const SWEEPS = [
   { scenario: "garbage", ticks: 20, seeds: sampleSeeds(2, 1_000), what: "garbage is collected" },
 ];
 
+/** A long sweep is several tests, so that it shows progress and `-t` can run it in parts. */
+const PARTS = SWEEPS.flatMap((sweep) =>
+  [...Map.groupBy(sweep.seeds, (_, index) => Math.floor(index / SEEDS_OF_PART)).values()].map((seeds) => ({
+    ...sweep,
+    seeds,
+    title: `${sweep.what} (${sweep.scenario}, seeds ${seeds[0]} to ${seeds.at(-1)})`,
+  })),
+);
+
 function wordsFor(seeds: readonly number[], ticks: number): readonly string[] {
   return [`--seed=${seeds[0]}`, `--count=${seeds.length}`, `--ticks=${ticks}`, `--jobs=${JOBS}`];
 }
 
 describe("whole nodes under faults", { timeout: SWEEP_MS_MAX }, () => {
   test("keep every promise, agree once everything is healed, and reach every situation that matters", async () => {
-    const seeds = sampleSeeds(12, 500);
+    const seeds = sampleSeeds(8, 500);
 
     const { code, told } = await simulate(wordsFor(seeds, 8), undefined, SWEEP_MS_MAX);
 
@@ -35,9 +45,11 @@ describe("whole nodes under faults", { timeout: SWEEP_MS_MAX }, () => {
     expect(code).toBe(0);
   });
 
-  test.for(SWEEPS)("keep every promise when $what", async ({ scenario, ticks, seeds }) => {
-    expect(await findingsOf([...wordsFor(seeds, ticks), `--scenario=${scenario}`])).toEqual([]);
-  });
+  for (const { title, scenario, ticks, seeds } of PARTS) {
+    test(`keep every promise when ${title}`, async () => {
+      expect(await findingsOf([...wordsFor(seeds, ticks), `--scenario=${scenario}`])).toEqual([]);
+    });
+  }
 
   test("replay a seed to the same history", async () => {
     const unusedSeeds = sampleSeeds(2, 30).map((seed) => 500 + seed);

@@ -29,7 +29,11 @@ export type ExhaustionReport = {
 };
 
 /** `folder` must be on a disk that `ballast` can fill. Fills it before every `parts`th request, from number `part` on. */
-export async function exhaust(folder: string, ballast: Ballast, { part = 0, parts = 1 }): Promise<ExhaustionReport> {
+export async function exhaust(
+  folder: string,
+  ballast: Ballast,
+  { part = 0, parts = 1 }: { readonly part?: number; readonly parts?: number },
+): Promise<ExhaustionReport> {
   return await new Exhaustion(folder, ballast).run(part, parts);
 }
 

@@ -26,10 +26,12 @@ const PATH = /"(?<path>[^"]*)"/g;
 const FLUSH = /, 22$/;
 /** The key of a durable blob, as it stands in the journal. */
 const MENTION = /bsha(?<bits>\d+):(?<hex>[0-9a-f]+)/g;
-/** Rows that hold what clients are told: ops, registers, manifests, blobs, links and uploads. See `schema/keys.ts`. */
-const CLIENT_ROW = /^[qtmxMbBlu]/;
+/** Rows that a node writes unasked: events, its clocks and state, the use of blobs, scrubbing. See `schema/keys.ts`. */
+const OWN_ROW = /^[AVWEIKLNQGZ]/;
 const BACKUP = /\.backup$/;
 const SUCCESS = /"HTTP\/1\.1 2\d\d/;
+/** Unlike the answers about an upload, that to a delete names no location. */
+const DELETED = /"HTTP\/1\.1 202 (?!.*Location: )/;
 const CREATED = /"HTTP\/1\.1 201 .*Docker-Content-Digest: (?<digest>\w+:[0-9a-f]+)/;
 
 /** Returns what is wrong in `recording`, made by `recordingTo`, of a node with its data in `data`. */
@@ -62,7 +64,7 @@ class SyncOrder {
   readonly #syncedFolders = new Set<string>();
   /** Segments with unsynced changes of a client, likewise. */
   readonly #changes = new Map<string, number>();
-  /** The keys of all of the client's changes. */
+  /** The keys of the client's changes since its last answer. */
   readonly #changedKeys: string[] = [];
 
   constructor(data: string) {
@@ -114,15 +116,17 @@ class SyncOrder {
   #answered(text: string): void {
     const unsynced = [...this.#changes.keys()];
     if (unsynced.length > 0) this.#find(`a client was answered before the journal was synced: ${unsynced.join()}`);
+    const keys = this.#changedKeys.splice(0);
+    if (DELETED.test(text) && keys.length === 0) this.#find("a client was answered before the journal had its delete");
     const digest = CREATED.exec(text)?.groups?.["digest"];
-    if (digest !== undefined && !this.#changedKeys.some((key) => key.includes(digest))) {
+    if (digest !== undefined && !keys.some((key) => key.includes(digest))) {
       this.#find(`a client was answered before the journal had ${digest}`);
     }
   }
 
   #appended(segment: string, text: string, at: number): void {
     this.#mentioned(text);
-    const keys = keysWrittenBy(text).filter((key) => CLIENT_ROW.test(key));
+    const keys = keysWrittenBy(text).filter((key) => !OWN_ROW.test(key));
     if (keys.length > 0) this.#changes.set(segment, at);
     this.#changedKeys.push(...keys);
   }

@@ -1,0 +1,21 @@
+/** The bundle holds copies of libraries, so it must carry their licences. */
+import { readdirSync, readFileSync } from "node:fs";
+import { join, relative } from "node:path";
+import { ROOT } from "./fingerprint.mjs";
+
+const LIBRARY = /^(?:.*\/)?node_modules\/(?:@[^/]+\/)?[^/]+/;
+const LICENSE_FILE = /^(?:licen[cs]e|notice|copying)/i;
+
+/** `modules` are the paths of the bundled files. For a library without a licence file, its package.json names one. */
+export function licensesOf(modules: readonly string[]): string {
+  const files = modules.filter((id) => !id.startsWith("\0"));
+  const folders = new Set(files.flatMap((file) => LIBRARY.exec(relative(ROOT, file))?.[0] ?? []));
+  return [...folders]
+    .toSorted()
+    .flatMap((folder) => {
+      const found = readdirSync(join(ROOT, folder)).filter((name) => LICENSE_FILE.test(name));
+      return (found.length > 0 ? found : ["package.json"]).map((name) => join(folder, name));
+    })
+    .map((file) => `===== ${file.replace(/.*node_modules\//, "")}\n\n${readFileSync(join(ROOT, file), "utf8")}\n`)
+    .join("\n");
+}
