@@ -192,7 +192,8 @@ export const GUARD_TARGETS: readonly FuzzTarget[] = [
     run: runGlob,
     bytesMax: 256,
     dictionary: GLOB_WORDS,
-    seeds: ["a/**", `${"{,}".repeat(40)}x`, `${"*a".repeat(40)}x`],
+    // In this order: V8 cannot be interrupted in the expression for the last one, so it would hang without a report.
+    seeds: ["a/**", `${"*a".repeat(40)}x`, `${"{,}".repeat(40)}x`],
   },
   { name: "policy", run: runPolicy, bytesMax: 4_096, dictionary: [...POLICY_WORDS, ...GLOB_WORDS], seeds: POLICIES },
   { name: "scope", run: runScope, bytesMax: 32_768, dictionary: SCOPE_WORDS, seeds: ["repository:a/b:pull,push"] },
