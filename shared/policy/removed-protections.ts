@@ -17,17 +17,27 @@ import type { SecurityRule } from "./sections/security.ts";
 /** What an image loses when it meets `next`, or no rule, in place of `old`. `isWider`: no old rule includes `next`. */
 type Losses<Kind> = (old: Kind, next: Kind | undefined, isWider: boolean) => readonly (string | false)[];
 
+/** Comparing costs the square of the length of a section's globs. This is enough for some 200 rules. */
+const COMPARISON_STEPS_MAX = 100_000_000;
+const RULE_WEIGHT = 8;
+
 export function removedProtections(before: Policy, after: Policy, regions: readonly string[]): RemovedProtectionJson[] {
   if (before.isUnknown) return [{ section: "policy", message: "any rule of the policy that this node cannot read" }];
   const barring = ({ neverRules }: Policy, region: string): readonly Rule[] =>
     neverRules.filter((rule) => modeInRule(rule, region) === "never");
+  const compare = boundedComparison();
   const removed = [
     ...[...regions, OTHER_REGIONS].flatMap((region) =>
       compare("replication", barring(before, region), barring(after, region), (_, next) => [
         next === undefined && `its layers may go to ${region === OTHER_REGIONS ? "regions that join later" : region}`,
       ]),
     ),
-    ...compare("replication", [...before.replication, DEFAULT_RULE], after.replication, replicationLosses(regions)),
+    ...compare(
+      "replication",
+      [...before.replication, DEFAULT_RULE],
+      [...after.replication, DEFAULT_RULE],
+      replicationLosses(regions),
+    ),
     ...before.bandwidth.flatMap((rule, index) =>
       bandwidthLosses(rule, before.bandwidth.slice(0, index), after.bandwidth),
     ),
@@ -43,7 +53,32 @@ export function removedProtections(before: Policy, after: Policy, regions: reado
   return [...new Map(removed.map((one) => [one.message, one])).values()];
 }
 
-function compare<Kind extends Rule>(
+/** Returns `compareRules` with one budget for all calls, so that no policy can block the node. */
+function boundedComparison(): typeof compareRules {
+  let stepsLeft = COMPARISON_STEPS_MAX;
+  return (section, before, after, lossesOf) => {
+    const isKept = before.every(
+      (old, index) => hasSameGlobs(old, after[index]) && !lossesOf(old, after[index], false).some(Boolean),
+    );
+    if (isKept) return [];
+    const steps = [...before, ...after].reduce((sum, rule) => sum + weightOf(rule), 0) ** 2;
+    if (steps > stepsLeft) {
+      return [{ section, message: `${section} has too many rules to compare: any of its protections may be gone` }];
+    }
+    stepsLeft -= steps;
+    return compareRules(section, before, after, lossesOf);
+  };
+}
+
+function hasSameGlobs({ match, tags }: Rule, other: Rule | undefined): boolean {
+  return match.pattern === other?.match.pattern && tags?.pattern === other.tags?.pattern;
+}
+
+function weightOf({ match, tags }: Rule): number {
+  return RULE_WEIGHT + match.pattern.length + (tags?.pattern.length ?? 0);
+}
+
+function compareRules<Kind extends Rule>(
   section: string,
   before: readonly Kind[],
   after: readonly Kind[],

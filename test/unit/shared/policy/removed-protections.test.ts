@@ -124,3 +124,11 @@ test("settling a conflict takes away what only the loser protected", () => {
     "rule 1 (a): its tags can be moved and deleted",
   );
 });
+
+test("a changed section that is too large to compare is listed as a whole, and an unchanged one is not", () => {
+  const rules = Array.from({ length: 500 }, (_, index) => `{match: teams/number-${index}/**}`);
+  const [all, fewer] = [policyOf("immutable", rules.join()), policyOf("immutable", rules.slice(1).join())];
+
+  expect(removed(all, fewer)).toBe("has too many rules to compare: any of its protections may be gone");
+  expect(removed(all, policyOf("immutable", rules.join()))).toBe("");
+});
