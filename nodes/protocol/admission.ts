@@ -30,9 +30,10 @@ export type Meeting = {
 /** Whether a ready node gives up its own accounts, and waits to join the stranger's. At most one of the two does. */
 export function givesWay({ own, stranger, isStrangerOlder, hasConsent, isNewcomer }: Meeting): boolean {
   if (!stranger.isReady) return false;
-  // A member of an older cluster that has accounts of its own has lost its disk.
-  if (isStrangerOlder) return own.isListed || !own.hasChanges || (hasConsent && own.isAdmitted);
-  return !own.hasChanges && stranger.hasChanges && !stranger.isListed && (own.isListed || isNewcomer);
+  // A member that has forgotten the other has lost its disk. Two that know each other turned accounts on during a cut.
+  const hasLostDisk = own.isListed && !stranger.isListed;
+  if (isStrangerOlder) return hasLostDisk || !own.hasChanges || (hasConsent && own.isAdmitted);
+  return !own.hasChanges && stranger.hasChanges && (own.isListed || (isNewcomer && !stranger.isListed));
 }
 
 export function mayJoin({ own, stranger }: Meeting): boolean {

@@ -1,9 +1,11 @@
 /** What an administrator sees of the nodes that are kept out of the trust domain, and how one is let in. */
 
 import type { AcceptedChange, AdmissionReviewJson, UnadmittedJson } from "../../../shared/api/admission.ts";
+import { ACCOUNTS, ADMIN } from "../../../shared/auth/account.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { ADMISSIONS, DOMAIN_NAME, DOMAINS } from "../../../shared/auth/trust-domain.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { hasLiveVersion } from "../../../shared/crdt/document.ts";
 import { encodeVersionVector } from "../../../shared/crdt/version-vector.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { AuditLog } from "../accounts/audit-log.ts";
@@ -68,7 +70,7 @@ export class Admission {
   async review(node: string, signal: AbortSignal): Promise<AdmissionReviewJson> {
     return await this.#visit(node, signal, async ({ own, theirs }) => {
       // Whoever knows the first password is an administrator at a new node, and must not read the cluster from there.
-      if (theirs.nodeInfo.accounts === "ready" && isOlder(theirs, own)) {
+      if (isOlderCluster({ own, theirs })) {
         const message = `${node} had accounts before this cluster did; log in there to see what it holds`;
         throw new RegistryError("DENIED", { node }, { message });
       }
@@ -88,7 +90,8 @@ export class Admission {
   async admit(node: string, actor: string, signal: AbortSignal): Promise<void> {
     const { metadata, enforcement, auditLog } = this.#deps;
     const by = enforcement.domain;
-    await this.#visit(node, signal, async ({ theirs }) => {
+    await this.#visit(node, signal, async ({ own, theirs }) => {
+      await this.#expectAdminKept({ own, theirs });
       const held = Buffer.from(encodeVersionVector(opsOf(theirs).tellable())).toString("base64");
       const admitted = {
         by,
@@ -107,6 +110,18 @@ export class Admission {
         });
       });
     });
+  }
+
+  /** A stored password of `admin` stays after an admission, but a password file would lose to the node's password. */
+  async #expectAdminKept({ own, theirs }: Sides): Promise<void> {
+    if (isOlderCluster({ own, theirs })) return;
+    if (hasLiveVersion(await this.#deps.metadata.reader.document(ACCOUNTS, ADMIN))) return;
+    const { node } = theirs.nodeInfo;
+    for await (const { action, subject } of changesBeyond(theirs, own)) {
+      if (action !== `${ACCOUNTS.name}.set` || subject !== ADMIN) continue;
+      const message = `the password that was set for ${ADMIN} at ${node} would replace this cluster's password file; run \`meridian user passwd ${ADMIN}\` here first`;
+      throw new RegistryError("UNSUPPORTED", { node }, { status: 409, message });
+    }
   }
 
   async #visit<Result>(node: string, signal: AbortSignal, look: (sides: Sides) => Promise<Result>): Promise<Result> {
@@ -140,6 +155,10 @@ export class Admission {
       );
     }
   }
+}
+
+function isOlderCluster({ own, theirs }: Sides): boolean {
+  return theirs.nodeInfo.accounts === "ready" && isOlder(theirs, own);
 }
 
 function whyKeptOut(node: string, self: string, { found, problem }: Inspection): string | undefined {

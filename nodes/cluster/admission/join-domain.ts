@@ -12,12 +12,13 @@ import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { type Collection, hasLiveVersion } from "../../../shared/crdt/document.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { givesWay, judgeLegacy, type Meeting, mayJoin } from "../../protocol/admission.ts";
+import { unlinkUploads } from "../../storage/blobs/unlink-uploads.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Enforcement } from "../accounts/enforcement.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
-import { type Inspector, isOlder, type Side } from "./inspector.ts";
+import { type Inspector, isOlder, type Side, type Sides } from "./inspector.ts";
 import type { Stranger, Strangers } from "./strangers.ts";
 
 const INSPECTION_TIMEOUT_MS = 10_000;
@@ -33,7 +34,7 @@ export type JoinDomainDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly inspector: Inspector;
 };
 
-type Found = { readonly theirs: Side; readonly meeting: Meeting };
+type Found = Sides & { readonly meeting: Meeting };
 export type Inspection = { readonly found?: Found; readonly problem?: string };
 type Remembered = Inspection & { readonly state: string; readonly atMs: number };
 
@@ -86,7 +87,7 @@ export class JoinDomain {
     const { inspector, timers, clock } = this.#deps;
     const visit = async (limit: AbortSignal): Promise<Found> =>
       await inspector.visit(stranger, limit, async (sides) => ({
-        theirs: sides.theirs,
+        ...sides,
         meeting: await inspector.meeting(sides),
       }));
     let inspection: Inspection;
@@ -104,20 +105,23 @@ export class JoinDomain {
     return inspection;
   }
 
-  async #actOn({ theirs, meeting }: Found): Promise<void> {
-    const { enforcement, directory, telemetry } = this.#deps;
+  async #actOn({ own, theirs, meeting }: Found): Promise<void> {
+    const { enforcement, directory, metadata, telemetry } = this.#deps;
     const { node: peer, domain } = theirs.nodeInfo;
-    if (domain === undefined) return await this.#actOnLegacy({ theirs, meeting });
+    if (domain === undefined) return await this.#actOnLegacy({ own, theirs, meeting });
     if (domain === enforcement.domain) return;
     if (enforcement.phase === "ready") {
-      if (givesWay(meeting)) await this.#giveWay();
+      // The stranger may have seen what was written here since the inspection, and then both would give way.
+      const isCurrent = own.held.covers(metadata.versionVector());
+      const party = isCurrent ? meeting.own : { ...meeting.own, hasChanges: true, isAdmitted: false };
+      if (givesWay({ ...meeting, own: party })) await this.#giveWay();
       return;
     }
 
     const isCatchingUp = directory.reachable().some(({ nodeInfo }) => nodeInfo.accounts === "ready");
     if (isCatchingUp || !mayJoin(meeting)) return;
     if (enforcement.domain !== WAITING) return await this.#giveWay();
-    await this.#dropOwnKey(theirs);
+    await this.#dropOwnState(theirs);
     await enforcement.store("pending", domain);
     telemetry.log("info", "this node joins a cluster with accounts", { peer });
   }
@@ -131,7 +135,7 @@ export class JoinDomain {
     const verdict = judgeLegacy(meeting, position, await inspector.hasSharedHistory(theirs));
     if (verdict === "give-way") await this.#giveWay();
     if (verdict !== "trust") return;
-    if (position === "waiting") await this.#dropOwnKey(theirs);
+    if (position === "waiting") await this.#dropOwnState(theirs);
     strangers.trust(theirs.nodeInfo);
     // It introduces itself only once, and that call was refused.
     this.#deps.membership.hear(theirs.nodeInfo.node, theirs.members ?? []);
@@ -142,9 +146,10 @@ export class JoinDomain {
     this.#deps.strangers.news.notify();
   }
 
-  /** Tokens that this node issued by itself must not hold in the domain that it joins. */
-  async #dropOwnKey({ held }: Side): Promise<void> {
+  /** Tokens that this node issued by itself, and layers that it took, must not count in the domain that it joins. */
+  async #dropOwnState({ held }: Side): Promise<void> {
     const { metadata } = this.#deps;
+    await unlinkUploads(metadata);
     await metadata.transact(metadata.self.node, async (transaction) => {
       const drop = async (collection: Collection<unknown>, name: string): Promise<void> => {
         const document = await transaction.document(collection, name);

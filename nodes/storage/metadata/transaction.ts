@@ -158,6 +158,7 @@ export class Transaction extends MetadataReader {
 
   /** Gives the blob to the repository. If it was deleted there, here or elsewhere, an op brings it back. */
   async linkBlob(repo: RepositoryName, digest: Digest): Promise<void> {
+    this.#deps.holds.expectAllowed({ kind: "blob", repo, digest }, this.#deps.actor);
     this.#deps.rows.put(keys.blobLinkRow(repo, digest), new Uint8Array());
     const mark = winnerOf(await this.register({ kind: "blob", repo, digest }));
     if (mark?.value.kind === "removed") await this.set({ kind: "blob", repo, digest }, { kind: "linked" });

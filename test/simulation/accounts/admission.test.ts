@@ -1,8 +1,12 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import { Inspector } from "../../../nodes/cluster/admission/inspector.ts";
 import { Principal } from "../../../nodes/http/auth/principal.ts";
 import { bytesOf, registerRow, TRUST_DOMAIN } from "../../../nodes/storage/schema/keys.ts";
+import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import { DOMAIN_NAME, DOMAINS } from "../../../shared/auth/trust-domain.ts";
 import { documentKey } from "../../../shared/crdt/document.ts";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { AUTH, accountsOf, credentialsOf, hashesOf, phaseOf, reposOf, setPassword } from "./secure-cluster.ts";
 
@@ -23,12 +27,12 @@ async function review(at: Member, { name }: Member) {
   return (await at.run(async ({ accounts }) => await accounts.admission.review(name, SIGNAL))).changes;
 }
 
-async function start(config: object = AUTH) {
+async function start(config: object = AUTH, hasPassword = config === AUTH) {
   const cluster = await BlobCluster.start(["eu-1", "us-1"], { config });
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   const settle = async () => await cluster.world.runFor(6_000);
   await push(eu, "genuine");
-  if (config === AUTH) await setPassword(eu, "admin", "second");
+  if (hasPassword) await setPassword(eu, "admin", "second");
   await settle();
   /** Starts a node with an empty disk that cannot reach the cluster until `meet`. */
   const startApart = async (name: string, settings = {}) => {
@@ -244,4 +248,99 @@ test("a member that stayed open while accounts were turned on needs an admission
   await settle();
 
   expect([await reposOf(eu), phaseOf(us)]).toEqual([["genuine"], "pending"]);
+});
+
+/** Two members that turned accounts on beyond a cut, eu first. */
+async function startDivided() {
+  const started = await start({});
+  const { cluster, eu, us, restart } = started;
+  const heal = cluster.isolate(us);
+  for (const member of [eu, us]) await restart(member, { config: { ...AUTH, forceSolo: true } });
+  return { ...started, heal };
+}
+
+test("a member that turned accounts on first and was never used joins those that went on without it", async () => {
+  const { eu, us, settle, heal } = await startDivided();
+  await setPassword(us, "admin", "second");
+
+  heal();
+  await settle();
+
+  for (const member of [eu, us]) expect([phaseOf(member), hashesOf(member, "admin")]).toEqual(["ready", ["second"]]);
+});
+
+test("a push to such a member does not stop the others", async () => {
+  const { eu, us, settle, heal } = await startDivided();
+  await setPassword(us, "admin", "second");
+  await push(eu, "stranger");
+
+  heal();
+  await settle();
+
+  expect([phaseOf(us), await reposOf(us), unadmittedAt(us)]).toEqual(["ready", ["genuine"], ["eu-1"]]);
+});
+
+test("a node that is changed while it inspects another does not give way as if it were unused", async () => {
+  const { eu, us, settle, heal } = await startDivided();
+  const meeting = Reflect.get(Inspector.prototype, "meeting");
+  using _ = vi.spyOn(Inspector.prototype, "meeting").mockImplementation(async function (this: Inspector, sides) {
+    const met = await meeting.call(this, sides);
+    if (sides.own.nodeInfo.node === us.name && !met.own.hasChanges) {
+      await us.node.operations.manageAccounts.setPassword("admin", "admin", "second");
+    }
+    return met;
+  });
+
+  heal();
+  await settle();
+  await settle();
+
+  for (const member of [eu, us]) expect([phaseOf(member), hashesOf(member, "admin")]).toEqual(["ready", ["second"]]);
+});
+
+test("an admission does not hand over an admin that has only the password file", async () => {
+  const { eu, us, settle, startApart } = await start(AUTH, false);
+  await eu.stop();
+  const { node, meet } = await startApart("eu-1", ALONE);
+  await setPassword(node, "admin", "third");
+  await meet();
+
+  await expect(decide(us, "admit", node)).rejects.toThrow("meridian user passwd admin");
+  await setPassword(us, "admin", "second");
+  await decide(us, "admit", node);
+  await settle();
+
+  for (const member of [us, node]) expect(hashesOf(member, "admin")).toEqual(["second"]);
+});
+
+test("a layer that an open node accepted is not served once the node has joined", async () => {
+  const { eu, startApart } = await start();
+  const { node, meet } = await startApart("sa-1");
+  const layer = Buffer.from("stranger");
+  await node.upload("genuine", layer);
+  await node.pull("genuine", layer);
+
+  await meet();
+
+  expect(phaseOf(node)).toBe("ready");
+  for (const member of [eu, node]) {
+    await expect(member.pull("genuine", layer)).rejects.toMatchObject({ code: "BLOB_UNKNOWN" });
+  }
+});
+
+test("an anonymous upload that ends after the node has joined is refused", async () => {
+  const { cluster, startApart } = await start();
+  const { node, meet } = await startApart("sa-1");
+  const layer = Buffer.from("stranger");
+  const rest = Promise.withResolvers<Buffer>();
+  async function* body() {
+    yield await rest.promise;
+  }
+  const request = { repo: parseRepositoryName("genuine"), digest: digestOf(layer), body: body(), actor: ANONYMOUS };
+  const uploading = node.node.operations.pushBlob.run(request, SIGNAL);
+
+  await meet();
+  rest.resolve(layer);
+
+  await expect(cluster.world.run(uploading)).rejects.toMatchObject({ code: "UNAVAILABLE" });
 });

@@ -1,0 +1,20 @@
+import type { Metadata } from "../metadata/metadata.ts";
+import * as keys from "../schema/keys.ts";
+
+const LINKS_AT_ONCE = 1_000;
+
+/**
+ * Takes all uploaded blobs out of their repositories, and leaves the bytes to garbage collection. Does nothing at a node
+ * that holds a manifest, because a sparse one depends on these links.
+ */
+export async function unlinkUploads(metadata: Metadata): Promise<void> {
+  for await (const _ of metadata.reader.view.rows(keys.allContents(), { limit: 1 })) return;
+  for (;;) {
+    const { result: count } = await metadata.transact(metadata.self.node, async (transaction) => {
+      const links = await Array.fromAsync(transaction.view.rows(keys.allBlobLinks(), { limit: LINKS_AT_ONCE }));
+      for (const { key } of links) transaction.deleteLocal(keys.keyOf(key));
+      return links.length;
+    });
+    if (count < LINKS_AT_ONCE) return;
+  }
+}
