@@ -63,7 +63,7 @@ export class Garbage {
     const { oracle, hosts } = this.#deps;
     const { node, name } = host;
     if (node === undefined) return [];
-    const named = this.#named("possibly");
+    const [named, certain] = [this.#named("possibly"), this.#named("certainly")];
     const isUnwanted = (blob: Digest): boolean => {
       const repos = named.get(blob);
       if (repos === undefined) return true;
@@ -73,6 +73,8 @@ export class Garbage {
         .flatMap((key) =>
           key.kind === "blob" && key.digest === blob && oracle.winner(key)?.value.kind === "linked" ? key.repo : [],
         );
+      // No rule applies to a blob that all its repositories have deleted. It stays while a manifest names it.
+      if (certain.get(blob)?.length === 0 && relinked.length === 0) return false;
       const isBarredAt = ({ region }: NodeHost): boolean =>
         [...repos, ...relinked].every((repo) => isNever(policy, repo, region));
       return isBarredAt(host) && hosts.some((other) => !other.isGone && !isBarredAt(other));

@@ -1,6 +1,6 @@
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -176,10 +176,10 @@ export class RollbackCheck {
     try {
       origin = await metadata.rotateOrigin(sealed);
     } catch (cause) {
-      if (!(cause instanceof RegistryError)) throw cause;
-      // No room on the disk: the hold stays until there is.
+      if (cause instanceof InvariantError) throw cause;
+      // The disk is full, or a row could not be read: the hold stays until a later attempt succeeds.
       this.#refuseWrites(DOUBTED);
-      telemetry.log("warn", "could not switch to a new origin yet", { problem: cause.message });
+      telemetry.log("warn", "could not switch to a new origin yet", { problem: messageOf(cause) });
       if (this.#stopping.signal.aborted) return;
       this.#retry = timers.after(ROTATE_ORIGIN_RETRY_MS, () => {
         this.#tasks.begin(async () => await this.#rotateOrigin(sealed, doubt));

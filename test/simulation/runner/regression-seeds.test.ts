@@ -53,6 +53,8 @@ const ONCE_FAILED: readonly {
   { seed: 4_200_812, what: "a wrong clock is set to another wrong time just before its node leaves" },
   { seed: 158_125_954, ticks: 60, what: "the backlog of a stall among nineteen nodes arrives at once" },
   { seed: 865, ticks: 4, scenario: "lifecycle", what: "a barred blob was deleted from its last allowed repository" },
+  { seed: 134, what: "a row cannot be read while a node takes a new origin" },
+  { seed: 194, scenario: "lifecycle", what: "a barred blob is deleted just before a large manifest is pushed" },
 ];
 
 test.for(sample(ONCE_FAILED, 2))(
