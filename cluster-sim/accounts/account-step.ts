@@ -27,9 +27,8 @@ export type Setup = (typeof SETUPS)[number];
 export type AccountStep = {
   readonly atMs: number;
   readonly node: NodeId;
-} & /** Heals everything and checks, before later steps cover up what went wrong. */
-(
-  | { readonly kind: "check" }
+} & (
+  | { readonly kind: "check" } // Heals everything and checks, before later steps cover up what went wrong.
   | { readonly kind: RequestKind; readonly name: string; readonly repo: string }
   /** `from` are the nodes from which a cut separates `node`, or that it cannot reach when it starts empty. */
   | { readonly kind: (typeof FAULTS)[number]; readonly from: readonly NodeId[]; readonly setup: Setup }

@@ -47,8 +47,6 @@ export class RollbackCheck {
   readonly #deps: RollbackCheckDeps;
   /** The origin that the others are asked about. */
   readonly #origin: Origin;
-  /** Nodes that the directory listed as gone. Unless they came back, they have received nothing that it lacks. */
-  readonly #goneAtStart: ReadonlySet<string>;
   readonly #driver: Driver<RollbackInput, RollbackEffect>;
   readonly #alarm: Alarm;
   readonly #tasks = new Tasks();
@@ -60,9 +58,8 @@ export class RollbackCheck {
 
   constructor(deps: RollbackCheckDeps) {
     this.#deps = deps;
-    const { metadata, membership, clock } = deps;
+    const { metadata, clock } = deps;
     this.#origin = metadata.self.origin;
-    this.#goneAtStart = goneMembers(membership);
     const machine = new RollbackDetector(metadata.versionVector().upto(this.#origin), clock.monotonicMs());
     this.#driver = new Driver(machine, (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.#give({ kind: "woke", nowMs: this.#nowMs() }));
@@ -128,7 +125,8 @@ export class RollbackCheck {
       const node = nodeInfo?.node ?? byAddress.get(address)?.node;
       return { peer: address, reachability, isGone: node === undefined ? areAllGone : gone.has(node) };
     });
-    const witnesses = others.map(({ node }) => node).filter((node) => !gone.has(node) || !this.#goneAtStart.has(node));
+    // Those that are gone too: one may have come back, or run on after its eviction, and only the lost state knew it.
+    const witnesses = others.map(({ node }) => node);
     this.#give({ kind: "looked", members, witnesses, nowMs: this.#nowMs() });
   }
 

@@ -26,7 +26,7 @@ export type ConfirmingPeer = string;
 export type ConfirmingMember = {
   readonly peer: ConfirmingPeer;
   readonly reachability: LinkState;
-  /** Whether it has left or was evicted. It is asked when it can be reached, but need not answer. */
+  /** Whether it has left or was evicted. It is asked when it can be reached, but need answer only as a witness. */
   readonly isGone: boolean;
 };
 

@@ -112,3 +112,19 @@ test("nodes that restart inside a cut accept pushes from their first moment, and
 
   expect((await runStory(story)).findings).toEqual([]);
 });
+
+test("a restored node reuses no sequence number that only an evicted node knows, which had run on", async () => {
+  const story = told(1, {
+    forMs: 35_000,
+    trafficMs: 0,
+    faults: [
+      { kind: "evict", node: N3, by: N1, atMs: 1_000, forMs: 33_000 },
+      { kind: "cut", shape: "isolated", atMs: 14_000, forMs: 4_000, lines: bothWays([N2], [N1, N3]) },
+      { kind: "exit", node: N3, atMs: 17_000, forMs: 15_000 },
+      { kind: "restore", node: N1, atMs: 17_000, forMs: 2_000, imageAtMs: 5_000 },
+    ],
+    work: [push(15_000, N1, 1), push(30_000, N1, 2)],
+  });
+
+  expect((await runStory(story)).findings).toEqual([]);
+});
