@@ -1,5 +1,5 @@
 /** Damage to the two files that LevelDB appends to: the log of its latest rows, and the list of its tables. */
-import { cp, readdir, readFile, writeFile } from "node:fs/promises";
+import { cp, mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 
@@ -20,6 +20,7 @@ let remove: () => Promise<void>;
 beforeEach(async () => {
   ({ path: folder, remove } = await temporaryFolder());
   root = join(folder, "data");
+  await mkdir(root);
   await createWithoutTables(join(root, "meta"));
   const data = await openDataDirectory(root, SILENT);
   await data.kv.commit([putOf("key", "value")]);
