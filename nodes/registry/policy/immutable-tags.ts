@@ -6,8 +6,8 @@ import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import { expectKnown, type Policy } from "../../../shared/policy/policy.ts";
 import type { Rule } from "../../../shared/policy/rule.ts";
 import { firstMatch, formatRule, ruleJson } from "../../../shared/policy/rule.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
-import * as keys from "../../storage/schema/keys.ts";
 
 /**
  * `target` is what the tag would point to; `undefined` for a delete.
@@ -39,13 +39,15 @@ export async function expectDeletable(
 ): Promise<void> {
   expectKnown(policy);
   if (!policy.immutable.some(({ match }) => match.matches(repo))) return;
-  const ancestors = new Set([digest]);
-  for (const ancestor of ancestors) {
-    for (const tag of await reader.tagsAt(repo, ancestor)) {
+  const expectNoImmutableTag = async (manifest: Digest): Promise<void> => {
+    for (const tag of await reader.tagsAt(repo, manifest)) {
       const rule = firstMatch(policy.immutable, repo, tag);
       if (rule !== undefined) throw refusal(rule, { repo, tag }, `it needs ${digest}, which cannot be deleted`);
     }
-    for await (const { key } of reader.view.rows(keys.namedBy(ancestor, repo))) ancestors.add(keys.digestPart(key, 2));
+  };
+  await expectNoImmutableTag(digest);
+  for await (const ancestor of new RepositoryGraph(reader.view, repo).ancestorsOf(digest)) {
+    await expectNoImmutableTag(ancestor);
   }
 }
 

@@ -1,4 +1,3 @@
-import { winnerOf } from "../../../shared/crdt/register.ts";
 import { isSupported, type Platform } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
@@ -6,8 +5,8 @@ import { canonicalMediaType, isManifestMediaType, OCI_EMPTY } from "../../../sha
 import { isTag, type RepositoryName } from "../../../shared/oci/reference.ts";
 import { type ContentKind, contentKindOf, hasImageFields, mayBeImage } from "../../../shared/security/content-kind.ts";
 import type { Verdict } from "../../../shared/security/verdict.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
-import * as keys from "../../storage/schema/keys.ts";
 import { bestResult, storedVerdict } from "./shared-results.ts";
 
 /** `kind` is what the manifest claims to be. The `Classifier` checks that. */
@@ -26,9 +25,11 @@ export function isListedAttestation({ kind, platform }: Leaf, leaves: readonly L
 export class ImageReader {
   readonly repo: RepositoryName;
   readonly #reader: MetadataReader;
+  readonly #graph: RepositoryGraph;
 
   constructor(reader: MetadataReader, repo: RepositoryName) {
     this.#reader = reader;
+    this.#graph = new RepositoryGraph(reader.view, repo);
     this.repo = repo;
   }
 
@@ -81,12 +82,13 @@ export class ImageReader {
 
   /** Yields the manifests that name a blob or a manifest as one of their parts. */
   async *parentsOf(part: Digest): AsyncIterable<Labelled> {
-    // A blob that is marked as linked names itself.
-    const indexed = (await this.#digestsIn(keys.namedBy(part, this.repo))).filter((digest) => digest !== part);
-    for (const digest of indexed.length > 0 ? indexed : await this.#namingAsExternal(part)) {
-      const manifest = await this.manifest(digest);
-      if (manifest !== undefined) yield { digest, manifest, kind: contentKindOf(manifest) };
+    let isRequired = false;
+    for await (const digest of this.#graph.parentsOf(part)) {
+      isRequired = true;
+      yield* await this.#asParent(digest);
     }
+    if (isRequired) return;
+    for await (const digest of this.#graph.optionalParentsOf(part)) yield* await this.#asParent(digest);
   }
 
   /**
@@ -103,25 +105,17 @@ export class ImageReader {
 
   /** Returns where cosign puts signatures: the referrers, and the tag `sha256-HEX.sig`. */
   async signatureCandidatesOf(digest: Digest): Promise<readonly Digest[]> {
-    const referrers = await this.#digestsIn(keys.referrersOf(this.repo, digest, undefined));
+    const referrers = await this.#graph.referrersOf(digest);
     const tag = `${digest.replace(":", "-")}.sig`;
     const tagged = isTag(tag) ? await this.#reader.tag(this.repo, tag) : undefined;
     return tagged === undefined ? referrers : [tagged.digest, ...referrers];
   }
 
-  /** Parts that are hosted elsewhere are not indexed. Few are pushed as well, and a push marks those as linked. */
-  async #namingAsExternal(blob: Digest): Promise<readonly Digest[]> {
-    const mark = winnerOf(await this.#reader.register({ kind: "blob", repo: this.repo, digest: blob }));
-    if (mark?.value.kind !== "linked") return [];
-    const naming: Digest[] = [];
-    for await (const { key } of this.#reader.view.rows(keys.manifestRegistersIn(this.repo))) {
-      const digest = keys.digestPart(key, 1);
-      if ((await this.manifest(digest))?.external.some((part) => part.digest === blob) === true) naming.push(digest);
-    }
-    return naming;
-  }
-
-  async #digestsIn(span: keys.KeySpan): Promise<readonly Digest[]> {
-    return await Array.fromAsync(this.#reader.view.rows(span), ({ key }) => keys.digestPart(key, 2));
+  /** A manifest of an unknown type is not inspected, so it must not open the blobs that it lists. */
+  async #asParent(digest: Digest): Promise<readonly Labelled[]> {
+    const manifest = await this.manifest(digest);
+    return manifest === undefined || manifest.kind === "opaque"
+      ? []
+      : [{ digest, manifest, kind: contentKindOf(manifest) }];
   }
 }

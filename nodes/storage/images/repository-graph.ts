@@ -1,19 +1,23 @@
 /**
- * Groups the manifests of a repository into images. An image is a root manifest with everything below it: the children
- * of an index, and attachments such as signatures. An attachment names its subject, or has a tag that does
+ * The one definition of what an image consists of. An image is a root manifest with everything below it: its *parts*
+ * (see `direct-parts.ts`), and *attachments* such as signatures. An attachment names its subject, or has a tag that does
  * (`sha256-<hex>.sig`, as cosign writes it). A manifest is a root if it has a tag of its own, or is below no other.
+ *
+ * Only `gc/references.ts` decides the same by itself, so that a mistake here cannot cost a layer.
  */
 
 import { LRUCache } from "lru-cache";
-import { type Author, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
-import { isSupported } from "../../../shared/oci/descriptor.ts";
+import { decodeRegister } from "../../../shared/crdt/change.ts";
+import { type Author, type Register, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
 import { type Digest, isDigest, parseDigest } from "../../../shared/oci/digest.ts";
-import type { Manifest } from "../../../shared/oci/manifest.ts";
+import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { MetadataReader } from "../metadata/metadata-reader.ts";
 import type { Row, View } from "../metadata/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeTagRow } from "../schema/rows.ts";
+import { directParts, type Part } from "./direct-parts.ts";
 
 export type ManifestName = { readonly repo: RepositoryName; readonly digest: Digest };
 export type SizedBlob = { readonly digest: Digest; readonly size: number };
@@ -29,14 +33,25 @@ export type ImageContents = {
   readonly blobs: readonly SizedBlob[];
   /** Those that a pull needs: without the blobs of attachments. */
   readonly ownBlobs: readonly SizedBlob[];
+  /** Parts that a pull needs and the repository does not serve. An image that has any cannot be pulled. */
+  readonly unserved: readonly Part[];
 };
 
 /** cosign's tags, and the fallback tag of distribution-spec, "Referrers Tag Schema". */
 const ATTACHMENT_TAG = /^sha256-([0-9a-f]{64})(?:\.[a-z]+)?$/;
 /** A manifest may have thousands of tags, and each author costs a read. */
 const TAG_AUTHORS_MAX = 16;
+const PAGE_ROWS = 256;
 
-type Linked = { readonly manifest: Manifest | undefined; readonly authors: readonly Author[] };
+/** A manifest that the repository serves. */
+export type Linked = {
+  /** `undefined` if this release cannot read it. It has no parts then. */
+  readonly manifest: Manifest | undefined;
+  readonly size: number;
+  /** Parts that a sparse manifest was pushed without. */
+  readonly absent: readonly Digest[];
+  readonly authors: readonly Author[];
+};
 
 /** Remembers which kinds of rows the repository has none of, so an instance serves one batch of questions only. */
 export class RepositoryGraph {
@@ -45,6 +60,8 @@ export class RepositoryGraph {
   /** A manifest is needed several times in a row, and is costly to parse. */
   readonly #recent = new LRUCache<Digest, Linked>({ max: 16 });
   readonly #hasRows = new Map<keys.Key, Promise<boolean>>();
+  /** By part, the sparse manifests that were pushed without it. */
+  #sparse: Promise<ReadonlyMap<Digest, readonly Digest[]>> | undefined;
 
   constructor(view: View, repo: RepositoryName) {
     this.#reader = new MetadataReader(view);
@@ -79,46 +96,160 @@ export class RepositoryGraph {
   /** Returns the blobs of the manifest and of all below it, each once, without those that were deleted. */
   async contentsOf(digest: Digest): Promise<ImageContents> {
     const blobs = new Map<Digest, SizedBlob>();
-    const [own, attached] = [new Set([digest]), new Set<Digest>()];
-    const collect = async (manifests: Set<Digest>): Promise<readonly SizedBlob[]> => {
-      for (const next of manifests) {
-        const linked = await this.#linked(next);
-        if (linked?.manifest === undefined) continue;
-        const parts = await this.#partsOf(linked.manifest);
-        for (const blob of parts.blobs) blobs.set(blob.digest, { digest: blob.digest, size: blob.size });
-        for (const child of parts.children) manifests.add(child);
-        for (const attachment of await this.attachmentsOf(next)) attached.add(attachment);
+    const ownBlobs: SizedBlob[] = [];
+    const unserved: Part[] = [];
+    const visited = new Set<string>();
+    const tops = new Set([digest]);
+    for (const top of tops) {
+      for await (const part of this.#below(top, visited)) {
+        if (part.state !== "linked") {
+          if (top === digest) unserved.push(part);
+        } else if (part.kind === "blob") {
+          blobs.set(part.digest, { digest: part.digest, size: part.size });
+        } else {
+          for (const attachment of await this.attachmentsOf(part.digest)) tops.add(attachment);
+        }
       }
-      return [...blobs.values()];
-    };
-    return { ownBlobs: await collect(own), blobs: await collect(attached) };
+      if (top === digest) for (const blob of blobs.values()) ownBlobs.push(blob);
+    }
+    return { blobs: [...blobs.values()], ownBlobs, unserved };
+  }
+
+  /**
+   * Yields what a pull needs, each once: the manifest, then its parts at every depth, each after one that names it.
+   * Yields nothing for a manifest that is not served.
+   */
+  partsOf(digest: Digest): AsyncGenerator<Part, void> {
+    return this.#below(digest, new Set());
+  }
+
+  /** Returns the parts that a manifest names itself. It need not be linked, so this also tells what a deleted one needs. */
+  async directPartsOf(named: Pick<Linked, "manifest" | "absent">): Promise<readonly Part[]> {
+    const hasBlobRegisters = await this.#hasAny(keys.blobRegistersIn(this.#repo));
+    return await directParts({ reader: this.#reader, repo: this.#repo, hasBlobRegisters }, named);
+  }
+
+  /** Returns the manifests that a served one names itself, deleted ones included. */
+  async childrenOf(digest: Digest): Promise<readonly Part[]> {
+    const linked = await this.linked(digest);
+    if (linked === undefined || linked.manifest?.kind === "image") return [];
+    return (await this.directPartsOf(linked)).filter(({ kind }) => kind === "manifest");
   }
 
   async attachmentsOf(digest: Digest): Promise<readonly Digest[]> {
     const repo = this.#repo;
-    const hasReferrers = await this.#hasAny(keys.referrersIn(repo));
-    const referrers = hasReferrers ? await this.#rows(keys.referrersOf(repo, digest, undefined)) : [];
+    const referrers = await this.referrersOf(digest);
     const hasTags = await this.#hasAny(keys.tagsStartingWith(repo, "sha256-"));
     const tags = hasTags ? await this.#rows(keys.tagsStartingWith(repo, digest.replace(":", "-"))) : [];
     return [
-      ...referrers.map(({ key }) => keys.digestPart(key, 2)),
+      ...referrers,
       ...tags
         .filter(({ key }) => subjectOfTag(keys.tagPart(key, 1)) === digest)
         .flatMap(({ value }) => targetsIn(value)),
     ];
   }
 
+  async referrersOf(digest: Digest): Promise<readonly Digest[]> {
+    if (!(await this.#hasAny(keys.referrersIn(this.#repo)))) return [];
+    return (await this.#rows(keys.referrersOf(this.#repo, digest, undefined))).map(({ key }) =>
+      keys.digestPart(key, 2),
+    );
+  }
+
+  /** Returns the manifests that this one is attached to. They need not exist. */
+  async subjectsOf(digest: Digest): Promise<readonly Digest[]> {
+    return (await this.#withSubjects(digest))?.subjects ?? [];
+  }
+
+  /** Yields the served manifests that require a blob or a manifest. A base layer has very many: stop early. */
+  async *parentsOf(part: Digest): AsyncGenerator<Digest, void> {
+    for await (const { key } of this.#paged(keys.namedBy(part, this.#repo))) {
+      const parent = keys.digestPart(key, 2);
+      // A blob that is marked as linked names itself.
+      if (parent !== part) yield parent;
+    }
+  }
+
+  /**
+   * Yields the served manifests that have a blob as an optional part. No index lists these, so this reads the whole
+   * repository, but only for the few blobs that a push has marked as linked.
+   */
+  async *optionalParentsOf(blob: Digest): AsyncGenerator<Digest, void> {
+    const mark = winnerOf(await this.#reader.register({ kind: "blob", repo: this.#repo, digest: blob }));
+    if (mark?.value.kind !== "linked") return;
+    for await (const { digest } of this.links()) {
+      if ((await this.linked(digest))?.manifest?.external.some((part) => part.digest === blob) === true) yield digest;
+    }
+  }
+
+  /** Yields every manifest that has the part at some depth, nearest first. May read all links of the repository. */
+  async *ancestorsOf(part: Digest): AsyncGenerator<Digest, void> {
+    const visited = new Set([part]);
+    for (const next of visited) {
+      for (const parents of [this.parentsOf(next), this.optionalParentsOf(next), this.#sparseParentsOf(next)]) {
+        for await (const parent of parents) if (visited.size < visited.add(parent).size) yield parent;
+      }
+    }
+  }
+
+  /** Yields the register of every manifest that the repository has or had. */
+  async *links(): AsyncGenerator<{ readonly digest: Digest; readonly register: Register }, void> {
+    for await (const { key, value } of this.#paged(keys.manifestRegistersIn(this.#repo))) {
+      yield { digest: keys.digestPart(key, 1), register: decodeRegister(value) };
+    }
+  }
+
+  /** Returns `undefined` for a manifest that is deleted, or has not arrived completely. */
+  async linked(digest: Digest): Promise<Linked | undefined> {
+    const linked = this.#recent.get(digest) ?? (await this.#readLinked(digest));
+    if (linked !== undefined) this.#recent.set(digest, linked);
+    return linked;
+  }
+
+  async *#below(top: Digest, visited: Set<string>): AsyncGenerator<Part, void> {
+    // The same bytes may be a manifest in one place and a layer in another, and are stored once as each.
+    const isFirst = ({ kind, digest }: Part): boolean => visited.size < visited.add(`${kind} ${digest}`).size;
+    const size = (await this.linked(top))?.size;
+    const open: Part[] = size === undefined ? [] : [{ kind: "manifest", digest: top, size, state: "linked" }];
+    for (let part = open.pop(); part !== undefined; part = open.pop()) {
+      if (!isFirst(part)) continue;
+      if (part.kind === "blob" || part.state !== "linked") {
+        yield part;
+        continue;
+      }
+      const linked = await this.linked(part.digest);
+      yield linked === undefined ? { ...part, state: "awaited" } : part;
+      if (linked !== undefined) for (const below of (await this.directPartsOf(linked)).toReversed()) open.push(below);
+    }
+  }
+
+  async *#sparseParentsOf(child: Digest): AsyncGenerator<Digest, void> {
+    if ((await this.#reader.manifestLink(this.#repo, child)) === undefined) return;
+    this.#sparse ??= this.#readSparse();
+    for (const parent of (await this.#sparse).get(child) ?? []) {
+      if ((await this.linked(parent)) !== undefined) yield parent;
+    }
+  }
+
+  async #readSparse(): Promise<ReadonlyMap<Digest, readonly Digest[]>> {
+    const parents = new Map<Digest, Digest[]>();
+    for await (const { digest, register } of this.links()) {
+      for (const part of absentPartsOf(register)) parents.getOrInsertComputed(part, () => []).push(digest);
+    }
+    return parents;
+  }
+
   async #withParents(digest: Digest): Promise<{ root: ImageRoot; parents: readonly Digest[] } | undefined> {
     const found = await this.#withSubjects(digest);
     if (found === undefined) return undefined;
-    const parents = (await this.#rows(keys.namedBy(digest, this.#repo))).map(({ key }) => keys.digestPart(key, 2));
-    for (const subject of found.subjects) if ((await this.#linked(subject)) !== undefined) parents.push(subject);
+    const parents = await Array.fromAsync(this.parentsOf(digest));
+    for (const subject of found.subjects) if ((await this.linked(subject)) !== undefined) parents.push(subject);
     return { root: found.root, parents };
   }
 
   async #withSubjects(digest: Digest): Promise<{ root: ImageRoot; subjects: readonly Digest[] } | undefined> {
     const repo = this.#repo;
-    const linked = await this.#linked(digest);
+    const linked = await this.linked(digest);
     if (linked === undefined) return undefined;
     const allTags = (await this.#rows(keys.tagsAt(repo, digest))).map(({ key }) => keys.tagPart(key, 2));
     const tags = allTags.filter((tag) => subjectOfTag(tag) === undefined);
@@ -134,44 +265,32 @@ export class RepositoryGraph {
     return { root: { repo, digest, tags, authors }, subjects };
   }
 
-  async #partsOf(manifest: Manifest): Promise<{ children: readonly Digest[]; blobs: readonly SizedBlob[] }> {
-    const children = manifest.children.map(({ digest }) => digest);
-    const named = [...manifest.blobs];
-    for (const other of manifest.others) {
-      if ((await this.#reader.content(other.digest)) === undefined) named.push(other);
-      else children.push(other.digest);
-    }
-    // Only a blob register can delete a blob from the repository, or add a layer that is hosted elsewhere.
-    if (!(await this.#hasAny(keys.blobRegistersIn(this.#repo)))) return { children, blobs: named };
-    const blobs: SizedBlob[] = [];
-    for (const blob of [...named, ...manifest.external.filter(isSupported)]) {
-      const { versions } = await this.#reader.register({ kind: "blob", repo: this.#repo, digest: blob.digest });
-      const isLinked =
-        versions.length === 0 ? named.includes(blob) : await this.#reader.linksBlob(this.#repo, blob.digest);
-      if (isLinked) blobs.push(blob);
-    }
-    return { children, blobs };
-  }
-
-  async #linked(digest: Digest): Promise<Linked | undefined> {
-    const linked = this.#recent.get(digest) ?? (await this.#readLinked(digest));
-    if (linked !== undefined) this.#recent.set(digest, linked);
-    return linked;
-  }
-
   async #readLinked(digest: Digest): Promise<Linked | undefined> {
     const register = await this.#reader.register({ kind: "manifest", repo: this.#repo, digest });
-    if (winnerOf(register)?.value.kind !== "manifest") return undefined;
+    const link = winnerOf(register)?.value;
+    if (link?.kind !== "manifest") return undefined;
     const content = await this.#reader.contentRow(digest);
     if (content?.isComplete !== true) return undefined;
     const authors = register.versions.filter(({ value }) => value.kind === "manifest").map(({ author }) => author);
-    return { manifest: await this.#reader.presentParts(this.#repo, { ...content, digest }), authors };
+    const manifest = readManifest(content.bytes, link.mediaType);
+    return { manifest, size: content.bytes.length, absent: absentPartsOf(register), authors };
   }
 
   async #hasAny(span: keys.KeySpan): Promise<boolean> {
     const probe = async (): Promise<boolean> =>
       (await Array.fromAsync(this.#reader.view.rows(span, { limit: 1 }))).length > 0;
     return await this.#hasRows.getOrInsertComputed(span.from, probe);
+  }
+
+  /** No scan stays open between pages, so the caller may take its time. */
+  async *#paged(span: keys.KeySpan): AsyncGenerator<Row, void> {
+    for (let { from } = span; ; ) {
+      const rows = await Array.fromAsync(this.#reader.view.rows({ ...span, from }, { limit: PAGE_ROWS }));
+      yield* rows;
+      const last = rows[PAGE_ROWS - 1];
+      if (last === undefined) return;
+      from = keys.justAfter(keys.keyOf(last.key));
+    }
   }
 
   async #rows(span: keys.KeySpan): Promise<readonly Row[]> {

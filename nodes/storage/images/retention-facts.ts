@@ -6,7 +6,6 @@
  * that time keeps moving, so its first value is stored as a *mark*, which a later push of the manifest invalidates.
  */
 
-import { decodeRegister } from "../../../shared/crdt/change.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
@@ -14,7 +13,6 @@ import { isDisputed, targetOf, winnerOf } from "../../../shared/crdt/register.ts
 import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { isDigest } from "../../../shared/oci/digest.ts";
-import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
@@ -25,7 +23,7 @@ import type { Move } from "../registers/history.ts";
 import { readHistory } from "../registers/history.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, decodeTagRow } from "../schema/rows.ts";
-import { subjectOfTag } from "./repository-graph.ts";
+import { RepositoryGraph, subjectOfTag } from "./repository-graph.ts";
 
 export type StoredFacts = RepositoryFacts & { readonly marks: ReadonlyMap<Digest, number> };
 
@@ -69,16 +67,16 @@ class RepositoryScan {
 
   async readManifests(): Promise<boolean> {
     const edges: (readonly [parent: string, child: Digest])[] = [];
-    for await (const { key, value } of this.#reader.view.rows(keys.manifestRegistersIn(this.#repo))) {
+    const graph = new RepositoryGraph(this.#reader.view, this.#repo);
+    for await (const { digest, register } of graph.links()) {
       this.#signal.throwIfAborted();
-      const digest = keys.digestPart(key, 1);
-      const link = winnerOf(decodeRegister(value));
+      const link = winnerOf(register);
       if (link?.value.kind !== "manifest") {
         this.#noteChange(link);
         continue;
       }
-      const content = await this.#reader.contentRow(digest);
-      if (content?.isComplete !== true) return false;
+      const linked = await graph.linked(digest);
+      if (linked === undefined) return false;
       const { hlc } = link;
       this.manifests.set(digest, {
         hlc,
@@ -87,10 +85,9 @@ class RepositoryScan {
         untaggedSinceMs: wallMsOf(hlc),
         isInHistory: false,
       });
-      const manifest = readManifest(content.bytes, content.mediaType);
-      if (manifest === undefined) continue;
-      for (const child of [...manifest.children, ...manifest.others]) edges.push([digest, child.digest]);
-      if (manifest.subject !== undefined) edges.push([manifest.subject.digest, digest]);
+      for (const child of await graph.childrenOf(digest)) edges.push([digest, child.digest]);
+      const subject = linked.manifest?.subject;
+      if (subject !== undefined) edges.push([subject.digest, digest]);
     }
     for (const [parent, child] of edges) this.#link(parent, child);
     return true;

@@ -1,9 +1,11 @@
 import { encodeChange } from "../../../shared/crdt/change.ts";
 import { type RegisterKey, winnerOf } from "../../../shared/crdt/register.ts";
+import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import { isImageMediaType } from "../../../shared/oci/media-types.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
+import { RepositoryGraph } from "../images/repository-graph.ts";
 import type { MetadataReader } from "./metadata-reader.ts";
 
 /** Limits of an answer with the children of an index, for which a client waits. Further ones come with their ops. */
@@ -33,6 +35,7 @@ async function manifestsFrom(
   repo: RepositoryName,
   root: Digest,
 ): Promise<readonly Uint8Array[]> {
+  const graph = new RepositoryGraph(reader.view, repo);
   const changes: Uint8Array[] = [];
   const digests = new Set([root]);
   let bytes = 0;
@@ -48,7 +51,9 @@ async function manifestsFrom(
     changes.push(encodeChange({ key, register, content }));
     if (link.kind !== "manifest" || content === undefined || isImageMediaType(link.mediaType)) continue;
     const manifest = readManifest(content, link.mediaType);
-    for (const child of manifest?.children.slice(0, MANIFESTS_MAX - digests.size) ?? []) digests.add(child.digest);
+    for (const part of await graph.directPartsOf({ manifest, absent: absentPartsOf(register) })) {
+      if (part.kind === "manifest" && digests.size < MANIFESTS_MAX) digests.add(part.digest);
+    }
   }
   return changes;
 }

@@ -1,0 +1,70 @@
+/**
+ * Decides which descriptors of one manifest are parts of its image, and whether each is a manifest or a blob. It goes by
+ * the repository's registers alone, never by the bytes that this node happens to hold, so all nodes decide alike.
+ *
+ * - Config, layers and entries are *required*. An entry of an unknown type is a manifest if it was pushed as one.
+ * - Foreign layers, and whatever a manifest of an unknown type lists, are *optional*: parts only if they were pushed.
+ * - What a sparse manifest was pushed without is no part, except for a child that was pushed later.
+ */
+import { winnerOf } from "../../../shared/crdt/register.ts";
+import { isSupported } from "../../../shared/oci/descriptor.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Manifest } from "../../../shared/oci/manifest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { MetadataReader } from "../metadata/metadata-reader.ts";
+
+export type Part = {
+  readonly kind: "manifest" | "blob";
+  readonly digest: Digest;
+  /** As the manifest above it says. */
+  readonly size: number;
+  /** `awaited`: a manifest that has not arrived. A blob is `linked` wherever its bytes are. */
+  readonly state: "linked" | "deleted" | "awaited";
+};
+
+type Scope = { readonly reader: MetadataReader; readonly repo: RepositoryName; readonly hasBlobRegisters: boolean };
+type Named = Pick<Part, "digest" | "size">;
+
+export async function directParts(
+  scope: Scope,
+  { manifest, absent }: { readonly manifest: Manifest | undefined; readonly absent: readonly Digest[] },
+): Promise<readonly Part[]> {
+  if (manifest === undefined) return [];
+  const parts: Part[] = [];
+  for (const named of manifest.blobs) {
+    parts.push((await asBlob(scope, named)) ?? partOf(named, "blob", "linked"));
+  }
+  for (const named of manifest.children) {
+    parts.push((await asManifest(scope, named)) ?? partOf(named, "manifest", "awaited"));
+  }
+  for (const named of manifest.others) {
+    parts.push((await asManifest(scope, named)) ?? (await asBlob(scope, named)) ?? partOf(named, "blob", "linked"));
+  }
+  for (const named of manifest.external.filter(isSupported)) {
+    const part =
+      (manifest.kind === "image" ? undefined : await asManifest(scope, named)) ?? (await asBlob(scope, named));
+    // A client gets a deleted foreign layer from its URL.
+    if (part !== undefined && (part.state === "linked" || named.urls.length === 0)) parts.push(part);
+  }
+  return parts.filter(
+    ({ kind, digest, state }) => !absent.includes(digest) || (kind === "manifest" && state === "linked"),
+  );
+}
+
+/** Returns `undefined` if the repository never had it as a manifest. */
+async function asManifest({ reader, repo }: Scope, named: Named): Promise<Part | undefined> {
+  const link = winnerOf(await reader.register({ kind: "manifest", repo, digest: named.digest }))?.value;
+  return link === undefined ? undefined : partOf(named, "manifest", link.kind === "manifest" ? "linked" : "deleted");
+}
+
+/** Returns `undefined` without a blob register. Only that can delete a blob, or link an optional one. */
+async function asBlob({ reader, repo, hasBlobRegisters }: Scope, named: Named): Promise<Part | undefined> {
+  if (!hasBlobRegisters) return undefined;
+  const { versions } = await reader.register({ kind: "blob", repo, digest: named.digest });
+  if (versions.length === 0) return undefined;
+  return partOf(named, "blob", (await reader.linksBlob(repo, named.digest)) ? "linked" : "deleted");
+}
+
+function partOf({ digest, size }: Named, kind: Part["kind"], state: Part["state"]): Part {
+  return { kind, digest, size, state };
+}
