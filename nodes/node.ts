@@ -133,7 +133,7 @@ export async function createNode(
       // Listeners keep this for good, so it leaves out what the policy asks of peers for now.
       return identity();
     },
-    operations: createOperations({ drain: replication.drain, ...served, ...told, directory, ...switches }),
+    operations: createOperations({ ...replication, ...served, ...told, ...switches }),
     health: () => ({
       isStarted,
       checks: [...healthChecks({ metadata, policy, ...replication }), ...accounts.checks()],
@@ -210,7 +210,8 @@ async function openReplication(
   const probeMiss = new ProbeMiss({ metadata, directory, timers, telemetry });
   const drain = await Drain.open({ metadata, directory, membership, timers });
   const background = [discovery, replicate, fetchContent, audit, rollbackCheck, watchClock, watchDisk, watchParked];
-  return { directory, strangers, membership, drain, replicate, audit, verifyState, probeMiss, watchDisk, background };
+  const lookups = { probeMiss, fetchContent };
+  return { directory, strangers, membership, drain, replicate, audit, verifyState, ...lookups, watchDisk, background };
 }
 
 /** Opens the storage. When it resolves, the node knows what earlier runs acknowledged, and what of it is missing. */

@@ -12,6 +12,7 @@ import type { Membership } from "../cluster/membership/membership.ts";
 import type { PeerDirectory } from "../cluster/membership/peer-directory.ts";
 import type { Placement } from "../cluster/placement/placement.ts";
 import type { Retention } from "../cluster/policy/retention.ts";
+import type { FetchContent } from "../cluster/replication/fetch-content.ts";
 import type { ProbeMiss } from "../cluster/replication/probe-miss.ts";
 import type { ClusterView } from "../cluster/status/cluster-view.ts";
 import type { Transfers } from "../cluster/transfer/transfers.ts";
@@ -61,6 +62,7 @@ import type { Quotas } from "./policy/quotas.ts";
 import { REFUSE_DELETE } from "./refuse-delete.ts";
 import { PullGate } from "./security/gate/pull-gate.ts";
 import type { Security } from "./security/security.ts";
+import { Undelete } from "./undelete/undelete.ts";
 
 /**
  * Everything that a client can ask of a node. Most are a class with one method, `run`; the most frequent reads also
@@ -70,6 +72,7 @@ export type Operations = {
   readonly pullManifest: PullManifest;
   readonly pushManifest: PushManifest;
   readonly rollbackTag: RollbackTag;
+  readonly undelete: Undelete;
   readonly deleteManifest: Pick<DeleteManifest, "run">;
 
   readonly headBlob: HeadBlob;
@@ -141,6 +144,7 @@ export type OperationsDeps = {
   readonly events: Events;
   readonly gc: Collector;
   readonly scrubBlobs: ScrubBlobs;
+  readonly fetchContent: FetchContent;
   readonly probeMiss: ProbeMiss;
   readonly directory: PeerDirectory;
   readonly clusterView: ClusterView;
@@ -177,10 +181,12 @@ export function createOperations(deps: OperationsDeps): Operations {
   const pullBlob = new PullBlob({ gate: pullGate, reader, held, blobs, fetchBlob, fetchRange, residency, telemetry });
   const sparse = deps.allowSparse ? { directory, membership } : undefined;
   const pushManifest = new PushManifest({ metadata, residency, askPeers, probeMiss, policy, quotas, sparse });
+  const restoring = { ...deps, residency, askPeers, pushManifest };
   return {
     pullManifest: new PullManifest({ gate: pullGate, reader, rows, probeMiss }),
     pushManifest,
     rollbackTag: new RollbackTag({ reader, pushManifest }),
+    undelete: new Undelete(restoring),
     deleteManifest: refuseDeletes ? REFUSE_DELETE : new DeleteManifest({ policy, metadata, probeMiss }),
 
     headBlob: new HeadBlob({ reader, held, pins: blobs.pins, residency, askPeers }),

@@ -71,6 +71,19 @@ export class FetchContent {
     await this.#tasks.ended();
   }
 
+  /** Reads a manifest from the nearest peer that has it, without storing it. */
+  async readAnywhere(digest: Digest, signal: AbortSignal): Promise<Uint8Array | undefined> {
+    for (const member of this.#deps.directory.reachable()) {
+      try {
+        const bytes = await this.#read(member, digest, signal);
+        if (bytes !== undefined && hasDigest(bytes, digest)) return bytes;
+      } catch (cause) {
+        if (cause instanceof InvariantError || signal.aborted) throw cause;
+      }
+    }
+    return undefined;
+  }
+
   /** Retries at once everything that was put off, because a new peer may have it. */
   #peersChanged(): void {
     this.#attempts.clear();

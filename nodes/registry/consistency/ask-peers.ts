@@ -44,6 +44,12 @@ export type AskPeersDeps = {
   readonly timers: Timers;
 };
 
+type Question = {
+  readonly repo: RepositoryName;
+  readonly digests: readonly Digest[];
+  readonly pinMs: number | undefined;
+};
+
 export class AskPeers {
   readonly #deps: AskPeersDeps;
 
@@ -72,6 +78,16 @@ export class AskPeers {
     return await this.#ask(this.#all(), repo, digests, signal);
   }
 
+  /** Like `everybody`, for an answer on which no write relies. */
+  async withoutPins(
+    repo: RepositoryName,
+    digests: readonly Digest[],
+    signal: AbortSignal,
+  ): Promise<ReadonlyMap<Digest, HeldElsewhere>> {
+    const peers = this.#all();
+    return joined(peers, await this.#answers(peers, { repo, digests, pinMs: undefined }, signal), () => false);
+  }
+
   async #ask(
     peers: readonly ReachablePeer[],
     repo: RepositoryName,
@@ -83,13 +99,21 @@ export class AskPeers {
     const { pins } = this.#deps;
     const pinnedUntilMs = pins.nowMs() + pins.remoteMs;
     const question = { repo, digests, pinMs: pins.remoteMs };
-    const answers = await within(
+    const answers = await this.#answers(peers, question, signal);
+    return joined(peers, answers, () => pins.nowMs() < pinnedUntilMs);
+  }
+
+  async #answers(
+    peers: readonly ReachablePeer[],
+    question: Question,
+    signal: AbortSignal,
+  ): Promise<readonly (readonly BlobFound[])[]> {
+    return await within(
       this.#deps.timers,
       MISS_PROBE_TIMEOUT_MS,
       async (limit) => await Promise.all(peers.map(async (peer) => await ask(peer, question, limit))),
       signal,
     );
-    return joined(peers, answers, () => pins.nowMs() < pinnedUntilMs);
   }
 
   /** Chooses the near peers and, for a single blob, those who pushed what names it: they have held it once. */
@@ -117,11 +141,7 @@ export class AskPeers {
 
 async function ask(
   { link }: ReachablePeer,
-  {
-    repo,
-    digests,
-    pinMs,
-  }: { readonly repo: RepositoryName; readonly digests: readonly Digest[]; readonly pinMs: number },
+  { repo, digests, pinMs }: Question,
   signal: AbortSignal,
 ): Promise<readonly BlobFound[]> {
   const found: BlobFound[] = [];

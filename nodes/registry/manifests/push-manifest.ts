@@ -90,27 +90,16 @@ export class PushManifest {
 
     const elsewhere = await this.#askForMissing(repo, manifest, signal);
     const tags = reference.kind === "tag" ? [reference.tag, ...request.tags] : request.tags;
-    await this.#askForImmutable(repo, tags);
+    await this.askForImmutable(repo, tags);
     using _ = await this.#deps.quotas.reserve({ repo, digest, size: bytes.length, manifest });
     const push = async (transaction: Transaction): Promise<readonly Digest[]> => {
       await expectPrecondition(transaction, request, request.precondition, digest);
-      const policy = this.#deps.policy.current();
-      for (const tag of tags) await expectTagWritable(transaction, policy, { repo, tag }, digest);
-      const { sparse } = this.#deps;
-      const absent = await expectParts(transaction, { repo, digest, manifest }, elsewhere, sparse !== undefined);
-      if (sparse !== undefined && absent.length > 0) expectNoOutdatedMembers(sparse, "accept a sparse manifest");
-      await linkExternal(transaction, { repo, digest, manifest }, elsewhere);
-
-      const unawaited = [...absent, ...(await sparseChildren(transaction, repo, manifest))];
-      const value = linkValue({ mediaType: manifest.mediaType, size: bytes.length }, unawaited);
-      // Written even if nothing changes: otherwise a delete that has not arrived here yet would remove it.
-      await transaction.set({ kind: "manifest", repo, digest }, value, bytes, true);
-      if (securityRulesFor(policy, repo).length > 0) await inheritResult(transaction, { repo, digest });
-      await renewChildren(transaction, { repo, digest, manifest }, policy);
-      for (const tag of tags) {
-        await transaction.set({ kind: "tag", repo, tag }, { kind: "tag", digest }, undefined, true);
-      }
-      return absent;
+      return await this.write(
+        transaction,
+        { repo, digest, manifest, bytes, tags },
+        elsewhere,
+        this.#deps.sparse !== undefined,
+      );
     };
     const written = [
       { kind: "manifest", repo, digest } as const,
@@ -125,8 +114,34 @@ export class PushManifest {
     return { digest, subject: manifest.subject?.digest, token, warnings };
   }
 
+  /** Checks and writes a manifest and its tags. Returns the absent parts. */
+  async write(
+    transaction: Transaction,
+    { repo, digest, manifest, bytes, tags }: Pushed & Pick<PushManifestRequest, "bytes" | "tags">,
+    elsewhere: Elsewhere,
+    allowSparse: boolean,
+  ): Promise<readonly Digest[]> {
+    const policy = this.#deps.policy.current();
+    for (const tag of tags) await expectTagWritable(transaction, policy, { repo, tag }, digest);
+    const { sparse } = this.#deps;
+    const absent = await expectParts(transaction, { repo, digest, manifest }, elsewhere, allowSparse);
+    if (sparse !== undefined && absent.length > 0) expectNoOutdatedMembers(sparse, "accept a sparse manifest");
+    await linkExternal(transaction, { repo, digest, manifest }, elsewhere);
+
+    const unawaited = [...absent, ...(await sparseChildren(transaction, repo, manifest))];
+    const value = linkValue({ mediaType: manifest.mediaType, size: bytes.length }, unawaited);
+    // Written even if nothing changes: otherwise a delete that has not arrived here yet would remove it.
+    await transaction.set({ kind: "manifest", repo, digest }, value, bytes, true);
+    if (securityRulesFor(policy, repo).length > 0) await inheritResult(transaction, { repo, digest });
+    await renewChildren(transaction, { repo, digest, manifest }, policy);
+    for (const tag of tags) {
+      await transaction.set({ kind: "tag", repo, tag }, { kind: "tag", digest }, undefined, true);
+    }
+    return absent;
+  }
+
   /** An immutable tag that is new here may have been created in another region a moment ago. */
-  async #askForImmutable(repo: RepositoryName, tags: readonly Tag[]): Promise<void> {
+  async askForImmutable(repo: RepositoryName, tags: readonly Tag[]): Promise<void> {
     const { metadata, policy, probeMiss } = this.#deps;
     for (const tag of tags) {
       if (firstMatch(policy.current().immutable, repo, tag) === undefined) continue;

@@ -88,6 +88,7 @@ export class MergeChange {
         if (content !== undefined && isFirst) this.storeContent(key.digest, content, mediaTypeOf(after));
         if (isChanged) this.#linkWritten(key.repo, key.digest, before, after);
         if (content !== undefined && !isFirst) this.storeContent(key.digest, content);
+        if (!isFirst) this.#keepLastLink(key.repo, key.digest, after, [before, change.register]);
         const isSparse = absentPartsOf(before).length + absentPartsOf(after).length > 0;
         if (isChanged && isSparse) this.#sparseLinkWritten(key.repo, key.digest);
         return transition;
@@ -214,6 +215,13 @@ export class MergeChange {
       this.#showTagsWaiting(repo, digest);
     } else if (isLinked) this.#startCounting(repo, digest);
     else this.#stopCounting(repo, digest);
+  }
+
+  /** An undelete needs the media type and the absent parts. The link may arrive after its delete. */
+  #keepLastLink(repo: RepositoryName, digest: Digest, after: Register, merged: readonly Register[]): void {
+    if (winnerOf(after)?.value.kind !== "removed") return;
+    const link = merged.find((register) => winnerOf(register)?.value.kind === "manifest");
+    if (link !== undefined) this.#rows.put(keys.lastLinkRow(repo, digest), encodeRegister(link));
   }
 
   /** A blob that is linked by itself needs no manifest that names it: it is indexed as if it named itself. */

@@ -21,6 +21,7 @@
  *                                                 B digest                the bytes of a small blob
  *                                                 X digest                a blob whose bytes are being removed
  *                                                 a repo digest           since when no tag reaches a manifest
+ *                                                 h repo digest           the last link of a deleted manifest
  *   d origin page         dots beyond the head    D origin                how many such pages there are
  *   P origin              why it is parked        p origin seq            an op of a parked origin
  *   y origin seq          an op that was not applied
@@ -238,6 +239,10 @@ export function tagsStartingWith(repo: RepositoryName, prefix: string): KeySpan 
 
 export function manifestRegistersIn(repo: RepositoryName): KeySpan {
   return under(text("m", repo));
+}
+
+export function lastLinkRow(repo: RepositoryName, digest: Digest): Key {
+  return text("h", repo, digest);
 }
 
 export function untaggedMarkRow(repo: RepositoryName, digest: Digest): Key {

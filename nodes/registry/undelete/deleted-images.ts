@@ -1,0 +1,143 @@
+/**
+ * Groups the tombstones of a repository into images. Clients delete one manifest at a time, so only the order tells what
+ * went with an image and what was removed on purpose before it: a tag that was retired, a signature that was revoked.
+ */
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { RETENTION_ACTOR_PREFIX, type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Tag } from "../../../shared/oci/reference.ts";
+import { SCANNER_ACTOR } from "../../../shared/security/verdict.ts";
+import type { TagRemoval } from "../../storage/images/deletions.ts";
+import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
+import { NAMES_ASKED_MAX, type Remains } from "./remains.ts";
+
+type Deletion = Pick<Version, "hlc" | "author">;
+export type FormerTag = Omit<TagRemoval, "from"> & NonNullable<TagRemoval["from"]>;
+export type DeletedImage = Deletion & {
+  readonly digest: Digest;
+  /** What it signs or describes. */
+  readonly subject: string | undefined;
+};
+type Attachment = { readonly digest: Digest; readonly hlc: Hlc; readonly tag?: FormerTag };
+
+export const IMAGES_AT_ONCE = 16;
+
+export class DeletedImages {
+  readonly remains: Remains;
+  readonly #manifests = new Map<Digest, DeletedImage & { readonly children: readonly Digest[] }>();
+  /** Manifests that are still there, and whose last tag was removed. */
+  readonly #untagged = new Map<Digest, DeletedImage>();
+  /** By manifest, the latest removal first. */
+  readonly #tags = new Map<Digest, FormerTag[]>();
+  readonly #lastRemovals = new Map<Tag, FormerTag>();
+  readonly #attachments = new Map<string, Attachment[]>();
+
+  private constructor(remains: Remains) {
+    this.remains = remains;
+  }
+
+  /** Reads every register of the repository. */
+  static async read(remains: Remains): Promise<DeletedImages> {
+    const deleted = new DeletedImages(remains);
+    await deleted.#readTags();
+    const graph = new RepositoryGraph(remains.reader.view, remains.repo);
+    const page = new Map<Digest, Deletion>();
+    for await (const { digest, register } of graph.links()) {
+      remains.signal.throwIfAborted();
+      const winner = winnerOf(register);
+      if (winner?.value.kind === "manifest") await deleted.#noteUntagged(digest, winner.hlc);
+      // The scanner replaces its own reports, and makes new ones for a restored image.
+      else if (winner !== undefined && winner.author.actor !== SCANNER_ACTOR) page.set(digest, winner);
+      if (page.size < NAMES_ASKED_MAX) continue;
+      await deleted.#readManifests(graph, page);
+      page.clear();
+    }
+    await deleted.#readManifests(graph, page);
+    return deleted;
+  }
+
+  /** Returns what was deleted since a time and is no part of another such image, the latest first. */
+  roots(since?: Hlc): readonly DeletedImage[] {
+    const isMeant = ({ hlc }: Deletion): boolean => since === undefined || hlc >= since;
+    const manifests = [...this.#manifests.values()].filter(isMeant);
+    const below = new Set<Digest>();
+    for (const { digest, children, hlc } of manifests) {
+      for (const child of children) below.add(child);
+      for (const attachment of this.attachmentsOf(digest, hlc)) below.add(attachment.digest);
+    }
+    const hadOwnTag = (digest: Digest): boolean =>
+      this.tagsOf(digest).some(({ tag }) => subjectOfTag(tag) === undefined);
+    return [...manifests, ...this.#untagged.values().filter(isMeant)]
+      .filter(({ digest }) => !below.has(digest) || hadOwnTag(digest))
+      .toSorted((left, right) => (cursorOf(left) < cursorOf(right) ? 1 : -1));
+  }
+
+  /** Returns the tags that went with a manifest: in one transaction or, by retention, step by step. */
+  tagsOf(digest: Digest): readonly FormerTag[] {
+    const deletion = this.#manifests.get(digest) ?? this.#untagged.get(digest);
+    return deletion === undefined ? [] : this.#removedWith(digest, deletion);
+  }
+
+  lastRemovalOf(tag: Tag): FormerTag | undefined {
+    return this.#lastRemovals.get(tag);
+  }
+
+  attachmentsOf(subject: Digest, deletedSince: Hlc): readonly Attachment[] {
+    return (this.#attachments.get(subject) ?? []).filter(({ hlc }) => hlc >= deletedSince);
+  }
+
+  #removedWith(digest: Digest, deletion: Deletion): readonly FormerTag[] {
+    const seen = new Set<Tag>();
+    return (this.#tags.get(digest) ?? [])
+      .filter((removal) => isSameDeletion(removal, deletion))
+      .filter(({ tag }) => seen.size < seen.add(tag).size);
+  }
+
+  async #readTags(): Promise<void> {
+    const removals = (await this.remains.tagRemovals()).toSorted((left, right) => Number(right.hlc - left.hlc));
+    for (const { from, ...removal } of removals) {
+      if (from === undefined) continue;
+      const tag = { ...removal, ...from };
+      this.#tags.getOrInsert(tag.digest, []).push(tag);
+      this.#lastRemovals.getOrInsert(tag.tag, tag);
+      const subject = subjectOfTag(tag.tag);
+      if (subject === undefined || !tag.isLast) continue;
+      this.#attachments.getOrInsert(subject, []).push({ digest: tag.digest, hlc: tag.hlc, tag });
+    }
+  }
+
+  async #noteUntagged(digest: Digest, pushed: Hlc): Promise<void> {
+    const { reader, repo } = this.remains;
+    const [last] = this.#tags.get(digest) ?? [];
+    if (last === undefined || !last.isLast || last.hlc < pushed) return;
+    if ((await reader.tagsAt(repo, digest)).length > 0) return;
+    this.#untagged.set(digest, { digest, hlc: last.hlc, author: last.author, subject: subjectOfTag(last.tag) });
+  }
+
+  async #readManifests(graph: RepositoryGraph, page: ReadonlyMap<Digest, Deletion>): Promise<void> {
+    await forEachConcurrently(await this.remains.uncollected([...page.keys()]), IMAGES_AT_ONCE, async (digest) => {
+      const manifest = (await this.remains.manifest(digest))?.manifest;
+      const deletion = page.get(digest);
+      if (manifest === undefined || deletion === undefined) return;
+      const { hlc, author } = deletion;
+      const parts = await graph.directPartsOf({ manifest, absent: [] });
+      const children = parts.flatMap((part) => (part.kind === "manifest" ? part.digest : []));
+      const named = manifest.subject?.digest;
+      if (named !== undefined) this.#attachments.getOrInsert(named, []).push({ digest, hlc });
+      const [tagged] = this.#removedWith(digest, deletion).flatMap(({ tag }) => subjectOfTag(tag) ?? []);
+      this.#manifests.set(digest, { digest, hlc, author, children, subject: named ?? tagged });
+    });
+  }
+}
+
+/** Sorts like the times of deletion. */
+export function cursorOf({ hlc, digest }: DeletedImage): string {
+  return `${hlc.toString(16).padStart(16, "0")}-${digest}`;
+}
+
+function isSameDeletion(left: Deletion, right: Deletion): boolean {
+  if ([left, right].every(({ author }) => author.actor.startsWith(RETENTION_ACTOR_PREFIX))) return true;
+  // A transaction reads the wall clock once.
+  return left.author.node === right.author.node && wallMsOf(left.hlc) === wallMsOf(right.hlc);
+}

@@ -1,0 +1,80 @@
+/** Works out what has to be written for an image to be pulled again. Lists use it too, so they promise nothing else. */
+import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import { standingOf } from "../blobs/blob-link-state.ts";
+import type { HeldElsewhere } from "../consistency/ask-peers.ts";
+import type { FoundManifest, Remains } from "./remains.ts";
+
+export type PlannedManifest = FoundManifest & {
+  /** `undefined` for one that is not deleted. */
+  readonly tombstone: Version | undefined;
+};
+
+export type RestorePlan = {
+  readonly kind: "plan";
+  /** Each after its children. */
+  readonly manifests: readonly PlannedManifest[];
+  readonly blobs: ReadonlyMap<Digest, HeldElsewhere | "here">;
+};
+
+/** `gone`: no node that answers has it. `unproven`: nothing shows that the repository ever had it. */
+export type Obstacle = { readonly kind: "gone" | "unproven"; readonly digest: Digest };
+
+export async function planRestore(
+  remains: Remains,
+  root: Digest,
+  mode: "look" | "pin",
+): Promise<RestorePlan | Obstacle> {
+  const { reader, repo } = remains;
+  const graph = new RepositoryGraph(reader.view, repo);
+  const manifests = new Map<Digest, PlannedManifest>();
+  const blobs = new Set<Digest>();
+  const proven = new Set<Digest>();
+
+  const visit = async (digest: Digest): Promise<Obstacle | undefined> => {
+    if (manifests.has(digest)) return undefined;
+    const winner = winnerOf(await reader.register({ kind: "manifest", repo, digest }));
+    if (winner === undefined) return { kind: "unproven", digest };
+    const found = await remains.manifest(digest);
+    if (found === undefined) return { kind: "gone", digest };
+    for (const part of await graph.directPartsOf({ ...found, absent: await absentFrom(remains, found) })) {
+      if (part.kind === "manifest") {
+        const obstacle = await visit(part.digest);
+        if (obstacle !== undefined) return obstacle;
+        continue;
+      }
+      blobs.add(part.digest);
+      // Without its link, the manifest may have been a sparse one that names blobs of other repositories.
+      if (found.link !== undefined || (await standingOf(reader, repo, part.digest)) !== "unknown")
+        proven.add(part.digest);
+    }
+    manifests.set(digest, { ...found, tombstone: winner.value.kind === "removed" ? winner : undefined });
+    return undefined;
+  };
+  const obstacle = await visit(root);
+  if (obstacle !== undefined) return obstacle;
+
+  const holders = new Map<Digest, HeldElsewhere | "here">();
+  for (const digest of proven) if (await remains.isHere(digest)) holders.set(digest, "here");
+  const missing = [...blobs.difference(holders)];
+  const elsewhere = await remains.heldByPeers(missing, mode);
+  for (const digest of missing) {
+    const there = elsewhere.get(digest);
+    if (!proven.has(digest) && there?.isLinked !== true) return { kind: "unproven", digest };
+    if (there === undefined) return { kind: "gone", digest };
+    holders.set(digest, there);
+  }
+  return { kind: "plan", manifests: [...manifests.values()], blobs: holders };
+}
+
+/** A child that a sparse index was pushed without is a part all the same if the repository has had it since. */
+async function absentFrom({ reader, repo }: Remains, { link, manifest }: FoundManifest): Promise<readonly Digest[]> {
+  if (link === undefined || manifest.kind !== "index") return link?.absent ?? [];
+  const absent: Digest[] = [];
+  for (const digest of link.absent) {
+    const child = winnerOf(await reader.register({ kind: "manifest", repo, digest }));
+    if (child === undefined || child.hlc < link.pushed) absent.push(digest);
+  }
+  return absent;
+}

@@ -1,0 +1,79 @@
+import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
+import type { Residency } from "../../cluster/transfer/residency.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import { DeletedImages, type FormerTag } from "./deleted-images.ts";
+import { Remains, type RemainsDeps } from "./remains.ts";
+import { type RestoreDeps, restoreImage, type Undeleted } from "./restore-image.ts";
+
+export type UndeleteDeps = RestoreDeps &
+  RemainsDeps & {
+    readonly residency: Pick<Residency, "expectAllowed">;
+    readonly probeMiss: Pick<ProbeMiss, "manifest">;
+  };
+export type UndeleteRequest = { readonly repo: RepositoryName; readonly reference: Reference; readonly actor: string };
+
+/** Brings back a deleted image, a removed tag, or the deleted parts of an image. Repeating it changes nothing. */
+export class Undelete {
+  readonly #deps: UndeleteDeps;
+
+  constructor(deps: UndeleteDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Durable when it resolves, and the write concern has been awaited.
+   * @throws {RegistryError} `MANIFEST_UNKNOWN` when there is nothing to restore it from; `UNAVAILABLE` when a member that
+   *   may have a part cannot be reached; and as a push does.
+   */
+  async run({ repo, reference, actor }: UndeleteRequest, signal: AbortSignal): Promise<Undeleted> {
+    const { metadata, residency } = this.#deps;
+    residency.expectAllowed(repo);
+    await this.#askForDeletes(repo, reference);
+    if (reference.kind === "digest") {
+      const { versions } = await metadata.reader.register({ kind: "manifest", repo, digest: reference.digest });
+      if (versions.length === 0) throw unknown(`${repo} never had ${reference.digest}`);
+    }
+    const deleted = await DeletedImages.read(new Remains(this.#deps, repo, signal));
+    const image = reference.kind === "tag" ? await imageOf(deleted, reference.tag) : { digest: reference.digest };
+    return await restoreImage(this.#deps, deleted, { ...image, actor });
+  }
+
+  /** The image may have been deleted in another region a moment ago. */
+  async #askForDeletes(repo: RepositoryName, reference: Reference): Promise<void> {
+    const {
+      metadata: { reader },
+      probeMiss,
+    } = this.#deps;
+    if (reference.kind === "tag") await probeMiss.manifest(repo, reference);
+    const digest = reference.kind === "tag" ? (await reader.history(repo, reference.tag))[0]?.from : reference.digest;
+    if (digest === undefined || (await probeMiss.manifest(repo, { kind: "digest", digest }))) return;
+    for (const tag of await reader.tagsAt(repo, digest)) await probeMiss.manifest(repo, { kind: "tag", tag });
+  }
+}
+
+/** A tag that is in use means its present image, unless that is whole and an earlier one was deleted with the tag. */
+async function imageOf(deleted: DeletedImages, tag: Tag): Promise<{ digest: Digest; tag?: FormerTag }> {
+  const { reader, repo } = deleted.remains;
+  const former = deleted.lastRemovalOf(tag);
+  const current = targetOf(winnerOf(await reader.register({ kind: "tag", repo, tag })));
+  if (current !== undefined) {
+    const graph = new RepositoryGraph(reader.view, repo);
+    const isWhole =
+      (await graph.linked(current)) !== undefined && (await graph.contentsOf(current)).unserved.length === 0;
+    if (!isWhole || former === undefined || !deleted.tagsOf(former.digest).includes(former)) return { digest: current };
+  }
+  if (former === undefined) throw unknown(`no deleted image of ${repo} is known to have had the tag ${tag}`);
+  return { digest: former.digest, tag: former };
+}
+
+function unknown(message: string): RegistryError {
+  return new RegistryError(
+    "MANIFEST_UNKNOWN",
+    { hint: "meridian undelete --list shows what can come back" },
+    { message },
+  );
+}

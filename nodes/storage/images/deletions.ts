@@ -1,0 +1,58 @@
+/**
+ * What this node remembers of deleted manifests and tags. A tombstone does not say what it replaced, and older releases
+ * write tombstones too, so each node keeps that by itself: a manifest's last link in a row, a tag's in its history.
+ */
+import { decodeRegister } from "../../../shared/crdt/change.ts";
+import type { Hlc } from "../../../shared/crdt/hlc.ts";
+import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName, Tag, TagName } from "../../../shared/oci/reference.ts";
+import type { MetadataReader } from "../metadata/metadata-reader.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeTagRow } from "../schema/rows.ts";
+import type { ManifestName } from "./repository-graph.ts";
+import { originalPush } from "./restore-marks.ts";
+
+export type LastLink = { readonly mediaType: string; readonly absent: readonly Digest[]; readonly pushed: Hlc };
+
+export type TagRemoval = Pick<Version, "hlc" | "author"> & {
+  readonly tag: Tag;
+  /** Whether the tag has not been written since. */
+  readonly isLast: boolean;
+  /** `undefined` if this node never saw what was removed. */
+  readonly from: { readonly digest: Digest; readonly pushed: Hlc } | undefined;
+};
+
+/** Returns the manifest's link or, after a delete, the last one that this node saw. */
+export async function lastLink(reader: MetadataReader, { repo, digest }: ManifestName): Promise<LastLink | undefined> {
+  const current = await reader.register({ kind: "manifest", repo, digest });
+  const isLinked = winnerOf(current)?.value.kind === "manifest";
+  const row = isLinked ? undefined : await reader.view.get(keys.lastLinkRow(repo, digest));
+  const register = row === undefined ? current : decodeRegister(row);
+  const link = winnerOf(register);
+  if (link?.value.kind !== "manifest") return undefined;
+  return { mediaType: link.value.mediaType, absent: absentPartsOf(register), pushed: link.hlc };
+}
+
+export async function* tagRemovalsIn(reader: MetadataReader, repo: RepositoryName): AsyncGenerator<TagRemoval, void> {
+  for await (const { key, value } of reader.view.rows(keys.tagsOf(repo, undefined))) {
+    const { moves, visible } = decodeTagRow(value);
+    if (moves > 0 || visible === undefined) yield* await removalsOf(reader, { repo, tag: keys.tagPart(key, 1) });
+  }
+}
+
+/** Newest first. */
+export async function removalsOf(reader: MetadataReader, name: TagName): Promise<readonly TagRemoval[]> {
+  const moves = await reader.history(name.repo, name.tag);
+  const lastPush = moves.findIndex(({ to }) => to !== undefined);
+  const isRemoved = moves.some(({ to, outcome }) => to === undefined && outcome === "current");
+  const removals: TagRemoval[] = [];
+  for (const [index, { at, author, from: digest, to }] of moves.entries()) {
+    if (to !== undefined) continue;
+    const written = moves.slice(index + 1).find((move) => move.to === digest)?.at ?? at;
+    const from = digest && { digest, pushed: (await originalPush(reader, name, written)) ?? written };
+    removals.push({ tag: name.tag, hlc: at, author, from, isLast: isRemoved && (lastPush < 0 || index < lastPush) });
+  }
+  return removals;
+}
