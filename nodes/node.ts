@@ -120,7 +120,7 @@ export async function createNode(
   const held = { gate: security.gate, metadata, blobs, transfers, placement, policy };
   const clusterView = new ClusterView({ self, ...held, directory, membership, replicate, watchDisk, clock, timers });
 
-  const backups = new Backups({ ...ports, metadata, blobs, fetchBlob: transfers.fetchBlob });
+  const backups = new Backups({ ...ports, ...transfers, metadata, blobs, directory, membership });
   const gc = new Collector({ ...ports, ...held, config, directory, membership, retention });
   const served = { ...held, gc, retention, quotas, accounts, uploads, events, backups, scrubBlobs, probeMiss };
   const told = { config, security, clusterView, verifyState, membership, clock, timers, telemetry };

@@ -11,3 +11,7 @@ export const BackupSchema = Type.Object({
   dataFormat: Type.Integer({ minimum: 1, description: "The format of the rows of its metadata." }),
 });
 export type BackupJson = Static<typeof BackupSchema>;
+
+export const CaughtUpSchema = Type.Object({
+  behind: Type.Array(Type.String(), { description: "Nodes that may have changes which this one still lacks." }),
+});

@@ -17,8 +17,11 @@ import { makeDurableFolder, namesIn, syncFolder, writeWhole } from "../../platfo
 import { readJson, writeJson } from "../../platform/data-directory/json-files.ts";
 import { codeOf } from "../../platform/system/system-error.ts";
 import type { KvEntry } from "../../ports/kv.ts";
-import { blobsOfDump, rowsOfDump } from "../../storage/backup/metadata-dump.ts";
-import { CliError, EXIT } from "../terminal/cli-error.ts";
+import { DumpView } from "../../storage/backup/dump-view.ts";
+import { DumpedImages } from "../../storage/backup/dumped-images.ts";
+import { rowsOfDump } from "../../storage/backup/metadata-dump.ts";
+import { DATA_FORMAT } from "../../storage/schema/upgrades.ts";
+import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
 
 const READ_BYTES = 1024 * 1024;
 const DESCRIPTION = /^\d{8}T\d{9}Z\.json$/;
@@ -31,8 +34,22 @@ const SnapshotSchema = Type.Object({
   fetched: Type.Array(DigestSchema),
   /** Blobs that should be in the snapshot, and that no node could provide. */
   missing: Type.Array(DigestSchema),
+  // Earlier releases did not write the rest.
+  region: Type.Optional(Type.String()),
+  /** Whether it was taken with `--all`. */
+  all: Type.Optional(Type.Boolean()),
+  /** Nodes whose latest changes it may lack, despite `--all`. */
+  behind: Type.Optional(Type.Array(Type.String())),
+  /** Earlier snapshots with changes that the node no longer knew; the last of each history. */
+  forgotten: Type.Optional(Type.Array(Type.String())),
 });
-export type Snapshot = Static<typeof SnapshotSchema>;
+type Snapshot = Static<typeof SnapshotSchema>;
+
+export type OpenSnapshot = Snapshot & {
+  readonly images: DumpedImages;
+  /** Its blobs under `blobs/`. */
+  readonly files: ReadonlySet<Digest>;
+};
 
 export class BackupFolder {
   readonly root: string;
@@ -63,6 +80,13 @@ export class BackupFolder {
       .toSorted();
   }
 
+  /** Names a new snapshot by the time. It sorts after all others, even if the clock was set back. */
+  async nextName(nowMs: number): Promise<string> {
+    const latest = (await this.names()).at(-1) ?? "";
+    const latestMs = Date.parse(latest.replace(/^(.{4})(..)(..T..)(..)(..)/, "$1-$2-$3:$4:$5."));
+    return new Date(latestMs >= nowMs ? latestMs + 1 : nowMs).toISOString().replaceAll(/[-:.]/g, "");
+  }
+
   /** Returns `undefined` when the description is damaged. */
   async describe(name: string): Promise<Snapshot | undefined> {
     const file = await readJson(this.#snapshots, `${name}.json`);
@@ -71,21 +95,41 @@ export class BackupFolder {
   }
 
   /** Reads a description, and checks the metadata against it. @throws {CliError} when either is damaged. */
-  async open(name: string): Promise<Snapshot> {
+  async open(name: string): Promise<OpenSnapshot> {
     const snapshot = await this.describe(name);
     if (snapshot === undefined) throw damaged(join(this.#snapshots, `${name}.json`), "its description is invalid");
+    this.expectReadable(snapshot.source);
     const fault = await faultOf(this.#metadataPath(name), snapshot.metadata);
     if (fault !== undefined) throw damaged(this.#metadataPath(name), `its metadata ${fault}`);
-    return snapshot;
+    const images = await this.images(name);
+    const files = new Set(snapshot.fetched).union(await images.storedBlobs()).difference(new Set(snapshot.missing));
+    return { ...snapshot, images, files };
+  }
+
+  /** @throws {CliError} for the metadata of a later release, of which this one cannot tell what it needs. */
+  expectReadable({ dataFormat, version }: Snapshot["source"]): void {
+    if (dataFormat <= DATA_FORMAT) return;
+    const what = `the backup has the data format ${dataFormat}, and this version reads up to ${DATA_FORMAT}`;
+    throw new CliError({ exitCode: EXIT.conflict, what, where: this.root, hint: `use Meridian ${version} or later` });
+  }
+
+  async openIfIntact(name: string): Promise<OpenSnapshot | undefined> {
+    return await unlessFailing([EXIT.failed], this.open(name));
   }
 
   rows(name: string): AsyncIterable<KvEntry> {
     return rowsOfDump(chunksOf(this.#metadataPath(name)));
   }
 
-  async blobsOf(name: string, { fetched, missing }: Snapshot): Promise<ReadonlySet<Digest>> {
-    const { stored } = await blobsOfDump(this.rows(name));
-    return new Set([...stored.keys(), ...fetched]).difference(new Set(missing));
+  async images(name: string): Promise<DumpedImages> {
+    const path = this.#metadataPath(name);
+    const view = await DumpView.open(chunksOf(path), async (position, length) => {
+      await using file = await open(path);
+      const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(length), { position });
+      if (bytesRead < length) throw damaged(path, "its metadata is truncated");
+      return buffer;
+    });
+    return new DumpedImages(view);
   }
 
   blobPath(digest: Digest): string {
@@ -107,18 +151,22 @@ export class BackupFolder {
     await writeJson(this.#snapshots, `${name}.json`, { ...snapshot, checksum: checksumOf(snapshot) });
   }
 
-  /** Removes all snapshots but `kept`, and the blobs that only they needed. Files of others are left alone. */
-  async prune(kept: readonly string[]): Promise<void> {
-    const needed = new Set<string>();
-    for (const name of kept) {
-      for (const digest of await this.blobsOf(name, await this.open(name))) needed.add(hexOf(digest));
-    }
+  /** Also removes metadata without a description, which an interrupted run leaves. Files of others are left alone. */
+  async removeSnapshots(names: readonly string[]): Promise<void> {
+    const kept = (await this.names()).filter((name) => !names.includes(name));
     // Sorted, so that a description goes before its metadata.
     for (const file of (await readdir(this.#snapshots)).toSorted()) {
       const [name = ""] = file.split(".");
       if (DESCRIPTION.test(`${name}.json`) && !kept.includes(name)) await rm(join(this.#snapshots, file));
     }
     await syncFolder(this.#snapshots);
+  }
+
+  async removeUnusedBlobs(): Promise<void> {
+    const needed = new Set<string>();
+    for (const name of await this.names()) {
+      for (const digest of (await this.open(name)).files) needed.add(hexOf(digest));
+    }
     const blobs = join(this.root, "blobs");
     await makeDurableFolder(blobs);
     for (const file of await readdir(blobs, { recursive: true })) {
@@ -131,13 +179,8 @@ export class BackupFolder {
   }
 }
 
-export function snapshotName(time: Date): string {
-  return time.toISOString().replaceAll(/[-:.]/g, "");
-}
-
-export function damaged(path: string, cause: string): CliError {
-  const hint =
-    "use another snapshot or another copy; if the node still runs, meridian backup --verify makes a good one";
+export function damaged(path: string, cause: string, remedy = "use another snapshot or another copy"): CliError {
+  const hint = `${remedy}; if the node still runs, meridian backup --verify makes a good one`;
   return new CliError({ exitCode: EXIT.failed, what: `the backup is damaged: ${cause}`, where: path, hint });
 }
 
@@ -159,7 +202,12 @@ export async function sizeOf(path: string): Promise<number | undefined> {
 /** Says what is wrong with a file that should have `digest`, if anything. */
 export async function faultOf(path: string, digest: Digest): Promise<string | undefined> {
   if ((await sizeOf(path)) === undefined) return "is missing";
-  return (await hashFile(path, algorithmOf(digest))) === hexOf(digest) ? undefined : "does not match its digest";
+  try {
+    return (await hashFile(path, algorithmOf(digest))) === hexOf(digest) ? undefined : "does not match its digest";
+  } catch (cause) {
+    if (codeOf(cause) === "EIO") return "cannot be read";
+    throw cause;
+  }
 }
 
 async function hashFile(path: string, algorithm: string): Promise<string> {

@@ -13,22 +13,25 @@ import type { BlobStore } from "../../ports/blob-store.ts";
 import type { StagingArea } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { loadDump } from "../../storage/backup/metadata-dump.ts";
-import { DATA_FORMAT } from "../../storage/schema/upgrades.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import type { Progress } from "../terminal/progress.ts";
-import { type BackupFolder, chunksOf, damaged, type Snapshot, sizeOf } from "./backup-folder.ts";
+import { type BackupFolder, chunksOf, damaged, faultOf, type OpenSnapshot, sizeOf } from "./backup-folder.ts";
 import { forEachBlob, tracked } from "./blob-copying.ts";
+import { type Gaps, gapsOf } from "./snapshot-gaps.ts";
 
+const WITHOUT_BLOB = "add --partial to restore the other images, or use another copy";
 const NO_TELEMETRY: Telemetry = { log() {}, count() {}, set() {}, observe() {} };
 
 type RestoreRun = {
   readonly folder: BackupFolder;
   readonly target: BlobStoreConfig;
+  /** Leaves out damaged blobs instead of failing. */
+  readonly isPartial: boolean;
   readonly progress: Progress;
   readonly signal: AbortSignal;
 };
 
-export type RestoreResult = {
+export type RestoreResult = Gaps & {
   readonly snapshot: string;
   readonly cluster: string;
   readonly node: string;
@@ -36,6 +39,12 @@ export type RestoreResult = {
   readonly blobs: number;
   readonly bytes: number;
   readonly missing: readonly Digest[];
+  /** Blobs that a partial restore left out. */
+  readonly damaged: readonly Digest[];
+  /** Nodes whose latest changes the snapshot may lack. */
+  readonly behind: readonly string[];
+  /** Earlier snapshots in the folder with changes that this one does not know. */
+  readonly forgotten: readonly string[];
 };
 
 /** Restores the snapshot `chosen`, or else the latest. */
@@ -46,11 +55,6 @@ export async function restoreBackup(run: RestoreRun, chosen: string | undefined)
   } = run;
   const name = await findSnapshot(folder, chosen);
   const snapshot = await folder.open(name);
-  const { cluster, node, version, dataFormat } = snapshot.source;
-  if (dataFormat > DATA_FORMAT) {
-    const what = `the backup has the data format ${dataFormat}, and this version reads up to ${DATA_FORMAT}`;
-    throw new CliError({ exitCode: EXIT.conflict, what, where: folder.root, hint: `use Meridian ${version} or later` });
-  }
 
   const hadBlobsFolder = (await namesIn(join(data, "blobs"))) !== undefined;
   await markTarget(data);
@@ -65,7 +69,20 @@ export async function restoreBackup(run: RestoreRun, chosen: string | undefined)
   await rm(join(data, RESTORE_MARKER));
   await syncFolder(data);
   const bytes = sizes.values().reduce((sum, size) => sum + size, 0);
-  return { snapshot: name, cluster, node, data, blobs: sizes.size, bytes, missing: snapshot.missing };
+  const { source, images, files, region, missing, behind = [], forgotten = [] } = snapshot;
+  return {
+    snapshot: name,
+    cluster: source.cluster,
+    node: source.node,
+    data,
+    blobs: sizes.size,
+    bytes,
+    missing,
+    damaged: [...files.difference(sizes)],
+    ...(await gapsOf(images, sizes, region)),
+    behind,
+    forgotten: (await folder.names()).filter((other) => forgotten.includes(other)),
+  };
 }
 
 async function findSnapshot(folder: BackupFolder, chosen: string | undefined): Promise<string> {
@@ -100,7 +117,7 @@ async function contentsOf(data: string): Promise<readonly string[]> {
 }
 
 /** Returns the sizes of the restored blobs. */
-async function fill(run: RestoreRun, name: string, snapshot: Snapshot): Promise<ReadonlyMap<Digest, number>> {
+async function fill(run: RestoreRun, name: string, snapshot: OpenSnapshot): Promise<ReadonlyMap<Digest, number>> {
   const { folder, target } = run;
   await using cleanup = new AsyncDisposableStack();
   const { disk, kv, close } = await openDataDirectory(target.data, NO_TELEMETRY, "restore");
@@ -109,8 +126,14 @@ async function fill(run: RestoreRun, name: string, snapshot: Snapshot): Promise<
   cleanup.defer(store.close);
 
   const sizes = new Map<Digest, number>();
-  await forEachBlob(await folder.blobsOf(name, snapshot), async (digest) => {
-    sizes.set(digest, await restoreBlob(run, disk, store.blobStore, digest));
+  await forEachBlob(snapshot.files, async (digest) => {
+    try {
+      sizes.set(digest, await restoreBlob(run, disk, store.blobStore, digest));
+    } catch (cause) {
+      run.signal.throwIfAborted();
+      // The file is read again, so that a failure of the target is never taken for damage to the backup.
+      if (!run.isPartial || (await faultOf(folder.blobPath(digest), digest)) === undefined) throw cause;
+    }
   });
   await loadDump(kv, folder.rows(name), snapshot.source.dataFormat, sizes);
   return sizes;
@@ -124,7 +147,7 @@ async function restoreBlob(
 ): Promise<number> {
   const path = folder.blobPath(digest);
   const size = await sizeOf(path);
-  if (size === undefined) throw damaged(path, `the blob ${digest} is missing`);
+  if (size === undefined) throw damaged(path, `the blob ${digest} is missing`, WITHOUT_BLOB);
   const staging = await disk.stage(randomUUID());
   try {
     for await (const chunk of tracked(progress, { digest, size }, chunksOf(path))) {
@@ -132,7 +155,7 @@ async function restoreBlob(
       await staging.append(chunk);
     }
     const actual = await staging.digest(algorithmOf(digest));
-    if (actual !== digest) throw damaged(path, `the blob ${digest} does not match its digest`);
+    if (actual !== digest) throw damaged(path, `the blob ${digest} does not match its digest`, WITHOUT_BLOB);
     await store.put(digest, staging);
     return size;
   } finally {

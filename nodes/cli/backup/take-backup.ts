@@ -1,21 +1,23 @@
 /** Adds a snapshot of a running node to a backup folder. `registry/backup/backups.ts` says why it is consistent. */
 import { join } from "node:path";
 import { lock } from "proper-lockfile";
-import { BACKUP_LEASE_MS, type BackupJson, BackupSchema } from "../../../shared/api/backups.ts";
+import { BACKUP_LEASE_MS, type BackupJson, BackupSchema, CaughtUpSchema } from "../../../shared/api/backups.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { codeOf } from "../../platform/system/system-error.ts";
-import { blobsOfDump } from "../../storage/backup/metadata-dump.ts";
+import type { DumpedImages } from "../../storage/backup/dumped-images.ts";
 import { verified } from "../images/verified.ts";
 import type { ManagementClient } from "../remote/management-client.ts";
-import { CliError, EXIT } from "../terminal/cli-error.ts";
+import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
 import type { Progress } from "../terminal/progress.ts";
-import { type BackupFolder, faultOf, sizeOf, snapshotName } from "./backup-folder.ts";
+import { type BackupFolder, faultOf, sizeOf } from "./backup-folder.ts";
 import { forEachBlob, tracked } from "./blob-copying.ts";
+import { type Pruned, pruneSnapshots } from "./prune-snapshots.ts";
+import { absentBlobs, type Gaps, gapsOf } from "./snapshot-gaps.ts";
 
 const RENEW_EVERY_MS = BACKUP_LEASE_MS / 5;
 const END_WITHIN_MS = 2_000;
 
-export type BackupChoices = { readonly all?: true; readonly verify?: true; readonly keep?: number };
+export type BackupChoices = { readonly all?: true; readonly verify?: boolean; readonly keep?: number };
 type BackupRun = BackupChoices & {
   readonly client: ManagementClient;
   readonly folder: BackupFolder;
@@ -23,7 +25,7 @@ type BackupRun = BackupChoices & {
   readonly signal: AbortSignal;
 };
 
-export type BackupResult = {
+type Written = Gaps & {
   readonly snapshot: string;
   readonly node: string;
   readonly blobs: number;
@@ -32,56 +34,101 @@ export type BackupResult = {
   /** Blobs that were left out because only other nodes hold them. */
   readonly blobsElsewhere: number;
   readonly missing: readonly Digest[];
+  /** Nodes whose latest changes may be missing. `undefined` without `--all`, or if the node is too old to say. */
+  readonly behind: readonly string[] | undefined;
+  /** Earlier snapshots with changes that the node no longer knows. */
+  readonly forgotten: readonly string[];
 };
+export type BackupResult = Written & Pruned;
 
 export async function takeBackup(run: BackupRun): Promise<BackupResult> {
   const { client, folder, keep, signal } = run;
   await using cleanup = new AsyncDisposableStack();
   const source = await client.request({ method: "POST", path: "backups" }, BackupSchema, signal);
   cleanup.use(holdLease(client, source.id, signal));
+  folder.expectReadable(source);
   await folder.create();
   cleanup.defer(await lockFolder(folder.root));
-  const earlier = await folder.names();
-  await expectSameNode(folder, earlier.at(-1), source);
+  await expectSameNode(folder, source);
 
-  const result = await writeSnapshot(run, source);
-  // An earlier snapshot may have what this one lacks.
-  if (keep !== undefined && result.missing.length === 0) await folder.prune([...earlier, result.snapshot].slice(-keep));
-  return result;
+  const written = await writeSnapshot(run, source);
+  const pruned = keep === undefined ? { removed: [], retained: [] } : await pruneSnapshots(folder, keep, signal);
+  return { ...written, ...pruned };
 }
 
-async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<BackupResult> {
-  const { client, folder, signal } = run;
-  const name = snapshotName(new Date());
+async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<Written> {
+  const { client, folder, all = false, signal } = run;
+  const caughtUp = all ? await catchUp(run, source.id) : undefined;
+  const name = await folder.nextName(Date.now());
   const dump = await client.stream({ path: `backups/${source.id}/metadata` }, signal);
+  const region = dump.header("meridian-region");
   const metadata = await folder.writeMetadata(name, dump.body);
-  const { stored, lost, elsewhere } = await blobsOfDump(folder.rows(name));
-  const fetched = run.all === true ? lost.union(elsewhere) : lost;
 
+  const images = await folder.images(name);
+  const [stored, lost] = [await images.storedBlobs(), await images.lostBlobs()];
+  const ofNode = await gapsOf(images, stored, region);
+  const elsewhere = absentBlobs(ofNode.incomplete);
+  const fetched = all ? lost.union(elsewhere) : lost;
+  const { missing, ...copied } = await copyBlobs(run, source.id, fetched.union(stored), stored);
+  const files = fetched.union(stored).difference(new Set(missing));
+
+  const forgotten = await forgottenBy(folder, images);
+  const facts = { all, forgotten, ...caughtUp, ...(region === undefined ? {} : { region }) };
+  await folder.commit(name, { source, metadata, fetched: [...fetched], missing, ...facts });
+  return {
+    snapshot: name,
+    node: source.node,
+    blobs: files.size,
+    ...copied,
+    blobsElsewhere: elsewhere.difference(fetched).size,
+    missing,
+    ...(fetched.size + missing.length === 0 ? ofNode : await gapsOf(images, files, region)),
+    behind: caughtUp?.behind,
+    forgotten,
+  };
+}
+
+/** Returns `undefined` for a node of a release without this route. */
+async function catchUp({ client, signal }: BackupRun, id: string): Promise<{ behind: string[] } | undefined> {
+  const call = client.request({ method: "POST", path: `backups/${id}/catch-up` }, CaughtUpSchema, signal);
+  return await unlessFailing([EXIT.notFound], call);
+}
+
+/** Only the previous snapshot and those that it names are compared: it continues all the others. */
+async function forgottenBy(folder: BackupFolder, images: DumpedImages): Promise<string[]> {
+  const previous = (await folder.names()).at(-1);
+  if (previous === undefined) return [];
+  const forgotten: string[] = [];
+  for (const name of [...((await folder.describe(previous))?.forgotten ?? []), previous]) {
+    const earlier = await folder.openIfIntact(name);
+    if (earlier !== undefined && !(await images.continues(earlier.images))) forgotten.push(name);
+  }
+  return forgotten;
+}
+
+async function copyBlobs(
+  run: BackupRun,
+  id: string,
+  digests: ReadonlySet<Digest>,
+  sizes: ReadonlyMap<Digest, number>,
+): Promise<{ copiedBlobs: number; copiedBytes: number; missing: Digest[] }> {
   const copied = { copiedBlobs: 0, copiedBytes: 0 };
   const missing: Digest[] = [];
-  await forEachBlob(fetched.union(stored), async (digest) => {
-    signal.throwIfAborted();
-    if (await hasBlob(run, digest, stored.get(digest))) return;
-    const size = await copyBlob(run, source.id, digest);
+  await forEachBlob(digests, async (digest) => {
+    run.signal.throwIfAborted();
+    if (await hasBlob(run, digest, sizes.get(digest))) return;
+    const size = await copyBlob(run, id, digest);
     if (size === undefined) missing.push(digest);
     else copied.copiedBlobs += 1;
     copied.copiedBytes += size ?? 0;
   });
-  await folder.commit(name, { source, metadata, fetched: [...fetched], missing });
-  const blobs = stored.size + fetched.size - missing.length;
-  return {
-    snapshot: name,
-    node: source.node,
-    blobs,
-    ...copied,
-    blobsElsewhere: elsewhere.difference(fetched).size,
-    missing,
-  };
+  return { ...copied, missing };
 }
 
-async function hasBlob({ folder, verify }: BackupRun, digest: Digest, size: number | undefined): Promise<boolean> {
-  if (verify === true) return (await faultOf(folder.blobPath(digest), digest)) === undefined;
+async function hasBlob(run: BackupRun, digest: Digest, size: number | undefined): Promise<boolean> {
+  // `--all` vouches for the restore, and `--keep` gives up other snapshots for this one, so neither can trust a size.
+  const { folder, verify = run.all === true || run.keep !== undefined } = run;
+  if (verify) return (await faultOf(folder.blobPath(digest), digest)) === undefined;
   const found = await sizeOf(folder.blobPath(digest));
   return found !== undefined && found === (size ?? found);
 }
@@ -128,12 +175,9 @@ async function lockFolder(root: string): Promise<() => Promise<void>> {
   }
 }
 
-async function expectSameNode(
-  folder: BackupFolder,
-  latest: string | undefined,
-  { cluster, node }: BackupJson,
-): Promise<void> {
-  const before = latest === undefined ? undefined : (await folder.describe(latest))?.source;
+async function expectSameNode(folder: BackupFolder, { cluster, node }: BackupJson): Promise<void> {
+  let before: BackupJson | undefined;
+  for (const name of (await folder.names()).toReversed()) before ??= (await folder.describe(name))?.source;
   if (before === undefined || (before.cluster === cluster && before.node === node)) return;
   throw new CliError({
     exitCode: EXIT.conflict,

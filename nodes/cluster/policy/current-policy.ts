@@ -69,6 +69,11 @@ export async function openPolicyView(
   };
 }
 
+/** Reads the policy of metadata on which no node runs, such as that of a backup. */
+export async function readPolicy(reader: Metadata["reader"]): Promise<Policy> {
+  return snapshotOf(await reader.document(ANY_POLICY, POLICY_NAME), []).policy;
+}
+
 function snapshotOf(document: Snapshot["document"], lastReadable: readonly string[]): Snapshot {
   const versions = (document?.versions ?? []).filter(({ value }) => value !== undefined);
   const stored = versions.map(({ value }) => value).filter(POLICY.isValue);

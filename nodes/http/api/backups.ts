@@ -1,6 +1,6 @@
 /** A backup holds every repository and all accounts, so each of these routes is for administrators only. */
 import { Type } from "typebox";
-import { BackupSchema } from "../../../shared/api/backups.ts";
+import { BackupSchema, CaughtUpSchema } from "../../../shared/api/backups.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
 import { spanBody } from "../oci/blobs.ts";
@@ -37,6 +37,16 @@ export const BACKUP_ROUTES: readonly Route[] = [
       operations.backups.end(pathParam(call, "id"));
       return {};
     },
+  }),
+  apiRoute({
+    method: "POST",
+    path: "/backups/<id>/catch-up",
+    access: "manage",
+    summary: "Wait until this node has the changes that the other members have now",
+    response: CaughtUpSchema,
+    handle: async (call, { operations }) => ({
+      behind: [...(await operations.backups.catchUp(pathParam(call, "id"), call.signal))],
+    }),
   }),
   rawApiRoute({
     method: "GET",

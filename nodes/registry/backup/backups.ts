@@ -10,21 +10,25 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import { VERSION } from "../../../shared/version.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
 import type { FetchedBlob } from "../../cluster/transfer/fetched-blob.ts";
+import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Timer } from "../../ports/timers.ts";
 import { dumpMetadata } from "../../storage/backup/metadata-dump.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { DATA_FORMAT } from "../../storage/schema/upgrades.ts";
+import { type CatchUpDeps, catchUp } from "./catch-up.ts";
 
 const ID_BYTES = 16;
 const BACKUPS_MAX = 16;
 
-export type BackupsDeps = Pick<Ports, "kv" | "random" | "timers" | "telemetry"> & {
-  readonly metadata: Pick<Metadata, "self" | "reader">;
-  readonly blobs: Pick<Blobs, "open" | "suspendRemoval">;
-  readonly fetchBlob: Pick<FetchBlob, "open">;
-};
+export type BackupsDeps = Pick<Ports, "kv" | "random" | "timers" | "telemetry"> &
+  CatchUpDeps & {
+    readonly residency: Pick<Residency, "allows">;
+    readonly metadata: Pick<Metadata, "self" | "reader">;
+    readonly blobs: Pick<Blobs, "open" | "suspendRemoval">;
+    readonly fetchBlob: Pick<FetchBlob, "open">;
+  };
 
 type Lease = { readonly suspension: Disposable; readonly expiry: Timer };
 type BackupBlob = Pick<FetchedBlob, "size" | "read" | "close">;
@@ -58,6 +62,12 @@ export class Backups {
     this.#deps.telemetry.set("meridian_backups_in_progress", {}, this.#leases.size);
   }
 
+  /** Returns the nodes that may have changes which this one still lacks. */
+  async catchUp(id: string, signal: AbortSignal): Promise<readonly string[]> {
+    this.#lease(id);
+    return await catchUp(this.#deps, signal);
+  }
+
   metadata(id: string): AsyncIterable<Uint8Array> {
     this.#lease(id);
     return dumpMetadata(this.#deps.kv);
@@ -72,10 +82,12 @@ export class Backups {
   }
 
   async #fetch(digest: Digest, signal: AbortSignal): Promise<BackupBlob | undefined> {
-    const { metadata, fetchBlob } = this.#deps;
-    const repo = await metadata.reader.repositoryOfBlob(digest);
+    const { metadata, fetchBlob, residency } = this.#deps;
     try {
-      return repo === undefined ? undefined : await fetchBlob.open(repo, digest, signal);
+      for await (const repo of metadata.reader.repositoriesOfBlob(digest)) {
+        if (residency.allows(repo)) return await fetchBlob.open(repo, digest, signal);
+      }
+      return undefined;
     } catch (cause) {
       if (cause instanceof RegistryError && !(cause instanceof BlobStoreUnavailableError)) return undefined;
       throw cause;

@@ -5,27 +5,16 @@
  */
 
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
-import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
-import { readManifest } from "../../../shared/oci/manifest.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Kv, KvEntry, KvWrite } from "../../ports/kv.ts";
 import { commitInGroups } from "../kv/commit-in-groups.ts";
 import { seal, unseal } from "../kv/envelope.ts";
 import { decodeBatch, encodeBatch } from "../kv/journal-record.ts";
 import * as keys from "../schema/keys.ts";
-import { decodeBlob, decodeContent, encodeBlob } from "../schema/rows.ts";
+import { encodeBlob } from "../schema/rows.ts";
 import { UPGRADES } from "../schema/upgrades.ts";
 
 const LENGTH_BYTES = 4;
-
-/** The blobs that a dump mentions and does not contain. */
-export type DumpedBlobs = {
-  /** Those in the node's blob store, with their sizes. */
-  readonly stored: ReadonlyMap<Digest, number>;
-  /** Those that the node has lost. */
-  readonly lost: ReadonlySet<Digest>;
-  /** Those that images need and only other nodes hold. */
-  readonly elsewhere: ReadonlySet<Digest>;
-};
 
 /** One scan is one snapshot, so the dump holds whole batches only. @throws {DamagedRowError} */
 export async function* dumpMetadata(kv: Pick<Kv, "entries">): AsyncGenerator<Uint8Array, void> {
@@ -39,46 +28,32 @@ export async function* dumpMetadata(kv: Pick<Kv, "entries">): AsyncGenerator<Uin
   yield Buffer.alloc(LENGTH_BYTES);
 }
 
-/** @throws {MalformedBytesError} when the dump is truncated. */
-export async function* rowsOfDump(dump: AsyncIterable<Uint8Array>): AsyncGenerator<KvEntry, void> {
+/** Yields each batch with its position. @throws {MalformedBytesError} when the dump is truncated. */
+export async function* batchesOfDump(
+  dump: AsyncIterable<Uint8Array>,
+): AsyncGenerator<{ readonly start: number; readonly bytes: Uint8Array }, void> {
   let pending = Buffer.of();
+  let passed = 0;
   for await (const chunk of dump) {
     pending = Buffer.concat([pending, chunk]);
     while (pending.length >= LENGTH_BYTES) {
       const end = LENGTH_BYTES + pending.readUInt32BE();
       if (end === LENGTH_BYTES) return;
       if (end > pending.length) break;
-      yield* decodeBatch(pending.subarray(LENGTH_BYTES, end)).writes.filter((write) => write.kind === "put");
+      yield { start: passed + LENGTH_BYTES, bytes: pending.subarray(LENGTH_BYTES, end) };
       pending = pending.subarray(end);
+      passed += end;
     }
   }
   throw new MalformedBytesError("the metadata is truncated");
 }
 
-export async function blobsOfDump(rows: AsyncIterable<KvEntry>): Promise<DumpedBlobs> {
-  const stored = new Map<Digest, number>();
-  const [inline, lost, referenced] = [new Set<Digest>(), new Set<Digest>(), new Set<Digest>()];
-  // Foreign layers are referenced too, but no node need have them.
-  const required = new Set<Digest>();
-  for await (const { key, value } of rows) {
-    const content = unseal(key, value);
-    const [digest = ""] = keys.partsOf(key);
-    if (!isDigest(digest)) continue;
-    const row = keys.keyOf(key);
-    if (row === keys.blobBytesRow(digest)) inline.add(digest);
-    else if (row === keys.contentRow(digest)) for (const blob of requiredBlobs(content)) required.add(blob);
-    else if (row === keys.lostBlobRow(digest)) lost.add(digest);
-    else if (row.startsWith(keys.manifestsNaming(digest).from)) referenced.add(digest);
-    else if (row === keys.blobRow(digest) && !decodeBlob(content).isInline) {
-      stored.set(digest, decodeBlob(content).size);
-    }
-  }
-  return { stored, lost, elsewhere: referenced.intersection(required).difference(inline.union(stored).union(lost)) };
+export function rowsOfBatch(batch: Uint8Array): readonly KvEntry[] {
+  return decodeBatch(batch).writes.filter((write) => write.kind === "put");
 }
 
-function requiredBlobs(contentRow: Uint8Array): readonly Digest[] {
-  const { bytes, mediaType } = decodeContent(contentRow);
-  return readManifest(bytes, mediaType)?.blobs.map(({ digest }) => digest) ?? [];
+export async function* rowsOfDump(dump: AsyncIterable<Uint8Array>): AsyncGenerator<KvEntry, void> {
+  for await (const { bytes } of batchesOfDump(dump)) yield* rowsOfBatch(bytes);
 }
 
 /** Fills an empty store with a dump of `dataFormat`. `blobs` are those that were restored, with their sizes. */

@@ -4,9 +4,20 @@ import { BACKUP_LEASE_MS } from "../../../shared/api/backups.ts";
 import { StoredNode } from "../../support/simulated/stored-node.ts";
 
 test("no blob is removed until the last backup has ended or is no longer renewed", async () => {
-  const { world, kv, timers, telemetry, metadata, blobs } = await StoredNode.started();
+  const { world, kv, clock, timers, telemetry, metadata, blobs } = await StoredNode.started();
   const fetchBlob = { open: async () => await Promise.reject(new Error("there are no peers")) };
-  const backups = new Backups({ kv, timers, telemetry, metadata, blobs, fetchBlob, random: world.prngFor("ids") });
+  const directory = { peers: () => [], reachable: () => [] };
+  const alone = { fetchBlob, directory, membership: { members: () => [] }, residency: { allows: () => true } };
+  const backups = new Backups({
+    kv,
+    clock,
+    timers,
+    telemetry,
+    metadata,
+    blobs,
+    ...alone,
+    random: world.prngFor("ids"),
+  });
   const [ended, abandoned] = [await backups.begin(), await backups.begin()];
 
   backups.end(ended.id);

@@ -1,13 +1,15 @@
+import { join } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 
 import { formatSize } from "../../../../shared/config/units.ts";
 import { backupFailure } from "../../backup/backup-failure.ts";
 import { BackupFolder } from "../../backup/backup-folder.ts";
-import { type BackupChoices, takeBackup } from "../../backup/take-backup.ts";
+import { describeGaps, describeImage } from "../../backup/snapshot-gaps.ts";
+import { type BackupChoices, type BackupResult, takeBackup } from "../../backup/take-backup.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
-import { note, printResult } from "../../terminal/output.ts";
+import { note, printResult, warn } from "../../terminal/output.ts";
 import { createProgress } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 
@@ -19,11 +21,15 @@ export function define(program: Command, session: Session): void {
       "Add a consistent snapshot of a running node to a folder. Blobs that the folder has are not copied again.",
     )
     .argument("<dir>", "a new or empty folder, or one with earlier backups of this node")
-    .option("--all", "also copy the blobs that only other nodes hold")
-    .option("--verify", "hash the blobs that the folder has, and replace damaged ones")
+    .option("--all", "every image that the region may hold: catch up, and copy the blobs that only other nodes hold")
+    .option(
+      "--verify",
+      "hash the blobs that the folder has, and replace damaged ones; the default with --all or --keep",
+    )
+    .option("--no-verify", "compare only their sizes")
     .option(
       "--keep <count>",
-      "afterwards remove all but this many snapshots, and the blobs that only they need",
+      "afterwards remove all but this many snapshots, except those that no later one replaces",
       countOf,
     )
     .addHelpText(
@@ -51,9 +57,14 @@ async function backup(dir: string, options: BackupOptions, session: Session): Pr
     })
     .finally(() => progress.end());
 
-  const { snapshot, node, blobs, copiedBlobs, copiedBytes, blobsElsewhere, missing } = result;
+  const { snapshot, node, blobs, copiedBlobs, copiedBytes, blobsElsewhere, excluded } = result;
+  // A plain backup promises only the blobs of its node.
+  const missing = new Set(result.missing);
+  const incomplete = result.incomplete.filter(
+    ({ lacks }) => options.all ?? lacks.some(({ digest }) => missing.has(digest)),
+  );
   const text = `snapshot ${snapshot} of ${node}: copied metadata, small blobs, and ${copiedBlobs} of ${blobs} larger blobs (${formatSize(copiedBytes)})\n`;
-  await printResult(session, options.format, { value: result, text });
+  await printResult(session, options.format, { value: result, text: text + describeGaps({ incomplete, excluded }) });
   if (blobsElsewhere > 0) {
     note(
       session,
@@ -61,13 +72,52 @@ async function backup(dir: string, options: BackupOptions, session: Session): Pr
       `blobs left out because only other nodes hold them: ${blobsElsewhere}; --all includes them`,
     );
   }
-  if (missing.length === 0) return;
-  throw new CliError({
-    exitCode: EXIT.partial,
-    what: `the snapshot is incomplete: no reachable node could provide ${missing.length} of its blobs, such as ${missing[0]}`,
-    where: dir,
-    hint: "check meridian status and run it again; --format json lists them all",
-  });
+  for (const warning of warningsOf(result, dir, options)) warn(session, warning);
+  const problem = problemOf({ ...result, incomplete });
+  if (problem !== undefined) throw new CliError({ exitCode: EXIT.partial, where: dir, ...problem });
+}
+
+function* warningsOf(
+  { behind, forgotten, retained }: BackupResult,
+  dir: string,
+  { all }: BackupChoices,
+): Generator<string> {
+  if (all === true && behind === undefined) {
+    yield "this node's release cannot catch up for a backup: images that it has not heard of are not included";
+  }
+  for (const name of forgotten.filter((one) => retained.every(({ snapshot }) => snapshot !== one))) {
+    yield `the node no longer knows changes that snapshot ${name} has, as after a wipe; to get them back, restore that one`;
+  }
+  for (const { snapshot, detail } of retained) {
+    yield `kept snapshot ${snapshot}: ${detail}; to give it up, delete ${join(dir, "snapshots", `${snapshot}.json`)}`;
+  }
+}
+
+function problemOf({ incomplete, behind = [], retained }: BackupResult): { what: string; hint: string } | undefined {
+  const [image] = incomplete;
+  if (image !== undefined) {
+    return {
+      what: `the snapshot is incomplete: ${incomplete.length} of its images cannot be pulled from it, such as ${describeImage(image)}`,
+      hint: "check meridian status and run it again; if a part is gone for good, push the image again or delete it",
+    };
+  }
+  if (behind.length > 0) {
+    return {
+      what: `the snapshot may lack images: the node could not catch up with ${behind.join(", ")}`,
+      hint: "check meridian status and run it again; evict a member that is gone for good",
+    };
+  }
+  const unexpected = retained.find(({ reason }) => reason !== "content");
+  if (unexpected === undefined) return undefined;
+  const { snapshot, reason } = unexpected;
+  const remedy =
+    reason === "history"
+      ? `let the node catch up, or restore it with --snapshot ${snapshot}`
+      : "replace its files from another copy";
+  return {
+    what: `the new snapshot was written, but does not replace ${snapshot}`,
+    hint: `${remedy}; if it is no longer needed, delete snapshots/${snapshot}.json`,
+  };
 }
 
 function countOf(text: string): number {

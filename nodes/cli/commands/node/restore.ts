@@ -5,13 +5,20 @@ import { formatSize } from "../../../../shared/config/units.ts";
 import { backupFailure } from "../../backup/backup-failure.ts";
 import { BackupFolder } from "../../backup/backup-folder.ts";
 import { restoreBackup } from "../../backup/restore-backup.ts";
+import { describeGaps } from "../../backup/snapshot-gaps.ts";
 import { loadConfig } from "../../config/load-config.ts";
 import { examples, type OutputOptions, withOutputOptions } from "../../options.ts";
-import { note, printResult } from "../../terminal/output.ts";
+import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { note, printResult, warn } from "../../terminal/output.ts";
 import { createProgress } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 
-type RestoreOptions = OutputOptions & { readonly data?: string; readonly config?: string; readonly snapshot?: string };
+type RestoreOptions = OutputOptions & {
+  readonly data?: string;
+  readonly config?: string;
+  readonly snapshot?: string;
+  readonly partial?: true;
+};
 
 export function define(program: Command, session: Session): void {
   withOutputOptions(program.command("restore"))
@@ -20,6 +27,7 @@ export function define(program: Command, session: Session): void {
     .option("--data <dir>", "the new or empty data directory; else that of the configuration")
     .option("-c, --config <file>", "the node's configuration, else MERIDIAN_CONFIG; with S3, blobs go to its bucket")
     .option("--snapshot <name>", "a snapshot other than the latest")
+    .option("--partial", "leave out damaged blobs instead of failing, and name the images that are lost")
     .addHelpText(
       "after",
       examples([
@@ -35,7 +43,7 @@ async function restore(dir: string, options: RestoreOptions, session: Session): 
   const target = { ...config, data: resolve(options.data ?? config.data) };
   const progress = createProgress(session, options.quiet);
   const result = await restoreBackup(
-    { folder: new BackupFolder(dir), target, progress, signal: session.signal },
+    { folder: new BackupFolder(dir), target, isPartial: options.partial === true, progress, signal: session.signal },
     options.snapshot,
   )
     .catch((cause: unknown) => {
@@ -43,10 +51,23 @@ async function restore(dir: string, options: RestoreOptions, session: Session): 
     })
     .finally(() => progress.end());
 
-  const { snapshot, node, data, bytes, missing } = result;
-  const text = `restored snapshot ${snapshot} of ${node} into ${data}: metadata, small blobs, and ${formatSize(bytes)} of larger blobs, all verified\n`;
+  const { snapshot, node, data, bytes, missing, damaged, incomplete, excluded, behind, forgotten } = result;
+  const isWhole = [damaged, incomplete, excluded, behind].every(({ length }) => length === 0);
+  const text = `restored snapshot ${snapshot} of ${node} into ${data}: metadata, small blobs, and ${formatSize(bytes)} of larger blobs${isWhole ? ", all verified" : ""}\n${describeGaps(result)}`;
   await printResult(session, options.format, { value: result, text });
   if (missing.length > 0) {
     note(session, options.quiet, `blobs that the snapshot lacks: ${missing.length}; only other nodes can provide them`);
   }
+  if (behind.length > 0)
+    warn(session, `the node had not caught up with ${behind.join(", ")}: images pushed there may be missing`);
+  for (const name of forgotten) {
+    warn(session, `the node had lost changes, as by a wipe, before this snapshot; --snapshot ${name} has them`);
+  }
+  if (damaged.length === 0) return;
+  throw new CliError({
+    exitCode: EXIT.partial,
+    what: `the restore left out ${damaged.length} of the blobs as damaged, such as ${damaged[0]}`,
+    where: dir,
+    hint: "a node can start on it, and fetches what other nodes hold; push the rest of the listed images again",
+  });
 }

@@ -1,49 +1,12 @@
-import { cp, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { cp, mkdir, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { BackupResult } from "../../../nodes/cli/backup/take-backup.ts";
-import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-folders.ts";
-import { parseDigest } from "../../../shared/oci/digest.ts";
-import { type Typed, type } from "../../support/clients/cli-session.ts";
+import { beforeAll, describe, expect, test } from "vitest";
+import { type } from "../../support/clients/cli-session.ts";
 import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
-import { temporaryFolder } from "../../support/temporary-folder.ts";
-import { expectImages, keepPushing, layerOf, pushImage, REPO } from "./images.ts";
+import { expectImages, keepPushing, layerOf, pushImage, REPO } from "../storage/images.ts";
+import { backup, fileOf, flipBit, restore, scratchPaths, tryBackup } from "./commands.ts";
 
-const scratch = await temporaryFolder();
-afterAll(scratch.remove);
-let folders = 0;
-
-function newFolder(): string {
-  folders += 1;
-  return join(scratch.path, String(folders));
-}
-
-function fileOf(tag: string): string {
-  return relativeBlobPath(parseDigest(layerOf(tag).digest));
-}
-
-async function tryBackup({ registry }: ConfiguredNode, dir: string, ...flags: readonly string[]): Promise<Typed> {
-  return await type(["backup", dir, "--server", `http://${registry}`, "--format", "json", "-q", ...flags]);
-}
-
-async function backup(node: ConfiguredNode, dir: string, ...flags: readonly string[]): Promise<BackupResult> {
-  const typed = await tryBackup(node, dir, ...flags);
-  expect(typed).toMatchObject({ exitCode: 0, err: "" });
-  const result: BackupResult = JSON.parse(typed.out);
-  return result;
-}
-
-async function restore(dir: string, ...flags: readonly string[]): Promise<string> {
-  const data = newFolder();
-  expect(await type(["restore", dir, "--data", data, "-q", ...flags])).toMatchObject({ exitCode: 0, err: "" });
-  return data;
-}
-
-async function flipBit(path: string): Promise<void> {
-  const bytes = await readFile(path);
-  bytes.writeUInt8(bytes.readUInt8(30) ^ 1, 30);
-  await writeFile(path, bytes);
-}
+const newFolder = await scratchPaths();
 
 describe("a backup", () => {
   test("taken under pushes restores every image acknowledged before it began, and no partial one", async () => {
@@ -73,17 +36,13 @@ describe("a backup", () => {
     const first = await backup(node, dir);
     await pushImage(node.client, "v2");
     expect(await backup(node, dir)).toMatchObject({ blobs: 2, copiedBlobs: 1 });
-    await using wiped = await startConfiguredNode({ data: newFolder() });
-    await pushImage(wiped.client, "v2");
-    await backup(wiped, dir);
 
     await using restored = await startConfiguredNode({ data: await restore(dir, "--snapshot", first.snapshot) });
     await expectImages(restored.client, ["v1"]);
     expect((await restored.client.getManifest(REPO, "v2")).status).toBe(404);
 
-    const { snapshot } = await backup(wiped, dir, "--keep", "1");
+    const { snapshot } = await backup(node, dir, "--keep", "1");
     expect(await readdir(join(dir, "snapshots"))).toEqual([`${snapshot}.json`, `${snapshot}.metadata`]);
-    await expect(readFile(join(dir, fileOf("v1")))).rejects.toThrow("ENOENT");
     await restore(dir);
   });
 
@@ -106,37 +65,40 @@ describe("a backup", () => {
     expect(await tryBackup(us, dir)).toMatchObject({ exitCode: 5, err: expect.stringContaining("backups of eu-1") });
   });
 
-  test("counts the blobs that only other nodes hold, and includes them with --all", async () => {
-    const [dir, policy] = [newFolder(), newFolder()];
-    await using us = await startConfiguredNode({ data: newFolder(), node: "us-1", region: "us" });
-    await writeFile(policy, 'replication: [{ match: "**", minRegions: 1 }]');
-    expect(await type(["policy", "apply", policy, "--server", `http://${us.registry}`])).toMatchObject({ exitCode: 0 });
-    await pushImage(us.client, "v1");
-    await using eu = await startConfiguredNode({ data: newFolder(), join: [us.peer] });
-    await expect.poll(async () => (await eu.client.getManifest(REPO, "v1")).status).toBe(200);
-
-    expect((await backup(eu, dir)).blobsElsewhere).toBeGreaterThan(0);
-    expect((await backup(eu, dir, "--all")).blobsElsewhere).toBe(0);
-    await Promise.all([eu.stop(), us.stop()]);
-
-    await using restored = await startConfiguredNode({ data: await restore(dir) });
-    await expectImages(restored.client, ["v1"]);
-  });
-
-  test("of a node that has lost a blob saves the rest, and says that it is incomplete", async () => {
+  test.each([
+    ["missing", rm],
+    ["corrupt", flipBit],
+  ])("of a node with a %s blob saves the rest, and names the image", async (_, damage) => {
     const [data, dir] = [newFolder(), newFolder()];
     await using node = await startConfiguredNode({ data });
     for (const tag of ["lost", "whole"]) await pushImage(node.client, tag);
-    await rm(join(data, fileOf("lost")));
+    await damage(join(data, fileOf("lost")));
 
     expect(await tryBackup(node, dir)).toMatchObject({
       exitCode: 6,
-      err: expect.stringContaining(layerOf("lost").digest),
+      err: expect.stringContaining(`${REPO}:lost: blob ${layerOf("lost").digest}`),
     });
 
     await using restored = await startConfiguredNode({ data: await restore(dir) });
     await expectImages(restored.client, ["whole"]);
   });
+});
+
+test("restore --partial leaves out damaged blobs, and names the images that are lost", async () => {
+  const [dir, data] = [newFolder(), newFolder()];
+  await using node = await startConfiguredNode({ data: newFolder() });
+  for (const tag of ["corrupt", "gone", "whole"]) await pushImage(node.client, tag);
+  await backup(node, dir);
+  await flipBit(join(dir, fileOf("corrupt")));
+  await rm(join(dir, fileOf("gone")));
+
+  const { exitCode, out } = await type(["restore", dir, "--data", data, "--partial"]);
+
+  expect(exitCode).toBe(6);
+  expect(out.match(/api:\w+|all verified/g)?.toSorted()).toEqual(["api:corrupt", "api:gone"]);
+  await using restored = await startConfiguredNode({ data });
+  await pushImage(restored.client, "corrupt");
+  await expectImages(restored.client, ["whole", "corrupt"]);
 });
 
 describe("refusals", () => {

@@ -1,0 +1,88 @@
+/**
+ * Decides what `--keep` removes. Age alone is no reason: a snapshot goes only if a later one that stays replaces it. That
+ * one must know all its changes, and must not lack a part of an image that the earlier one could provide. The rule
+ * compares contents and remembers nothing, so repeating a run does not wear it down.
+ */
+import type { IncompleteImage } from "../../storage/backup/dumped-images.ts";
+import type { BackupFolder, OpenSnapshot } from "./backup-folder.ts";
+import { gapsOf, nameOf } from "./snapshot-gaps.ts";
+
+/** A snapshot that stays although `--keep` does not cover it. */
+export type Retained = {
+  readonly snapshot: string;
+  readonly reason: "history" | "content" | "damaged";
+  readonly detail: string;
+};
+export type Pruned = { readonly removed: readonly string[]; readonly retained: readonly Retained[] };
+
+type Loss = Omit<Retained, "snapshot">;
+
+const DAMAGED: Loss = {
+  reason: "damaged",
+  detail: "it cannot be read, so any blob may be its own, and none was removed",
+};
+const FORGOTTEN: Loss = {
+  reason: "history",
+  detail: "it has changes that the node no longer knows, as after a wipe or a restore, or in another cluster",
+};
+
+export async function pruneSnapshots(folder: BackupFolder, keep: number, signal: AbortSignal): Promise<Pruned> {
+  const [kept, removed]: [string[], string[]] = [[], []];
+  const retained: Retained[] = [];
+  for (const name of (await folder.names()).toReversed()) {
+    signal.throwIfAborted();
+    const snapshot = await folder.openIfIntact(name);
+    if (snapshot === undefined) {
+      retained.push({ snapshot: name, ...DAMAGED });
+    } else if (kept.length < keep) {
+      kept.push(name);
+    } else {
+      const loss = await lossWithout(folder, snapshot, kept);
+      (loss === undefined ? removed : kept).push(name);
+      if (loss !== undefined) retained.push({ snapshot: name, ...loss });
+    }
+  }
+  await folder.removeSnapshots(removed);
+  if (retained.every(({ reason }) => reason !== "damaged")) await folder.removeUnusedBlobs();
+  return { removed, retained };
+}
+
+/** Returns `undefined` if one of `kept` replaces `earlier`, and else why the first of them does not. */
+async function lossWithout(
+  folder: BackupFolder,
+  earlier: OpenSnapshot,
+  kept: readonly string[],
+): Promise<Loss | undefined> {
+  const losses: Loss[] = [];
+  for (const name of kept) {
+    const loss = await lossBetween(earlier, await folder.open(name));
+    if (loss === undefined) return undefined;
+    losses.push(loss);
+  }
+  return losses[0];
+}
+
+async function lossBetween(earlier: OpenSnapshot, later: OpenSnapshot): Promise<Loss | undefined> {
+  if (!(await later.images.continues(earlier.images))) return FORGOTTEN;
+  const image = await imageNeeding(earlier, later);
+  return image && { reason: "content", detail: `it has parts of ${nameOf(image)} that the latest snapshot lacks` };
+}
+
+/** Finds an image that still exists in `later`, and lacks a part there that `earlier` has. */
+async function imageNeeding(earlier: OpenSnapshot, later: OpenSnapshot): Promise<IncompleteImage | undefined> {
+  // A plain backup follows its node, which evicts copies that others hold. Otherwise that of a cache would only grow.
+  const followsEvictions =
+    earlier.all === false && later.all === false && (await earlier.images.origin()) === (await later.images.origin());
+  const missing = new Set(later.missing);
+  for (const image of (await gapsOf(later.images, later.files, later.region)).incomplete) {
+    for (const part of image.lacks) {
+      const isNeeded =
+        part.reason === "absent"
+          ? (!followsEvictions || missing.has(part.digest)) &&
+            (await earlier.images.hasBytes(part.digest, earlier.files))
+          : await earlier.images.serves(image.repository, part, earlier.files);
+      if (isNeeded) return image;
+    }
+  }
+  return undefined;
+}

@@ -1,0 +1,38 @@
+/** Brings a node up to date before a snapshot that is to contain every image of the cluster. */
+import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { type SyncBarrierDeps, syncBarrier } from "../../cluster/policy/sync-barrier.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { PeerLink } from "../../ports/peers.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+
+const CATCH_UP_MS_MAX = 10_000;
+const POLL_MS = 100;
+
+export type CatchUpDeps = SyncBarrierDeps & {
+  readonly metadata: Pick<Metadata, "wantedContents">;
+  readonly clock: Clock;
+};
+
+/** Returns the nodes that may have changes which this one still lacks. Manifests that stay away show in the snapshot. */
+export async function catchUp(deps: CatchUpDeps, signal: AbortSignal): Promise<readonly string[]> {
+  const { metadata, directory, membership, clock, timers } = deps;
+  const endMs = clock.monotonicMs() + CATCH_UP_MS_MAX;
+  const waitWhile = async (isPending: () => Promise<boolean> | boolean): Promise<void> => {
+    while (clock.monotonicMs() < endMs && (await isPending())) await timers.sleep(POLL_MS, signal);
+  };
+  // Only one direction matters here: a member that takes no changes, as with a full disk, need not have this node's.
+  const withOwn = async (link: PeerLink, limit: AbortSignal): Promise<VersionVector> => {
+    const held = (await link.report(limit)).held.clone();
+    held.merge(metadata.versionVector());
+    return held;
+  };
+
+  await waitWhile(() => directory.peers().some(({ reachability }) => reachability === "connecting"));
+  const behind = await syncBarrier(deps, CATCH_UP_MS_MAX, signal, withOwn);
+  await waitWhile(async () => directory.reachable().length > 0 && (await metadata.wantedContents()).length > 0);
+
+  // A wiped node knows no member until one of its seeds has answered.
+  const peers = directory.peers();
+  const hasMetNobody = membership.members().length <= 1 && peers.every(({ nodeInfo }) => nodeInfo === undefined);
+  return hasMetNobody ? peers.map(({ address }) => address) : behind;
+}

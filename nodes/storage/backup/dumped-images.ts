@@ -1,0 +1,139 @@
+/** What the metadata of a snapshot says about its images and blobs. */
+import type { Origin } from "../../../shared/cluster/identity.ts";
+import { decodeRegister } from "../../../shared/crdt/change.ts";
+import { winnerOf } from "../../../shared/crdt/register.ts";
+import { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import type { Part } from "../images/direct-parts.ts";
+import { type ManifestName, RepositoryGraph } from "../images/repository-graph.ts";
+import { MetadataReader } from "../metadata/metadata-reader.ts";
+import type { View } from "../metadata/view.ts";
+import { readOrigins } from "../replication/origins.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeSelf } from "../schema/rows.ts";
+
+/** `absent`: the repository has the blob, but its bytes are not in the snapshot. */
+export type LackingPart = Pick<Part, "kind" | "digest"> & { readonly reason: "absent" | "deleted" | "awaited" };
+
+export type IncompleteImage = {
+  readonly repository: RepositoryName;
+  readonly digest: Digest;
+  readonly tags: readonly Tag[];
+  readonly lacks: readonly LackingPart[];
+};
+
+type Files = Pick<ReadonlySet<Digest>, "has">;
+
+export class DumpedImages {
+  readonly reader: MetadataReader;
+
+  constructor(view: View) {
+    this.reader = new MetadataReader(view);
+  }
+
+  /** Returns the blobs in the node's blob store, with their sizes. Inline ones are in the dump itself. */
+  async storedBlobs(): Promise<ReadonlyMap<Digest, number>> {
+    const sizes = new Map<Digest, number>();
+    for await (const { digest, size, isInline } of this.reader.blobs()) if (!isInline) sizes.set(digest, size);
+    return sizes;
+  }
+
+  async lostBlobs(): Promise<ReadonlySet<Digest>> {
+    return new Set(
+      await Array.fromAsync(this.reader.view.rows(keys.lostBlobs()), ({ key }) => keys.digestPart(key, 0)),
+    );
+  }
+
+  /** Returns the images that cannot be pulled from the dump and the blobs in `files`. An attachment is listed by itself. */
+  async incomplete(files: Files): Promise<readonly IncompleteImage[]> {
+    const images: IncompleteImage[] = [];
+    for await (const { repo, digest, graph } of this.#manifests()) {
+      const lacks = await this.#lacking(graph, digest, files);
+      if (lacks.length === 0) continue;
+      const tags = await this.reader.tagsAt(repo, digest);
+      // An untagged child is covered by the entry of its index.
+      if (tags.length > 0 || !(await isChild(graph, digest))) images.push({ repository: repo, digest, tags, lacks });
+    }
+    for await (const { repo, digest } of this.#taggedOnly()) {
+      const tags = await this.reader.tagsAt(repo, digest);
+      if (tags.length > 0) images.push({ repository: repo, digest, tags, lacks: [awaited(digest)] });
+    }
+    return images;
+  }
+
+  /** Reports whether a part of `repo` can be pulled from the dump and the blobs in `files`. */
+  async serves(repo: RepositoryName, { kind, digest }: LackingPart, files: Files): Promise<boolean> {
+    if (kind === "manifest") return (await this.reader.manifest(repo, digest)) !== undefined;
+    return (await this.hasBytes(digest, files)) && (await this.reader.linksBlob(repo, digest));
+  }
+
+  async hasBytes(blob: Digest, files: Files): Promise<boolean> {
+    return files.has(blob) || (await this.reader.blob(blob))?.isInline === true;
+  }
+
+  /** Reports whether this node knew every change that `earlier` knew, so that what it lacks of those was deleted. */
+  async continues(earlier: DumpedImages): Promise<boolean> {
+    if (!(await this.#changes()).covers(await earlier.#changes())) return false;
+    // The vector does not show rows that were lost to damage. A register is never removed, not even by a delete.
+    for (const span of keys.allRegisters()) {
+      for await (const { key } of earlier.reader.view.rows(span)) {
+        if ((await this.reader.view.get(keys.keyOf(key))) === undefined) return false;
+      }
+    }
+    return true;
+  }
+
+  /** The origin changes when the node's data directory is wiped or restored. */
+  async origin(): Promise<Origin | undefined> {
+    const row = await this.reader.view.get(keys.SELF);
+    return row === undefined ? undefined : decodeSelf(row).origin;
+  }
+
+  async #changes(): Promise<VersionVector> {
+    return VersionVector.from(await readOrigins(this.reader.view));
+  }
+
+  async #lacking(graph: RepositoryGraph, top: Digest, files: Files): Promise<readonly LackingPart[]> {
+    if ((await graph.linked(top)) === undefined) return [awaited(top)];
+    const lacks: LackingPart[] = [];
+    for await (const { kind, digest, state } of graph.partsOf(top)) {
+      if (state !== "linked") lacks.push({ kind, digest, reason: state });
+      else if (kind === "blob" && !(await this.hasBytes(digest, files))) lacks.push({ kind, digest, reason: "absent" });
+    }
+    return lacks;
+  }
+
+  /** Yields every manifest that is not deleted, whether or not its bytes have arrived. */
+  async *#manifests(): AsyncGenerator<ManifestName & { readonly graph: RepositoryGraph }, void> {
+    let current: { readonly repo: RepositoryName; readonly graph: RepositoryGraph } | undefined;
+    for await (const { key, value } of this.reader.view.rows(keys.manifestRegisters())) {
+      if (winnerOf(decodeRegister(value))?.value.kind !== "manifest") continue;
+      const repo = keys.repositoryPart(key, 0);
+      if (current?.repo !== repo) current = { repo, graph: new RepositoryGraph(this.reader.view, repo) };
+      yield { ...current, digest: keys.digestPart(key, 1) };
+    }
+  }
+
+  /** Yields the manifests of which only a tag has arrived, as when another node wrote that than took the push. */
+  async *#taggedOnly(): AsyncGenerator<ManifestName, void> {
+    for await (const { key } of this.reader.view.rows(keys.allWaiters())) {
+      const waiter = keys.waiterOf(key);
+      if (waiter.kind !== "tags") continue;
+      const name = { repo: waiter.repo, digest: keys.digestPart(key, 0) };
+      if ((await this.reader.register({ kind: "manifest", ...name })).versions.length === 0) yield name;
+    }
+  }
+}
+
+function awaited(digest: Digest): LackingPart {
+  return { kind: "manifest", digest, reason: "awaited" };
+}
+
+/** A manifest may also name these bytes as a layer, which does not make them its child. */
+async function isChild(graph: RepositoryGraph, digest: Digest): Promise<boolean> {
+  for await (const parent of graph.parentsOf(digest)) {
+    if ((await graph.childrenOf(parent)).some((child) => child.digest === digest)) return true;
+  }
+  return false;
+}
