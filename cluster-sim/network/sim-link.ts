@@ -33,7 +33,15 @@ export function linkOver(connections: Connections, wire: Wire): PeerLink {
 
 type ControlLink = Pick<
   PeerLink,
-  "greet" | "probe" | "probeFor" | "tellMembers" | "compareMembers" | "reserveBandwidth" | "settle" | "collect"
+  | "greet"
+  | "probe"
+  | "probeFor"
+  | "tellMembers"
+  | "compareMembers"
+  | "reserveBandwidth"
+  | "settle"
+  | "collect"
+  | "purge"
 >;
 
 function controlOver({ ask }: Connections, wire: Wire): ControlLink {
@@ -54,6 +62,8 @@ function controlOver({ ask }: Connections, wire: Wire): ControlLink {
       await ask("control", async (calls, remote) => await calls.probeFor(wire.probeFor(request), remote), signal),
     settle: async (members, signal) =>
       await ask("metadata", async (calls, remote) => wire.held(await calls.settle([...members], remote)), signal),
+    purge: async (step, signal) =>
+      await ask("metadata", async (calls, remote) => structuredClone(await calls.purge(step, remote)), signal),
     collect: async (action, signal) =>
       await ask("metadata", async (calls, remote) => structuredClone(await calls.collect(action, remote)), signal),
     reserveBandwidth: async (target, signal) =>

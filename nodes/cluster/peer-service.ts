@@ -23,7 +23,7 @@ export type PeerServiceDeps = {
   readonly metadata: Metadata;
   readonly transfers: Pick<Transfers, "serveBlobs" | "limiter">;
   readonly blobs: Blobs;
-  readonly gc: Pick<Collector, "perform">;
+  readonly gc: Pick<Collector, "perform" | "purgeStep">;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
   readonly replicate: Replicate;
@@ -82,6 +82,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
       await pinKept(deps, await placement.keepPromises.promise(digests.slice(0, DIGESTS_ASKED_MAX)), pinMs),
     settle: async (members) => await settle(deps, members),
     collect: async (action) => await deps.gc.perform(action),
+    purge: async (step, signal) => await deps.gc.purgeStep(step, signal),
     hold: async (request, signal) => await placement.holdImage.run(request, signal),
     readBlob: (digest, offset, signal, options) =>
       serveBlobs.read({ ...options, region: caller.region, digest, offset }, signal),

@@ -11,6 +11,7 @@ import type { GcAction, GcReport } from "../../shared/api/gc.ts";
 import type { DomainReport } from "../../shared/auth/trust-domain.ts";
 import type { NodeId, NodeIdentity, Origin, Region } from "../../shared/cluster/identity.ts";
 import type { MemberNews } from "../../shared/cluster/member.ts";
+import type { PurgeAnswer, PurgeStep } from "../../shared/cluster/purge-step.ts";
 import type { CausalToken } from "../../shared/crdt/causal-token.ts";
 import type { Hlc } from "../../shared/crdt/hlc.ts";
 import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
@@ -327,6 +328,7 @@ export type PeerCalls = {
    */
   readonly settle: (members: readonly NodeId[], signal: AbortSignal) => Promise<VersionVector>;
   readonly collect: (action: GcAction, signal: AbortSignal) => Promise<GcReport>;
+  readonly purge: (step: PurgeStep, signal: AbortSignal) => Promise<PurgeAnswer>;
   /**
    * Makes the callee fetch what it lacks of the request. Resolves with true once all of it is durable there, and with
    * false after about a second while the transfers go on. Refused when the callee may not or cannot store it.

@@ -45,6 +45,8 @@ import { AskPeers } from "./consistency/ask-peers.ts";
 import { AwaitFreshness } from "./consistency/await-freshness.ts";
 import { AwaitVersion } from "./consistency/await-version.ts";
 import { NodesAhead } from "./consistency/nodes-ahead.ts";
+import { CollectEverywhere } from "./gc/collect-everywhere.ts";
+import { Purge } from "./gc/purge.ts";
 import { ListConflicts } from "./lists/list-conflicts.ts";
 import { ListHistory } from "./lists/list-history.ts";
 import { ListReferrers } from "./lists/list-referrers.ts";
@@ -105,6 +107,8 @@ export type Operations = {
   readonly describeCluster: DescribeCluster;
   readonly events: Pick<Events, "stream" | "webhooks">;
   readonly gc: Collector;
+  readonly collectEverywhere: CollectEverywhere;
+  readonly purge: Pick<Purge, "run">;
   readonly describeScrub: DescribeScrub;
   readonly releaseOrigin: ReleaseOrigin;
   readonly listUnapplied: ListUnapplied;
@@ -215,6 +219,8 @@ export function createOperations(deps: OperationsDeps): Operations {
     describeCluster: new DescribeCluster({ view: clusterView }),
     events: deps.events,
     gc: deps.gc,
+    collectEverywhere: new CollectEverywhere(deps),
+    purge: refuseDeletes ? REFUSE_DELETE : new Purge(deps),
     describeScrub: new DescribeScrub(deps),
     releaseOrigin: new ReleaseOrigin({ metadata }),
     listUnapplied: new ListUnapplied({ metadata }),

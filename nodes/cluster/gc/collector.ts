@@ -2,15 +2,15 @@
  * Runs this node's garbage collection and evictions, on a schedule and on request. Each node decides about its own disk
  * only, and writes nothing that is replicated. See docs/garbage-collection.md.
  */
-import type { GcAction, GcCluster, GcCycle, GcReport, GcState, GcWhy } from "../../../shared/api/gc.ts";
+
+import type { GcAction, GcCycle, GcReport, GcState, GcWhy } from "../../../shared/api/gc.ts";
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
+import type { PurgeAnswer, PurgeStep } from "../../../shared/cluster/purge-step.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { Sweep, type SweepDeps } from "../../storage/gc/sweep.ts";
-import { otherMembers } from "../membership/other-members.ts";
-import { within } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { Tasks } from "../runtime/tasks.ts";
 import { CycleTally } from "./cycle-tally.ts";
@@ -18,6 +18,7 @@ import { Evictor } from "./evictor.ts";
 import { explain } from "./explain.ts";
 import { collectionState, passBarrier, removalState, waiting } from "./gate.ts";
 import { type GcDeps, scannerOf } from "./gc-deps.ts";
+import { PurgeSteps } from "./purge-steps.ts";
 import type { SurplusCopy } from "./surplus.ts";
 
 /** A node that is restarted often must still collect. */
@@ -25,14 +26,13 @@ const FIRST_CYCLE_MS_MAX = 5 * 60_000;
 const EVICTION_CHECK_MS = 2_000;
 /** Evictions between cycles rest this many times as long as they took. */
 const EVICTION_REST_FACTOR = 4;
-const STATUS_TIMEOUT_MS = 3_000;
-const CYCLE_TIMEOUT_MS = 3_600_000;
 
 type Outcome = GcState & Pick<GcReport, "cycle" | "retention">;
 
 export class Collector {
   readonly #deps: GcDeps;
   readonly #evictor: Evictor;
+  readonly #purgeSteps: PurgeSteps;
   readonly #passes = new OneAtATime();
   readonly #tasks = new Tasks();
   readonly #stopping = new AbortController();
@@ -44,6 +44,8 @@ export class Collector {
   constructor(deps: GcDeps) {
     this.#deps = deps;
     this.#evictor = new Evictor(deps);
+    const onFreed = (digest: Digest, bytes: number): void => this.#countFreed(digest, bytes, "garbage");
+    this.#purgeSteps = new PurgeSteps({ ...deps, passes: this.#passes, onFreed });
   }
 
   start(): void {
@@ -83,31 +85,9 @@ export class Collector {
     return { node, region, ...outcome, graceMs, trashMs, freedBytes: this.#freedBytes, ...eviction };
   }
 
-  /** Does `action` on every member that can be reached. */
-  async performEverywhere(action: GcAction, signal: AbortSignal): Promise<GcCluster> {
-    const { directory, membership, timers } = this.#deps;
-    const members = otherMembers(directory, membership).map(({ node }) => node);
-    const timeoutMs = action === "status" ? STATUS_TIMEOUT_MS : CYCLE_TIMEOUT_MS;
-    const asking = directory
-      .reachable()
-      .filter(({ nodeInfo }) => members.includes(nodeInfo.node))
-      .map(
-        async ({ link }) =>
-          await within(timers, timeoutMs, async (limit) => await link.collect(action, limit), signal).catch(() => []),
-      );
-    const nodes = (await Promise.all([this.perform(action), ...asking])).flat();
-    return { nodes, unreachable: members.filter((member) => !nodes.some(({ node }) => node === member)) };
-  }
-
-  /** Runs retention everywhere before any cycle, so that all cycles see its deletes. */
-  async runEverywhere(signal: AbortSignal): Promise<GcCluster> {
-    const retained = await this.performEverywhere("retain", signal);
-    const { nodes, unreachable } = await this.performEverywhere("run", signal);
-    const withRetention = (report: GcReport): GcReport => {
-      const retention = retained.nodes.find(({ node }) => node === report.node)?.retention;
-      return retention === undefined ? report : { ...report, retention };
-    };
-    return { nodes: nodes.map(withRetention), unreachable };
+  /** Does this node's part in a purge. */
+  async purgeStep(step: PurgeStep, signal: AbortSignal): Promise<PurgeAnswer> {
+    return await this.#purgeSteps.run(step, AbortSignal.any([signal, this.#stopping.signal]));
   }
 
   async #outcomeOf(action: GcAction): Promise<Outcome> {

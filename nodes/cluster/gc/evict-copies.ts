@@ -4,10 +4,12 @@
  * only while those pins last and no other node has pinned it. Of two nodes that rely on each other, at least one finds
  * its copy pinned.
  */
+
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { PeerLink } from "../../ports/peers.ts";
+import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { within } from "../runtime/deadline.ts";
 import type { GcDeps } from "./gc-deps.ts";
 import { type SurplusCopy, sufficientKeepers } from "./surplus.ts";
@@ -33,7 +35,8 @@ export async function evictCopies(
   }
 
   const pinMs = Math.min(pins.remoteMs, KEEPER_PIN_MS_MAX);
-  const pinnedUntilMs = pins.nowMs() + pinMs;
+  const askedMs = pins.nowMs();
+  const pinnedUntilMs = askedMs + pinMs;
   const confirmed = await confirmAtKeepers(deps, keepers, isDryRun ? undefined : pinMs, signal);
   const safe = copies.filter(({ digest }) => confirmed.has(digest));
   if (isDryRun) return safe;
@@ -44,6 +47,7 @@ export async function evictCopies(
       const peerPinMs = await pins.expiry(digest, "peer", transaction.view);
       const isUnchanged = (await pins.lastUse(digest)) === usedMs && placement.map.version === version;
       if (!isUnchanged || pins.nowMs() < peerPinMs || pins.nowMs() >= pinnedUntilMs) return false;
+      if (((await purgeNoticedAt(transaction.view, digest)) ?? -1) >= askedMs) return false;
       pins.forget(transaction, digest);
       return true;
     }));

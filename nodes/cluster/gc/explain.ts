@@ -3,7 +3,6 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { stageEndMs } from "../../protocol/garbage.ts";
 import { readMark } from "../../storage/gc/garbage-mark.ts";
 import { eachLiveManifest, findReferences } from "../../storage/gc/references.ts";
-import * as keys from "../../storage/schema/keys.ts";
 import { type GcDeps, scannerOf } from "./gc-deps.ts";
 
 /** Tells what keeps a blob or manifest on this node, or when it may go. */
@@ -43,9 +42,9 @@ async function referencesTo(deps: GcDeps, digest: Digest, signal: AbortSignal): 
       if (live === digest) names.push(`${repo}@${digest}`);
     });
   }
-  for await (const { key } of reader.view.rows(keys.manifestsNaming(digest), { limit: GC_LISTED_MAX })) {
-    const manifest = keys.digestPart(key, 2);
-    if (manifest !== digest) names.push(`${keys.repositoryPart(key, 1)}@${manifest}`);
+  for await (const { repo, digest: manifest } of deps.placement.images.manifestsNaming(digest)) {
+    if (names.length >= GC_LISTED_MAX) break;
+    if (manifest !== digest) names.push(`${repo}@${manifest}`);
   }
   return names.slice(0, GC_LISTED_MAX);
 }

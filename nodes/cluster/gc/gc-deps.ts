@@ -20,7 +20,7 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
   readonly membership: Membership;
   readonly placement: Pick<Placement, "lineage" | "map" | "images">;
   readonly retention: Pick<Retention, "run">;
-  readonly transfers: Pick<Transfers, "residency">;
+  readonly transfers: Pick<Transfers, "residency" | "fetchBlob">;
 };
 
 /** Scans go past the row cache, which is for what clients read. */

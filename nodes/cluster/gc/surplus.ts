@@ -2,8 +2,7 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { keepersOf } from "../../protocol/image-targets.ts";
-import * as keys from "../../storage/schema/keys.ts";
-import { decodeBlob } from "../../storage/schema/rows.ts";
+import { storedBlobs, uploadLinks } from "../../storage/gc/tables.ts";
 import { type GcDeps, scannerOf } from "./gc-deps.ts";
 
 export type SurplusCopy = {
@@ -26,23 +25,17 @@ export async function findSurplus(
     (await metadata.reader.repositoryOfBlob(digest)) !== undefined && !(await placement.map.isWantedHere(digest));
 
   const surplus = new Map<Digest, SurplusCopy>();
-  for await (const page of scanner.pages(keys.blobs(undefined))) {
-    for (const { key, value } of page) {
-      const digest = keys.digestPart(key, 0);
-      const reason = (await residency.isBarred(digest, metadata.self.region)) ? "never" : "cache";
-      if (reason === "cache" && !(withCache && (await isCached(digest)))) continue;
-      surplus.set(digest, { digest, size: decodeBlob(value).size, reason, usedMs: await blobs.pins.lastUse(digest) });
-    }
+  for await (const { digest, size } of storedBlobs(scanner)) {
+    const reason = (await residency.isBarred(digest, metadata.self.region)) ? "never" : "cache";
+    if (reason === "cache" && !(withCache && (await isCached(digest)))) continue;
+    surplus.set(digest, { digest, size, reason, usedMs: await blobs.pins.lastUse(digest) });
   }
 
   // A barred blob may just have been uploaded to an allowed repository, whose manifest is still to come.
-  for await (const page of scanner.pages(keys.allBlobLinks())) {
-    for (const { key } of page) {
-      const [repo, digest] = [keys.repositoryPart(key, 0), keys.digestPart(key, 1)];
-      if (surplus.get(digest)?.reason !== "never" || !residency.allows(repo)) continue;
-      // The row of an upload outlives a delete of the blob.
-      if (await metadata.reader.linksBlob(repo, digest)) surplus.delete(digest);
-    }
+  for await (const { repo, digest } of uploadLinks(scanner)) {
+    if (surplus.get(digest)?.reason !== "never" || !residency.allows(repo)) continue;
+    // The row of an upload outlives a delete of the blob.
+    if (await metadata.reader.linksBlob(repo, digest)) surplus.delete(digest);
   }
   return [...surplus.values()].toSorted((left, right) => left.usedMs - right.usedMs);
 }

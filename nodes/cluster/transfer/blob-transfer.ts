@@ -176,8 +176,8 @@ export class BlobTransfer implements ScheduledTransfer {
   }
 
   /** Ends the transfer and its readers. Resolves when nothing of it runs any more. */
-  async stop(): Promise<void> {
-    this.#end("aborted", new RegistryError("UNAVAILABLE", undefined, { message: "the node is shutting down" }));
+  async stop(message = "the node is shutting down"): Promise<void> {
+    this.#end("aborted", new RegistryError("UNAVAILABLE", undefined, { message }));
     await this.#cleared;
   }
 

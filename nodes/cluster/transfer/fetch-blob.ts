@@ -43,7 +43,7 @@ export class FetchBlob {
   readonly #deps: FetchBlobDeps;
   readonly #transfers = new Map<Digest, BlobTransfer>();
   /** Includes transfers that can't be joined any more and are clearing up. */
-  readonly #unfinished = new Set<BlobTransfer>();
+  readonly #unfinished = new Map<BlobTransfer, Digest>();
   readonly #scheduler = new TransferScheduler();
   readonly #partials: PartialBlobs;
   readonly #speeds = new HolderSpeeds();
@@ -110,10 +110,22 @@ export class FetchBlob {
     }
   }
 
+  /** Reports whether a transfer of the blob is going on, or has left bytes to resume from. */
+  hasPartOf(digest: Digest): boolean {
+    return this.#partials.has(digest) || this.#unfinished.values().some((one) => one === digest);
+  }
+
+  /** Ends the transfers of a purged blob and their readers, and removes what has arrived. */
+  async discard(digest: Digest): Promise<void> {
+    const transfers = [...this.#unfinished].filter(([, one]) => one === digest);
+    for (const [transfer] of transfers) await transfer.stop("the blob was purged");
+    await this.#partials.discard(digest);
+  }
+
   /** Ends every transfer and its readers. Resolves when nothing runs any more. */
   async stop(): Promise<void> {
     this.#stopping.abort(stopping());
-    await Promise.all([...this.#unfinished].map(async (transfer) => await transfer.stop()));
+    await Promise.all([...this.#unfinished.keys()].map(async (transfer) => await transfer.stop()));
     await this.#partials.stop();
   }
 
@@ -170,7 +182,7 @@ export class FetchBlob {
       },
     );
     this.#transfers.set(digest, transfer);
-    this.#unfinished.add(transfer);
+    this.#unfinished.set(transfer, digest);
     this.#showInProgress();
     transfer.begin();
     return transfer;

@@ -10,7 +10,7 @@ export const GC_ROUTES: readonly Route[] = [
     access: "observe",
     summary: "State and last cycle of garbage collection on every node",
     response: GcClusterSchema,
-    handle: async ({ signal }, { operations }) => await operations.gc.performEverywhere("status", signal),
+    handle: async ({ signal }, { operations }) => await operations.collectEverywhere.perform("status", signal),
   }),
   apiRoute({
     method: "GET",
@@ -18,7 +18,7 @@ export const GC_ROUTES: readonly Route[] = [
     access: "manage",
     summary: "What a cycle would remove on every node now",
     response: GcClusterSchema,
-    handle: async ({ signal }, { operations }) => await operations.gc.performEverywhere("plan", signal),
+    handle: async ({ signal }, { operations }) => await operations.collectEverywhere.perform("plan", signal),
   }),
   apiRoute({
     method: "POST",
@@ -26,7 +26,7 @@ export const GC_ROUTES: readonly Route[] = [
     access: "manage",
     summary: "Run retention and a collection cycle on every node",
     response: GcClusterSchema,
-    handle: async ({ signal }, { operations }) => await operations.gc.runEverywhere(signal),
+    handle: async ({ signal }, { operations }) => await operations.collectEverywhere.run(signal),
   }),
   apiRoute({
     method: "GET",

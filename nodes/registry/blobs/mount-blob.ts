@@ -3,6 +3,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
+import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
 import type { LinkedBlob } from "../../storage/uploads/uploads.ts";
@@ -66,7 +67,8 @@ export class MountBlob {
       const standingNow = await standingOf(transaction, from, digest);
       const isLinked = standingNow === "linked" || (standingNow === "unknown" && there?.isLinked === true);
       const isHereNow = await isHeld(transaction);
-      if (!isLinked || !(isHereNow || there !== undefined)) return false;
+      const isThere = there?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true;
+      if (!isLinked || !(isHereNow || isThere)) return false;
       if (isHereNow) blobs.pins.pinIn(transaction, digest);
       // Peers look for a blob at the node that holds its bytes. If that is another node, it must hear of the mount.
       if (isHereNow) await transaction.linkBlob(repo, digest);

@@ -31,8 +31,8 @@ export type HeldElsewhere = {
   readonly region: Region;
   /** Whether a peer that holds it says that the repository has it. */
   readonly isLinked: boolean;
-  /** Whether the holders' pins still last. A process can be suspended for longer. */
-  readonly isPinned: () => boolean;
+  /** Whether the holders' pins still last. A process can be suspended for longer, and a purge notice revokes them. */
+  readonly isPinned: (revokedAtMs?: number) => boolean;
 };
 
 export type AskPeersDeps = {
@@ -97,10 +97,14 @@ export class AskPeers {
     if (digests.length === 0 || peers.length === 0) return new Map();
 
     const { pins } = this.#deps;
-    const pinnedUntilMs = pins.nowMs() + pins.remoteMs;
+    const askedMs = pins.nowMs();
     const question = { repo, digests, pinMs: pins.remoteMs };
     const answers = await this.#answers(peers, question, signal);
-    return joined(peers, answers, () => pins.nowMs() < pinnedUntilMs);
+    return joined(
+      peers,
+      answers,
+      (revokedAtMs = -1) => revokedAtMs < askedMs && pins.nowMs() < askedMs + pins.remoteMs,
+    );
   }
 
   async #answers(
@@ -158,7 +162,7 @@ async function ask(
 function joined(
   peers: readonly ReachablePeer[],
   answers: readonly (readonly BlobFound[])[],
-  isPinned: () => boolean,
+  isPinned: HeldElsewhere["isPinned"],
 ): ReadonlyMap<Digest, HeldElsewhere> {
   const held = new Map<Digest, HeldElsewhere>();
   for (const [index, peer] of peers.entries()) {

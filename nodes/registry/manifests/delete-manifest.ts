@@ -63,7 +63,7 @@ async function removeTag(transaction: Transaction, repo: RepositoryName, tag: Ta
   await transaction.set({ kind: "tag", repo, tag }, { kind: "removed" });
 }
 
-async function removeManifest(transaction: Transaction, repo: RepositoryName, digest: Digest): Promise<void> {
+export async function removeManifest(transaction: Transaction, repo: RepositoryName, digest: Digest): Promise<void> {
   for (const tag of await transaction.tagsAt(repo, digest)) await removeTag(transaction, repo, tag);
   await transaction.set({ kind: "manifest", repo, digest }, { kind: "removed" });
 }

@@ -1,4 +1,5 @@
 /** Checks, inside the transaction of a push, that the repository has what a manifest names. */
+
 import { ERRORS_TOLD_MAX } from "../../../shared/limits.ts";
 import type { Descriptor, SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -6,6 +7,7 @@ import { type Refusal, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import { isIndexMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import type { Transaction } from "../../storage/metadata/transaction.ts";
 import { standingOf } from "../blobs/blob-link-state.ts";
 import type { HeldElsewhere } from "../consistency/ask-peers.ts";
@@ -30,7 +32,9 @@ export async function expectParts(
   const absent: Digest[] = [];
   const refusals: Refusal[] = [];
   for await (const part of missingParts(transaction, pushed, elsewhere)) {
-    const isAllowed = allowSparse || (await transaction.absentParts(repo, digest)).includes(part.digest);
+    // The client may have been told that a purged part is here, and does not mean to leave it out.
+    const mayBeLeftOut = allowSparse && (await purgeNoticedAt(transaction.view, part.digest)) === undefined;
+    const isAllowed = mayBeLeftOut || (await transaction.absentParts(repo, digest)).includes(part.digest);
     // A blob that the repository has is only out of reach. Calling it absent would keep it from being replicated.
     const isOutOfReach = !manifest.children.includes(part) && (await transaction.linksBlob(repo, part.digest));
     if (isAllowed && !isOutOfReach) absent.push(part.digest);
@@ -110,7 +114,7 @@ export async function hasBlob(
 ): Promise<boolean> {
   const standing = await standingOf(transaction, repo, digest);
   const reported = elsewhere.get(digest);
-  const there = reported?.isPinned() === true ? reported : undefined;
+  const there = reported?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true ? reported : undefined;
   switch (standing) {
     case "removed":
       return false;

@@ -21,6 +21,7 @@ import { untaggedRuleFor } from "../../../shared/policy/sections/retention.ts";
 import { expectNoOutdatedMembers, type MemberSources } from "../../cluster/membership/outdated-members.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
+import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { findWrongSize } from "../../storage/images/wrong-size.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
@@ -208,7 +209,7 @@ async function expectModestChildren(reader: MetadataReader, { repo, manifest }: 
 /**
  * Writes the children of an index again. Clients do not send a child that is here already, and a delete on another
  * node, which has not arrived here yet, would break the index. Whoever deletes a manifest has seen it before, so
- * children that were pushed a moment ago are left alone, unless retention may delete them.
+ * children that were pushed a moment ago are left alone, unless retention or a purge may delete them.
  */
 async function renewChildren(
   transaction: Transaction,
@@ -217,9 +218,11 @@ async function renewChildren(
 ): Promise<void> {
   const mayExpire = untaggedRuleFor(policy.retention, repo)?.untaggedMs !== undefined;
   const writtenMs = wallMsOf((await transaction.manifestLink(repo, digest))?.version.hlc ?? hlcOf(0n));
-  for (const child of mayExpire ? [...manifest.children, ...manifest.others] : manifest.children) {
+  for (const child of [...manifest.children, ...manifest.others]) {
     const link = await transaction.manifestLink(repo, child.digest);
-    if (link === undefined || (!mayExpire && writtenMs - wallMsOf(link.version.hlc) < CHILD_FRESH_MS)) continue;
+    if (link === undefined) continue;
+    const isOld = writtenMs - wallMsOf(link.version.hlc) >= CHILD_FRESH_MS && !manifest.others.includes(child);
+    if (!mayExpire && !isOld && (await purgeNoticedAt(transaction.view, child.digest)) === undefined) continue;
     const bytes = await transaction.content(child.digest);
     // Writing it again would bring back the layers that were deleted from it.
     if (await lacksBlob(transaction, repo, bytes === undefined ? undefined : readManifest(bytes, link.mediaType))) {

@@ -41,6 +41,7 @@ import {
   probeAnswerFromMessage,
   probeToMessage,
 } from "../codec/members.ts";
+import { purgeAnswerFromMessage, purgeStepToMessage } from "../codec/purge.ts";
 import {
   publisherFrameFromMessage,
   pullFrameFromMessage,
@@ -219,7 +220,7 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
 function blobCallsOver(
   proto: Proto,
   { control, metadata, blobs, manifests }: Lines,
-): Pick<PeerLink, "have" | "keep" | "hold" | "readBlob" | "reserveBandwidth" | "settle" | "collect"> {
+): Pick<PeerLink, "have" | "keep" | "hold" | "readBlob" | "reserveBandwidth" | "settle" | "collect" | "purge"> {
   return {
     have: async (repo, digests, signal, pinMs) =>
       // Not over the connection for blobs: a client waits for this answer, which would have to wait behind a layer that
@@ -246,6 +247,8 @@ function blobCallsOver(
         ({ held }) => decodeVersionVector(held),
         signal,
       ),
+    purge: async (step, signal) =>
+      await metadata.ask(proto.blobs.Purge, purgeStepToMessage(step), purgeAnswerFromMessage, signal),
     collect: async (action, signal) =>
       await metadata.ask(proto.blobs.Collect, { action }, collectAnswerFromMessage, signal),
     reserveBandwidth: async (targetRegion, signal) =>

@@ -11,6 +11,7 @@ import {
 } from "../codec/blobs.ts";
 import { collectRequestFromMessage, settleRequestFromMessage } from "../codec/gc.ts";
 import { holdRequestFromMessage } from "../codec/hold.ts";
+import { purgeAnswerToMessage, purgeStepFromMessage } from "../codec/purge.ts";
 import type { Answers } from "./answers.ts";
 
 export function blobService(answers: Answers): BlobsHandlers {
@@ -38,6 +39,9 @@ export function blobService(answers: Answers): BlobsHandlers {
     Collect: answers.unary(async (calls, request, signal) => ({
       reportJson: JSON.stringify(await calls.collect(collectRequestFromMessage(request), signal)),
     })),
+    Purge: answers.unary(async (calls, request, signal) =>
+      purgeAnswerToMessage(await calls.purge(purgeStepFromMessage(request), signal)),
+    ),
     ReserveBandwidth: answers.unary(async (calls, request, signal) => ({
       waitMs: await calls.reserveBandwidth(bandwidthRequestFromMessage(request), signal),
     })),

@@ -177,6 +177,11 @@ export class Blobs {
     return await this.#removal.remove(digest, mayRemove);
   }
 
+  /** Frees corrupt bytes that were set aside under `digest`, if there are any. */
+  async releaseQuarantined(digest: Digest): Promise<void> {
+    await this.#state.guarded(async () => await this.#state.store.release(digest));
+  }
+
   /** Keeps every blob that is here when this resolves, until the result is disposed of. */
   async suspendRemoval(): Promise<Disposable> {
     return await this.#removal.suspend();

@@ -79,11 +79,24 @@ export class PartialBlobs {
     }
   }
 
+  has(digest: Digest): boolean {
+    return this.#kept.has(partialName(digest));
+  }
+
+  /** Removes what is kept of the blob. If that fails, `has` stays true. */
+  async discard(digest: Digest): Promise<void> {
+    this.#inBackground(async () => await this.#discard(partialName(digest)));
+    await this.#housekeeping;
+  }
+
+  async #discard(name: StagingName): Promise<void> {
+    if (this.#inUse.has(name)) return;
+    await (await this.#deps.disk.resume(name))?.discard();
+    this.#forget(name);
+  }
+
   #keep(name: StagingName, size: number): void {
-    const discard = async (): Promise<void> => {
-      this.#forget(name);
-      if (!this.#inUse.has(name)) await (await this.#deps.disk.resume(name))?.discard();
-    };
+    const discard = async (): Promise<void> => await this.#discard(name);
     this.#forget(name);
     this.#kept.set(name, { size, expiry: this.#deps.timers.after(PARTIAL_KEPT_MS, () => this.#inBackground(discard)) });
   }

@@ -11,10 +11,12 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { DamagedRowError } from "../kv/envelope.ts";
 import type { Metadata } from "../metadata/metadata.ts";
+import type { MetadataReader } from "../metadata/metadata-reader.ts";
 import type { Transaction } from "../metadata/transaction.ts";
 import type { View } from "../metadata/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, encodeNumber } from "../schema/rows.ts";
+import { readMark } from "./garbage-mark.ts";
 
 /** Pins are written this much longer than asked for, so that most renewals need no write. */
 const PIN_SLACK = 1 / 8;
@@ -86,14 +88,15 @@ export class Pins {
   async pin(digest: Digest, holder: Holder, forMs: number): Promise<boolean> {
     const { metadata } = this.#deps;
     const untilMs = this.nowMs() + forMs;
-    if ((await this.expiry(digest, holder)) > untilMs) return true;
+    // A purge goes by the mark alone. It is read first, because a removal takes both the mark and the pin.
+    const isMarked = holder === "peer" && (await readMark(metadata.reader.view, digest)) !== undefined;
+    if (!isMarked && (await this.expiry(digest, holder)) > untilMs) return true;
     const { result } = await metadata.transact(metadata.self.node, async (transaction) => {
-      if ((await transaction.blob(digest)) === undefined && (await transaction.contentRow(digest)) === undefined) {
-        return false;
-      }
+      if (!(await isStored(transaction, digest))) return false;
       if ((await this.expiry(digest, holder, transaction.view)) <= untilMs) {
         this.#write(transaction, digest, holder, forMs);
       }
+      transaction.deleteLocal(keys.garbageRow(digest));
       return true;
     });
     return result;
@@ -105,7 +108,8 @@ export class Pins {
       return await this.pin(digest, holder, forMs);
     } catch (cause) {
       if (!(cause instanceof RegistryError)) throw cause;
-      return (await this.#deps.metadata.reader.view.get(keys.garbageRow(digest))) === undefined;
+      const { reader } = this.#deps.metadata;
+      return (await readMark(reader.view, digest)) === undefined && (await isStored(reader, digest));
     }
   }
 
@@ -157,6 +161,10 @@ export class Pins {
     transaction.deleteLocal(keys.garbageRow(digest));
     this.saveTime(transaction);
   }
+}
+
+async function isStored(reader: MetadataReader, digest: Digest): Promise<boolean> {
+  return (await reader.blob(digest)) !== undefined || (await reader.contentRow(digest)) !== undefined;
 }
 
 async function readTime(view: View, key: keys.Key): Promise<number> {

@@ -20,11 +20,14 @@ const ANY_DIGEST = /sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}/g;
 export type References = {
   /** Every needed digest; and, with a repository as the scope, what its manifests name. */
   readonly needed: FingerprintSet;
+  /** Manifests that some repository has. */
+  readonly live: FingerprintSet;
   /** Blobs that only a blob register links, as after a mount from another node. That does not keep them. */
   readonly selfLinked: readonly Digest[];
 };
 
-export async function findReferences(scanner: Scanner): Promise<References> {
+/** A deleted index among `purging` does not keep its children: the caller removes them together. */
+export async function findReferences(scanner: Scanner, purging?: ReadonlySet<Digest>): Promise<References> {
   const live = new FingerprintSet();
   const needed = new FingerprintSet();
   const selfLinked = new Set<Digest>();
@@ -36,9 +39,9 @@ export async function findReferences(scanner: Scanner): Promise<References> {
     needed.add(digest);
   });
   await scanner.each(keys.allContents(), ({ key, value }) => {
-    for (const named of namedIn(decodeContent(value), live.has(keys.digestPart(key, 0)))) {
-      if (isDigest(named)) needed.add(named);
-    }
+    const digest = keys.digestPart(key, 0);
+    if (!live.has(digest) && purging?.has(digest) === true) return;
+    for (const named of namedIn(decodeContent(value), live.has(digest))) needed.add(named);
   });
   await scanner.each(keys.allNamers(), ({ key }) => {
     const [named = "", repo, manifest] = keys.partsOf(key);
@@ -47,7 +50,7 @@ export async function findReferences(scanner: Scanner): Promise<References> {
     if (named !== manifest) needed.add(named);
     else if (!needed.has(named)) selfLinked.add(named);
   });
-  return { needed, selfLinked: [...selfLinked] };
+  return { needed, live, selfLinked: [...selfLinked] };
 }
 
 export async function eachLiveManifest(
@@ -69,7 +72,12 @@ export async function findIncomplete(view: View): Promise<Digest | undefined> {
   return undefined;
 }
 
-function namedIn({ bytes, mediaType }: ContentRow, isLive: boolean): readonly string[] {
+/** Returns what a stored manifest keeps. */
+export function namedIn(content: ContentRow, isLive: boolean): readonly Digest[] {
+  return digestsIn(content, isLive).filter(isDigest);
+}
+
+function digestsIn({ bytes, mediaType }: ContentRow, isLive: boolean): readonly string[] {
   const manifest = readManifest(bytes, mediaType);
   // A stored index counts as complete for good, so the bytes of its children go after its own.
   if (!isLive) return manifest?.children.map(({ digest }) => digest) ?? [];

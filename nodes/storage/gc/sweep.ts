@@ -6,7 +6,6 @@
  * manifest has named the digest since.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { readManifest } from "../../../shared/oci/manifest.ts";
 import { type GarbageMark, type GarbagePeriods, type GarbageStage, stageAt } from "../../protocol/garbage.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 import type { Metadata } from "../metadata/metadata.ts";
@@ -15,6 +14,8 @@ import type { Row } from "../metadata/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeBlob, decodeContent } from "../schema/rows.ts";
 import { readMark, writeMark } from "./garbage-mark.ts";
+import { dropContent, dropGarbageRows, isStillGarbage } from "./garbage-rows.ts";
+import { dropExpiredNotice } from "./purge-notice.ts";
 import { findReferences, type References } from "./references.ts";
 import type { Scanner } from "./scanner.ts";
 
@@ -46,6 +47,7 @@ export class Sweep {
 
     await this.#unmarkReferenced(references);
     await this.#dropStaleLinks(references);
+    await this.#dropExpiredNotices();
   }
 
   /** Links to blobs on other nodes age like the blobs, so that this node stops promising them. */
@@ -101,11 +103,8 @@ export class Sweep {
     const { blobs } = this.#deps;
     return await blobs.remove(digest, async (transaction) => {
       if (!(await isStillGarbage(transaction, digest))) return false;
-      const selfLinks = await Array.fromAsync(transaction.view.rows(keys.manifestsNaming(digest)));
-      for (const { key } of selfLinks) transaction.deleteLocal(keys.keyOf(key));
       await dropContent(transaction, digest);
-      transaction.deleteLocal(keys.garbageRow(digest));
-      blobs.pins.forget(transaction, digest);
+      await dropGarbageRows(transaction, blobs.pins, digest);
       return true;
     });
   }
@@ -138,6 +137,18 @@ export class Sweep {
     );
   }
 
+  async #dropExpiredNotices(): Promise<void> {
+    const { pins } = this.#deps.blobs;
+    await this.#forRows(
+      keys.allPurgeNotices(),
+      () => true,
+      async ({ key }) =>
+        await this.#transact(
+          async (transaction) => await dropExpiredNotice(transaction, pins, keys.digestPart(key, 0)),
+        ),
+    );
+  }
+
   /** Works on the rows of a page together, so that their transactions share a commit. */
   async #forRows(
     span: keys.KeySpan,
@@ -155,22 +166,5 @@ export class Sweep {
   async #transact<Result>(decide: (transaction: Transaction) => Promise<Result>): Promise<Result> {
     const { metadata } = this.#deps;
     return (await metadata.transact(metadata.self.node, decide)).result;
-  }
-}
-
-async function isStillGarbage({ view }: Transaction, digest: Digest): Promise<boolean> {
-  for await (const { key } of view.rows(keys.manifestsNaming(digest))) {
-    if (keys.digestPart(key, 2) !== digest) return false;
-  }
-  return (await readMark(view, digest)) !== undefined;
-}
-
-async function dropContent(transaction: Transaction, digest: Digest): Promise<void> {
-  const content = await transaction.contentRow(digest);
-  if (content === undefined) return;
-  transaction.deleteLocal(keys.contentRow(digest));
-  if (content.isComplete) return;
-  for (const child of readManifest(content.bytes, content.mediaType)?.children ?? []) {
-    transaction.deleteLocal(keys.waitRow(child.digest, { kind: "index", digest }));
   }
 }

@@ -34,6 +34,7 @@
  *   J                     how much of the journal is in this store        S  acknowledged rows may be missing
  *   V seq                 an event                W name                  where the event log and its consumers are
  *   g digest              since when it is garbage        G digest time   pins and last use       K  running time
+ *   F digest              when a purge revoked its pins
  *   Z                     where the scrubber is                           U  secret that signs the names of uploads
  */
 
@@ -467,6 +468,14 @@ export function smallBlobs(): readonly KeySpan[] {
 
 export function garbageRow(digest: Digest): Key {
   return text("g", digest);
+}
+
+export function purgeNoticeRow(digest: Digest): Key {
+  return text("F", digest);
+}
+
+export function allPurgeNotices(): KeySpan {
+  return allOf("F");
 }
 
 export function allGarbage(): KeySpan {

@@ -118,6 +118,7 @@ export class Holder {
       keep: refuse,
       settle: refuse,
       collect: refuse,
+      purge: refuse,
       reserveBandwidth: refuse,
       hold: refuse,
       replicate: refuse,

@@ -313,7 +313,10 @@ async function startNode(
     watchDisk,
     ...ports,
   });
-  const gc = { perform: async () => await Promise.reject(new Error("this node collects no garbage")) };
+  const gc = {
+    perform: async () => await Promise.reject(new Error("this node collects no garbage")),
+    purgeStep: async () => await Promise.reject(new Error("this node collects no garbage")),
+  };
   const answering = { metadata, blobs, gc, transfers, directory, membership, replicate, audit, placement };
   const service = createPeerService({ self: () => self, ...answering, clusterView: view });
   const stopListening = network.listen(self, service);

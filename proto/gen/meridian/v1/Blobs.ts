@@ -11,6 +11,8 @@ import type { HaveAnswer as _meridian_v1_HaveAnswer, HaveAnswer__Output as _meri
 import type { HaveRequest as _meridian_v1_HaveRequest, HaveRequest__Output as _meridian_v1_HaveRequest__Output } from '../../meridian/v1/HaveRequest.ts';
 import type { HoldAnswer as _meridian_v1_HoldAnswer, HoldAnswer__Output as _meridian_v1_HoldAnswer__Output } from '../../meridian/v1/HoldAnswer.ts';
 import type { HoldRequest as _meridian_v1_HoldRequest, HoldRequest__Output as _meridian_v1_HoldRequest__Output } from '../../meridian/v1/HoldRequest.ts';
+import type { PurgeAnswer as _meridian_v1_PurgeAnswer, PurgeAnswer__Output as _meridian_v1_PurgeAnswer__Output } from '../../meridian/v1/PurgeAnswer.ts';
+import type { PurgeRequest as _meridian_v1_PurgeRequest, PurgeRequest__Output as _meridian_v1_PurgeRequest__Output } from '../../meridian/v1/PurgeRequest.ts';
 import type { ReadRequest as _meridian_v1_ReadRequest, ReadRequest__Output as _meridian_v1_ReadRequest__Output } from '../../meridian/v1/ReadRequest.ts';
 import type { SettleAnswer as _meridian_v1_SettleAnswer, SettleAnswer__Output as _meridian_v1_SettleAnswer__Output } from '../../meridian/v1/SettleAnswer.ts';
 import type { SettleRequest as _meridian_v1_SettleRequest, SettleRequest__Output as _meridian_v1_SettleRequest__Output } from '../../meridian/v1/SettleRequest.ts';
@@ -52,6 +54,15 @@ export interface BlobsClient extends grpc.Client {
   keep(argument: _meridian_v1_HaveRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_HaveAnswer__Output>): grpc.ClientUnaryCall;
   keep(argument: _meridian_v1_HaveRequest, callback: grpc.requestCallback<_meridian_v1_HaveAnswer__Output>): grpc.ClientUnaryCall;
   
+  Purge(argument: _meridian_v1_PurgeRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_PurgeAnswer__Output>): grpc.ClientUnaryCall;
+  Purge(argument: _meridian_v1_PurgeRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_PurgeAnswer__Output>): grpc.ClientUnaryCall;
+  Purge(argument: _meridian_v1_PurgeRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_PurgeAnswer__Output>): grpc.ClientUnaryCall;
+  Purge(argument: _meridian_v1_PurgeRequest, callback: grpc.requestCallback<_meridian_v1_PurgeAnswer__Output>): grpc.ClientUnaryCall;
+  purge(argument: _meridian_v1_PurgeRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_PurgeAnswer__Output>): grpc.ClientUnaryCall;
+  purge(argument: _meridian_v1_PurgeRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_PurgeAnswer__Output>): grpc.ClientUnaryCall;
+  purge(argument: _meridian_v1_PurgeRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_PurgeAnswer__Output>): grpc.ClientUnaryCall;
+  purge(argument: _meridian_v1_PurgeRequest, callback: grpc.requestCallback<_meridian_v1_PurgeAnswer__Output>): grpc.ClientUnaryCall;
+  
   Read(argument: _meridian_v1_ReadRequest, metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_Chunk__Output>;
   Read(argument: _meridian_v1_ReadRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_Chunk__Output>;
   read(argument: _meridian_v1_ReadRequest, metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_Chunk__Output>;
@@ -86,6 +97,8 @@ export interface BlobsHandlers extends grpc.UntypedServiceImplementation {
   
   Keep: grpc.handleUnaryCall<_meridian_v1_HaveRequest__Output, _meridian_v1_HaveAnswer>;
   
+  Purge: grpc.handleUnaryCall<_meridian_v1_PurgeRequest__Output, _meridian_v1_PurgeAnswer>;
+  
   Read: grpc.handleServerStreamingCall<_meridian_v1_ReadRequest__Output, _meridian_v1_Chunk>;
   
   ReserveBandwidth: grpc.handleUnaryCall<_meridian_v1_BandwidthRequest__Output, _meridian_v1_BandwidthSlot>;
@@ -99,6 +112,7 @@ export interface BlobsDefinition extends grpc.ServiceDefinition {
   Have: MethodDefinition<_meridian_v1_HaveRequest, _meridian_v1_HaveAnswer, _meridian_v1_HaveRequest__Output, _meridian_v1_HaveAnswer__Output>
   Hold: MethodDefinition<_meridian_v1_HoldRequest, _meridian_v1_HoldAnswer, _meridian_v1_HoldRequest__Output, _meridian_v1_HoldAnswer__Output>
   Keep: MethodDefinition<_meridian_v1_HaveRequest, _meridian_v1_HaveAnswer, _meridian_v1_HaveRequest__Output, _meridian_v1_HaveAnswer__Output>
+  Purge: MethodDefinition<_meridian_v1_PurgeRequest, _meridian_v1_PurgeAnswer, _meridian_v1_PurgeRequest__Output, _meridian_v1_PurgeAnswer__Output>
   Read: MethodDefinition<_meridian_v1_ReadRequest, _meridian_v1_Chunk, _meridian_v1_ReadRequest__Output, _meridian_v1_Chunk__Output>
   ReserveBandwidth: MethodDefinition<_meridian_v1_BandwidthRequest, _meridian_v1_BandwidthSlot, _meridian_v1_BandwidthRequest__Output, _meridian_v1_BandwidthSlot__Output>
   Settle: MethodDefinition<_meridian_v1_SettleRequest, _meridian_v1_SettleAnswer, _meridian_v1_SettleRequest__Output, _meridian_v1_SettleAnswer__Output>

@@ -1,0 +1,145 @@
+/**
+ * This node's part in a purge. It decides about its own disk by itself, so a caller that fails or is wrong breaks nothing.
+ *
+ * A purge cannot wait for pins, so it revokes them. The node marks the digests, gives every member a *notice*, passes the
+ * barrier, and removes what is still marked and unreferenced. A push that relies on a copy here has either committed
+ * before its node's notice, and the barrier brings its manifest; or asked before the notice, and is refused; or asked
+ * after it, and its pin has erased the mark.
+ */
+import type { PurgeAnswer, PurgeItem, PurgeStep, PurgeTarget } from "../../../shared/cluster/purge-step.ts";
+import type { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { InvariantError, unreachable } from "../../../shared/invariant.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import { listImage } from "../../storage/gc/list-image.ts";
+import { listTrash } from "../../storage/gc/list-trash.ts";
+import { writePurgeNotices } from "../../storage/gc/purge-notice.ts";
+import { PurgeSweep } from "../../storage/gc/purge-sweep.ts";
+import { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import { StoredView } from "../../storage/metadata/view.ts";
+import { otherMembers } from "../membership/other-members.ts";
+import { askMembers } from "./ask-members.ts";
+import { passBarrier } from "./gate.ts";
+import { type GcDeps, scannerOf } from "./gc-deps.ts";
+
+const NOTICE_TIMEOUT_MS = 10_000;
+
+type PurgeStepsDeps = GcDeps & {
+  /** Shared with cycles and evictions. */
+  readonly passes: OneAtATime;
+  readonly onFreed: (digest: Digest, bytes: number) => void;
+};
+
+export class PurgeSteps {
+  readonly #deps: PurgeStepsDeps;
+
+  constructor(deps: PurgeStepsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Reports a failure in the answer. */
+  async run(step: PurgeStep, signal: AbortSignal): Promise<PurgeAnswer> {
+    try {
+      signal.throwIfAborted();
+      return await this.#perform(step, signal);
+    } catch (cause) {
+      if (cause instanceof InvariantError) throw cause;
+      return { items: [], problem: messageOf(cause) };
+    }
+  }
+
+  async #perform(step: PurgeStep, signal: AbortSignal): Promise<PurgeAnswer> {
+    const { passes, metadata } = this.#deps;
+    switch (step.kind) {
+      case "list":
+        return await passes.run(async () => await this.#list(step.target, signal));
+      case "notice":
+        // Not as a pass: all nodes send notices from within theirs.
+        return await this.#notice(step.digests);
+      case "remove-blobs":
+      case "remove-manifests":
+        return await passes.run(async () => await this.#remove(step.kind === "remove-blobs", step.digests, signal));
+      case "check-blobs":
+        return await select(step.digests, async (digest) => await this.#hasBlob(digest));
+      case "check-manifests":
+        return await select(
+          step.digests,
+          async (digest) => (await metadata.reader.content(digest)) !== undefined || (await this.#hasBlob(digest)),
+        );
+      default:
+        return unreachable(step);
+    }
+  }
+
+  async #list(target: PurgeTarget, signal: AbortSignal): Promise<PurgeAnswer> {
+    const { blobs, kv } = this.#deps;
+    const { state, reason = state } = await passBarrier(this.#deps, signal);
+    if (state !== "on") return { items: [], problem: reason };
+    const scanner = scannerOf(this.#deps, signal);
+    if (target === "trash") return await listTrash(scanner, blobs.pins);
+    return { items: await listImage(scanner, new MetadataReader(new StoredView(kv)), target) };
+  }
+
+  async #notice(digests: readonly Digest[]): Promise<PurgeAnswer> {
+    const { metadata, blobs } = this.#deps;
+    await metadata.transact(metadata.self.node, async (transaction) =>
+      writePurgeNotices(transaction, blobs.pins, digests),
+    );
+    return { items: [] };
+  }
+
+  async #remove(areBlobs: boolean, digests: readonly Digest[], signal: AbortSignal): Promise<PurgeAnswer> {
+    const { metadata, transfers, onFreed } = this.#deps;
+    const items: PurgeItem[] = [];
+    const onRemoved = (digest: Digest, bytes: number): void => {
+      items.push({ digest, bytes, keptBy: [] });
+      onFreed(digest, bytes);
+    };
+    const sweep = new PurgeSweep({ ...this.#deps, scanner: scannerOf(this.#deps, signal), onRemoved }, digests);
+
+    await sweep.mark();
+    const problem = await this.#revokePins(digests, signal);
+    if (problem !== undefined) return { items, problem };
+    await (areBlobs ? sweep.removeBlobs() : sweep.removeManifests());
+    for (const digest of digests.filter((one) => transfers.fetchBlob.hasPartOf(one))) {
+      if ((await metadata.reader.repositoryOfBlob(digest)) === undefined) await transfers.fetchBlob.discard(digest);
+    }
+    return { items };
+  }
+
+  /** Returns why some member may still rely on a pin, if one may. */
+  async #revokePins(digests: readonly Digest[], signal: AbortSignal): Promise<string | undefined> {
+    const { directory, membership } = this.#deps;
+    await this.#notice(digests);
+    const answers = await askMembers(
+      this.#deps,
+      NOTICE_TIMEOUT_MS,
+      async (link, limit) => await link.purge({ kind: "notice", digests }, limit),
+      signal,
+    );
+    const { state, reason = state } = await passBarrier(this.#deps, signal);
+    if (state !== "on") return reason;
+
+    // Listed again, because a node may have joined since the notices were sent.
+    const unaware = new Set(otherMembers(directory, membership).map(({ node }) => node));
+    for (const { node, answer } of answers)
+      if (answer !== undefined && answer.problem === undefined) unaware.delete(node);
+    return unaware.size === 0 ? undefined : `no confirmation from ${[...unaware].join(", ")}`;
+  }
+
+  async #hasBlob(digest: Digest): Promise<boolean> {
+    const { blobs, transfers } = this.#deps;
+    // The transfer comes first: by the time that it has ended, its row is there.
+    if (transfers.fetchBlob.hasPartOf(digest) || blobs.lost.has(digest) || blobs.orphaned.has(digest)) return true;
+    return (await blobs.size(digest)) !== undefined;
+  }
+}
+
+async function select(
+  digests: readonly Digest[],
+  isChosen: (digest: Digest) => Promise<boolean>,
+): Promise<PurgeAnswer> {
+  const items: PurgeItem[] = [];
+  for (const digest of digests) if (await isChosen(digest)) items.push({ digest, bytes: 0, keptBy: [] });
+  return { items };
+}

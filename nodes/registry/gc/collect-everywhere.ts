@@ -1,0 +1,39 @@
+import type { GcAction, GcCluster, GcReport } from "../../../shared/api/gc.ts";
+import { type AskMembersDeps, askMembers, CYCLE_TIMEOUT_MS } from "../../cluster/gc/ask-members.ts";
+import type { Collector } from "../../cluster/gc/collector.ts";
+
+const STATUS_TIMEOUT_MS = 3_000;
+
+export type CollectEverywhereDeps = AskMembersDeps & { readonly gc: Pick<Collector, "perform"> };
+
+/** Reports on, plans or runs garbage collection on every member that can be reached. */
+export class CollectEverywhere {
+  readonly #deps: CollectEverywhereDeps;
+
+  constructor(deps: CollectEverywhereDeps) {
+    this.#deps = deps;
+  }
+
+  async perform(action: GcAction, signal: AbortSignal): Promise<GcCluster> {
+    const timeoutMs = action === "status" ? STATUS_TIMEOUT_MS : CYCLE_TIMEOUT_MS;
+    const [others, own] = await Promise.all([
+      askMembers(this.#deps, timeoutMs, async (link, limit) => await link.collect(action, limit), signal),
+      this.#deps.gc.perform(action),
+    ]);
+    return {
+      nodes: [own, ...others.flatMap(({ answer }) => answer ?? [])],
+      unreachable: others.filter(({ answer }) => answer === undefined).map(({ node }) => node),
+    };
+  }
+
+  /** Runs retention everywhere before any cycle, so that all cycles see its deletes. */
+  async run(signal: AbortSignal): Promise<GcCluster> {
+    const retained = await this.perform("retain", signal);
+    const { nodes, unreachable } = await this.perform("run", signal);
+    const withRetention = (report: GcReport): GcReport => {
+      const retention = retained.nodes.find(({ node }) => node === report.node)?.retention;
+      return retention === undefined ? report : { ...report, retention };
+    };
+    return { nodes: nodes.map(withRetention), unreachable };
+  }
+}

@@ -1,0 +1,192 @@
+/**
+ * Removes a deleted image, or all garbage, from every node now. Each node guards its own disk (`purge-steps.ts`); this
+ * file makes the answer true. Manifests go only after all members have confirmed that the blobs are gone, so a purge
+ * that was interrupted finds the rest when it is repeated.
+ */
+import { PURGE_LISTED_MAX, type PurgeResult } from "../../../shared/api/purge.ts";
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import type { PurgeAnswer, PurgeStep, PurgeTarget } from "../../../shared/cluster/purge-step.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { type AskMembersDeps, askMembers, CYCLE_TIMEOUT_MS } from "../../cluster/gc/ask-members.ts";
+import type { Collector } from "../../cluster/gc/collector.ts";
+import { expectNoOutdatedMembers } from "../../cluster/membership/outdated-members.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
+import { formatManifestName } from "../../storage/images/images.ts";
+import type { ManifestName } from "../../storage/images/repository-graph.ts";
+import { type DeleteOrphansDeps, deleteOrphans } from "./delete-orphans.ts";
+
+/** The first protocol version whose nodes take notices. */
+const PURGE_PROTOCOL = 3;
+/** Pushes and pulls can bring a blob back while it is being purged. */
+const SETBACKS_MAX = 3;
+
+export type PurgeRequest = { readonly target: PurgeTarget; readonly actor: string };
+
+export type PurgeDeps = AskMembersDeps &
+  DeleteOrphansDeps & { readonly gc: Pick<Collector, "purgeStep">; readonly telemetry: Pick<Telemetry, "log"> };
+
+export class Purge {
+  readonly #deps: PurgeDeps;
+
+  constructor(deps: PurgeDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * What members cannot do now is reported in the result.
+   * @throws {RegistryError} `MANIFEST_UNKNOWN` when no member stores the image; `DENIED` (409) when it is in use;
+   *   `UNSUPPORTED` (409) while a member is too old.
+   */
+  async run(request: PurgeRequest, signal: AbortSignal): Promise<PurgeResult> {
+    const { target, actor } = request;
+    expectNoOutdatedMembers(this.#deps, "purge", PURGE_PROTOCOL);
+    const result = await new PurgeRun(this.#deps, request, signal).run();
+    const facts = {
+      target: target === "trash" ? target : formatManifestName(target),
+      actor,
+      problems: result.problems,
+    };
+    this.#deps.telemetry.log("info", result.complete ? "purged" : "a purge is incomplete", facts);
+    return result;
+  }
+}
+
+class IncompleteError extends Error {
+  override readonly name = "IncompleteError";
+  readonly problems: readonly string[];
+
+  constructor(problems: readonly string[]) {
+    super(problems.join("; "));
+    this.problems = problems;
+  }
+}
+
+class PurgeRun {
+  readonly #deps: PurgeDeps;
+  readonly #request: PurgeRequest;
+  readonly #signal: AbortSignal;
+  readonly #purged = new Set<Digest>();
+  readonly #deleted = new Set<Digest>();
+  readonly #kept = new Map<Digest, readonly string[]>();
+  readonly #freed = new Map<NodeId, { count: number; bytes: number }>();
+  #setbacks = 0;
+
+  constructor(deps: PurgeDeps, request: PurgeRequest, signal: AbortSignal) {
+    this.#deps = deps;
+    this.#request = request;
+    this.#signal = signal;
+  }
+
+  async run(): Promise<PurgeResult> {
+    const problems: string[] = [];
+    try {
+      while ((await this.#round()) === "again") this.#signal.throwIfAborted();
+    } catch (cause) {
+      if (!(cause instanceof IncompleteError)) throw cause;
+      problems.push(...cause.problems);
+    }
+    return {
+      complete: problems.length === 0,
+      problems,
+      purged: [...this.#purged],
+      deleted: [...this.#deleted],
+      kept: [...this.#kept].slice(0, PURGE_LISTED_MAX).map(([digest, keptBy]) => ({ digest, keptBy: [...keptBy] })),
+      nodes: [...this.#freed].map(([node, freed]) => ({ node, ...freed })),
+    };
+  }
+
+  async #round(): Promise<"again" | "done"> {
+    const { target } = this.#request;
+    const lists = await this.#everywhere({ kind: "list", target });
+    const listed = lists.flatMap(({ items }) => items);
+    this.#kept.clear();
+    for (const { digest, keptBy } of listed) if (keptBy.length > 0) this.#kept.getOrInsert(digest, keptBy);
+    const digests = [...new Set(listed.map(({ digest }) => digest)).difference(this.#kept)];
+
+    if (target !== "trash") {
+      if (!digests.includes(target.digest)) throw this.#refusal(target);
+      if (await this.#deleteServed(target, digests)) return "again";
+    }
+    if (digests.length === 0) return "done";
+    if (!(await this.#remove("blobs", digests)) || !(await this.#remove("manifests", digests))) return "again";
+    for (const digest of digests) if (this.#purged.size < PURGE_LISTED_MAX) this.#purged.add(digest);
+    return lists.some(({ hasMore }) => hasMore === true) ? "again" : "done";
+  }
+
+  /** Deletes one level of children and attachments. Reports whether any were still served. */
+  async #deleteServed({ repo, digest: top }: ManifestName, digests: readonly Digest[]): Promise<boolean> {
+    const served: Digest[] = [];
+    for (const digest of digests.filter((one) => one !== top)) {
+      if ((await this.#deps.metadata.reader.manifestLink(repo, digest)) !== undefined) served.push(digest);
+    }
+    if (served.length === 0) return false;
+
+    // After the notice, the push of an index writes these children again. The list's barrier brings the earlier pushes.
+    await this.#everywhere({ kind: "notice", digests: served });
+    const { target, actor } = this.#request;
+    const { items, problem } = await this.#deps.gc.purgeStep({ kind: "list", target }, this.#signal);
+    if (problem !== undefined) throw new IncompleteError([`${this.#deps.metadata.self.node}: ${problem}`]);
+    const unused = served.filter((one) => !items.some(({ digest, keptBy }) => digest === one && keptBy.length > 0));
+
+    const deleted = await deleteOrphans(this.#deps, repo, unused, actor);
+    if (deleted.every((digest) => this.#deleted.has(digest))) this.#setBack([`${repo}@${served[0]} is still in use`]);
+    for (const digest of deleted) this.#deleted.add(digest);
+    return true;
+  }
+
+  /** Reports whether all members are free of them afterwards. */
+  async #remove(what: "blobs" | "manifests", digests: readonly Digest[]): Promise<boolean> {
+    await this.#everywhere({ kind: `remove-${what}`, digests });
+    // A step of its own: until the last node has removed its copy, another can fetch it.
+    const left = (await this.#everywhere({ kind: `check-${what}`, digests })).flatMap(({ node, items: [first] }) =>
+      first === undefined ? [] : [`${node} still stores ${first.digest}, which was used during the purge`],
+    );
+    if (left.length > 0) this.#setBack(left);
+    return left.length === 0;
+  }
+
+  #setBack(problems: readonly string[]): void {
+    this.#setbacks += 1;
+    if (this.#setbacks === SETBACKS_MAX) throw new IncompleteError(problems);
+  }
+
+  /** @throws {IncompleteError} unless every member has done the step. */
+  async #everywhere(step: PurgeStep): Promise<readonly (PurgeAnswer & { readonly node: NodeId })[]> {
+    const { gc, metadata } = this.#deps;
+    const [own, others] = await Promise.all([
+      gc.purgeStep(step, this.#signal),
+      askMembers(this.#deps, CYCLE_TIMEOUT_MS, async (link, limit) => await link.purge(step, limit), this.#signal),
+    ]);
+    const answers = [{ node: metadata.self.node, answer: own }, ...others].map(({ node, answer }) => ({
+      node,
+      ...(answer ?? { items: [], problem: "did not answer" }),
+    }));
+    for (const { node, items } of step.kind.startsWith("remove-") ? answers : []) {
+      const freed = this.#freed.getOrInsert(node, { count: 0, bytes: 0 });
+      freed.count += items.length;
+      for (const { bytes } of items) freed.bytes += bytes;
+    }
+    const problems = answers.flatMap(({ node, problem }) => (problem === undefined ? [] : `${node}: ${problem}`));
+    if (problems.length > 0) throw new IncompleteError(problems);
+    return answers;
+  }
+
+  #refusal(target: ManifestName): Error {
+    const refusal = refusalOf(formatManifestName(target), this.#kept.get(target.digest));
+    // Once something has changed, the caller has to learn what.
+    return this.#deleted.size + this.#freed.size === 0 ? refusal : new IncompleteError([refusal.message]);
+  }
+}
+
+function refusalOf(image: string, keptBy: readonly string[] | undefined): RegistryError {
+  if (keptBy === undefined) {
+    const hint = "if its manifest was collected before its layers, meridian gc purge --trash removes those";
+    const message = `no node stores ${image}: it was purged or collected already, or never pushed`;
+    return new RegistryError("MANIFEST_UNKNOWN", { image, hint }, { message });
+  }
+  const [message, hint] = keptBy.includes(image)
+    ? [`${image} is not deleted`, "delete it by its digest with meridian rm first"]
+    : [`${image} is kept by ${keptBy.join(", ")}`, "delete and purge what keeps it"];
+  return new RegistryError("DENIED", { image, keptBy, hint }, { status: 409, message });
+}

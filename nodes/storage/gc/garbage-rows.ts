@@ -1,0 +1,33 @@
+/** The last check before garbage is removed, and the rows that go with it. */
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { readManifest } from "../../../shared/oci/manifest.ts";
+import type { Transaction } from "../metadata/transaction.ts";
+import * as keys from "../schema/keys.ts";
+import { readMark } from "./garbage-mark.ts";
+import type { Pins } from "./pins.ts";
+
+export async function isStillGarbage({ view }: Transaction, digest: Digest): Promise<boolean> {
+  for await (const { key } of view.rows(keys.manifestsNaming(digest))) {
+    if (keys.digestPart(key, 2) !== digest) return false;
+  }
+  return (await readMark(view, digest)) !== undefined;
+}
+
+export async function dropContent(transaction: Transaction, digest: Digest): Promise<void> {
+  const content = await transaction.contentRow(digest);
+  if (content === undefined) return;
+  transaction.deleteLocal(keys.contentRow(digest));
+  if (content.isComplete) return;
+  for (const child of readManifest(content.bytes, content.mediaType)?.children ?? []) {
+    transaction.deleteLocal(keys.waitRow(child.digest, { kind: "index", digest }));
+  }
+}
+
+/** Drops the mark, the pins, and the links that blob registers have made. */
+export async function dropGarbageRows(transaction: Transaction, pins: Pins, digest: Digest): Promise<void> {
+  for (const { key } of await Array.fromAsync(transaction.view.rows(keys.manifestsNaming(digest)))) {
+    if (keys.digestPart(key, 2) === digest) transaction.deleteLocal(keys.keyOf(key));
+  }
+  transaction.deleteLocal(keys.garbageRow(digest));
+  pins.forget(transaction, digest);
+}

@@ -1,0 +1,136 @@
+/** Lists what a purge of one image would remove, and what keeps the rest. */
+import type { PurgeItem } from "../../../shared/cluster/purge-step.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { type ManifestName, RepositoryGraph, subjectOfTag } from "../images/repository-graph.ts";
+import type { MetadataReader } from "../metadata/metadata-reader.ts";
+import * as keys from "../schema/keys.ts";
+import { eachLiveManifest, namedIn } from "./references.ts";
+import type { Scanner } from "./scanner.ts";
+import { manifestNames, storedManifests } from "./tables.ts";
+
+/** A base layer has very many. */
+const KEEPERS_MAX = 3;
+
+type Scope = {
+  readonly scanner: Scanner;
+  readonly reader: MetadataReader;
+  readonly graph: RepositoryGraph;
+  readonly repo: RepositoryName;
+};
+/** Every blob and manifest of the image, with its direct parts and attachments. */
+type Tree = ReadonlyMap<Digest, readonly Digest[]>;
+type Keep = (digest: Digest, keeper: string) => void;
+
+/** Returns nothing if this node does not store the manifest, or the blob, for that repository. */
+export async function listImage(
+  scanner: Scanner,
+  reader: MetadataReader,
+  { repo, digest }: ManifestName,
+): Promise<readonly PurgeItem[]> {
+  if (!(await isStoredFor(reader, { repo, digest }))) return [];
+  const scope = { scanner, reader, repo, graph: new RepositoryGraph(reader.view, repo) };
+  const tree = await readTree(scope, digest);
+
+  const keepers = new Map<Digest, Set<string>>();
+  const keep: Keep = (top, keeper) => {
+    const open = new Set([top]);
+    for (const next of open) {
+      const known = keepers.getOrInsertComputed(next, () => new Set());
+      if (known.size < KEEPERS_MAX) known.add(keeper);
+      for (const below of tree.get(next) ?? []) open.add(below);
+    }
+  };
+  await keepManifestsInUse(scope, tree, digest, keep);
+  await keepSharedParts(scope, tree, keep);
+  return [...tree.keys()].map((part) => ({ digest: part, bytes: 0, keptBy: [...(keepers.get(part) ?? [])] }));
+}
+
+async function isStoredFor(reader: MetadataReader, { repo, digest }: ManifestName): Promise<boolean> {
+  const wasWritten = async (kind: "manifest" | "blob"): Promise<boolean> =>
+    (await reader.register({ kind, repo, digest })).versions.length > 0;
+  if (await wasWritten("manifest")) return (await reader.contentRow(digest)) !== undefined;
+  const isOfRepository = (await wasWritten("blob")) || (await reader.linksBlob(repo, digest));
+  return isOfRepository && (await reader.blob(digest)) !== undefined;
+}
+
+async function readTree(scope: Scope, top: Digest): Promise<Tree> {
+  const { graph, reader } = scope;
+  const referrers = await deletedReferrers(scope);
+  const tree = new Map<Digest, readonly Digest[]>();
+  const manifests = new Set([top]);
+  for (const digest of manifests) {
+    const parts = await graph.directPartsOf({ manifest: await storedManifest(reader, digest), absent: [] });
+    const attachments = [
+      ...(await graph.attachmentsOf(digest)),
+      ...(referrers.get(digest) ?? []),
+      ...(await formerlyAttachedByTag(scope, digest)),
+    ];
+    tree.set(digest, [...parts.map((part) => part.digest), ...attachments]);
+    for (const part of parts) {
+      if (part.kind === "manifest") manifests.add(part.digest);
+      else tree.getOrInsert(part.digest, []);
+    }
+    for (const attachment of attachments) manifests.add(attachment);
+  }
+  return tree;
+}
+
+/** By subject. */
+async function deletedReferrers({ graph, reader, repo }: Scope): Promise<Tree> {
+  const referrers = new Map<Digest, Digest[]>();
+  for await (const { digest } of graph.links()) {
+    if ((await reader.manifestLink(repo, digest)) !== undefined) continue;
+    const subject = (await storedManifest(reader, digest))?.subject?.digest ?? "";
+    if (isDigest(subject)) referrers.getOrInsertComputed(subject, () => []).push(digest);
+  }
+  return referrers;
+}
+
+async function formerlyAttachedByTag({ reader, repo }: Scope, subject: Digest): Promise<readonly Digest[]> {
+  const rows = await Array.fromAsync(reader.view.rows(keys.tagsStartingWith(repo, subject.replace(":", "-"))));
+  const tags = rows.map(({ key }) => keys.tagPart(key, 1)).filter((tag) => subjectOfTag(tag) === subject);
+  const histories = await Promise.all(tags.map(async (tag) => await reader.history(repo, tag)));
+  return histories.flat().flatMap(({ to }) => to ?? []);
+}
+
+/** Keeps what has a tag of its own, is attached to another image, or is served by another repository. */
+async function keepManifestsInUse(scope: Scope, tree: Tree, top: Digest, keep: Keep): Promise<void> {
+  const { scanner, graph, repo } = scope;
+  await eachLiveManifest(scanner, (other, digest) => {
+    if (tree.has(digest) && (other !== repo || digest === top)) keep(digest, `${other}@${digest}`);
+  });
+  for (const digest of tree.keys()) {
+    for (const { tags } of await graph.asRoot(digest)) for (const tag of tags) keep(digest, `${repo}:${tag}`);
+    for (const subject of await graph.subjectsOf(digest)) {
+      if (!tree.has(subject) && (await graph.linked(subject)) !== undefined) keep(digest, `${repo}@${subject}`);
+    }
+  }
+}
+
+/** Keeps what other manifests name. Deleted ones count, because the purge of one image must leave others restorable. */
+async function keepSharedParts({ scanner, reader }: Scope, tree: Tree, keep: Keep): Promise<void> {
+  const namers = new Map<Digest, Digest[]>();
+  const counts = new Map<Digest, number>();
+  for await (const [digest, content] of storedManifests(scanner)) {
+    if (tree.has(digest)) continue;
+    for (const part of new Set(namedIn(content, true))) {
+      const count = counts.get(part) ?? 0;
+      if (!tree.has(part) || count === KEEPERS_MAX) continue;
+      counts.set(part, count + 1);
+      namers.getOrInsertComputed(digest, () => []).push(part);
+    }
+  }
+  for await (const { repo, digest } of manifestNames(scanner)) {
+    for (const part of namers.get(digest) ?? []) {
+      const isDeleted = (await reader.manifestLink(repo, digest)) === undefined;
+      keep(part, `${repo}@${digest}${isDeleted ? " (deleted)" : ""}`);
+    }
+  }
+}
+
+async function storedManifest(reader: MetadataReader, digest: Digest): Promise<Manifest | undefined> {
+  const content = await reader.contentRow(digest);
+  return content === undefined ? undefined : readManifest(content.bytes, content.mediaType);
+}

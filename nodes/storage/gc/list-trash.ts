@@ -1,0 +1,42 @@
+import { PURGE_LISTED_MAX } from "../../../shared/api/purge.ts";
+import type { PurgeAnswer, PurgeItem } from "../../../shared/cluster/purge-step.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { FingerprintSet } from "./fingerprint-set.ts";
+import type { Pins } from "./pins.ts";
+import { findReferences, namedIn } from "./references.ts";
+import type { Scanner } from "./scanner.ts";
+import { storedBlobs, storedManifests } from "./tables.ts";
+
+/** Keeps messages small, and transactions within the reserve of a full disk. */
+const BATCH_DIGESTS = 4_000;
+
+/**
+ * Lists a batch of this node's garbage, in whatever stage. A pinned blob that no deleted manifest names is listed as kept:
+ * it is probably the upload of a push that is still going on.
+ */
+export async function listTrash(scanner: Scanner, pins: Pins): Promise<PurgeAnswer> {
+  const { needed, live } = await findReferences(scanner);
+  const ofDeleted = new FingerprintSet();
+  const batch = new Set<Digest>();
+  const kept: PurgeItem[] = [];
+  let hasIndex = false;
+
+  for await (const [digest, content] of storedManifests(scanner)) {
+    if (live.has(digest)) continue;
+    const parts = namedIn(content, true).filter((part) => !needed.has(part));
+    for (const part of parts) ofDeleted.add(part);
+    if (needed.has(digest) || batch.size >= BATCH_DIGESTS) continue;
+    for (const part of [digest, ...parts]) batch.add(part);
+    hasIndex ||= namedIn(content, false).some((child) => !live.has(child));
+  }
+  for await (const { digest } of storedBlobs(scanner)) {
+    if (needed.has(digest)) continue;
+    if (ofDeleted.has(digest) || (await pins.lastExpiry(digest)) <= pins.nowMs()) {
+      if (batch.size < BATCH_DIGESTS) batch.add(digest);
+    } else if (kept.length < PURGE_LISTED_MAX) {
+      kept.push({ digest, bytes: 0, keptBy: ["a push that may be in progress"] });
+    }
+  }
+  const items = [...batch].map((digest) => ({ digest, bytes: 0, keptBy: [] }));
+  return { items: [...items, ...kept], hasMore: hasIndex || batch.size >= BATCH_DIGESTS };
+}

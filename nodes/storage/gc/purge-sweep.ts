@@ -1,0 +1,101 @@
+/**
+ * Removes given digests from this node without regard to pins and periods. As in a sweep, a digest goes only if it was
+ * marked before a barrier, a scan after that finds it unreferenced, and the mark is still there in the transaction.
+ */
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Blobs } from "../blobs/blobs.ts";
+import type { Metadata } from "../metadata/metadata.ts";
+import type { Transaction } from "../metadata/transaction.ts";
+import * as keys from "../schema/keys.ts";
+import { readMark, writeMark } from "./garbage-mark.ts";
+import { dropContent, dropGarbageRows, isStillGarbage } from "./garbage-rows.ts";
+import { findReferences, namedIn } from "./references.ts";
+import type { Scanner } from "./scanner.ts";
+import { uploadLinks } from "./tables.ts";
+
+const REMOVALS_AT_ONCE = 32;
+
+export type PurgeSweepDeps = {
+  readonly metadata: Pick<Metadata, "self" | "transact">;
+  readonly blobs: Pick<Blobs, "pins" | "remove" | "releaseQuarantined" | "isRemovalSuspended">;
+  readonly scanner: Scanner;
+  readonly onRemoved: (digest: Digest, bytes: number) => void;
+};
+
+/** No other sweep may run from `mark` until the removal: it could replace a mark that a pin has erased. */
+export class PurgeSweep {
+  readonly #deps: PurgeSweepDeps;
+  readonly #digests: ReadonlySet<Digest>;
+
+  constructor(deps: PurgeSweepDeps, digests: readonly Digest[]) {
+    this.#deps = deps;
+    this.#digests = new Set(digests);
+  }
+
+  async mark(): Promise<void> {
+    const { metadata, blobs } = this.#deps;
+    await metadata.transact(metadata.self.node, async (transaction) => {
+      for (const digest of this.#digests) {
+        if ((await readMark(transaction.view, digest)) !== undefined) continue;
+        writeMark(transaction, digest, { stage: "grace", sinceMs: blobs.pins.nowMs() });
+      }
+      blobs.pins.saveTime(transaction);
+    });
+  }
+
+  /** Also takes blobs without a row: a crash may have left their bytes in the store, or a scrub in the quarantine. */
+  async removeBlobs(): Promise<void> {
+    const { blobs, scanner, onRemoved } = this.#deps;
+    const links = new Map((await this.#unreferenced()).map((digest): [Digest, keys.Key[]] => [digest, []]));
+    for await (const { repo, digest } of uploadLinks(scanner)) links.get(digest)?.push(keys.blobLinkRow(repo, digest));
+
+    await forEachConcurrently([...links], REMOVALS_AT_ONCE, async ([digest, linkRows]) => {
+      let bytes: number | undefined;
+      const isRemoved = await blobs.remove(digest, async (transaction) => {
+        if (!(await isStillGarbage(transaction, digest))) return false;
+        bytes = await transaction.blobSize(digest);
+        for (const row of linkRows) transaction.deleteLocal(row);
+        await dropGarbageRows(transaction, blobs.pins, digest);
+        return true;
+      });
+      if (!isRemoved) return;
+      if (bytes !== undefined) onRemoved(digest, bytes);
+      await blobs.releaseQuarantined(digest);
+    });
+  }
+
+  /** In one transaction: an index must not outlast its children, and after a crash only the index leads to them. */
+  async removeManifests(): Promise<void> {
+    const { metadata, blobs, onRemoved } = this.#deps;
+    const unreferenced = new Set(await this.#unreferenced());
+    const { result: removed } = await metadata.transact(metadata.self.node, async (transaction) => {
+      const sizes = new Map<Digest, number>();
+      if (blobs.isRemovalSuspended) return sizes;
+      for (const digest of this.#digests.difference(await this.#staying(transaction, unreferenced))) {
+        const bytes = await transaction.content(digest);
+        if (bytes !== undefined) sizes.set(digest, bytes.length);
+        await dropContent(transaction, digest);
+        // A blob that was uploaded again meanwhile keeps its pin.
+        if ((await transaction.blob(digest)) === undefined) await dropGarbageRows(transaction, blobs.pins, digest);
+      }
+      return sizes;
+    });
+    for (const [digest, bytes] of removed) onRemoved(digest, bytes);
+  }
+
+  async #staying(transaction: Transaction, unreferenced: ReadonlySet<Digest>): Promise<ReadonlySet<Digest>> {
+    const staying = this.#digests.difference(unreferenced);
+    for (const digest of unreferenced) if (!(await isStillGarbage(transaction, digest))) staying.add(digest);
+    for (const digest of staying) {
+      const content = await transaction.contentRow(digest);
+      if (content !== undefined) for (const child of namedIn(content, false)) staying.add(child);
+    }
+    return staying;
+  }
+
+  async #unreferenced(): Promise<readonly Digest[]> {
+    const { needed } = await findReferences(this.#deps.scanner, this.#digests);
+    return [...this.#digests].filter((digest) => !needed.has(digest));
+  }
+}

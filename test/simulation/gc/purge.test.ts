@@ -1,0 +1,278 @@
+import { describe, expect, test, vi } from "vitest";
+import { Collector } from "../../../nodes/cluster/gc/collector.ts";
+import { Quotas } from "../../../nodes/registry/policy/quotas.ts";
+import { partialName } from "../../../nodes/storage/blobs/staging-names.ts";
+import type { PurgeResult } from "../../../shared/api/purge.ts";
+import { DIGEST_STEPS, type PurgeStep } from "../../../shared/cluster/purge-step.ts";
+import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { indexOf } from "../../unit/registry/regions.ts";
+import { blob, descriptorOf, push } from "../placement/placing.ts";
+
+const [BASE, SECRET, OTHER] = [blob("base"), blob("secret"), blob("other")];
+const MANIFEST = manifestOf([BASE, SECRET]);
+const IMAGE = digestOf(MANIFEST);
+const BOTH = ["eu-1", "us-1"];
+const repo = parseRepositoryName("app");
+const actor = "admin";
+
+/** With the default periods, so the pins of the push last a day. Only eu has the blobs, unless they are replicated. */
+async function pushed({ minRegions = 1, config = {} } = {}) {
+  const cluster = await BlobCluster.start(BOTH, { config });
+  await cluster.apply({ replication: [{ match: "**", minRegions }] });
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  await eu.push("app", BASE, SECRET);
+  for (const member of [eu, us]) for (const bytes of [BASE, SECRET]) await member.head("app", bytes);
+  await cluster.world.runFor(1_000);
+  return { cluster, world: cluster.world, eu, us };
+}
+
+async function deleted(options?: Parameters<typeof pushed>[0]) {
+  const scene = await pushed(options);
+  await scene.eu.deleteManifest("app", IMAGE);
+  await scene.world.runFor(200);
+  return scene;
+}
+
+async function purge(member: Member, digest: Digest | "trash" = IMAGE): Promise<PurgeResult> {
+  const target = digest === "trash" ? "trash" : { repo, digest };
+  return await member.run(async (operations) => await operations.purge.run({ target, actor }, SIGNAL));
+}
+
+/** Resolves with whether the push was acknowledged. The caller lets the time pass. */
+async function pushing({ node }: Member, bytes: Buffer): Promise<boolean> {
+  const precondition = { oneOf: undefined, noneOf: undefined };
+  const reference = parseReference(digestOf(bytes));
+  const request = { repo, reference, tags: [], bytes, contentType: undefined, precondition, actor };
+  return await node.operations.pushManifest.run(request, SIGNAL).then(
+    () => true,
+    () => false,
+  );
+}
+
+/** Runs `act` before the member next does a step of this kind. */
+function beforeStep({ node }: Member, kind: PurgeStep["kind"], act: () => unknown): void {
+  const { gc } = node.operations;
+  const spy = vi.spyOn(gc, "purgeStep");
+  spy.mockImplementation(async (step, signal) => {
+    if (step.kind === kind) {
+      spy.mockRestore();
+      await act();
+    }
+    return await Collector.prototype.purgeStep.call(gc, step, signal);
+  });
+}
+
+/** Letters of the rows about blobs, manifest bytes, links, pins and marks. */
+function rowsLeft({ members }: BlobCluster): readonly string[] {
+  return members
+    .flatMap(({ kv }) => kv.image().map(({ key }) => String.fromCharCode(key[0] ?? 0)))
+    .filter((letter) => "bBMlrwgGXz".includes(letter));
+}
+
+describe("a purge of an image", () => {
+  test("removes it from every node at once, though its push and HEADs have pinned it", async () => {
+    const { cluster, eu, us } = await deleted({ minRegions: 2 });
+    for (const member of [eu, us]) await member.pull("app", SECRET);
+
+    const freed = { count: 3, bytes: BASE.length + SECRET.length + MANIFEST.length };
+    expect(await purge(us)).toEqual({
+      complete: true,
+      problems: [],
+      purged: [IMAGE, digestOf(BASE), digestOf(SECRET)],
+      deleted: [],
+      kept: [],
+      nodes: ["us-1", "eu-1"].map((node) => ({ node, ...freed })),
+    });
+
+    expect([cluster.holders(SECRET), rowsLeft(cluster)]).toEqual([[], []]);
+    for (const member of [eu, us]) {
+      await expect(member.head("app", SECRET)).rejects.toMatchObject({ code: "BLOB_UNKNOWN" });
+      await expect(member.pull("app", SECRET)).rejects.toMatchObject({ code: "BLOB_UNKNOWN" });
+    }
+    await expect(purge(eu)).rejects.toMatchObject({ code: "MANIFEST_UNKNOWN" });
+    for (const bytes of [BASE, SECRET]) await eu.upload("app", bytes);
+    await us.putManifest("app", MANIFEST);
+    await us.pull("app", SECRET);
+  });
+
+  test("keeps the layers of other images, deleted ones too, and names those", async () => {
+    const { cluster, eu } = await deleted();
+    const [live, restorable] = [await eu.push("other", BASE), await eu.push("app", SECRET)];
+    await eu.deleteManifest("app", restorable);
+
+    expect((await purge(eu)).kept).toEqual([
+      { digest: digestOf(BASE), keptBy: [`other@${live}`] },
+      { digest: digestOf(SECRET), keptBy: [`app@${restorable} (deleted)`] },
+    ]);
+    expect(cluster.holders(SECRET)).toEqual(["eu-1"]);
+
+    await purge(eu, restorable);
+    expect([cluster.holders(BASE), cluster.holders(SECRET)]).toEqual([["eu-1"], []]);
+  });
+
+  test("is refused while any repository serves it", async () => {
+    const { eu } = await pushed();
+    await expect(purge(eu)).rejects.toThrow(`app@${IMAGE} is not deleted`);
+
+    await eu.push("other", BASE, SECRET);
+    await eu.deleteManifest("app", IMAGE);
+
+    await expect(purge(eu)).rejects.toThrow(`is kept by other@${IMAGE}`);
+  });
+
+  test("takes nested children and all attachments along, but no child that has a tag", async () => {
+    const { cluster, eu, us } = await pushed();
+    const [signature, replaced, sbom] = [blob("signature"), blob("replaced"), blob("sbom")];
+    await push(eu, "app:arm", BASE, OTHER);
+    const inner = await eu.putManifest("app", indexOf([IMAGE, digestOf(manifestOf([BASE, OTHER]))]));
+    const index = await eu.putManifest("app", indexOf([inner]));
+    for (const bytes of [replaced, signature]) await push(eu, `app:${index.replace(":", "-")}.sig`, bytes);
+    await eu.upload("app", sbom);
+    const referrer = manifestOf([sbom])
+      .toString()
+      .replace("{", `{"subject":${JSON.stringify(descriptorOf(MANIFEST))},`);
+    await eu.deleteManifest("app", await eu.putManifest("app", Buffer.from(referrer)));
+    await eu.deleteManifest("app", index);
+
+    const { complete, deleted: along, kept } = await purge(us, index);
+
+    expect([complete, along.length, kept.flatMap(({ keptBy }) => keptBy)]).toEqual([
+      true,
+      4,
+      ["app:arm", "app:arm", "app:arm"],
+    ]);
+    expect([SECRET, signature, replaced, sbom].flatMap((bytes) => cluster.holders(bytes))).toEqual([]);
+    for (const bytes of [BASE, OTHER]) await us.pull("app", bytes);
+  });
+
+  test("also removes bytes in the quarantine, and of an interrupted copy", async () => {
+    const { world, eu, us } = await deleted();
+    await world.run(eu.disk.quarantine(digestOf(SECRET)));
+    await us.stop();
+    const partial = await world.run(us.disk.stage(partialName(digestOf(SECRET))));
+    await world.run(partial.append(SECRET.subarray(0, 100)));
+    await world.run(partial.close());
+    await us.start();
+    await world.runFor(3_000);
+
+    expect((await purge(eu)).problems).toEqual([]);
+
+    expect([eu.disk.quarantined(digestOf(SECRET)), await world.run(us.disk.staged())]).toEqual([undefined, []]);
+  });
+
+  test.each(DIGEST_STEPS.filter((kind) => kind !== "check-manifests"))(
+    "that loses a member before %s says so, and can be repeated",
+    async (kind) => {
+      const { cluster, world, eu, us } = await deleted({ minRegions: 2 });
+      beforeStep(us, kind, () => cluster.network.kill(us.name));
+
+      expect(await purge(eu)).toMatchObject({ complete: false, purged: [] });
+
+      await us.stop();
+      await us.start();
+      await world.runFor(10_000);
+      expect([(await purge(eu)).problems, cluster.holders(SECRET), rowsLeft(cluster)]).toEqual([[], [], []]);
+    },
+  );
+
+  test("removes a copy that turns up after the removal", async () => {
+    const { cluster, eu, us } = await deleted();
+    const upload = { repo, digest: digestOf(SECRET), body: ReadableStream.from([SECRET]), actor };
+    beforeStep(us, "check-blobs", async () => await us.node.operations.pushBlob.run(upload, SIGNAL));
+
+    expect([(await purge(eu)).problems, cluster.holders(SECRET)]).toEqual([[], []]);
+  });
+});
+
+test("a purge of the trash takes all deleted images and spares uploads, which can be purged by name", async () => {
+  const { cluster, eu, us } = await pushed({ minRegions: 2 });
+  await eu.deleteManifest("app", await eu.putManifest("app", indexOf([IMAGE])));
+  await eu.deleteManifest("app", IMAGE);
+  await us.upload("app", OTHER);
+
+  const kept = [{ digest: digestOf(OTHER), keptBy: ["a push that may be in progress"] }];
+  expect(await purge(eu, "trash")).toMatchObject({ complete: true, kept });
+  expect([cluster.holders(SECRET), cluster.holders(OTHER)]).toEqual([[], ["us-1"]]);
+
+  await purge(eu, digestOf(OTHER));
+  expect(rowsLeft(cluster)).toEqual([]);
+});
+
+test("a purge removes nothing while a member is being backed up, is away, does not collect or is too old", async () => {
+  const { cluster, world, eu, us } = await deleted();
+  await world.run(us.node.operations.backups.begin());
+  expect((await purge(eu)).problems).toContain("us-1: a backup is running");
+
+  await us.stop();
+  expect((await purge(eu, "trash")).problems).toContain("us-1: did not answer");
+
+  await us.start({ config: { gc: { enabled: false } } });
+  await world.runFor(5_000);
+  expect((await purge(eu)).problems).toEqual(["us-1: gc.enabled is false"]);
+
+  await us.stop();
+  await us.start({ tunables: { protocol: { min: 1, max: 2 } } });
+  await world.runFor(5_000);
+  await expect(purge(eu)).rejects.toThrow("cannot purge: us-1 is too old");
+  expect(cluster.holders(SECRET)).toEqual(["eu-1"]);
+});
+
+describe("a push in another region", () => {
+  test.each([false, true])(
+    "that commits after the purge has revoked its pin is refused (allowSparse: %s)",
+    async (allowSparse) => {
+      const { world, eu, us } = await deleted({ config: { allowSparse } });
+      const resume = Promise.withResolvers<undefined>();
+      // A push asks for its quota between the peers' answer and its transaction.
+      using _ = vi.spyOn(Quotas.prototype, "reserve").mockImplementationOnce(async () => {
+        await resume.promise;
+        return new DisposableStack();
+      });
+      const isAcknowledged = pushing(us, manifestOf([SECRET]));
+      await world.runFor(500);
+
+      expect((await purge(eu)).complete).toBe(true);
+      resume.resolve(undefined);
+
+      expect(await world.run(isAcknowledged)).toBe(false);
+    },
+  );
+
+  test.each([
+    ["a layer", manifestOf([SECRET])],
+    ["a child", indexOf([IMAGE, IMAGE])],
+  ])("that needs %s of the purged index is refused or whole, whenever it begins", async (_, bytes) => {
+    const outcomes = new Set<boolean>();
+    for (let delayMs = 0; !outcomes.has(false); delayMs += 45) {
+      const { cluster, world, eu, us } = await pushed();
+      const index = await eu.putManifest("app", indexOf([IMAGE]));
+      await eu.deleteManifest("app", index);
+
+      const racing = world.delay(delayMs).then(async () => await pushing(us, bytes));
+      const { problems } = await purge(eu, index);
+      const isAcknowledged = await world.run(racing);
+
+      expect([delayMs, problems, cluster.holders(SECRET).length > 0]).toEqual([delayMs, [], isAcknowledged]);
+      outcomes.add(isAcknowledged);
+    }
+    expect(outcomes.size).toBe(2);
+  });
+
+  test("that pins a layer between the purge's barrier and its removal keeps it", async () => {
+    const { world, eu, us } = await deleted();
+    const { entries } = eu.kv;
+    let isAcknowledged: boolean | undefined;
+    vi.spyOn(eu.kv, "entries").mockImplementation(async function* pushDuringScanOfLinks(range) {
+      if (Buffer.from(range.from).toString() === "l") isAcknowledged ??= await pushing(us, manifestOf([SECRET]));
+      yield* entries(range);
+    });
+
+    const { kept } = await purge(eu);
+    await world.runFor(200);
+
+    expect([isAcknowledged, kept.map(({ digest }) => digest)]).toEqual([true, [digestOf(SECRET)]]);
+    await us.pull("app", SECRET);
+  });
+});
