@@ -110,6 +110,12 @@ function dataOver({ ask, stream }: Connections, wire: Wire): Omit<PeerLink, keyo
         async (calls, remote) => wire.imageState(await calls.describeImage(repo, reference, remote)),
         signal,
       ),
+    lastPulls: async (repo, names, signal) =>
+      await ask(
+        "metadata",
+        async (calls, remote) => structuredClone(await calls.lastPulls(repo, names, remote)),
+        signal,
+      ),
     report: async (signal) =>
       await ask("control", async (calls, remote) => wire.report(await calls.report(remote)), signal),
     audit: async (question, signal) =>

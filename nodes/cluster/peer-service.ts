@@ -13,6 +13,7 @@ import type { Membership } from "./membership/membership.ts";
 import type { PeerDirectory } from "./membership/peer-directory.ts";
 import { isStaying } from "./placement/keep-promises.ts";
 import type { Placement } from "./placement/placement.ts";
+import type { PullRecorder } from "./pulls/pull-recorder.ts";
 import type { Replicate } from "./replication/replicate.ts";
 import type { ClusterView } from "./status/cluster-view.ts";
 import type { Transfers } from "./transfer/transfers.ts";
@@ -24,6 +25,7 @@ export type PeerServiceDeps = {
   readonly transfers: Pick<Transfers, "serveBlobs" | "limiter">;
   readonly blobs: Blobs;
   readonly gc: Pick<Collector, "perform" | "purgeStep">;
+  readonly pulls: Pick<PullRecorder, "lastPulls">;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
   readonly replicate: Replicate;
@@ -68,6 +70,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     pull: (have, signal) => replicate.missing(have, signal),
     lookup: async (repo, reference) => await metadata.lookup(repo, reference),
     describeImage: async (repo, reference) => await deps.clusterView.describeImage(repo, reference),
+    lastPulls: async (repo, names) => await deps.pulls.lastPulls(repo, names),
     report: async () => await Promise.resolve(deps.clusterView.report()),
     audit: async (question) => await Promise.resolve(deps.audit.answer(question)),
     auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),

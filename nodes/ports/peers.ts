@@ -16,7 +16,7 @@ import type { CausalToken } from "../../shared/crdt/causal-token.ts";
 import type { Hlc } from "../../shared/crdt/hlc.ts";
 import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
-import type { Reference, RepositoryName } from "../../shared/oci/reference.ts";
+import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.ts";
 
 /** `host:port` of a peer listener. */
 export type PeerAddress = string;
@@ -188,6 +188,15 @@ export type ImageState = {
   readonly missing: readonly { readonly digest: Digest; readonly size: number }[];
 };
 
+/** Unix times by the clock of the node that answers. */
+export type PullTimes = {
+  /** One for each name that was asked about; 0 for no pull. */
+  readonly pulledMs: readonly number[];
+  /** Records of earlier pulls may be lost; 0 if none is. */
+  readonly completeSinceMs: number;
+  readonly wallMs: number;
+};
+
 /** What one node reports about itself and its links. */
 export type NodeReport = {
   readonly nodeInfo: NodeInfo;
@@ -302,6 +311,12 @@ export type PeerCalls = {
    */
   readonly lookup: (repo: RepositoryName, reference: Reference, signal: AbortSignal) => Promise<readonly Uint8Array[]>;
   readonly describeImage: (repo: RepositoryName, reference: Reference, signal: AbortSignal) => Promise<ImageState>;
+  /** Returns when clients last pulled each of at most `DIGESTS_ASKED_MAX` names from the callee. Since protocol 3. */
+  readonly lastPulls: (
+    repo: RepositoryName,
+    names: readonly (Tag | Digest)[],
+    signal: AbortSignal,
+  ) => Promise<PullTimes>;
   readonly report: (signal: AbortSignal) => Promise<NodeReport>;
   readonly audit: (question: AuditQuestion, signal: AbortSignal) => Promise<AuditAnswer>;
   /**

@@ -1,7 +1,7 @@
 /**
  * Decides what retention deletes from one repository. Tags go by the keep rules. A manifest stays while a tag reaches
  * it, directly or through its *parents*: the indexes that list it, and the image that it signs or describes. Otherwise
- * it goes once it and all its parents have been untagged for long enough.
+ * it goes once it and all its parents have been untagged for long enough, by the longest rule of the tags that they had.
  */
 
 import type { Hlc } from "../../shared/crdt/hlc.ts";
@@ -12,7 +12,7 @@ import type { RepositoryName, Tag } from "../../shared/oci/reference.ts";
 import type { Policy } from "../../shared/policy/policy.ts";
 import { firstMatch } from "../../shared/policy/rule.ts";
 import type { RetentionRule } from "../../shared/policy/sections/retention.ts";
-import { untaggedRuleFor } from "../../shared/policy/sections/retention.ts";
+import { mayDeleteManifests } from "../../shared/policy/sections/retention.ts";
 
 export type TagFacts = {
   readonly tag: Tag;
@@ -25,7 +25,12 @@ export type TagFacts = {
 export type ManifestFacts = {
   /** Timestamp of its last push. */
   readonly hlc: Hlc;
+  readonly firstPushMs: number;
   readonly parents: readonly Digest[];
+  /** The manifests that it lists. */
+  readonly children: readonly Digest[];
+  /** Includes its present tags, and those of parents that retention has deleted. */
+  readonly formerTags: readonly Tag[];
   /** Whether a tag that retention must not touch points to it: immutable, or either side of a conflict. */
   readonly isProtected: boolean;
   /** Unix time since which it has certainly had no tag of its own, if it has none now. */
@@ -37,34 +42,118 @@ export type RepositoryFacts = {
   /** Without tags in conflict, and without those that attach a signature to its image. */
   readonly tags: readonly TagFacts[];
   readonly manifests: ReadonlyMap<Digest, ManifestFacts>;
+  /** Tags whose histories may lack moves, and until when. */
+  readonly gaps: { readonly tags: readonly Tag[]; readonly untilMs: number };
 };
 
-export type Expired = { readonly rule: RetentionRule; readonly digest: Digest } & (
-  | (TagFacts & { readonly kind: "tag" })
-  | (Pick<ManifestFacts, "hlc" | "parents"> & { readonly kind: "manifest" })
-);
+export type PullFacts = {
+  /** Unix times of the last pulls. */
+  readonly pulledMs: ReadonlyMap<Tag | Digest, number>;
+  /** Anything may have been pulled until then. */
+  readonly completeSinceMs: number;
+};
+
+export const NO_PULLS: PullFacts = { pulledMs: new Map(), completeSinceMs: 0 };
+
+/** Of several rules: the one with the longest `untagged`, and the longest `keepPulledFor`, or 0. */
+type Terms = { readonly rule: RetentionRule; readonly pulledForMs: number };
+
+export type Expired = Terms & { readonly digest: Digest } & (
+    | (TagFacts & { readonly kind: "tag" })
+    | (Pick<ManifestFacts, "hlc" | "parents" | "formerTags"> & { readonly kind: "manifest" })
+  );
 
 export type RetentionDecision = {
   readonly expired: readonly Expired[];
-  /** For each manifest that no remaining tag reaches, since when. */
-  readonly unreachable: ReadonlyMap<Digest, number>;
+  /** For each manifest that no remaining tag reaches and that some rule will delete, since when. */
+  readonly unreachable: ReadonlyMap<Digest, Terms & { readonly sinceMs: number }>;
 };
 
-export function decideRetention(policy: Policy, facts: RepositoryFacts, nowMs: number): RetentionDecision {
-  const expired = expiredTags(policy, facts, nowMs);
-  const rule = untaggedRuleFor(policy.retention, facts.repo);
-  if (rule?.untaggedMs === undefined) return { expired, unreachable: new Map() };
+export function decideRetention(
+  policy: Policy,
+  facts: RepositoryFacts,
+  pulls: PullFacts,
+  nowMs: number,
+): RetentionDecision {
+  const usedWithin = new Map<number, ReadonlySet<Tag | Digest>>();
+  const isInUse = (name: Tag | Digest, forMs: number): boolean =>
+    forMs > 0 &&
+    ((pulls.completeSinceMs > 0 && pulls.completeSinceMs > nowMs - forMs) ||
+      usedWithin.getOrInsertComputed(forMs, () => usedSince(facts, pulls, nowMs - forMs)).has(name));
 
-  const unreachable = unreachableSince(
-    facts,
-    new Set(expired.flatMap((one) => (one.kind === "tag" ? one.tag : []))),
-    nowMs,
+  const expired = expiredTags(policy, facts, nowMs).filter(
+    (one) => !namesOf(one).some((name) => isInUse(name, one.pulledForMs)),
   );
-  for (const [digest, { hlc, parents }] of facts.manifests) {
-    const sinceMs = unreachable.get(digest) ?? Infinity;
-    if (nowMs - sinceMs >= rule.untaggedMs) expired.push({ kind: "manifest", rule, digest, hlc, parents });
+  const unreachable = new Map<Digest, Terms & { readonly sinceMs: number }>();
+  if (!mayDeleteManifests(policy.retention, facts.repo)) return { expired, unreachable };
+
+  const expiring = new Set(expired.flatMap((one) => (one.kind === "tag" ? one.tag : [])));
+  const ownTermsOf = ownTerms(policy, facts);
+  const deleted = new Set<Digest>();
+  for (const [digest, sinceMs] of unreachableSince(facts, expiring, nowMs)) {
+    const manifest = facts.manifests.get(digest);
+    if (manifest === undefined) continue;
+    const { hlc, parents, formerTags } = manifest;
+    const terms = [...ownTermsOf(manifest), ...parents.map((parent) => unreachable.get(parent))].reduce(longer);
+    if (terms?.rule.untaggedMs === undefined) continue;
+    unreachable.set(digest, { ...terms, sinceMs });
+    if (nowMs - sinceMs < terms.rule.untaggedMs || isInUse(digest, terms.pulledForMs)) continue;
+    if (!parents.every((parent) => deleted.has(parent))) continue;
+    deleted.add(digest);
+    const onePerRule = new Map(formerTags.map((tag) => [firstMatch(policy.retention, facts.repo, tag), tag]));
+    expired.push({ kind: "manifest", ...terms, digest, hlc, parents, formerTags: [...onePerRule.values()] });
   }
   return { expired, unreachable };
+}
+
+/** Returns the names by which a client can pull it. */
+export function namesOf(expired: Expired): readonly (Tag | Digest)[] {
+  return expired.kind === "tag" ? [expired.tag, expired.digest] : [expired.digest];
+}
+
+/**
+ * A manifest that is pulled by its own digest puts its indexes in use, for they carry its tag and its signature. If one of
+ * them was pulled as well, that explains the pull, and older builds that share the manifest are not kept by it.
+ */
+function usedSince(
+  { manifests }: RepositoryFacts,
+  { pulledMs }: PullFacts,
+  sinceMs: number,
+): ReadonlySet<Tag | Digest> {
+  const pulled = new Set(pulledMs.entries().flatMap(([name, atMs]) => (atMs > sinceMs ? [name] : [])));
+  const indexesOf = new Map<Tag | Digest, Digest[]>();
+  for (const [digest, { children }] of manifests) {
+    for (const child of children) indexesOf.getOrInsert(child, []).push(digest);
+  }
+  const used = new Set(pulled);
+  for (const name of used) {
+    const indexes = indexesOf.get(name) ?? [];
+    if (!indexes.some((index) => pulled.has(index))) for (const index of indexes) used.add(index);
+  }
+  return used;
+}
+
+/** The terms of each tag that a manifest had or may have had. `undefined` is for ever. */
+function ownTerms(
+  { retention }: Policy,
+  { repo, gaps }: RepositoryFacts,
+): (manifest: ManifestFacts) => readonly (Terms | undefined)[] {
+  const rules = retention.filter(({ match }) => match.matches(repo));
+  const termsOf = (tag?: Tag): Terms | undefined => {
+    const rule = firstMatch(rules, repo, tag);
+    return rule === undefined ? undefined : { rule, pulledForMs: rule.pulledForMs ?? 0 };
+  };
+  const ofGaps = gaps.tags.length === 0 ? [] : [gaps.tags.map(termsOf).reduce(longer)];
+  return ({ formerTags, parents, firstPushMs }) => [
+    ...(formerTags.length + parents.length === 0 ? [termsOf()] : formerTags.map(termsOf)),
+    ...(firstPushMs <= gaps.untilMs ? ofGaps : []),
+  ];
+}
+
+function longer(left: Terms | undefined, right: Terms | undefined): Terms | undefined {
+  if (left?.rule.untaggedMs === undefined || right?.rule.untaggedMs === undefined) return undefined;
+  const { rule } = right.rule.untaggedMs > left.rule.untaggedMs ? right : left;
+  return { rule, pulledForMs: Math.max(left.pulledForMs, right.pulledForMs) };
 }
 
 function expiredTags(policy: Policy, { repo, tags }: RepositoryFacts, nowMs: number): Expired[] {
@@ -78,7 +167,7 @@ function expiredTags(policy: Policy, { repo, tags }: RepositoryFacts, nowMs: num
         (keep.forMs !== undefined && nowMs - wallMsOf(facts.hlc) < keep.forMs) ||
         keep.tags.some((glob) => glob.matches(facts.tag)) ||
         firstMatch(policy.immutable, repo, facts.tag) !== undefined;
-      if (!isKept) expired.push({ kind: "tag", rule, ...facts });
+      if (!isKept) expired.push({ kind: "tag", rule, pulledForMs: rule.pulledForMs ?? 0, ...facts });
     }
   }
   return expired;

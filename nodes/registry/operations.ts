@@ -12,6 +12,7 @@ import type { Membership } from "../cluster/membership/membership.ts";
 import type { PeerDirectory } from "../cluster/membership/peer-directory.ts";
 import type { Placement } from "../cluster/placement/placement.ts";
 import type { Retention } from "../cluster/policy/retention.ts";
+import type { PullRecorder } from "../cluster/pulls/pull-recorder.ts";
 import type { FetchContent } from "../cluster/replication/fetch-content.ts";
 import type { ProbeMiss } from "../cluster/replication/probe-miss.ts";
 import type { ClusterView } from "../cluster/status/cluster-view.ts";
@@ -159,6 +160,7 @@ export type OperationsDeps = {
   readonly config: Pick<NodeConfig, "webhooks">;
   readonly policy: PolicyView;
   readonly retention: Retention;
+  readonly pulls: PullRecorder;
   readonly quotas: Quotas;
   readonly security: Security;
   readonly clock: Clock;
@@ -187,7 +189,7 @@ export function createOperations(deps: OperationsDeps): Operations {
   const pushManifest = new PushManifest({ metadata, residency, askPeers, probeMiss, policy, quotas, sparse });
   const restoring = { ...deps, residency, askPeers, pushManifest };
   return {
-    pullManifest: new PullManifest({ gate: pullGate, reader, rows, probeMiss }),
+    pullManifest: new PullManifest({ gate: pullGate, reader, rows, probeMiss, pulls: deps.pulls }),
     pushManifest,
     rollbackTag: new RollbackTag({ reader, pushManifest }),
     undelete: new Undelete(restoring),
@@ -203,7 +205,7 @@ export function createOperations(deps: OperationsDeps): Operations {
     locateUpload: new LocateUpload({ self: self.node, directory, membership }),
 
     listTags: new ListTags({ reader, lists }),
-    listTagStates: new ListTagStates({ reader, lists }),
+    listTagStates: new ListTagStates({ ...deps, reader, lists }),
     listReferrers: new ListReferrers({ lists }),
     listRepositories: new ListRepositories({ lists }),
     manifestTags: reader,

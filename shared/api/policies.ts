@@ -64,6 +64,11 @@ export const RetentionPlanSchema = Type.Object({
       tags: count("Tags that it would delete now."),
       manifests: count("Manifests that it would delete now."),
       manifestsLater: count("Manifests that it would delete once they have been untagged for long enough."),
+      pausedUntil: Type.Optional(
+        Type.String({
+          description: "Records of pulls are incomplete, so `keepPulledFor` keeps everything until then.",
+        }),
+      ),
     }),
   ),
   deletes: Type.Array(

@@ -17,6 +17,7 @@ import type { StoredPolicy } from "./stored-policy.ts";
  * after a release needs a new `PROTOCOL_VERSION_MAX`.
  */
 export const ADDED_KEYS: Readonly<Record<string, number>> = {
+  "retention[].keepPulledFor": 3,
   "security[].unsupported": 3,
 };
 

@@ -7,7 +7,6 @@ import { modeOf, neverRuleFor, placementOf, securityRulesFor } from "./evaluate.
 import type { Policy } from "./policy.ts";
 import { firstMatch, ruleJson } from "./rule.ts";
 import { DEFAULT_RULE } from "./sections/replication.ts";
-import { untaggedRuleFor } from "./sections/retention.ts";
 
 export function explainPolicy(
   policy: Policy,
@@ -18,7 +17,7 @@ export function explainPolicy(
   const { rule, minRegions } = placementOf(policy, repo, tag, regions);
   const others = {
     immutable: tag === undefined ? undefined : firstMatch(policy.immutable, repo, tag),
-    retention: tag === undefined ? untaggedRuleFor(policy.retention, repo) : firstMatch(policy.retention, repo, tag),
+    retention: firstMatch(policy.retention, repo, tag),
     quotas: firstMatch(policy.quotas, repo),
     security: securityRulesFor(policy, repo)[0],
   };

@@ -44,8 +44,7 @@ export function removedProtections(before: Policy, after: Policy, regions: reado
     ...compare("immutable", before.immutable, after.immutable, (_, next) => [
       next === undefined && "its tags can be moved and deleted",
     ]),
-    ...compare("retention", before.retention, after.retention, tagLosses),
-    ...compare("retention", untaggedRules(before), untaggedRules(after), untaggedLosses),
+    ...compare("retention", before.retention, after.retention, retentionLosses),
     ...compare("quotas", before.quotas, after.quotas, quotaLosses),
     ...before.security.flatMap((rules) => compare("security", rules, after.security.flat(), securityLosses)),
   ];
@@ -161,6 +160,9 @@ function includesLink({ from, to, window }: BandwidthRule, inner: BandwidthRule)
   return hasHours && (from === OTHER_REGIONS || from === inner.from) && (to === OTHER_REGIONS || to === inner.to);
 }
 
+const retentionLosses: Losses<RetentionRule> = (...change) =>
+  [tagLosses, untaggedLosses, pullLosses].flatMap((lossesOf) => lossesOf(...change));
+
 const tagLosses: Losses<RetentionRule> = ({ keep: old, tags: counted }, next, isWider) => {
   if (next?.keep === undefined) return [];
   if (old === undefined) return ["its tags are no longer all kept"];
@@ -176,12 +178,11 @@ const tagLosses: Losses<RetentionRule> = ({ keep: old, tags: counted }, next, is
   ];
 };
 
-/** As `untaggedRuleFor` sees them. */
-function untaggedRules({ retention }: Policy): readonly RetentionRule[] {
-  return retention.flatMap((rule) =>
-    rule.tags === undefined || rule.untaggedMs !== undefined ? [{ ...rule, tags: undefined }] : [],
-  );
-}
+const pullLosses: Losses<RetentionRule> = ({ pulledForMs = 0 }, next) => [
+  (next?.keep ?? next?.untaggedMs) !== undefined &&
+    (next?.pulledForMs ?? 0) < pulledForMs &&
+    `keepPulledFor falls below ${formatDuration(pulledForMs)}`,
+];
 
 const untaggedLosses: Losses<RetentionRule> = ({ untaggedMs = Number.POSITIVE_INFINITY }, next, isWider) => [
   next?.untaggedMs !== undefined && isWider && "untagged manifests that it left out can be deleted",

@@ -2,13 +2,11 @@
 
 import { isDisputed, sameDot, winnerOf } from "../../../shared/crdt/register.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
-import { isDigest } from "../../../shared/oci/digest.ts";
-import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Expired } from "../../protocol/retention.ts";
-import { subjectOfTag } from "../../storage/images/repository-graph.ts";
+import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
+import { putFormerTag } from "../../storage/images/retention-facts.ts";
 import type { Transaction } from "../../storage/metadata/transaction.ts";
-import * as keys from "../../storage/schema/keys.ts";
 
 /**
  * A manifest goes only if `settled` has its last push: of a later push, the tag may still be on its way.
@@ -32,31 +30,29 @@ export async function deleteExpired(
 async function deleteManifest(
   transaction: Transaction,
   repo: RepositoryName,
-  { digest, hlc }: Expired,
+  { digest, hlc, formerTags }: Expired & { readonly kind: "manifest" },
   settled: VersionVector,
 ): Promise<boolean> {
   const link = await transaction.register({ kind: "manifest", repo, digest });
   if (winnerOf(link)?.hlc !== hlc || !link.versions.every(({ dot }) => settled.includes(dot))) return false;
-  for await (const _ of transaction.view.rows(keys.namedBy(digest, repo), { limit: 1 })) return false;
+  const graph = new RepositoryGraph(transaction.view, repo);
+  for await (const _ of graph.parentsOf(digest)) return false;
 
-  const rows = await Array.fromAsync(transaction.view.rows(keys.tagsAt(repo, digest)));
-  const tags = rows.map(({ key }) => keys.tagPart(key, 2));
-  const content = await transaction.contentRow(digest);
-  const subjects = [
-    content && readManifest(content.bytes, content.mediaType)?.subject?.digest,
-    ...tags.map(subjectOfTag),
-  ];
+  const tags = await graph.tagsOf(digest);
   for (const tag of tags) {
     if (subjectOfTag(tag) === undefined || isDisputed(await transaction.register({ kind: "tag", repo, tag }))) {
       return false;
     }
   }
-  for (const subject of subjects) {
-    if (subject !== undefined && isDigest(subject) && (await transaction.manifestLink(repo, subject)) !== undefined) {
-      return false;
-    }
+  for (const subject of await graph.subjectsOf(digest)) {
+    if ((await transaction.manifestLink(repo, subject)) !== undefined) return false;
   }
 
+  // What is below goes in a later round, when nothing else tells whose rule it follows.
+  const children = (await graph.childrenOf(digest)).map((child) => child.digest);
+  for (const below of [...children, ...(await graph.attachmentsOf(digest))]) {
+    for (const tag of formerTags) putFormerTag(transaction, repo, below, tag);
+  }
   for (const tag of tags) await transaction.set({ kind: "tag", repo, tag }, { kind: "removed" });
   await transaction.set({ kind: "manifest", repo, digest }, { kind: "removed" });
   return true;

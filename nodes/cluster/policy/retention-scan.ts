@@ -5,29 +5,31 @@ import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { ruleJson } from "../../../shared/policy/rule.ts";
-import { untaggedRuleFor } from "../../../shared/policy/sections/retention.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { RetentionDecision } from "../../protocol/retention.ts";
-import { decideRetention } from "../../protocol/retention.ts";
+import { decideRetention, NO_PULLS } from "../../protocol/retention.ts";
 import type { StoredFacts } from "../../storage/images/retention-facts.ts";
-import { readRetentionFacts } from "../../storage/images/retention-facts.ts";
+import { putMark, readRetentionFacts } from "../../storage/images/retention-facts.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { View } from "../../storage/metadata/view.ts";
-import * as keys from "../../storage/schema/keys.ts";
-import { encodeNumber } from "../../storage/schema/rows.ts";
+import { askLastPulls, type LastPulls, type LastPullsDeps } from "../pulls/last-pulls.ts";
 
 const PAGE_REPOSITORIES = 500;
 const MARKS_PER_TRANSACTION = 500;
 const LISTED_MAX = 1_000;
+const DATE_MS_MAX = 8.64e15;
 
-export type RetentionScanDeps = {
+export type RetentionScanDeps = LastPullsDeps & {
   readonly metadata: Metadata;
   /** The rows past their cache, which a scan would flush. */
   readonly store: View;
-  readonly clock: Clock;
 };
 
-export type ScannedRepository = RetentionDecision & Pick<StoredFacts, "repo" | "marks"> & { readonly atMs: number };
+export type ScannedRepository = RetentionDecision &
+  Pick<StoredFacts, "repo" | "marks"> & {
+    readonly atMs: number;
+    /** Only if they matter. Nothing may be deleted while a member has not answered. */
+    readonly pulls?: LastPulls;
+  };
 
 /** Yields the repositories that some retention rule matches. */
 export async function* repositoriesWithRetention(
@@ -43,16 +45,23 @@ export async function* repositoriesWithRetention(
   } while (after !== undefined);
 }
 
+/** Marks do not depend on pulls, so with `isMarkingOnly` nobody is asked, and `expired` includes what is in use. */
 export async function scanRepository(
-  { store, clock }: RetentionScanDeps,
+  deps: RetentionScanDeps,
   policy: Policy,
   repo: RepositoryName,
-  signal: AbortSignal,
+  { signal, isMarkingOnly = false }: { readonly signal: AbortSignal; readonly isMarkingOnly?: boolean },
 ): Promise<ScannedRepository> {
-  const facts = await readRetentionFacts(store, repo, policy, signal);
+  const { store, clock, metadata } = deps;
+  const facts = await readRetentionFacts({ view: store, origin: metadata.self.origin }, repo, policy, signal);
   const atMs = clock.wallMs();
   if (facts === undefined) return { repo, atMs, expired: [], unreachable: new Map(), marks: new Map() };
-  return { repo, atMs, marks: facts.marks, ...decideRetention(policy, facts, atMs) };
+  const scanned = { repo, atMs, marks: facts.marks, ...decideRetention(policy, facts, NO_PULLS, atMs) };
+  if (isMarkingOnly || scanned.expired.every(({ pulledForMs }) => pulledForMs === 0)) return scanned;
+
+  const names = [...facts.manifests.keys(), ...scanned.expired.flatMap((one) => (one.kind === "tag" ? one.tag : []))];
+  const pulls = await askLastPulls(deps, repo, names, signal);
+  return { ...scanned, pulls, ...decideRetention(policy, facts, pulls, atMs) };
 }
 
 /** Stores since when manifests are unreachable, and drops the marks of those that are reachable again, or gone. */
@@ -61,16 +70,16 @@ export async function storeMarks(
   { repo, atMs, marks, unreachable }: ScannedRepository,
 ): Promise<void> {
   // A manifest that is unreachable from now on still has its tag, which a change of the policy may yet save.
-  const wanted = new Map(unreachable.entries().filter(([, sinceMs]) => sinceMs < atMs));
+  const wanted = new Map(
+    unreachable.entries().flatMap(([digest, { sinceMs }]) => (sinceMs < atMs ? [[digest, sinceMs] as const] : [])),
+  );
   const changed = [...new Set([...marks.keys(), ...wanted.keys()])].filter(
     (digest) => marks.get(digest) !== wanted.get(digest),
   );
   for (let at = 0; at < changed.length; at += MARKS_PER_TRANSACTION) {
     await metadata.transact(metadata.self.node, async (transaction) => {
       for (const digest of changed.slice(at, at + MARKS_PER_TRANSACTION)) {
-        const sinceMs = wanted.get(digest);
-        if (sinceMs === undefined) transaction.deleteLocal(keys.untaggedMarkRow(repo, digest));
-        else transaction.putLocal(keys.untaggedMarkRow(repo, digest), encodeNumber(sinceMs));
+        putMark(transaction, repo, digest, wanted.get(digest));
       }
     });
   }
@@ -82,10 +91,23 @@ export async function planRetention(
   policy: Policy,
   signal: AbortSignal,
 ): Promise<RetentionPlanJson> {
-  const rules = policy.retention.map((rule) => ({ rule: ruleJson(rule), tags: 0, manifests: 0, manifestsLater: 0 }));
+  let waitingFor: string | undefined;
+  const rules: RetentionPlanJson["rules"] = policy.retention.map((rule) => ({
+    rule: ruleJson(rule),
+    tags: 0,
+    manifests: 0,
+    manifestsLater: 0,
+  }));
   const deletes: RetentionPlanJson["deletes"] = [];
   for await (const repo of repositoriesWithRetention(deps.metadata, policy)) {
-    const { expired, unreachable } = await scanRepository(deps, policy, repo, signal);
+    const { expired, unreachable, pulls, atMs } = await scanRepository(deps, policy, repo, { signal });
+    waitingFor ??= whyIncomplete(pulls);
+    for (const { number, match, pulledForMs = 0 } of policy.retention) {
+      const totals = rules[number - 1];
+      if (totals === undefined || pulls === undefined || pulls.completeSinceMs === 0 || !match.matches(repo)) continue;
+      const untilMs = Math.min(pulls.completeSinceMs + pulledForMs, DATE_MS_MAX);
+      if (pulledForMs > 0 && untilMs > atMs) totals.pausedUntil = new Date(untilMs).toISOString();
+    }
     for (const one of expired) {
       const totals = rules[one.rule.number - 1];
       if (totals !== undefined) totals[`${one.kind}s`] += 1;
@@ -99,10 +121,16 @@ export async function planRetention(
         rule: one.rule.number,
       });
     }
-    const totals = rules[(untaggedRuleFor(policy.retention, repo)?.number ?? 0) - 1];
-    if (totals !== undefined) {
-      totals.manifestsLater += unreachable.size - expired.filter(({ kind }) => kind === "manifest").length;
+    const deletedNow = new Set(expired.flatMap(({ kind, digest }) => (kind === "manifest" ? digest : [])));
+    for (const [digest, { rule }] of unreachable) {
+      const totals = rules[rule.number - 1];
+      if (totals !== undefined && !deletedNow.has(digest)) totals.manifestsLater += 1;
     }
   }
-  return { rules, deletes };
+  return { rules, deletes, ...(waitingFor === undefined ? {} : { waitingFor }) };
+}
+
+export function whyIncomplete(pulls: LastPulls | undefined): string | undefined {
+  if (pulls === undefined || pulls.unanswered.length === 0) return undefined;
+  return `the last pulls at ${pulls.unanswered.join(", ")} are unknown`;
 }

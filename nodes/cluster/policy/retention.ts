@@ -21,16 +21,23 @@ import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Ring } from "../../protocol/placement.ts";
-import type { Expired } from "../../protocol/retention.ts";
+import { type Expired, namesOf } from "../../protocol/retention.ts";
 import { DamagedRowError } from "../../storage/kv/envelope.ts";
 import { currentRing } from "../membership/current-ring.ts";
 import type { MemberSources } from "../membership/outdated-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
+import { askLastPulls, type LastPulls } from "../pulls/last-pulls.ts";
 import { Alarm } from "../runtime/alarm.ts";
 import { Tasks } from "../runtime/tasks.ts";
 import { deleteExpired } from "./delete-expired.ts";
 import type { RetentionScanDeps } from "./retention-scan.ts";
-import { planRetention, repositoriesWithRetention, scanRepository, storeMarks } from "./retention-scan.ts";
+import {
+  planRetention,
+  repositoriesWithRetention,
+  scanRepository,
+  storeMarks,
+  whyIncomplete,
+} from "./retention-scan.ts";
 import type { SyncBarrierDeps } from "./sync-barrier.ts";
 import { syncBarrier } from "./sync-barrier.ts";
 
@@ -157,7 +164,7 @@ export class Retention {
     const startedMs = clock.monotonicMs();
     const due: RepositoryName[] = [];
     for await (const repo of repositoriesWithRetention(metadata, progress.policy)) {
-      if ((await this.#expiredIn(repo, progress)).length > 0 && this.#isResponsible(repo)) due.push(repo);
+      if ((await this.#expiredIn(repo, progress)).length > 0) due.push(repo);
     }
     this.#scanMs = clock.monotonicMs() - startedMs;
     return due;
@@ -171,10 +178,13 @@ export class Retention {
     );
   }
 
-  /** Returns the top level of what has expired. */
+  /** Returns the top level of what has expired, if this node is to delete it. */
   async #expiredIn(repo: RepositoryName, { policy, signal }: Progress): Promise<readonly Expired[]> {
-    const scanned = await scanRepository(this.#deps, policy, repo, signal);
+    const isMarkingOnly = !this.#isResponsible(repo);
+    const scanned = await scanRepository(this.#deps, policy, repo, { signal, isMarkingOnly });
     await storeMarks(this.#deps.metadata, scanned);
+    if (isMarkingOnly) return [];
+    expectComplete(scanned.pulls);
     return scanned.expired.filter((one) => one.kind === "tag" || one.parents.length === 0);
   }
 
@@ -195,7 +205,8 @@ export class Retention {
   async #deleteBatch(repo: RepositoryName, batch: readonly Expired[], progress: Progress): Promise<void> {
     const { metadata, policy, clock, timers, telemetry } = this.#deps;
     if (clock.monotonicMs() - progress.barrierAtMs > BARRIER_VALID_MS) await this.#passBarrier(progress);
-    for (const [rule, own] of Map.groupBy(batch, (one) => one.rule)) {
+    const unused = await this.#stillUnused(repo, batch, progress.signal);
+    for (const [rule, own] of Map.groupBy(unused, (one) => one.rule)) {
       const actor = `${RETENTION_ACTOR_PREFIX}${formatRule(ruleJson(rule))}`.slice(0, ACTOR_LENGTH_MAX);
       const { result } = await metadata.transact(actor, async (transaction) => {
         if (policy.current() !== progress.policy) throw waiting("the policy has changed during the run");
@@ -209,6 +220,22 @@ export class Retention {
       }
     }
     await timers.sleep(batch.length * DELETE_PAUSE_MS, progress.signal);
+  }
+
+  /** In a large repository, minutes pass between the scan and the last batch. */
+  async #stillUnused(
+    repo: RepositoryName,
+    batch: readonly Expired[],
+    signal: AbortSignal,
+  ): Promise<readonly Expired[]> {
+    if (batch.every(({ pulledForMs }) => pulledForMs === 0)) return batch;
+    const pulls = await askLastPulls(this.#deps, repo, batch.flatMap(namesOf), signal);
+    expectComplete(pulls);
+    const nowMs = this.#deps.clock.wallMs();
+    return batch.filter((one) => {
+      const lastMs = Math.max(pulls.completeSinceMs, ...namesOf(one).map((name) => pulls.pulledMs.get(name) ?? 0));
+      return one.pulledForMs === 0 || lastMs === 0 || nowMs - lastMs >= one.pulledForMs;
+    });
   }
 
   async #passBarrier(progress: Progress): Promise<void> {
@@ -227,6 +254,11 @@ export class Retention {
     if (metadata.unapplied.size > 0) return `${metadata.self.node} holds changes that it cannot apply`;
     return policy.whyUnsettled();
   }
+}
+
+function expectComplete(pulls: LastPulls | undefined): void {
+  const reason = whyIncomplete(pulls);
+  if (reason !== undefined) throw waiting(reason);
 }
 
 function waiting(message: string): RegistryError {

@@ -47,7 +47,8 @@ async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" 
   const repo = parseRepositoryName(pathParam(call, "name"));
   const reference = referenceToRead(pathParam(call, "reference"));
   try {
-    const pulled = await pullManifest[how](repo, reference, { caller: call.caller, isLookup: isLookup(call) });
+    const puller = { caller: call.caller, isLookup: isLookup(call), isInspecting: isInspecting(call) };
+    const pulled = await pullManifest[how](repo, reference, puller);
     return replyWith(pulled, call, clusterView);
   } catch (error) {
     const isMiss = error instanceof RegistryError && error.code === "MANIFEST_UNKNOWN" && !isKnown(error);
@@ -65,13 +66,18 @@ function isLookup({ method, headers }: Call): boolean {
   return method === "HEAD" || headers["user-agent"]?.startsWith("skopeo/") === true;
 }
 
+/** Trivy, when it scans a registry from outside, would keep every image in use. */
+function isInspecting({ headers }: Pick<Call, "headers">): boolean {
+  return headers["meridian-purpose"] === "inspect" || headers["user-agent"]?.startsWith("trivy/") === true;
+}
+
 export function cachedManifest(
   read: CacheableRead,
   { operations }: Pick<HandlerDeps, "operations">,
 ): Reply | undefined {
   const repo = parseRepositoryName(pathParam(read, "name"));
   const reference = referenceToRead(pathParam(read, "reference"));
-  const pulled = operations.pullManifest.getCached(repo, reference);
+  const pulled = operations.pullManifest.getCached(repo, reference, { isInspecting: isInspecting(read) });
   if (pulled === undefined) return undefined;
   return replyWith(pulled, read, operations.clusterView);
 }

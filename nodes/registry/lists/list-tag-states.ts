@@ -1,28 +1,36 @@
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import { askLastPulls, type LastPulls, type LastPullsDeps } from "../../cluster/pulls/last-pulls.ts";
 import type { Lists, Page } from "../../storage/metadata/lists.ts";
 import type { MetadataReader, TagState } from "../../storage/metadata/metadata-reader.ts";
 import { type ListPage, pageOf } from "./list-page.ts";
 
 export type NamedTagState = TagState & { readonly tag: Tag };
 
+type ListTagStatesDeps = LastPullsDeps & { readonly reader: MetadataReader; readonly lists: Lists };
+
 /** The tags of a repository in byte order, each with what it names and who moved it there. */
 export class ListTagStates {
-  readonly #reader: MetadataReader;
-  readonly #lists: Lists;
+  readonly #deps: ListTagStatesDeps;
 
-  constructor({ reader, lists }: { readonly reader: MetadataReader; readonly lists: Lists }) {
-    this.#reader = reader;
-    this.#lists = lists;
+  constructor(deps: ListTagStatesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Asks all members about the tags of a page, and about their images. */
+  async lastPulls(repo: RepositoryName, tags: readonly NamedTagState[], signal: AbortSignal): Promise<LastPulls> {
+    const names = tags.flatMap(({ tag, digest }) => [tag, digest]);
+    return await askLastPulls(this.#deps, repo, names, signal);
   }
 
   /** @throws {RegistryError} `NAME_UNKNOWN` */
   async run(repo: RepositoryName, page: Page): Promise<ListPage<NamedTagState>> {
-    if (!(await this.#reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
-    const { entries: tags, hasMore } = await pageOf(page, async (more) => await this.#lists.tags(repo, more));
+    const { reader, lists } = this.#deps;
+    if (!(await reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
+    const { entries: tags, hasMore } = await pageOf(page, async (more) => await lists.tags(repo, more));
     const entries: NamedTagState[] = [];
     for (const tag of tags) {
-      const state = await this.#reader.tag(repo, tag);
+      const state = await reader.tag(repo, tag);
       // Undefined when the tag was deleted between the two reads.
       if (state !== undefined) entries.push({ tag, ...state });
     }

@@ -4,6 +4,7 @@ import { MANIFEST_MEMORY_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName, TagName } from "../../../shared/oci/reference.ts";
+import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
 import { QueryCache, type RowSource } from "../../storage/metadata/query-cache.ts";
@@ -24,8 +25,14 @@ export type PulledManifest = {
 export type PullManifestDeps = {
   readonly reader: MetadataReader;
   readonly rows: RowSource;
+  readonly pulls: Pick<PullRecorder, "record">;
   readonly probeMiss: Pick<ProbeMiss, "manifest">;
   readonly gate: Pick<PullGate, "isKnownToPass" | "expectManifest">;
+};
+
+type Reader = Puller & {
+  /** The client only manages the image, so this is no pull. Any other HEAD is: runtimes send it for a cached image. */
+  readonly isInspecting?: boolean;
 };
 
 /** Reads a manifest. If it is not here, near peers are asked once: it may have been pushed there a moment ago. */
@@ -41,18 +48,21 @@ export class PullManifest {
   }
 
   /** Returns the manifest if that takes no waiting; the same object each time, as long as nothing about it changes. */
-  getCached(repo: RepositoryName, reference: Reference): PulledManifest | undefined {
+  getCached(repo: RepositoryName, reference: Reference, puller: Reader = {}): PulledManifest | undefined {
     const pulled = this.#pulled.peek(nameOf(repo, reference));
-    return pulled !== undefined && this.#deps.gate.isKnownToPass("manifest", repo, pulled.digest) ? pulled : undefined;
+    if (pulled === undefined || !this.#deps.gate.isKnownToPass("manifest", repo, pulled.digest)) return undefined;
+    this.#record(repo, pulled, puller);
+    return pulled;
   }
 
   /**
    * @throws {RegistryError} `MANIFEST_UNKNOWN`; `UNAVAILABLE` when it is known and its bytes cannot be had now; the
    *   gate's refusal.
    */
-  async run(repo: RepositoryName, reference: Reference, puller: Puller = {}): Promise<PulledManifest> {
+  async run(repo: RepositoryName, reference: Reference, puller: Reader = {}): Promise<PulledManifest> {
     const found = await this.#expect(repo, reference);
     await this.#deps.gate.expectManifest(repo, found.digest, puller);
+    this.#record(repo, found, puller);
     return found;
   }
 
@@ -67,14 +77,21 @@ export class PullManifest {
    * @throws {RegistryError} `MANIFEST_UNKNOWN`, with the detail `known` in that case; `UNAVAILABLE` when a peer has it and
    *   this node takes no writes, for then it takes no push either.
    */
-  async head(repo: RepositoryName, reference: Reference, puller: Puller = {}): Promise<PulledManifest> {
+  async head(repo: RepositoryName, reference: Reference, puller: Reader = {}): Promise<PulledManifest> {
     const found = await this.#find(repo, reference);
     if (found !== undefined) {
       await this.#deps.gate.expectManifest(repo, found.digest, puller);
+      this.#record(repo, found, puller);
       return found;
     }
     const isKnown = (await this.#writeBehind(repo, reference)) !== undefined;
     throw new RegistryError("MANIFEST_UNKNOWN", { ...toldOf(reference), ...(isKnown ? { known: true } : {}) });
+  }
+
+  #record(repo: RepositoryName, { digest, tag }: PulledManifest, { isInspecting }: Reader): void {
+    if (isInspecting === true) return;
+    this.#deps.pulls.record(repo, digest);
+    if (tag !== undefined) this.#deps.pulls.record(repo, tag.tag);
   }
 
   async #expect(repo: RepositoryName, reference: Reference): Promise<PulledManifest> {

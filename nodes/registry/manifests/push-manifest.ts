@@ -17,7 +17,7 @@ import type { Reference, RepositoryName, Tag } from "../../../shared/oci/referen
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
-import { untaggedRuleFor } from "../../../shared/policy/sections/retention.ts";
+import { mayDeleteManifests } from "../../../shared/policy/sections/retention.ts";
 import { expectNoOutdatedMembers, type MemberSources } from "../../cluster/membership/outdated-members.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
@@ -216,7 +216,7 @@ async function renewChildren(
   { repo, digest, manifest }: Pushed,
   policy: Policy,
 ): Promise<void> {
-  const mayExpire = untaggedRuleFor(policy.retention, repo)?.untaggedMs !== undefined;
+  const mayExpire = mayDeleteManifests(policy.retention, repo);
   const writtenMs = wallMsOf((await transaction.manifestLink(repo, digest))?.version.hlc ?? hlcOf(0n));
   for (const child of [...manifest.children, ...manifest.others]) {
     const link = await transaction.manifestLink(repo, child.digest);

@@ -41,6 +41,7 @@ import {
   probeAnswerFromMessage,
   probeToMessage,
 } from "../codec/members.ts";
+import { pullTimesFromMessage } from "../codec/pulls.ts";
 import { purgeAnswerFromMessage, purgeStepToMessage } from "../codec/purge.ts";
 import {
   publisherFrameFromMessage,
@@ -204,6 +205,13 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
         proto.metadata.DescribeImage,
         imageRequestToMessage(repo, reference),
         imageStateFromMessage,
+        signal,
+      ),
+    lastPulls: async (repository, names, signal) =>
+      await metadata.ask(
+        proto.metadata.LastPulls,
+        { repository, references: [...names] },
+        (answer) => pullTimesFromMessage(answer, names.length),
         signal,
       ),
     audit: async (question, signal) =>

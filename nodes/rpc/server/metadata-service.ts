@@ -7,6 +7,7 @@ import {
   laneFrameToMessage,
 } from "../codec/audit.ts";
 import { imageRequestFromMessage, imageStateToMessage } from "../codec/images.ts";
+import { lastPullsRequestFromMessage } from "../codec/pulls.ts";
 import {
   publisherFrameToMessage,
   pullFrameToMessage,
@@ -30,6 +31,11 @@ export function metadataService(answers: Answers): MetadataHandlers {
     DescribeImage: answers.unary(async (calls, request, signal) => {
       const { repo, reference } = imageRequestFromMessage(request);
       return imageStateToMessage(await calls.describeImage(repo, reference, signal));
+    }),
+    LastPulls: answers.unary(async (calls, request, signal) => {
+      const { repo, names } = lastPullsRequestFromMessage(request);
+      const times = await calls.lastPulls(repo, names, signal);
+      return { ...times, pulledMs: [...times.pulledMs] };
     }),
     Audit: answers.unary(async (calls, request, signal) =>
       auditAnswerToMessage(await calls.audit(auditRequestFromMessage(request), signal)),

@@ -156,6 +156,11 @@ export class RepositoryGraph {
     );
   }
 
+  /** Returns the tags that show the manifest or may, those that attach it included. */
+  async tagsOf(digest: Digest): Promise<readonly Tag[]> {
+    return (await this.#rows(keys.tagsAt(this.#repo, digest))).map(({ key }) => keys.tagPart(key, 2));
+  }
+
   /** Returns the manifests that this one is attached to. They need not exist. */
   async subjectsOf(digest: Digest): Promise<readonly Digest[]> {
     return (await this.#withSubjects(digest))?.subjects ?? [];
@@ -251,7 +256,7 @@ export class RepositoryGraph {
     const repo = this.#repo;
     const linked = await this.linked(digest);
     if (linked === undefined) return undefined;
-    const allTags = (await this.#rows(keys.tagsAt(repo, digest))).map(({ key }) => keys.tagPart(key, 2));
+    const allTags = await this.tagsOf(digest);
     const tags = allTags.filter((tag) => subjectOfTag(tag) === undefined);
     const subjects = [linked.manifest?.subject?.digest, ...allTags.map(subjectOfTag)]
       .flatMap((text) => text ?? [])

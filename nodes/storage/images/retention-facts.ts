@@ -6,6 +6,7 @@
  * that time keeps moving, so its first value is stored as a *mark*, which a later push of the manifest invalidates.
  */
 
+import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
@@ -13,16 +14,18 @@ import { isDisputed, targetOf, winnerOf } from "../../../shared/crdt/register.ts
 import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { isDigest } from "../../../shared/oci/digest.ts";
-import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { RepositoryFacts, TagFacts } from "../../protocol/retention.ts";
 import { MetadataReader } from "../metadata/metadata-reader.ts";
+import type { Transaction } from "../metadata/transaction.ts";
 import type { View } from "../metadata/view.ts";
+import { movesCompleteSinceMs, readPasts, targetsOfMoves } from "../registers/former-tags.ts";
 import type { Move } from "../registers/history.ts";
 import { readHistory } from "../registers/history.ts";
 import * as keys from "../schema/keys.ts";
-import { decodeNumber, decodeTagRow } from "../schema/rows.ts";
+import { decodeNumber, decodeTagRow, encodeNumber, type TagRow } from "../schema/rows.ts";
 import { RepositoryGraph, subjectOfTag } from "./repository-graph.ts";
 
 export type StoredFacts = RepositoryFacts & { readonly marks: ReadonlyMap<Digest, number> };
@@ -30,6 +33,9 @@ export type StoredFacts = RepositoryFacts & { readonly marks: ReadonlyMap<Digest
 type Entry = {
   readonly hlc: Hlc;
   parents: Digest[];
+  readonly children: readonly Digest[];
+  readonly formerTags: Tag[];
+  firstPushMs: number;
   isProtected: boolean;
   untaggedSinceMs: number;
   /** Whether a history has the tag that its last push gave it. */
@@ -38,18 +44,36 @@ type Entry = {
 
 /** Returns `undefined` while a manifest has not arrived completely: what it keeps alive is unknown. */
 export async function readRetentionFacts(
-  view: View,
+  { view, origin }: { readonly view: View; readonly origin: Origin },
   repo: RepositoryName,
   policy: Policy,
   signal: AbortSignal,
 ): Promise<StoredFacts | undefined> {
   const scan = new RepositoryScan(view, repo, signal);
   if (!(await scan.readManifests())) return undefined;
-  const tags = await scan.readTags(policy);
-  return { repo, tags, manifests: scan.manifests, marks: await scan.applyMarks() };
+  const tags = await scan.readTags(policy, origin);
+  await scan.readPasts();
+  const { manifests, gaps } = scan;
+  return { repo, tags, manifests, gaps, marks: await scan.applyMarks() };
+}
+
+/** `undefined` drops the mark. */
+export function putMark(
+  transaction: Transaction,
+  repo: RepositoryName,
+  digest: Digest,
+  sinceMs: number | undefined,
+): void {
+  if (sinceMs === undefined) transaction.deleteLocal(keys.untaggedMarkRow(repo, digest));
+  else transaction.putLocal(keys.untaggedMarkRow(repo, digest), encodeNumber(sinceMs));
+}
+
+export function putFormerTag(transaction: Transaction, repo: RepositoryName, digest: Digest, tag: Tag): void {
+  transaction.putLocal(keys.formerTagRow(repo, digest, tag), new Uint8Array());
 }
 
 class RepositoryScan {
+  readonly gaps: { tags: Tag[]; untilMs: number } = { tags: [], untilMs: 0 };
   readonly manifests = new Map<Digest, Entry>();
   readonly #reader: MetadataReader;
   readonly #repo: RepositoryName;
@@ -78,14 +102,18 @@ class RepositoryScan {
       const linked = await graph.linked(digest);
       if (linked === undefined) return false;
       const { hlc } = link;
+      const children = (await graph.childrenOf(digest)).map((child) => child.digest);
       this.manifests.set(digest, {
         hlc,
         parents: [],
+        children,
+        formerTags: [],
+        firstPushMs: Math.min(...register.versions.map((version) => wallMsOf(version.hlc))),
         isProtected: false,
         untaggedSinceMs: wallMsOf(hlc),
         isInHistory: false,
       });
-      for (const child of await graph.childrenOf(digest)) edges.push([digest, child.digest]);
+      for (const child of children) edges.push([digest, child]);
       const subject = linked.manifest?.subject;
       if (subject !== undefined) edges.push([subject.digest, digest]);
     }
@@ -93,9 +121,10 @@ class RepositoryScan {
     return true;
   }
 
-  async readTags(policy: Policy): Promise<readonly TagFacts[]> {
+  async readTags(policy: Policy, origin: Origin): Promise<readonly TagFacts[]> {
     const repo = this.#repo;
     const tags: TagFacts[] = [];
+    this.gaps.untilMs = await movesCompleteSinceMs(this.#reader.view);
     for await (const { key, value } of this.#reader.view.rows(keys.tagsOf(repo, undefined))) {
       this.#signal.throwIfAborted();
       const tag = keys.tagPart(key, 1);
@@ -103,7 +132,9 @@ class RepositoryScan {
       const winner = winnerOf(row.register);
       const digest = targetOf(winner);
       this.#noteChange(winner);
-      if (row.moves > 0) this.#noteMoves(await readHistory(this.#reader.view, { repo, tag }, row));
+      const moves = await readHistory(this.#reader.view, { repo, tag }, row);
+      if (row.moves > 0) this.#noteMoves(moves);
+      if (subjectOfTag(tag) === undefined) await this.#noteTargets(tag, row, moves, origin);
       if (isDisputed(row.register) || targetOf(row.visible) !== digest) {
         for (const version of [...row.register.versions, row.visible]) this.#protect(targetOf(version));
       } else if (winner !== undefined && digest !== undefined) {
@@ -114,6 +145,15 @@ class RepositoryScan {
       }
     }
     return tags;
+  }
+
+  async readPasts(): Promise<void> {
+    for await (const past of readPasts(this.#reader.view, this.#repo)) {
+      const entry = this.manifests.get(past.digest);
+      if (entry === undefined) continue;
+      if ("firstPushMs" in past) entry.firstPushMs = Math.min(entry.firstPushMs, past.firstPushMs);
+      else if (subjectOfTag(past.tag) === undefined) entry.formerTags.push(past.tag);
+    }
   }
 
   async applyMarks(): Promise<ReadonlyMap<Digest, number>> {
@@ -143,6 +183,17 @@ class RepositoryScan {
   #protect(digest: Digest | undefined): void {
     const entry = digest === undefined ? undefined : this.manifests.get(digest);
     if (entry !== undefined) entry.isProtected = true;
+  }
+
+  async #noteTargets(tag: Tag, { register }: TagRow, moves: readonly Move[], origin: Origin): Promise<void> {
+    const isFull = moves.length === TAG_HISTORY_MOVES_MAX;
+    const targets = isFull
+      ? await Array.fromAsync(targetsOfMoves(this.#reader.view, this.#repo, tag))
+      : moves.flatMap(({ to }) => to ?? []);
+    for (const digest of new Set(targets)) this.manifests.get(digest)?.formerTags.push(tag);
+    // A node misses no move of a tag that it alone has written.
+    const isOwn = register.context.size === 1 && register.context.has(origin);
+    if (isFull || (!isOwn && moves.some(({ at }) => wallMsOf(at) <= this.gaps.untilMs))) this.gaps.tags.push(tag);
   }
 
   #noteChange(version: Version | undefined): void {

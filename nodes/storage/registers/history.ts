@@ -102,7 +102,11 @@ function seenBefore({ versions, context }: Register): Context {
 function trimmed(rows: Overlay, { repo, tag }: TagName, moves: number): number {
   if (moves <= MOVES_KEPT + HISTORY_SLACK) return moves;
   const oldest = rows.in(keys.movesOf(repo, tag)).slice(0, moves - MOVES_KEPT);
-  for (const { key } of oldest) rows.delete(keys.keyOf(key));
+  for (const { key, value } of oldest) {
+    rows.delete(keys.keyOf(key));
+    const { to } = decodeMove(value);
+    if (to !== undefined) rows.put(keys.formerTagRow(repo, to, tag), new Uint8Array());
+  }
   return moves - oldest.length;
 }
 

@@ -37,6 +37,7 @@ import type { Overlay } from "../metadata/view.ts";
 import * as keys from "../schema/keys.ts";
 import { encodeContent, encodeReferrer, encodeTagRow, referrerRowOf, type TagRow } from "../schema/rows.ts";
 import { Counters } from "./counters.ts";
+import { recordFirstPush } from "./former-tags.ts";
 import { recordMoves } from "./history.ts";
 
 /** A change with the key of its register's row, which is passed on: V8 would hash and look up every copy anew. */
@@ -202,8 +203,10 @@ export class MergeChange {
     const isLinked = winnerOf(after)?.value.kind === "manifest";
     // The manifest was deleted before it was linked here. A tag that waits for it stops showing what was there before.
     if (!isLinked && before.versions.length === 0) this.#showTagsWaiting(repo, digest);
+    recordFirstPush(this.#rows, { repo, digest }, before, after);
     if (wasLinked === isLinked) return;
     if (!isLinked) this.#rows.delete(keys.untaggedMarkRow(repo, digest));
+    if (!isLinked) this.#rows.delete(keys.lastPullRow(repo, digest));
 
     this.#counters.add({ repo, manifests: isLinked ? 1 : -1, tags: 0 });
     const isComplete = this.#reader.contentRow(digest)?.isComplete === true;
@@ -308,6 +311,7 @@ export class MergeChange {
     this.#indexTag(repo, tag, before, row);
     this.#rows.put(rowKey, encodeTagRow(row));
     const more = (visible === undefined ? 0 : 1) - (before.visible === undefined ? 0 : 1);
+    if (more < 0) this.#rows.delete(keys.lastPullRow(repo, tag));
     if (more !== 0) this.#counters.add({ repo, manifests: 0, tags: more });
   }
 

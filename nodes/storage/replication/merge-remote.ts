@@ -17,6 +17,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import { EventWriter } from "../events/event-rows.ts";
 import { eventsOf } from "../events/register-events.ts";
 import type { Overlay } from "../metadata/view.ts";
+import { recordSkippedOps } from "../registers/former-tags.ts";
 import { type KeyedChange, keyed, MergeChange, rowsReadFor } from "../registers/merge-change.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeHlc, encodeHlc } from "../schema/rows.ts";
@@ -298,6 +299,10 @@ export class MergeRemote {
     }
     const holes = await new SessionClaims(this.#deps.rows, this.#deps.read).holesIn(claims, untrusted);
     if (holes === undefined) return;
+    for (const entry of claims) {
+      const here = VersionVector.from([{ origin: entry.origin, ...(await readOrigin(this.#deps.rows, entry.origin)) }]);
+      if (!here.covers(VersionVector.from([entry]))) await recordSkippedOps(this.#deps.rows);
+    }
     for (const entry of claims) await this.#deps.log.advance(entry, chains.get(entry.origin), holes.get(entry.origin));
   }
 

@@ -35,6 +35,9 @@
  *   V seq                 an event                W name                  where the event log and its consumers are
  *   g digest              since when it is garbage        G digest time   pins and last use       K  running time
  *   F digest              when a purge revoked its pins
+ *   s repo tag|digest     last pull from this node        O pulls   until when the last process stored its pulls
+ *   i repo digest tag     a former tag that no history shows        O moves   histories may lack moves before this time
+ *   i repo digest         first push of a manifest that was written again
  *   Z                     where the scrubber is                           U  secret that signs the names of uploads
  */
 
@@ -170,6 +173,8 @@ export const COUNTERS: Key = text("C");
 export const SUSPICION: Key = text("S");
 export const RUNNING_TIME: Key = text("K");
 export const LAST_READABLE_POLICY: Key = text("L", "policy");
+export const PULL_CHECKPOINT: Key = text("O", "pulls");
+export const MOVES_COMPLETE_SINCE: Key = text("O", "moves");
 export const SCRUB: Key = text("Z");
 export const EVENTS_HEAD: Key = text("W", "head");
 export const UNREACHABLE_REGIONS: Key = text("W", "regions");
@@ -252,6 +257,23 @@ export function untaggedMarkRow(repo: RepositoryName, digest: Digest): Key {
 
 export function untaggedMarksIn(repo: RepositoryName): KeySpan {
   return under(text("a", repo));
+}
+
+export function lastPullRow(repo: RepositoryName, name: Tag | Digest): Key {
+  return text("s", repo, name);
+}
+
+export function formerTagRow(repo: RepositoryName, digest: Digest, tag: Tag): Key {
+  return text("i", repo, digest, tag);
+}
+
+export function firstPushRow(repo: RepositoryName, digest: Digest): Key {
+  return text("i", repo, digest);
+}
+
+/** Spans the former tags and the first pushes. */
+export function manifestPastsIn(repo: RepositoryName): KeySpan {
+  return under(text("i", repo));
 }
 
 export function blobRegistersIn(repo: RepositoryName): KeySpan {

@@ -10,7 +10,7 @@ import { recount } from "../repair/recount.ts";
 import { ceilingAt } from "../replication/closed-timestamp.ts";
 import { readOrigin } from "../replication/origins.ts";
 import * as keys from "../schema/keys.ts";
-import { decodeSelf, encodeHlc, encodeSelf } from "../schema/rows.ts";
+import { decodeSelf, encodeHlc, encodeNumber, encodeSelf } from "../schema/rows.ts";
 import type { ClosedClock } from "./closed-clock.ts";
 import { readHlc } from "./committed-state.ts";
 import type { GroupCommit } from "./group-commit.ts";
@@ -46,6 +46,9 @@ export async function recordStart(
   if (isSuspect) {
     rows.delete(keys.SUSPICION);
     await recount(stored, rows);
+  }
+  if (isSuspect || (await stored.get(keys.MOVES_COMPLETE_SINCE)) === undefined) {
+    rows.put(keys.MOVES_COMPLETE_SINCE, encodeNumber(last === undefined ? 0 : Math.ceil(deps.clock.wallMs())));
   }
   const formerCeiling = await readHlc(stored, keys.CLOSED_CEILING);
   const ceiling = ceilingAt(deps.clock.wallMs());

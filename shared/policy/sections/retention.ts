@@ -14,6 +14,9 @@ export const RETENTION_RULE = closedObject({
     Type.Integer({ minimum: 0, description: "Keep this many of the most recently pushed tags." }),
   ),
   keepFor: Type.Optional(durationField({ description: "Keep a tag for this long after its last push." })),
+  keepPulledFor: Type.Optional(
+    durationField({ description: "Keep an image and its tags for this long after its last pull in any region." }),
+  ),
   keepTags: Type.Optional(Type.Array(tagGlobField("Keep the tags that match."), { minItems: 1 })),
   untagged: Type.Optional(durationField({ description: "Delete a manifest this long after it lost its last tag." })),
 });
@@ -23,11 +26,15 @@ export type RetentionRule = Rule & {
   readonly keep:
     | { readonly last: number; readonly forMs: number | undefined; readonly tags: readonly Glob[] }
     | undefined;
+  /** Keeps tags and untagged manifests alike. */
+  readonly pulledForMs: number | undefined;
   readonly untaggedMs: number | undefined;
 };
 
 export function parseRetentionRule(rule: Static<typeof RETENTION_RULE>, index: number): RetentionRule {
-  const { keepLast, keepFor, keepTags, untagged } = rule;
+  const { keepLast, keepPulledFor, keepTags, untagged } = rule;
+  // Otherwise a new tag would be deleted before anybody could pull it.
+  const keepFor = rule.keepFor ?? (keepLast === undefined ? keepPulledFor : undefined);
   const keep = {
     last: keepLast ?? 0,
     forMs: keepFor === undefined ? undefined : millisecondsOf(keepFor),
@@ -36,13 +43,11 @@ export function parseRetentionRule(rule: Static<typeof RETENTION_RULE>, index: n
   return {
     ...parseRule(rule, index),
     keep: (keepLast ?? keepFor ?? keepTags) === undefined ? undefined : keep,
+    pulledForMs: keepPulledFor === undefined ? undefined : millisecondsOf(keepPulledFor),
     untaggedMs: untagged === undefined ? undefined : millisecondsOf(untagged),
   };
 }
 
-/** Returns the rule for untagged manifests. A rule with `tags` is passed over unless it mentions them. */
-export function untaggedRuleFor(rules: readonly RetentionRule[], repo: RepositoryName): RetentionRule | undefined {
-  return rules.find(
-    ({ match, tags, untaggedMs }) => match.matches(repo) && (tags === undefined || untaggedMs !== undefined),
-  );
+export function mayDeleteManifests(rules: readonly RetentionRule[], repo: RepositoryName): boolean {
+  return rules.some(({ match, untaggedMs }) => untaggedMs !== undefined && match.matches(repo));
 }

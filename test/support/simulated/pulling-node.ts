@@ -125,6 +125,7 @@ export class Holder {
       pull: refuse,
       lookup: refuse,
       describeImage: refuse,
+      lastPulls: refuse,
       report: refuse,
       probe: refuse,
       probeFor: refuse,

@@ -317,7 +317,8 @@ async function startNode(
     perform: async () => await Promise.reject(new Error("this node collects no garbage")),
     purgeStep: async () => await Promise.reject(new Error("this node collects no garbage")),
   };
-  const answering = { metadata, blobs, gc, transfers, directory, membership, replicate, audit, placement };
+  const pulls = { lastPulls: async () => await Promise.reject(new Error("this node serves no clients")) };
+  const answering = { metadata, pulls, blobs, gc, transfers, directory, membership, replicate, audit, placement };
   const service = createPeerService({ self: () => self, ...answering, clusterView: view });
   const stopListening = network.listen(self, service);
   directory.start();

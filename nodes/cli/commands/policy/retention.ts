@@ -56,6 +56,11 @@ export function retentionText({ rules, deletes, waitingFor }: RetentionPlanJson,
       ({ rule, tags, manifests, manifestsLater }) =>
         `retention ${formatRule(rule)} deletes tags: ${tags}, manifests now: ${manifests}, manifests later: ${manifestsLater}`,
     ),
+    ...rules.flatMap(({ rule, pausedUntil }) =>
+      pausedUntil === undefined
+        ? []
+        : `! retention ${formatRule(rule)} keeps everything until ${pausedUntil}: pulls from before an upgrade, a crash or the loss of a member are unknown`,
+    ),
     ...(waitingFor === undefined ? [] : [`! retention waits: ${waitingFor}`]),
   ];
   return `${rows.length === 0 ? "" : formatTable(DELETE_COLUMNS, rows)}${lines.map(safeText).join("\n")}\n`;

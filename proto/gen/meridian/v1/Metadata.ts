@@ -8,6 +8,8 @@ import type { AuditLaneRequest as _meridian_v1_AuditLaneRequest, AuditLaneReques
 import type { AuditRequest as _meridian_v1_AuditRequest, AuditRequest__Output as _meridian_v1_AuditRequest__Output } from '../../meridian/v1/AuditRequest.ts';
 import type { ImageRequest as _meridian_v1_ImageRequest, ImageRequest__Output as _meridian_v1_ImageRequest__Output } from '../../meridian/v1/ImageRequest.ts';
 import type { ImageState as _meridian_v1_ImageState, ImageState__Output as _meridian_v1_ImageState__Output } from '../../meridian/v1/ImageState.ts';
+import type { LastPullsAnswer as _meridian_v1_LastPullsAnswer, LastPullsAnswer__Output as _meridian_v1_LastPullsAnswer__Output } from '../../meridian/v1/LastPullsAnswer.ts';
+import type { LastPullsRequest as _meridian_v1_LastPullsRequest, LastPullsRequest__Output as _meridian_v1_LastPullsRequest__Output } from '../../meridian/v1/LastPullsRequest.ts';
 import type { LookupAnswer as _meridian_v1_LookupAnswer, LookupAnswer__Output as _meridian_v1_LookupAnswer__Output } from '../../meridian/v1/LookupAnswer.ts';
 import type { PublisherFrame as _meridian_v1_PublisherFrame, PublisherFrame__Output as _meridian_v1_PublisherFrame__Output } from '../../meridian/v1/PublisherFrame.ts';
 import type { PullFrame as _meridian_v1_PullFrame, PullFrame__Output as _meridian_v1_PullFrame__Output } from '../../meridian/v1/PullFrame.ts';
@@ -38,6 +40,15 @@ export interface MetadataClient extends grpc.Client {
   describeImage(argument: _meridian_v1_ImageRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ImageState__Output>): grpc.ClientUnaryCall;
   describeImage(argument: _meridian_v1_ImageRequest, callback: grpc.requestCallback<_meridian_v1_ImageState__Output>): grpc.ClientUnaryCall;
   
+  LastPulls(argument: _meridian_v1_LastPullsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LastPullsAnswer__Output>): grpc.ClientUnaryCall;
+  LastPulls(argument: _meridian_v1_LastPullsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_LastPullsAnswer__Output>): grpc.ClientUnaryCall;
+  LastPulls(argument: _meridian_v1_LastPullsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LastPullsAnswer__Output>): grpc.ClientUnaryCall;
+  LastPulls(argument: _meridian_v1_LastPullsRequest, callback: grpc.requestCallback<_meridian_v1_LastPullsAnswer__Output>): grpc.ClientUnaryCall;
+  lastPulls(argument: _meridian_v1_LastPullsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LastPullsAnswer__Output>): grpc.ClientUnaryCall;
+  lastPulls(argument: _meridian_v1_LastPullsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_LastPullsAnswer__Output>): grpc.ClientUnaryCall;
+  lastPulls(argument: _meridian_v1_LastPullsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LastPullsAnswer__Output>): grpc.ClientUnaryCall;
+  lastPulls(argument: _meridian_v1_LastPullsRequest, callback: grpc.requestCallback<_meridian_v1_LastPullsAnswer__Output>): grpc.ClientUnaryCall;
+  
   Lookup(argument: _meridian_v1_ImageRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LookupAnswer__Output>): grpc.ClientUnaryCall;
   Lookup(argument: _meridian_v1_ImageRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_LookupAnswer__Output>): grpc.ClientUnaryCall;
   Lookup(argument: _meridian_v1_ImageRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LookupAnswer__Output>): grpc.ClientUnaryCall;
@@ -66,6 +77,8 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
   
   DescribeImage: grpc.handleUnaryCall<_meridian_v1_ImageRequest__Output, _meridian_v1_ImageState>;
   
+  LastPulls: grpc.handleUnaryCall<_meridian_v1_LastPullsRequest__Output, _meridian_v1_LastPullsAnswer>;
+  
   Lookup: grpc.handleUnaryCall<_meridian_v1_ImageRequest__Output, _meridian_v1_LookupAnswer>;
   
   Pull: grpc.handleServerStreamingCall<_meridian_v1_PullRequest__Output, _meridian_v1_PullFrame>;
@@ -78,6 +91,7 @@ export interface MetadataDefinition extends grpc.ServiceDefinition {
   Audit: MethodDefinition<_meridian_v1_AuditRequest, _meridian_v1_AuditAnswer, _meridian_v1_AuditRequest__Output, _meridian_v1_AuditAnswer__Output>
   AuditLane: MethodDefinition<_meridian_v1_AuditLaneRequest, _meridian_v1_AuditLaneFrame, _meridian_v1_AuditLaneRequest__Output, _meridian_v1_AuditLaneFrame__Output>
   DescribeImage: MethodDefinition<_meridian_v1_ImageRequest, _meridian_v1_ImageState, _meridian_v1_ImageRequest__Output, _meridian_v1_ImageState__Output>
+  LastPulls: MethodDefinition<_meridian_v1_LastPullsRequest, _meridian_v1_LastPullsAnswer, _meridian_v1_LastPullsRequest__Output, _meridian_v1_LastPullsAnswer__Output>
   Lookup: MethodDefinition<_meridian_v1_ImageRequest, _meridian_v1_LookupAnswer, _meridian_v1_ImageRequest__Output, _meridian_v1_LookupAnswer__Output>
   Pull: MethodDefinition<_meridian_v1_PullRequest, _meridian_v1_PullFrame, _meridian_v1_PullRequest__Output, _meridian_v1_PullFrame__Output>
   Replicate: MethodDefinition<_meridian_v1_SubscriberFrame, _meridian_v1_PublisherFrame, _meridian_v1_SubscriberFrame__Output, _meridian_v1_PublisherFrame__Output>

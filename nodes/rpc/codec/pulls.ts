@@ -1,0 +1,25 @@
+/** Messages about clients' last pulls. */
+import type { LastPullsAnswer__Output } from "../../../proto/gen/meridian/v1/LastPullsAnswer.ts";
+import type { LastPullsRequest__Output } from "../../../proto/gen/meridian/v1/LastPullsRequest.ts";
+import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { isRepositoryName, isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import type { PullTimes } from "../../ports/peers.ts";
+import { integer, MalformedMessageError, parsedDigest } from "./fields.ts";
+
+type AskedPulls = { readonly repo: RepositoryName; readonly names: readonly (Tag | Digest)[] };
+
+export function lastPullsRequestFromMessage({ repository: repo, references }: LastPullsRequest__Output): AskedPulls {
+  if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
+  if (references.length > DIGESTS_ASKED_MAX) throw new MalformedMessageError("a request names too many images");
+  return { repo, names: references.map((name) => (isTag(name) ? name : parsedDigest(name))) };
+}
+
+export function pullTimesFromMessage(message: LastPullsAnswer__Output, asked: number): PullTimes {
+  if (message.pulledMs.length !== asked) throw new MalformedMessageError("an answer has not one time for each image");
+  return {
+    pulledMs: message.pulledMs.map((atMs) => integer(atMs)),
+    completeSinceMs: integer(message.completeSinceMs),
+    wallMs: integer(message.wallMs),
+  };
+}

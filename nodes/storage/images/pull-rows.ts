@@ -1,0 +1,53 @@
+/** When clients last pulled tags and manifests from this node. The rows are not replicated, and go with what they name. */
+
+import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import { DamagedRowError } from "../kv/envelope.ts";
+import type { Transaction } from "../metadata/transaction.ts";
+import type { Store, View } from "../metadata/view.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeNumber, encodeNumber } from "../schema/rows.ts";
+
+export type Pull = { readonly repo: RepositoryName; readonly name: Tag | Digest; readonly atMs: number };
+
+/** Written by a process that has stored all its pulls and ends. */
+export type PullCheckpoint = {
+  readonly boot: number;
+  readonly completeSinceMs: number;
+  /** Of all members, this node included. */
+  readonly origins: readonly string[];
+};
+
+/** Returns Unix times in the order of `names`; 0 for no pull. */
+export async function readPulls(
+  store: Pick<Store, "getMany">,
+  repo: RepositoryName,
+  names: readonly Pull["name"][],
+): Promise<readonly number[]> {
+  const rows = await store.getMany(names.map((name) => keys.lastPullRow(repo, name)));
+  return rows.map((row) => (row === undefined ? 0 : decodeNumber(row)));
+}
+
+export async function putPull(transaction: Transaction, { repo, name, atMs }: Pull): Promise<void> {
+  const pulled = isDigest(name) ? await transaction.manifestLink(repo, name) : await transaction.tag(repo, name);
+  if (pulled !== undefined) transaction.putLocal(keys.lastPullRow(repo, name), encodeNumber(atMs));
+}
+
+/** A damaged checkpoint counts as none, which errs towards keeping images. */
+export async function readCheckpoint(view: View): Promise<PullCheckpoint | undefined> {
+  try {
+    const row = await view.get(keys.PULL_CHECKPOINT);
+    if (row === undefined) return undefined;
+    const reader = new ByteReader(row);
+    return { boot: reader.readVarint(), completeSinceMs: reader.readVarint(), origins: reader.readString().split(" ") };
+  } catch (cause) {
+    if (cause instanceof DamagedRowError) return undefined;
+    throw cause;
+  }
+}
+
+export function putCheckpoint(transaction: Transaction, { boot, completeSinceMs, origins }: PullCheckpoint): void {
+  const row = new ByteWriter().writeVarint(boot).writeVarint(completeSinceMs).writeString(origins.join(" "));
+  transaction.putLocal(keys.PULL_CHECKPOINT, row.finish());
+}

@@ -1,0 +1,117 @@
+/** `keepPulledFor` on whole simulated nodes. */
+import { expect, test } from "vitest";
+import { parseDigest } from "../../../shared/oci/digest.ts";
+import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { named, type Regions, type Repository, startRegions } from "./repository.ts";
+
+const repo = parseRepositoryName("ci/app");
+const rule = { match: "ci/**", keepLast: 0, keepPulledFor: "25s", untagged: "0s" };
+const [used, unused] = [named("used"), named("unused")];
+
+async function startWithPull(keepPulledFor = rule.keepPulledFor): Promise<Regions> {
+  const regions = await startRegions({ retention: [{ ...rule, keepPulledFor }] });
+  await regions.other.push(used, "used");
+  await regions.other.push(unused, "unused");
+  await regions.other.resolve("used");
+  await regions.cluster.world.runFor(500);
+  return regions;
+}
+
+async function recordedAt({ member }: Repository): Promise<readonly boolean[]> {
+  const calls = member.node.peerService(member.node.self);
+  const names = [parseTag("used"), parseDigest(used.digest)];
+  return (await member.run(async () => await calls.lastPulls(repo, names, SIGNAL))).pulledMs.map((atMs) => atMs > 0);
+}
+
+test("pulls in another region keep tags, pinned images and the index of a child, until they are too old", async () => {
+  const { cluster, owner, other } = await startWithPull();
+  const [pinned, child, shared] = [named("pinned"), named("child"), named("shared")];
+  for (const manifest of [pinned, child, shared]) await other.push(manifest);
+  await other.push(named("index", [child]), "by-child");
+  for (const tag of ["old-build", "new-build"]) await other.push(named(tag, [shared]), tag);
+  for (const reference of [pinned.digest, child.digest, "new-build", shared.digest]) await other.resolve(reference);
+  await other.push(named("not pulled yet"), "used");
+
+  expect(await owner.runRetention()).toEqual({ tags: 2, manifests: 2 });
+  expect(await owner.tags()).toEqual(["by-child", "new-build", "used"]);
+
+  await cluster.world.runFor(25_000);
+  expect(await owner.runRetention()).toEqual({ tags: 3, manifests: 7 });
+});
+
+test("keepPulledFor alone gives a new tag the time to be pulled", async () => {
+  const { cluster, owner } = await startRegions({ retention: [{ match: "ci/**", keepPulledFor: "5s" }] });
+  await owner.push(unused, "new");
+
+  expect(await owner.runRetention()).toEqual({ tags: 0, manifests: 0 });
+  await cluster.world.runFor(5_000);
+  expect(await owner.runRetention()).toEqual({ tags: 1, manifests: 0 });
+});
+
+test("records make no op, survive a restart and go with their image", async () => {
+  const { cluster, owner, other } = await startWithPull();
+  const held = async () => (await other.member.node.peerService(owner.member.node.self).report(SIGNAL)).held.entries();
+  const before = await held();
+  await other.member.stop();
+  await other.member.start();
+  await cluster.world.runFor(10_000);
+  expect(await held()).toEqual(before);
+
+  await owner.runRetention();
+  expect(await owner.tags()).toEqual(["used"]);
+
+  await other.remove(used.digest);
+  expect(await recordedAt(other)).toEqual([false, false]);
+});
+
+test("a pull is stored within a minute, and a fenced node serves and tells of pulls", async () => {
+  const { cluster, owner, other } = await startWithPull("1h");
+  await cluster.world.runFor(60_000);
+  for (const { member } of [owner, other]) member.node.writes.fence(new Error("the disk has failed"));
+  await other.member.stop();
+  await other.member.start();
+
+  expect(await owner.resolve("used")).toBe(used.digest);
+  expect([...(await recordedAt(owner)), ...(await recordedAt(other))]).toEqual([true, true, true, true]);
+});
+
+test.each<[string, (regions: Regions) => Promise<unknown>]>([
+  [
+    "ended without storing them",
+    async ({ other: { member } }) => {
+      member.node.writes.fence(new Error("the disk has failed"));
+      await member.stop();
+      await member.start();
+    },
+  ],
+  [
+    "came back with an empty disk",
+    async ({ cluster, other: { member } }) => {
+      await member.stop();
+      await new Member(cluster, member.name).start();
+    },
+  ],
+  [
+    "was evicted",
+    async ({ owner, other: { member } }) => {
+      await member.stop();
+      await owner.member.run(async ({ changeMember }) => await changeMember.run(member.name, "evict", SIGNAL));
+    },
+  ],
+])("after a node with pulls %s, nothing goes for one period, and the plan says so", async (_, lose) => {
+  const regions = await startWithPull();
+  const { cluster, owner } = regions;
+  await lose(regions);
+  await cluster.world.runFor(15_000);
+
+  expect(await owner.runRetention()).toEqual({ tags: 0, manifests: 0 });
+  const plan = await owner.member.run(
+    async ({ retention, applyPolicy }) => await retention.plan(applyPolicy.current(), SIGNAL),
+  );
+  expect(plan.rules[0]?.pausedUntil).toBeDefined();
+
+  await cluster.world.runFor(25_000);
+  await owner.runRetention();
+  expect([await owner.has(used), await owner.has(unused)]).toEqual([false, false]);
+});
