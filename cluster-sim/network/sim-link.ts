@@ -135,6 +135,8 @@ function dataOver({ ask, stream }: Connections, wire: Wire): Omit<PeerLink, keyo
       ),
     keep: async (digests, signal, pinMs) =>
       await ask("blobs", async (calls, remote) => wire.found(await calls.keep([...digests], remote, pinMs)), signal),
+    checkStore: async (request, signal) =>
+      await ask("metadata", async (calls, remote) => await calls.checkStore(request, remote), signal),
     hold: async (request, signal) =>
       await ask("metadata", async (calls, remote) => await calls.hold(request, remote), signal),
     readBlob: (digest, offset, signal, options) =>

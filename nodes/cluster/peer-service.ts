@@ -75,18 +75,19 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     audit: async (question) => await Promise.resolve(deps.audit.answer(question)),
     auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),
     // While leaving, this node serves blobs but confirms none for a repository: its links are not handed over.
-    have: async (repo, digests, _, pinMs) =>
-      await pinFound(
-        deps,
-        await serveBlobs.have(caller.region, isStaying(metadata) ? repo : undefined, digests),
-        pinMs,
-      ),
+    have: async (repo, digests, _, pinMs) => {
+      // A push relies on what is pinned for it.
+      if (pinMs !== undefined) await deps.blobs.confirm(digests.slice(0, DIGESTS_ASKED_MAX));
+      const found = await serveBlobs.have(caller.region, isStaying(metadata) ? repo : undefined, digests);
+      return await pinFound(deps, found, pinMs);
+    },
     keep: async (digests, _, pinMs) =>
       await pinKept(deps, await placement.keepPromises.promise(digests.slice(0, DIGESTS_ASKED_MAX)), pinMs),
     settle: async (members) => await settle(deps, members),
     collect: async (action) => await deps.gc.perform(action),
     purge: async (step, signal) => await deps.gc.purgeStep(step, signal),
     hold: async (request, signal) => await placement.holdImage.run(request, signal),
+    checkStore: async (request, signal) => await deps.blobs.checkPage(request, signal),
     readBlob: (digest, offset, signal, options) =>
       serveBlobs.read({ ...options, region: caller.region, digest, offset }, signal),
     reserveBandwidth: async (target) => await Promise.resolve(limiter.reserve(target)),

@@ -144,6 +144,19 @@ export type HoldRequest = {
   readonly isUrgent: boolean;
 };
 
+/** Asks a node to look at its blobs after `after`, in the order of their digests; with `isDeep`, to hash them. */
+export type StoreCheckRequest = { readonly after: Digest | undefined; readonly isDeep: boolean };
+
+export type StoreCheckPage = {
+  /** `after` of the next request; `undefined` at the end. */
+  readonly next: Digest | undefined;
+  /** Blobs that were opened, and their size. */
+  readonly blobs: number;
+  readonly bytes: number;
+  /** Blobs that were missing, corrupt or unreadable. */
+  readonly faults: number;
+};
+
 /** The counters start at 0 with the process. They tell other nodes when their count of copies is out of date. */
 export type PlacementReport = {
   /** Blobs stored or removed. */
@@ -359,6 +372,8 @@ export type PeerCalls = {
     signal: AbortSignal,
     options?: ReadOptions,
   ) => AsyncIterable<Uint8Array>;
+  /** Since protocol version 3. */
+  readonly checkStore: (request: StoreCheckRequest, signal: AbortSignal) => Promise<StoreCheckPage>;
   /** Reserves the next slot of the bandwidth from the callee's region to `target`. Returns the ms until it begins. */
   readonly reserveBandwidth: (target: Region, signal: AbortSignal) => Promise<number>;
 };

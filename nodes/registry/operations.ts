@@ -127,7 +127,7 @@ export type Operations = {
   /** Where the copies of images are. `awaitWriteConcern` must follow each `pushManifest` before it is acknowledged. */
   readonly placement: Pick<
     Placement,
-    "awaitWriteConcern" | "plan" | "lastCopiesOn" | "stranded" | "census" | "map" | "lineage"
+    "awaitWriteConcern" | "plan" | "lastCopiesOn" | "stranded" | "census" | "checkStores" | "map" | "lineage"
   >;
 
   readonly applyPolicy: ApplyPolicy;
@@ -186,7 +186,7 @@ export function createOperations(deps: OperationsDeps): Operations {
   const pullGate = new PullGate({ gate, reader, accounts: deps.accounts });
   const pullBlob = new PullBlob({ gate: pullGate, reader, held, blobs, fetchBlob, fetchRange, residency, telemetry });
   const sparse = deps.allowSparse ? { directory, membership } : undefined;
-  const pushManifest = new PushManifest({ metadata, residency, askPeers, probeMiss, policy, quotas, sparse });
+  const pushManifest = new PushManifest({ metadata, blobs, residency, askPeers, probeMiss, policy, quotas, sparse });
   const restoring = { ...deps, residency, askPeers, pushManifest };
   return {
     pullManifest: new PullManifest({ gate: pullGate, reader, rows, probeMiss, pulls: deps.pulls }),
@@ -195,7 +195,7 @@ export function createOperations(deps: OperationsDeps): Operations {
     undelete: new Undelete(restoring),
     deleteManifest: refuseDeletes ? REFUSE_DELETE : new DeleteManifest({ policy, metadata, probeMiss }),
 
-    headBlob: new HeadBlob({ reader, held, pins: blobs.pins, residency, askPeers }),
+    headBlob: new HeadBlob({ reader, held, blobs, residency, askPeers }),
     pullBlob,
     pushBlob: new PushBlob({ uploads }),
     mountBlob: new MountBlob({ gate, metadata, blobs, residency, askPeers }),

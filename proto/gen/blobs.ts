@@ -18,6 +18,8 @@ import type { PurgeRequest as _meridian_v1_PurgeRequest, PurgeRequest__Output as
 import type { ReadRequest as _meridian_v1_ReadRequest, ReadRequest__Output as _meridian_v1_ReadRequest__Output } from './meridian/v1/ReadRequest.ts';
 import type { SettleAnswer as _meridian_v1_SettleAnswer, SettleAnswer__Output as _meridian_v1_SettleAnswer__Output } from './meridian/v1/SettleAnswer.ts';
 import type { SettleRequest as _meridian_v1_SettleRequest, SettleRequest__Output as _meridian_v1_SettleRequest__Output } from './meridian/v1/SettleRequest.ts';
+import type { StoreCheckPage as _meridian_v1_StoreCheckPage, StoreCheckPage__Output as _meridian_v1_StoreCheckPage__Output } from './meridian/v1/StoreCheckPage.ts';
+import type { StoreCheckRequest as _meridian_v1_StoreCheckRequest, StoreCheckRequest__Output as _meridian_v1_StoreCheckRequest__Output } from './meridian/v1/StoreCheckRequest.ts';
 
 type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> = {
   new(...args: ConstructorParameters<Constructor>): Subtype;
@@ -43,6 +45,8 @@ export interface ProtoGrpcType {
       ReadRequest: MessageTypeDefinition<_meridian_v1_ReadRequest, _meridian_v1_ReadRequest__Output>
       SettleAnswer: MessageTypeDefinition<_meridian_v1_SettleAnswer, _meridian_v1_SettleAnswer__Output>
       SettleRequest: MessageTypeDefinition<_meridian_v1_SettleRequest, _meridian_v1_SettleRequest__Output>
+      StoreCheckPage: MessageTypeDefinition<_meridian_v1_StoreCheckPage, _meridian_v1_StoreCheckPage__Output>
+      StoreCheckRequest: MessageTypeDefinition<_meridian_v1_StoreCheckRequest, _meridian_v1_StoreCheckRequest__Output>
     }
   }
 }

@@ -8,10 +8,13 @@ const UNREACHABLE = Type.Array(Type.String(), {
 export const ImageCopiesSchema = Type.Object({
   state: Type.Enum(["replicated", "under-replicated", "unavailable"], {
     description:
-      "under-replicated: fewer copies than the policy asks for; unavailable: a blob is on no reachable node.",
+      "under-replicated: fewer copies than the policy asks for; unavailable: a part was deleted, or is on no reachable node.",
   }),
   regions: Type.Array(Type.String(), { description: "Allowed regions that hold every blob." }),
   minRegions: count("Regions that the policy asks for."),
+  defect: Type.Optional(
+    Type.String({ description: "Names a part that was deleted, or a manifest that has not arrived." }),
+  ),
 });
 export type ImageCopiesJson = Static<typeof ImageCopiesSchema>;
 
@@ -24,7 +27,7 @@ export const CopiesSchema = Type.Object({
   }),
   countedAt: Type.Optional(Type.String({ description: "When the count began." })),
   underReplicated: Type.Optional(count("Images with fewer copies than the policy asks for, but at least one.")),
-  unavailable: Type.Optional(count("Images with a blob that is on no reachable node.")),
+  unavailable: Type.Optional(count("Images with a part that was deleted, or is on no reachable node.")),
   pendingBytes: Type.Optional(count("Bytes that reachable nodes have yet to copy.")),
   awaitingRemoval: Type.Optional(
     Type.Object({ blobs: count("Copies in regions where the policy says never."), bytes: count("Their size.") }),

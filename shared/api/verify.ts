@@ -1,7 +1,7 @@
 import { type Static, Type } from "typebox";
 import { VERIFY_TIMEOUT_MS_DEFAULT, VERIFY_TIMEOUT_MS_MAX } from "../limits.ts";
 import { CopiesSchema } from "./copies.ts";
-import { AUTHOR_FIELDS, CLOSED } from "./fields.ts";
+import { AUTHOR_FIELDS, CLOSED, count } from "./fields.ts";
 
 export const VERDICTS = ["equal", "different", "pending", "unprepared", "unreachable"] as const;
 export const REGISTER_KINDS = ["tag", "manifest", "blob", "document"] as const;
@@ -9,6 +9,31 @@ export const REGISTER_KINDS = ["tag", "manifest", "blob", "document"] as const;
 const STORED_VALUE = Type.Object({
   value: Type.String({ description: "A digest, `linked` or `removed`." }),
   ...AUTHOR_FIELDS,
+});
+
+const FAULTS = count("Blobs that were missing or damaged. The node fetches them again, if another has them.");
+
+const STORE_CHECK = Type.Object({
+  node: Type.String(),
+  state: Type.Enum(["checked", "too-old", "failed"]),
+  faults: FAULTS,
+  reason: Type.Optional(Type.String({ description: "Why it was not checked." })),
+});
+export type StoreCheckJson = Static<typeof STORE_CHECK>;
+
+export const HashRequestSchema = Type.Object(
+  {
+    node: Type.String({ description: "The member whose blobs to hash." }),
+    after: Type.Optional(Type.String({ description: "`next` of the previous answer." })),
+  },
+  CLOSED,
+);
+
+export const HashedPageSchema = Type.Object({
+  next: Type.Optional(Type.String({ description: "The last digest that was hashed; absent at the end." })),
+  blobs: count("Blobs that this request has hashed."),
+  bytes: count("Their size."),
+  faults: FAULTS,
 });
 
 export const VerifyRequestSchema = Type.Object(
@@ -50,6 +75,7 @@ export const VerifyOutcomeSchema = Type.Object({
     }),
   ),
   copies: Type.Optional(CopiesSchema),
+  stores: Type.Optional(Type.Array(STORE_CHECK, { description: "Whether each member has looked for its files." })),
   unheard: Type.Array(Type.String(), { description: "Addresses at which no node has ever answered." }),
 });
 export type VerifyOutcomeJson = Static<typeof VerifyOutcomeSchema>;

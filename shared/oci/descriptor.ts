@@ -5,7 +5,7 @@
  * this registry cannot compute, has a type of its own that nothing that reads or fetches blobs accepts.
  */
 import type { Brand } from "../brand.ts";
-import { isJsonArray, isJsonObject } from "../encoding/json.ts";
+import { isJsonArray, isJsonObject, type JsonObject } from "../encoding/json.ts";
 import { FieldNames, MalformedFieldError } from "../encoding/json-fields.ts";
 import { MEDIA_TYPE_LENGTH_MAX } from "../limits.ts";
 import { type Digest, isDigest, isDigestAlgorithm } from "./digest.ts";
@@ -97,6 +97,14 @@ export function parseDescriptor(value: unknown, at: string): Descriptor {
   };
 }
 
+/** Reads an object in a document of an unknown type as a descriptor, if it has a digest and a size. */
+export function asDescriptor({ mediaType, digest, size }: JsonObject): SupportedDescriptor | undefined {
+  if (typeof digest !== "string" || !isDigest(digest) || !isSize(size)) return undefined;
+  const isTyped = typeof mediaType === "string" && mediaType !== "" && mediaType.length <= MEDIA_TYPE_LENGTH_MAX;
+  const rest = { urls: [], artifactType: undefined, annotations: undefined, platform: undefined };
+  return { mediaType: isTyped ? mediaType : "application/octet-stream", digest, size, ...rest };
+}
+
 /**
  * Parses a media type inside a manifest. Only its length is checked, because image-spec requires unknown types to be
  * accepted.
@@ -127,8 +135,12 @@ function parseDescriptorDigest(value: unknown, at: string): Digest | Unsupported
   throw new MalformedFieldError(at, value === undefined ? "is missing" : "is not a digest");
 }
 
+function isSize(value: unknown): value is number {
+  return typeof value === "number" && Number.isSafeInteger(value) && value >= 0;
+}
+
 function parseSize(value: unknown, at: string): number {
-  if (typeof value === "number" && Number.isSafeInteger(value) && value >= 0) return value;
+  if (isSize(value)) return value;
   throw new MalformedFieldError(at, value === undefined ? "is missing" : "is not a count of bytes");
 }
 

@@ -69,3 +69,9 @@ export function digestFromHex(algorithm: DigestAlgorithm, hex: string): Digest {
   invariant(isDigest(text), "a hash function returns lower-case hex of its own length");
   return text;
 }
+
+/** Returns the share of all digests that sort before this one, from 0 to 1. SHA-512 digests come last, and are few. */
+export function positionOf(digest: Digest | undefined): number {
+  if (digest === undefined) return 0;
+  return algorithmOf(digest) === "sha256" ? Number.parseInt(hexOf(digest).slice(0, 8), 16) / 16 ** 8 : 1;
+}

@@ -23,6 +23,7 @@ import {
 } from "../limits.ts";
 import {
   type Annotations,
+  asDescriptor,
   type Descriptor,
   isExternal,
   isSupported,
@@ -85,7 +86,7 @@ export type IndexManifest = Needs & {
   readonly entries: readonly Descriptor[];
 };
 
-/** JSON of a type that this registry does not know: it needs nothing and refers to nothing. */
+/** JSON of a type that this registry does not know: it needs nothing, and its descriptors count as `external`. */
 export type OpaqueManifest = Needs & { readonly kind: "opaque" };
 
 export type Manifest = ImageManifest | IndexManifest | OpaqueManifest;
@@ -126,7 +127,7 @@ export function parseManifest(bytes: Uint8Array, contentType: string | undefined
     refuseAmbiguousType(document, mediaType);
     if (isImageMediaType(mediaType)) return readImage(document, mediaType);
     if (isIndexMediaType(mediaType)) return readIndex(document, mediaType);
-    return { kind: "opaque", mediaType, ...NEEDS_NOTHING };
+    return { kind: "opaque", mediaType, ...NEEDS_NOTHING, external: descriptorsIn(document) };
   } catch (cause) {
     if (!(cause instanceof MalformedFieldError)) throw cause;
     const message = `manifest invalid: ${cause.message}`;
@@ -167,7 +168,6 @@ const NEEDS_NOTHING = {
   blobs: [],
   children: [],
   others: [],
-  external: [],
   subject: undefined,
   artifactType: undefined,
   annotations: undefined,
@@ -283,6 +283,21 @@ function readIndex(document: JsonObject, mediaType: string): IndexManifest {
     external: distinct(entries.filter(isExternal)),
     ...readAbout(document, mediaType),
   };
+}
+
+/** Finds the descriptors at any depth of a document of an unknown type. A subject is not a part of it. */
+function descriptorsIn(document: JsonObject): readonly Descriptor[] {
+  const found: Descriptor[] = [];
+  const values: unknown[] = Object.values({ ...document, subject: undefined });
+  for (const value of values) {
+    if (found.length === MANIFEST_DESCRIPTORS_MAX) break;
+    if (isJsonArray(value)) for (const inner of value) values.push(inner);
+    if (!isJsonObject(value)) continue;
+    const descriptor = asDescriptor(value);
+    if (descriptor !== undefined) found.push(descriptor);
+    else for (const inner of Object.values(value)) values.push(inner);
+  }
+  return distinct(found);
 }
 
 /** Reads the fields that images and indexes have in common. Docker's formats have no subject. */

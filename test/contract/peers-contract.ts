@@ -125,6 +125,20 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       expect(asked).toEqual([options, undefined, 5, 6, US.region, [US.node], "plan"]);
     });
 
+    test("delivers checks of the store, from its beginning and from a digest", async () => {
+      const link = await linkTo({});
+      const page = { blobs: 2, bytes: 2 ** 40 };
+
+      await pair.run(async () => {
+        expect(await link.checkStore({ after: undefined, isDeep: false }, NEVER)).toEqual({ ...page, faults: 0 });
+        expect(await link.checkStore({ after: LAYER, isDeep: true }, NEVER)).toEqual({
+          ...page,
+          next: LAYER,
+          faults: 1,
+        });
+      });
+    });
+
     test("delivers requests to hold an image, with and without a causal token", async () => {
       const asked: unknown[] = [];
       const link = await linkTo({ hold: async (request) => asked.push(request) === 1 });

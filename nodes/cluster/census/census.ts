@@ -13,7 +13,8 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { DirtyManifests } from "../../storage/images/image-changes.ts";
+import { DirtyManifests, deletesBlob } from "../../storage/images/image-changes.ts";
+import type { Image } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
@@ -71,6 +72,8 @@ export class Census {
     this.#deps = deps;
     deps.metadata.rowSource().onWritten((rows) => {
       this.#dirty.addWritten(rows);
+      // Rare, and no index lists all the images that it breaks.
+      if (deletesBlob(rows)) this.#dirty.addAll();
       if (!this.#dirty.isEmpty) this.#changed.notify();
     });
     deps.directory.onChanged(() => this.#changed.notify());
@@ -84,6 +87,11 @@ export class Census {
   async stop(): Promise<void> {
     this.#stopping.abort(new Error("the node is shutting down"));
     await Promise.all([this.#tasks.ended(), this.#counting.run(async () => {})]);
+  }
+
+  /** Makes the next count read every image. */
+  invalidate(): void {
+    this.#dirty.addAll();
   }
 
   /** Counts now. If that fails or takes longer than `waitMs`, returns the last result, if any, as stale. */
@@ -139,10 +147,9 @@ export class Census {
   }
 
   async #count(): Promise<CensusResult> {
-    const { metadata, membership, blobs, map, clock } = this.#deps;
+    const { metadata, map, clock } = this.#deps;
     const countedAtMs = clock.wallMs();
-    // A node that has always been alone has every blob that it has not lost.
-    if (metadata.counts().repositories === 0 || (membership.members().length === 1 && blobs.lost.size === 0)) {
+    if (metadata.counts().repositories === 0) {
       this.#dirty.addAll();
       this.#unsettled = [];
       return { tally: new Tally(), unreachable: [], paused: [], countedAtMs };
@@ -185,13 +192,25 @@ export class Census {
 
     const tally = new Tally();
     const unsettled = new DirtyManifests();
-    for await (const finding of survey.run(pages, this.#stopping.signal)) {
+    for await (const finding of survey.run(this.#withLostManifests(pages, inventory), this.#stopping.signal)) {
       const missing = isEnforced ? finding.missing : [];
       tally.add({ ...finding, missing });
       if (finding.state !== "replicated" || missing.length > 0 || finding.hasBarredHolder) unsettled.add(finding.image);
     }
     this.#unsettled = unsettled.take();
     return tally;
+  }
+
+  /** Adds the images that are not served because the bytes of a manifest are on no reachable node. */
+  async *#withLostManifests(
+    pages: AsyncIterable<readonly Image[]>,
+    inventory: Inventory,
+  ): AsyncIterable<readonly Image[]> {
+    yield* pages;
+    const awaited = await this.#deps.images.awaited();
+    const digests = awaited.flatMap(({ unserved }) => unserved.map(({ digest }) => digest));
+    const holders = await inventory.holdersOf(digests, this.#stopping.signal);
+    yield awaited.filter(({ unserved }) => unserved.some(({ digest }) => holders(digest).length === 0));
   }
 
   #publish(tally: Tally): void {

@@ -127,7 +127,9 @@ export class ResidentEvents {
       abroad.map(({ node }) => node),
     );
     const holders = await inventory.holdersOf(blobsIn(candidates), this.#stopping.signal);
-    return candidates.filter(({ ownBlobs }) => ownBlobs.every(({ digest }) => holders(digest).length > 0));
+    return candidates.filter(
+      ({ ownBlobs, unserved }) => unserved.length === 0 && ownBlobs.every(({ digest }) => holders(digest).length > 0),
+    );
   }
 
   #otherOwnerOf({ digest }: Image): ReachablePeer | undefined {

@@ -4,7 +4,7 @@ import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { type CopyCount, countCopies, type ImageTargets, keepersOf, targetsOf } from "../../protocol/image-targets.ts";
 import type { Ring } from "../../protocol/placement.ts";
-import { blobsIn, type Image, type Images } from "../../storage/images/images.ts";
+import { blobsIn, defectOf, type Image, type Images } from "../../storage/images/images.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Keeper } from "../placement/placement-map.ts";
 import type { Holders, Inventory } from "./inventory.ts";
@@ -49,6 +49,8 @@ export class Survey {
       for (const image of page) {
         const targets = targetsOf(policy, ring, image);
         const held = image.blobs.map(({ digest }) => holders(digest).map(({ region }) => region));
+        // No node holds a part that is not served.
+        if (defectOf(image) !== undefined) held.push([]);
         const hasBarredHolder = held.flat().some((region) => isNever(policy, image.repo, region));
         const forbidden = hasBarredHolder ? await this.#forbidden(image, holders) : [];
         const missing = this.#missing(image, targets, holders);

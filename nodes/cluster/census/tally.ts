@@ -1,6 +1,6 @@
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { formatManifestName, type Image } from "../../storage/images/images.ts";
+import { defectOf, formatManifestName, type Image } from "../../storage/images/images.ts";
 import type { Keeper } from "../placement/placement-map.ts";
 import type { Copy, ImageFinding } from "./survey.ts";
 
@@ -14,6 +14,7 @@ export type ListedImage = {
   /** Regions with a whole copy. */
   readonly regions: readonly Region[];
   readonly minRegions: number;
+  readonly defect: string | undefined;
 };
 
 /** The sums of one census. */
@@ -34,7 +35,14 @@ export class Tally {
     if (state !== "replicated") {
       this.counts[state] += 1;
       if (this.counts[state] <= IMAGES_LISTED_MAX) {
-        this.#listed.push({ repo: image.repo, image: nameOf(image), state, regions, minRegions: targets.minRegions });
+        this.#listed.push({
+          repo: image.repo,
+          image: nameOf(image),
+          state,
+          regions,
+          minRegions: targets.minRegions,
+          defect: defectOf(image),
+        });
       }
     }
     for (const copy of finding.missing.filter(({ isRepeat }) => !isRepeat)) {

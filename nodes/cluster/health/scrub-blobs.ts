@@ -22,7 +22,7 @@ import {
   SCRUB_LATE_MS,
   SCRUB_ROUND_MS,
 } from "../../../shared/limits.ts";
-import { algorithmOf, type Digest, hexOf } from "../../../shared/oci/digest.ts";
+import { type Digest, positionOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -48,7 +48,6 @@ const LATE_MS_MAX = BLOB_VERIFIED_MS_MAX - SCRUB_ROUND_MS;
  * Minimum time over which the rest of a late round is spread: a node that was off for weeks has other work to do, too.
  */
 const REMAINING_MS_MIN = 24 * 60 * 60 * 1000;
-const PLACE_DIGITS = 8;
 
 /** Values of the label `result`, which dashboards rely on. */
 const RESULT_LABELS = { valid: "sound", corrupt: "rotten", unreadable: "unreadable" } as const;
@@ -180,14 +179,14 @@ export class ScrubBlobs {
   /** Returns the pace that ends the round before the next one is due, estimated from the part that is done. */
   #bytesPerSecondNeeded(): number {
     const { after, bytes } = this.#row;
-    const place = placeOf(after);
+    const place = positionOf(after);
     if (place === 0) return 0;
     const leftMs = Math.max(REMAINING_MS_MIN, SCRUB_ROUND_MS - this.#elapsedMs());
     return (bytes * (1 / place - 1) * 1000) / leftMs;
   }
 
   #isLate(): boolean {
-    return this.#elapsedMs() - placeOf(this.#row.after) * SCRUB_ROUND_MS > LATE_MS_MAX;
+    return this.#elapsedMs() - positionOf(this.#row.after) * SCRUB_ROUND_MS > LATE_MS_MAX;
   }
 
   #elapsedMs(): number {
@@ -221,12 +220,4 @@ export class ScrubBlobs {
     const problem = cause instanceof RegistryError ? cause.code : String(cause);
     this.#deps.telemetry.log("warn", "scrubbing was interrupted", { problem });
   }
-}
-
-/** Returns how much of a round lies before `digest`, from 0 to 1. SHA-512 digests come last, and are few. */
-function placeOf(digest: Digest | undefined): number {
-  if (digest === undefined) return 0;
-  return algorithmOf(digest) === "sha256"
-    ? Number.parseInt(hexOf(digest).slice(0, PLACE_DIGITS), 16) / 16 ** PLACE_DIGITS
-    : 1;
 }

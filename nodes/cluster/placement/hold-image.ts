@@ -8,6 +8,7 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { ResidentEvents } from "../census/resident-events.ts";
 import { unlessAborted, within } from "../runtime/deadline.ts";
@@ -21,7 +22,7 @@ const FETCH_CONCURRENCY = 16;
 
 export type HoldImageDeps = {
   readonly metadata: Pick<Metadata, "self" | "reader" | "versionVector" | "onCommitted" | "fenceReason" | "holds">;
-  readonly blobs: Pick<Blobs, "readableSize">;
+  readonly blobs: Pick<Blobs, "confirm">;
   readonly policy: Pick<PolicyView, "current">;
   readonly fetchBlob: Pick<FetchBlob, "bring">;
   readonly residentEvents: Pick<ResidentEvents, "prompt">;
@@ -70,16 +71,13 @@ export class HoldImage {
     }
   }
 
-  async #awaitManifest({ repo, manifest, token }: HoldRequest, signal: AbortSignal): Promise<void> {
+  async #awaitManifest(request: HoldRequest, signal: AbortSignal): Promise<void> {
     const { metadata } = this.#deps;
-    const dots = token === undefined ? [] : parseCausalToken(token);
+    const dots = request.token === undefined ? [] : parseCausalToken(request.token);
     const committed = new Notifier();
     const stopListening = metadata.onCommitted(() => committed.notify());
     try {
-      while (
-        !isSeen(dots, metadata.versionVector()) ||
-        (await metadata.reader.manifest(repo, manifest)) === undefined
-      ) {
+      while (!isSeen(dots, metadata.versionVector()) || !(await this.#serves(request))) {
         await committed.next(signal);
         signal.throwIfAborted();
       }
@@ -88,10 +86,23 @@ export class HoldImage {
     }
   }
 
+  /** The token of a push does not cover children that were pushed earlier, perhaps in a third region. */
+  async #serves({ repo, manifest, isUrgent }: HoldRequest): Promise<boolean> {
+    const graph = new RepositoryGraph(this.#deps.metadata.reader.view, repo);
+    if ((await graph.linked(manifest)) === undefined) return false;
+    if (isUrgent) for await (const { state } of graph.partsOf(manifest)) if (state !== "linked") return false;
+    return true;
+  }
+
   async #fetchMissing({ blobs, isUrgent }: HoldRequest, signal: AbortSignal): Promise<void> {
     await forEachConcurrently(blobs, FETCH_CONCURRENCY, async (digest) => {
-      if ((await this.#deps.blobs.readableSize(digest)) !== undefined) return;
+      const isStored = async (): Promise<boolean> =>
+        (await unlessAborted(this.#deps.blobs.confirm([digest], "pull"), signal)).has(digest);
+      if (await isStored()) return;
       await unlessAborted(this.#fetch(digest, isUrgent), signal);
+      // A fetch ends at once if the blob has a row, as it does while a remote store is down.
+      if (!(await isStored()))
+        throw new RegistryError("UNAVAILABLE", { digest }, { message: "a blob cannot be read here" });
     });
   }
 

@@ -12,6 +12,7 @@ import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { StoredView } from "../../storage/metadata/view.ts";
 import { Census, type CensusDeps } from "../census/census.ts";
+import { CheckStores } from "../census/check-stores.ts";
 import { findLastCopies, type LastCopies } from "../census/last-copies.ts";
 import { type PlacementPlan, type PlanDeps, planPlacement } from "../census/plan.ts";
 import { ResidentEvents } from "../census/resident-events.ts";
@@ -45,6 +46,7 @@ export class Placement {
   readonly lineage: Lineage;
   readonly map: PlacementMap;
   readonly census: Census;
+  readonly checkStores: CheckStores;
   readonly holdImage: HoldImage;
   readonly keepPromises: KeepPromises;
   readonly #deps: PlacementDeps & PlanDeps & WriteConcernDeps;
@@ -65,6 +67,7 @@ export class Placement {
     const residentEvents = new ResidentEvents(shared);
     this.holdImage = new HoldImage({ ...deps, residentEvents });
     this.census = new Census(shared);
+    this.checkStores = new CheckStores(shared);
     this.keepPromises = new KeepPromises(shared);
     this.#background = [this.lineage, new Reconciler({ ...shared, budget: this.#budget }), this.census, residentEvents];
     this.#deps = { ...shared, holdImage: this.holdImage };

@@ -13,8 +13,10 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { WriteConcern } from "../../../shared/policy/sections/replication.ts";
+import type { HoldRequest } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { rulesOf } from "../../protocol/image-targets.ts";
+import { describeUnserved, type Part } from "../../storage/images/direct-parts.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { PlacementMap } from "./placement-map.ts";
@@ -47,7 +49,7 @@ export async function awaitWriteConcern(
   // A push with several tags may meet several rules.
   const required = Math.max(...concerns.map(({ regions }) => regions));
   const timeoutMs = Math.max(...concerns.map((concern) => concern.timeoutMs));
-  const held = await replicate(deps, push, { regions: required, timeoutMs }, signal);
+  const { held, defect } = await replicate(deps, push, { regions: required, timeoutMs }, signal);
   const unmet = concerns.filter(({ regions }) => held.length < regions);
   if (unmet.length === 0) {
     deps.telemetry.count("meridian_write_concern_total", { result: "met" });
@@ -57,7 +59,10 @@ export async function awaitWriteConcern(
   const isFailed = unmet.some(({ onTimeout }) => onTimeout === "fail");
   deps.telemetry.count("meridian_write_concern_total", { result: isFailed ? "failed" : "degraded" });
   const reached = `${held.length} of ${required} regions (${held.length === 0 ? "none" : held.join(", ")})`;
-  const message = `write concern not met: the image is in ${reached} after ${formatDuration(timeoutMs)}; it stays visible and replication continues`;
+  const message =
+    defect === undefined
+      ? `write concern not met: the image is in ${reached} after ${formatDuration(timeoutMs)}; it stays visible and replication continues`
+      : `write concern not met: the image cannot be pulled, because ${defect}`;
   if (!isFailed) return message;
   const detail = { digest: push.digest, required, regions: held };
   throw new RegistryError("UNAVAILABLE", detail, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
@@ -69,17 +74,14 @@ async function replicate(
   push: CommittedPush,
   { regions: required, timeoutMs }: Omit<WriteConcern, "onTimeout">,
   signal: AbortSignal,
-): Promise<readonly Region[]> {
-  const { images, timers } = deps;
+): Promise<{ readonly held: readonly Region[]; readonly defect?: string }> {
+  const { timers } = deps;
   const { repo, digest: manifest, token } = push;
-  const blobs = (await images.graphOf(repo).contentsOf(manifest)).ownBlobs.map(({ digest }) => digest);
-  const request = { repo, manifest, token, blobs, isUrgent: true };
-
   const held: Region[] = [];
   const candidates = candidatesFor(deps, push);
   const finished = new AbortController();
   const over = AbortSignal.any([signal, finished.signal]);
-  const secureOneRegion = async (delayMs: number): Promise<void> => {
+  const secureOneRegion = async (request: HoldRequest, delayMs: number): Promise<void> => {
     if (delayMs > 0) await new Notifier().nextWithin(timers, delayMs, over);
     while (!over.aborted) {
       const region = candidates.shift();
@@ -95,12 +97,32 @@ async function replicate(
 
   const deadline = timers.after(timeoutMs, () => finished.abort());
   try {
+    const parts = await arrivedParts(deps, push, over);
+    if (parts.length === 0) return { held };
+    const unserved = parts.find(({ state }) => state !== "linked");
+    if (unserved !== undefined) return { held, defect: describeUnserved(unserved) };
+
+    const blobs = parts.filter(({ kind }) => kind === "blob").map(({ digest }) => digest);
+    const request = { repo, manifest, token, blobs, isUrgent: true };
     const delays = [...candidates.slice(0, required).map(() => 0), timeoutMs / 2];
-    await Promise.all(delays.map(secureOneRegion));
-    return held.toSorted();
+    await Promise.all(delays.map(async (delayMs) => await secureOneRegion(request, delayMs)));
+    return { held: held.toSorted() };
   } finally {
     deadline.cancel();
     finished.abort();
+  }
+}
+
+/** An index is accepted while a child is still on its way from a peer. Until then, its layers are unknown. */
+async function arrivedParts(
+  { images, timers }: WriteConcernDeps,
+  { repo, digest }: ManifestName,
+  signal: AbortSignal,
+): Promise<readonly Part[]> {
+  while (true) {
+    const parts = await Array.fromAsync(images.graphOf(repo).partsOf(digest));
+    if (signal.aborted || (parts.length > 0 && parts.every(({ state }) => state !== "awaited"))) return parts;
+    await new Notifier().nextWithin(timers, RETRY_PAUSE_MS, signal);
   }
 }
 

@@ -37,7 +37,7 @@ export type ClusterViewDeps = {
   /** What this node says of itself. */
   readonly self: () => NodeInfo;
   readonly metadata: Metadata;
-  readonly blobs: Pick<Blobs, "lost">;
+  readonly blobs: Pick<Blobs, "confirm">;
   readonly directory: PeerDirectory;
   readonly membership: Pick<Membership, "members" | "membersByAddress">;
   readonly replicate: Replicate;
@@ -126,7 +126,7 @@ export class ClusterView {
   /** Returns how much of an image is on this node. Callers take turns, because an image may have thousands of parts. */
   async describeImage(repo: RepositoryName, reference: Reference): Promise<ImageState> {
     const { metadata, blobs, timers } = this.#deps;
-    const deps = { reader: metadata.reader, lost: blobs.lost, timers };
+    const deps = { reader: metadata.reader, blobs, timers };
     const state = await this.#descriptions.run(repo, async () => await describeImage(deps, repo, reference));
     if (!state.isKnown || state.digest === undefined) return state;
     const violation = await this.#deps.gate.check("manifest", repo, state.digest);

@@ -48,8 +48,10 @@ export async function withPlacement(
   });
   if (digest === undefined || roots.length === 0) return { ...state, regions, copies: undefined };
 
-  const { ownBlobs } = await graph.contentsOf(digest);
+  const { ownBlobs, unserved } = await graph.contentsOf(digest);
   const holders = ownBlobs.map((blob) => holdersAmong(accounts, digest, blob.digest).map(({ region }) => region));
+  // No node holds a part that is not served.
+  if (unserved.length > 0) holders.push([]);
   return { ...state, regions, copies: { ...countCopies(map.ring, targets, holders), minRegions: targets.minRegions } };
 }
 

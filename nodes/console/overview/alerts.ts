@@ -50,7 +50,7 @@ function* ofCopies(copies: CopiesJson): Iterable<Alert> {
     copies.images.flatMap(({ state, image }) => (state === wanted ? [image] : [])).slice(0, IMAGES_SHOWN);
   if (unavailable > 0) {
     yield {
-      ...bad(`${counted(unavailable, "image")} unavailable`, "A layer is on no reachable node."),
+      ...bad(`${counted(unavailable, "image")} unavailable`, "A part was deleted, or is on no reachable node."),
       images: images("unavailable"),
     };
   }

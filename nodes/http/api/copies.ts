@@ -3,6 +3,7 @@ import type { Caller } from "../../../shared/auth/caller.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Operations } from "../../registry/operations.ts";
 import type { Route } from "../request/call.ts";
+import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 
 /** How long an overview waits for a fresh count before it shows the last one. */
@@ -58,7 +59,13 @@ export async function copiesJson(
     awaitingRemoval: tally.awaitingRemoval,
     images: tally.listed
       .filter(({ repo }) => caller.may("pull", repo))
-      .map(({ image, state, regions, minRegions }) => ({ image, state, regions: [...regions], minRegions })),
+      .map(({ image, state, regions, minRegions, defect }) => ({
+        image,
+        state,
+        regions: [...regions],
+        minRegions,
+        ...defined({ defect }),
+      })),
     paused: [...result.paused],
     unreachable: [...result.unreachable],
   };

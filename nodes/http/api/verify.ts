@@ -1,14 +1,21 @@
-import { VerifyOutcomeSchema, VerifyRequestSchema } from "../../../shared/api/verify.ts";
+import {
+  HashedPageSchema,
+  HashRequestSchema,
+  VerifyOutcomeSchema,
+  VerifyRequestSchema,
+} from "../../../shared/api/verify.ts";
 import type { RegisterKey, Version } from "../../../shared/crdt/register.ts";
 import { nameInScope, scopeOf } from "../../../shared/crdt/register-kinds.ts";
 import { VERIFY_TIMEOUT_MS_DEFAULT } from "../../../shared/limits.ts";
+import { parseDigest } from "../../../shared/oci/digest.ts";
 import type { StateDifference } from "../../cluster/audit/compare-state.ts";
 import type { Route } from "../request/call.ts";
-import { authorJson } from "../response/json-fields.ts";
+import { authorJson, defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 import { copiesJson } from "./copies.ts";
 
-/** Counting may have to read every image. The command line waits five minutes for an answer. */
+/** One step looks at every file, the other at every image. The command line waits for both. */
+const CHECK_WAIT_MS = 4 * 60 * 1000;
 const COUNT_WAIT_MS = 4 * 60 * 1000;
 
 export const VERIFY_ROUTES: readonly Route[] = [
@@ -30,8 +37,23 @@ export const VERIFY_ROUTES: readonly Route[] = [
         more: hasMore,
       }));
       const unheard = [...operations.clusterView.unheard()];
+      const stores = [...(await operations.placement.checkStores.all(CHECK_WAIT_MS, signal))];
+      operations.placement.census.invalidate();
       const copies = await copiesJson(operations, { caller, signal }, COUNT_WAIT_MS);
-      return { node: self.node, nodes, unheard, copies };
+      return { node: self.node, nodes, unheard, copies, stores };
+    },
+  }),
+  apiRoute({
+    method: "POST",
+    path: "/verify/blobs",
+    access: "manage",
+    summary: "Hashes the next blobs of one member",
+    body: HashRequestSchema,
+    response: HashedPageSchema,
+    handle: async ({ json, signal }, { operations }) => {
+      const request = { after: json.after === undefined ? undefined : parseDigest(json.after), isDeep: true };
+      const { next, ...sums } = await operations.placement.checkStores.page(json.node, request, signal);
+      return { ...sums, ...defined({ next }) };
     },
   }),
 ];

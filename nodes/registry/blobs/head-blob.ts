@@ -2,7 +2,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
-import type { Pins } from "../../storage/gc/pins.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
 import { standingOf } from "./blob-link-state.ts";
@@ -15,7 +15,7 @@ export type HeadBlobDeps = {
   readonly reader: MetadataReader;
   readonly held: HeldBlobs;
   readonly residency: Pick<Residency, "allows" | "expectAllowed">;
-  readonly pins: Pins;
+  readonly blobs: Pick<Blobs, "pins" | "confirm">;
   readonly askPeers: Pick<AskPeers, "near">;
 };
 
@@ -36,18 +36,20 @@ export class HeadBlob {
   /** Returns the answer if it takes no waiting, else `undefined`. */
   getCached(repo: RepositoryName, digest: Digest): BlobSeen | undefined {
     const size = this.#deps.held.peek(repo, digest);
-    const { residency, pins } = this.#deps;
-    return size === undefined || !residency.allows(repo) || !pins.coversClient(digest)
+    const { residency, blobs } = this.#deps;
+    return size === undefined || !residency.allows(repo) || !blobs.pins.coversClient(digest)
       ? undefined
       : { size, source: "local" };
   }
 
   /** @throws {RegistryError} `BLOB_UNKNOWN`, with the detail `known` when only its holders are out of reach. */
   async run(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<BlobSeen> {
-    const { reader, held, pins, residency, askPeers } = this.#deps;
+    const { reader, held, blobs, residency, askPeers } = this.#deps;
     residency.expectAllowed(repo);
+    // If the file is gone, this client may have the last copy.
+    if ((await held.sizeOf(repo, digest)) !== undefined) await blobs.confirm([digest]);
     const heldBytes = await held.sizeOf(repo, digest);
-    if (heldBytes !== undefined && (await pins.pinForClient(digest))) return { size: heldBytes, source: "local" };
+    if (heldBytes !== undefined && (await blobs.pins.pinForClient(digest))) return { size: heldBytes, source: "local" };
 
     const standing = await standingOf(reader, repo, digest);
     if (standing === "removed") throw new RegistryError("BLOB_UNKNOWN", { digest });

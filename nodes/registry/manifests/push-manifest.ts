@@ -21,6 +21,7 @@ import { mayDeleteManifests } from "../../../shared/policy/sections/retention.ts
 import { expectNoOutdatedMembers, type MemberSources } from "../../cluster/membership/outdated-members.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { findWrongSize } from "../../storage/images/wrong-size.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -57,6 +58,7 @@ export type PushedManifest = {
 
 export type PushManifestDeps = {
   readonly metadata: Metadata;
+  readonly blobs: Pick<Blobs, "confirm">;
   readonly policy: Pick<PolicyView, "current">;
   readonly quotas: Pick<Quotas, "reserve">;
   readonly residency: Pick<Residency, "expectAllowed">;
@@ -159,6 +161,9 @@ export class PushManifest {
   async #askForMissing(repo: RepositoryName, manifest: Manifest, signal: AbortSignal): Promise<Elsewhere> {
     const { metadata, askPeers, probeMiss } = this.#deps;
     await expectModestChildren(metadata.reader, { repo, manifest });
+    // A blob whose file is gone loses its row here, so that it counts as missing while the client still has it.
+    const named = [...manifest.blobs, ...manifest.others, ...manifest.external.filter(isSupported)];
+    await this.#deps.blobs.confirm(named.map(({ digest }) => digest));
     const missing: Digest[] = [];
     for (const { digest } of manifest.blobs) {
       if (!(await metadata.reader.holdsBlob(repo, digest))) missing.push(digest);

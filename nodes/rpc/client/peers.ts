@@ -49,6 +49,7 @@ import {
   pullRequestToMessage,
   subscriberFrameToMessage,
 } from "../codec/replication.ts";
+import { storeCheckPageFromMessage } from "../codec/store-check.ts";
 import { CALLEE_HEADER, NODE_INFO_HEADER } from "../server/caller.ts";
 import { LinkTls, type StartTls } from "../tls/link-tls.ts";
 import type { PeerTls } from "../tls/peer-tls.ts";
@@ -228,7 +229,10 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
 function blobCallsOver(
   proto: Proto,
   { control, metadata, blobs, manifests }: Lines,
-): Pick<PeerLink, "have" | "keep" | "hold" | "readBlob" | "reserveBandwidth" | "settle" | "collect" | "purge"> {
+): Pick<
+  PeerLink,
+  "have" | "keep" | "hold" | "checkStore" | "readBlob" | "reserveBandwidth" | "settle" | "collect" | "purge"
+> {
   return {
     have: async (repo, digests, signal, pinMs) =>
       // Not over the connection for blobs: a client waits for this answer, which would have to wait behind a layer that
@@ -246,6 +250,8 @@ function blobCallsOver(
         ({ found }) => found.map((blob) => blobFoundFromMessage(blob)),
         signal,
       ),
+    checkStore: async ({ after = "", isDeep }, signal) =>
+      await metadata.ask(proto.blobs.CheckStore, { after, isDeep }, storeCheckPageFromMessage, signal),
     hold: async (request, signal) =>
       await metadata.ask(proto.blobs.Hold, holdRequestToMessage(request), ({ isHeld }) => isHeld, signal),
     settle: async (members, signal) =>

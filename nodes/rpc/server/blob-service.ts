@@ -12,6 +12,7 @@ import {
 import { collectRequestFromMessage, settleRequestFromMessage } from "../codec/gc.ts";
 import { holdRequestFromMessage } from "../codec/hold.ts";
 import { purgeAnswerToMessage, purgeStepFromMessage } from "../codec/purge.ts";
+import { storeCheckRequestFromMessage } from "../codec/store-check.ts";
 import type { Answers } from "./answers.ts";
 
 export function blobService(answers: Answers): BlobsHandlers {
@@ -29,6 +30,10 @@ export function blobService(answers: Answers): BlobsHandlers {
     Hold: answers.unary(async (calls, request, signal) => ({
       isHeld: await calls.hold(holdRequestFromMessage(request), signal),
     })),
+    CheckStore: answers.unary(async (calls, request, signal) => {
+      const page = await calls.checkStore(storeCheckRequestFromMessage(request), signal);
+      return { ...page, next: page.next ?? "" };
+    }),
     Read: answers.stream((calls, request, signal) => {
       const { digest, offset, options } = readRequestFromMessage(request);
       return chunksOf(calls.readBlob(digest, offset, signal, options));

@@ -33,8 +33,8 @@ export class BlobIntegrity {
     this.#removal = removal;
   }
 
-  /** Walks the rows and the store, both in the order of their digests, to find missing and orphaned blobs. */
-  async compareWithStore(signal?: AbortSignal): Promise<void> {
+  /** Walks the rows and the store, both in the order of their digests, to find orphaned blobs, and missing ones, which it counts. */
+  async compareWithStore(signal?: AbortSignal): Promise<number> {
     const { store, metadata } = this.#state;
     const stored = store.blobs()[Symbol.asyncIterator]();
     let next = await stored.next();
@@ -47,6 +47,7 @@ export class BlobIntegrity {
     }
     for (; next.done !== true; next = await stored.next()) this.#state.addOrphaned(next.value);
     for (const digest of missing) await this.lose(digest, { stamp: undefined }, { found: "nothing" });
+    return missing.filter((digest) => this.#state.lost.has(digest)).length;
   }
 
   /** Gives an orphaned blob its row if its bytes match the digest, and quarantines it if they do not. */

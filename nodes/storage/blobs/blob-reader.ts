@@ -23,6 +23,9 @@ export type Pace = (bytes: number) => Promise<void>;
 /** A `routine` check does not download the blobs of a remote store. */
 export type ScrubDepth = "full" | "routine";
 
+/** `size` reads no bytes. `pull` also hashes a file that a pull would hash first: a changed one, or after a start. */
+export type ConfirmDepth = "size" | "pull";
+
 export class BlobReader {
   readonly #state: BlobState;
   readonly #integrity: BlobIntegrity;
@@ -59,6 +62,22 @@ export class BlobReader {
       if (depth === "full" || !this.#state.store.isRemote) return await this.#check(digest, blob, pace);
       await pace(REMOTE_CHECK_COST_BYTES);
       return "valid";
+    } finally {
+      await blob.close();
+    }
+  }
+
+  /** Unlike `open`, never answers from memory. */
+  async confirm(digest: Digest, depth: ConfirmDepth): Promise<boolean> {
+    const { metadata, store, verified } = this.#state;
+    const row = await metadata.reader.blob(digest);
+    if (row === undefined) return false;
+    if (row.isInline) return depth === "size" || (await this.#validRow(digest, row.size)) !== undefined;
+    const blob = await this.#openSized(digest, row.size);
+    if (typeof blob === "string") return false;
+    try {
+      if (depth === "size" || store.isRemote || verified.isTrusted(digest, blob.stamp)) return true;
+      return (await this.#check(digest, blob)) === "valid";
     } finally {
       await blob.close();
     }

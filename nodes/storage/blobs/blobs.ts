@@ -6,7 +6,10 @@
  *
  * This file stores blobs, and is the entry to reading, repairing and removing them.
  */
+
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
+import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { BLOB_INLINE_BYTES_MAX, BLOB_INLINE_COPIES, SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
@@ -14,6 +17,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { BlobStore, StoredBlob } from "../../ports/blob-store.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Disk } from "../../ports/disk.ts";
+import type { StoreCheckPage, StoreCheckRequest } from "../../ports/peers.ts";
 import type { Random } from "../../ports/random.ts";
 import type { StagingName } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -23,9 +27,10 @@ import type { Transaction } from "../metadata/transaction.ts";
 import { UploadSpace } from "../uploads/upload-space.ts";
 import { writesEnded } from "../writer/group-commit.ts";
 import { BlobIntegrity } from "./blob-integrity.ts";
-import { BlobReader, type Pace, type ScrubDepth } from "./blob-reader.ts";
+import { BlobReader, type ConfirmDepth, type Pace, type ScrubDepth } from "./blob-reader.ts";
 import { BlobRemoval, type RemovalCheck } from "./blob-removal.ts";
 import { BlobState } from "./blob-state.ts";
+import { checkPage } from "./check-page.ts";
 import { IncomingBytes } from "./incoming-bytes.ts";
 import { newFetchName } from "./staging-names.ts";
 import type { BlobCheck } from "./verified-blobs.ts";
@@ -46,6 +51,7 @@ export type BlobsDeps = {
 
 /** Pause between two tries of an unreadable blob for peers: each may hash all of it, while they wait for an answer. */
 const READ_AGAIN_MS = 10_000;
+const CONFIRM_CONCURRENCY = 16;
 
 /** Options of the transaction that writes a blob's row. */
 export type CommitOptions = {
@@ -143,6 +149,22 @@ export class Blobs {
     return blob?.size;
   }
 
+  /**
+   * Returns those of the blobs that the store really has, for an answer that somebody will rely on: a row outlives a
+   * file that was removed behind the node's back. What is missing is lost afterwards. A store that is down has none.
+   */
+  async confirm(digests: readonly Digest[], depth: ConfirmDepth = "size"): Promise<ReadonlySet<Digest>> {
+    const confirmed = new Set<Digest>();
+    const confirming = forEachConcurrently(digests, Math.min(digests.length, CONFIRM_CONCURRENCY), async (digest) => {
+      if (this.lost.has(digest) && (await this.readableSize(digest)) === undefined) return;
+      if (await this.#reader.confirm(digest, depth)) confirmed.add(digest);
+    });
+    await confirming.catch((cause: unknown) => {
+      if (!(cause instanceof BlobStoreUnavailableError)) throw cause;
+    });
+    return confirmed;
+  }
+
   /** Returns a value that changes whenever the stored bytes are written or replaced; `undefined` if none can be read. */
   async stamp(digest: Digest): Promise<string | undefined> {
     const stamping = this.#state.store.stamp(digest);
@@ -152,6 +174,11 @@ export class Blobs {
   /** Checks a blob against its digest; a corrupt or missing one is lost afterwards. Returns `undefined` without a row. */
   async scrub(digest: Digest, pace: Pace, depth: ScrubDepth = "full"): Promise<BlobCheck | undefined> {
     return await this.#reader.scrub(digest, pace, depth);
+  }
+
+  /** Checks the next few blobs of the store, for `meridian verify`. */
+  async checkPage(request: StoreCheckRequest, signal: AbortSignal): Promise<StoreCheckPage> {
+    return await checkPage({ state: this.#state, reader: this.#reader, integrity: this.#integrity }, request, signal);
   }
 
   /** Lists a remote store to find missing and orphaned blobs, as `open` does with a local one. */

@@ -51,6 +51,11 @@ export async function directParts(
   );
 }
 
+/** Says why an image with this part cannot be pulled. */
+export function describeUnserved({ kind, digest, state }: Part): string {
+  return `its ${kind} ${digest} ${state === "deleted" ? "was deleted" : "has not arrived"}`;
+}
+
 /** Returns `undefined` if the repository never had it as a manifest. */
 async function asManifest({ reader, repo }: Scope, named: Named): Promise<Part | undefined> {
   const link = winnerOf(await reader.register({ kind: "manifest", repo, digest: named.digest }))?.value;

@@ -1,4 +1,7 @@
 /** Derives from each durable batch which images it touched, so that background work follows changes and not size. */
+
+import { decodeRegister } from "../../../shared/crdt/change.ts";
+import { winnerOf } from "../../../shared/crdt/register.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { Write } from "../metadata/writes.ts";
 import * as keys from "../schema/keys.ts";
@@ -51,6 +54,14 @@ export function blobChangesIn(rows: readonly Write[]): readonly BlobChange[] {
         ? { kind: "relinked", digest: keys.digestPart(keys.bytesOf(key), 1) }
         : { kind: value === undefined ? "removed" : "stored", digest: keys.digestPart(keys.bytesOf(key), 0) },
     );
+}
+
+/** Reports whether the batch deletes a blob from a repository. */
+export function deletesBlob(rows: readonly Write[]): boolean {
+  return rows.some(
+    ({ key, value }) =>
+      key.startsWith("x") && value !== undefined && winnerOf(decodeRegister(value))?.value.kind === "removed",
+  );
 }
 
 /** The letters are those of `schema/keys.ts`. */

@@ -6,6 +6,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { MetadataReader } from "../metadata/metadata-reader.ts";
 import type { Row, Store } from "../metadata/view.ts";
 import * as keys from "../schema/keys.ts";
+import { describeUnserved } from "./direct-parts.ts";
 import { PrefetchedView } from "./prefetched-view.ts";
 import { type ImageContents, type ImageRoot, type ManifestName, RepositoryGraph } from "./repository-graph.ts";
 
@@ -54,12 +55,29 @@ export class Images {
     for (let at = 0; at < names.length; at += PAGE_MANIFESTS) {
       yield await this.#read(names.slice(at, at + PAGE_MANIFESTS), async (graph, digest) => {
         const roots = [...(await graph.rootsOf(digest))];
-        // The attachments of a deleted manifest have become images of their own.
-        const orphans = roots.length === 0 ? await graph.attachmentsOf(digest) : [];
-        for (const orphan of orphans) roots.push(...(await graph.rootsOf(orphan)));
+        // The attachments of a deleted manifest have become images of their own, and its parents are broken.
+        if (roots.length === 0 && (await graph.isDeleted(digest))) {
+          const related = [...(await graph.attachmentsOf(digest)), ...(await Array.fromAsync(graph.parentsOf(digest)))];
+          for (const other of related) roots.push(...(await graph.rootsOf(other)));
+        }
         return roots.filter(isFirst);
       });
     }
+  }
+
+  /** Returns the manifests whose links have arrived without their bytes, each as an image that cannot be pulled here. */
+  async awaited(): Promise<readonly Image[]> {
+    const reader = new MetadataReader(this.#store);
+    const images: Image[] = [];
+    for await (const { key } of this.#store.rows(keys.allWaiters())) {
+      const [digest, waiter] = [keys.digestPart(key, 0), keys.waiterOf(key)];
+      if (waiter.kind !== "repository") continue;
+      const { repo } = waiter;
+      const unserved = await this.graphOf(repo).awaitedBelow(digest);
+      const tags = await reader.tagsAt(repo, digest);
+      images.push({ repo, digest, tags, authors: [], blobs: [], ownBlobs: [], unserved, unservedAttached: [] });
+    }
+    return images;
   }
 
   /** Yields the images that contain the blob, perhaps more than once. A base layer has very many: stop early. */
@@ -111,6 +129,12 @@ export class Images {
 
 export function formatManifestName({ repo, digest }: ManifestName): string {
   return `${repo}@${digest}`;
+}
+
+/** Says why no node can serve all of the image, wherever its bytes are. */
+export function defectOf({ unserved: [own], unservedAttached: [attached] }: ImageContents): string | undefined {
+  if (own !== undefined) return describeUnserved(own);
+  return attached === undefined ? undefined : `the blob ${attached.digest} of one of its attachments was deleted`;
 }
 
 export function blobsIn(images: readonly Image[]): readonly Digest[] {

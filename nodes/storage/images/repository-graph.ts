@@ -35,6 +35,8 @@ export type ImageContents = {
   readonly ownBlobs: readonly SizedBlob[];
   /** Parts that a pull needs and the repository does not serve. An image that has any cannot be pulled. */
   readonly unserved: readonly Part[];
+  /** Deleted blobs of its attachments. Their deleted children are no fault: a list of referrers may be outdated. */
+  readonly unservedAttached: readonly Part[];
 };
 
 /** cosign's tags, and the fallback tag of distribution-spec, "Referrers Tag Schema". */
@@ -98,12 +100,14 @@ export class RepositoryGraph {
     const blobs = new Map<Digest, SizedBlob>();
     const ownBlobs: SizedBlob[] = [];
     const unserved: Part[] = [];
+    const unservedAttached: Part[] = [];
     const visited = new Set<string>();
     const tops = new Set([digest]);
     for (const top of tops) {
       for await (const part of this.#below(top, visited)) {
         if (part.state !== "linked") {
           if (top === digest) unserved.push(part);
+          else if (part.kind === "blob") unservedAttached.push(part);
         } else if (part.kind === "blob") {
           blobs.set(part.digest, { digest: part.digest, size: part.size });
         } else {
@@ -112,7 +116,7 @@ export class RepositoryGraph {
       }
       if (top === digest) for (const blob of blobs.values()) ownBlobs.push(blob);
     }
-    return { blobs: [...blobs.values()], ownBlobs, unserved };
+    return { blobs: [...blobs.values()], ownBlobs, unserved, unservedAttached };
   }
 
   /**
@@ -209,6 +213,27 @@ export class RepositoryGraph {
     const linked = this.#recent.get(digest) ?? (await this.#readLinked(digest));
     if (linked !== undefined) this.#recent.set(digest, linked);
     return linked;
+  }
+
+  async isDeleted(digest: Digest): Promise<boolean> {
+    return (
+      winnerOf(await this.#reader.register({ kind: "manifest", repo: this.#repo, digest }))?.value.kind === "removed"
+    );
+  }
+
+  /** Returns the manifests whose bytes must arrive before this one is served. It may be among them. */
+  async awaitedBelow(top: Digest): Promise<readonly Part[]> {
+    const awaited: Part[] = [];
+    const visited = new Set([top]);
+    for (const digest of visited) {
+      const content = await this.#reader.contentRow(digest);
+      if (content === undefined) awaited.push({ kind: "manifest", digest, size: 0, state: "awaited" });
+      if (content?.isComplete !== false) continue;
+      const absent = await this.#reader.absentParts(this.#repo, digest);
+      const parts = await this.directPartsOf({ manifest: readManifest(content.bytes, content.mediaType), absent });
+      for (const part of parts) if (part.kind === "manifest") visited.add(part.digest);
+    }
+    return awaited;
   }
 
   async *#below(top: Digest, visited: Set<string>): AsyncGenerator<Part, void> {

@@ -120,6 +120,7 @@ export class Holder {
       collect: refuse,
       purge: refuse,
       reserveBandwidth: refuse,
+      checkStore: refuse,
       hold: refuse,
       replicate: refuse,
       pull: refuse,

@@ -60,6 +60,8 @@ async function afterDelete() {
   return { metadata, reader: metadata.reader, askPeers, telemetry };
 }
 
+const NO_FILES = { confirm: async () => new Set<never>() };
+
 test("a deleted blob stays deleted, whatever is claimed by a region that has not received the delete", async () => {
   const { metadata, reader, askPeers, telemetry } = await afterDelete();
   const unknown = expect.objectContaining({ code: "BLOB_UNKNOWN" });
@@ -79,9 +81,9 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
     telemetry,
   });
 
-  await expect(new HeadBlob({ pins, residency, reader, held, askPeers }).run(REPO, digest, NEVER)).rejects.toThrow(
-    unknown,
-  );
+  await expect(
+    new HeadBlob({ blobs: { ...NO_FILES, pins }, residency, reader, held, askPeers }).run(REPO, digest, NEVER),
+  ).rejects.toThrow(unknown);
   await expect(pull.run(REPO, digest, NEVER)).rejects.toThrow(unknown);
   await expect(
     new DeleteBlob({ policy, metadata, askPeers }).run({ repo: REPO, digest, actor }, NEVER),
@@ -100,7 +102,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
 test("a manifest cannot name a deleted blob before it is pushed again", async () => {
   const { metadata, askPeers } = await afterDelete();
   const probeMiss = { manifest: async () => await Promise.resolve(false) };
-  const push = new PushManifest({ policy, quotas, residency, metadata, askPeers, probeMiss });
+  const push = new PushManifest({ blobs: NO_FILES, policy, quotas, residency, metadata, askPeers, probeMiss });
   const request = { ...REQUEST, bytes: imageOf([], digest) };
 
   await expect(push.run(request, NEVER)).rejects.toThrow(expect.objectContaining({ code: "MANIFEST_BLOB_UNKNOWN" }));
@@ -127,7 +129,7 @@ test("a child that only a peer has is fetched before its index is validated", as
       return true;
     },
   };
-  const push = new PushManifest({ policy, quotas, residency, metadata, askPeers, probeMiss });
+  const push = new PushManifest({ blobs: NO_FILES, policy, quotas, residency, metadata, askPeers, probeMiss });
 
   await push.run({ ...REQUEST, bytes: indexOf([childDigest]) }, NEVER);
 
@@ -144,6 +146,7 @@ test("an index is refused while an index below it lacks a child, even if a peer 
   const say = async () => await Promise.resolve(new Map([[key.digest, held]]));
   const probeMiss = { manifest: async () => await Promise.resolve(false) };
   const push = new PushManifest({
+    blobs: NO_FILES,
     policy,
     quotas,
     residency,

@@ -27,8 +27,8 @@ export function copiesText(copies: CopiesJson | undefined, listedMax = Number.PO
   return `\n${lines.map((line) => `${safeText(line)}\n`).join("")}`;
 }
 
-export function imageCopiesText({ state, regions, minRegions }: ImageCopiesJson): string {
-  if (state === "unavailable") return "no copy on any reachable node";
+export function imageCopiesText({ state, regions, minRegions, defect }: ImageCopiesJson): string {
+  if (state === "unavailable") return defect ?? "no copy on any reachable node";
   const where = `in ${regions.length === 0 ? "no allowed region" : regions.join(", ")}`;
   if (state === "replicated") return `${where}, as many as the policy asks for`;
   if (regions.length < minRegions) return `too few copies, ${where} (${regions.length} of ${minRegions} regions)`;

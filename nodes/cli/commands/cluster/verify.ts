@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import type { VerifyOutcomeJson } from "../../../../shared/api/verify.ts";
+import type { StoreCheckJson, VerifyOutcomeJson } from "../../../../shared/api/verify.ts";
 import { formatDuration } from "../../../../shared/config/units.ts";
 import { VERIFY_TIMEOUT_MS_DEFAULT } from "../../../../shared/limits.ts";
 import {
@@ -14,11 +14,12 @@ import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { type Column, formatTable } from "../../terminal/table.ts";
+import { type Column, formatTable, safeText } from "../../terminal/table.ts";
 import { copiesText, counted } from "./copies-text.ts";
+import { hashStores } from "./hash-stores.ts";
 
 /** Added to `--timeout`, because the node may have to read its whole state before it answers. */
-const ANSWER_MS_MAX = 5 * 60 * 1000;
+const ANSWER_MS_MAX = 10 * 60 * 1000;
 
 const NODE_COLUMNS: readonly Column[] = [
   { title: "NODE" },
@@ -34,34 +35,42 @@ const DIFFERENCE_COLUMNS: readonly Column[] = [
   { title: "THERE" },
 ];
 
+type VerifyOptions = ServerOptions & { readonly deep?: boolean };
+
 export function define(program: Command, session: Session): void {
   withServerOption(withOutputOptions(program.command("verify")))
     .description(
-      "Compare the state of every other node with that of the queried one, list what differs, and count the images with too few copies or none. Changes nothing.",
+      "Compare the state of every other node with that of the queried one, list what differs, have every node look for its files, and count the images with too few copies or none.",
     )
+    .option("--deep", "first hash every blob on every node")
     .addOption(plainHttpOption())
     .addOption(timeoutOption("how long to wait for changes that are still on their way", VERIFY_TIMEOUT_MS_DEFAULT))
     .addHelpText(
       "after",
       examples([
-        ["meridian verify", "exit code 1: nodes differ, or an image has no copy; 5, 6: not all were compared"],
+        ["meridian verify", "exit code 1: nodes differ, or an image cannot be pulled; 5, 6: not all was checked"],
+        ["meridian verify --deep", "also finds files whose bytes have changed"],
         ["meridian verify --timeout 1m --format json", "while clients push"],
       ]),
     )
-    .action(async (options: ServerOptions) => await verify(options, session));
+    .action(async (options: VerifyOptions) => await verify(options, session));
 }
 
-async function verify(options: ServerOptions, session: Session): Promise<void> {
+async function verify(options: VerifyOptions, session: Session): Promise<void> {
   const client = await findServer({ ...options, timeout: options.timeout + ANSWER_MS_MAX }, session);
+  const show = (line: string): void => note(session, options.quiet, line);
+  const hashed = options.deep === true ? await hashStores({ client, show, signal: session.signal }) : undefined;
   const outcome = await client.verify({ timeoutMs: options.timeout }, session.signal);
   await printResult(session, options.format, {
-    value: outcome,
+    value: hashed === undefined ? outcome : { ...outcome, hashed },
     text: verifyText(outcome),
   });
   // Beside the verdict, on standard error: scripts read the table as one row for each node.
   if (options.format === "table" && outcome.copies !== undefined) {
     note(session, options.quiet, copiesText(outcome.copies).trimEnd());
   }
+  const stores = [...(hashed ?? []), ...(outcome.stores ?? [])];
+  if (options.format === "table") for (const line of stores.flatMap(storeWarnings)) show(safeText(line));
 
   const different = outcome.nodes.filter(({ verdict }) => verdict === "different");
   if (different.length > 0) throw differ(outcome.node, different);
@@ -69,10 +78,31 @@ async function verify(options: ServerOptions, session: Session): Promise<void> {
   if (undecided.length > 0) throw notCompared(client.host, undecided, options.timeout);
   if (outcome.unheard.length > 0) throw neverHeard(client.host, outcome.unheard);
   const { unavailable = 0, underReplicated = 0 } = outcome.copies ?? {};
+  const uncounted = whyUncounted(outcome);
+  if (uncounted !== undefined) throw notChecked(client.host, uncounted);
   if (unavailable > 0) throw noCopy(client.host, unavailable);
+  const failed = stores.find(({ state }) => state === "failed");
+  if (failed !== undefined) throw notChecked(client.host, `the files of ${failed.node} (${failed.reason})`);
   // Too few copies are normal for a moment after each push, so they do not fail the command.
   const caveat = underReplicated === 0 ? "" : ` metadata; too few copies of ${counted(underReplicated, "image")}`;
   note(session, options.quiet, `${outcome.nodes.length + 1} nodes hold the same${caveat}`);
+}
+
+/** A member that is too old only gets a warning: scripts run `verify` between the steps of a rolling upgrade. */
+function storeWarnings({ node, faults, reason }: StoreCheckJson): readonly string[] {
+  return [
+    ...(faults === 0
+      ? []
+      : [`! ${node} had ${counted(faults, "missing or damaged blob")}; it fetches what another node has`]),
+    ...(reason === undefined ? [] : [`! not checked: ${reason}`]),
+  ];
+}
+
+function whyUncounted({ copies }: VerifyOutcomeJson): string | undefined {
+  if (copies?.stale === true) return "the copies of images, because counting failed or took too long";
+  return copies === undefined || copies.unreachable.length === 0
+    ? undefined
+    : `the copies on ${copies.unreachable.join(", ")}`;
 }
 
 export function verifyText({ node, nodes, unheard }: VerifyOutcomeJson): string {
@@ -135,6 +165,15 @@ function neverHeard(host: string, addresses: readonly string[]): CliError {
     what: `not compared: no node has ever answered at ${addresses.join(", ")}`,
     where: host,
     hint: "start that node, or remove its address from `join`",
+  });
+}
+
+function notChecked(host: string, what: string): CliError {
+  return new CliError({
+    exitCode: EXIT.partial,
+    what: `not checked: ${what}`,
+    where: host,
+    hint: "meridian status shows the members, and a node's log why its check failed",
   });
 }
 

@@ -16,8 +16,19 @@ import type { PurgeRequest as _meridian_v1_PurgeRequest, PurgeRequest__Output as
 import type { ReadRequest as _meridian_v1_ReadRequest, ReadRequest__Output as _meridian_v1_ReadRequest__Output } from '../../meridian/v1/ReadRequest.ts';
 import type { SettleAnswer as _meridian_v1_SettleAnswer, SettleAnswer__Output as _meridian_v1_SettleAnswer__Output } from '../../meridian/v1/SettleAnswer.ts';
 import type { SettleRequest as _meridian_v1_SettleRequest, SettleRequest__Output as _meridian_v1_SettleRequest__Output } from '../../meridian/v1/SettleRequest.ts';
+import type { StoreCheckPage as _meridian_v1_StoreCheckPage, StoreCheckPage__Output as _meridian_v1_StoreCheckPage__Output } from '../../meridian/v1/StoreCheckPage.ts';
+import type { StoreCheckRequest as _meridian_v1_StoreCheckRequest, StoreCheckRequest__Output as _meridian_v1_StoreCheckRequest__Output } from '../../meridian/v1/StoreCheckRequest.ts';
 
 export interface BlobsClient extends grpc.Client {
+  CheckStore(argument: _meridian_v1_StoreCheckRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_StoreCheckPage__Output>): grpc.ClientUnaryCall;
+  CheckStore(argument: _meridian_v1_StoreCheckRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_StoreCheckPage__Output>): grpc.ClientUnaryCall;
+  CheckStore(argument: _meridian_v1_StoreCheckRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_StoreCheckPage__Output>): grpc.ClientUnaryCall;
+  CheckStore(argument: _meridian_v1_StoreCheckRequest, callback: grpc.requestCallback<_meridian_v1_StoreCheckPage__Output>): grpc.ClientUnaryCall;
+  checkStore(argument: _meridian_v1_StoreCheckRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_StoreCheckPage__Output>): grpc.ClientUnaryCall;
+  checkStore(argument: _meridian_v1_StoreCheckRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_StoreCheckPage__Output>): grpc.ClientUnaryCall;
+  checkStore(argument: _meridian_v1_StoreCheckRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_StoreCheckPage__Output>): grpc.ClientUnaryCall;
+  checkStore(argument: _meridian_v1_StoreCheckRequest, callback: grpc.requestCallback<_meridian_v1_StoreCheckPage__Output>): grpc.ClientUnaryCall;
+  
   Collect(argument: _meridian_v1_CollectRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_CollectAnswer__Output>): grpc.ClientUnaryCall;
   Collect(argument: _meridian_v1_CollectRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_CollectAnswer__Output>): grpc.ClientUnaryCall;
   Collect(argument: _meridian_v1_CollectRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_CollectAnswer__Output>): grpc.ClientUnaryCall;
@@ -89,6 +100,8 @@ export interface BlobsClient extends grpc.Client {
 }
 
 export interface BlobsHandlers extends grpc.UntypedServiceImplementation {
+  CheckStore: grpc.handleUnaryCall<_meridian_v1_StoreCheckRequest__Output, _meridian_v1_StoreCheckPage>;
+  
   Collect: grpc.handleUnaryCall<_meridian_v1_CollectRequest__Output, _meridian_v1_CollectAnswer>;
   
   Have: grpc.handleUnaryCall<_meridian_v1_HaveRequest__Output, _meridian_v1_HaveAnswer>;
@@ -108,6 +121,7 @@ export interface BlobsHandlers extends grpc.UntypedServiceImplementation {
 }
 
 export interface BlobsDefinition extends grpc.ServiceDefinition {
+  CheckStore: MethodDefinition<_meridian_v1_StoreCheckRequest, _meridian_v1_StoreCheckPage, _meridian_v1_StoreCheckRequest__Output, _meridian_v1_StoreCheckPage__Output>
   Collect: MethodDefinition<_meridian_v1_CollectRequest, _meridian_v1_CollectAnswer, _meridian_v1_CollectRequest__Output, _meridian_v1_CollectAnswer__Output>
   Have: MethodDefinition<_meridian_v1_HaveRequest, _meridian_v1_HaveAnswer, _meridian_v1_HaveRequest__Output, _meridian_v1_HaveAnswer__Output>
   Hold: MethodDefinition<_meridian_v1_HoldRequest, _meridian_v1_HoldAnswer, _meridian_v1_HoldRequest__Output, _meridian_v1_HoldAnswer__Output>

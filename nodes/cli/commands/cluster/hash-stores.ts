@@ -1,0 +1,49 @@
+/** `verify --deep`: has every member hash its blobs, all at the same time, and shows how far they have come. */
+import { HashedPageSchema, type StoreCheckJson } from "../../../../shared/api/verify.ts";
+import { formatSize } from "../../../../shared/config/units.ts";
+import { parseDigest, positionOf } from "../../../../shared/oci/digest.ts";
+import type { ManagementClient } from "../../remote/management-client.ts";
+import { CliError } from "../../terminal/cli-error.ts";
+import { safeText } from "../../terminal/table.ts";
+import { counted } from "./copies-text.ts";
+
+const PROGRESS_EVERY_MS = 5_000;
+
+export type HashedStore = StoreCheckJson & { readonly blobs: number; readonly bytes: number };
+
+type Hashing = {
+  readonly client: ManagementClient;
+  readonly show: (line: string) => void;
+  readonly signal: AbortSignal;
+};
+
+export async function hashStores(hashing: Hashing): Promise<readonly HashedStore[]> {
+  const { members } = await hashing.client.cluster(hashing.signal);
+  const nodes = members.flatMap(({ node, status }) => (status === "left" || status === "evicted" ? [] : (node ?? [])));
+  return await Promise.all([...new Set(nodes)].map(async (node) => await hashStore(hashing, node)));
+}
+
+async function hashStore({ client, show, signal }: Hashing, node: string): Promise<HashedStore> {
+  const sums = { blobs: 0, bytes: 0, faults: 0 };
+  let shownAtMs = Number.NEGATIVE_INFINITY;
+  let after: string | undefined;
+  try {
+    do {
+      const page = await client.request(
+        { method: "POST", path: "verify/blobs", json: { node, after } },
+        HashedPageSchema,
+        signal,
+      );
+      for (const key of ["blobs", "bytes", "faults"] as const) sums[key] += page[key];
+      after = page.next;
+      if (after !== undefined && performance.now() - shownAtMs < PROGRESS_EVERY_MS) continue;
+      shownAtMs = performance.now();
+      const share = after === undefined ? "done" : `about ${Math.floor(99 * positionOf(parseDigest(after)))}%`;
+      show(`${safeText(node)}: hashed ${counted(sums.blobs, "blob")} (${formatSize(sums.bytes)}), ${share}`);
+    } while (after !== undefined);
+    return { node, state: "checked", ...sums };
+  } catch (cause) {
+    if (signal.aborted || !(cause instanceof CliError)) throw cause;
+    return { node, state: "failed", ...sums, reason: cause.message };
+  }
+}

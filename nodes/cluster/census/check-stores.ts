@@ -1,0 +1,75 @@
+/** Has members compare their stores with their metadata, so that a count of copies leaves out files that are gone. */
+import type { StoreCheckJson } from "../../../shared/api/verify.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { StoreCheckPage, StoreCheckRequest } from "../../ports/peers.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
+import { otherMembers } from "../membership/other-members.ts";
+import { within } from "../runtime/deadline.ts";
+import type { InventoryDeps } from "./inventory.ts";
+
+const CHECK_STORE_PROTOCOL = 3;
+
+type CheckStoresDeps = InventoryDeps & { readonly blobs: Pick<Blobs, "checkPage"> };
+
+export class CheckStores {
+  readonly #deps: CheckStoresDeps;
+
+  constructor(deps: CheckStoresDeps) {
+    this.#deps = deps;
+  }
+
+  /** Has every member look for its files, without reading them. */
+  async all(timeoutMs: number, signal: AbortSignal): Promise<readonly StoreCheckJson[]> {
+    const checkWhole = async (node: string, limit: AbortSignal): Promise<StoreCheckJson> => {
+      let faults = 0;
+      let after: Digest | undefined;
+      try {
+        do {
+          const page = await this.page(node, { after, isDeep: false }, limit);
+          faults += page.faults;
+          after = page.next;
+        } while (after !== undefined);
+        return { node, state: "checked", faults };
+      } catch (cause) {
+        if (!(cause instanceof RegistryError)) throw cause;
+        return { node, state: cause.code === "UNSUPPORTED" ? "too-old" : "failed", faults, reason: cause.message };
+      }
+    };
+    const checkAll = async (limit: AbortSignal): Promise<readonly StoreCheckJson[]> =>
+      await Promise.all(this.#members().map(async (node) => await checkWhole(node, limit)));
+    return await within(this.#deps.timers, timeoutMs, checkAll, signal);
+  }
+
+  /** @throws {RegistryError} `NAME_UNKNOWN`; `UNSUPPORTED` (409) for a member that is too old; `UNAVAILABLE`. */
+  async page(node: string, request: StoreCheckRequest, signal: AbortSignal): Promise<StoreCheckPage> {
+    const { self, directory, blobs } = this.#deps;
+    const members = this.#members();
+    if (!members.includes(node))
+      throw new RegistryError("NAME_UNKNOWN", { members }, { message: "no member has this name" });
+    const peer = directory.reachable().find(({ nodeInfo }) => nodeInfo.node === node);
+    if (peer === undefined && node !== self.node) {
+      throw new RegistryError("UNAVAILABLE", { node }, { message: `${node} cannot be reached` });
+    }
+    if (peer !== undefined && peer.nodeInfo.protocol.max < CHECK_STORE_PROTOCOL) {
+      throw new RegistryError(
+        "UNSUPPORTED",
+        { node },
+        { status: 409, message: `${node} is too old to check its files` },
+      );
+    }
+    try {
+      return await (peer === undefined ? blobs.checkPage(request, signal) : peer.link.checkStore(request, signal));
+    } catch (cause) {
+      if (cause instanceof InvariantError || !(cause instanceof Error)) throw cause;
+      const message = `${node} could not check its files${signal.aborted ? " in time" : `: ${cause.message}`}`;
+      throw new RegistryError("UNAVAILABLE", { node }, { message, cause });
+    }
+  }
+
+  #members(): readonly string[] {
+    const { self, directory, membership } = this.#deps;
+    return [self, ...otherMembers(directory, membership)].map(({ node }) => node);
+  }
+}

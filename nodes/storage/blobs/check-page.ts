@@ -1,0 +1,59 @@
+/**
+ * Checks a node's blobs on request, a page at a time. The caller keeps the position, so it can show progress, and a check
+ * that it abandons leaves no work behind. A blob that fails is lost, as when a pull or the scrubber finds it.
+ */
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { StoreCheckPage, StoreCheckRequest } from "../../ports/peers.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeBlob } from "../schema/rows.ts";
+import type { BlobIntegrity } from "./blob-integrity.ts";
+import type { BlobReader } from "./blob-reader.ts";
+import type { BlobState } from "./blob-state.ts";
+
+/** Both take about a second. */
+const PAGE_BLOBS = { deep: 500, plain: 5_000 };
+const PAGE_HASHED_BYTES = 256 * 1024 * 1024;
+/** More would take all the threads that read files for clients. */
+const CONCURRENCY = 2;
+
+type CheckDeps = { readonly state: BlobState; readonly reader: BlobReader; readonly integrity: BlobIntegrity };
+
+export async function checkPage(
+  { state, reader, integrity }: CheckDeps,
+  { after, isDeep }: StoreCheckRequest,
+  signal: AbortSignal,
+): Promise<StoreCheckPage> {
+  // One request lists a thousand objects.
+  if (!isDeep && state.store.isRemote) {
+    return { next: undefined, blobs: 0, bytes: 0, faults: await integrity.compareWithStore(signal) };
+  }
+  const { digests, bytes, isLast } = await readPage(state, { after, isDeep });
+  let faults = 0;
+  await forEachConcurrently(digests, CONCURRENCY, async (digest) => {
+    signal.throwIfAborted();
+    const isValid = isDeep
+      ? (await reader.scrub(digest, async () => signal.throwIfAborted(), "full")) === "valid"
+      : await reader.confirm(digest, "size");
+    // Otherwise it was collected meanwhile.
+    if (!isValid && (state.lost.has(digest) || (await state.metadata.reader.blob(digest)) !== undefined)) faults += 1;
+  });
+  return { next: isLast ? undefined : digests.at(-1), blobs: digests.length, bytes, faults };
+}
+
+async function readPage(
+  { metadata }: BlobState,
+  { after, isDeep }: StoreCheckRequest,
+): Promise<{ digests: readonly Digest[]; bytes: number; isLast: boolean }> {
+  const digests: Digest[] = [];
+  let bytes = 0;
+  for await (const { key, value } of metadata.reader.view.rows(keys.blobs(after))) {
+    const isFull = isDeep
+      ? digests.length === PAGE_BLOBS.deep || bytes >= PAGE_HASHED_BYTES
+      : digests.length === PAGE_BLOBS.plain;
+    if (isFull) return { digests, bytes, isLast: false };
+    digests.push(keys.digestPart(key, 0));
+    bytes += decodeBlob(value).size;
+  }
+  return { digests, bytes, isLast: true };
+}
