@@ -46,11 +46,17 @@ export class Reports {
   readonly #mayDiffer: boolean;
   /** Whether blobs of this run may vanish from a disk that is still there. */
   readonly #mayCorrupt: boolean;
+  /** When each node last removed each blob. */
+  readonly #removedAtMs = new Map<string, number>();
 
   constructor(deps: ReportsDeps) {
     this.#deps = deps;
     this.#mayDiffer = deps.faults.some((fault) => setsApart(fault));
     this.#mayCorrupt = deps.faults.some(({ kind }) => kind === "rot");
+  }
+
+  removed(blob: Digest, { name }: NodeHost): void {
+    this.#removedAtMs.set(`${name} ${blob}`, this.#deps.world.nowMs);
   }
 
   /** Asks how far a tag has come, and checks each region that is said to know it. */
@@ -75,7 +81,7 @@ export class Reports {
         const mayShow = this.#mayShow(member, key, digest, shown.get(member) ?? []);
         findings.expect(mayShow, "reports are true", () => `${told}, and ${member.name} does not show ${digest}`);
       }
-      if (level !== "known") this.#checkBlobs(digest, level === "resident" ? here : hosts, told);
+      if (level !== "known") this.#checkBlobs(digest, level === "resident" ? here : hosts, told, beganMs);
     }
   }
 
@@ -141,13 +147,15 @@ export class Reports {
       .some(({ dot }) => host.holds(dot) && !shown.some((earlier) => hasSeen(earlier, dot)));
   }
 
-  #checkBlobs(digest: Digest, holders: readonly NodeHost[], told: string): void {
+  #checkBlobs(digest: Digest, holders: readonly NodeHost[], told: string, beganMs: number): void {
     const { findings } = this.#deps;
     if (this.#mayCorrupt) return;
     for (const blob of blobsIn(digest)) {
       // A node that has left for good since has taken its copies along.
       const isHeld = holders.some((holder) => holder.isGone || holder.holdsBlob(blob));
-      findings.expect(isHeld, "reports are true", () => `${told}, and no disk there has ${blob}`);
+      // An answer is true if it was so at some moment of the request.
+      const wasHeld = holders.some(({ name }) => (this.#removedAtMs.get(`${name} ${blob}`) ?? -1) >= beganMs);
+      findings.expect(isHeld || wasHeld, "reports are true", () => `${told}, and no disk there has ${blob}`);
     }
   }
 

@@ -154,7 +154,9 @@ class Run {
       onStarted: (started: Started): void => durability.started(started),
       onPromised,
       onRisk: (what: string): void => findings.add("I3 no lost acknowledged op", what),
-      onRemoved: (blob: Digest, holder: NodeHost): void => this.#garbage.removed(blob, holder),
+      onRemoved: (blob: Digest, holder: NodeHost): void => {
+        for (const checker of [this.#garbage, this.#reports]) checker.removed(blob, holder);
+      },
       onNamed: this.#named.bind(this),
       onStep: ({ name }: NodeHost, forMs: number): void => {
         if (this.#beganMs !== undefined && !this.#isSafetyOver) onStep?.(name, world.nowMs + forMs / 2 - this.#beganMs);

@@ -76,8 +76,8 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),
     // While leaving, this node serves blobs but confirms none for a repository: its links are not handed over.
     have: async (repo, digests, _, pinMs) => {
-      // A push relies on what is pinned for it.
-      if (pinMs !== undefined) await deps.blobs.confirm(digests.slice(0, DIGESTS_ASKED_MAX));
+      // A push or a fetch relies on the answer. A census does not, and asks about too many to look at each file.
+      if (pinMs !== undefined || digests.length === 1) await deps.blobs.confirm(digests.slice(0, DIGESTS_ASKED_MAX));
       const found = await serveBlobs.have(caller.region, isStaying(metadata) ? repo : undefined, digests);
       return await pinFound(deps, found, pinMs);
     },

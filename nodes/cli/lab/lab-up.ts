@@ -34,9 +34,10 @@ const LOOK_IDLE_MS = 5_000;
 export async function holdLab(options: UpOptions, session: Session): Promise<void> {
   const isDetached = options.background === true;
   try {
+    const wanted = labOptions(options);
     await claim(session);
     note(session, isDetached || options.quiet, "starting the nodes");
-    const lab = await startLab(labOptions(options));
+    const lab = await startLab(wanted);
     if (new LabAccess(lab.dataDirectory).isSecure) await untilCaughtUp(lab.nodes, CATCH_UP_MS_MAX);
     await runLab(lab, options, session);
   } catch (cause) {

@@ -46,8 +46,9 @@ export class CheckStores {
   async page(node: string, request: StoreCheckRequest, signal: AbortSignal): Promise<StoreCheckPage> {
     const { self, directory, blobs } = this.#deps;
     const members = this.#members();
-    if (!members.includes(node))
+    if (!members.includes(node)) {
       throw new RegistryError("NAME_UNKNOWN", { members }, { message: "no member has this name" });
+    }
     const peer = directory.reachable().find(({ nodeInfo }) => nodeInfo.node === node);
     if (peer === undefined && node !== self.node) {
       throw new RegistryError("UNAVAILABLE", { node }, { message: `${node} cannot be reached` });

@@ -101,8 +101,9 @@ export class HoldImage {
       if (await isStored()) return;
       await unlessAborted(this.#fetch(digest, isUrgent), signal);
       // A fetch ends at once if the blob has a row, as it does while a remote store is down.
-      if (!(await isStored()))
+      if (!(await isStored())) {
         throw new RegistryError("UNAVAILABLE", { digest }, { message: "a blob cannot be read here" });
+      }
     });
   }
 

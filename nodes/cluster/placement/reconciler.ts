@@ -192,7 +192,7 @@ export class Reconciler {
       const isWanted = async (): Promise<boolean> =>
         (version === this.#version &&
           (await metadata.reader.manifestLink(repo, digest)) !== undefined &&
-          (await metadata.reader.register({ kind: "blob", repo, digest: blob.digest })).versions.length === 0) ||
+          (await metadata.reader.linksBlob(repo, blob.digest))) ||
         (this.#version !== undefined && (await map.isWantedHere(blob.digest)));
       const onDropped = (): void => {
         budget.forget(blob.digest);

@@ -3,6 +3,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
+import { findMountSource } from "../../storage/blobs/mount-source.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
@@ -10,7 +11,6 @@ import type { LinkedBlob } from "../../storage/uploads/uploads.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
 import type { Gate } from "../security/gate/gate.ts";
 import { standingOf } from "./blob-link-state.ts";
-import { findMountSource } from "./mount-source.ts";
 
 export type MountBlobRequest = {
   readonly repo: RepositoryName;

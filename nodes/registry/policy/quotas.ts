@@ -16,11 +16,11 @@ import { firstMatch, ruleJson } from "../../../shared/policy/rule.ts";
 import type { QuotaRule } from "../../../shared/policy/sections/quotas.ts";
 import { DirtyManifests } from "../../storage/images/image-changes.ts";
 import { formatManifestName } from "../../storage/images/images.ts";
+import { manifestNames } from "../../storage/images/manifest-names.ts";
 import type { ManifestName, SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
 import type { View } from "../../storage/metadata/view.ts";
-import * as keys from "../../storage/schema/keys.ts";
 import { QuotaLedger } from "./quota-ledger.ts";
 
 export type QuotasDeps = {
@@ -147,13 +147,8 @@ export class Quotas {
 
   async #count(rules: readonly QuotaRule[], rule: QuotaRule): Promise<QuotaLedger> {
     const ledger = new QuotaLedger();
-    const { view } = this.#reader;
-    for await (const row of view.rows(keys.repositories(undefined))) {
-      const repo = keys.repositoryPart(row.key, 0);
-      if (firstMatch(rules, repo) !== rule) continue;
-      for await (const { key } of view.rows(keys.manifestRegistersIn(repo))) {
-        await this.#record(ledger, { repo, digest: keys.digestPart(key, 1) });
-      }
+    for await (const name of manifestNames(this.#reader.view, (repo) => firstMatch(rules, repo) === rule)) {
+      await this.#record(ledger, name);
     }
     return ledger;
   }

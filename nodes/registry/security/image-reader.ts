@@ -82,13 +82,8 @@ export class ImageReader {
 
   /** Yields the manifests that name a blob or a manifest as one of their parts. */
   async *parentsOf(part: Digest): AsyncIterable<Labelled> {
-    let isRequired = false;
-    for await (const digest of this.#graph.parentsOf(part)) {
-      isRequired = true;
-      yield* await this.#asParent(digest);
-    }
-    if (isRequired) return;
-    for await (const digest of this.#graph.optionalParentsOf(part)) yield* await this.#asParent(digest);
+    for await (const digest of this.#graph.parentsOf(part)) yield* await this.#asParent(digest);
+    for await (const digest of this.#graph.parentsUnlessRequired(part)) yield* await this.#asParent(digest);
   }
 
   /**

@@ -90,7 +90,9 @@ export class Images {
 
   async *manifestsNaming(blob: Digest): AsyncGenerator<ManifestName, void> {
     for await (const { key } of this.#store.rows(keys.manifestsNaming(blob))) {
-      yield { repo: keys.repositoryPart(key, 1), digest: keys.digestPart(key, 2) };
+      const [repo, digest] = [keys.repositoryPart(key, 1), keys.digestPart(key, 2)];
+      if (digest !== blob) yield { repo, digest };
+      else for await (const parent of this.graphOf(repo).parentsUnlessRequired(blob)) yield { repo, digest: parent };
     }
   }
 

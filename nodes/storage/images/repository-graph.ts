@@ -191,6 +191,11 @@ export class RepositoryGraph {
     }
   }
 
+  /** Like `optionalParentsOf`, but spares the search for a blob that some manifest requires, such as a mounted layer. */
+  async *parentsUnlessRequired(blob: Digest): AsyncGenerator<Digest, void> {
+    if ((await this.parentsOf(blob).next()).done === true) yield* this.optionalParentsOf(blob);
+  }
+
   /** Yields every manifest that has the part at some depth, nearest first. May read all links of the repository. */
   async *ancestorsOf(part: Digest): AsyncGenerator<Digest, void> {
     const visited = new Set([part]);

@@ -9,20 +9,20 @@ import * as fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
 import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-folders.ts";
 import { SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
-import { algorithmOf, parseDigest } from "../../../shared/oci/digest.ts";
+import { parseDigest } from "../../../shared/oci/digest.ts";
 import { type } from "../../support/clients/cli-session.ts";
 import { expectStatus, type RegistryClient } from "../../support/clients/registry-client.ts";
 import {
+  EACH_SHAPE,
   imageOfShape,
-  LEAVES,
-  PARENTS,
+  pushShaped,
   type Shape,
   type ShapedImage,
   shapes,
 } from "../../support/fixtures/image-shapes.ts";
 import { applyPolicy } from "../../support/fixtures/lazy-policy.ts";
 import type { Content } from "../../support/fixtures/oci-fixtures.ts";
-import { effort, SAMPLE, sample } from "../../support/runner/effort.ts";
+import { sample, sampleSeeds } from "../../support/runner/effort.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
@@ -85,8 +85,7 @@ async function canPull(client: RegistryClient, { repo, image }: Trial): Promise<
 }
 
 async function push({ repo, image }: Trial): Promise<void> {
-  for (const { bytes, digest } of image.blobs) await eu.client.pushBlob(repo, bytes, algorithmOf(parseDigest(digest)));
-  for (const one of image.manifests) await eu.client.pushManifest(repo, one === image.root ? "v1" : one.digest, one);
+  await pushShaped(eu.client, repo, image);
   const copies = filesOf(image).map((file) => pathOf("us", file));
   await expect.poll(() => copies.filter((path) => !existsSync(path))).toEqual([]);
   expect(await passes("wait", `${us.registry}/${repo}:v1`, "--level", "resident")).toBe(true);
@@ -155,7 +154,6 @@ async function compare(judge: Judge, shape: Shape, harms: readonly Harm[]): Prom
   }
 }
 
-const EACH_SHAPE: readonly Shape[] = [...LEAVES, ...PARENTS.map((kind) => ({ kind, below: ["oci"] as const }))];
 const EACH_CASE = EACH_SHAPE.flatMap((shape) => HARMS.map((kind) => ({ shape, kind, name: JSON.stringify(shape) })));
 
 describe.for(Object.entries(JUDGES))("%s is green exactly when a pull succeeds", ([, judge]) => {
@@ -164,9 +162,9 @@ describe.for(Object.entries(JUDGES))("%s is green exactly when a pull succeeds",
     await compare(judge, shape, [{ kind, at: 1 }]);
   });
 
-  test("for generated images, with parts removed at random", { timeout: 600_000 }, async () => {
+  test.for(sampleSeeds(5, 60))("for a generated image, with parts removed at random (seed %i)", async (seed) => {
     const harms = fc.array(fc.record({ kind: fc.constantFrom(...HARMS), at: fc.nat(7) }), { maxLength: 2 });
     const property = fc.asyncProperty(shapes(), harms, async (shape, chosen) => await compare(judge, shape, chosen));
-    await fc.assert(property, { seed: SAMPLE, numRuns: effort(5, 60), endOnFailure: true });
+    await fc.assert(property, { seed, numRuns: 1, unbiased: true, endOnFailure: true });
   });
 });

@@ -1,10 +1,12 @@
 import { expect, test } from "vitest";
 import { parseRegion } from "../../../shared/cluster/identity.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
+import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { parsePolicy } from "../../../shared/policy/policy.ts";
-import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
-import { blob, censusAt, EAGER, LAZY, push, SETTLE_MS, THREE, WITHOUT_GC } from "./placing.ts";
+import { content, index } from "../../support/fixtures/oci-fixtures.ts";
+import { BlobCluster, manifestOf, ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { blob, censusAt, EAGER, LAZY, push, SETTLE_MS, THREE, tag, WITHOUT_GC } from "./placing.ts";
 
 const LAYER = blob("layer");
 
@@ -45,6 +47,50 @@ test("the loss of the only copy on another node is noticed", async () => {
   await expect(eu.pull("app", LAYER)).rejects.toMatchObject({ status: 503 });
 
   expect((await censusAt(us)).tally.counts.unavailable).toBe(1);
+});
+
+test.for(["child", "layer"])("an index that was counted is unavailable once its %s is deleted", async (part) => {
+  const cluster = await BlobCluster.start(THREE);
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  const child = await eu.push("app", LAYER);
+  await tag(eu, "app:v1", index([content(manifestOf([LAYER]), OCI_IMAGE_MANIFEST)]).bytes);
+  await cluster.world.runFor(SETTLE_MS);
+  expect((await censusAt(us)).tally.listed).toEqual([]);
+
+  const request = { repo: parseRepositoryName("app"), digest: digestOf(LAYER), actor: "test" };
+  if (part === "child") await eu.deleteManifest("app", child);
+  else await eu.run(async ({ deleteBlob }) => await deleteBlob.run(request, SIGNAL));
+  await cluster.world.runFor(SETTLE_MS);
+
+  const defect = part === "child" ? `its manifest ${child} was deleted` : `its blob ${request.digest} was deleted`;
+  expect((await censusAt(us)).tally.listed).toContainEqual(expect.objectContaining({ image: "app:v1", defect }));
+});
+
+test("an image is unavailable while its tag has arrived, and the bytes of its manifest are out of reach", async () => {
+  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  const large = manifestOf([LAYER], "p".repeat(100_000));
+  await eu.upload("app", LAYER);
+  await tag(eu, "app:v1", large);
+  await cluster.world.runFor(0.8 * ROUND_TRIP_MS);
+  const heal = cluster.isolate(eu);
+  await cluster.world.runFor(20_000);
+
+  const defect = `its manifest ${digestOf(large)} has not arrived`;
+  expect((await censusAt(us)).tally.listed).toMatchObject([{ image: "app:v1", state: "unavailable", defect }]);
+  heal();
+  await cluster.world.runFor(60_000);
+  expect((await censusAt(us)).tally.listed).toEqual([]);
+});
+
+test("a member that does not answer is not counted as having checked its files", async () => {
+  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  cluster.isolate(cluster.at("us-1"));
+
+  expect(await cluster.at("eu-1").run(async ({ placement }) => await placement.checkStores.all(500, SIGNAL))).toEqual([
+    { node: "eu-1", state: "checked", faults: 0 },
+    { node: "us-1", state: "failed", faults: 0, reason: "us-1 could not check its files in time" },
+  ]);
 });
 
 test("a plan says what then moves, counting a shared layer once, and the bytes are pending meanwhile", async () => {

@@ -13,7 +13,7 @@ import { within } from "../../../cluster/runtime/deadline.ts";
 import { Notifier } from "../../../cluster/runtime/notifier.ts";
 import { Tasks } from "../../../cluster/runtime/tasks.ts";
 import { DirtyManifests } from "../../../storage/images/image-changes.ts";
-import * as keys from "../../../storage/schema/keys.ts";
+import { manifestNames } from "../../../storage/images/manifest-names.ts";
 import type { Database } from "./scan-image.ts";
 import { hasScanner, SCANNER_FEATURE } from "./scan-owner.ts";
 import { ScanQueue, type ScanQueueDeps } from "./scan-queue.ts";
@@ -127,9 +127,9 @@ export class ScanWatcher {
       return;
     }
     this.#sweptFor = inputs;
-    for await (const { key } of metadata.reader.view.rows(keys.manifestRegisters())) {
+    for await (const name of manifestNames(metadata.reader.view, () => true)) {
       if (this.#stopping.signal.aborted) return;
-      await this.#queue.consider({ repo: keys.repositoryPart(key, 0), digest: keys.digestPart(key, 1) });
+      await this.#queue.consider(name);
     }
   }
 }

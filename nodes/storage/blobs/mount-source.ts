@@ -1,7 +1,7 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
-import * as keys from "../../storage/schema/keys.ts";
+import type { MetadataReader } from "../metadata/metadata-reader.ts";
+import * as keys from "../schema/keys.ts";
 
 /** Uploads that no manifest names yet have no index by digest, so each repository costs a seek. */
 const REPOSITORIES_SEARCHED_MAX = 1_000;
