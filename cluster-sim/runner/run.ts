@@ -154,9 +154,7 @@ class Run {
       onStarted: (started: Started): void => durability.started(started),
       onPromised,
       onRisk: (what: string): void => findings.add("I3 no lost acknowledged op", what),
-      onRemoved: (blob: Digest, holder: NodeHost): void => {
-        for (const checker of [this.#garbage, this.#reports]) checker.removed(blob, holder);
-      },
+      onRemoved: this.#removed.bind(this),
       onNamed: this.#named.bind(this),
       onStep: ({ name }: NodeHost, forMs: number): void => {
         if (this.#beganMs !== undefined && !this.#isSafetyOver) onStep?.(name, world.nowMs + forMs / 2 - this.#beganMs);
@@ -302,6 +300,11 @@ class Run {
       await this.#world.delay(LOOK_EVERY_MS * prng.fraction());
       await this.#look(prng.pick(hosts));
     }
+  }
+
+  #removed(blob: Digest, holder: NodeHost): void {
+    this.#garbage.removed(blob, holder);
+    this.#reports.removed(blob, holder);
   }
 
   async #look(host: NodeHost): Promise<void> {

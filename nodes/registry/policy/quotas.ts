@@ -16,7 +16,7 @@ import { firstMatch, ruleJson } from "../../../shared/policy/rule.ts";
 import type { QuotaRule } from "../../../shared/policy/sections/quotas.ts";
 import { DirtyManifests } from "../../storage/images/image-changes.ts";
 import { formatManifestName } from "../../storage/images/images.ts";
-import { manifestNames } from "../../storage/images/manifest-names.ts";
+import { manifestNamesIn } from "../../storage/images/manifest-names.ts";
 import type { ManifestName, SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
@@ -147,7 +147,7 @@ export class Quotas {
 
   async #count(rules: readonly QuotaRule[], rule: QuotaRule): Promise<QuotaLedger> {
     const ledger = new QuotaLedger();
-    for await (const name of manifestNames(this.#reader.view, (repo) => firstMatch(rules, repo) === rule)) {
+    for await (const name of manifestNamesIn(this.#reader.view, (repo) => firstMatch(rules, repo) === rule)) {
       await this.#record(ledger, name);
     }
     return ledger;

@@ -15,7 +15,7 @@ const BASE = layer("base", 100_000);
 const test = base.extend("node", async ({ task: _task }, { onCleanup }) => {
   const { path, remove } = await temporaryFolder();
   const { client, registry, stop } = await startConfiguredNode({ data: path });
-  onCleanup(async () => await stop().finally(remove));
+  onCleanup(async () => await stop().then(remove));
   await client.pushManifest("app", "v1", image({ layers: [BASE] }), [EMPTY, BASE]);
   const verify = async (...flags: readonly string[]) =>
     await type(["verify", "--server", `http://${registry}`, ...flags]);

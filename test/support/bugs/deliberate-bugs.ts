@@ -685,8 +685,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "count a layer as resident because a manifest names it",
     breaks: "reports are true",
     file: "nodes/cluster/status/describe-image.ts",
-    correct: "reader.holdsPart(repo, blob.digest)",
-    wrong: "reader.linksBlob(repo, blob.digest)",
+    correct: "stored.has(part.digest)",
+    wrong: "true",
     scenario: "releases",
   },
   {

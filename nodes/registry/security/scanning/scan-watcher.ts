@@ -127,7 +127,7 @@ export class ScanWatcher {
       return;
     }
     this.#sweptFor = inputs;
-    for await (const name of manifestNames(metadata.reader.view, () => true)) {
+    for await (const name of manifestNames(metadata.reader.view)) {
       if (this.#stopping.signal.aborted) return;
       await this.#queue.consider(name);
     }

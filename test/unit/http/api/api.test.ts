@@ -144,6 +144,7 @@ describe("the management API", () => {
     expect(await askBy(VerifyOutcomeSchema, node, "verify", {})).toEqual({
       node: "eu-1",
       nodes: [],
+      stores: [{ node: "eu-1", state: "checked", faults: 0 }],
       unheard: [],
       copies: ENOUGH_COPIES,
     });
