@@ -12,6 +12,7 @@ import { type Author, type Register, targetOf, winnerOf } from "../../../shared/
 import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
 import { type Digest, isDigest, parseDigest } from "../../../shared/oci/digest.ts";
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
+import { isManifestMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { MetadataReader } from "../metadata/metadata-reader.ts";
 import type { Row, View } from "../metadata/view.ts";
@@ -62,8 +63,8 @@ export class RepositoryGraph {
   /** A manifest is needed several times in a row, and is costly to parse. */
   readonly #recent = new LRUCache<Digest, Linked>({ max: 16 });
   readonly #hasRows = new Map<keys.Key, Promise<boolean>>();
-  /** By part, the sparse manifests that were pushed without it. */
-  #sparse: Promise<ReadonlyMap<Digest, readonly Digest[]>> | undefined;
+  /** By child, the parents that no index lists: sparse ones that were pushed without it, and those of unknown types. */
+  #unindexed: Promise<ReadonlyMap<Digest, readonly Digest[]>> | undefined;
 
   constructor(view: View, repo: RepositoryName) {
     this.#reader = new MetadataReader(view);
@@ -200,7 +201,7 @@ export class RepositoryGraph {
   async *ancestorsOf(part: Digest): AsyncGenerator<Digest, void> {
     const visited = new Set([part]);
     for (const next of visited) {
-      for (const parents of [this.parentsOf(next), this.optionalParentsOf(next), this.#sparseParentsOf(next)]) {
+      for (const parents of [this.parentsOf(next), this.optionalParentsOf(next), this.#unindexedParentsOf(next)]) {
         for await (const parent of parents) if (visited.size < visited.add(parent).size) yield parent;
       }
     }
@@ -258,18 +259,23 @@ export class RepositoryGraph {
     }
   }
 
-  async *#sparseParentsOf(child: Digest): AsyncGenerator<Digest, void> {
+  async *#unindexedParentsOf(child: Digest): AsyncGenerator<Digest, void> {
     if ((await this.#reader.manifestLink(this.#repo, child)) === undefined) return;
-    this.#sparse ??= this.#readSparse();
-    for (const parent of (await this.#sparse).get(child) ?? []) {
+    this.#unindexed ??= this.#readUnindexed();
+    for (const parent of (await this.#unindexed).get(child) ?? []) {
       if ((await this.linked(parent)) !== undefined) yield parent;
     }
   }
 
-  async #readSparse(): Promise<ReadonlyMap<Digest, readonly Digest[]>> {
+  async #readUnindexed(): Promise<ReadonlyMap<Digest, readonly Digest[]>> {
     const parents = new Map<Digest, Digest[]>();
     for await (const { digest, register } of this.links()) {
-      for (const part of absentPartsOf(register)) parents.getOrInsertComputed(part, () => []).push(digest);
+      const link = winnerOf(register)?.value;
+      if (link?.kind !== "manifest") continue;
+      const parts = isManifestMediaType(link.mediaType)
+        ? absentPartsOf(register)
+        : (await this.childrenOf(digest)).map((child) => child.digest);
+      for (const part of parts) parents.getOrInsertComputed(part, () => []).push(digest);
     }
     return parents;
   }
