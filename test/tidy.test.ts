@@ -149,6 +149,7 @@ describe("the layers of the architecture", () => {
       "below tier 6 nothing may import node:timers/promises",
     ],
     ["shared/a.ts", 'import { Buffer } from "node:buffer";', "shared must not import node:buffer"],
+    ["nodes/cluster/a.ts", 'import "../storage/schema/keys.ts";', "only nodes/storage may know the keys of rows"],
   ])("are enforced: %s with %s", (path, text, why) => {
     expect(breachesOfImports(fixture({ [path]: text }))).toEqual([`${path}:1: ${why}`]);
   });

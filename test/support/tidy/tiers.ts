@@ -91,6 +91,9 @@ const PURE_BUILTINS: readonly string[] = [
 /** The lowest tier that may use the clock, the disk and the network. */
 export const EDGE_TIER = 6;
 
+/** Code that reads rows by itself soon disagrees with the graph about what an image consists of. */
+const KEY_SPACE = "nodes/storage/schema/keys.ts";
+
 export function moduleOf(filePath: string): Module | undefined {
   return MODULES.find(({ holds }) =>
     holds.some((held) => (held.endsWith("/") ? filePath.startsWith(held) : filePath === held)),
@@ -168,5 +171,8 @@ function whyImportIsWrong(
   if (target === undefined) return whyPackageIsForbidden(filePath, module, specifier);
   const targetModule = moduleOf(target);
   if (targetModule === undefined) return `imports ${target}, which is in no tier`;
+  if (target === KEY_SPACE && filePath.startsWith("nodes/") && module !== targetModule) {
+    return "only nodes/storage may know the keys of rows";
+  }
   return whyModuleIsForbidden(module, targetModule, isType);
 }
