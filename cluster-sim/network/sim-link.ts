@@ -104,6 +104,8 @@ function dataOver({ ask, stream }: Connections, wire: Wire): Omit<PeerLink, keyo
         async (calls, remote) => (await calls.lookup(repo, reference, remote)).map(wire.bytes),
         signal,
       ),
+    lastValues: async (question, signal) =>
+      await ask("metadata", async (calls, remote) => await calls.lastValues(question, remote), signal),
     describeImage: async (repo, reference, signal) =>
       await ask(
         "metadata",

@@ -34,7 +34,8 @@ export const COMMANDS: readonly CommandEntry[] = [
     ["inspect", "show what an image is made of", async () => await import("./commands/images/inspect.ts")],
     ["scan", "show the vulnerabilities of an image", async () => await import("./commands/security/scan.ts")],
     ["rollback", "point a tag back at its previous image", async () => await import("./commands/tags/rollback.ts")],
-    ["rm", "remove a tag, or a manifest by its digest", async () => await import("./commands/images/rm.ts")],
+    ["rm", "remove a tag, a manifest or a repository", async () => await import("./commands/images/rm.ts")],
+    ["undelete", "bring back a deleted image", async () => await import("./commands/images/undelete.ts")],
     ["tags", "list the tags of a repository", async () => await import("./commands/images/tags.ts")],
     ["repos", "list the repositories of a registry", async () => await import("./commands/images/repos.ts")],
     [

@@ -4,6 +4,7 @@ import { RegistryError } from "../../shared/oci/errors.ts";
 import type { NodeInfo, PeerCalls, PeerService } from "../ports/peers.ts";
 import { NAME_KEPT_MS } from "../protocol/reachability/reachability.ts";
 import type { Blobs } from "../storage/blobs/blobs.ts";
+import { lastValues } from "../storage/images/deletions.ts";
 import type { Metadata } from "../storage/metadata/metadata.ts";
 import type { AuditState } from "./audit/audit-state.ts";
 import type { Collector } from "./gc/collector.ts";
@@ -69,6 +70,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     replicate: (acks, signal) => replicate.publish(caller, acks, signal),
     pull: (have, signal) => replicate.missing(have, signal),
     lookup: async (repo, reference) => await metadata.lookup(repo, reference),
+    lastValues: async (question) => await lastValues(metadata.reader, question),
     describeImage: async (repo, reference) => await deps.clusterView.describeImage(repo, reference),
     lastPulls: async (repo, names) => await deps.pulls.lastPulls(repo, names),
     report: async () => await Promise.resolve(deps.clusterView.report()),

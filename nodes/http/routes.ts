@@ -3,6 +3,7 @@ import { USER_ROUTES } from "./api/accounts/users.ts";
 import { BACKUP_ROUTES } from "./api/backups.ts";
 import { CLUSTER_ROUTES } from "./api/cluster.ts";
 import { COPIES_ROUTES } from "./api/copies.ts";
+import { DELETED_ROUTES } from "./api/deleted.ts";
 import { EVENTS_ROUTE } from "./api/events.ts";
 import { GC_ROUTES } from "./api/gc.ts";
 import { IMAGE_ROUTES } from "./api/images.ts";
@@ -32,6 +33,7 @@ export const ROUTES: readonly Route[] = [
   ...REPOSITORY_ROUTES,
   ...SCAN_ROUTES,
   ...TAG_ROUTES,
+  ...DELETED_ROUTES,
   ...IMAGE_ROUTES,
   ...LAB_ROUTES,
   ...VERIFY_ROUTES,

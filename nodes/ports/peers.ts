@@ -17,6 +17,7 @@ import type { Hlc } from "../../shared/crdt/hlc.ts";
 import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.ts";
+import type { LastValues, LastValuesQuestion } from "./last-values.ts";
 
 /** `host:port` of a peer listener. */
 export type PeerAddress = string;
@@ -323,6 +324,7 @@ export type PeerCalls = {
    * not know it. Used when a client asks for a reference that this node does not have.
    */
   readonly lookup: (repo: RepositoryName, reference: Reference, signal: AbortSignal) => Promise<readonly Uint8Array[]>;
+  readonly lastValues: (question: LastValuesQuestion, signal: AbortSignal) => Promise<LastValues>;
   readonly describeImage: (repo: RepositoryName, reference: Reference, signal: AbortSignal) => Promise<ImageState>;
   /** Returns when clients last pulled each of at most `DIGESTS_ASKED_MAX` names from the callee. Since protocol 3. */
   readonly lastPulls: (

@@ -55,6 +55,7 @@ import { ListRepositories } from "./lists/list-repositories.ts";
 import { ListTagStates } from "./lists/list-tag-states.ts";
 import { ListTags } from "./lists/list-tags.ts";
 import { DeleteManifest } from "./manifests/delete-manifest.ts";
+import { DeleteRepository } from "./manifests/delete-repository.ts";
 import { PullManifest } from "./manifests/pull-manifest.ts";
 import { PushManifest } from "./manifests/push-manifest.ts";
 import { RollbackTag } from "./manifests/rollback-tag.ts";
@@ -62,10 +63,14 @@ import { ApplyPolicy } from "./policy/apply-policy.ts";
 import { PolicyAlerts } from "./policy/policy-alerts.ts";
 import { PolicyHistory } from "./policy/policy-history.ts";
 import type { Quotas } from "./policy/quotas.ts";
+import { SignatureGuard } from "./policy/signature-guard.ts";
 import { REFUSE_DELETE } from "./refuse-delete.ts";
+import { BlobContent } from "./security/blob-content.ts";
 import { PullGate } from "./security/gate/pull-gate.ts";
 import type { Security } from "./security/security.ts";
+import { ListDeleted } from "./undelete/list-deleted.ts";
 import { Undelete } from "./undelete/undelete.ts";
+import { UndeleteRepository } from "./undelete/undelete-repository.ts";
 
 /**
  * Everything that a client can ask of a node. Most are a class with one method, `run`; the most frequent reads also
@@ -76,6 +81,9 @@ export type Operations = {
   readonly pushManifest: PushManifest;
   readonly rollbackTag: RollbackTag;
   readonly undelete: Undelete;
+  readonly undeleteRepository: UndeleteRepository;
+  readonly listDeleted: ListDeleted;
+  readonly deleteRepository: Pick<DeleteRepository, "run">;
   readonly deleteManifest: Pick<DeleteManifest, "run">;
 
   readonly headBlob: HeadBlob;
@@ -181,25 +189,18 @@ export function createOperations(deps: OperationsDeps): Operations {
   const held = new HeldBlobs({ rows, lost: blobs.lost });
   const leaveCluster = new LeaveCluster({ metadata, blobs, residency, directory, membership, clock, timers });
   const askPeers = new AskPeers({ pins: blobs.pins, self: metadata.self, directory, membership, reader, timers });
-  const { policy, quotas, retention } = deps;
+  const { quotas, retention } = deps;
   const { gate, describeScan } = deps.security;
   const pullGate = new PullGate({ gate, reader, accounts: deps.accounts });
   const pullBlob = new PullBlob({ gate: pullGate, reader, held, blobs, fetchBlob, fetchRange, residency, telemetry });
-  const sparse = deps.allowSparse ? { directory, membership } : undefined;
-  const pushManifest = new PushManifest({ metadata, blobs, residency, askPeers, probeMiss, policy, quotas, sparse });
-  const restoring = { ...deps, residency, askPeers, pushManifest };
   return {
     pullManifest: new PullManifest({ gate: pullGate, reader, rows, probeMiss, pulls: deps.pulls }),
-    pushManifest,
-    rollbackTag: new RollbackTag({ reader, pushManifest }),
-    undelete: new Undelete(restoring),
-    deleteManifest: refuseDeletes ? REFUSE_DELETE : new DeleteManifest({ policy, metadata, probeMiss }),
+    ...imageWrites(deps, askPeers),
 
     headBlob: new HeadBlob({ reader, held, blobs, residency, askPeers }),
     pullBlob,
     pushBlob: new PushBlob({ uploads }),
     mountBlob: new MountBlob({ gate, metadata, blobs, residency, askPeers }),
-    deleteBlob: refuseDeletes ? REFUSE_DELETE : new DeleteBlob({ policy, metadata, askPeers }),
     uploads,
     residency,
     locateUpload: new LocateUpload({ self: self.node, directory, membership }),
@@ -243,5 +244,26 @@ export function createOperations(deps: OperationsDeps): Operations {
     policyHistory: new PolicyHistory({ reader }),
     applyPolicy: new ApplyPolicy(deps),
     describeScan,
+  };
+}
+
+/** The operations that change which images a repository has. */
+function imageWrites(deps: OperationsDeps, askPeers: AskPeers) {
+  const { metadata, policy, probeMiss, directory, membership, transfers, timers, refuseDeletes } = deps;
+  const { reader } = metadata;
+  const { residency } = transfers;
+  const sparse = deps.allowSparse ? { directory, membership } : undefined;
+  const signatures = new SignatureGuard({ reader, policy, timers, content: new BlobContent(transfers) });
+  const pushManifest = new PushManifest({ ...deps, signatures, residency, askPeers, sparse });
+  const restoring = { ...deps, residency, askPeers, pushManifest };
+  return {
+    pushManifest,
+    rollbackTag: new RollbackTag({ reader, pushManifest }),
+    undelete: new Undelete(restoring),
+    undeleteRepository: new UndeleteRepository(restoring),
+    listDeleted: new ListDeleted(restoring),
+    deleteRepository: refuseDeletes ? REFUSE_DELETE : new DeleteRepository(deps),
+    deleteManifest: refuseDeletes ? REFUSE_DELETE : new DeleteManifest({ signatures, policy, metadata, probeMiss }),
+    deleteBlob: refuseDeletes ? REFUSE_DELETE : new DeleteBlob({ signatures, policy, metadata, askPeers }),
   };
 }

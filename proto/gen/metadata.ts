@@ -16,6 +16,8 @@ import type { ImageRequest as _meridian_v1_ImageRequest, ImageRequest__Output as
 import type { ImageState as _meridian_v1_ImageState, ImageState__Output as _meridian_v1_ImageState__Output } from './meridian/v1/ImageState.ts';
 import type { LastPullsAnswer as _meridian_v1_LastPullsAnswer, LastPullsAnswer__Output as _meridian_v1_LastPullsAnswer__Output } from './meridian/v1/LastPullsAnswer.ts';
 import type { LastPullsRequest as _meridian_v1_LastPullsRequest, LastPullsRequest__Output as _meridian_v1_LastPullsRequest__Output } from './meridian/v1/LastPullsRequest.ts';
+import type { LastValuesAnswer as _meridian_v1_LastValuesAnswer, LastValuesAnswer__Output as _meridian_v1_LastValuesAnswer__Output } from './meridian/v1/LastValuesAnswer.ts';
+import type { LastValuesRequest as _meridian_v1_LastValuesRequest, LastValuesRequest__Output as _meridian_v1_LastValuesRequest__Output } from './meridian/v1/LastValuesRequest.ts';
 import type { Live as _meridian_v1_Live, Live__Output as _meridian_v1_Live__Output } from './meridian/v1/Live.ts';
 import type { LookupAnswer as _meridian_v1_LookupAnswer, LookupAnswer__Output as _meridian_v1_LookupAnswer__Output } from './meridian/v1/LookupAnswer.ts';
 import type { Lost as _meridian_v1_Lost, Lost__Output as _meridian_v1_Lost__Output } from './meridian/v1/Lost.ts';
@@ -54,6 +56,8 @@ export interface ProtoGrpcType {
       ImageState: MessageTypeDefinition<_meridian_v1_ImageState, _meridian_v1_ImageState__Output>
       LastPullsAnswer: MessageTypeDefinition<_meridian_v1_LastPullsAnswer, _meridian_v1_LastPullsAnswer__Output>
       LastPullsRequest: MessageTypeDefinition<_meridian_v1_LastPullsRequest, _meridian_v1_LastPullsRequest__Output>
+      LastValuesAnswer: MessageTypeDefinition<_meridian_v1_LastValuesAnswer, _meridian_v1_LastValuesAnswer__Output>
+      LastValuesRequest: MessageTypeDefinition<_meridian_v1_LastValuesRequest, _meridian_v1_LastValuesRequest__Output>
       Live: MessageTypeDefinition<_meridian_v1_Live, _meridian_v1_Live__Output>
       LookupAnswer: MessageTypeDefinition<_meridian_v1_LookupAnswer, _meridian_v1_LookupAnswer__Output>
       Lost: MessageTypeDefinition<_meridian_v1_Lost, _meridian_v1_Lost__Output>

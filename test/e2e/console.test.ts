@@ -148,6 +148,28 @@ describe.skipIf(!requirements.chromium().available)("the console", () => {
       .toContain(layer("first").digest);
   });
 
+  test("finds a deleted repository by its name, and undeletes one image and then the rest", async () => {
+    for (const tag of ["v1", "v2"]) await push(us, `team/gone:${tag}`, tag);
+    await us.api("DELETE", "repositories/team/gone/images");
+    await page.goto("#/repositories");
+    await submit(page, { "Search repositories": "team/gone" });
+    await page.getByRole("link", { name: "Deleted images of team/gone" }).click();
+    await button("Undelete v1").waitFor();
+    await expectAccessible();
+
+    await button("Undelete v1").click();
+    await button("Undelete", page.getByRole("dialog")).click();
+    await button("Undelete v1").waitFor({ state: "detached" });
+    await push(eu, "team/gone:v2", "newer");
+    await button("Undelete all").click();
+    await button("Undelete all", page.getByRole("dialog")).click();
+
+    await sees("The tag v2 was not restored");
+    await sees("Nothing to restore");
+    await expectAccessible();
+    expect((await us.getManifest("team/gone", "v1")).status).toBe(200);
+  });
+
   test("names the line of a mistake in a policy, keeps the draft, plans it and applies it", async () => {
     const editor = page.getByLabel("Policy as YAML");
     await page.goto("#/policy");

@@ -30,7 +30,7 @@ export type RegistryImage = {
   readonly told: string;
 };
 
-const SHORT_DIGEST = /^(.*)@((?:sha256:|sha512:)?[0-9a-f]{7,63})$/;
+export const SHORT_DIGEST = /^(.*)@((?:sha256:|sha512:)?[0-9a-f]{7,63})$/;
 const WITH_URL = /^(https?:\/\/[^/]+)\/?(.*)$/i;
 
 /** @throws {CliError} usage, when `text` names no image. */

@@ -7,6 +7,7 @@ import type { Policy } from "../../../shared/policy/policy.ts";
 import { ruleJson } from "../../../shared/policy/rule.ts";
 import type { RetentionDecision } from "../../protocol/retention.ts";
 import { decideRetention, NO_PULLS } from "../../protocol/retention.ts";
+import { withExemptions } from "../../storage/images/retention-exemptions.ts";
 import type { StoredFacts } from "../../storage/images/retention-facts.ts";
 import { putMark, readRetentionFacts } from "../../storage/images/retention-facts.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -53,10 +54,11 @@ export async function scanRepository(
   { signal, isMarkingOnly = false }: { readonly signal: AbortSignal; readonly isMarkingOnly?: boolean },
 ): Promise<ScannedRepository> {
   const { store, clock, metadata } = deps;
-  const facts = await readRetentionFacts({ view: store, origin: metadata.self.origin }, repo, policy, signal);
+  const stored = await readRetentionFacts({ view: store, origin: metadata.self.origin }, repo, policy, signal);
   const atMs = clock.wallMs();
-  if (facts === undefined) return { repo, atMs, expired: [], unreachable: new Map(), marks: new Map() };
-  const scanned = { repo, atMs, marks: facts.marks, ...decideRetention(policy, facts, NO_PULLS, atMs) };
+  if (stored === undefined) return { repo, atMs, expired: [], unreachable: new Map(), marks: new Map() };
+  const facts = await withExemptions(store, policy, stored, atMs);
+  const scanned = { repo, atMs, marks: stored.marks, ...decideRetention(policy, facts, NO_PULLS, atMs) };
   if (isMarkingOnly || scanned.expired.every(({ pulledForMs }) => pulledForMs === 0)) return scanned;
 
   const names = [...facts.manifests.keys(), ...scanned.expired.flatMap((one) => (one.kind === "tag" ? one.tag : []))];

@@ -10,6 +10,7 @@ import type {
   WhoAmISchema,
 } from "../../../shared/api/accounts.ts";
 import type { ClusterJson, LagJson } from "../../../shared/api/cluster.ts";
+import type { DeletedImagesJson, UndeletedJson } from "../../../shared/api/deleted.ts";
 import type { FoundRepositoriesJson, ImageDetailsJson, TaggedImagesJson } from "../../../shared/api/images.ts";
 import type { LabDoneSchema, LabJson } from "../../../shared/api/lab.ts";
 import type {
@@ -41,6 +42,9 @@ export const api = {
 
   repositories: (page: Parameters): Promise<FoundRepositoriesJson> => get("search", page),
   images: (name: string, page: Parameters): Promise<TaggedImagesJson> => get(`repositories/${name}/images`, page),
+  deleted: (name: string, page: Parameters): Promise<DeletedImagesJson> => get(`repositories/${name}/deleted`, page),
+  undelete: (name: string, what: Record<"reference" | "last", string | undefined>): Promise<UndeletedJson> =>
+    write("POST", `repositories/${name}/undelete`, what),
   image: (image: string): Promise<ImageDetailsJson> => get("image", { image }),
   replication: (image: string): Promise<ReplicationJson> => get("replication", { image }),
   scan: (image: string): Promise<ScanJson> => get("scan", { image }),

@@ -2,7 +2,7 @@
   import { api, type Identity } from "../api/endpoints.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
-  import { linkTo } from "../state/route.ts";
+  import { linkTo, linkToDeleted } from "../state/route.ts";
   import Heading from "../ui/heading.svelte";
   import Icon from "../ui/icon.svelte";
   import Loaded from "../ui/loaded.svelte";
@@ -58,6 +58,9 @@
         <p class="empty"><strong>No repository matches</strong>Try a shorter part of its name.</p>
       {:else}
         <FirstPush {me} />
+      {/if}
+      {#if linkToDeleted(text) && !repositories.some(({ name }) => name === text)}
+        <p class="footer muted small">Was it deleted? <a href={linkToDeleted(text)}>Deleted images of {text}</a></p>
       {/if}
       <Pager {next} />
     {/snippet}

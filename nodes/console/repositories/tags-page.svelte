@@ -2,7 +2,7 @@
   import { api } from "../api/endpoints.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
-  import { linkTo } from "../state/route.ts";
+  import { linkTo, linkToDeleted } from "../state/route.ts";
   import Copy from "../ui/copy.svelte";
   import { formatSize, shorten } from "../ui/format.ts";
   import Heading from "../ui/heading.svelte";
@@ -18,6 +18,7 @@
 
 <div class="row">
   <Heading title={name}><a href="#/repositories">Repositories</a> / {name}</Heading>
+  <a class="button" href={linkToDeleted(name)}>Deleted images</a>
   <SearchBox label="Search tags" />
 </div>
 <div class="card">

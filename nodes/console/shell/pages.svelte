@@ -6,6 +6,7 @@
   import ImagePage from "../image/image-page.svelte";
   import OverviewPage from "../overview/overview-page.svelte";
   import PolicyPage from "../policy/policy-page.svelte";
+  import DeletedPage from "../repositories/deleted-page.svelte";
   import RepositoriesPage from "../repositories/repositories-page.svelte";
   import TagsPage from "../repositories/tags-page.svelte";
   import { address } from "../state/address.svelte.ts";
@@ -29,6 +30,8 @@
     <RepositoriesPage {me} />
   {:else if route.page === "repository"}
     <TagsPage name={route.name} />
+  {:else if route.page === "deleted"}
+    <DeletedPage name={route.name} />
   {:else if route.page === "image"}
     <ImagePage name={route.name} image={route.image} tag={route.tag} />
   {:else if route.page === "unknown"}

@@ -2,7 +2,7 @@
 
 export type Route =
   | { readonly page: "overview" | "repositories" | "policy" | "access" | "login" | "unknown" }
-  | { readonly page: "repository"; readonly name: string }
+  | { readonly page: "repository" | "deleted"; readonly name: string }
   | { readonly page: "image"; readonly name: string; readonly image: string; readonly tag: string | undefined };
 
 const PLAIN_PAGES = ["repositories", "policy", "access", "login"] as const;
@@ -10,8 +10,15 @@ const PLAIN_PAGES = ["repositories", "policy", "access", "login"] as const;
 /** Strict, because the parts go into paths of the API and into commands to copy. */
 const IMAGE_PATH = /^\/repositories\/(([a-z0-9][\w.-]*(?:\/[a-z0-9][\w.-]*)*)(?::(\w[\w.-]*)|@\w+:[0-9a-f]+)?)$/;
 
+/** No part of a repository's name begins with an underscore. */
+const DELETED = "/_deleted";
+
 export function parseRoute(path: string): Route {
   if (path === "" || path === "/") return { page: "overview" };
+  if (path.endsWith(DELETED)) {
+    const above = parseRoute(path.slice(0, -DELETED.length));
+    return above.page === "repository" ? { ...above, page: "deleted" } : { page: "unknown" };
+  }
   const [, image, name, tag] = IMAGE_PATH.exec(path) ?? [];
   if (image === undefined || name === undefined) {
     return { page: PLAIN_PAGES.find((page) => path === `/${page}`) ?? "unknown" };
@@ -22,4 +29,10 @@ export function parseRoute(path: string): Route {
 /** `target` is NAME, NAME:TAG or NAME@DIGEST. */
 export function linkTo(target: string): string {
   return `#/repositories/${target}`;
+}
+
+/** Returns `undefined` if `name` cannot be that of a repository. */
+export function linkToDeleted(name: string): string | undefined {
+  const link = linkTo(name) + DELETED;
+  return parseRoute(link.slice(1)).page === "deleted" ? link : undefined;
 }

@@ -7,6 +7,7 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
 import { expectDeletable } from "../policy/immutable-tags.ts";
+import type { SignatureGuard } from "../policy/signature-guard.ts";
 import { standingOf } from "./blob-link-state.ts";
 
 export type DeleteBlobRequest = {
@@ -17,6 +18,7 @@ export type DeleteBlobRequest = {
 
 export type DeleteBlobDeps = {
   readonly metadata: Metadata;
+  readonly signatures: Pick<SignatureGuard, "prepare">;
   readonly policy: Pick<PolicyView, "current">;
   readonly askPeers: Pick<AskPeers, "everybody">;
 };
@@ -42,12 +44,14 @@ export class DeleteBlob {
     const standing = await standingOf(metadata.reader, repo, digest);
     const isAsked = standing === "unknown";
     const there = isAsked ? (await askPeers.everybody(repo, [digest], signal)).get(digest) : undefined;
+    const expectSignaturesKept = await this.#deps.signatures.prepare(repo, [{ kind: "digest", digest }]);
 
     const { token } = await metadata.transact(actor, async (transaction) => {
       const standingNow = await standingOf(transaction, repo, digest);
       const isLinked = standingNow === "linked" || (standingNow === "unknown" && there?.isLinked === true);
       if (!isLinked) throw new RegistryError("BLOB_UNKNOWN", { digest });
       await expectDeletable(transaction, this.#deps.policy.current(), repo, digest);
+      await expectSignaturesKept(transaction);
       // Written even if the blob was deleted before: a later push may have brought it back without an op of its own.
       await transaction.set({ kind: "blob", repo, digest }, { kind: "removed" }, undefined, true);
       if (!(await transaction.linksBlob(repo, digest))) return;

@@ -7,6 +7,7 @@ import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/metadata/transaction.ts";
 import { expectDeletable, expectTagWritable } from "../policy/immutable-tags.ts";
+import type { SignatureGuard } from "../policy/signature-guard.ts";
 import { digestNow, expectPrecondition, type Precondition } from "./precondition.ts";
 
 export type DeleteManifestRequest = {
@@ -19,6 +20,7 @@ export type DeleteManifestRequest = {
 
 export type DeleteManifestDeps = {
   readonly metadata: Metadata;
+  readonly signatures: Pick<SignatureGuard, "prepare">;
   readonly policy: Pick<PolicyView, "current">;
   readonly probeMiss: Pick<ProbeMiss, "manifest">;
 };
@@ -43,10 +45,12 @@ export class DeleteManifest {
     const { metadata, policy, probeMiss } = this.#deps;
     const { repo, reference } = request;
     if ((await digestNow(metadata.reader, request)) === undefined) await probeMiss.manifest(repo, reference);
+    const expectSignaturesKept = await this.#deps.signatures.prepare(repo, [reference]);
 
     const { token } = await metadata.transact(request.actor, async (transaction) => {
       if ((await digestNow(transaction, request)) === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
       if (request.precondition !== undefined) await expectPrecondition(transaction, request, request.precondition);
+      await expectSignaturesKept(transaction);
       if (reference.kind === "tag") {
         await expectTagWritable(transaction, policy.current(), { repo, tag: reference.tag }, undefined);
         await removeTag(transaction, repo, reference.tag);

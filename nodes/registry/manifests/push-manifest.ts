@@ -31,6 +31,7 @@ import { standingOf } from "../blobs/blob-link-state.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import type { Quotas } from "../policy/quotas.ts";
+import type { SignatureGuard } from "../policy/signature-guard.ts";
 import { inheritResult } from "../security/shared-results.ts";
 import { type Elsewhere, expectParts, hasBlob, type Pushed, sparseChildren } from "./manifest-parts.ts";
 import { expectPrecondition, type Precondition } from "./precondition.ts";
@@ -59,6 +60,7 @@ export type PushedManifest = {
 export type PushManifestDeps = {
   readonly metadata: Metadata;
   readonly blobs: Pick<Blobs, "confirm">;
+  readonly signatures: Pick<SignatureGuard, "prepare">;
   readonly policy: Pick<PolicyView, "current">;
   readonly quotas: Pick<Quotas, "reserve">;
   readonly residency: Pick<Residency, "expectAllowed">;
@@ -94,9 +96,12 @@ export class PushManifest {
     const elsewhere = await this.#askForMissing(repo, manifest, signal);
     const tags = reference.kind === "tag" ? [reference.tag, ...request.tags] : request.tags;
     await this.askForImmutable(repo, tags);
+    const moves = tags.map((tag) => ({ kind: "tag", tag, to: manifest }) as const);
+    const expectSignaturesKept = await this.#deps.signatures.prepare(repo, moves);
     using _ = await this.#deps.quotas.reserve({ repo, digest, size: bytes.length, manifest });
     const push = async (transaction: Transaction): Promise<readonly Digest[]> => {
       await expectPrecondition(transaction, request, request.precondition, digest);
+      await expectSignaturesKept(transaction);
       return await this.write(
         transaction,
         { repo, digest, manifest, bytes, tags },

@@ -23,8 +23,8 @@ export async function expectTagWritable(
   const rule = firstMatch(policy.immutable, repo, tag);
   const current = rule === undefined ? undefined : (await reader.lastWrittenTo(repo, tag))?.digest;
   if (rule === undefined || current === undefined || current === target) return;
-  if (target === undefined) throw refusal(rule, { repo, tag }, "it cannot be deleted");
-  throw refusal(rule, { repo, tag }, `it points to ${current} and cannot be moved`, "push under another tag");
+  if (target === undefined) throw immutableRefusal(rule, { repo, tag }, "it cannot be deleted");
+  throw immutableRefusal(rule, { repo, tag }, `it points to ${current} and cannot be moved`, "push under another tag");
 }
 
 /**
@@ -42,7 +42,9 @@ export async function expectDeletable(
   const expectNoImmutableTag = async (manifest: Digest): Promise<void> => {
     for (const tag of await reader.tagsAt(repo, manifest)) {
       const rule = firstMatch(policy.immutable, repo, tag);
-      if (rule !== undefined) throw refusal(rule, { repo, tag }, `it needs ${digest}, which cannot be deleted`);
+      if (rule !== undefined) {
+        throw immutableRefusal(rule, { repo, tag }, `it needs ${digest}, which cannot be deleted`);
+      }
     }
   };
   await expectNoImmutableTag(digest);
@@ -52,7 +54,7 @@ export async function expectDeletable(
 }
 
 /** Docker shows only the message, so that says everything. */
-function refusal(
+export function immutableRefusal(
   rule: Rule,
   { repo, tag }: TagName,
   consequence: string,

@@ -58,7 +58,7 @@ export class DeletedImages {
   }
 
   /** Returns what was deleted since a time and is no part of another such image, the latest first. */
-  roots(since?: Hlc): readonly DeletedImage[] {
+  roots(after: string | undefined, since?: Hlc): readonly DeletedImage[] {
     const isMeant = ({ hlc }: Deletion): boolean => since === undefined || hlc >= since;
     const manifests = [...this.#manifests.values()].filter(isMeant);
     const below = new Set<Digest>();
@@ -70,6 +70,7 @@ export class DeletedImages {
       this.tagsOf(digest).some(({ tag }) => subjectOfTag(tag) === undefined);
     return [...manifests, ...this.#untagged.values().filter(isMeant)]
       .filter(({ digest }) => !below.has(digest) || hadOwnTag(digest))
+      .filter((image) => after === undefined || after === "" || cursorOf(image) < after)
       .toSorted((left, right) => (cursorOf(left) < cursorOf(right) ? 1 : -1));
   }
 

@@ -46,8 +46,9 @@ export async function planRestore(
       }
       blobs.add(part.digest);
       // Without its link, the manifest may have been a sparse one that names blobs of other repositories.
-      if (found.link !== undefined || (await standingOf(reader, repo, part.digest)) !== "unknown")
+      if (found.link !== undefined || (await standingOf(reader, repo, part.digest)) !== "unknown") {
         proven.add(part.digest);
+      }
     }
     manifests.set(digest, { ...found, tombstone: winner.value.kind === "removed" ? winner : undefined });
     return undefined;
@@ -56,7 +57,7 @@ export async function planRestore(
   if (obstacle !== undefined) return obstacle;
 
   const holders = new Map<Digest, HeldElsewhere | "here">();
-  for (const digest of proven) if (await remains.isHere(digest)) holders.set(digest, "here");
+  for (const digest of await remains.heldHere([...proven])) holders.set(digest, "here");
   const missing = [...blobs.difference(holders)];
   const elsewhere = await remains.heldByPeers(missing, mode);
   for (const digest of missing) {

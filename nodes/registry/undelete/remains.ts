@@ -1,17 +1,28 @@
 /** Finds what collection has left of one repository's deleted images, on this node or on others. Serves one request. */
+
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
+import { MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { type Manifest, mediaTypeByShape, readManifest } from "../../../shared/oci/manifest.ts";
-import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import { type AskMembersDeps, askMembers } from "../../cluster/gc/ask-members.ts";
+import type { PeerDirectory } from "../../cluster/membership/peer-directory.ts";
 import type { FetchContent } from "../../cluster/replication/fetch-content.ts";
+import { within } from "../../cluster/runtime/deadline.ts";
+import type { LastLink, LastValues } from "../../ports/last-values.ts";
+import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
-import { type LastLink, lastLink, type TagRemoval, tagRemovalsIn } from "../../storage/images/deletions.ts";
+import { lastLink, type TagRemoval, tagRemovalsIn } from "../../storage/images/deletions.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
 import type { AskPeers, HeldElsewhere } from "../consistency/ask-peers.ts";
 
-export type RemainsDeps = {
+export type RemainsDeps = AskMembersDeps & {
   readonly metadata: Metadata;
-  readonly blobs: Pick<Blobs, "readableSize">;
+  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly timers: Timers;
+  readonly blobs: Pick<Blobs, "confirm">;
   readonly askPeers: Pick<AskPeers, "everybody" | "withoutPins">;
   readonly fetchContent: Pick<FetchContent, "readAnywhere">;
 };
@@ -26,12 +37,18 @@ export type FoundManifest = {
 
 /** Names in one question to a peer, which has little time to answer. */
 export const NAMES_ASKED_MAX = 128;
+const QUESTIONS_AT_ONCE = 4;
+const ANSWER_MS_MAX = 5_000;
 
 export class Remains {
   readonly repo: RepositoryName;
   readonly reader: MetadataReader;
   readonly signal: AbortSignal;
   readonly #deps: RemainsDeps;
+  readonly #linksOfPeers = new Map<Digest, LastLink>();
+  /** Peers that have failed once, or are too old for the question. */
+  readonly #silent = new Set<string>();
+  #unreachable: Promise<readonly string[]> | undefined;
 
   constructor(deps: RemainsDeps, repo: RepositoryName, signal: AbortSignal) {
     this.#deps = deps;
@@ -40,16 +57,47 @@ export class Remains {
     this.signal = signal;
   }
 
+  /** A catch-up skips moves without a trace, so the node that saw the latest move before a removal is right. */
   async tagRemovals(): Promise<readonly TagRemoval[]> {
-    return await Array.fromAsync(tagRemovalsIn(this.reader, this.repo));
+    const removals = new Map<string, TagRemoval>();
+    for await (const one of tagRemovalsIn(this.reader, this.repo)) removals.set(`${one.tag} ${one.hlc}`, one);
+    // The node that removed a tag has seen what it removed.
+    const doubtful = removals
+      .values()
+      .filter(({ from, author }) => from === undefined || author.node !== this.#deps.metadata.self.node);
+    const tags = [...new Set(doubtful.map(({ tag }) => tag))];
+    const starts = Array.from(
+      { length: Math.ceil(tags.length / NAMES_ASKED_MAX) },
+      (_, page) => page * NAMES_ASKED_MAX,
+    );
+    await forEachConcurrently(starts, QUESTIONS_AT_ONCE, async (at) => {
+      const answers = await this.#lastValues([], tags.slice(at, at + NAMES_ASKED_MAX));
+      for (const { tag, removed, ...from } of answers.flatMap(({ targets }) => targets)) {
+        const known = removals.get(`${tag} ${removed}`);
+        if (known !== undefined && from.written > (known.from?.written ?? -1n)) {
+          removals.set(`${tag} ${removed}`, { ...known, from });
+        }
+      }
+    });
+    return [...removals.values()];
   }
 
-  /** Returns the manifests whose bytes some node has. Most tombstones are older than that. */
+  /** Returns the manifests whose bytes some node has. Also learns their links from peers, if it must. */
   async uncollected(digests: readonly Digest[]): Promise<readonly Digest[]> {
     const missing = new Set<Digest>();
     for (const digest of digests) if ((await this.reader.content(digest)) === undefined) missing.add(digest);
     const elsewhere = await this.heldByPeers([...missing], "look");
-    return digests.filter((digest) => !missing.has(digest) || elsewhere.has(digest));
+    const found = digests.filter((digest) => !missing.has(digest) || elsewhere.has(digest));
+
+    const unknown: Digest[] = [];
+    for (const digest of found) {
+      if ((await lastLink(this.reader, { repo: this.repo, digest })) === undefined) unknown.push(digest);
+    }
+    const links = (await this.#lastValues(unknown, [])).flatMap((answer) => answer.links);
+    for (const link of links.toSorted((left, right) => Number(left.pushed - right.pushed))) {
+      this.#linksOfPeers.set(link.digest, link);
+    }
+    return found;
   }
 
   /** Only for a digest that the repository has a register of: the bytes of manifests are shared by all repositories. */
@@ -59,13 +107,13 @@ export class Remains {
     const row = await reader.contentRow(digest);
     const bytes = row?.bytes ?? (await this.#deps.fetchContent.readAnywhere(digest, signal));
     if (bytes === undefined) return undefined;
-    const link = await lastLink(reader, { repo, digest });
+    const link = (await lastLink(reader, { repo, digest })) ?? this.#linksOfPeers.get(digest);
     const manifest = readManifest(bytes, link?.mediaType ?? row?.mediaType ?? mediaTypeByShape(bytes) ?? "");
     return manifest && { digest, bytes, manifest, link };
   }
 
-  async isHere(blob: Digest): Promise<boolean> {
-    return (await this.#deps.blobs.readableSize(blob)) !== undefined;
+  async heldHere(blobs: readonly Digest[]): Promise<Iterable<Digest>> {
+    return (await this.#deps.blobs.confirm(blobs)).keys();
   }
 
   /** A list only looks: its pins would keep collection from ever finishing. */
@@ -78,5 +126,44 @@ export class Remains {
       for (const [digest, there] of found) held.set(digest, there);
     }
     return held;
+  }
+
+  /** Names the members that do not answer. While there is one, what was not found may still exist. */
+  async unreachable(): Promise<readonly string[]> {
+    this.#unreachable ??= this.#findUnreachable();
+    return await this.#unreachable;
+  }
+
+  async #findUnreachable(): Promise<readonly string[]> {
+    const answers = await askMembers(
+      this.#deps,
+      MISS_PROBE_TIMEOUT_MS,
+      async (link, limit) => await link.have(undefined, [], limit),
+      this.signal,
+    );
+    return answers.flatMap(({ node, answer }) => (answer === undefined ? node : []));
+  }
+
+  async #lastValues(digests: readonly Digest[], tags: readonly Tag[]): Promise<readonly LastValues[]> {
+    if (digests.length + tags.length === 0) return [];
+    const { directory, timers } = this.#deps;
+    const peers = directory.reachable().filter(({ nodeInfo }) => !this.#silent.has(nodeInfo.node));
+    const answers = peers.map(async ({ link, nodeInfo }) => {
+      try {
+        return [
+          await within(
+            timers,
+            ANSWER_MS_MAX,
+            async (limit) => await link.lastValues({ repo: this.repo, digests, tags }, limit),
+            this.signal,
+          ),
+        ];
+      } catch (cause) {
+        if (cause instanceof InvariantError || this.signal.aborted) throw cause;
+        this.#silent.add(nodeInfo.node);
+        return [];
+      }
+    });
+    return (await Promise.all(answers)).flat();
   }
 }

@@ -2,6 +2,7 @@
  * Restores one image with its tags and attachments in one transaction. It is a push whose bytes come from the cluster:
  * holders pin what it relies on, and each manifest passes the checks of a push.
  */
+
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { sameDot, winnerOf } from "../../../shared/crdt/register.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
@@ -9,13 +10,10 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import { firstMatch } from "../../../shared/policy/rule.ts";
-import { goneMembers } from "../../cluster/membership/other-members.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
-import type { PeerDirectory } from "../../cluster/membership/peer-directory.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
-import { subjectOfTag } from "../../storage/images/repository-graph.ts";
-import { markRestored } from "../../storage/images/restore-marks.ts";
+import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
+import { markRestored, restoreTag } from "../../storage/images/restore-marks.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/metadata/transaction.ts";
 import { standingOf } from "../blobs/blob-link-state.ts";
@@ -23,11 +21,11 @@ import type { HeldElsewhere } from "../consistency/ask-peers.ts";
 import type { PushManifest } from "../manifests/push-manifest.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import type { DeletedImages, FormerTag } from "./deleted-images.ts";
+import { freeTags, type SkippedTag } from "./free-tags.ts";
 import { type Obstacle, type PlannedManifest, planRestore, type RestorePlan } from "./plan-restore.ts";
 
 export type RestoreDeps = MemberSources & {
   readonly metadata: Metadata;
-  readonly directory: Pick<PeerDirectory, "reachable">;
   readonly policy: Pick<PolicyView, "current">;
   readonly quotas: Pick<Quotas, "reserve">;
   readonly pushManifest: Pick<PushManifest, "write" | "askForImmutable">;
@@ -40,7 +38,7 @@ export type Undeleted = {
   readonly tags: readonly { readonly tag: Tag; readonly digest: Digest }[];
   readonly manifests: readonly Digest[];
   readonly blobs: readonly Digest[];
-  readonly skippedTags: readonly { readonly tag: Tag; readonly reason: string }[];
+  readonly skippedTags: readonly SkippedTag[];
   readonly warnings: readonly string[];
   readonly token: CausalToken | undefined;
 };
@@ -62,14 +60,11 @@ type Restore = Wanted & {
   readonly warnings: string[];
 };
 
-/** The first protocol version whose retention reads the marks of an undelete. */
-const RESTORE_MARKS_PROTOCOL = 3;
-
 /** @throws {RegistryError} `MANIFEST_UNKNOWN` once a part is collected; and as a push does. */
 export async function restoreImage(deps: RestoreDeps, deleted: DeletedImages, wanted: Wanted): Promise<Undeleted> {
   const { repo, reader, signal } = deleted.remains;
   const { digest } = wanted;
-  const restore = await gather(deps, deleted, wanted);
+  const restore = await gather(deleted, wanted);
   await deps.pushManifest.askForImmutable(repo, [...restore.tags.keys()]);
   using reservations = new DisposableStack();
   for (const one of restore.manifests.values()) {
@@ -92,7 +87,7 @@ export async function restoreImage(deps: RestoreDeps, deleted: DeletedImages, wa
   return { ...result, digest, token, warnings: [...warnings] };
 }
 
-async function gather(deps: RestoreDeps, deleted: DeletedImages, wanted: Wanted): Promise<Restore> {
+async function gather(deleted: DeletedImages, wanted: Wanted): Promise<Restore> {
   const { remains } = deleted;
   const { repo } = remains;
   const restore: Restore = { ...wanted, repo, manifests: new Map(), blobs: new Map(), tags: new Map(), warnings: [] };
@@ -106,8 +101,11 @@ async function gather(deps: RestoreDeps, deleted: DeletedImages, wanted: Wanted)
     }
   };
   const image = await planRestore(remains, wanted.digest, "pin");
-  if (image.kind !== "plan") throw refusal(deps, restore, image);
+  if (image.kind !== "plan") throw refusal(restore, image, await remains.unreachable());
   add(image, wanted.tag);
+  if (restore.tags.size === 0 && restore.manifests.get(wanted.digest)?.link === undefined) {
+    restore.warnings.push("no node that answered knows whether the image had tags");
+  }
 
   // Also visits the attachments that it adds: an SBOM may be signed.
   for (const { digest, tombstone } of restore.manifests.values()) {
@@ -115,7 +113,7 @@ async function gather(deps: RestoreDeps, deleted: DeletedImages, wanted: Wanted)
     for (const attachment of deleted.attachmentsOf(digest, tombstone.hlc)) {
       const plan = await planRestore(remains, attachment.digest, "pin");
       if (plan.kind === "plan") add(plan, attachment.tag);
-      else if (plan.kind === "gone" && unreachableMembers(deps).length > 0) throw refusal(deps, restore, plan);
+      else if ((await remains.unreachable()).length > 0) throw refusal(restore, plan, await remains.unreachable());
       else restore.warnings.push(`the attachment ${attachment.digest} stays deleted: ${explain(plan)}`);
     }
   }
@@ -130,27 +128,20 @@ async function write(
   const { repo } = restore;
   const manifests = await stillDeleted(transaction, restore);
   const { blobs, held } = await relinkBlobs(deps, transaction, restore);
-  const free: FormerTag[] = [];
-  const skippedTags: Undeleted["skippedTags"][number][] = [];
-  for (const former of restore.tags.values()) {
-    const current = (await transaction.lastWrittenTo(repo, former.tag))?.digest;
-    if (current === former.digest) continue;
-    const reason = current === undefined ? reasonToSkip(deps, restore, former) : `it now points to ${current}`;
-    if (reason === undefined) free.push(former);
-    else skippedTags.push({ tag: former.tag, reason });
-  }
+  const { free, skippedTags } = await freeTags(deps, transaction, restore, [...restore.tags.values()]);
   const result = { manifests, blobs, skippedTags, tags: free.map(({ tag, digest }) => ({ tag, digest })) };
   if (manifests.length + blobs.length + free.length === 0) return result;
 
+  const canMark = outdatedMembers(deps).every(({ reason }) => reason !== "too-old");
   for (const one of restore.manifests.values()) {
-    const tags = free.filter(({ digest }) => digest === one.digest).map(({ tag }) => tag);
+    const tags = canMark ? [] : free.filter(({ digest }) => digest === one.digest).map(({ tag }) => tag);
     await deps.pushManifest.write(transaction, { ...one, repo, tags }, held, (one.link?.absent.length ?? 0) > 0);
   }
-  if (outdatedMembers(deps).some(({ reason }) => reason === "too-old")) return result;
-  for (const { tag, pushed } of free) await markRestored(transaction, { repo, tag }, pushed);
+  if (!canMark) return result;
   const root = restore.manifests.get(restore.digest);
   const pushed = root?.link?.pushed ?? root?.tombstone?.hlc;
   if (pushed !== undefined) await markRestored(transaction, { repo, digest: restore.digest }, pushed);
+  for (const one of free) await restoreTag(transaction, { repo, tag: one.tag }, one.digest, one.pushed);
   return result;
 }
 
@@ -160,8 +151,9 @@ async function stillDeleted(transaction: Transaction, { repo, manifests }: Resto
   for (const { digest, tombstone } of manifests.values()) {
     const winner = winnerOf(await transaction.register({ kind: "manifest", repo, digest }));
     if (winner?.value.kind !== "removed") continue;
-    if (tombstone === undefined || !sameDot(tombstone.dot, winner.dot))
+    if (tombstone === undefined || !sameDot(tombstone.dot, winner.dot)) {
       throw tryAgain(`${digest} was deleted just now`);
+    }
     deleted.push(digest);
   }
   return deleted;
@@ -179,7 +171,9 @@ async function relinkBlobs(
   for (const [digest, holder] of restore.blobs) {
     const size = holder === "here" ? await transaction.blobSize(digest) : holder.size;
     const { region, isPinned } = holder === "here" ? { ...metadata.self, isPinned: () => true } : holder;
-    if (size === undefined || !isPinned()) throw tryAgain(`${digest} may have been collected just now`);
+    if (size === undefined || !isPinned(await purgeNoticedAt(transaction.view, digest))) {
+      throw tryAgain(`${digest} may have been collected just now`);
+    }
     held.set(digest, { size, region, isPinned, isLinked: true });
     if ((await standingOf(transaction, repo, digest)) !== "removed") continue;
     await transaction.set({ kind: "blob", repo, digest }, { kind: "linked" });
@@ -188,20 +182,7 @@ async function relinkBlobs(
   return { blobs, held };
 }
 
-function reasonToSkip(
-  deps: RestoreDeps,
-  { repo, isOneOfMany }: Restore,
-  { tag, isLast }: FormerTag,
-): string | undefined {
-  if (isOneOfMany === true && !isLast) return "another image had it later";
-  const keepLast = firstMatch(deps.policy.current().retention, repo, tag)?.keep?.last ?? 0;
-  const [old] = outdatedMembers(deps, RESTORE_MARKS_PROTOCOL);
-  if (keepLast === 0 || old === undefined || subjectOfTag(tag) !== undefined) return undefined;
-  return `${old.name} would count it as the newest for keepLast and delete another; upgrade that node and undelete the tag`;
-}
-
-function refusal(deps: RestoreDeps, { repo, digest }: Restore, obstacle: Obstacle): RegistryError {
-  const unreachable = unreachableMembers(deps);
+function refusal({ repo, digest }: Restore, obstacle: Obstacle, unreachable: readonly string[]): RegistryError {
   const failure = `${repo}@${digest} cannot be restored`;
   if (unreachable.length > 0) {
     return tryAgain(`${failure} now: ${obstacle.digest} may be on ${unreachable.join(", ")}, which cannot be reached`);
@@ -212,12 +193,6 @@ function refusal(deps: RestoreDeps, { repo, digest }: Restore, obstacle: Obstacl
 
 function explain({ kind, digest }: Obstacle): string {
   return kind === "gone" ? `no node has ${digest} any more` : `no node has ${digest} for this repository`;
-}
-
-function unreachableMembers({ membership, directory, metadata }: RestoreDeps): readonly string[] {
-  const gone = goneMembers(membership);
-  const reached = new Set([metadata.self.node, ...directory.reachable().map(({ nodeInfo }) => nodeInfo.node)]);
-  return membership.members().flatMap(({ node }) => (gone.has(node) || reached.has(node) ? [] : node));
 }
 
 function tryAgain(message: string): RegistryError {

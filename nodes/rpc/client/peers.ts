@@ -33,6 +33,7 @@ import { bytes, milliseconds } from "../codec/fields.ts";
 import { collectAnswerFromMessage } from "../codec/gc.ts";
 import { holdRequestToMessage } from "../codec/hold.ts";
 import { imageRequestToMessage, imageStateFromMessage } from "../codec/images.ts";
+import { lastValuesFromMessage, lastValuesQuestionToMessage } from "../codec/last-values.ts";
 import type { Proto } from "../codec/load-proto.ts";
 import {
   compareAnswerFromMessage,
@@ -199,6 +200,13 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
         proto.metadata.Lookup,
         imageRequestToMessage(repo, reference),
         ({ changes }) => changes.map((change) => bytes(change)),
+        signal,
+      ),
+    lastValues: async (question, signal) =>
+      await metadata.ask(
+        proto.metadata.LastValues,
+        lastValuesQuestionToMessage(question),
+        lastValuesFromMessage,
         signal,
       ),
     describeImage: async (repo, reference, signal) =>

@@ -62,7 +62,7 @@ function isControl(found: unknown): found is ControlDefinition {
 }
 
 function isMetadata(found: unknown): found is MetadataDefinition {
-  return hasMethods(found, "Replicate", "Pull", "Lookup", "DescribeImage", "Audit", "AuditLane");
+  return hasMethods(found, "Replicate", "Pull", "Lookup", "LastValues", "DescribeImage", "Audit", "AuditLane");
 }
 
 function isBlobs(found: unknown): found is BlobsDefinition {

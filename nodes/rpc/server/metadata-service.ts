@@ -7,6 +7,7 @@ import {
   laneFrameToMessage,
 } from "../codec/audit.ts";
 import { imageRequestFromMessage, imageStateToMessage } from "../codec/images.ts";
+import { lastValuesQuestionFromMessage, lastValuesToMessage } from "../codec/last-values.ts";
 import { lastPullsRequestFromMessage } from "../codec/pulls.ts";
 import {
   publisherFrameToMessage,
@@ -28,6 +29,9 @@ export function metadataService(answers: Answers): MetadataHandlers {
       const { repo, reference } = imageRequestFromMessage(request);
       return { changes: [...(await calls.lookup(repo, reference, signal))] };
     }),
+    LastValues: answers.unary(async (calls, request, signal) =>
+      lastValuesToMessage(await calls.lastValues(lastValuesQuestionFromMessage(request), signal)),
+    ),
     DescribeImage: answers.unary(async (calls, request, signal) => {
       const { repo, reference } = imageRequestFromMessage(request);
       return imageStateToMessage(await calls.describeImage(repo, reference, signal));

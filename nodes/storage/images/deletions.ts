@@ -2,26 +2,26 @@
  * What this node remembers of deleted manifests and tags. A tombstone does not say what it replaced, and older releases
  * write tombstones too, so each node keeps that by itself: a manifest's last link in a row, a tag's in its history.
  */
+
 import { decodeRegister } from "../../../shared/crdt/change.ts";
-import type { Hlc } from "../../../shared/crdt/hlc.ts";
+import { type Hlc, hlcOf } from "../../../shared/crdt/hlc.ts";
 import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag, TagName } from "../../../shared/oci/reference.ts";
+import type { LastLink, LastValues, LastValuesQuestion } from "../../ports/last-values.ts";
 import type { MetadataReader } from "../metadata/metadata-reader.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeTagRow } from "../schema/rows.ts";
 import type { ManifestName } from "./repository-graph.ts";
 import { originalPush } from "./restore-marks.ts";
 
-export type LastLink = { readonly mediaType: string; readonly absent: readonly Digest[]; readonly pushed: Hlc };
-
 export type TagRemoval = Pick<Version, "hlc" | "author"> & {
   readonly tag: Tag;
   /** Whether the tag has not been written since. */
   readonly isLast: boolean;
   /** `undefined` if this node never saw what was removed. */
-  readonly from: { readonly digest: Digest; readonly pushed: Hlc } | undefined;
+  readonly from: { readonly digest: Digest; readonly written: Hlc; readonly pushed: Hlc } | undefined;
 };
 
 /** Returns the manifest's link or, after a delete, the last one that this node saw. */
@@ -32,7 +32,7 @@ export async function lastLink(reader: MetadataReader, { repo, digest }: Manifes
   const register = row === undefined ? current : decodeRegister(row);
   const link = winnerOf(register);
   if (link?.value.kind !== "manifest") return undefined;
-  return { mediaType: link.value.mediaType, absent: absentPartsOf(register), pushed: link.hlc };
+  return { digest, mediaType: link.value.mediaType, absent: absentPartsOf(register), pushed: link.hlc };
 }
 
 export async function* tagRemovalsIn(reader: MetadataReader, repo: RepositoryName): AsyncGenerator<TagRemoval, void> {
@@ -42,17 +42,36 @@ export async function* tagRemovalsIn(reader: MetadataReader, repo: RepositoryNam
   }
 }
 
+/** Answers a peer. */
+export async function lastValues(
+  reader: MetadataReader,
+  { repo, digests, tags }: LastValuesQuestion,
+): Promise<LastValues> {
+  const links = await Array.fromAsync(digests, async (digest) => (await lastLink(reader, { repo, digest })) ?? []);
+  const removals = await Array.fromAsync(tags, async (tag) => await removalsOf(reader, { repo, tag }));
+  const targets = removals
+    .flat()
+    .flatMap(({ tag, hlc, from }) => (from === undefined ? [] : { tag, removed: hlc, ...from }));
+  return { links: links.flat(), targets };
+}
+
 /** Newest first. */
-export async function removalsOf(reader: MetadataReader, name: TagName): Promise<readonly TagRemoval[]> {
+async function removalsOf(reader: MetadataReader, name: TagName): Promise<readonly TagRemoval[]> {
   const moves = await reader.history(name.repo, name.tag);
   const lastPush = moves.findIndex(({ to }) => to !== undefined);
   const isRemoved = moves.some(({ to, outcome }) => to === undefined && outcome === "current");
   const removals: TagRemoval[] = [];
   for (const [index, { at, author, from: digest, to }] of moves.entries()) {
     if (to !== undefined) continue;
-    const written = moves.slice(index + 1).find((move) => move.to === digest)?.at ?? at;
-    const from = digest && { digest, pushed: (await originalPush(reader, name, written)) ?? written };
-    removals.push({ tag: name.tag, hlc: at, author, from, isLast: isRemoved && (lastPush < 0 || index < lastPush) });
+    const written = moves.slice(index + 1).find((move) => move.to === digest)?.at ?? hlcOf(0n);
+    const target = digest && { digest, written, pushed: (await originalPush(reader, name, written)) ?? written };
+    removals.push({
+      tag: name.tag,
+      hlc: at,
+      author,
+      from: target,
+      isLast: isRemoved && (lastPush < 0 || index < lastPush),
+    });
   }
   return removals;
 }

@@ -2,24 +2,27 @@
  * Tells retention which writes were made by an undelete. They look like pushes, so an old tag would count as the newest
  * and displace a real release. A mark names the timestamp of its write, so a later push makes it void.
  */
-import { Type } from "typebox";
-import { defineCollection } from "../../../shared/crdt/document.ts";
+import { documentKey, documentValue } from "../../../shared/crdt/document.ts";
 import { type Hlc, hlcOf } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
-import type { TagName } from "../../../shared/oci/reference.ts";
+import { RESTORES } from "../../../shared/crdt/undelete-documents.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import type { MetadataReader } from "../metadata/metadata-reader.ts";
 import type { Transaction } from "../metadata/transaction.ts";
 import type { ManifestName } from "./repository-graph.ts";
 
-export const HlcTextSchema = Type.String({ pattern: "^[0-9]{1,19}$" });
-
-const RESTORES = defineCollection("restores", Type.Object({ written: HlcTextSchema, pushed: HlcTextSchema }));
-
-/** Follows the write in its transaction. */
-export async function markRestored(transaction: Transaction, name: TagName | ManifestName, pushed: Hlc): Promise<void> {
-  const register = await transaction.register("tag" in name ? { kind: "tag", ...name } : { kind: "manifest", ...name });
-  const written = String(winnerOf(register)?.hlc);
+/** Follows the write of the manifest, and precedes those of its tags. */
+export async function markRestored(transaction: Transaction, name: ManifestName, pushed: Hlc): Promise<void> {
+  const written = String(winnerOf(await transaction.register({ kind: "manifest", ...name }))?.hlc);
   await transaction.putDocument(RESTORES, nameOf(name), { written, pushed: String(pushed) });
+}
+
+/** The mark comes first: a peer may get a part of a transaction, and its retention must not see the tag alone. */
+export async function restoreTag(transaction: Transaction, name: TagName, digest: Digest, pushed: Hlc): Promise<void> {
+  const mark = documentValue(RESTORES, { pushed: String(pushed) });
+  await transaction.set(documentKey(RESTORES, nameOf(name)), mark, undefined, true);
+  await transaction.set({ kind: "tag", ...name }, { kind: "tag", digest }, undefined, true);
 }
 
 /** Returns when a client pushed what was `written` then; `undefined` unless an undelete wrote it. */
@@ -29,8 +32,13 @@ export async function originalPush(
   written: Hlc,
 ): Promise<Hlc | undefined> {
   const { versions } = await reader.document(RESTORES, nameOf(name));
-  const mark = versions.find(({ value }) => value?.written === String(written))?.value;
+  const mark = versions.find(({ value, hlc }) => (value?.written ?? String(hlc + 1n)) === String(written))?.value;
   return mark && hlcOf(BigInt(mark.pushed));
+}
+
+export async function hasRestores(reader: MetadataReader, repo: RepositoryName): Promise<boolean> {
+  for await (const _ of reader.documents(RESTORES, { prefix: `${repo}@` })) return true;
+  return false;
 }
 
 function nameOf(name: TagName | ManifestName): string {

@@ -53,8 +53,8 @@ const TABLE: readonly (readonly [RegExp, Allowed])[] = [
   [/ \/(token|livez|readyz|healthz\/region|api\/v1\/openapi.json|assets\/.*|)$/, () => EVERYBODY],
   [/ \/v2\/(_catalog|_oci\/ext\/discover|)$/, () => [...ACCOUNTS, "anonymous"]],
   [/^GET \/api\/v1\/(whoami|search|repositories|conflicts|events)$/, () => [...ACCOUNTS, "anonymous"]],
-  [/\/blobs\/uploads\/|^PUT \/v2\/|<tag>\/rollback$/, inTeam("pusher")],
-  [/^DELETE \/v2\//, inTeam("deleter")],
+  [/\/blobs\/uploads\/|^PUT \/v2\/|<tag>\/rollback$|\/undelete$/, inTeam("pusher")],
+  [/^DELETE (\/v2\/|.*<name>\/images$)/, inTeam("deleter")],
   [/^(GET|HEAD) .*<name>|\/v1\/(image|replication|wait|scan)$/, readers],
   [/\/v1\/access\/(grant|revoke|test)$/, inTeam()],
   [/^GET \/api\/v1\/(cluster|cluster\/lag|copies|gc|access)$/, () => ACCOUNTS],
@@ -74,6 +74,7 @@ function requestFor({ method, path }: Route, repo: string): { readonly target: s
         : target,
     };
   }
+  if (path.endsWith("/images")) return { target: `${target}?dryRun=true` };
   const grant = { who: "root", rights: ["pull"], match: repo };
   const bodies: Record<string, object> = {
     wait: { image: `${repo}:v1`, regions: "all", level: "known", timeoutMs: 0 },

@@ -59,7 +59,10 @@ describe.skipIf(!requirements.cosign().available)("a gate that requires a cosign
       ["trusted.pub", "ed25519.pub"],
       async (name) => await readFile(join(cluster.folder, name), "utf8"),
     );
-    await cluster.apply({ security: [{ match: "prod/**", signedBy }] });
+    await cluster.apply({
+      immutable: [{ match: "prod/**", tags: "release-*" }],
+      security: [{ match: "prod/**", signedBy }],
+    });
   });
   afterAll(async () => await cluster[Symbol.asyncDispose]());
 
@@ -109,6 +112,24 @@ describe.skipIf(!requirements.cosign().available)("a gate that requires a cosign
     await cluster.type(`copy --referrers ${names}`);
     await pullInAp(child, "prod/live").toBe("pulled");
   });
+
+  test.each(["bundle", "tag"])(
+    "as a %s, an immutable image takes more signatures and keeps the trusted",
+    async (format) => {
+      const signed = await push(`release-${format}`);
+      for (const key of ["trusted", "other"]) await sign(signed, key, format === "bundle");
+
+      const referrers = (await eu.client.get(`/v2/prod/app/referrers/${signed.digest}`)).body.toString();
+      const references = referrers.match(/sha256:\w+/g) ?? [signatureTag(signed.digest)];
+      const replies = await Array.fromAsync(
+        references,
+        async (one) => await eu.client.delete(`/v2/prod/app/manifests/${one}`),
+      );
+
+      expect(new Set(replies.map(({ status }) => status))).toEqual(new Set(format === "bundle" ? [202, 403] : [403]));
+      expect(await cluster.pull(eu, `prod/app@${signed.digest}`)).toBe("pulled");
+    },
+  );
 
   test("an attestation by the trusted key is no signature", async () => {
     const attested = await push("attested");

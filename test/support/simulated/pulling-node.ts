@@ -125,6 +125,7 @@ export class Holder {
       replicate: refuse,
       pull: refuse,
       lookup: refuse,
+      lastValues: refuse,
       describeImage: refuse,
       lastPulls: refuse,
       report: refuse,

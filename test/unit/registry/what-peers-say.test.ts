@@ -25,6 +25,7 @@ import { linkTo, nodeInfo } from "../../support/fixtures/rpc-fixture.ts";
 import { imageOf, indexOf, REPO } from "./regions.ts";
 
 const residency = { allows: () => true, expectAllowed: () => undefined, isBarred: async () => false };
+const signatures = { prepare: async () => async () => {} };
 const policy = { current: () => DEFAULT_POLICY };
 const quotas = { reserve: async () => undefined };
 const NEVER = new AbortController().signal;
@@ -56,7 +57,7 @@ async function afterDelete() {
   const say = async () =>
     await Promise.resolve(new Map([[digest, { size: 5, region, isLinked: true, isPinned: () => true }]]));
   const askPeers = { near: say, everybody: say };
-  await new DeleteBlob({ policy, metadata, askPeers }).run({ repo: REPO, digest, actor }, NEVER);
+  await new DeleteBlob({ signatures, policy, metadata, askPeers }).run({ repo: REPO, digest, actor }, NEVER);
   return { metadata, reader: metadata.reader, askPeers, telemetry };
 }
 
@@ -86,7 +87,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   ).rejects.toThrow(unknown);
   await expect(pull.run(REPO, digest, NEVER)).rejects.toThrow(unknown);
   await expect(
-    new DeleteBlob({ policy, metadata, askPeers }).run({ repo: REPO, digest, actor }, NEVER),
+    new DeleteBlob({ signatures, policy, metadata, askPeers }).run({ repo: REPO, digest, actor }, NEVER),
   ).rejects.toThrow(unknown);
   const other = parseRepositoryName("other/app");
   const mount = new MountBlob({
@@ -102,7 +103,16 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
 test("a manifest cannot name a deleted blob before it is pushed again", async () => {
   const { metadata, askPeers } = await afterDelete();
   const probeMiss = { manifest: async () => await Promise.resolve(false) };
-  const push = new PushManifest({ blobs: NO_FILES, policy, quotas, residency, metadata, askPeers, probeMiss });
+  const push = new PushManifest({
+    signatures,
+    blobs: NO_FILES,
+    policy,
+    quotas,
+    residency,
+    metadata,
+    askPeers,
+    probeMiss,
+  });
   const request = { ...REQUEST, bytes: imageOf([], digest) };
 
   await expect(push.run(request, NEVER)).rejects.toThrow(expect.objectContaining({ code: "MANIFEST_BLOB_UNKNOWN" }));
@@ -129,7 +139,16 @@ test("a child that only a peer has is fetched before its index is validated", as
       return true;
     },
   };
-  const push = new PushManifest({ blobs: NO_FILES, policy, quotas, residency, metadata, askPeers, probeMiss });
+  const push = new PushManifest({
+    signatures,
+    blobs: NO_FILES,
+    policy,
+    quotas,
+    residency,
+    metadata,
+    askPeers,
+    probeMiss,
+  });
 
   await push.run({ ...REQUEST, bytes: indexOf([childDigest]) }, NEVER);
 
@@ -146,6 +165,7 @@ test("an index is refused while an index below it lacks a child, even if a peer 
   const say = async () => await Promise.resolve(new Map([[key.digest, held]]));
   const probeMiss = { manifest: async () => await Promise.resolve(false) };
   const push = new PushManifest({
+    signatures,
     blobs: NO_FILES,
     policy,
     quotas,
@@ -167,6 +187,7 @@ test("a delete of a blob is refused while a push from a clock that is ahead woul
   await pushAt(us, imageNamed("hello"), [], REPO);
   await sync(us, eu);
   const deleteBlob = new DeleteBlob({
+    signatures,
     policy,
     metadata: eu,
     askPeers: { everybody: async () => await Promise.resolve(new Map()) },

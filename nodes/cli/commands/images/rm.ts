@@ -1,28 +1,35 @@
 import type { Command } from "commander";
+import { RepositoryDeletedSchema } from "../../../../shared/api/deleted.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
-import { findManagedImage } from "../../remote/managed-image.ts";
+import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
 import { removeManifest } from "../../remote/referrers.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult } from "../../terminal/output.ts";
-import { confirm } from "../../terminal/prompt.ts";
+import { confirm, isInteractive } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
+import { counted } from "../cluster/copies-text.ts";
 import { tagsOfManifest } from "../tags/provenance.ts";
+
+type RmOptions = OutputOptions & WireOptions & { readonly yes?: true; readonly all?: true };
 
 export function define(program: Command, session: Session): void {
   withWireOptions(withOutputOptions(program.command("rm").argument("<image>")))
     .description("Remove a tag, or a manifest (by its digest) with every tag that points to it, in all regions.")
-    .option("-y, --yes", "do not ask on a terminal when other tags go with the manifest")
+    .option("--all", "remove the whole repository; asks first, and a script needs --yes")
+    .option("-y, --yes", "do not ask before other tags go with the manifest, or before --all")
     .addHelpText(
       "after",
       examples([
         ["meridian rm 127.0.0.1:5001/hello:v1", "the tag; the manifest stays, and its other tags"],
         ["meridian rm 127.0.0.1:5001/hello@sha256:…", "the manifest and all its tags"],
+        ["meridian rm 127.0.0.1:5001/hello --all", "the repository; meridian undelete brings it back"],
       ]),
     )
-    .action(async (text: string, options: OutputOptions & WireOptions & { readonly yes?: true }) => {
+    .action(async (text: string, options: RmOptions) => {
       const managed = await findManagedImage(text, options, session);
       const { image } = managed;
+      if (options.all === true) return await removeRepository(managed, options, session);
       if (!image.hasReference) throw nothingNamed(`${text}:latest`);
       const { reference } = image;
       const tags = reference.kind === "tag" ? [] : await tagsOfManifest(managed, reference.digest, session.signal);
@@ -40,6 +47,34 @@ export function define(program: Command, session: Session): void {
         text: `${image.told}\n`,
       });
     });
+}
+
+async function removeRepository({ client, image }: ManagedImage, options: RmOptions, session: Session): Promise<void> {
+  const where = `${image.name.registry}/${image.repo}`;
+  if (image.hasReference) {
+    const what = "--all removes a whole repository, and takes no tag or digest";
+    throw new CliError({ exitCode: EXIT.usage, what, where: image.told, hint: `leave out --all, or write ${where}` });
+  }
+  const call = { method: "DELETE", path: `repositories/${image.repo}/images` } as const;
+  if (options.yes !== true) {
+    const found = await client.request({ ...call, query: { dryRun: "true" } }, RepositoryDeletedSchema, session.signal);
+    if (!isInteractive(session)) {
+      const what = `this would remove ${countsOf(found)}, and there is no terminal to ask on`;
+      throw new CliError({ exitCode: EXIT.usage, what, where, hint: "add --yes" });
+    }
+    await confirm(session, `Remove ${image.repo} with its ${countsOf(found)}, in all regions?`, false);
+  }
+
+  const removed = await client.request(call, RepositoryDeletedSchema, session.signal);
+  note(session, options.quiet, `${countsOf(removed)} removed; to undo it: meridian undelete ${where}`);
+  await printResult(session, options.format, { value: { removed: where, ...removed }, text: `${where}\n` });
+  if (removed.kept === 0) return;
+  const what = "images that were pushed meanwhile are still there";
+  throw new CliError({ exitCode: EXIT.partial, what, where, hint: "run the command again" });
+}
+
+function countsOf({ manifests, tags }: { readonly manifests: number; readonly tags: number }): string {
+  return `${counted(manifests, "manifest")} and ${counted(tags, "tag")}`;
 }
 
 /** `latest` is a fair guess when reading, not when removing. */

@@ -3,13 +3,14 @@ import { InvariantError } from "../../../../shared/invariant.ts";
 import { isSupported, type SupportedDescriptor } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
+import type { Manifest } from "../../../../shared/oci/manifest.ts";
 import { isSignatureType, signs } from "../../../../shared/security/cosign.ts";
 import type { BlobContent } from "../blob-content.ts";
 import type { ImageReader } from "../image-reader.ts";
 import { type Violation, violation } from "./violation.ts";
 
 /** Larger bundles are attestations. */
-const SIGNATURE_BYTES_MAX = 256 * 1024;
+export const SIGNATURE_BYTES_MAX = 256 * 1024;
 
 export type SignatureSource = {
   readonly images: ImageReader;
@@ -46,9 +47,12 @@ export async function checkSignatures(
 
 async function* signatureLayersOf(images: ImageReader, subject: Digest): AsyncIterable<SupportedDescriptor> {
   for (const candidate of await images.signatureCandidatesOf(subject)) {
-    const manifest = await images.manifest(candidate);
-    // Not `blobs`: signatures by several keys are layers with one digest, and differ in their annotations.
-    const layers = manifest?.kind === "image" ? manifest.layers.filter(isSupported) : [];
-    yield* layers.filter(({ mediaType, size }) => isSignatureType(mediaType) && size <= SIGNATURE_BYTES_MAX);
+    yield* signatureLayersIn(await images.manifest(candidate));
   }
+}
+
+export function signatureLayersIn(manifest: Manifest | undefined): readonly SupportedDescriptor[] {
+  // Not `blobs`: signatures by several keys are layers with one digest, and differ in their annotations.
+  const layers = manifest?.kind === "image" ? manifest.layers.filter(isSupported) : [];
+  return layers.filter(({ mediaType, size }) => isSignatureType(mediaType) && size <= SIGNATURE_BYTES_MAX);
 }

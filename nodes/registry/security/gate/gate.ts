@@ -18,7 +18,7 @@ import { refusalOf, type Violation } from "./violation.ts";
 
 const CHECKS = { manifest: checkManifest, blob: checkBlob };
 const CACHE = { bytesMax: 32 * 1024 * 1024, bytesOf: () => 1024 };
-const SIGNATURE_FETCH_MS_MAX = 10_000;
+export const SIGNATURE_FETCH_MS_MAX = 10_000;
 
 type Part = keyof typeof CHECKS;
 type Decision = { readonly violation: Violation | undefined };

@@ -10,6 +10,8 @@ import type { ImageRequest as _meridian_v1_ImageRequest, ImageRequest__Output as
 import type { ImageState as _meridian_v1_ImageState, ImageState__Output as _meridian_v1_ImageState__Output } from '../../meridian/v1/ImageState.ts';
 import type { LastPullsAnswer as _meridian_v1_LastPullsAnswer, LastPullsAnswer__Output as _meridian_v1_LastPullsAnswer__Output } from '../../meridian/v1/LastPullsAnswer.ts';
 import type { LastPullsRequest as _meridian_v1_LastPullsRequest, LastPullsRequest__Output as _meridian_v1_LastPullsRequest__Output } from '../../meridian/v1/LastPullsRequest.ts';
+import type { LastValuesAnswer as _meridian_v1_LastValuesAnswer, LastValuesAnswer__Output as _meridian_v1_LastValuesAnswer__Output } from '../../meridian/v1/LastValuesAnswer.ts';
+import type { LastValuesRequest as _meridian_v1_LastValuesRequest, LastValuesRequest__Output as _meridian_v1_LastValuesRequest__Output } from '../../meridian/v1/LastValuesRequest.ts';
 import type { LookupAnswer as _meridian_v1_LookupAnswer, LookupAnswer__Output as _meridian_v1_LookupAnswer__Output } from '../../meridian/v1/LookupAnswer.ts';
 import type { PublisherFrame as _meridian_v1_PublisherFrame, PublisherFrame__Output as _meridian_v1_PublisherFrame__Output } from '../../meridian/v1/PublisherFrame.ts';
 import type { PullFrame as _meridian_v1_PullFrame, PullFrame__Output as _meridian_v1_PullFrame__Output } from '../../meridian/v1/PullFrame.ts';
@@ -49,6 +51,15 @@ export interface MetadataClient extends grpc.Client {
   lastPulls(argument: _meridian_v1_LastPullsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LastPullsAnswer__Output>): grpc.ClientUnaryCall;
   lastPulls(argument: _meridian_v1_LastPullsRequest, callback: grpc.requestCallback<_meridian_v1_LastPullsAnswer__Output>): grpc.ClientUnaryCall;
   
+  LastValues(argument: _meridian_v1_LastValuesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LastValuesAnswer__Output>): grpc.ClientUnaryCall;
+  LastValues(argument: _meridian_v1_LastValuesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_LastValuesAnswer__Output>): grpc.ClientUnaryCall;
+  LastValues(argument: _meridian_v1_LastValuesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LastValuesAnswer__Output>): grpc.ClientUnaryCall;
+  LastValues(argument: _meridian_v1_LastValuesRequest, callback: grpc.requestCallback<_meridian_v1_LastValuesAnswer__Output>): grpc.ClientUnaryCall;
+  lastValues(argument: _meridian_v1_LastValuesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LastValuesAnswer__Output>): grpc.ClientUnaryCall;
+  lastValues(argument: _meridian_v1_LastValuesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_LastValuesAnswer__Output>): grpc.ClientUnaryCall;
+  lastValues(argument: _meridian_v1_LastValuesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LastValuesAnswer__Output>): grpc.ClientUnaryCall;
+  lastValues(argument: _meridian_v1_LastValuesRequest, callback: grpc.requestCallback<_meridian_v1_LastValuesAnswer__Output>): grpc.ClientUnaryCall;
+  
   Lookup(argument: _meridian_v1_ImageRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LookupAnswer__Output>): grpc.ClientUnaryCall;
   Lookup(argument: _meridian_v1_ImageRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_LookupAnswer__Output>): grpc.ClientUnaryCall;
   Lookup(argument: _meridian_v1_ImageRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LookupAnswer__Output>): grpc.ClientUnaryCall;
@@ -79,6 +90,8 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
   
   LastPulls: grpc.handleUnaryCall<_meridian_v1_LastPullsRequest__Output, _meridian_v1_LastPullsAnswer>;
   
+  LastValues: grpc.handleUnaryCall<_meridian_v1_LastValuesRequest__Output, _meridian_v1_LastValuesAnswer>;
+  
   Lookup: grpc.handleUnaryCall<_meridian_v1_ImageRequest__Output, _meridian_v1_LookupAnswer>;
   
   Pull: grpc.handleServerStreamingCall<_meridian_v1_PullRequest__Output, _meridian_v1_PullFrame>;
@@ -92,6 +105,7 @@ export interface MetadataDefinition extends grpc.ServiceDefinition {
   AuditLane: MethodDefinition<_meridian_v1_AuditLaneRequest, _meridian_v1_AuditLaneFrame, _meridian_v1_AuditLaneRequest__Output, _meridian_v1_AuditLaneFrame__Output>
   DescribeImage: MethodDefinition<_meridian_v1_ImageRequest, _meridian_v1_ImageState, _meridian_v1_ImageRequest__Output, _meridian_v1_ImageState__Output>
   LastPulls: MethodDefinition<_meridian_v1_LastPullsRequest, _meridian_v1_LastPullsAnswer, _meridian_v1_LastPullsRequest__Output, _meridian_v1_LastPullsAnswer__Output>
+  LastValues: MethodDefinition<_meridian_v1_LastValuesRequest, _meridian_v1_LastValuesAnswer, _meridian_v1_LastValuesRequest__Output, _meridian_v1_LastValuesAnswer__Output>
   Lookup: MethodDefinition<_meridian_v1_ImageRequest, _meridian_v1_LookupAnswer, _meridian_v1_ImageRequest__Output, _meridian_v1_LookupAnswer__Output>
   Pull: MethodDefinition<_meridian_v1_PullRequest, _meridian_v1_PullFrame, _meridian_v1_PullRequest__Output, _meridian_v1_PullFrame__Output>
   Replicate: MethodDefinition<_meridian_v1_SubscriberFrame, _meridian_v1_PublisherFrame, _meridian_v1_SubscriberFrame__Output, _meridian_v1_PublisherFrame__Output>

@@ -1,0 +1,139 @@
+import type { Command } from "commander";
+import {
+  type DeletedImagesJson,
+  DeletedImagesSchema,
+  type UndeletedJson,
+  UndeletedSchema,
+} from "../../../../shared/api/deleted.ts";
+import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
+import { SHORT_DIGEST } from "../../remote/registry-image.ts";
+import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { note, printResult, warn } from "../../terminal/output.ts";
+import { confirm } from "../../terminal/prompt.ts";
+import type { Session } from "../../terminal/session.ts";
+import { formatTable, safeText } from "../../terminal/table.ts";
+import { DIGEST_LENGTH } from "./history.ts";
+
+type UndeleteOptions = OutputOptions & WireOptions & { readonly list?: true; readonly yes?: true };
+type Deleted = DeletedImagesJson["images"];
+/** `digest` may be a short one. */
+type Target = ManagedImage & { readonly tag: string | undefined; readonly digest: string | undefined };
+
+const COLUMNS = ["DIGEST", "TAGS", "DELETED", "REGION", "BY", "NOTE"].map((title) => ({ title }));
+const LIST_HINT = "meridian undelete NAME --list shows what can come back";
+
+export function define(program: Command, session: Session): void {
+  withWireOptions(withOutputOptions(program.command("undelete").argument("<image>")))
+    .description(
+      "Bring back a deleted image with its tags, children and signatures, in all regions, until garbage collection has taken it. A name alone means all deleted images, back to the last rm --all.",
+    )
+    .option("--list", "only show what can come back")
+    .option("-y, --yes", "do not ask on a terminal before a whole repository comes back")
+    .addHelpText(
+      "after",
+      examples([
+        ["meridian undelete 127.0.0.1:5001/hello --list", "what can come back"],
+        ["meridian undelete 127.0.0.1:5001/hello:v1", "the image that had this tag"],
+        ["meridian undelete 127.0.0.1:5001/hello", "undo rm --all"],
+      ]),
+    )
+    .action(async (text: string, options: UndeleteOptions) => {
+      const [, named = text, short] = SHORT_DIGEST.exec(text) ?? [];
+      const managed = await findManagedImage(named, options, session);
+      const { name, hasReference, repo } = managed.image;
+      const target = { ...managed, tag: hasReference ? name.tag : undefined, digest: short ?? name.digest };
+      if (options.list === true) return await printDeleted(target, options, session);
+
+      const reference = short === undefined ? (target.digest ?? target.tag) : await wholeDigest(target, session);
+      if (reference === undefined) await confirm(session, `Restore the deleted images of ${repo}?`, options.yes);
+      await printUndeleted(managed, await undelete(managed, reference, session), options, session);
+    });
+}
+
+async function listDeleted({ client, image, tag, digest = "" }: Target, { signal }: Session): Promise<Deleted> {
+  const images: Deleted = [];
+  let last: string | undefined;
+  do {
+    const call = { path: `repositories/${image.repo}/deleted`, query: { n: "1000", last } };
+    const page = await client.request(call, DeletedImagesSchema, signal);
+    images.push(...page.images);
+    last = page.next;
+  } while (last !== undefined);
+  return images
+    .filter((one) => one.digest.startsWith(digest) || one.digest.includes(`:${digest}`))
+    .filter((one) => tag === undefined || one.tags.includes(tag) || one.skippedTags.some((other) => other.tag === tag));
+}
+
+async function wholeDigest(target: Target, session: Session): Promise<string> {
+  const [match, other] = await listDeleted(target, session);
+  if (match !== undefined && other === undefined) return match.digest;
+  throw new CliError({
+    exitCode: match === undefined ? EXIT.notFound : EXIT.usage,
+    what: `${match === undefined ? "no" : "more than one"} deleted image has a digest that starts with ${target.digest}`,
+    where: target.image.repo,
+    hint: LIST_HINT,
+  });
+}
+
+async function printDeleted(target: Target, options: UndeleteOptions, session: Session): Promise<void> {
+  const images = await listDeleted(target, session);
+  const rows = images.map(({ digest, tags, skippedTags, subject, at, region, actor }) => {
+    const notes = skippedTags.map(({ tag }) => `without its tag ${tag}`);
+    if (subject !== undefined) notes.push(`attached to ${subject.slice(0, DIGEST_LENGTH)}`);
+    return [digest.slice(0, DIGEST_LENGTH), tags.join(", "), at, region, actor, notes.join(", ")];
+  });
+  if (rows.length === 0) note(session, options.quiet, "no deleted image can come back");
+  const text = rows.length === 0 ? "" : formatTable(COLUMNS, rows);
+  await printResult(session, options.format, { value: { name: target.image.repo, images }, text });
+}
+
+async function undelete(
+  { client, image }: ManagedImage,
+  reference: string | undefined,
+  { signal }: Session,
+): Promise<UndeletedJson> {
+  const all: UndeletedJson = { name: image.repo, images: [], failed: [] };
+  const path = `repositories/${image.repo}/undelete`;
+  let last: string | undefined;
+  do {
+    const page = await client.request({ method: "POST", path, json: { reference, last } }, UndeletedSchema, signal);
+    all.images.push(...page.images);
+    all.failed.push(...page.failed);
+    last = page.next;
+  } while (last !== undefined);
+  return all;
+}
+
+async function printUndeleted(
+  { image }: ManagedImage,
+  value: UndeletedJson,
+  options: UndeleteOptions,
+  session: Session,
+): Promise<void> {
+  const { images, failed } = value;
+  const where = `${image.name.registry}/${image.repo}`;
+  if (images.length + failed.length === 0) {
+    throw new CliError({ exitCode: EXIT.notFound, what: "there is nothing to restore", where, hint: LIST_HINT });
+  }
+  for (const { skippedTags, warnings } of images) {
+    for (const { tag, reason } of skippedTags) warn(session, safeText(`the tag ${tag} was not restored: ${reason}`));
+    for (const warning of warnings) warn(session, safeText(warning));
+  }
+  for (const { digest, reason } of failed) warn(session, safeText(`${digest.slice(0, DIGEST_LENGTH)}: ${reason}`));
+  note(session, options.quiet, summaryOf(images));
+  await printResult(session, options.format, {
+    value,
+    text: images.map(({ digest }) => `${where}@${safeText(digest)}\n`).join(""),
+  });
+  if (failed.length === 0) return;
+  const what = `${failed.length} of ${failed.length + images.length} images failed`;
+  throw new CliError({ exitCode: EXIT.partial, what, where, hint: LIST_HINT });
+}
+
+function summaryOf(images: UndeletedJson["images"]): string {
+  const [only] = images;
+  if (only === undefined || images.length > 1) return `${images.length} images restored`;
+  if (only.tags.length > 0) return `image and its tags restored: ${safeText(only.tags.join(", "))}`;
+  return only.manifests + only.blobs > 0 ? "image restored" : "the image is not deleted; nothing was changed";
+}

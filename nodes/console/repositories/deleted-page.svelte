@@ -1,0 +1,117 @@
+<script lang="ts">
+  import { api } from "../api/endpoints.ts";
+  import { Action } from "../state/action.svelte.ts";
+  import { address } from "../state/address.svelte.ts";
+  import { Query } from "../state/query.svelte.ts";
+  import { linkTo } from "../state/route.ts";
+  import { shorten } from "../ui/format.ts";
+  import Heading from "../ui/heading.svelte";
+  import Loaded from "../ui/loaded.svelte";
+  import Problem from "../ui/problem.svelte";
+  import Time from "../ui/time.svelte";
+  import Pager from "./pager.svelte";
+
+  const { name }: { name: string } = $props();
+  // The node reads the whole repository for each answer.
+  const found = new Query(() => api.deleted(name, { last: address.list.last }), 60_000);
+  const action = new Action();
+  let warnings = $state.raw<string[]>([]);
+
+  /** Without a `reference`, restores the whole repository. */
+  async function restore(reference?: string): Promise<string> {
+    warnings = [];
+    let restored = 0;
+    let last: string | undefined;
+    do {
+      const { images, failed, next } = await api.undelete(name, { reference, last });
+      const skipped = images.flatMap(({ skippedTags }) => skippedTags);
+      warnings = warnings.concat(
+        skipped.map(({ tag, reason }) => `The tag ${tag} was not restored: ${reason}`),
+        images.flatMap((image) => image.warnings),
+        failed.map(({ digest, reason }) => `${shorten(digest)}: ${reason}`),
+      );
+      restored += images.length;
+      last = next;
+    } while (last !== undefined);
+    return `Restored ${restored} ${restored === 1 ? "image" : "images"}`;
+  }
+
+  const undelete = (digest: string) =>
+    action.run(() => restore(digest), {
+      title: `Undelete ${shorten(digest)}?`,
+      text: "It comes back in every region, with its signatures and those of its tags that are free.",
+      button: "Undelete",
+    });
+
+  const undeleteAll = () =>
+    action.run(restore, {
+      title: `Undelete ${name}?`,
+      text: "Its deleted images come back in every region. Those that were deleted before the whole repository was, and signatures that were deleted by themselves, do not.",
+      button: "Undelete all",
+    });
+</script>
+
+<div class="row">
+  <Heading title="Deleted images">
+    <a href="#/repositories">Repositories</a> / <a href={linkTo(name)}>{name}</a> / deleted
+  </Heading>
+  {#if found.value?.images.length}
+    <button type="button" disabled={action.isBusy} onclick={undeleteAll}>Undelete all</button>
+  {/if}
+</div>
+<Problem text={action.error} />
+{#each warnings as warning}
+  <p class="note warn" role="status">{warning}</p>
+{/each}
+<div class="card">
+  <Loaded query={found}>
+    {#snippet children({ images, next })}
+      {#if images.length === 0}
+        <p class="empty">
+          <strong>Nothing to restore</strong>A deleted image is listed until garbage collection takes it.
+        </p>
+      {:else}
+        <table class="responsive">
+          <thead>
+            <tr>
+              <th>Image</th>
+              <th>Deleted</th>
+              <th class="end">Restore</th>
+            </tr>
+          </thead>
+          <tbody>
+            {#each images as { digest, tags, skippedTags, subject, at, actor, region } (digest)}
+              <tr>
+                <td>
+                  <strong>{tags.join(", ") || "No tag"}</strong>
+                  <p class="muted"><code>{shorten(digest)}</code></p>
+                  {#if subject}
+                    <p class="muted small">attached to <code>{shorten(subject)}</code></p>
+                  {/if}
+                  {#each skippedTags as { tag, reason } (tag)}
+                    <p class="muted small" title={reason}>comes back without its tag {tag}</p>
+                  {/each}
+                </td>
+                <td data-label="Deleted">
+                  <Time {at} />
+                  <p class="muted small">by {actor} in {region}</p>
+                </td>
+                <td class="end">
+                  <button
+                    type="button"
+                    aria-label="Undelete {tags[0] ?? shorten(digest)}"
+                    disabled={action.isBusy}
+                    onclick={() => undelete(digest)}
+                  >
+                    Undelete
+                  </button>
+                </td>
+              </tr>
+            {/each}
+          </tbody>
+        </table>
+      {/if}
+      <Pager {next} />
+    {/snippet}
+  </Loaded>
+</div>

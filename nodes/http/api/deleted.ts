@@ -1,0 +1,87 @@
+import {
+  DeletedImagesSchema,
+  DeleteRepositoryQuerySchema,
+  RepositoryDeletedSchema,
+  UndeletedSchema,
+  UndeleteRequestSchema,
+} from "../../../shared/api/deleted.ts";
+import { PageQuerySchema } from "../../../shared/api/fields.ts";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import type { Undeleted } from "../../registry/undelete/restore-image.ts";
+import { pathParam, type Route } from "../request/call.ts";
+import { authorJson, defined } from "../response/json-fields.ts";
+import { parsePage } from "../response/page.ts";
+import { apiRoute } from "./api-route.ts";
+
+/** Each may cost a question to the peers. */
+const PAGE_IMAGES_DEFAULT = 50;
+
+export const DELETED_ROUTES: readonly Route[] = [
+  apiRoute({
+    method: "GET",
+    path: "/repositories/<name>/deleted",
+    access: "pull",
+    summary: "Deleted images that can be restored",
+    query: PageQuerySchema,
+    isScan: true,
+    response: DeletedImagesSchema,
+    handle: async (call, { operations }) => {
+      const name = parseRepositoryName(pathParam(call, "name"));
+      const page = parsePage(call.target.query, PAGE_IMAGES_DEFAULT);
+      const { entries, next } = await operations.listDeleted.run(name, page, call.signal);
+      const images = entries.map(({ digest, free, skippedTags, subject, hlc, author }) => ({
+        digest,
+        tags: free.map(({ tag }) => tag),
+        skippedTags: [...skippedTags],
+        ...defined({ subject }),
+        ...authorJson(hlc, author),
+      }));
+      return { name, images, ...defined({ next }) };
+    },
+  }),
+  apiRoute({
+    method: "POST",
+    path: "/repositories/<name>/undelete",
+    access: "push",
+    summary: "Restore a deleted image, or a deleted repository",
+    body: UndeleteRequestSchema,
+    response: UndeletedSchema,
+    handle: async (call, { operations }) => {
+      const { json, actor, signal } = call;
+      const repo = parseRepositoryName(pathParam(call, "name"));
+      if (json.reference !== undefined) {
+        const image = await operations.undelete.run({ repo, reference: parseReference(json.reference), actor }, signal);
+        return { name: repo, images: [undeletedJson(image)], failed: [] };
+      }
+      const { images, failed, next } = await operations.undeleteRepository.run(
+        { repo, after: json.last, actor },
+        signal,
+      );
+      return { name: repo, images: images.map(undeletedJson), failed: [...failed], ...defined({ next }) };
+    },
+  }),
+  apiRoute({
+    method: "DELETE",
+    path: "/repositories/<name>/images",
+    access: "delete",
+    summary: "Delete every manifest and tag of a repository",
+    query: DeleteRepositoryQuerySchema,
+    response: RepositoryDeletedSchema,
+    handle: async (call, { operations }) => {
+      const repo = parseRepositoryName(pathParam(call, "name"));
+      const request = { repo, actor: call.actor, isDryRun: call.query.dryRun !== undefined };
+      return { name: repo, ...(await operations.deleteRepository.run(request, call.signal)) };
+    },
+  }),
+];
+
+function undeletedJson({ digest, tags, skippedTags, manifests, blobs, warnings }: Undeleted) {
+  return {
+    digest,
+    tags: tags.map(({ tag }) => tag),
+    skippedTags: [...skippedTags],
+    manifests: manifests.length,
+    blobs: blobs.length,
+    warnings: [...warnings],
+  };
+}

@@ -1,0 +1,29 @@
+/** What deletes have replaced. A node that joined or caught up after a delete has only the tombstone, and asks peers. */
+import type { Hlc } from "../../shared/crdt/hlc.ts";
+import type { Digest } from "../../shared/oci/digest.ts";
+import type { RepositoryName, Tag } from "../../shared/oci/reference.ts";
+
+export type LastValuesQuestion = {
+  readonly repo: RepositoryName;
+  readonly digests: readonly Digest[];
+  readonly tags: readonly Tag[];
+};
+
+export type LastLink = {
+  readonly digest: Digest;
+  readonly mediaType: string;
+  readonly absent: readonly Digest[];
+  readonly pushed: Hlc;
+};
+
+/** `pushed` is earlier than `written` if an undelete wrote the tag. */
+export type LastTarget = {
+  readonly tag: Tag;
+  readonly digest: Digest;
+  readonly written: Hlc;
+  readonly pushed: Hlc;
+  readonly removed: Hlc;
+};
+
+/** Leaves out what the callee does not know. */
+export type LastValues = { readonly links: readonly LastLink[]; readonly targets: readonly LastTarget[] };

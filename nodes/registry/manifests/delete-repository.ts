@@ -1,0 +1,140 @@
+/**
+ * Deletes all that a repository has when the call begins. It checks everything first, and then deletes in small
+ * transactions, between which other clients write. An image that is pushed meanwhile stays whole.
+ */
+import { sameDot, winnerOf } from "../../../shared/crdt/register.ts";
+import type { Dot } from "../../../shared/crdt/version-vector.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
+import { beginRepositoryDelete, endRepositoryDelete } from "../../storage/images/repository-deletes.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { Transaction } from "../../storage/metadata/transaction.ts";
+import { expectTagWritable } from "../policy/immutable-tags.ts";
+import { removeManifest } from "./delete-manifest.ts";
+
+type DeleteRepositoryDeps = MemberSources & {
+  readonly metadata: Metadata;
+  readonly policy: Pick<PolicyView, "current">;
+};
+type DeleteRepositoryRequest = { readonly repo: RepositoryName; readonly actor: string; readonly isDryRun?: boolean };
+type Counts = { manifests: number; tags: number; kept: number };
+type Found = ReadonlyMap<Digest, { readonly dot: Dot; readonly tags: number; readonly subjects: readonly Digest[] }>;
+
+const MANIFESTS_PER_TRANSACTION = 32;
+
+export class DeleteRepository {
+  readonly #deps: DeleteRepositoryDeps;
+
+  constructor(deps: DeleteRepositoryDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Durable when it resolves. After a failure, another call deletes the rest.
+   * @throws {RegistryError} `NAME_UNKNOWN`; `DENIED` for an immutable tag.
+   */
+  async run({ repo, actor, isDryRun }: DeleteRepositoryRequest, signal: AbortSignal): Promise<Counts> {
+    const { metadata } = this.#deps;
+    const found = await this.#find(repo, signal);
+    if (found.size === 0) throw new RegistryError("NAME_UNKNOWN", { name: repo });
+    if (isDryRun === true) {
+      return { manifests: found.size, tags: found.values().reduce((sum, { tags }) => sum + tags, 0), kept: 0 };
+    }
+
+    if (outdatedMembers(this.#deps).every(({ reason }) => reason !== "too-old")) {
+      await metadata.transact(actor, async (transaction) => await beginRepositoryDelete(transaction, repo));
+    }
+    const total = { manifests: 0, tags: 0, kept: 0 };
+    const ordered = inOrder(found);
+    for (let at = 0; at < ordered.length; at += MANIFESTS_PER_TRANSACTION) {
+      signal.throwIfAborted();
+      const some = ordered.slice(at, at + MANIFESTS_PER_TRANSACTION);
+      const { result } = await metadata.transact(
+        actor,
+        async (transaction) => await this.#remove(transaction, repo, some, found),
+        some.map((digest) => ({ kind: "manifest", repo, digest })),
+      );
+      for (const key of ["manifests", "tags", "kept"] as const) total[key] += result[key];
+    }
+    if (total.kept === 0) {
+      await metadata.transact(actor, async (transaction) => await endRepositoryDelete(transaction, repo));
+    }
+    return total;
+  }
+
+  async #find(repo: RepositoryName, signal: AbortSignal): Promise<Found> {
+    const { reader } = this.#deps.metadata;
+    expectKnown(this.#deps.policy.current());
+    const graph = new RepositoryGraph(reader.view, repo);
+    const found = [];
+    for await (const { digest, register } of graph.links()) {
+      signal.throwIfAborted();
+      const link = winnerOf(register);
+      if (link?.value.kind !== "manifest") continue;
+      const tags = await this.#countDeletableTags(reader, repo, digest);
+      found.push([digest, { dot: link.dot, tags, subjects: await graph.subjectsOf(digest) }] as const);
+    }
+    return new Map(found);
+  }
+
+  async #remove(
+    transaction: Transaction,
+    repo: RepositoryName,
+    digests: readonly Digest[],
+    found: Found,
+  ): Promise<Counts> {
+    const counts = { manifests: 0, tags: 0, kept: 0 };
+    for (const digest of digests) {
+      if ((await transaction.manifestLink(repo, digest)) === undefined) continue;
+      if (await isInNewImage(transaction, repo, digest, found)) {
+        counts.kept += 1;
+        continue;
+      }
+      counts.tags += await this.#countDeletableTags(transaction, repo, digest);
+      counts.manifests += 1;
+      await removeManifest(transaction, repo, digest);
+    }
+    return counts;
+  }
+
+  async #countDeletableTags(reader: MetadataReader, repo: RepositoryName, digest: Digest): Promise<number> {
+    const tags = await reader.tagsAt(repo, digest);
+    for (const tag of tags) await expectTagWritable(reader, this.#deps.policy.current(), { repo, tag }, undefined);
+    return tags.length;
+  }
+}
+
+/** Tagged images go before their parts. Attachments go after their subjects, or an undelete would take them for revoked. */
+function inOrder(found: Found): readonly Digest[] {
+  const ranked = Array.from(found, ([digest, { tags }]) => {
+    const above = new Set([digest]);
+    for (const next of above) for (const subject of found.get(next)?.subjects ?? []) above.add(subject);
+    return { digest, rank: 2 * above.size + (tags > 0 ? 0 : 1) };
+  });
+  return ranked.toSorted((left, right) => left.rank - right.rank).map(({ digest }) => digest);
+}
+
+/** A push writes its manifest again even if it only adds a tag. */
+async function isInNewImage(
+  reader: MetadataReader,
+  repo: RepositoryName,
+  digest: Digest,
+  found: Found,
+): Promise<boolean> {
+  const graph = new RepositoryGraph(reader.view, repo);
+  const above = new Set([digest]);
+  for (const next of above) {
+    const link = await reader.manifestLink(repo, next);
+    if (link === undefined) continue;
+    const known = found.get(next);
+    if (known === undefined || !sameDot(known.dot, link.version.dot)) return true;
+    for (const subject of known.subjects) above.add(subject);
+    for await (const parent of graph.parentsOf(next)) above.add(parent);
+  }
+  return false;
+}

@@ -1,0 +1,198 @@
+/**
+ * Refuses writes that would take a trusted signature from an immutable image, which the gate would then block. Every
+ * such signature is protected, not only the last: two regions could otherwise delete one each.
+ *
+ * A signature's bytes may be in another region, and a transaction must not wait for the network. So the check runs
+ * twice: first to verify the signatures, and then in the transaction, with those results.
+ */
+import { InvariantError } from "../../../shared/invariant.ts";
+import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
+import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+import type { Manifest } from "../../../shared/oci/manifest.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
+import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
+import { firstMatch } from "../../../shared/policy/rule.ts";
+import type { SecurityRule } from "../../../shared/policy/sections/security.ts";
+import { signs } from "../../../shared/security/cosign.ts";
+import { within } from "../../cluster/runtime/deadline.ts";
+import type { Timers } from "../../ports/timers.ts";
+import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
+import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { BlobContent } from "../security/blob-content.ts";
+import { SIGNATURE_BYTES_MAX, signatureLayersIn } from "../security/gate/check-signatures.ts";
+import { SIGNATURE_FETCH_MS_MAX } from "../security/gate/gate.ts";
+import { ImageReader } from "../security/image-reader.ts";
+import { immutableRefusal } from "./immutable-tags.ts";
+
+/** The delete of a manifest or a blob; or the delete of a tag, or its move `to` a manifest. */
+type Write =
+  | { readonly kind: "digest"; readonly digest: Digest }
+  | { readonly kind: "tag"; readonly tag: Tag; readonly to?: Manifest };
+
+type SignatureGuardDeps = {
+  readonly reader: MetadataReader;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly content: BlobContent;
+  readonly timers: Timers;
+};
+
+type Verify = (layer: SupportedDescriptor, subject: Digest) => Promise<boolean>;
+type Check = {
+  readonly reader: MetadataReader;
+  readonly graph: RepositoryGraph;
+  readonly images: ImageReader;
+  readonly policy: Policy;
+  readonly verify: Verify;
+};
+
+export class SignatureGuard {
+  readonly #deps: SignatureGuardDeps;
+
+  constructor(deps: SignatureGuardDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Returns the check for the writing transaction.
+   * @throws {RegistryError} `DENIED`; `UNAVAILABLE` when a signature cannot be verified now. So does the result.
+   */
+  async prepare(
+    repo: RepositoryName,
+    writes: readonly Write[],
+  ): Promise<(transaction: MetadataReader) => Promise<void>> {
+    const verified = new Map<SecurityRule, Map<string, Promise<boolean>>>();
+    const run = async (reader: MetadataReader, mayFetch: boolean): Promise<void> => {
+      const policy = this.#deps.policy.current();
+      if (!policy.immutable.some(({ match }) => match.matches(repo))) return;
+      for (const rule of securityRulesFor(policy, repo).filter(({ keys }) => keys.length > 0)) {
+        const results = verified.getOrInsert(rule, new Map());
+        const verify: Verify = async (layer, subject) =>
+          await results.getOrInsertComputed(`${subject} ${identityOf(layer)}`, async () => {
+            if (!mayFetch) throw undecided("the signatures have changed just now");
+            const bytes = await this.#read(repo, layer.digest);
+            return bytes !== undefined && (await signs(layer, bytes, subject, rule.keys));
+          });
+        const check = {
+          reader,
+          policy,
+          verify,
+          graph: new RepositoryGraph(reader.view, repo),
+          images: new ImageReader(reader, repo),
+        };
+        for (const write of writes) {
+          await (write.kind === "tag" ? checkTag(check, write.tag, write.to) : checkDelete(check, write.digest));
+        }
+      }
+    };
+    await run(this.#deps.reader, true);
+    return async (transaction) => await run(transaction, false);
+  }
+
+  /** Returns `undefined` for a blob that the repository lacks, or that is too large to be a signature. */
+  async #read(repo: RepositoryName, blob: Digest): Promise<Uint8Array | undefined> {
+    const { reader, content, timers } = this.#deps;
+    try {
+      return await within(
+        timers,
+        SIGNATURE_FETCH_MS_MAX,
+        async (signal) => await content.bytes(repo, blob, SIGNATURE_BYTES_MAX, signal),
+      );
+    } catch (cause) {
+      const code = cause instanceof RegistryError ? cause.code : undefined;
+      if (cause instanceof InvariantError || code === "DENIED") throw cause;
+      if (code === "SIZE_INVALID" || !(await reader.linksBlob(repo, blob))) return undefined;
+      throw undecided(messageOf(cause));
+    }
+  }
+}
+
+async function checkTag(check: Check, tag: Tag, to: Manifest | undefined): Promise<void> {
+  const { reader, images } = check;
+  const subject = tag.endsWith(".sig") ? subjectOfTag(tag) : undefined;
+  const current = subject && (await reader.tag(images.repo, tag));
+  if (subject === undefined || current === undefined) return;
+  const kept = new Set(signatureLayersIn(to).map(identityOf));
+  const dropped = signatureLayersIn(await images.manifest(current.digest)).filter(
+    (layer) => !kept.has(identityOf(layer)),
+  );
+  if (dropped.length === 0) return;
+
+  const refusal = await refusalFor(
+    check,
+    await relativesOf(check, subject),
+    `it needs the signature in ${tag}, which cannot be removed`,
+  );
+  if (refusal === undefined || !(await anySigns(check, dropped, subject))) return;
+  // Unlike two deletes, two replacements cannot leave the image without a signature: one of them wins.
+  if (!(await anySigns(check, signatureLayersIn(to), subject))) throw refusal;
+}
+
+async function checkDelete(check: Check, digest: Digest): Promise<void> {
+  const { graph, images } = check;
+  const consequence = `its signature needs ${digest}, which cannot be deleted`;
+  const broken = [digest, ...(await Array.fromAsync(graph.ancestorsOf(digest)))];
+  for (const manifest of broken) {
+    const layers = signatureLayersIn(await images.manifest(manifest));
+    for (const subject of layers.length === 0 ? [] : await graph.subjectsOf(manifest)) {
+      if (!(await images.signatureCandidatesOf(subject)).includes(manifest)) continue;
+      const refusal = await refusalFor(check, await relativesOf(check, subject), consequence);
+      if (refusal !== undefined && (await anySigns(check, layers, subject))) throw refusal;
+    }
+  }
+
+  // An image without a signature of its own relies on that of an index above it.
+  for (const child of await manifestsFrom(graph, digest)) {
+    const refusal = child === digest ? undefined : await refusalFor(check, [child], consequence);
+    if (refusal === undefined || (await isSigned(check, child))) continue;
+    for (const index of broken) if (await isSigned(check, index)) throw refusal;
+  }
+}
+
+/** Returns the manifests that a signature of `subject` opens, and the indexes that it is a part of. */
+async function relativesOf({ graph }: Check, subject: Digest): Promise<readonly Digest[]> {
+  return [...(await manifestsFrom(graph, subject)), ...(await Array.fromAsync(graph.ancestorsOf(subject)))];
+}
+
+async function manifestsFrom(graph: RepositoryGraph, top: Digest): Promise<readonly Digest[]> {
+  return (await Array.fromAsync(graph.partsOf(top))).flatMap(({ kind, digest }) => (kind === "manifest" ? digest : []));
+}
+
+/** Returns `undefined` unless one of the manifests has an immutable tag. */
+async function refusalFor(
+  { reader, policy, images: { repo } }: Check,
+  manifests: readonly Digest[],
+  consequence: string,
+): Promise<RegistryError | undefined> {
+  for (const manifest of manifests) {
+    for (const tag of await reader.tagsAt(repo, manifest)) {
+      const rule = firstMatch(policy.immutable, repo, tag);
+      if (rule !== undefined) return immutableRefusal(rule, { repo, tag }, consequence);
+    }
+  }
+  return undefined;
+}
+
+async function isSigned(check: Check, subject: Digest): Promise<boolean> {
+  for (const candidate of await check.images.signatureCandidatesOf(subject)) {
+    if (await anySigns(check, signatureLayersIn(await check.images.manifest(candidate)), subject)) return true;
+  }
+  return false;
+}
+
+async function anySigns({ verify }: Check, layers: readonly SupportedDescriptor[], subject: Digest): Promise<boolean> {
+  for (const layer of layers) if (await verify(layer, subject)) return true;
+  return false;
+}
+
+/** In cosign's older format, the signature itself is an annotation. */
+function identityOf({ mediaType, digest, annotations }: SupportedDescriptor): string {
+  return JSON.stringify([mediaType, digest, annotations]);
+}
+
+function undecided(reason: string): RegistryError {
+  const message = `cannot tell whether an immutable tag needs this signature: ${reason}`;
+  return new RegistryError("UNAVAILABLE", undefined, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
+}

@@ -1,0 +1,47 @@
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { firstMatch } from "../../../shared/policy/rule.ts";
+import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
+import { subjectOfTag } from "../../storage/images/repository-graph.ts";
+import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { FormerTag } from "./deleted-images.ts";
+
+export type SkippedTag = { readonly tag: Tag; readonly reason: string };
+export type FreeTags = { readonly free: readonly FormerTag[]; readonly skippedTags: readonly SkippedTag[] };
+
+type FreeTagsDeps = MemberSources & { readonly policy: Pick<PolicyView, "current"> };
+type Scope = { readonly repo: RepositoryName; readonly isOneOfMany?: boolean };
+
+/** The first protocol version whose retention reads the marks of an undelete. */
+const RESTORE_MARKS_PROTOCOL = 3;
+
+/** Decides which tags can come back. Leaves out those that are back already. */
+export async function freeTags(
+  deps: FreeTagsDeps,
+  reader: MetadataReader,
+  scope: Scope,
+  tags: readonly FormerTag[],
+): Promise<FreeTags> {
+  const free: FormerTag[] = [];
+  const skippedTags: SkippedTag[] = [];
+  for (const former of tags.toSorted((left, right) => (left.tag < right.tag ? -1 : 1))) {
+    const current = (await reader.lastWrittenTo(scope.repo, former.tag))?.digest;
+    if (current === former.digest) continue;
+    const reason = current === undefined ? reasonToSkip(deps, scope, former) : `it now points to ${current}`;
+    if (reason === undefined) free.push(former);
+    else skippedTags.push({ tag: former.tag, reason });
+  }
+  return { free, skippedTags };
+}
+
+function reasonToSkip(
+  deps: FreeTagsDeps,
+  { repo, isOneOfMany }: Scope,
+  { tag, isLast }: FormerTag,
+): string | undefined {
+  if (isOneOfMany === true && !isLast) return "another image had it later";
+  const keepLast = firstMatch(deps.policy.current().retention, repo, tag)?.keep?.last ?? 0;
+  const [old] = outdatedMembers(deps, RESTORE_MARKS_PROTOCOL);
+  if (keepLast === 0 || old === undefined || subjectOfTag(tag) !== undefined) return undefined;
+  return `${old.name} would count it as the newest for keepLast and delete another; upgrade that node and undelete the tag`;
+}

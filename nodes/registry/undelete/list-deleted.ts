@@ -1,0 +1,38 @@
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Page } from "../../storage/metadata/lists.ts";
+import { cursorOf, type DeletedImage, DeletedImages, IMAGES_AT_ONCE } from "./deleted-images.ts";
+import { type FreeTags, freeTags } from "./free-tags.ts";
+import { planRestore } from "./plan-restore.ts";
+import { Remains } from "./remains.ts";
+import type { UndeleteDeps } from "./undelete.ts";
+
+type Restorable = DeletedImage & FreeTags;
+type RestorablePage = { readonly entries: readonly Restorable[]; readonly next: string | undefined };
+
+/** Lists the deleted images whose parts are all within reach, the latest delete first. */
+export class ListDeleted {
+  readonly #deps: UndeleteDeps;
+
+  constructor(deps: UndeleteDeps) {
+    this.#deps = deps;
+  }
+
+  /** @throws {RegistryError} `DENIED` in a region that may not have the repository's blobs. */
+  async run(repo: RepositoryName, { after, limit }: Page, signal: AbortSignal): Promise<RestorablePage> {
+    this.#deps.residency.expectAllowed(repo);
+    const remains = new Remains(this.#deps, repo, signal);
+    const deleted = await DeletedImages.read(remains);
+    const check = async (image: DeletedImage): Promise<readonly Restorable[]> => {
+      if ((await planRestore(remains, image.digest, "look")).kind !== "plan") return [];
+      return [{ ...image, ...(await freeTags(this.#deps, remains.reader, { repo }, deleted.tagsOf(image.digest))) }];
+    };
+
+    const roots = deleted.roots(after);
+    const found: Restorable[] = [];
+    for (let at = 0; at < roots.length && found.length <= limit; at += IMAGES_AT_ONCE) {
+      found.push(...(await Promise.all(roots.slice(at, at + IMAGES_AT_ONCE).map(check))).flat());
+    }
+    const last = found.length > limit ? found[limit - 1] : undefined;
+    return { entries: found.slice(0, limit), next: last && cursorOf(last) };
+  }
+}

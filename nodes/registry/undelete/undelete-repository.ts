@@ -1,0 +1,67 @@
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { endRepositoryDelete, lastRepositoryDelete } from "../../storage/images/repository-deletes.ts";
+import { cursorOf, type DeletedImage, DeletedImages, IMAGES_AT_ONCE } from "./deleted-images.ts";
+import { Remains } from "./remains.ts";
+import { restoreImage, type Undeleted } from "./restore-image.ts";
+import type { UndeleteDeps } from "./undelete.ts";
+
+type UndeleteRepositoryDeps = UndeleteDeps & { readonly clock: Clock };
+type UndeleteRepositoryRequest = {
+  readonly repo: RepositoryName;
+  readonly after?: string | undefined;
+  readonly actor: string;
+};
+type Failure = { readonly digest: Digest; readonly reason: string };
+type RestoredPage = {
+  readonly images: readonly Undeleted[];
+  readonly failed: readonly Failure[];
+  readonly next: string | undefined;
+};
+
+/** A call ends after either, so that no proxy gives up on it. */
+const CALL_IMAGES_MAX = 2_048;
+const CALL_MS_MAX = 15_000;
+
+/** Restores every deleted image, each all or nothing. If the repository was deleted as a whole, goes no further back. */
+export class UndeleteRepository {
+  readonly #deps: UndeleteRepositoryDeps;
+
+  constructor(deps: UndeleteRepositoryDeps) {
+    this.#deps = deps;
+  }
+
+  /** Call it again `after` its `next` until there is none. */
+  async run({ repo, after, actor }: UndeleteRepositoryRequest, signal: AbortSignal): Promise<RestoredPage> {
+    const { metadata, residency, clock } = this.#deps;
+    residency.expectAllowed(repo);
+    // An interrupted delete that is undone must not be continued by the next.
+    await metadata.transact(actor, async (transaction) => await endRepositoryDelete(transaction, repo));
+    const whole = await lastRepositoryDelete(metadata.reader, repo);
+    const deleted = await DeletedImages.read(new Remains(this.#deps, repo, signal));
+    // An attachment that was deleted by itself may be a revoked signature. It comes back only by name.
+    const roots = deleted
+      .roots(after, whole?.began)
+      .filter(({ subject, hlc }) => subject === undefined || hlc < (whole?.ended ?? 0n));
+
+    const images: Undeleted[] = [];
+    const failed: Failure[] = [];
+    const restore = async ({ digest }: DeletedImage): Promise<void> => {
+      try {
+        images.push(await restoreImage(this.#deps, deleted, { digest, actor, isOneOfMany: true }));
+      } catch (cause) {
+        if (!(cause instanceof RegistryError) || cause.code === "TOOMANYREQUESTS") throw cause;
+        failed.push({ digest, reason: cause.message });
+      }
+    };
+    const endMs = clock.monotonicMs() + CALL_MS_MAX;
+    let at = 0;
+    for (; at < Math.min(roots.length, CALL_IMAGES_MAX) && clock.monotonicMs() < endMs; at += IMAGES_AT_ONCE) {
+      await Promise.all(roots.slice(at, at + IMAGES_AT_ONCE).map(restore));
+    }
+    const last = at < roots.length ? roots[at - 1] : undefined;
+    return { images, failed, next: last && cursorOf(last) };
+  }
+}

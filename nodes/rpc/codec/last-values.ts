@@ -1,0 +1,57 @@
+/** Messages of the Metadata service about what deletes have replaced. */
+import type { LastValuesAnswer, LastValuesAnswer__Output } from "../../../proto/gen/meridian/v1/LastValuesAnswer.ts";
+import type { LastValuesRequest, LastValuesRequest__Output } from "../../../proto/gen/meridian/v1/LastValuesRequest.ts";
+import { hlcOf } from "../../../shared/crdt/hlc.ts";
+import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
+import { isRepositoryName, isTag, type Tag } from "../../../shared/oci/reference.ts";
+import type { LastValues, LastValuesQuestion } from "../../ports/last-values.ts";
+import { MalformedMessageError, parsedDigest } from "./fields.ts";
+
+export function lastValuesQuestionToMessage({ repo, digests, tags }: LastValuesQuestion): LastValuesRequest {
+  return { repository: repo, digests: [...digests], tags: [...tags] };
+}
+
+export function lastValuesQuestionFromMessage({
+  repository: repo,
+  digests,
+  tags,
+}: LastValuesRequest__Output): LastValuesQuestion {
+  if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
+  if (digests.length + tags.length > DIGESTS_ASKED_MAX) throw new MalformedMessageError("a request has too many names");
+  return { repo, digests: digests.map(parsedDigest), tags: tags.map(parsedTag) };
+}
+
+export function lastValuesToMessage({ links, targets }: LastValues): LastValuesAnswer {
+  return {
+    links: links.map((link) => ({ ...link, absent: [...link.absent], pushed: String(link.pushed) })),
+    targets: targets.map((target) => ({
+      ...target,
+      written: String(target.written),
+      pushed: String(target.pushed),
+      removed: String(target.removed),
+    })),
+  };
+}
+
+export function lastValuesFromMessage({ links, targets }: LastValuesAnswer__Output): LastValues {
+  return {
+    links: links.map(({ digest, mediaType, absent, pushed }) => ({
+      digest: parsedDigest(digest),
+      mediaType,
+      absent: absent.map(parsedDigest),
+      pushed: hlcOf(BigInt(pushed)),
+    })),
+    targets: targets.map(({ tag, digest, pushed, written, removed }) => ({
+      tag: parsedTag(tag),
+      digest: parsedDigest(digest),
+      pushed: hlcOf(BigInt(pushed)),
+      written: hlcOf(BigInt(written)),
+      removed: hlcOf(BigInt(removed)),
+    })),
+  };
+}
+
+function parsedTag(text: string): Tag {
+  if (isTag(text)) return text;
+  throw new MalformedMessageError("a tag is malformed");
+}

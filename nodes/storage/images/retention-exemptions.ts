@@ -1,0 +1,60 @@
+/** What retention leaves although its rules would take it. */
+import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
+import type { Policy } from "../../../shared/policy/policy.ts";
+import { firstMatch } from "../../../shared/policy/rule.ts";
+import type { RepositoryFacts, TagFacts } from "../../protocol/retention.ts";
+import { MetadataReader } from "../metadata/metadata-reader.ts";
+import type { View } from "../metadata/view.ts";
+import { RepositoryGraph } from "./repository-graph.ts";
+import { hasRestores, originalPush } from "./restore-marks.ts";
+
+/** Time to change the rule, or to give the image a tag that stays. */
+const RESTORED_KEPT_MS = 7 * 24 * 60 * 60 * 1000;
+
+/** A restored tag does not count at first, and afterwards counts from its original push. */
+export async function withExemptions(
+  view: View,
+  policy: Policy,
+  facts: RepositoryFacts,
+  nowMs: number,
+): Promise<RepositoryFacts> {
+  const { repo } = facts;
+  const reader = new MetadataReader(view);
+  const exempt = await signedIndexes(view, policy, facts);
+  if (exempt.size === 0 && !(await hasRestores(reader, repo))) return facts;
+
+  const isRecent = (written: Hlc): boolean => nowMs - wallMsOf(written) < RESTORED_KEPT_MS;
+  const tags: TagFacts[] = [];
+  for (const one of facts.tags) {
+    const pushed = await originalPush(reader, { repo, tag: one.tag }, one.hlc);
+    if (pushed !== undefined && isRecent(one.hlc)) exempt.add(one.digest);
+    else tags.push({ ...one, hlc: pushed ?? one.hlc });
+  }
+  const manifests = new Map(facts.manifests);
+  for (const [digest, one] of facts.manifests) {
+    const isRestored = isRecent(one.hlc) && (await originalPush(reader, { repo, digest }, one.hlc)) !== undefined;
+    if (isRestored || exempt.has(digest)) manifests.set(digest, { ...one, isProtected: true });
+  }
+  return { ...facts, tags, manifests };
+}
+
+/** Returns the indexes whose signature may be all that lets an immutable child pass the gate. Verifies none. */
+async function signedIndexes(
+  view: View,
+  policy: Policy,
+  { repo, tags, manifests }: RepositoryFacts,
+): Promise<Set<Digest>> {
+  const signed = new Set<Digest>();
+  if (securityRulesFor(policy, repo).every(({ keys }) => keys.length === 0)) return signed;
+  const parentsOf = (digest: Digest): readonly Digest[] => manifests.get(digest)?.parents ?? [];
+  const immutable = tags.filter(({ tag }) => firstMatch(policy.immutable, repo, tag) !== undefined);
+  const above = new Set(immutable.flatMap(({ digest }) => parentsOf(digest)));
+  const graph = new RepositoryGraph(view, repo);
+  for (const index of above) {
+    if ((await graph.attachmentsOf(index)).length > 0) signed.add(index);
+    for (const parent of parentsOf(index)) above.add(parent);
+  }
+  return signed;
+}

@@ -1,0 +1,318 @@
+/** Undelete, and deleting a repository, on whole simulated nodes. */
+import { expect, test } from "vitest";
+import { digestOf, parseDigest } from "../../../shared/oci/digest.ts";
+import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { content, descriptorOf } from "../../support/fixtures/oci-fixtures.ts";
+import { BlobCluster, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { named, Repository, signatureTag } from "../policy/repository.ts";
+
+const repo = parseRepositoryName("ci/app");
+const [actor, match] = ["ada", "ci/**"];
+const [BASE, LAYER] = [Buffer.from("base"), Buffer.from("layer")];
+const app = content(manifestOf([BASE, LAYER]), OCI_IMAGE_MANIFEST);
+const FAST_GC = { gc: { grace: "10s", trash: "10s", interval: "1s" } };
+/** A node that was away gets only the latest state. */
+const NO_LOG = { opLogOpsMax: 1 };
+const COLLECTED_MS = 40_000;
+
+class Client extends Repository {
+  async pushApp(tag?: string, manifest = app): Promise<void> {
+    for (const blob of [BASE, LAYER]) await this.member.upload(repo, blob);
+    await this.push(manifest, tag);
+  }
+
+  async removeLayer(): Promise<void> {
+    await this.member.run(
+      async ({ deleteBlob }) => await deleteBlob.run({ repo, digest: digestOf(LAYER), actor }, SIGNAL),
+    );
+  }
+
+  async undelete(reference: string) {
+    return await this.member.run(
+      async ({ undelete }) => await undelete.run({ repo, reference: parseReference(reference), actor }, SIGNAL),
+    );
+  }
+
+  async deleted(): Promise<readonly string[]> {
+    const { entries } = await this.member.run(
+      async ({ listDeleted }) => await listDeleted.run(repo, { limit: 100 }, SIGNAL),
+    );
+    return entries.map(({ digest }) => digest);
+  }
+
+  async removeAll() {
+    return await this.member.run(async ({ deleteRepository }) => await deleteRepository.run({ repo, actor }, SIGNAL));
+  }
+}
+
+async function start(config = {}, tunables = {}) {
+  const cluster = await BlobCluster.start(["eu-1", "us-1"], { config, tunables });
+  const pass = async (ms = 2_000): Promise<void> => await cluster.world.runFor(ms);
+  return { cluster, pass, eu: new Client(cluster.at("eu-1")), us: new Client(cluster.at("us-1")) };
+}
+
+test("an image comes back with free tags, children, layers and signatures, but not with what was removed before", async () => {
+  const { pass, eu, us } = await start();
+  const [root, signature, newer] = [named("root", [app]), named("signature"), named("newer")];
+  const sbom = named("sbom", [], { subject: descriptorOf(app) });
+  const revoked = named("revoked", [], { subject: descriptorOf(root) });
+  await eu.pushApp();
+  for (const tag of ["v1", "latest", "retired"]) await eu.push(root, tag);
+  await eu.push(signature, signatureTag(root));
+  for (const one of [sbom, revoked]) await eu.push(one);
+  for (const reference of ["retired", revoked.digest]) await eu.remove(reference);
+  await pass();
+  await eu.removeLayer();
+  for (const { digest } of [root, app, signature, sbom]) await eu.remove(digest);
+  await eu.push(newer, "latest");
+  await pass();
+  expect(await us.deleted()).toEqual([root.digest, revoked.digest]);
+
+  const { skippedTags } = await us.undelete("v1");
+  await pass();
+
+  expect(skippedTags).toEqual([{ tag: "latest", reason: `it now points to ${newer.digest}` }]);
+  expect(await eu.tags()).toEqual(["latest", signatureTag(root), "v1"]);
+  expect(await eu.present({ root, app, sbom, revoked })).toEqual(["root", "app", "sbom"]);
+  await us.member.pull(repo, LAYER);
+  expect(await us.undelete("v1")).toMatchObject({ digest: root.digest, token: undefined });
+});
+
+test("a delete that has not arrived yet is undone with all its tags", async () => {
+  const { pass, eu, us } = await start();
+  for (const tag of ["a", "b"]) await eu.pushApp(tag);
+  await pass();
+
+  await eu.remove(app.digest);
+  await us.undelete("a");
+  await pass();
+
+  expect([await eu.tags(), await eu.conflicts()]).toEqual([["a", "b"], []]);
+});
+
+test("an image that is still tagged gets back a deleted child and layer", async () => {
+  const { eu } = await start();
+  await eu.pushApp();
+  await eu.push(named("root", [app]), "v1");
+  await eu.removeLayer();
+  await eu.remove(app.digest);
+
+  expect(await eu.undelete("v1")).toMatchObject({ manifests: [app.digest], blobs: [digestOf(LAYER)] });
+  await eu.member.pull(repo, LAYER);
+});
+
+test("a node that missed the push and the delete learns the manifest and its tags from a peer", async () => {
+  const { pass, eu, us } = await start({}, NO_LOG);
+  const large = content(manifestOf([BASE, LAYER], "x".repeat(200_000)), OCI_IMAGE_MANIFEST);
+  await eu.push(named("earlier"), "latest");
+  await pass();
+  await us.member.stop();
+  for (const tag of ["latest", "v1"]) await eu.pushApp(tag, large);
+  await eu.remove(large.digest);
+  await us.member.start();
+  await pass(10_000);
+  expect(await us.history("v1")).toHaveLength(1);
+  expect(await us.deleted()).toEqual([large.digest]);
+
+  await us.undelete("latest");
+
+  expect([await us.resolve("v1"), await us.resolve("latest")]).toEqual([large.digest, large.digest]);
+  await us.member.pull(repo, LAYER);
+});
+
+test("a node that has collected its copy restores from a region that has not, once it can be reached", async () => {
+  const { cluster, pass, eu, us } = await start();
+  await us.member.stop();
+  await us.member.start({ config: FAST_GC });
+  await pass(5_000);
+  await us.pushApp("v1");
+  await pass(5_000);
+  await us.remove(app.digest);
+  await pass(COLLECTED_MS);
+  expect(cluster.holders(LAYER)).toEqual(["eu-1"]);
+
+  const heal = cluster.isolate(eu.member);
+  await expect(us.undelete("v1")).rejects.toMatchObject({ status: 503 });
+  heal();
+  await pass(20_000);
+  await us.undelete("v1");
+
+  await us.member.pull(repo, LAYER);
+});
+
+test("listing does not hold up collection, after which the image is neither listed nor restored", async () => {
+  const { cluster, pass, eu, us } = await start(FAST_GC);
+  await cluster.apply({ replication: [{ match, minRegions: 1 }] });
+  await eu.pushApp("v1");
+  // Keeps the bytes of the manifest, but not its layers.
+  await eu.member.push("other", app.bytes);
+  await eu.remove(app.digest);
+
+  const lists = [];
+  for (let step = 0; step < 8; step += 1) {
+    await pass(COLLECTED_MS / 8);
+    lists.push(await us.deleted());
+  }
+
+  expect([lists[0], lists.at(-1)]).toEqual([[app.digest], []]);
+  await expect(us.undelete("v1")).rejects.toMatchObject({ status: 404 });
+  expect(await us.has(app)).toBe(false);
+});
+
+test.each(["by name", "with the trash"])("an image that was purged %s stays deleted", async (how) => {
+  const { pass, eu, us } = await start();
+  await eu.pushApp("v1");
+  await eu.member.push("other", LAYER, BASE);
+  await eu.remove(app.digest);
+  await pass();
+
+  const target = how === "by name" ? { repo, digest: parseDigest(app.digest) } : "trash";
+  await eu.member.run(async ({ purge }) => await purge.run({ target, actor }, SIGNAL));
+
+  expect(await us.deleted()).toEqual([]);
+  await expect(us.undelete("v1")).rejects.toMatchObject({ status: 404 });
+});
+
+test("nothing of another repository is opened, by its digest or through a sparse manifest", async () => {
+  const { cluster, pass, eu, us } = await start({ allowSparse: true }, NO_LOG);
+  const secret = await eu.member.push("secret", LAYER);
+  await us.member.pull("secret", LAYER);
+  await us.member.upload(repo, BASE);
+  await us.member.stop();
+  await eu.member.upload(repo, BASE);
+  await eu.push(app, "v1");
+  await eu.remove(app.digest);
+  await us.member.start();
+  await pass(10_000);
+
+  await expect(us.undelete(secret)).rejects.toThrow("never had");
+  // Only eu knows that the manifest was sparse.
+  const heal = cluster.isolate(eu.member);
+  await expect(us.undelete(app.digest)).rejects.toThrow("cannot be restored");
+  heal();
+  await pass(20_000);
+  await us.undelete("v1");
+  await pass();
+
+  for (const { member } of [eu, us]) await expect(member.pull(repo, LAYER)).rejects.toMatchObject({ status: 404 });
+});
+
+test("quota, never and write concern apply as to a push", async () => {
+  const { cluster, pass, eu, us } = await start();
+  const root = named("root", [app]);
+  await eu.pushApp();
+  await eu.push(root, "v1");
+  await eu.removeAll();
+
+  await cluster.apply({
+    quotas: [{ match, size: `${app.bytes.length + 20}B` }],
+    replication: [{ match, regions: { us: "never" } }],
+  });
+  await expect(eu.undelete("v1")).rejects.toThrow("quota exceeded");
+  await expect(us.undelete("v1")).rejects.toThrow("does not allow");
+  expect(await eu.present({ root, app })).toEqual([]);
+
+  await cluster.apply({ replication: [{ match, writeConcern: { regions: 2, timeout: "1s", onTimeout: "fail" } }] });
+  const heal = cluster.isolate(us.member);
+  for (const _ of [1, 2]) await expect(eu.undelete("v1")).rejects.toThrow("write concern not met");
+  heal();
+  await pass(20_000);
+  await eu.undelete("v1");
+  expect(cluster.holders(LAYER)).toEqual(["eu-1", "us-1"]);
+});
+
+test("retention leaves a restored image for a week, and never takes a newer one in its place", async () => {
+  const { cluster, pass, eu, us } = await start();
+  const [untagged, signature] = [named("untagged"), named("signature")];
+  const retain = async (): Promise<void> => {
+    await pass();
+    for (const client of [eu, us]) await client.runRetention();
+    await pass();
+  };
+  await eu.pushApp("v1");
+  await eu.push(signature, signatureTag(app));
+  await eu.push(untagged);
+  await eu.push(named("2"), "v2");
+  await cluster.apply({ retention: [{ match, keepLast: 1, untagged: "0s" }] });
+  await retain();
+  expect(await eu.present({ app, untagged, signature })).toEqual([]);
+
+  for (const { digest } of [app, untagged]) await us.undelete(digest);
+  await retain();
+  expect([await eu.tags(), await eu.has(untagged)]).toEqual([[signatureTag(app), "v1", "v2"], true]);
+
+  for (const { member } of [eu, us]) member.clock.shift(7 * 86_400_000);
+  await pass(20_000);
+  await retain();
+  expect([await eu.tags(), await eu.has(untagged)]).toEqual([["v2"], false]);
+});
+
+test("a tag under keepLast waits for a member that would count it as the newest", async () => {
+  const { cluster, pass, eu, us } = await start();
+  await us.member.stop();
+  await us.member.start({ tunables: { protocol: { min: 1, max: 2 } } });
+  await pass(5_000);
+  await cluster.apply({ retention: [{ match, keepLast: 1 }] });
+  await eu.pushApp("v1");
+  await eu.remove(app.digest);
+
+  expect(await eu.undelete("v1")).toMatchObject({
+    manifests: [app.digest],
+    skippedTags: [{ tag: "v1", reason: expect.stringContaining("us-1") }],
+  });
+});
+
+test("undoing the delete of a repository brings back exactly what it had then", async () => {
+  const { pass, eu, us } = await start();
+  const root = named("root", [app]);
+  const sbom = named("sbom", [], { subject: descriptorOf(app) });
+  const kept = {
+    app,
+    root,
+    sbom,
+    ofSbom: named("", [], { subject: descriptorOf(sbom) }),
+    untagged: named("untagged"),
+    foreign: named("foreign"),
+  };
+  const earlier = { old: named("old", [app]), revoked: named("revoked", [], { subject: descriptorOf(root) }) };
+  await eu.pushApp("amd64");
+  for (const one of Object.values({ ...kept, ...earlier })) await eu.push(one);
+  await eu.push(root, "v1");
+  await eu.push(kept.foreign, signatureTag(named("elsewhere")));
+  for (const { digest } of Object.values(earlier)) await eu.remove(digest);
+  const tags = await eu.tags();
+
+  expect(await eu.removeAll()).toEqual({ manifests: 6, tags: 3, kept: 0 });
+  await pass();
+  await expect(us.tags()).rejects.toMatchObject({ code: "NAME_UNKNOWN" });
+  const { failed } = await us.member.run(
+    async ({ undeleteRepository }) => await undeleteRepository.run({ repo, actor }, SIGNAL),
+  );
+
+  expect([failed, await us.tags(), await us.present({ ...kept, ...earlier })]).toEqual([[], tags, Object.keys(kept)]);
+});
+
+test("an image that is pushed while its repository is deleted stays whole", async () => {
+  const { eu } = await start();
+  const root = named("root", [app]);
+  await eu.pushApp();
+  for (let at = 0; at < 200; at += 1) await eu.push(named(`${at}`), `t${at}`);
+
+  const result = await eu.member.run(async ({ deleteRepository, listTags, pushManifest }) => {
+    const deleting = deleteRepository.run({ repo, actor }, SIGNAL);
+    const push = {
+      repo,
+      actor,
+      tags: [],
+      contentType: undefined,
+      precondition: { oneOf: undefined, noneOf: undefined },
+    };
+    do await pushManifest.run({ ...push, reference: parseReference("new"), bytes: root.bytes }, SIGNAL);
+    while ((await listTags.run(repo, { limit: 300 })).entries.length > 150);
+    return await deleting;
+  });
+
+  expect(result.kept).toBeGreaterThan(0);
+  expect([await eu.tags(), await eu.present({ root, app })]).toEqual([["new"], ["root", "app"]]);
+});
