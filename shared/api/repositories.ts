@@ -8,6 +8,18 @@ export const RepositoriesSchema = Type.Object({
   next: NEXT_PAGE,
 });
 
+export const LAST_PULLED = Type.Optional(
+  Type.String({ description: "When a client last pulled the tag or its digest, in any region." }),
+);
+
+export const PullCoverageSchema = Type.Object({
+  pullsCompleteSince: Type.Optional(Type.String({ description: "Records of earlier pulls may be missing." })),
+  pullsMissingFrom: Type.Optional(
+    Type.Array(Type.String(), { description: "Members that could not be asked about pulls." }),
+  ),
+});
+export type PullCoverageJson = Static<typeof PullCoverageSchema>;
+
 export const TagsSchema = Type.Object({
   name: Type.String({ description: "Repository." }),
   tags: Type.Array(
@@ -15,10 +27,13 @@ export const TagsSchema = Type.Object({
       tag: Type.String({ description: "Tag." }),
       digest: Type.String({ description: "The manifest that it points to." }),
       ...AUTHOR_FIELDS,
+      lastPulled: LAST_PULLED,
     }),
   ),
+  ...PullCoverageSchema.properties,
   next: NEXT_PAGE,
 });
+export type TagsJson = Static<typeof TagsSchema>;
 
 export const HistorySchema = Type.Object({
   name: Type.String({ description: "Repository." }),

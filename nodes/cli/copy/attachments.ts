@@ -1,12 +1,12 @@
 /** Finds what is attached to an image: signatures, SBOMs and attestations, as referrers or under cosign's tags. */
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { Manifest } from "../../../shared/oci/manifest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import { forEachAbortable } from "../concurrently.ts";
 import type { ImageReader } from "../images/image.ts";
-import { closureOf } from "../images/transfer.ts";
+import { closureOf, manifestIn } from "../images/transfer.ts";
 import { listReferrers, type Repository, referrersTag } from "../remote/referrers.ts";
 import { byTag } from "../remote/registry-client.ts";
+import { EXIT, unlessFailing } from "../terminal/cli-error.ts";
 
 const DIGEST_IN_TAG = /^sha(?:256|512)-[0-9a-f]{64}/;
 const COSIGN_SUFFIXES = [".sig", ".att", ".sbom"];
@@ -17,13 +17,18 @@ export function isCosignTag(tag: Tag): boolean {
   return COSIGN_SUFFIXES.includes(tag.replace(DIGEST_IN_TAG, ""));
 }
 
-/** Mirroring tools tag images by their digests in the same form, but the entries of those have platforms. */
-export function isReferrersList(tag: Tag, { kind, children }: Manifest): boolean {
-  return (
-    tag.replace(DIGEST_IN_TAG, "") === "" &&
-    kind === "index" &&
-    children.every(({ platform }) => platform === undefined)
-  );
+/** Mirroring tools tag images by their digests in the same form, but the entries of those have no subject. */
+export async function isReferrersList(tag: Tag, image: ImageReader, signal: AbortSignal): Promise<boolean> {
+  const { kind, children } = manifestIn(image.root);
+  if (tag.replace(DIGEST_IN_TAG, "") !== "" || kind !== "index" || tag === referrersTag(image.root.digest)) {
+    return false;
+  }
+  for (const child of children) {
+    if (child.platform !== undefined) return false;
+    const content = await unlessFailing([EXIT.notFound], image.manifest(child, signal));
+    if (content !== undefined && manifestIn(content).subject === undefined) return false;
+  }
+  return true;
 }
 
 /** Returns the attachments of the image and of each of its platforms, but not those of the attachments. */

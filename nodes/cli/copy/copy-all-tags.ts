@@ -1,12 +1,15 @@
 /** Copies whole repositories. An image that cannot be copied is reported, and does not stop the others. */
-import { isTag } from "../../../shared/oci/reference.ts";
+
+import { isTag, type Tag } from "../../../shared/oci/reference.ts";
+import type { ImageReader } from "../images/image.ts";
 import type { OutputOptions } from "../options.ts";
 import { UnreachableError } from "../remote/http/network-failure.ts";
-import { imageIn } from "../remote/registry-image.ts";
-import { CliError, EXIT } from "../terminal/cli-error.ts";
+import { imageIn, readFromRegistry } from "../remote/registry-image.ts";
+import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
 import { note, printResult, warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
 import type { CopiedTag, RepositoryCopy } from "./repository-copy.ts";
+import { builtMsOf, type DatedTag, oldestFirst } from "./tag-order.ts";
 
 type Failure = { readonly source: string; readonly error: CliError };
 
@@ -15,6 +18,7 @@ export class AllTagsCopy {
   readonly #session: Session;
   readonly #images: (CopiedTag & { readonly source: string; readonly target: string })[] = [];
   readonly #failures: Failure[] = [];
+  readonly #withoutTags: string[] = [];
   readonly #referrers = { copied: 0, left: 0 };
 
   constructor(options: OutputOptions, session: Session) {
@@ -23,14 +27,34 @@ export class AllTagsCopy {
   }
 
   async copy(repository: RepositoryCopy, tags: readonly string[]): Promise<void> {
-    for (const [at, tag] of tags.entries()) {
-      const source = `${repository.source.client.host}/${repository.source.repo}:${tag}`;
-      await this.attempt(source, async () => {
+    const { signal } = this.#session;
+    const name = `${repository.source.client.host}/${repository.source.repo}`;
+    if (tags.length === 0) {
+      this.#withoutTags.push(name);
+      warn(this.#session, `${name} has no tags, so nothing of it is copied`);
+    } else note(this.#session, this.#options.quiet, `reading the dates of ${name}`);
+    const dated: (DatedTag & { readonly tag: Tag; readonly image: ImageReader })[] = [];
+    for (const tag of tags) {
+      await this.attempt(`${name}:${tag}`, async () => {
         if (!isTag(tag)) throw invalidName(tag);
-        const copied = await repository.copyTag(tag);
+        // A mirror that reads every tag says nothing about which are in use.
+        const image = await readFromRegistry(imageIn(repository.source, { tag }), signal, "inspect");
+        // The copy may not need the part that cannot be read, and reports it otherwise.
+        dated.push({
+          tag,
+          image,
+          builtMs: await unlessFailing([EXIT.notFound, EXIT.denied], builtMsOf(image, signal)),
+        });
+      });
+    }
+
+    for (const [at, { tag, image }] of oldestFirst(dated).entries()) {
+      const source = `${name}:${tag}`;
+      await this.attempt(source, async () => {
+        const copied = await repository.copyTag(tag, image);
         const target = imageIn(repository.target, { tag }).told;
         this.#images.push({ source, target, ...copied });
-        note(this.#session, this.#options.quiet, `tag ${at + 1}/${tags.length}  ${target}  ${copied.outcome}`);
+        note(this.#session, this.#options.quiet, `tag ${at + 1}/${dated.length}  ${target}  ${copied.outcome}`);
       });
     }
     this.#referrers.copied += repository.referrers.copied;
@@ -66,7 +90,7 @@ export class AllTagsCopy {
       .join(", ");
     warnOfLeftReferrers(this.#session, this.#referrers.left);
     await printResult(this.#session, this.#options.format, {
-      value: { ...totals, referrers: this.#referrers, images, failures },
+      value: { ...totals, referrers: this.#referrers, images, failures, withoutTags: this.#withoutTags },
       text: `tags: ${summary}; referrers: ${this.#referrers.copied} copied\n`,
     });
 

@@ -1,4 +1,5 @@
 /** Copies images, and what is attached to them, from one repository to another. */
+
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { ImageReader, ImageWriter } from "../images/image.ts";
@@ -7,6 +8,7 @@ import { manifestIn, type Transferred, transferImage } from "../images/transfer.
 import type { Repository } from "../remote/referrers.ts";
 import { byDigest, byTag } from "../remote/registry-client.ts";
 import { imageIn, type RegistryImage, readFromRegistry, writeToRegistry } from "../remote/registry-image.ts";
+import { readTagStates } from "../remote/tag-states.ts";
 import { EXIT, unlessFailing } from "../terminal/cli-error.ts";
 import { warn } from "../terminal/output.ts";
 import { createProgress } from "../terminal/progress.ts";
@@ -32,6 +34,9 @@ export class RepositoryCopy {
   readonly #visited = new Set<Digest>();
   readonly #copied = new Set<Digest>();
   readonly #left = new Set<Digest>();
+  /** When the target's tags were pushed, and when the tag that was handled last was. */
+  #pushedMs: ReadonlyMap<string, number> | undefined;
+  #previousMs = 0;
 
   constructor(source: Repository, target: Repository, settings: CopySettings, session: Session) {
     this.source = source;
@@ -51,16 +56,17 @@ export class RepositoryCopy {
     return transferred;
   }
 
-  /** Copies a tag unless the target has it already; its attachments may be new all the same. */
-  async copyTag(tag: Tag): Promise<CopiedTag> {
+  /** Copies a tag unless the target has it already; its attachments may be new all the same. Call it oldest first. */
+  async copyTag(tag: Tag, whole: ImageReader): Promise<CopiedTag> {
     const { signal } = this.#session;
-    const whole = await readFromRegistry(imageIn(this.source, { tag }), signal);
     const { digest } = whole.root;
     const manifest = manifestIn(whole.root);
-    if (isReferrersList(tag, manifest)) {
+    if (await isReferrersList(tag, whole, signal)) {
       // The target keeps its own list, which may have other entries too.
       const before = this.#copied.size;
-      for (const child of manifest.children) await this.#copyAttachment({ digest: child.digest });
+      for (const child of [...manifest.children, ...manifest.others]) {
+        await this.#copyAttachment({ digest: child.digest });
+      }
       return { digest, outcome: this.#copied.size > before ? "copied" : "skipped" };
     }
     const image = isCosignTag(tag) ? whole : await forPlatform(whole, this.#settings.platform, signal);
@@ -71,10 +77,32 @@ export class RepositoryCopy {
     const { digest } = image.root;
     const existing = await this.#digestAtTarget(tag === undefined ? { digest } : { digest, tag });
     const isSkipped = existing === digest || (existing !== undefined && (await this.#wouldLoseSignatures(image, tag)));
-    if (!isSkipped) await this.#transfer(image, imageIn(this.target, { tag, digest }));
+    const name = imageIn(this.target, { tag, digest });
+    const external = isSkipped ? 0 : (await this.#transfer(image, name)).external;
+    if (external > 0) warn(this.#session, `${name.told}: parts left out, which the source does not hold: ${external}`);
+    if (tag !== undefined && !isCosignTag(tag)) {
+      if (isSkipped) await this.#keepOrder(image, tag);
+      else this.#previousMs = Infinity;
+    }
     await this.#handleAttachments(image);
     if (isSkipped) return "skipped";
     return existing === undefined ? "copied" : "replaced";
+  }
+
+  /** Pushes a tag again that retention would take for older than the one before it. Other registries may refuse that. */
+  async #keepOrder({ root }: ImageReader, tag: Tag): Promise<void> {
+    const { client, repo } = this.target;
+    const { signal } = this.#session;
+    if (!client.isMeridian) return;
+    if (this.#pushedMs === undefined) {
+      // A proxy may pass on /v2/ alone. Then only what this run has written is known to be later.
+      const states = await unlessFailing([EXIT.notFound, EXIT.denied], readTagStates(this.target, signal));
+      this.#pushedMs = new Map(states?.tags.map((state) => [state.tag, Date.parse(state.at)]));
+    }
+    const atMs = this.#pushedMs.get(tag) ?? 0;
+    const isInOrder = atMs >= this.#previousMs;
+    if (!isInOrder) await client.putManifest(repo, byTag(tag), root, signal);
+    this.#previousMs = isInOrder ? atMs : Infinity;
   }
 
   async #handleAttachments(image: ImageReader): Promise<void> {
@@ -98,7 +126,7 @@ export class RepositoryCopy {
 
   async #copyAttachment({ digest, tag }: Attachment): Promise<void> {
     const name = imageIn(this.source, { digest });
-    const attachment = await unlessFailing([EXIT.notFound], readFromRegistry(name, this.#session.signal));
+    const attachment = await unlessFailing([EXIT.notFound], readFromRegistry(name, this.#session.signal, "inspect"));
     if (attachment === undefined) warn(this.#session, `${name.told} is listed as a referrer, but has been deleted`);
     else if ((await this.#copyIfMissing(attachment, tag)) !== "skipped") this.#copied.add(digest);
   }
@@ -107,10 +135,12 @@ export class RepositoryCopy {
   async #wouldLoseSignatures({ root }: ImageReader, tag: Tag | undefined): Promise<boolean> {
     if (tag === undefined || !isCosignTag(tag)) return false;
     const name = imageIn(this.target, { tag });
-    const [ours, theirs] = [root, (await readFromRegistry(name, this.#session.signal)).root].map((content) => {
-      const manifest = manifestIn(content);
-      return manifest.kind === "image" ? manifest.layers.map((layer) => JSON.stringify(layer)) : [content.digest];
-    });
+    const [ours, theirs] = [root, (await readFromRegistry(name, this.#session.signal, "inspect")).root].map(
+      (content) => {
+        const manifest = manifestIn(content);
+        return manifest.kind === "image" ? manifest.layers.map((layer) => JSON.stringify(layer)) : [content.digest];
+      },
+    );
     if (new Set(theirs).isSubsetOf(new Set(ours))) return false;
     warn(this.#session, `${name.told} is kept: it has entries that the source lacks. Remove that tag to replace it`);
     return true;

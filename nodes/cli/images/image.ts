@@ -16,6 +16,8 @@ export type ImageReader = {
   readonly blob: (descriptor: SupportedDescriptor, signal: AbortSignal) => AsyncIterable<Uint8Array>;
   /** Reports whether the source holds a part. Left out by sources that hold no optional parts. */
   readonly has?: (descriptor: SupportedDescriptor, signal: AbortSignal) => Promise<boolean>;
+  /** Tells manifests from blobs where the media type does not. Left out by sources that hold no such parts. */
+  readonly holdsAsManifest?: (descriptor: SupportedDescriptor, signal: AbortSignal) => Promise<boolean>;
   readonly close: () => Promise<void>;
 };
 

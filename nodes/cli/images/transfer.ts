@@ -91,14 +91,21 @@ async function collect(content: ManifestContent, collecting: Collecting, depth: 
   if (depth > INDEX_DEPTH_MAX) throw tooDeep(content);
   const manifest = manifestIn(content);
   for (const child of manifest.children) await collect(await reader.manifest(child, signal), collecting, depth + 1);
-  // Entries of an index that are not manifests are blobs, such as the layers of a build cache.
-  for (const blob of [...manifest.blobs, ...manifest.others].filter(isSupported)) closure.blobs.set(blob.digest, blob);
+  for (const blob of manifest.blobs) closure.blobs.set(blob.digest, blob);
+  // An entry of an unknown type is a manifest if it was pushed as one, else a blob, such as a layer of a build cache.
+  const isManifest = async (part: SupportedDescriptor): Promise<boolean> =>
+    manifest.kind !== "image" && (await reader.holdsAsManifest?.(part, signal)) === true;
+  for (const part of manifest.others) {
+    if (await isManifest(part)) await collect(await reader.manifest(part, signal), collecting, depth + 1);
+    else closure.blobs.set(part.digest, part);
+  }
   // A foreign layer need not be at the source, but one that is there may be nowhere else.
   for (const part of manifest.external) {
-    if (!isSupported(part) || (await reader.has?.(part, signal)) !== true) closure.external.add(part.digest);
-    else if (isManifestMediaType(part.mediaType)) {
+    const isHeld = isSupported(part) && (await reader.has?.(part, signal)) === true;
+    if (isSupported(part) && (isManifestMediaType(part.mediaType) ? isHeld : await isManifest(part))) {
       await collect(await reader.manifest(part, signal), collecting, depth + 1);
-    } else closure.blobs.set(part.digest, part);
+    } else if (isHeld) closure.blobs.set(part.digest, part);
+    else closure.external.add(part.digest);
   }
   closure.manifests.push(content);
 }

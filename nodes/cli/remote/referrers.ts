@@ -28,7 +28,15 @@ export async function listReferrers(
   const { client, repo } = repository;
   const entries =
     (await client.referrers(repo, subject, signal)) ?? (await readTaggedList(repository, subject, signal));
-  return (entries ?? []).map(({ digest }) => String(digest)).filter(isDigest);
+  const digests = (entries ?? []).map(({ digest }) => String(digest));
+  if (digests.every(isDigest)) return digests;
+  const what = "a referrer has a digest that cannot be verified";
+  throw new CliError({
+    exitCode: EXIT.failed,
+    what,
+    where: `${client.address}/${repo}@${subject}`,
+    hint: "remove it there, or copy the image without --referrers",
+  });
 }
 
 /** Puts a manifest, and lists it as a referrer of its subject if the registry does not. */

@@ -1,6 +1,6 @@
 /** Client of the OCI distribution API. Source: distribution-spec 1.1 and its main branch. */
 
-import { isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
+import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
 import { MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
 import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import { algorithmOf, type Digest, digestOf, isDigest } from "../../../shared/oci/digest.ts";
@@ -32,6 +32,8 @@ import { addressOf } from "./server-address.ts";
 /** The specification asks for 404; registries that are older than it send the others too. */
 const UNKNOWN_ROUTE_STATUSES = [400, 404, 405, 406];
 const ACCEPT = [OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST, DOCKER_MANIFEST_LIST, DOCKER_MANIFEST, "*/*"].join(", ");
+/** Keeps Meridian from recording the read as a pull. */
+const INSPECTING = { accept: ACCEPT, "meridian-purpose": "inspect" };
 /** After a broken connection only the blob is sent again, not the whole image. */
 const UPLOAD_ATTEMPTS_MAX = 3;
 
@@ -40,16 +42,22 @@ export type Resolved = { readonly digest: Digest; readonly mediaType: string; re
 
 export class RegistryClient {
   readonly base: URL;
-  readonly #http: HttpClient;
+  readonly http: HttpClient;
+  #isMeridian = false;
 
   /** `base` is scheme, host and port. */
   constructor(base: URL, http: HttpClient) {
     this.base = base;
-    this.#http = http;
+    this.http = http;
   }
 
   get host(): string {
     return this.base.host;
+  }
+
+  /** Known after the first answer. */
+  get isMeridian(): boolean {
+    return this.#isMeridian;
   }
 
   /** What to type in order to reach this registry. */
@@ -69,7 +77,7 @@ export class RegistryClient {
 
   /** Like `resolve`, but returns `undefined` for a manifest that is not there. */
   async find(repo: RepositoryName, reference: Reference, signal: AbortSignal): Promise<Resolved | undefined> {
-    const request = { method: "HEAD", url: this.#manifestUrl(repo, reference), headers: { accept: ACCEPT } } as const;
+    const request = { method: "HEAD", url: this.#manifestUrl(repo, reference), headers: INSPECTING } as const;
     const response = await unlessFailing([EXIT.notFound], this.#expect(repo, request, [200], signal));
     if (response === undefined) return undefined;
     response.discard();
@@ -79,9 +87,14 @@ export class RegistryClient {
   }
 
   /** Fetches a manifest, and checks its digest if the reference or the answer names one. */
-  async manifest(repo: RepositoryName, reference: Reference, signal: AbortSignal): Promise<ManifestContent> {
+  async manifest(
+    repo: RepositoryName,
+    reference: Reference,
+    signal: AbortSignal,
+    purpose: "pull" | "inspect" = "inspect",
+  ): Promise<ManifestContent> {
     const url = this.#manifestUrl(repo, reference);
-    const request = { method: "GET", url, headers: { accept: ACCEPT } } as const;
+    const request = { method: "GET", url, headers: purpose === "pull" ? { accept: ACCEPT } : INSPECTING } as const;
     const response = await this.#expect(repo, request, [200, 404], signal);
     if (response.status === 404) throw await failureOf(request, response, await this.#hasRepository(repo, signal));
     const mediaType = mediaTypeOf(response);
@@ -169,6 +182,14 @@ export class RegistryClient {
     );
   }
 
+  /** Reports whether the registry says so itself. Any other 404 may come from a proxy in front of it. */
+  async isUnknownRepository(repo: RepositoryName, signal: AbortSignal): Promise<boolean> {
+    const response = await this.#expect(repo, { method: "GET", url: this.#url(repo, "tags/list") }, [200, 404], signal);
+    const body = jsonIn(await response.bytes(MANIFEST_BYTES_MAX));
+    const errors = isJsonObject(body) ? body["errors"] : undefined;
+    return isJsonArray(errors) && errors.some((error) => isJsonObject(error) && error["code"] === "NAME_UNKNOWN");
+  }
+
   /** Yields the names of all repositories that the user may see. */
   async *catalog(signal: AbortSignal): AsyncGenerator<string> {
     const scopes = ["registry:catalog:*"];
@@ -193,7 +214,10 @@ export class RegistryClient {
     }
     let page = await readPage(first, "manifests");
     const pages = [page];
+    const visited = new Set<string>();
     while (page.next !== undefined) {
+      if (visited.has(page.next.href)) throw protocolFailure(url, "the pages of the list lead in a circle");
+      visited.add(page.next.href);
       page = await readPage(await this.#expect(repo, { method: "GET", url: page.next }, [200], signal), "manifests");
       pages.push(page);
     }
@@ -256,7 +280,8 @@ export class RegistryClient {
     signal: AbortSignal,
   ): Promise<HttpResponse> {
     const scopes = [...(repo === undefined ? [] : [scopeOf(repo, request.method)]), ...(request.scopes ?? [])];
-    const response = await this.#http.send({ ...request, scopes }, signal);
+    const response = await this.http.send({ ...request, scopes }, signal);
+    this.#isMeridian ||= response.header("meridian-node") !== undefined;
     if (statuses.includes(response.status)) return response;
     throw await failureOf(request, response);
   }

@@ -79,19 +79,27 @@ export function exactName({ name }: RegistryImage, digest: Digest): string {
 export async function readFromRegistry(
   { client, repo, reference }: RegistryImage,
   signal: AbortSignal,
+  purpose: "pull" | "inspect" = "pull",
 ): Promise<ImageReader> {
-  const root = await client.manifest(repo, reference, signal);
+  const root = await client.manifest(repo, reference, signal, purpose);
   // A copy walks the image twice, and some registries ration manifest reads.
   const manifests = new Map<Digest, Promise<ManifestContent>>();
   return {
     root,
     manifest: async ({ digest }, reading) =>
-      await manifests.getOrInsertComputed(digest, async () => await client.manifest(repo, byDigest(digest), reading)),
+      await manifests.getOrInsertComputed(
+        digest,
+        async () => await client.manifest(repo, byDigest(digest), reading, purpose),
+      ),
     blob: (descriptor, reading) => client.blob(repo, descriptor, reading),
     has: async ({ digest, mediaType }, reading) =>
       isManifestMediaType(mediaType)
         ? (await client.find(repo, byDigest(digest), reading)) !== undefined
         : await client.hasBlob(repo, digest, reading),
+    // Some registries fail when they are asked for a layer as a manifest.
+    holdsAsManifest: async ({ digest }, reading) =>
+      (client.isMeridian || !(await client.hasBlob(repo, digest, reading))) &&
+      (await client.find(repo, byDigest(digest), reading)) !== undefined,
     close: async () => await Promise.resolve(),
   };
 }

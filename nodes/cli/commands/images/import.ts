@@ -45,22 +45,34 @@ async function importAll(
   const names = await listRepositories(source, session.signal);
   const settings = { ...options, referrers: true, blobLocations: new Map<Digest, RepositoryName>() } as const;
   const all = new AllTagsCopy(options, session);
+  const sources = new Map<RepositoryName, RepositoryName>();
   for (const [at, name] of names.entries()) {
     await all.attempt(`${source.client.host}/${name}`, async () => {
       const repo = checkedName(name);
       const parts = [target.prefix, ...name.slice(source.prefix.length).split("/")].filter((part) => part !== "");
       const renamed = parts.length === 0 ? repo : checkedName(parts.join("/"));
       note(session, options.quiet, `repository ${at + 1}/${names.length}  ${repo}`);
-      // distribution lists repositories that never had a tag, and then does not know them.
-      const tags = await unlessFailing([EXIT.notFound], Array.fromAsync(source.client.tags(repo, session.signal)));
-      if (tags === undefined) note(session, options.quiet, "no tags");
-      await all.copy(
-        new RepositoryCopy({ ...source, repo }, { ...target, repo: renamed }, settings, session),
-        tags ?? [],
-      );
+      const other = sources.getOrInsert(renamed, repo);
+      if (other !== repo) {
+        const what = `${other} and ${repo} would both become ${renamed}`;
+        throw new CliError({ exitCode: EXIT.conflict, what, where: undefined, hint: "give the target a prefix" });
+      }
+      const copy = new RepositoryCopy({ ...source, repo }, { ...target, repo: renamed }, settings, session);
+      await all.copy(copy, await listTags(source.client, repo, session.signal));
     });
   }
   await all.report();
+}
+
+async function listTags(client: RegistryClient, repo: RepositoryName, signal: AbortSignal): Promise<readonly string[]> {
+  try {
+    return await Array.fromAsync(client.tags(repo, signal));
+  } catch (cause) {
+    // distribution lists repositories that never had a tag, and then does not know them.
+    const isMissing = cause instanceof CliError && cause.exitCode === EXIT.notFound;
+    if (isMissing && (await client.isUnknownRepository(repo, signal))) return [];
+    throw cause;
+  }
 }
 
 async function listRepositories({ client, prefix }: Namespace, signal: AbortSignal): Promise<readonly string[]> {

@@ -2,7 +2,9 @@
  * Reads an OCI layout: `oci-layout`, `index.json` and `blobs/<algorithm>/<hex>`. File names come only from parsed
  * digests. Source: image-spec, "Image Layout".
  */
-import { isJsonArray } from "../../../../shared/encoding/json.ts";
+
+import { isJsonArray, isJsonObject } from "../../../../shared/encoding/json.ts";
+import { MANIFEST_BYTES_MAX } from "../../../../shared/limits.ts";
 import {
   formatPlatform,
   isSupported,
@@ -12,6 +14,7 @@ import {
 import { digestOf, hasDigest } from "../../../../shared/oci/digest.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
 import { OCI_IMAGE_INDEX } from "../../../../shared/oci/media-types.ts";
+import { jsonIn } from "../../remote/http/message.ts";
 import type { ImageReader, ManifestContent } from "../image.ts";
 import { damaged } from "../image-failure.ts";
 import { verified } from "../verified.ts";
@@ -79,8 +82,19 @@ function readerOf(files: ImageFiles, root: ManifestContent): ImageReader {
     manifest: async (descriptor) => await readManifest(files, descriptor),
     blob: (descriptor, signal) => readBlob(files, descriptor, signal),
     has: async ({ digest }) => await files.has(blobName(digest)),
+    holdsAsManifest: async (descriptor) => await looksLikeManifest(files, descriptor),
     close: files.close,
   };
+}
+
+/** A layout stores manifests and blobs alike, so the content has to say it. */
+async function looksLikeManifest(
+  files: ImageFiles,
+  { digest, mediaType, size }: SupportedDescriptor,
+): Promise<boolean> {
+  if (size > MANIFEST_BYTES_MAX || !(await files.has(blobName(digest)))) return false;
+  const json = jsonIn(await readWhole(files, blobName(digest)));
+  return isJsonObject(json) && (json["mediaType"] === mediaType || json["schemaVersion"] === 2);
 }
 
 async function readManifest(files: ImageFiles, { digest, mediaType }: SupportedDescriptor): Promise<ManifestContent> {

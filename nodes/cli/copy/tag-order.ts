@@ -1,0 +1,61 @@
+/**
+ * Orders tags by age, because `keepLast` at the target goes by the order of pushes. The distribution API does not tell when
+ * a tag was pushed, so the date of the build stands in, and the version in the name where that says nothing.
+ */
+import { buffer } from "node:stream/consumers";
+import { isJsonObject } from "../../../shared/encoding/json.ts";
+import { INDEX_DEPTH_MAX, MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
+import { isSupported } from "../../../shared/oci/descriptor.ts";
+import { isImageConfigMediaType } from "../../../shared/oci/media-types.ts";
+import type { ImageReader } from "../images/image.ts";
+import { manifestIn } from "../images/transfer.ts";
+import { jsonIn } from "../remote/http/message.ts";
+
+/** Reproducible builds give a fixed date from long before there were images, such as 1970 or 1980. */
+const BUILT_MS_MIN = Date.UTC(2010, 0);
+const PRERELEASE = /(?<=\d)[-._]?(?:alpha|beta|rc|pre|preview|dev|snapshot)(?![a-z]).*/i;
+const NUMERIC = new Intl.Collator("en", { numeric: true });
+
+export type DatedTag = { readonly tag: string; readonly builtMs: number | undefined };
+
+/** Tags without a date keep their places in the order of versions; the others share theirs out by date. */
+export function oldestFirst<Dated extends DatedTag>(tags: readonly Dated[]): readonly Dated[] {
+  const byVersion = tags.toSorted((left, right) => compareVersions(left.tag, right.tag));
+  const byDate = byVersion
+    .filter(({ builtMs }) => builtMs !== undefined)
+    .toSorted((left, right) => (left.builtMs ?? 0) - (right.builtMs ?? 0))
+    .values();
+  return byVersion.map((one) => (one.builtMs === undefined ? one : (byDate.next().value ?? one)));
+}
+
+/** Names without a number, such as `latest`, come last. */
+function compareVersions(left: string, right: string): number {
+  const orders = [
+    Number(/\d/.test(right)) - Number(/\d/.test(left)),
+    NUMERIC.compare(releaseOf(left), releaseOf(right)),
+    Number(PRERELEASE.test(right)) - Number(PRERELEASE.test(left)),
+  ];
+  return orders.find((order) => order !== 0) ?? NUMERIC.compare(left, right);
+}
+
+function releaseOf(tag: string): string {
+  return tag.replace(/^v(?=\d)/, "").replace(PRERELEASE, "");
+}
+
+/** Returns the later of the config's date and the annotation's, which may be inherited from a base image. */
+export async function builtMsOf(image: ImageReader, signal: AbortSignal, depth = 0): Promise<number | undefined> {
+  const manifest = manifestIn(image.root);
+  const times = [Date.parse(manifest.annotations?.["org.opencontainers.image.created"] ?? "")];
+  const child = manifest.children.find(({ platform }) => platform?.os !== "unknown");
+  if (child !== undefined && depth < INDEX_DEPTH_MAX) {
+    times.push((await builtMsOf({ ...image, root: await image.manifest(child, signal) }, signal, depth + 1)) ?? 0);
+  } else if (manifest.kind === "image") {
+    const { config } = manifest;
+    const isReadable =
+      isSupported(config) && isImageConfigMediaType(config.mediaType) && config.size <= MANIFEST_BYTES_MAX;
+    const json = isReadable ? jsonIn(await buffer(image.blob(config, signal))) : undefined;
+    if (isJsonObject(json) && typeof json["created"] === "string") times.push(Date.parse(json["created"]));
+  }
+  const real = times.filter((atMs) => atMs >= BUILT_MS_MIN);
+  return real.length === 0 ? undefined : Math.max(...real);
+}

@@ -1,0 +1,20 @@
+/** What only Meridian tells about tags: when they were pushed and pulled. */
+import { type TagsJson, TagsSchema } from "../../../shared/api/repositories.ts";
+import { ManagementClient } from "./management-client.ts";
+import type { Repository } from "./referrers.ts";
+
+/** Returns all pages as one. */
+export async function readTagStates(
+  { client, repo }: Repository,
+  signal: AbortSignal,
+): Promise<Omit<TagsJson, "next">> {
+  const api = new ManagementClient(client.base, client.http);
+  const path = `repositories/${repo}/tags`;
+  let page = await api.request({ path }, TagsSchema, signal);
+  let all = page;
+  while (page.next !== undefined) {
+    page = await api.request({ path, query: { last: page.next } }, TagsSchema, signal);
+    all = { ...all, ...page, tags: all.tags.concat(page.tags) };
+  }
+  return all;
+}
