@@ -1,7 +1,9 @@
 /** Repositories and images as a person browses them. */
+
 import { type Static, Type } from "typebox";
 import { AUTHOR_FIELDS, count, NEXT_PAGE, PageQuerySchema } from "./fields.ts";
 import { ReplicationSchema } from "./replication.ts";
+import { LAST_PULLED, PullCoverageSchema } from "./repositories.ts";
 
 export const SearchQuerySchema = Type.Object({
   ...PageQuerySchema.properties,
@@ -34,10 +36,12 @@ export const TaggedImagesSchema = Type.Object({
       tag: Type.String(),
       ...SUMMARY_FIELDS,
       ...AUTHOR_FIELDS,
+      lastPulled: LAST_PULLED,
       sizeBytes: count("Of all platforms."),
       regions: ReplicationSchema.properties.regions,
     }),
   ),
+  ...PullCoverageSchema.properties,
   next: NEXT_PAGE,
 });
 export type TaggedImagesJson = Static<typeof TaggedImagesSchema>;

@@ -39,11 +39,16 @@ const REMOVED_PROTECTIONS = Type.Optional(
   Type.Array(REMOVED_PROTECTION, { description: "What the change takes away." }),
 );
 
+const WARNING = Type.Object({ section: Type.String(), message: Type.String() });
+export type PolicyWarningJson = Static<typeof WARNING>;
+const WARNINGS = Type.Optional(Type.Array(WARNING, { description: "Rules that will not do what they say." }));
+
 export const PolicyAppliedSchema = Type.Object({
   version: count("The version now in force."),
   changed: Type.Boolean({ description: "False when this text was in force already." }),
   pending: Type.Array(Type.String(), { description: "Members that have not confirmed it yet." }),
   removedProtections: REMOVED_PROTECTIONS,
+  warnings: WARNINGS,
 });
 export type PolicyAppliedJson = Static<typeof PolicyAppliedSchema>;
 
@@ -82,6 +87,7 @@ export const RetentionPlanSchema = Type.Object({
     { description: "The first 1,000." },
   ),
   waitingFor: Type.Optional(Type.String({ description: "Why retention cannot run now." })),
+  warnings: WARNINGS,
 });
 export type RetentionPlanJson = Static<typeof RetentionPlanSchema>;
 
@@ -110,6 +116,7 @@ export const PolicyPlanSchema = Type.Object({
   retention: RetentionPlanSchema,
   quotas: Type.Array(QUOTA_USAGE),
   removedProtections: REMOVED_PROTECTIONS,
+  warnings: WARNINGS,
 });
 export type PolicyPlanJson = Static<typeof PolicyPlanSchema>;
 

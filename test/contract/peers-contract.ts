@@ -120,6 +120,9 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         await link.keep([LAYER], NEVER, 6);
         expect(await link.reserveBandwidth(US.region, NEVER)).toBe(await plain.reserveBandwidth(US.region, NEVER));
         expect((await link.settle([US.node], NEVER)).entries()).toEqual((await plain.settle([], NEVER)).entries());
+        expect(await link.lastPulls(REPO, [LAYER, LAYER], NEVER)).toEqual(
+          await plain.lastPulls(REPO, [LAYER, LAYER], NEVER),
+        );
         expect(await link.collect("plan", NEVER)).toEqual(await plain.collect("plan", NEVER));
       });
       expect(asked).toEqual([options, undefined, 5, 6, US.region, [US.node], "plan"]);

@@ -5,7 +5,7 @@
   import { counted, formatDuration, formatSize, shorten } from "../ui/format.ts";
 
   const { plan, children }: { plan: PolicyPlanJson; children: Snippet } = $props();
-  const { regions, unreachable, retention, quotas, removedProtections = [] } = $derived(plan);
+  const { regions, unreachable, retention, quotas, removedProtections = [], warnings = [] } = $derived(plan);
 </script>
 
 <Card title="Plan" hint="for {counted(plan.images, "image")}">
@@ -38,6 +38,9 @@
       {/each}
     </tbody>
   </table>
+  {#each warnings as { message }}
+    <p class="footer note warn">Warning: {message}.</p>
+  {/each}
   {#each removedProtections as { message }}
     <p class="footer note bad">Takes away a protection: {message}.</p>
   {/each}
@@ -46,10 +49,13 @@
       <code>{rule.match}</code> uses {formatSize(usedBytes)} of its quota of {formatSize(limitBytes)}.
     </p>
   {/each}
-  {#each retention.rules as { rule, tags, manifests, manifestsLater }}
+  {#each retention.rules as { rule, tags, manifests, manifestsLater, pausedUntil }}
     <p class={["footer", { "note bad": tags + manifests + manifestsLater > 0 }]}>
       Retention of <code>{rule.match}</code> would delete {counted(tags, "tag")} and
       {counted(manifests, "manifest")} now, and {counted(manifestsLater, "manifest")} later.
+      {#if pausedUntil}
+        Some pulls are unknown, so it keeps everything until {new Date(pausedUntil).toLocaleString()}.
+      {/if}
     </p>
   {/each}
   {#if retention.waitingFor}

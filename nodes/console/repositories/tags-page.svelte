@@ -23,7 +23,7 @@
 </div>
 <div class="card">
   <Loaded query={found}>
-    {#snippet children({ images, next })}
+    {#snippet children({ images, next, pullsCompleteSince, pullsMissingFrom })}
       {#if images.length === 0}
         <p class="empty"><strong>No tag found</strong>Untagged images can still be pulled by digest.</p>
       {:else}
@@ -34,6 +34,7 @@
               <th>Platforms</th>
               <th>Size</th>
               <th>Pushed</th>
+              <th>Last pull</th>
               <th>Regions</th>
               <th class="end">Pull</th>
             </tr>
@@ -52,6 +53,13 @@
                   <Time at={image.at} />
                   <p class="muted small">by {image.actor} in {image.region}</p>
                 </td>
+                <td data-label="Last pull">
+                  {#if image.lastPulled}
+                    <Time at={image.lastPulled} />
+                  {:else}
+                    <span class="muted">{pullsCompleteSince || pullsMissingFrom ? "none known" : "never"}</span>
+                  {/if}
+                </td>
                 <td data-label="Regions">
                   <div class="row">
                     {#each image.regions as { region, level } (region)}
@@ -69,6 +77,9 @@
             {/each}
           </tbody>
         </table>
+        {#if pullsMissingFrom}
+          <p class="footer muted small">Pulls from {pullsMissingFrom.join(", ")} are left out.</p>
+        {/if}
         <p class="footer row muted small legend">
           {#each ["resident", "pullable", "known", "unknown"] as const as level (level)}
             <span><Level {level} /> {LEVELS[level].meaning}</span>

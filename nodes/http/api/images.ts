@@ -11,6 +11,7 @@ import { parseImage } from "../request/parse-image.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
 import { type PageRequest, parsePage } from "../response/page.ts";
 import { apiRoute } from "./api-route.ts";
+import { lastPullJson, pullCoverageJson } from "./last-pulls.ts";
 import { replicationJson } from "./replication.ts";
 
 /** Small, because each image on a page costs a call to every node. */
@@ -41,7 +42,7 @@ export const IMAGE_ROUTES: readonly Route[] = [
     summary: "Tags by parts of their names, with size, platforms and the level in each region",
     query: SearchQuerySchema,
     response: TaggedImagesSchema,
-    handle: async (call, { operations: { search, inspectImage, clusterView }, scans }) => {
+    handle: async (call, { operations: { search, inspectImage, clusterView, listTagStates }, scans }) => {
       const { query, signal } = call;
       const repo = parseRepositoryName(pathParam(call, "name"));
       // Only the scan is queued: other scans must not wait for this request's peers.
@@ -60,7 +61,13 @@ export const IMAGE_ROUTES: readonly Route[] = [
         const sizeBytes = Math.max(0, ...regions.map(({ bytesTotal }) => bytesTotal));
         return [{ tag, ...summary, ...authorJson(version.hlc, version.author), sizeBytes, regions }];
       });
-      return { images: (await Promise.all(rows)).flat(), ...defined({ next: hasMore ? entries.at(-1) : undefined }) };
+      const images = (await Promise.all(rows)).flat();
+      const pulls = await listTagStates.lastPulls(repo, images, signal);
+      return {
+        images: images.map((image) => ({ ...image, ...lastPullJson(pulls, image) })),
+        ...pullCoverageJson(pulls),
+        ...defined({ next: hasMore ? entries.at(-1) : undefined }),
+      };
     },
   }),
   apiRoute({

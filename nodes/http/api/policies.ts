@@ -1,4 +1,4 @@
-import type { PolicyAppliedJson, PolicyVersionJson } from "../../../shared/api/policies.ts";
+import type { PolicyAppliedJson, PolicyVersionJson, PolicyWarningJson } from "../../../shared/api/policies.ts";
 import {
   ApplyPolicySchema,
   PolicyAppliedSchema,
@@ -61,7 +61,15 @@ export const POLICY_ROUTES: readonly Route[] = [
       const retention = await operations.retention.plan(policy, signal);
       const quotas = await operations.quotas.usage(policy);
       const removedProtections = operations.applyPolicy.removedBy(policy);
-      return { images, regions: [...regions], unreachable: [...unreachable], retention, quotas, removedProtections };
+      return {
+        images,
+        regions: [...regions],
+        unreachable: [...unreachable],
+        retention,
+        quotas,
+        removedProtections,
+        ...warningsJson(operations.applyPolicy.warningsOf(policy)),
+      };
     },
   }),
   apiRoute({
@@ -71,8 +79,11 @@ export const POLICY_ROUTES: readonly Route[] = [
     summary: "The tags and manifests that retention would delete now",
     body: PolicyDraftSchema,
     response: RetentionPlanSchema,
-    handle: async ({ json, signal }, { operations: { retention, applyPolicy } }) =>
-      await retention.plan(await applyPolicy.draftOrCurrent(json.text), signal),
+    handle: async ({ json, signal }, { operations: { retention, applyPolicy } }) => {
+      const policy = await applyPolicy.draftOrCurrent(json.text);
+      const warnings = applyPolicy.warningsOf(policy).filter(({ section }) => section === "retention");
+      return { ...(await retention.plan(policy, signal)), ...warningsJson(warnings) };
+    },
   }),
   apiRoute({
     method: "POST",
@@ -127,9 +138,19 @@ async function apply(
   request: ApplyPolicyRequest,
   signal: AbortSignal,
 ): Promise<PolicyAppliedJson> {
-  const { version, isChanged, removed } = await applyPolicy.run(request);
+  const { version, isChanged, removed, policy } = await applyPolicy.run(request);
   const pending = [...(await applyPolicy.awaitMembers(signal))];
-  return { version, changed: isChanged, pending, ...(removed.length === 0 ? {} : { removedProtections: removed }) };
+  return {
+    version,
+    changed: isChanged,
+    pending,
+    ...(removed.length === 0 ? {} : { removedProtections: removed }),
+    ...warningsJson(applyPolicy.warningsOf(policy)),
+  };
+}
+
+function warningsJson(warnings: PolicyWarningJson[]): Pick<PolicyAppliedJson, "warnings"> {
+  return warnings.length === 0 ? {} : { warnings };
 }
 
 function summaryJson({ version, rollbackOf, hlc, author }: PolicyVersion): Omit<PolicyVersionJson, "text"> {

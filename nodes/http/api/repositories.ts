@@ -8,6 +8,7 @@ import { pathParam, type Route } from "../request/call.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
 import { parsePage } from "../response/page.ts";
 import { apiRoute } from "./api-route.ts";
+import { lastPullJson, pullCoverageJson } from "./last-pulls.ts";
 
 export const REPOSITORY_ROUTES: readonly Route[] = [
   apiRoute({
@@ -30,21 +31,26 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
     method: "GET",
     path: "/repositories/<name>/tags",
     access: "pull",
-    summary: "Tags of a repository, and who moved them last",
+    summary: "Tags of a repository, and who moved them last, with their last pulls",
     query: PageQuerySchema,
-    isScan: true,
     response: TagsSchema,
-    handle: async (call, { operations }) => {
+    handle: async (call, { operations: { listTagStates }, scans }) => {
       const name = parseRepositoryName(pathParam(call, "name"));
       const page = parsePage(call.target.query, PAGE_ENTRIES_DEFAULT);
-      const { entries, hasMore } = await operations.listTagStates.run(name, page);
+      // Only the scan is queued: other scans must not wait for this request's peers.
+      const { entries, hasMore } = await scans.run(name, async () => {
+        call.signal.throwIfAborted();
+        return await listTagStates.run(name, page);
+      });
+      const pulls = await listTagStates.lastPulls(name, entries, call.signal);
       const tags = entries.map(({ tag, digest, version }) => ({
         tag,
         digest,
         ...authorJson(version.hlc, version.author),
+        ...lastPullJson(pulls, { tag, digest }),
       }));
       const next = hasMore ? entries.at(-1)?.tag : undefined;
-      return { name, tags, ...defined({ next }) };
+      return { name, tags, ...pullCoverageJson(pulls), ...defined({ next }) };
     },
   }),
   apiRoute({

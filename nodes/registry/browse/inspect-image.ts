@@ -30,7 +30,7 @@ type InspectImageDeps = ImageConfigDeps & { readonly reader: MetadataReader };
 
 /** `version` is the write of the tag, or of the manifest if it was named by digest. */
 type Details = Omit<ImageDetailsJson, keyof Author | "at" | "mayPush"> & { readonly version: Version };
-type Summary = Pick<Details, "digest" | "mediaType" | "artifactType" | "platforms" | "version">;
+type Summary = Pick<Found, "digest"> & Pick<Details, "mediaType" | "artifactType" | "platforms" | "version">;
 type Found = { readonly digest: Digest; readonly version: Version; readonly manifest: Manifest };
 
 /** Describes an image from this node's metadata and the image's config. It reads no layer. */

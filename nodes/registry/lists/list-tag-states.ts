@@ -6,6 +6,7 @@ import type { MetadataReader, TagState } from "../../storage/metadata/metadata-r
 import { type ListPage, pageOf } from "./list-page.ts";
 
 export type NamedTagState = TagState & { readonly tag: Tag };
+export type TaggedDigest = Pick<NamedTagState, "tag" | "digest">;
 
 type ListTagStatesDeps = LastPullsDeps & { readonly reader: MetadataReader; readonly lists: Lists };
 
@@ -18,7 +19,7 @@ export class ListTagStates {
   }
 
   /** Asks all members about the tags of a page, and about their images. */
-  async lastPulls(repo: RepositoryName, tags: readonly NamedTagState[], signal: AbortSignal): Promise<LastPulls> {
+  async lastPulls(repo: RepositoryName, tags: readonly TaggedDigest[], signal: AbortSignal): Promise<LastPulls> {
     const names = tags.flatMap(({ tag, digest }) => [tag, digest]);
     return await askLastPulls(this.#deps, repo, names, signal);
   }

@@ -1,6 +1,6 @@
 /** Replaces the cluster's policy. */
 
-import type { RemovedProtectionJson } from "../../../shared/api/policies.ts";
+import type { PolicyWarningJson, RemovedProtectionJson } from "../../../shared/api/policies.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -8,6 +8,7 @@ import { storedTextOf } from "../../../shared/policy/added-keys.ts";
 import { expectKnown, type Policy, type PolicyView } from "../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../shared/policy/read-policy.ts";
 import { removedProtections } from "../../../shared/policy/removed-protections.ts";
+import { shadowedRules } from "../../../shared/policy/shadowed-rules.ts";
 import {
   historyName,
   POLICY,
@@ -22,7 +23,11 @@ import type { YamlDocument } from "../../../shared/yaml/read-yaml.ts";
 import { decodeText } from "../../../shared/yaml/source-text.ts";
 import type { Accounts } from "../../cluster/accounts/accounts.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
-import { expectNoOutdatedMembers, type MemberSources } from "../../cluster/membership/outdated-members.ts";
+import {
+  expectNoOutdatedMembers,
+  type MemberSources,
+  outdatedMembers,
+} from "../../cluster/membership/outdated-members.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../../cluster/policy/sync-barrier.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
@@ -38,6 +43,7 @@ export type AppliedPolicy = {
   readonly version: number;
   readonly isChanged: boolean;
   readonly removed: RemovedProtectionJson[];
+  readonly policy: Policy;
   readonly token: CausalToken | undefined;
 };
 
@@ -48,6 +54,8 @@ export type ApplyPolicyDeps = MemberSources &
     readonly policy: PolicyView;
   };
 
+/** Older nodes apply the first `untagged` of a repository to all its images. */
+const FORMER_TAGS_PROTOCOL = 3;
 const CONFIRM_TIMEOUT_MS = 3_000;
 
 export class ApplyPolicy {
@@ -90,6 +98,20 @@ export class ApplyPolicy {
   removedBy(draft: Policy): RemovedProtectionJson[] {
     const current = this.#deps.policy.current();
     return draft === current ? [] : removedProtections(current, draft, this.regions());
+  }
+
+  /** Lists the rules that will not do what they say. */
+  warningsOf(policy: Policy): PolicyWarningJson[] {
+    const { retention } = policy;
+    const warnings = shadowedRules(policy);
+    const old = outdatedMembers(this.#deps, FORMER_TAGS_PROTOCOL).map(({ name }) => name);
+    const dependsOnTags =
+      retention.some(({ tags }) => tags !== undefined) && retention.some(({ untaggedMs }) => untaggedMs !== undefined);
+    if (dependsOnTags && old.length > 0) {
+      const message = `retention at ${old.join(", ")} applies the first \`untagged\` of a repository to all its images, whatever tags they had; upgrade first`;
+      warnings.push({ section: "retention", message });
+    }
+    return warnings;
   }
 
   /** Waits briefly for the other members to have the policy, and returns those that have not confirmed it. */
@@ -136,7 +158,7 @@ export class ApplyPolicy {
       await this.#deps.accounts.auditLog.append(transaction, { action, subject: `version ${version}` });
       return { version, isChanged: true };
     });
-    return { ...result, removed, token };
+    return { ...result, removed, policy: value, token };
   }
 
   async #isStored(text: string): Promise<boolean> {

@@ -102,7 +102,7 @@ function regexFault(glob: string): Fault {
 }
 
 /** Multiplies out balanced braces; `undefined` when that makes too many. */
-function expand(glob: string): readonly string[] | undefined {
+export function expand(glob: string): readonly string[] | undefined {
   const open: { readonly before: readonly string[]; readonly choices: string[] }[] = [];
   let current = [""];
   for (const [part] of glob.matchAll(/[{},]|[^{},]+/g)) {

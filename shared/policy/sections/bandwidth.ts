@@ -48,6 +48,13 @@ export function bandwidthLimitAt(
   )?.bytesPerSecond;
 }
 
+/** Returns one bit for each minute of the day in which the rule holds. */
+export function minutesOf({ window }: BandwidthRule): bigint {
+  const { start = 0, end = MINUTES_PER_DAY } = window ?? {};
+  const wrapped = start < end ? 0n : (1n << BigInt(MINUTES_PER_DAY)) - 1n;
+  return wrapped + (1n << BigInt(end)) - (1n << BigInt(start));
+}
+
 function contains({ start, end }: TimeWindow, minute: number): boolean {
   return start < end ? minute >= start && minute < end : minute >= start || minute < end;
 }

@@ -1,6 +1,18 @@
 /** `keepPulledFor` on whole simulated nodes. */
+
+import { generateKeyPairSync } from "node:crypto";
 import { expect, test } from "vitest";
+import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
+import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
+import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
+import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
+import { World } from "../../../cluster-sim/world.ts";
+import { PENDING_PULLS_MAX, PullRecorder } from "../../../nodes/cluster/pulls/pull-recorder.ts";
+import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
+import { StoredView } from "../../../nodes/storage/metadata/view.ts";
+import { parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { named, type Regions, type Repository, startRegions } from "./repository.ts";
@@ -114,4 +126,59 @@ test.each<[string, (regions: Regions) => Promise<unknown>]>([
   await cluster.world.runFor(25_000);
   await owner.runRetention();
   expect([await owner.has(used), await owner.has(unused)]).toEqual([false, false]);
+});
+
+test("a pull that the gate refuses is not recorded", async () => {
+  const key = generateKeyPairSync("ed25519").publicKey.export({ type: "spki", format: "pem" });
+  const { other } = await startRegions({ security: [{ match: "ci/**", signedBy: [key] }] });
+  const digest = await other.member.push(repo, Buffer.from("config"), Buffer.from("layer"));
+
+  await expect(other.resolve(digest)).rejects.toMatchObject({ code: "DENIED" });
+
+  const calls = other.member.node.peerService(other.member.node.self);
+  expect(await other.member.run(async () => await calls.lastPulls(repo, [digest], SIGNAL))).toMatchObject({
+    pulledMs: [0],
+  });
+});
+
+test("a member that does not tell of its pulls stops retention", async () => {
+  const { cluster, owner, other } = await startWithPull();
+  const { self, peerService } = other.member.node;
+  cluster.network.kill(self.node);
+  cluster.network.listen(self, (caller) => ({
+    ...peerService(caller),
+    lastPulls: async () => await Promise.reject(new RegistryError("UNAVAILABLE")),
+  }));
+  await cluster.world.runFor(10_000);
+
+  expect(await owner.runRetention()).toEqual({
+    tags: 0,
+    manifests: 0,
+    waitingFor: `the last pulls at ${self.node} are unknown`,
+  });
+});
+
+test("a pull that finds no room in memory makes the records incomplete", async () => {
+  const [world, kv, telemetry] = [new World(), new SimKv(), new SimTelemetry()];
+  const ports = {
+    kv,
+    telemetry,
+    clock: new SimClock(world),
+    timers: new SimTimers(world),
+    random: world.prngFor("node"),
+  };
+  const name = { cluster: parseClusterId("test"), node: parseNodeId("eu-1"), region: parseRegion("eu") };
+  const membership = { members: () => [], onChanged: () => () => undefined };
+  const metadata = await world.run(Metadata.open(ports, name));
+  const pulls = await world.run(PullRecorder.open({ ...ports, metadata, membership, store: new StoredView(kv) }));
+  const late = parseTag("late");
+  for (let at = 0; at < PENDING_PULLS_MAX; at += 1) pulls.record(repo, parseTag(`v${at}`));
+  expect(await world.run(pulls.lastPulls(repo, [late]))).toMatchObject({ completeSinceMs: 0 });
+
+  pulls.record(repo, late);
+
+  expect(await world.run(pulls.lastPulls(repo, [late]))).toMatchObject({
+    pulledMs: [0],
+    completeSinceMs: ports.clock.wallMs(),
+  });
 });

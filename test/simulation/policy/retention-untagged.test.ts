@@ -78,3 +78,12 @@ test("a node that missed moves keeps the images of that time, even if pushed aga
 
   expect(await owner.present({ release, preview })).toEqual(["release"]);
 });
+
+test("rules about tags are warned of while a member would not tell them apart", async () => {
+  const { owner } = await startRegions({ retention: [previews] }, { protocol: { min: 1, max: 2 } });
+  const { applyPolicy } = owner.member.node.operations;
+
+  expect(applyPolicy.warningsOf(applyPolicy.current())).toEqual([
+    { section: "retention", message: expect.stringContaining("upgrade first") },
+  ]);
+});

@@ -1,26 +1,59 @@
 import type { Command } from "commander";
-
+import type { TagsJson } from "../../../../shared/api/repositories.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findImage } from "../../remote/registry-image.ts";
-import { printResult } from "../../terminal/output.ts";
+import { readTagStates } from "../../remote/tag-states.ts";
+import { EXIT, unlessFailing } from "../../terminal/cli-error.ts";
+import { printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { safeText } from "../../terminal/table.ts";
+import { formatTable, safeText } from "../../terminal/table.ts";
+
+const COLUMNS = ["TAG", "PUSHED", "LAST PULL"].map((title) => ({ title }));
 
 export function define(program: Command, session: Session): void {
   withWireOptions(withOutputOptions(program.command("tags").argument("<repository>")))
     .description("List the tags of a repository, one a line, in byte order.")
+    .option("-l, --long", "also show the last push, and the last pull in any region")
     .addHelpText(
       "after",
       examples([
         ["meridian tags 127.0.0.1:5001/hello", "v1"],
         ["meridian tags shop/api", "at the default server"],
+        ["meridian tags --long shop/api", "which of them are in use"],
       ]),
     )
-    .action(async (text: string, options: OutputOptions & WireOptions) => {
-      const { client, host, repo } = await findImage(text, options, session);
+    .action(async (name: string, options: OutputOptions & WireOptions & { readonly long?: true }) => {
+      const { client, host, repo } = await findImage(name, options, session);
       const tags: string[] = [];
       for await (const tag of client.tags(repo, session.signal)) tags.push(tag);
-      const value = { repository: `${host}/${repo}`, tags };
-      await printResult(session, options.format, { value, text: tags.map((tag) => `${safeText(tag)}\n`).join("") });
+      const isLong = options.long === true;
+      // A proxy may pass on /v2/ alone, and the names are of use without the times.
+      const states =
+        client.isMeridian && (isLong || options.format !== "table")
+          ? await unlessFailing(Object.values(EXIT), readTagStates({ client, repo }, session.signal))
+          : undefined;
+      if (isLong && states === undefined) warn(session, `${host} does not tell when tags were pushed and pulled`);
+      if (isLong && states?.pullsMissingFrom !== undefined) {
+        warn(session, `pulls from ${states.pullsMissingFrom.join(", ")} are left out`);
+      }
+      const value = { repository: `${host}/${repo}`, tags, ...(states && pullsOf(states)) };
+      const text = isLong && states !== undefined ? tableOf(states) : tags.map((tag) => `${safeText(tag)}\n`).join("");
+      await printResult(session, options.format, { value, text });
     });
+}
+
+function pullsOf({ tags, pullsCompleteSince, pullsMissingFrom }: TagsJson): object {
+  return {
+    lastPulled: Object.fromEntries(tags.map(({ tag, lastPulled }) => [tag, lastPulled])),
+    pullsCompleteSince,
+    pullsMissingFrom,
+  };
+}
+
+function tableOf({ tags, pullsCompleteSince, pullsMissingFrom }: TagsJson): string {
+  const none = (pullsCompleteSince ?? pullsMissingFrom) === undefined ? "never" : "none known";
+  return formatTable(
+    COLUMNS,
+    tags.map(({ tag, at, lastPulled = none }) => [tag, at, lastPulled]),
+  );
 }

@@ -9,6 +9,7 @@ import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 import { policyPlanText, removedText } from "./plan.ts";
 import { PolicyClient, selectorOf, serverCommand } from "./policy-client.ts";
+import { warningsText } from "./warnings.ts";
 
 type ApplyOptions = ServerOptions & { readonly yes?: true };
 type PolicyChange = { readonly text: string | undefined; readonly question: string; readonly call: ApiCall };
@@ -61,7 +62,7 @@ async function change(
   const value = await client.api.request(call, PolicyAppliedSchema, session.signal);
   const outcome = value.changed ? "applied" : "is in force already";
   await printResult(session, options.format, { value, text: `policy version ${value.version} ${outcome}\n` });
-  if (options.quiet === true) session.err.write(removedText(value).join(""));
+  if (options.quiet === true) session.err.write([...warningsText(value), ...removedText(value)].join(""));
   if (value.pending.length > 0) {
     session.err.write(`! not confirmed by ${safeText(value.pending.join(", "))}: it holds there once it arrives\n`);
   }

@@ -10,6 +10,7 @@ import type { Column } from "../../terminal/table.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
 import { PolicyClient, serverCommand } from "./policy-client.ts";
 import { retentionText } from "./retention.ts";
+import { warningsText } from "./warnings.ts";
 
 const RETENTION_ROWS_MAX = 10;
 const COLUMNS: readonly Column[] = [
@@ -48,6 +49,7 @@ export function policyPlanText(plan: PolicyPlanJson): string {
     ...(plan.retention.rules.length === 0 ? [] : [retentionText(plan.retention, RETENTION_ROWS_MAX)]),
     ...(plan.quotas.length === 0 ? [] : [plan.quotas.map(quotaLine).join("")]),
     ...plan.unreachable.map((node) => `! ${safeText(node)} could not be asked, and is left out\n`),
+    ...warningsText(plan),
     ...removedText(plan),
   ].join("\n");
 }

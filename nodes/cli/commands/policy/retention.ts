@@ -8,6 +8,7 @@ import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
 import { PolicyClient, serverCommand } from "./policy-client.ts";
+import { warningsText } from "./warnings.ts";
 
 const DELETE_COLUMNS = ["DELETE", "IMAGE", "PUSHED", "RULE"].map((title) => ({ title }));
 const EXAMPLES = examples([
@@ -36,7 +37,7 @@ export function define(program: Command, session: Session): void {
       const text =
         value.rules.length === 0
           ? "the policy has no retention rules: nothing is deleted\n"
-          : retentionText(value, Infinity);
+          : [retentionText(value, Infinity), ...warningsText(value)].join("");
       await printResult(session, options.format, { value, text });
     });
 }

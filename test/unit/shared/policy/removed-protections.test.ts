@@ -132,3 +132,14 @@ test("a changed section that is too large to compare is listed as a whole, and a
   expect(removed(all, fewer)).toBe("has too many rules to compare: any of its protections may be gone");
   expect(removed(all, policyOf("immutable", rules.join()))).toBe("");
 });
+
+test.each([
+  ["keepLast: 1", "rule 1 (a): keepPulledFor falls below 2h"],
+  ["keepLast: 1, keepPulledFor: 1h", "rule 1 (a): keepPulledFor falls below 2h"],
+  ["untagged: 1d", "rule 1 (a): keepPulledFor falls below 2h"],
+  ["keepLast: 1, keepPulledFor: 3h", ""],
+])("replacing a rule with keepPulledFor by %s loses: %s", (keys, lost) => {
+  const before = policyOf("retention", "{match: a, keepLast: 1, keepPulledFor: 2h, untagged: 1d}");
+
+  expect(removed(before, policyOf("retention", `{match: a, ${keys}}`))).toBe(lost);
+});

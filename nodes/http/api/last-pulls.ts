@@ -1,0 +1,16 @@
+/** The fields by which lists of tags show the last pulls. */
+import type { PullCoverageJson } from "../../../shared/api/repositories.ts";
+import type { LastPulls } from "../../cluster/pulls/last-pulls.ts";
+import type { TaggedDigest } from "../../registry/lists/list-tag-states.ts";
+
+export function lastPullJson({ pulledMs }: LastPulls, { tag, digest }: TaggedDigest): { lastPulled?: string } {
+  const atMs = Math.max(pulledMs.get(tag) ?? 0, pulledMs.get(digest) ?? 0);
+  return atMs === 0 ? {} : { lastPulled: new Date(atMs).toISOString() };
+}
+
+export function pullCoverageJson({ completeSinceMs, unanswered }: LastPulls): PullCoverageJson {
+  return {
+    ...(completeSinceMs === 0 ? {} : { pullsCompleteSince: new Date(completeSinceMs).toISOString() }),
+    ...(unanswered.length === 0 ? {} : { pullsMissingFrom: [...unanswered] }),
+  };
+}

@@ -1,0 +1,125 @@
+/**
+ * Finds the rules that can never apply, because earlier ones match all that they do. Globs are compared by their text, so
+ * an intricate case may be missed, but no rule is named wrongly.
+ */
+import type { PolicyWarningJson } from "../api/policies.ts";
+import { covers, mayOverlap } from "./glob/compare.ts";
+import { expand } from "./glob/syntax.ts";
+import { compileGlob, type Glob } from "./glob.ts";
+import type { Policy } from "./policy.ts";
+import { formatRule, parseRule, type Rule, ruleJson } from "./rule.ts";
+import { type BandwidthRule, minutesOf } from "./sections/bandwidth.ts";
+import { OTHER_REGIONS } from "./sections/replication.ts";
+
+/** For each section. A comparison costs the product of two lengths; this is enough for 500 rules with short globs. */
+const STEPS_MAX = 60_000_000;
+const GLOB_WEIGHT = 8;
+const ALTERNATIVES_MAX = 16;
+const NAMED_MAX = 5;
+
+export function shadowedRules({ document, bandwidth }: Policy): PolicyWarningJson[] {
+  const warnings = shadowedLinks(bandwidth);
+  for (const section of ["replication", "immutable", "retention", "quotas", "security"] as const) {
+    const earlier = new EarlierRules();
+    for (const [index, written] of (document[section] ?? []).entries()) {
+      const rule = parseRule(written, index);
+      const by = earlier.add(rule);
+      if (earlier.isExhausted) {
+        warnings.push({
+          section,
+          message: `${section} is too large to check from rule ${rule.number} on for rules that never apply`,
+        });
+        break;
+      }
+      // `never` holds wherever its rule stands.
+      const modes = "regions" in written ? Object.values(written.regions ?? {}) : [];
+      const hasNever = modes.includes("never");
+      const isOnlyNever = hasNever && new Set(modes).size === 1 && Object.keys(written).length === 2;
+      if (by.length === 0 || isOnlyNever) continue;
+      warnings.push(warningOf(section, formatRule(ruleJson(rule)), by, hasNever ? ", except for its `never`" : ""));
+    }
+  }
+  return warnings;
+}
+
+type Alternatives = {
+  readonly number: number;
+  readonly match: readonly Glob[];
+  readonly tags: readonly Glob[] | undefined;
+};
+
+class EarlierRules {
+  readonly #rules: Alternatives[] = [];
+  #stepsLeft = STEPS_MAX;
+
+  get isExhausted(): boolean {
+    return this.#stepsLeft < 0;
+  }
+
+  /** Returns the numbers of the rules that together shadow this one; none if it may apply. */
+  add({ number, match, tags }: Rule): readonly number[] {
+    const rule = { number, match: alternativesOf(match), tags: tags && alternativesOf(tags) };
+    const by = new Set<number>();
+    const isShadowed = rule.match.every((name) => {
+      const candidates = this.#rules.filter((earlier) => this.#anyCovers(earlier.match, name));
+      return (rule.tags ?? [undefined]).every((tag) => {
+        const first = candidates.find((earlier) => this.#coversTag(earlier.tags, tag));
+        if (first !== undefined) by.add(first.number);
+        return first !== undefined;
+      });
+    });
+    if (isShadowed) return [...by].toSorted((left, right) => left - right);
+    this.#rules.push(rule);
+    return [];
+  }
+
+  /** A rule without `tags` is also about untagged images, which no glob matches. */
+  #coversTag(outer: Alternatives["tags"], inner: Glob | undefined): boolean {
+    if (outer === undefined || inner === undefined) return outer === undefined;
+    return outer[0]?.pattern === "*" || this.#anyCovers(outer, inner);
+  }
+
+  #anyCovers(outers: readonly Glob[], inner: Glob): boolean {
+    return outers.some((outer) => {
+      this.#stepsLeft -= (GLOB_WEIGHT + outer.pattern.length) * (GLOB_WEIGHT + inner.pattern.length);
+      return !this.isExhausted && mayOverlap(outer, inner) && (covers(outer, inner) || coversStars(outer, inner));
+    });
+  }
+}
+
+/** Only a star matches a character that no name has, and that star then matches whatever stands in its place. */
+function coversStars(outer: Glob, { pattern }: Glob): boolean {
+  return !/[?[!]/.test(outer.pattern) && !/[[{!]|\*\*/.test(pattern) && outer.matches(pattern.replaceAll(/[*?]/g, "%"));
+}
+
+function alternativesOf(glob: Glob): readonly Glob[] {
+  const patterns = glob.pattern.startsWith("!") ? undefined : expand(glob.pattern);
+  return patterns === undefined || patterns.length > ALTERNATIVES_MAX || patterns.includes("")
+    ? [glob]
+    : patterns.map(compileGlob);
+}
+
+function shadowedLinks(rules: readonly BandwidthRule[]): PolicyWarningJson[] {
+  const section = "bandwidth";
+  const links = rules.map((rule, index) => ({ ...rule, number: index + 1, minutes: minutesOf(rule) }));
+  return links.flatMap(({ from, to, number, minutes }) => {
+    const name = `rule ${number} (${from} to ${to})`;
+    if (from === to && from !== OTHER_REGIONS) {
+      return { section, message: `${section} ${name} never applies: transfers within a region have no limit` };
+    }
+    let left = minutes;
+    const by: number[] = [];
+    for (const earlier of links.slice(0, number - 1)) {
+      const hasLink = [from, OTHER_REGIONS].includes(earlier.from) && [to, OTHER_REGIONS].includes(earlier.to);
+      if (!hasLink || (left & earlier.minutes) === 0n) continue;
+      left &= ~earlier.minutes;
+      by.push(earlier.number);
+    }
+    return left === 0n ? warningOf(section, name, by) : [];
+  });
+}
+
+function warningOf(section: string, name: string, by: readonly number[], exception = ""): PolicyWarningJson {
+  const rules = by.length > NAMED_MAX ? "an earlier rule" : `rule ${by.join(" or ")}`;
+  return { section, message: `${section} ${name} never applies${exception}: all that it matches meets ${rules} first` };
+}
