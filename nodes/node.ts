@@ -135,7 +135,7 @@ export async function createNode(
       // Listeners keep this for good, so it leaves out what the policy asks of peers for now.
       return identity();
     },
-    operations: createOperations({ ...replication, ...served, ...told, ...switches }),
+    operations: createOperations({ ...replication, ...served, ...told, ...switches, store }),
     health: () => ({
       isStarted,
       checks: [...healthChecks({ metadata, policy, ...replication }), ...accounts.checks()],

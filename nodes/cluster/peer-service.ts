@@ -84,7 +84,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
       return await pinFound(deps, found, pinMs);
     },
     keep: async (digests, _, pinMs) =>
-      await pinKept(deps, await placement.keepPromises.promise(digests.slice(0, DIGESTS_ASKED_MAX)), pinMs),
+      await pinKept(deps, await placement.keepPromises.promise(caller, digests.slice(0, DIGESTS_ASKED_MAX)), pinMs),
     settle: async (members) => await settle(deps, members),
     collect: async (action) => await deps.gc.perform(action),
     purge: async (step, signal) => await deps.gc.purgeStep(step, signal),

@@ -23,6 +23,7 @@ import type { Timers } from "../ports/timers.ts";
 import type { Blobs } from "../storage/blobs/blobs.ts";
 import type { Metadata } from "../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../storage/metadata/metadata-reader.ts";
+import type { Store } from "../storage/metadata/view.ts";
 import type { Uploads } from "../storage/uploads/uploads.ts";
 import { ChangeRights } from "./accounts/change-rights.ts";
 import { ManageAccounts } from "./accounts/manage-accounts.ts";
@@ -171,6 +172,7 @@ export type OperationsDeps = {
   readonly pulls: PullRecorder;
   readonly quotas: Quotas;
   readonly security: Security;
+  readonly store: Store;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly telemetry: Telemetry;
@@ -180,14 +182,14 @@ export type OperationsDeps = {
 
 export function createOperations(deps: OperationsDeps): Operations {
   const { metadata, blobs, probeMiss, directory, clusterView, verifyState } = deps;
-  const { membership, clock, timers, telemetry, refuseDeletes } = deps;
+  const { membership, timers, telemetry, refuseDeletes } = deps;
   const { fetchBlob, fetchRange, residency } = deps.transfers;
   const uploads = allowedUploads(deps.uploads, residency, deps.quotas);
   const { reader, lists } = metadata;
   const self: NodeIdentity = metadata.self;
   const rows = metadata.rowSource();
   const held = new HeldBlobs({ rows, lost: blobs.lost });
-  const leaveCluster = new LeaveCluster({ metadata, blobs, residency, directory, membership, clock, timers });
+  const leaveCluster = new LeaveCluster(deps);
   const askPeers = new AskPeers({ pins: blobs.pins, self: metadata.self, directory, membership, reader, timers });
   const { quotas, retention } = deps;
   const { gate, describeScan } = deps.security;

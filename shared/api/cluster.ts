@@ -162,6 +162,9 @@ export const ClusterSchema = Type.Object({
       description: "For administrators: globs in force that would now be refused, and why.",
     }),
   ),
+  unsatisfiableRules: Type.Optional(
+    Type.Array(Type.String(), { description: "Replication rules that need more regions than can hold their images." }),
+  ),
   policyConflict: Type.Optional(Type.Literal(true, { description: "Concurrent edits of the policy are unsettled." })),
   unapplied: Type.Optional(
     Type.Array(UnappliedSchema, { description: "Changes that the answering node stores but could not apply." }),

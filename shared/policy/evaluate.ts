@@ -20,6 +20,11 @@ export function neverRuleFor(policy: Policy, repo: RepositoryName, region: Regio
   return policy.neverRules.find((rule) => modeInRule(rule, region) === "never" && rule.match.matches(repo));
 }
 
+/** Reports whether some repository is barred from the region. */
+export function isRestricted(policy: Policy, region: Region): boolean {
+  return policy.neverRules.some((rule) => modeInRule(rule, region) === "never");
+}
+
 export function allowedRegions(policy: Policy, repo: RepositoryName, regions: readonly Region[]): readonly Region[] {
   return regions.filter((region) => !isNever(policy, repo, region));
 }

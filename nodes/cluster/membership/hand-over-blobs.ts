@@ -5,13 +5,14 @@
  * what it promises, and never promises while it is leaving itself (`keep-promises.ts`).
  *
  * Blobs that no manifest names are handed over too. To leave those behind would take the word of every member: one that
- * is down or cut off may have accepted a manifest because this node had its layers.
+ * is down or cut off may have accepted a manifest because this node had its layers. `undelete` needs them as well.
+ * Only those that the policy bars from all other members stay behind, once every member has been heard.
  *
  * The bytes are not pushed. The nodes that will keep them pull them, like all bytes, so a hand-over that is not
  * finished in time goes on by itself, and the next attempt to leave finds less to do.
  */
 
-import type { NodeId } from "../../../shared/cluster/identity.ts";
+import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { DIGESTS_ASKED_MAX, KEPT_WAITING_MAX, MANIFEST_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -21,7 +22,8 @@ import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
 import { within } from "../runtime/deadline.ts";
-import type { Residency } from "../transfer/residency.ts";
+import type { HandOverPolicy } from "./hand-over-policy.ts";
+import type { Membership } from "./membership.ts";
 import type { PeerDirectory, ReachablePeer } from "./peer-directory.ts";
 
 const ASK_TIMEOUT_MS = 2_000;
@@ -32,7 +34,8 @@ export type HandOverBlobsDeps = {
   readonly reader: Pick<MetadataReader, "blobs" | "repositoryOfBlob" | "largeManifests">;
   readonly blobs: Pick<Blobs, "orphaned" | "readableSize">;
   readonly directory: Pick<PeerDirectory, "reachable">;
-  readonly residency: Pick<Residency, "isBarred">;
+  readonly membership: Pick<Membership, "members">;
+  readonly rules: HandOverPolicy;
   readonly clock: Clock;
   readonly timers: Timers;
 };
@@ -70,6 +73,7 @@ export class HandOverBlobs {
    */
   async advance(signal: AbortSignal): Promise<void> {
     await this.#dropUnreadable();
+    await this.#deps.rules.trace(signal);
     const left = [...this.#left.values()];
     for (let at = 0; at < left.length && !signal.aborted; at += DIGESTS_ASKED_MAX) {
       await this.#ask(left.slice(at, at + DIGESTS_ASKED_MAX), signal);
@@ -84,6 +88,26 @@ export class HandOverBlobs {
     }
   }
 
+  /**
+   * Returns what is left and may go to none of `regions`, which are those of all other members.
+   * @throws {RegistryError} `UNSUPPORTED` (409) if an image needs any of it.
+   */
+  async barredFrom(regions: readonly Region[]): Promise<readonly Digest[]> {
+    const barred: Digest[] = [];
+    for (const held of this.#left.values()) {
+      if ((await this.#allowedAmong(regions, held))?.length !== 0) continue;
+      await this.#deps.rules.expectUnneeded(held.digest, regions);
+      barred.push(held.digest);
+    }
+    return barred;
+  }
+
+  /** Stops looking for a node that keeps it. */
+  drop(digest: Digest): void {
+    this.#left.delete(digest);
+    this.#deps.rules.forget(digest);
+  }
+
   /** Stops looking for more. */
   async close(): Promise<void> {
     await this.#batches.return();
@@ -94,7 +118,7 @@ export class HandOverBlobs {
     const { blobs, reader } = this.#deps;
     for (const { digest, isManifest } of this.#left.values()) {
       if (isManifest === true || (await blobs.readableSize(digest)) !== undefined) continue;
-      if ((await reader.repositoryOfBlob(digest)) === undefined) this.#left.delete(digest);
+      if ((await reader.repositoryOfBlob(digest)) === undefined) this.drop(digest);
     }
   }
 
@@ -109,43 +133,54 @@ export class HandOverBlobs {
     );
     const held = new Map(await Promise.all(looking));
 
-    const barred = await this.#barredAt(members, digestsOf(batch.filter(({ isManifest }) => isManifest !== true)));
+    const regions = [...new Set(members.map(({ nodeInfo }) => nodeInfo.region))];
     const candidates = this.#candidatesAmong(members);
-    const shares = Map.groupBy(batch, ({ digest, isManifest }) => {
-      const allowed = candidates.filter((member) => barred.get(member)?.has(digest) !== true);
-      const holders = allowed.filter((member) => held.get(member)?.has(digest) === true);
-      // Every node fetches large manifests by itself. Asked to keep one that it lacks, it would store it as a blob.
-      return keeperAmong(holders.length > 0 || isManifest === true ? holders : allowed, digest);
-    });
-    const asking = [...held].map(async ([member, itsOwn]) => {
+    const shares = new Map<ReachablePeer, Digest[]>();
+    for (const one of batch) {
+      const allowed = (await this.#allowedAmong(regions, one)) ?? [];
+      const isAllowed = ({ nodeInfo }: ReachablePeer): boolean => allowed.includes(nodeInfo.region);
+      const holders = members.filter((member) => isAllowed(member) && held.get(member)?.has(one.digest) === true);
+      const keeper = await this.#keeperOf(one, candidates.filter(isAllowed), holders);
       // A node that was passed over may only have been slow, so it is still asked for what it has.
-      const wanted = candidates.includes(member)
-        ? digestsOf(shares.get(member) ?? [])
-        : [...itsOwn.difference(barred.get(member) ?? new Set())];
-      if (wanted.length > 0) await this.#askToKeep(member, wanted, signal);
-    });
-    await Promise.all(asking);
+      for (const member of [keeper, ...holders.filter((holder) => !candidates.includes(holder))]) {
+        if (member !== undefined) shares.getOrInsert(member, []).push(one.digest);
+      }
+    }
+    await Promise.all([...shares].map(async ([member, wanted]) => await this.#askToKeep(member, wanted, signal)));
   }
 
-  /** Returns what the policy keeps out of each member's region. A copy there is refused to clients, and will be removed. */
-  async #barredAt(
-    members: readonly ReachablePeer[],
-    digests: readonly Digest[],
-  ): Promise<ReadonlyMap<ReachablePeer, ReadonlySet<Digest>>> {
-    const barred = new Map<ReachablePeer, ReadonlySet<Digest>>();
-    for (const [region, here] of Map.groupBy(members, ({ nodeInfo }) => nodeInfo.region)) {
-      const blobs = new Set<Digest>();
-      for (const digest of digests) if (await this.#deps.residency.isBarred(digest, region)) blobs.add(digest);
-      for (const member of here) barred.set(member, blobs);
-    }
-    return barred;
+  async #allowedAmong(
+    regions: readonly Region[],
+    { digest, isManifest }: Held,
+  ): Promise<readonly Region[] | undefined> {
+    return isManifest === true ? regions : await this.#deps.rules.allowedAmong(regions, digest);
+  }
+
+  /** Prefers a node that has it, then one that will keep it anyway, one with the role `full`, one in this region. */
+  async #keeperOf(
+    { digest, isManifest }: Held,
+    candidates: readonly ReachablePeer[],
+    holders: readonly ReachablePeer[],
+  ): Promise<ReachablePeer | undefined> {
+    const holding = candidates.filter((member) => holders.includes(member));
+    // Every node fetches large manifests by itself. Asked to keep one that it lacks, it would store it as a blob.
+    if (holding.length > 0 || isManifest === true) return keeperAmong(holding, digest);
+
+    const members = this.#deps.membership.members();
+    const home = members.find(({ isSelf }) => isSelf)?.region;
+    const preferences = [
+      await this.#deps.rules.nextKeepers(digest),
+      members.filter(({ labels }) => labels.role === "full").map(({ node }) => node),
+      members.filter(({ region }) => region === home).map(({ node }) => node),
+    ];
+    return keeperAmong(preferences.reduce(preferring, candidates), digest);
   }
 
   async #askToKeep(keeper: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<void> {
     const { node } = keeper.nodeInfo;
     const keep: Call = async (link, limit) => digestsOf(await link.keep(digests, limit));
     const promised = (await this.#answered(keeper, keep, signal)) ?? [];
-    for (const digest of promised) this.#left.delete(digest);
+    for (const digest of promised) this.drop(digest);
     if (promised.length > 0) this.#deadlines.delete(node);
     else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + KEEPER_PATIENCE_MS);
   }
@@ -173,6 +208,11 @@ export class HandOverBlobs {
       return undefined;
     }
   }
+}
+
+function preferring(members: readonly ReachablePeer[], nodes: readonly NodeId[]): readonly ReachablePeer[] {
+  const preferred = members.filter(({ nodeInfo }) => nodes.includes(nodeInfo.node));
+  return preferred.length > 0 ? preferred : members;
 }
 
 /** Spreads the work evenly, and picks the same of the same members in every round. */

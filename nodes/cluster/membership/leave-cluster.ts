@@ -5,36 +5,40 @@
  * does not finish in time, the node goes on as before, and need not hand over the same things again.
  */
 
-import type { Origin } from "../../../shared/cluster/identity.ts";
+import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts";
 import { type ClusterMember, isBelievedAlive } from "../../../shared/cluster/member.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { formatSize } from "../../../shared/config/units.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { describeUnsatisfiable, writeConcernLost } from "../../../shared/policy/unsatisfiable-rules.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
+import { Ring } from "../../protocol/placement.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Parked } from "../../storage/replication/parking.ts";
+import { syncBarrier } from "../policy/sync-barrier.ts";
 import { unlessAborted, within } from "../runtime/deadline.ts";
-import type { Residency } from "../transfer/residency.ts";
 import { HandOverBlobs } from "./hand-over-blobs.ts";
+import { HandOverPolicy, type HandOverPolicyDeps } from "./hand-over-policy.ts";
 import type { Membership } from "./membership.ts";
+import { otherMembers } from "./other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "./peer-directory.ts";
 
 const ASK_TIMEOUT_MS = 1_000;
+const BARRIER_TIMEOUT_MS = 5_000;
 const ASK_PERIOD_MS = 250;
 /** Time in which this node still answers the last probes, by nodes that have not heard the farewell. */
 const LEAVE_NOTICE_MS = 1_000;
 
-export type LeaveClusterDeps = {
+export type LeaveClusterDeps = Pick<HandOverPolicyDeps, "policy" | "store"> & {
   readonly metadata: Metadata;
   readonly blobs: Pick<Blobs, "orphaned" | "readableSize">;
-  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
   readonly membership: Pick<Membership, "members" | "announceLeave">;
-  readonly residency: Pick<Residency, "isBarred">;
   readonly clock: Clock;
   readonly timers: Timers;
 };
@@ -52,7 +56,7 @@ export class LeaveCluster {
    * Leaves the cluster. When it resolves, the node may be switched off. A further call while the node leaves, or after,
    * gets the same outcome.
    * @throws {RegistryError} `UNAVAILABLE` when something is still only here after `timeoutMs`, or nobody can be
-   * reached.
+   * reached; `UNSUPPORTED` (409) when a rule of the policy needs this node.
    */
   async run(timeoutMs: number, signal: AbortSignal): Promise<void> {
     const isFirst = this.#leaving === undefined;
@@ -73,6 +77,7 @@ export class LeaveCluster {
     const { metadata, membership, clock, timers } = this.#deps;
     const { holds } = metadata;
     const endMs = clock.monotonicMs() + timeoutMs;
+    this.#expectWriteConcernKept();
     holds.hold("leaving", "it is leaving the cluster");
     try {
       await this.#finishWrites(timeoutMs, signal);
@@ -108,7 +113,8 @@ export class LeaveCluster {
     const handOver = new HandOverBlobs({
       reader: metadata.reader,
       blobs,
-      residency: this.#deps.residency,
+      membership: this.#deps.membership,
+      rules: new HandOverPolicy(this.#deps),
       directory,
       clock,
       timers,
@@ -137,6 +143,11 @@ export class LeaveCluster {
     // Two that leave at once must not rely on each other.
     const successors = reachable.filter(({ report }) => report?.isLeaving !== true);
     if (successors.length === 0) return "all nodes that can be reached are leaving too";
+    // A node that does not answer may be leaving too.
+    const inDoubt = reachable.filter(({ report }) => report?.isLeaving !== false).map(({ node }) => node);
+    this.#expectWriteConcernKept();
+    const unmet = this.#writeConcernLost(inDoubt);
+    if (unmet !== undefined) return `other nodes may be leaving too: ${unmet}`;
     const holding = new Set(
       successors.filter(({ report }) => report?.held.covers(owed) === true).map(({ region }) => region),
     );
@@ -148,13 +159,54 @@ export class LeaveCluster {
       return `changes of origin ${orphan} are held back here, and its node cannot be reached, or leaves; ${gone}`;
     }
     await handOver.advance(signal);
+    const unheard = await this.#leaveBarredBehind(handOver, signal);
+    if (unheard.length > 0) {
+      return `no other node may hold some unreferenced blobs, and it is not known whether images on ${unheard.join(", ")} need them`;
+    }
     if (!handOver.isOver) {
       const { blobs, bytes } = handOver.left;
-      return `not yet verified on any other node: ${blobs} ${blobs === 1 ? "blob" : "blobs"}, ${formatSize(bytes)}`;
+      const away = this.#away();
+      const note = away.length === 0 ? "" : ` (${away.join(", ")} cannot be reached)`;
+      return `not yet verified on any other node: ${blobs} ${blobs === 1 ? "blob" : "blobs"}, ${formatSize(bytes)}${note}`;
     }
     // The others do not know of such a delete, and still need a large manifest that it may have hidden.
     const isInDoubt = this.#deps.metadata.failedBatch()?.hasDeletes === true;
     return isInDoubt ? "its disk has failed during a delete, so restart it first" : undefined;
+  }
+
+  #expectWriteConcernKept(): void {
+    const message = this.#writeConcernLost([]);
+    if (message === undefined) return;
+    const hint = "lower the rule's writeConcern, or add a node first; this node stays until then";
+    throw new RegistryError("UNSUPPORTED", { hint }, { status: 409, message });
+  }
+
+  /** Describes a write concern that needs this node once `others` have left. */
+  #writeConcernLost(others: readonly NodeId[]): string | undefined {
+    const { metadata, membership, policy } = this.#deps;
+    const regionsWithout = (gone: readonly NodeId[]): readonly Region[] =>
+      new Ring(membership.members().filter(({ node }) => !gone.includes(node))).regions;
+    const leaving = [metadata.self.node, ...others];
+    const lost = writeConcernLost(policy.current(), regionsWithout(others), regionsWithout(leaving));
+    return lost === undefined ? undefined : `without ${leaving.join(", ")}, ${describeUnsatisfiable(lost)}`;
+  }
+
+  /** Gives up the unreferenced blobs that no other member may hold. Returns the members that must be heard first. */
+  async #leaveBarredBehind(handOver: HandOverBlobs, signal: AbortSignal): Promise<readonly NodeId[]> {
+    const { directory, membership } = this.#deps;
+    const barred = async () =>
+      await handOver.barredFrom([...new Set(otherMembers(directory, membership).map(({ region }) => region))]);
+    if ((await barred()).length === 0) return [];
+    const unheard = await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal);
+    // Asked again, because the barrier may have brought a manifest or a policy.
+    if (unheard.length === 0) for (const digest of await barred()) handOver.drop(digest);
+    return unheard;
+  }
+
+  #away(): readonly NodeId[] {
+    const { directory, membership } = this.#deps;
+    const reached = new Set(this.#staying().map(({ nodeInfo }) => nodeInfo.node));
+    return otherMembers(directory, membership).flatMap(({ node }) => (reached.has(node) ? [] : node));
   }
 
   /**

@@ -8,8 +8,10 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import { KEPT_WAITING_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { isRestricted } from "../../../shared/policy/evaluate.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { BlobFound } from "../../ports/peers.ts";
+import type { BlobFound, NodeInfo } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -20,11 +22,14 @@ import type { CopyQueue } from "./copy-queue.ts";
 
 /** Time without a question after which hashes are forgotten. Until then they serve the next attempt to leave. */
 const HASHES_KEPT_MS = 60 * 60 * 1000;
+/** The first protocol version whose nodes obey `never` when they hand over unreferenced blobs. */
+const TRACES_BLOBS_PROTOCOL = 3;
 
 export type KeepPromisesDeps = {
-  readonly metadata: Pick<Metadata, "reader" | "fenceReason" | "holds">;
+  readonly metadata: Pick<Metadata, "self" | "reader" | "fenceReason" | "holds">;
   readonly blobs: Pick<Blobs, "scrub" | "stamp" | "lost">;
-  readonly fetchBlob: Pick<FetchBlob, "bring">;
+  readonly fetchBlob: Pick<FetchBlob, "bring" | "discard">;
+  readonly policy: Pick<PolicyView, "current" | "onChange">;
   readonly queue: CopyQueue;
   readonly clock: Clock;
   readonly timers: Timers;
@@ -46,25 +51,49 @@ export class KeepPromises {
   /**
    * Returns those of `digests` that are durable and valid here, and begins to make the others so.
    * @throws {RegistryError} `UNAVAILABLE` unless this node stays: two that leave at once must not rely on each other.
+   * `DENIED` when an older caller offers a blob that may be barred here, so that it turns to another node.
    */
-  async promise(digests: readonly Digest[]): Promise<readonly BlobFound[]> {
+  async promise(caller: NodeInfo, digests: readonly Digest[]): Promise<readonly BlobFound[]> {
     const valid = new Map<Digest, BlobFound>();
     for (const digest of digests) {
       const size = await this.#sizeIfValid(digest);
       if (size !== undefined) valid.set(digest, { digest, size, isLinked: false });
     }
+    const refused = await this.#refusedFrom(
+      caller,
+      digests.filter((digest) => !valid.has(digest)),
+    );
     if (!isStaying(this.#deps.metadata) || this.#isStopped) {
       throw new RegistryError("UNAVAILABLE", undefined, { message: "this node cannot promise to keep blobs" });
     }
 
-    for (const digest of digests) if (!valid.has(digest)) this.#want(digest);
+    for (const digest of digests) if (!valid.has(digest) && !refused.has(digest)) this.#want(digest);
     this.#forgetting.setTo(this.#deps.clock.monotonicMs() + HASHES_KEPT_MS);
-    return [...valid.values()];
+    if (refused.size === 0 || valid.size > 0) return [...valid.values()];
+    const message = "the replication policy may bar these unreferenced blobs from this region";
+    throw new RegistryError("DENIED", undefined, { message });
   }
 
   stop(): void {
     this.#isStopped = true;
     this.#forgetting.cancel();
+  }
+
+  async #refusedFrom({ region, protocol }: NodeInfo, digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
+    const refused = new Set<Digest>();
+    if (protocol.max >= TRACES_BLOBS_PROTOCOL || region === this.#deps.metadata.self.region) return refused;
+    for (const digest of digests) if (await this.#mayBeBarred(digest)) refused.add(digest);
+    return refused;
+  }
+
+  /** Only the leaving node can tell which repository an unreferenced blob came from. */
+  async #mayBeBarred(digest: Digest): Promise<boolean> {
+    const { self, reader } = this.#deps.metadata;
+    return (
+      isRestricted(this.#deps.policy.current(), self.region) &&
+      (await reader.blobSize(digest)) === undefined &&
+      (await reader.repositoryOfBlob(digest)) === undefined
+    );
   }
 
   async #sizeIfValid(digest: Digest): Promise<number | undefined> {
@@ -77,12 +106,18 @@ export class KeepPromises {
   }
 
   #want(digest: Digest): void {
-    const { queue, blobs } = this.#deps;
+    const { queue, blobs, policy } = this.#deps;
     const key = `keep ${digest}`;
     // A lost blob has a job of its own, which pauses between its attempts.
     if (queue.backlogOf("keep") >= KEPT_WAITING_MAX || queue.has(key) || blobs.lost.has(digest)) return;
+    const askedUnder = policy.current();
+    // A new policy ends the job. The leaving node asks again if the blob may still come here.
     const run = async (signal: AbortSignal): Promise<boolean> => {
-      await this.#secure(digest, signal);
+      if (policy.current() !== askedUnder) return true;
+      const outdated = new AbortController();
+      const stopListening = policy.onChange(() => outdated.abort(new Error("the policy has changed")));
+      await this.#secure(digest, AbortSignal.any([signal, outdated.signal])).finally(stopListening);
+      if (outdated.signal.aborted && (await this.#mayBeBarred(digest))) await this.#deps.fetchBlob.discard(digest);
       return true;
     };
     queue.add({ key, lane: "keep", run });

@@ -37,7 +37,7 @@ export type PlacementDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "te
   readonly policy: PolicyView;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
-  readonly fetchBlob: Pick<FetchBlob, "bring">;
+  readonly fetchBlob: Pick<FetchBlob, "bring" | "discard">;
   readonly reports: CensusDeps["reports"];
 };
 

@@ -23,6 +23,7 @@ export function alertsOf(cluster: ClusterJson, lag: readonly LagEntry[], conflic
     ...(cluster.copies === undefined ? [] : ofCopies(cluster.copies)),
     ...ofConflicts(conflicts),
     ...ofPolicy(cluster),
+    ...(cluster.unsatisfiableRules ?? []).map((line) => bad("A rule cannot be met", line)),
     ...(cluster.unadmitted ?? []).map(({ node, reason }) => bad(`${node} is not admitted`, reason)),
     ...ofNode(cluster),
   ].toSorted((a, b) => Number(b.tone === "bad") - Number(a.tone === "bad"));

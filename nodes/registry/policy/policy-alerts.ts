@@ -1,13 +1,21 @@
-/** What `status` says about a policy that cannot be read, and about globs that would now be refused. */
+/** What `status` says about a policy that cannot be read or satisfied, and about globs that would now be refused. */
+
 import type { ClusterJson } from "../../../shared/api/cluster.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { globProblem } from "../../../shared/policy/glob/syntax.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import {
+  describeUnsatisfiable,
+  type UnsatisfiableRule,
+  unsatisfiableRules,
+} from "../../../shared/policy/unsatisfiable-rules.ts";
 import type { Accounts } from "../../cluster/accounts/accounts.ts";
+import type { Placement } from "../../cluster/placement/placement.ts";
 
 type PolicyAlertsDeps = {
-  readonly policy: Pick<PolicyView, "unreadable" | "refusedGlobs">;
+  readonly policy: Pick<PolicyView, "current" | "unreadable" | "refusedGlobs">;
   readonly accounts: Pick<Accounts, "directory">;
+  readonly placement: Pick<Placement, "map">;
   readonly config: Pick<NodeConfig, "webhooks">;
 };
 
@@ -15,21 +23,37 @@ export class PolicyAlerts {
   readonly #deps: PolicyAlertsDeps;
   /** By the list of grants, which is replaced when one changes. */
   readonly #ofGrants = new WeakMap<object, readonly string[]>();
+  /** Finding them costs the square of the number of rules. */
+  #unsatisfiable: { readonly version: string; readonly rules: readonly UnsatisfiableRule[] } | undefined;
 
   constructor(deps: PolicyAlertsDeps) {
     this.#deps = deps;
   }
 
   /** Only administrators get the details, which quote the policy and the grants. */
-  run(isAdmin: boolean): Pick<ClusterJson, "policyUnreadable" | "refusedGlobs"> {
+  run(isAdmin: boolean): Pick<ClusterJson, "policyUnreadable" | "unsatisfiableRules" | "refusedGlobs"> {
     const unreadable = this.#deps.policy.unreadable();
     const refusedGlobs = isAdmin ? this.#refusedGlobs() : [];
+    const unsatisfiable = this.#unsatisfiableRules().map((one) =>
+      isAdmin
+        ? describeUnsatisfiable(one)
+        : `replication rule ${one.rule.number} needs more regions than can hold its images`,
+    );
     return {
+      ...(unsatisfiable.length === 0 ? {} : { unsatisfiableRules: [...new Set(unsatisfiable)] }),
       ...(unreadable === undefined
         ? {}
         : { policyUnreadable: isAdmin ? unreadable : { fallback: unreadable.fallback } }),
       ...(refusedGlobs.length === 0 ? {} : { refusedGlobs }),
     };
+  }
+
+  #unsatisfiableRules(): readonly UnsatisfiableRule[] {
+    const { version, ring } = this.#deps.placement.map;
+    if (this.#unsatisfiable?.version !== version) {
+      this.#unsatisfiable = { version, rules: unsatisfiableRules(this.#deps.policy.current(), ring.regions) };
+    }
+    return this.#unsatisfiable.rules;
   }
 
   #refusedGlobs(): string[] {

@@ -1,9 +1,11 @@
 /** A node that leaves for good takes nothing with it that the others need. */
+
 import { describe, expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { LeaveCluster } from "../../../nodes/cluster/membership/leave-cluster.ts";
 import { AskPeers } from "../../../nodes/registry/consistency/ask-peers.ts";
 import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
+import { StoredView } from "../../../nodes/storage/metadata/view.ts";
 import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
@@ -16,12 +18,13 @@ const NEVER = new AbortController().signal;
 
 /** Returns the operation by which the node leaves. */
 function leaveOf(cluster: ReplicatingCluster, index: number, blobs = cluster.node(index).blobs): LeaveCluster {
-  const { metadata, directory, membership, timers } = cluster.node(index);
+  const { metadata, directory, membership, timers, policy, kv } = cluster.node(index);
   const clock = { monotonicMs: () => cluster.world.nowMs, wallMs: () => 0 };
   return new LeaveCluster({
     metadata,
     blobs,
-    residency: { isBarred: async () => false },
+    policy,
+    store: new StoredView(kv),
     directory,
     membership,
     clock,

@@ -5,6 +5,7 @@ import { PolicyAlerts } from "../../../nodes/registry/policy/policy-alerts.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { parseNodeConfig } from "../../../shared/config/config.ts";
 import { invariant } from "../../../shared/invariant.ts";
+import { DEFAULT_POLICY } from "../../../shared/policy/policy.ts";
 import { ANY_POLICY, historyName, POLICY, POLICY_HISTORY, POLICY_NAME } from "../../../shared/policy/stored-policy.ts";
 import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
 import { named, Repository } from "./repository.ts";
@@ -123,10 +124,10 @@ test("a configuration may keep such a glob in a webhook, and it is named too", a
   const cluster = await BlobCluster.start(["eu-1"]);
   const parsed = parseNodeConfig({ webhooks });
   invariant(parsed.kind === "valid", "the configuration is still accepted");
-  const { accounts } = cluster.at("eu-1").node.operations;
-  const policy = { unreadable: () => undefined, refusedGlobs: () => [] };
+  const { accounts, placement } = cluster.at("eu-1").node.operations;
+  const policy = { current: () => DEFAULT_POLICY, unreadable: () => undefined, refusedGlobs: () => [] };
 
-  expect(new PolicyAlerts({ accounts, policy, config: parsed.config }).run(true)).toEqual({
+  expect(new PolicyAlerts({ accounts, placement, policy, config: parsed.config }).run(true)).toEqual({
     refusedGlobs: [`this node's webhooks.0.match is "app,web", but a list needs braces; write "{app,web}"`],
   });
 });

@@ -2,6 +2,7 @@
  * Nodes that replicate their metadata in one simulated world: the production store, directory, replication and peer
  * service on simulated ports. There is no HTTP interface; tests write directly to the stores.
  */
+
 import { everyRowOf } from "../../../cluster-sim/host/host-store.ts";
 import type { Wire } from "../../../cluster-sim/network/sim-message.ts";
 import { SimNetwork } from "../../../cluster-sim/network/sim-network.ts";
@@ -29,6 +30,7 @@ import type { Rate } from "../../../nodes/protocol/token-bucket.ts";
 import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { type NodeId, parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { Recorded } from "./pulling-node.ts";
 
 export type ClusterOptions = {
@@ -61,6 +63,8 @@ type Machine = { readonly name: NodeId; readonly clock: SimClock; kv: SimKv; rea
 export type LivingNode = {
   readonly name: NodeId;
   readonly self: NodeInfo;
+  readonly kv: Kv;
+  readonly policy: PolicyView;
   readonly metadata: Metadata;
   readonly blobs: Blobs;
   readonly directory: PeerDirectory;
@@ -334,6 +338,8 @@ async function startNode(
   return {
     name,
     self,
+    kv,
+    policy,
     metadata,
     blobs,
     directory,

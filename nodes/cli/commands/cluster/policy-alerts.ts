@@ -11,8 +11,10 @@ export function policyAlerts({
   policyConflict,
   policyUnreadable,
   refusedGlobs = [],
+  unsatisfiableRules = [],
 }: ClusterJson): readonly string[] {
   const lines = refusedGlobs.map((line) => `a glob that is no longer accepted keeps its old meaning: ${line}`);
+  lines.push(...unsatisfiableRules.map((line) => `${line}; add a region, or change the rule`));
   if (policyConflict === true) lines.push("concurrent edits of the policy conflict; meridian policy show names them");
   if (policyUnreadable !== undefined) {
     const { problem, fallback } = policyUnreadable;
