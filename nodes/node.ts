@@ -13,7 +13,7 @@ import { AuditState } from "./cluster/audit/audit-state.ts";
 import { VerifyState } from "./cluster/audit/verify-state.ts";
 import { Events } from "./cluster/events/events.ts";
 import { Collector } from "./cluster/gc/collector.ts";
-import { type Health, healthChecks } from "./cluster/health/health-checks.ts";
+import { type Health, healthChecks, RESCUE_CHECK } from "./cluster/health/health-checks.ts";
 import { ScrubBlobs } from "./cluster/health/scrub-blobs.ts";
 import { WatchClock } from "./cluster/health/watch-clock.ts";
 import { WatchDisk } from "./cluster/health/watch-disk.ts";
@@ -71,6 +71,9 @@ export type Node = {
   readonly stop: () => Promise<void>;
 };
 
+/** With `isRescue` the node only serves what it has: see `server/rescue.ts`. */
+export type RunConfig = NodeConfig & { readonly isRescue?: boolean };
+
 /** Where others reach the node: `registry` is a URL, `peer` is `host:port`. */
 export type Advertised = { readonly registry: string; readonly peer: string };
 
@@ -90,13 +93,14 @@ const PROTOCOL = { min: PROTOCOL_VERSION_MIN, max: PROTOCOL_VERSION_MAX };
 
 /** Opens the storage behind the ports and builds a node on it. @throws when the store cannot be opened or written. */
 export async function createNode(
-  config: NodeConfig,
+  config: RunConfig,
   advertise: Advertised,
   ports: Ports,
   tunables: Tunables = {},
 ): Promise<Node> {
   const { clock, timers, telemetry } = ports;
-  const switches = { refuseDeletes: config.refuseDeletes, allowSparse: config.allowSparse };
+  const { isRescue = false } = config;
+  const switches = { isRescue, refuseDeletes: config.refuseDeletes, allowSparse: config.allowSparse };
   const { metadata, blobs, uploads } = await openStorage(config, ports, tunables);
   const policy = await openPolicyView(metadata, telemetry);
   const { protocol = PROTOCOL } = tunables;
@@ -108,7 +112,7 @@ export async function createNode(
   const { directory, membership, replicate, audit, verifyState, probeMiss, watchDisk } = replication;
   policy.onChange(() => directory.introduce(self()));
   const accounts = await Accounts.open({ ...ports, ...replication, config, self, metadata, enforcement });
-  const transfers = createTransfers({ ...ports, metadata, blobs, directory, membership, policy });
+  const transfers = createTransfers({ ...ports, isRescue, metadata, blobs, directory, membership, policy });
   const { fetchBlob } = transfers;
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal);
   const placement = new Placement({ ...ports, metadata, blobs, policy, directory, membership, fetchBlob, reports });
@@ -138,14 +142,15 @@ export async function createNode(
     operations: createOperations({ ...replication, ...served, ...told, ...switches, store }),
     health: () => ({
       isStarted,
-      checks: [...healthChecks({ metadata, policy, ...replication }), ...accounts.checks()],
+      checks: isRescue ? [RESCUE_CHECK] : [...healthChecks({ metadata, policy, ...replication }), ...accounts.checks()],
     }),
     peerService: accounts.guard(guardPolicy(peerService, policy, self())),
     writes: metadata,
     isEvicted: (node) => membership.isEvicted(node),
     start: () => {
-      for (const part of [directory, membership, ...background]) part.start();
       isStarted = true;
+      if (isRescue) return;
+      for (const part of [directory, membership, ...background]) part.start();
     },
     stop: async () => {
       isStarted = false;
@@ -167,7 +172,7 @@ type ReplicationParts = {
 
 /** Builds what finds the other nodes and keeps the metadata in step with them. */
 async function openReplication(
-  { join, forceSolo, labels, routes, peers: peerConfig }: NodeConfig,
+  { join, forceSolo, labels, routes, peers: peerConfig, isRescue = false }: RunConfig,
   ports: Ports,
   { metadata, self, enforcement, tunables }: ReplicationParts,
 ) {
@@ -201,7 +206,7 @@ async function openReplication(
   const onContradicted: ReplicateDeps["onContradicted"] = (...evidence) => rollbackCheck.contradicted(...evidence);
   const isAlone = join.length === 0 && membership.members().length <= 1;
   // Before anything can be written. A new origin needs no check: no other node can know more of it than this one.
-  if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.hold();
+  if (!isAlone && !metadata.isNew && !forceSolo && !isRescue) rollbackCheck.hold();
   const watchParked = new WatchParked({ metadata, ...world });
   const watchDisk = new WatchDisk({ reserve: ports.disk.reserve, metadata, clock, timers, telemetry });
   const watchClock = new WatchClock({ holds, membership, ...world });
@@ -218,13 +223,14 @@ async function openReplication(
 
 /** Opens the storage. When it resolves, the node knows what earlier runs acknowledged, and what of it is missing. */
 async function openStorage(
-  { node, region, cluster, limits, gc, forceSolo }: NodeConfig,
+  { node, region, cluster, limits, gc, forceSolo, isRescue }: RunConfig,
   { clock, timers, random, disk, blobStore, kv, telemetry }: Ports,
   tunables: Tunables,
 ): Promise<{ readonly metadata: Metadata; readonly blobs: Blobs; readonly uploads: Uploads }> {
   const writeRate = { perSecond: limits.changesPerSecond, burst: limits.changesBurst };
   const store = { kv, clock, random, telemetry, writeRate, ...tunables };
   const metadata = await Metadata.open(store, { cluster, node, region });
+  if (isRescue === true) metadata.fence(new Error("it was started with --rescue"), "info");
   // Nobody will be asked whether the directory was restored, so it is treated as if it had been.
   if (forceSolo && !metadata.isNew) {
     const origin = await metadata.rotateOrigin(metadata.self.origin);

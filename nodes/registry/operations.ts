@@ -78,6 +78,8 @@ import { UndeleteRepository } from "./undelete/undelete-repository.ts";
  * have `getCached`, which answers without waiting or not at all.
  */
 export type Operations = {
+  /** Whether the node only serves reads, for `serve --rescue`. */
+  readonly isRescue: boolean;
   readonly pullManifest: PullManifest;
   readonly pushManifest: PushManifest;
   readonly rollbackTag: RollbackTag;
@@ -149,6 +151,7 @@ export type Operations = {
 };
 
 export type OperationsDeps = {
+  readonly isRescue: boolean;
   readonly accounts: Accounts;
   readonly metadata: Metadata;
   readonly blobs: Blobs;
@@ -193,7 +196,7 @@ export function createOperations(deps: OperationsDeps): Operations {
   const askPeers = new AskPeers({ pins: blobs.pins, self: metadata.self, directory, membership, reader, timers });
   const { quotas, retention } = deps;
   const { gate, describeScan } = deps.security;
-  const pullGate = new PullGate({ gate, reader, accounts: deps.accounts });
+  const pullGate = new PullGate({ gate, reader, accounts: deps.accounts, isRescue: deps.isRescue });
   const pullBlob = new PullBlob({ gate: pullGate, reader, held, blobs, fetchBlob, fetchRange, residency, telemetry });
   return {
     pullManifest: new PullManifest({ gate: pullGate, reader, rows, probeMiss, pulls: deps.pulls }),
@@ -236,6 +239,7 @@ export function createOperations(deps: OperationsDeps): Operations {
     drain: deps.drain,
     changeMember: new ChangeMember({ membership, leaveCluster, accounts: deps.accounts }),
 
+    isRescue: deps.isRescue,
     accounts: deps.accounts,
     manageAccounts: new ManageAccounts(deps),
     changeRights: new ChangeRights(deps),

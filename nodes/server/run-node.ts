@@ -16,7 +16,7 @@ import { VERSION } from "../../shared/version.ts";
 import { CliError, EXIT } from "../cli/terminal/cli-error.ts";
 import { isReady } from "../cluster/health/health-checks.ts";
 import { startHttp } from "../http/server/server.ts";
-import { createNode, type Node } from "../node.ts";
+import { createNode, type Node, type RunConfig } from "../node.ts";
 import { openBlobStore } from "../platform/blobs/open-blob-store.ts";
 import { type DataDirectory, openDataDirectory } from "../platform/data-directory/data-directory.ts";
 import { DataDirectoryError } from "../platform/data-directory/data-directory-error.ts";
@@ -44,6 +44,7 @@ import { startPeerServer } from "../rpc/server/server.ts";
 import { loadAuthFiles } from "./auth-files.ts";
 import { type Certificates, httpTlsOf, openCertificates } from "./certificates.ts";
 import { openWebhooks } from "./open-webhooks.ts";
+import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
 
 /**
  * How long the event loop may be blocked before the process ends. By then health checks and peers have long given it
@@ -58,7 +59,7 @@ export type RunningNode = {
   readonly self: Node["self"];
   readonly addresses: { readonly registry: string; readonly peer: string; readonly ops: string };
   /** The configuration in use: with a free port in place of each port 0, and the limits that this machine allows. */
-  readonly config: NodeConfig;
+  readonly config: RunConfig;
   /** Resolves when the node must be run anew: its store is damaged, and can only be repaired while it is closed. */
   readonly needsRestart: Promise<void>;
   /** Lets requests under way finish, then ends everything. Everything acknowledged is on the disk already. */
@@ -74,7 +75,7 @@ const FREE_PORT_TRIES_MAX = 5;
  * Resolves when the node answers on all its listeners.
  * @throws {CliError} when it cannot start; then nothing of it stays.
  */
-export async function runNode(written: NodeConfig, log: Log): Promise<RunningNode> {
+export async function runNode(written: RunConfig, log: Log): Promise<RunningNode> {
   const { limits, others } = await limitsOnThisMachine(written, log);
   for (let triesLeft = FREE_PORT_TRIES_MAX - 1; ; triesLeft -= 1) {
     try {
@@ -104,7 +105,7 @@ async function limitsOnThisMachine({ limits }: NodeConfig, { log }: Log): Promis
   return { limits: fitted, others };
 }
 
-async function tryToRun(config: NodeConfig, others: OtherConnections, log: Log): Promise<RunningNode> {
+async function tryToRun(config: RunConfig, others: OtherConnections, log: Log): Promise<RunningNode> {
   const undo: Undo = [];
   try {
     return await start(config, others, log, undo);
@@ -126,14 +127,14 @@ function hasLostPort({ listen }: NodeConfig, cause: unknown): boolean {
 }
 
 /** `undo` collects what must be taken back, in reverse order, if a later step fails. */
-async function start(config: NodeConfig, others: OtherConnections, log: Log, undo: Undo): Promise<RunningNode> {
+async function start(config: RunConfig, others: OtherConnections, log: Log, undo: Undo): Promise<RunningNode> {
   const metrics = new Metrics();
   const telemetry = telemetryOf(log, metrics);
   const certificates = await openCertificates(config, telemetry);
   undo.push(certificates.close);
   const data = await openOr(config.data, openDataDirectory(config.data, telemetry));
   undo.push(data.close);
-  const store = await openOr(config.data, openBlobStore(config, data.disk, telemetry));
+  const store = await openOr(config.data, openBlobStore(config, data.disk, telemetry, config.isRescue));
   undo.push(store.close);
   const timers = new SystemTimers();
   const grpc = createGrpc(telemetry, certificates.peer);
@@ -146,12 +147,13 @@ async function start(config: NodeConfig, others: OtherConnections, log: Log, und
     kv: data.kv,
     sendWebhook: await openWebhooks(config),
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),
-    peers: grpc.peers,
+    peers: config.isRescue === true ? NO_PEERS : grpc.peers,
     telemetry,
   };
 
   const node = await createNode(config, advertisedBy(config, config.listen), ports);
   undo.push(node.stop);
+  if (config.isRescue === true) expectUsableAccounts(node, config.data);
   const stopAuthFiles = await loadAuthFiles(config, node.operations.accounts, telemetry);
   undo.push(stopAuthFiles);
   const { self } = node;
@@ -169,13 +171,13 @@ async function start(config: NodeConfig, others: OtherConnections, log: Log, und
     self,
     addresses: {
       registry: formatHostPort(http.registryAddress),
-      peer: peers.address,
+      peer: peers?.address ?? "none",
       ops: formatHostPort(http.opsAddress),
     },
     config,
     needsRestart,
     stop: async () => {
-      await Promise.all([http.stop(), peers.stop(PEER_GRACE_MS), stopMaintenance(), stopAuthFiles()]);
+      await Promise.all([http.stop(), peers?.stop(PEER_GRACE_MS), stopMaintenance(), stopAuthFiles()]);
       await node.stop();
       await store.close();
       await data.close();
@@ -187,7 +189,7 @@ async function start(config: NodeConfig, others: OtherConnections, log: Log, und
 }
 
 type ListenerDeps = {
-  readonly config: NodeConfig;
+  readonly config: RunConfig;
   readonly others: OtherConnections;
   readonly certificates: Certificates;
   readonly grpc: Grpc;
@@ -224,6 +226,7 @@ async function openListeners(
     }),
   );
   undo.push(http.stop);
+  if (config.isRescue === true) return { http, peers: undefined };
   const peer = formatHostPort(listen.peer);
   const peers = await listenOr(
     peer,
@@ -319,7 +322,7 @@ function whyNot(wrapped: unknown): string {
 }
 
 /** Replaces each port 0 by a free port: a node must know the addresses that it tells the others before it listens. */
-async function withPorts(config: NodeConfig): Promise<NodeConfig> {
+async function withPorts(config: RunConfig): Promise<RunConfig> {
   const { registry, peer, ops } = config.listen;
   return {
     ...config,

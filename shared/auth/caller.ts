@@ -12,6 +12,8 @@ export type Caller = {
   readonly isAuthenticated: () => boolean;
   /** Whether the caller has `admin` on `**`, and no token that is limited to scopes. */
   readonly isClusterAdmin: () => boolean;
+  /** Like `isClusterAdmin`, whatever the token is limited to. It must not decide access by itself. */
+  readonly hasAdminAccount: () => boolean;
   /** Whether the account has the right, and the request's token opens it. */
   readonly may: (right: Right, repo: string) => boolean;
   /** Whether lists show the repository: the account may pull it, and the request's token opens the catalog. */

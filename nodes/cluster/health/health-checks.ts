@@ -21,6 +21,14 @@ export type Health = {
   readonly checks: readonly HealthCheck[];
 };
 
+/** The only check in rescue mode: the node is ready, but its state is old, so a region's traffic must not reach it. */
+export const RESCUE_CHECK: HealthCheck = {
+  name: "rescue",
+  isPassing: false,
+  isTrafficOnly: true,
+  reason: "it was started with --rescue, and only serves reads",
+};
+
 type HealthSources = {
   readonly metadata: Pick<Metadata, "self" | "holds" | "fenceReason">;
   readonly watchDisk: Pick<WatchDisk, "shortage">;

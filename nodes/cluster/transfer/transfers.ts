@@ -1,5 +1,5 @@
 /** Wires everything that moves blobs between nodes. */
-import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { DEFAULT_POLICY, type PolicyView } from "../../../shared/policy/policy.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -19,6 +19,7 @@ export type TransfersDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry
   readonly directory: PeerDirectory;
   readonly membership: Pick<Membership, "members">;
   readonly policy: Pick<PolicyView, "current">;
+  readonly isRescue?: boolean;
 };
 
 export type Transfers = {
@@ -31,7 +32,9 @@ export type Transfers = {
 };
 
 export function createTransfers(deps: TransfersDeps): Transfers {
-  const residency = new Residency(deps);
+  // In rescue mode nothing moves between nodes, and the configured region need not be the one that the data is from.
+  const unbarred = { current: () => DEFAULT_POLICY };
+  const residency = new Residency(deps.isRescue === true ? { ...deps, policy: unbarred } : deps);
   const fetchBlob = new FetchBlob({ ...deps, residency, ring: currentRing(deps.membership) });
   const limiter = new BandwidthLimiter({ ...deps, self: deps.metadata.self });
   const serveBlobs = new ServeBlobs({ ...deps, fetchBlob, residency, pacer: new Pacer({ ...deps, limiter }) });

@@ -74,7 +74,6 @@ export class Principal implements Caller {
     return scopes === undefined || isInScope(scopes, access, repo);
   }
 
-  /** Ignores scopes, so it is for `authorize`; handlers ask `isClusterAdmin`. */
   hasAdminAccount(): boolean {
     const { phase, directory } = this.#deps.accounts;
     return phase === "off" || (this.isValid() && directory.current.rights.isClusterAdmin(this.name));

@@ -20,6 +20,7 @@ import { forwardIfBehind } from "../forward/forward-read.ts";
 import type { Call, HandlerDeps, Route } from "../request/call.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
 import { readJson, validatorOf } from "../request/json-body.ts";
+import { expectReadOnly } from "../request/read-only.ts";
 import { ClientGoneError } from "../request/request-body.ts";
 import type { RequestSources } from "../request/request-source.ts";
 import { expectSameOrigin } from "../request/same-origin.ts";
@@ -141,6 +142,7 @@ export class RequestPipeline {
       authorize(caller, route.access, params.get("name"));
       if (!this.responder.isClosing && this.fastPath.answer(exchange, routed)) return;
     }
+    if (this.#deps.handlerDeps.operations.isRescue) expectReadOnly(route);
 
     const { method, body, signal } = this.responder.open(exchange);
     const { headers } = request.raw;

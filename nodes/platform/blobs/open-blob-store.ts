@@ -13,6 +13,7 @@ import { usingDisk } from "../data-directory/disk-failure.ts";
 import { readJson, writeJson } from "../data-directory/json-files.ts";
 import { MigratingBlobStore } from "../s3/migrating-blob-store.ts";
 import type { S3BlobStore } from "../s3/s3-blob-store.ts";
+import { readOnlyBlobStore } from "./read-only-blob-store.ts";
 
 const FILE = "blob-store.json";
 const RETRY_MS = 10_000;
@@ -26,22 +27,25 @@ export async function openBlobStore(
   config: BlobStoreConfig,
   files: BlobStore,
   telemetry: Telemetry,
+  isReadOnly = false,
 ): Promise<OpenedBlobStore> {
   const { s3 } = config.storage;
   if (s3 === undefined) {
     await isRecorded(config.data, "the file system");
-    return { blobStore: files, close: async () => undefined };
+    return { blobStore: isReadOnly ? readOnlyBlobStore(files) : files, close: async () => undefined };
   }
 
   const prefix = `${[s3.prefix, config.cluster, config.node].filter((part) => part !== "").join("/")}/`;
   const location = `s3://${s3.bucket}/${prefix}`;
-  const isMarked = await isRecorded(config.data, location);
+  // A store that counts as marked only checks its marker, and never writes it.
+  const isMarked = (await isRecorded(config.data, location)) || isReadOnly;
   const onMarked = async (): Promise<void> =>
     await usingDisk(FILE, async () => await writeJson(config.data, FILE, { location }));
   // The SDK takes long to load.
   const driver = await import("../s3/s3-blob-store.ts");
   const bucket = new driver.S3BlobStore({ config: s3, prefix, telemetry, isMarked, onMarked });
   const migrating = (await isEmpty(files)) ? undefined : new MigratingBlobStore(files, bucket);
+  if (isReadOnly) return { blobStore: readOnlyBlobStore(migrating ?? bucket), close: async () => bucket.close() };
   telemetry.log("info", "blobs are kept in S3", { location, hasFilesToMove: migrating !== undefined });
 
   const stopping = new AbortController();

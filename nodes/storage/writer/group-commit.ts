@@ -79,11 +79,11 @@ export class GroupCommit {
   }
 
   /** Ends the right to write, for good. Only the first reason is kept. */
-  fence(reason: Error): void {
+  fence(reason: Error, level: "error" | "info" = "error"): void {
     if (this.#fence !== undefined) return;
     this.#fence = reason;
     this.#telemetry.set("meridian_fenced", {}, 1);
-    this.#telemetry.log("error", "fenced: this node accepts no more writes until it is restarted", {
+    this.#telemetry.log(level, "fenced: this node accepts no more writes until it is restarted", {
       reason: reason.message,
     });
   }

@@ -67,6 +67,37 @@ describe.skipIf(!requirements.seaweedfs().available)("a node on S3", () => {
     return await startConfiguredNode({ ...setUp().onDisk, node: "ap-1", region: "ap", join: [eu.peer] });
   }
 
+  test("in rescue mode neither moves files to the bucket nor quarantines a corrupt object", async () => {
+    const [filled, unused] = [setUp(), setUp()];
+    for (const keys of [filled.onS3, unused.onDisk]) {
+      await using node = await startConfiguredNode(keys);
+      for (const tag of ["whole", "corrupt"]) await pushImage(node.client, tag);
+    }
+    const { digest, bytes } = layerOf("corrupt");
+    await server.client.putObject({ Bucket: server.config.bucket, Key: filled.keyOf(digest), Body: bytes.subarray(1) });
+
+    for (const { onS3 } of [filled, unused]) {
+      const before = await server.keys(onS3.storage.s3.prefix);
+      await using rescue = await startConfiguredNode({ ...onS3, isRescue: true });
+      await expectImages(rescue.client, ["whole"]);
+      expect((await rescue.client.getBlob(REPO, digest)).status).toBe(onS3 === filled.onS3 ? 503 : 200);
+      await rescue.stop();
+      expect(await server.keys(onS3.storage.s3.prefix)).toEqual(before);
+    }
+  });
+
+  test("is backed up despite an object that turns out corrupt while it is sent", async () => {
+    const { onS3, keyOf } = setUp();
+    await using eu = await startConfiguredNode(onS3);
+    await pushImage(eu.client, "v1");
+    const [Key, Body] = [keyOf(layerOf("v1").digest), layerOf("other").bytes];
+    await server.client.putObject({ Bucket: server.config.bucket, Key, Body });
+
+    const typed = await type(["backup", `${onS3.data}-backup`, "--all", "--server", `http://${eu.registry}`]);
+
+    expect(typed).toMatchObject({ exitCode: 6, err: expect.stringContaining(`${REPO}:v1`) });
+  });
+
   test("removes the objects of garbage, and no others", async () => {
     const { onS3, keyOf, objects } = setUp();
     await using eu = await startConfiguredNode({ ...onS3, gc: { grace: "1s", trash: "0s", interval: "1h" } });

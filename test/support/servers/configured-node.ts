@@ -1,5 +1,6 @@
 /** Runs what `meridian serve` runs, in this process, with any configuration. */
 import { createLog, type Log } from "../../../nodes/platform/telemetry/log.ts";
+import { rescueConfig } from "../../../nodes/server/rescue.ts";
 import { type RunningNode, runNode } from "../../../nodes/server/run-node.ts";
 import { parseNodeConfig } from "../../../shared/config/config.ts";
 import { RegistryClient } from "../clients/registry-client.ts";
@@ -17,7 +18,11 @@ export type ConfiguredNode = AsyncDisposable & {
 };
 
 export async function startConfiguredNode(
-  keys: {
+  {
+    isRescue,
+    ...keys
+  }: {
+    readonly isRescue?: true;
     readonly data: string;
     readonly [key: string]: unknown;
   },
@@ -30,7 +35,10 @@ export async function startConfiguredNode(
     ...keys,
   });
   if (parsed.kind === "invalid") throw new Error(JSON.stringify(parsed.problems));
-  const node = await runNode(parsed.config, { ...createLog({ level: "error", bound: {} }), log });
+  const node = await runNode(isRescue === true ? await rescueConfig(parsed.config) : parsed.config, {
+    ...createLog({ level: "error", bound: {} }),
+    log,
+  });
   const { registry, peer, ops } = node.addresses;
   const client = new RegistryClient("127.0.0.1", node.config.listen.registry.port);
   const running = new AsyncDisposableStack();

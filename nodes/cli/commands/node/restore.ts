@@ -58,8 +58,9 @@ async function restore(dir: string, options: RestoreOptions, session: Session): 
   if (missing.length > 0) {
     note(session, options.quiet, `blobs that the snapshot lacks: ${missing.length}; only other nodes can provide them`);
   }
-  if (behind.length > 0)
+  if (behind.length > 0) {
     warn(session, `the node had not caught up with ${behind.join(", ")}: images pushed there may be missing`);
+  }
   for (const name of forgotten) {
     warn(session, `the node had lost changes, as by a wipe, before this snapshot; --snapshot ${name} has them`);
   }

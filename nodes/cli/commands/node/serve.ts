@@ -5,6 +5,7 @@ import { type Command, Option } from "commander";
 import { registryScheme } from "../../../../shared/config/config.ts";
 import { writeCrashReport } from "../../../platform/process/crash-report.ts";
 import { createLog, type Log } from "../../../platform/telemetry/log.ts";
+import { rescueConfig } from "../../../server/rescue.ts";
 import { type RunningNode, runNode } from "../../../server/run-node.ts";
 import { loadConfig } from "../../config/load-config.ts";
 import { expectNoDataBeside } from "../../config/misplaced-data.ts";
@@ -12,7 +13,12 @@ import { examples } from "../../options.ts";
 import { EXIT } from "../../terminal/cli-error.ts";
 import type { Session } from "../../terminal/session.ts";
 
-type ServeOptions = { readonly config?: string; readonly forceSolo?: true; readonly stopWithInput?: true };
+type ServeOptions = {
+  readonly config?: string;
+  readonly forceSolo?: true;
+  readonly rescue?: true;
+  readonly stopWithInput?: true;
+};
 
 export function define(program: Command, session: Session): void {
   program
@@ -20,12 +26,16 @@ export function define(program: Command, session: Session): void {
     .description("Run a node until it is told to stop. Its log goes to standard error, one JSON object a line.")
     .option("-c, --config <file>", "YAML; else MERIDIAN_CONFIG, else one node on loopback with its data in ./data")
     .option("--force-solo", "take a new origin at once, without asking other nodes whether the data is up to date")
+    .addOption(
+      new Option("--rescue", "serve restored data read-only, without peers or background work").conflicts("forceSolo"),
+    )
     .addOption(new Option("--stop-with-input", "stop when standard input ends, as when the parent is gone").hideHelp())
     .addHelpText(
       "after",
       examples([
         ["meridian serve", "one node on 127.0.0.1:5000"],
         ["meridian serve --config eu-1.yaml", "one of several; meridian config schema lists the keys"],
+        ["MERIDIAN_DATA=./rescue meridian serve --rescue", "to copy images out of a restored backup"],
         ["MERIDIAN_LISTEN_REGISTRY=127.0.0.1:0 meridian serve", "a key set in the environment; 0 takes a free port"],
       ]),
     )
@@ -40,7 +50,8 @@ async function serve(options: ServeOptions, session: Session): Promise<void> {
   try {
     for (const warning of warnings) log.log("warn", "configuration warning", { warning });
     const stopAsked = stopOf(options, session);
-    let node = await runNode(options.forceSolo === true ? { ...config, forceSolo: true } : config, log);
+    const asked = options.forceSolo === true ? { ...config, forceSolo: true } : config;
+    let node = await runNode(options.rescue === true ? await rescueConfig(asked) : asked, log);
     greet(node, session);
     // Only once: faulty memory or a faulty disk may damage each new store, and those set aside would fill the disk.
     let hasRestarted = false;
@@ -80,15 +91,18 @@ async function stopOf({ stopWithInput }: ServeOptions, { signal, input }: Sessio
 /** For a person who typed the command; programs read the log, or ask `/readyz`. */
 function greet({ self, addresses, config }: RunningNode, session: Session): void {
   if (!session.err.isTerminal) return;
+  const commands =
+    config.isRescue === true
+      ? [`copy ${addresses.registry}/NAME:TAG REGISTRY/NAME:TAG`]
+      : [`push sample:hello ${addresses.registry}/hello:v1`, `inspect ${addresses.registry}/hello:v1`];
   session.err.write(
     [
-      `node ${self.node} in region ${self.region} is ready`,
+      `node ${self.node} in region ${self.region} is ready${config.isRescue === true ? ", read-only" : ""}`,
       `  registry  ${registryScheme(config)}://${addresses.registry}`,
       `  peers     ${addresses.peer}`,
       `  ops       http://${addresses.ops}`,
       "try:",
-      `  meridian push sample:hello ${addresses.registry}/hello:v1`,
-      `  meridian inspect ${addresses.registry}/hello:v1`,
+      ...commands.map((command) => `  meridian ${command}`),
       "",
     ].join("\n"),
   );

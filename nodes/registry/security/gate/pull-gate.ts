@@ -1,6 +1,7 @@
 /**
  * Applies the gate's decisions to a pull, with the exemptions that depend on who asks. Clients read a manifest to sign,
- * tag or delete it, and its config to put it into an index. Nobody is given a blocked layer.
+ * tag or delete it, and its config to put it into an index. Nobody is given a blocked layer, except for an
+ * administrator in rescue mode, where the policy cannot be changed and nothing can be scanned or signed.
  *
  * Without accounts runtimes have every right too, so there the exemptions leave a part of each blocked image refused.
  */
@@ -25,6 +26,7 @@ type PullGateDeps = {
   readonly gate: Gate;
   readonly reader: MetadataReader;
   readonly accounts: Pick<Accounts, "phase">;
+  readonly isRescue: boolean;
 };
 
 export class PullGate {
@@ -41,6 +43,7 @@ export class PullGate {
 
   /** @throws {RegistryError} as `Gate.enforce` does, or `UNAUTHORIZED` if a token with another scope would pass. */
   async expectManifest(repo: RepositoryName, digest: Digest, { caller, isLookup = false }: Puller): Promise<void> {
+    if (this.#isRescuer(caller)) return;
     const violation = await this.#deps.gate.check("manifest", repo, digest);
     if (violation === undefined) return;
     const hasExemptions = isLookup || this.#deps.accounts.phase !== "off" || !isRejectedByScan(violation);
@@ -49,10 +52,16 @@ export class PullGate {
 
   /** @throws {RegistryError} as `expectManifest` does. */
   async expectBlob(repo: RepositoryName, digest: Digest, { caller }: Puller): Promise<void> {
+    if (this.#isRescuer(caller)) return;
     const violation = await this.#deps.gate.check("blob", repo, digest);
     if (violation === undefined) return;
     const hasExemptions = !isRejectedByScan(violation) && (await this.#isExemptConfig(repo, digest));
     this.#refuseUnless(hasExemptions ? ["push"] : [], caller, repo, violation);
+  }
+
+  /** Goes by the account, because clients pull with a token for one repository. */
+  #isRescuer(caller: Caller | undefined): boolean {
+    return this.#deps.isRescue && caller?.hasAdminAccount() === true;
   }
 
   #refuseUnless(

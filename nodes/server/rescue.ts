@@ -1,0 +1,42 @@
+/**
+ * What the process leaves out for `serve --rescue`. Each promise is kept at one place that all work has to pass, so new
+ * work needs no check of its own: `createNode` starts no worker and fences the metadata, the blob store refuses writes,
+ * and the node is given no means to reach a peer, a webhook or a scanner.
+ */
+import { resolve } from "node:path";
+import { RegistryError } from "../../shared/oci/errors.ts";
+import { CliError, EXIT } from "../cli/terminal/cli-error.ts";
+import type { Node, RunConfig } from "../node.ts";
+import { namesIn } from "../platform/data-directory/folders.ts";
+import type { Ports } from "../ports/ports.ts";
+
+export const NO_PEERS: Ports["peers"] = () => ({
+  dial: () => {
+    throw new RegistryError("UNAVAILABLE", undefined, { message: "a node in rescue mode contacts no other node" });
+  },
+});
+
+/** Makes a live node's configuration safe to use beside that node. @throws {CliError} without a data directory. */
+export async function rescueConfig({ scanner: _, ...config }: RunConfig): Promise<RunConfig> {
+  if ((await namesIn(config.data))?.includes("journal") !== true) {
+    throw new CliError({
+      exitCode: EXIT.notFound,
+      what: "there is no data directory to rescue from",
+      where: resolve(config.data),
+      hint: "fill one with meridian restore, and name it with MERIDIAN_DATA or `data:`",
+    });
+  }
+  const alone = { join: [], peers: undefined, forceSolo: false, labControlPort: undefined };
+  return { ...config, ...alone, webhooks: [], isRescue: true };
+}
+
+/** @throws {CliError} when nobody could ever log in: setting accounts up takes writes, and catching up takes peers. */
+export function expectUsableAccounts({ operations }: Node, data: string): void {
+  if (operations.accounts.phase !== "pending") return;
+  throw new CliError({
+    exitCode: EXIT.conflict,
+    what: "accounts are on, but this data has not got them yet, and rescue mode cannot set them up",
+    where: data,
+    hint: "if the data is from before accounts were turned on, leave out `auth` and listen on loopback",
+  });
+}

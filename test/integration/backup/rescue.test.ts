@@ -1,0 +1,108 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { expect, test } from "vitest";
+import { type } from "../../support/clients/cli-session.ts";
+import { startConfiguredNode } from "../../support/servers/configured-node.ts";
+import { expectImages, layerOf, pushImage, REPO } from "../storage/images.ts";
+import { applyPolicy, backup, restore, scratchPaths } from "./commands.ts";
+
+const ROOT = join(import.meta.dirname, "../../..");
+const GATE = 'security: [{ match: "**", blockSeverity: high, unscanned: block }]';
+const newFolder = await scratchPaths();
+
+/** Runs `VARIABLE=… meridian serve …` until `cleanup` ends, and returns the address of its registry. */
+async function serve(words: readonly string[], cleanup: AsyncDisposableStack): Promise<string> {
+  const command = words.flatMap((word) => (word === "meridian" ? [process.execPath, join(ROOT, "nodes/main.ts")] : word));
+  const child = spawn("env", command);
+  const exited = once(child, "exit");
+  cleanup.defer(async () => {
+    child.kill();
+    expect(await exited).toEqual([0, null]);
+  });
+  for await (const line of createInterface(child.stderr)) {
+    const address = /"registry":"([^"]+)"/.exec(line)?.[1];
+    if (address !== undefined) return address;
+  }
+  throw new Error("the node did not start");
+}
+
+test("the manual's rescue brings back an image that retention, never and a gate would each withhold", async () => {
+  const [dir, data] = [newFolder(), newFolder()];
+  await using cleanup = new AsyncDisposableStack();
+  await using us = await startConfiguredNode({ data: newFolder(), node: "us-1", region: "us" });
+  await using eu = await startConfiguredNode({ data: newFolder(), join: [us.peer] });
+  for (const tag of ["v1", "v2"]) await pushImage(eu.client, tag);
+  // Retention waits for the absent member, so the snapshot has both the rule and the tag.
+  await us.stop();
+  const never = 'replication: [{ match: "**", regions: { eu: eager, "*": never } }]';
+  await applyPolicy(eu, newFolder(), [GATE, never, 'retention: [{ match: "**", keepLast: 1 }]'].join("\n"));
+  const { snapshot } = await backup(eu, dir);
+  await using live = await startConfiguredNode({ data: newFolder() });
+  const manual = await readFile(join(ROOT, "docs/backup.md"), "utf8");
+  const lines = /## Rescuing an image.*?```sh\n(.*?)\n```/s.exec(manual)?.[1]?.split("\n") ?? [];
+
+  let address = "127.0.0.1:0";
+  for (const line of lines) {
+    const words = line
+      .replace("/backups/eu-1", dir)
+      .replace("./rescue", data)
+      .replace("20261201T020000000Z", snapshot)
+      .replace("127.0.0.1:5900", address)
+      .replace("registry.example.com", live.registry)
+      .split(" ");
+    if (words.includes("serve")) address = await serve(words, cleanup);
+    else expect(await type(words.slice(1))).toMatchObject({ exitCode: 0 });
+  }
+
+  await expectImages(live.client, ["v1"]);
+});
+
+test("a rescue node enforces accounts, opens the gate only to administrators, and takes no writes", async () => {
+  const [data, adminPasswordFile, password] = [newFolder(), newFolder(), "a long test password"];
+  await writeFile(adminPasswordFile, password);
+  const auth = { adminPasswordFile };
+  const as = (name: string) => ({ authorization: `Basic ${btoa(`${name}:${password}`)}`, "content-type": "application/json" });
+  await using open = await startConfiguredNode({ data });
+  await pushImage(open.client, "v1");
+  await applyPolicy(open, newFolder(), GATE);
+  await open.stop();
+  await expect(startConfiguredNode({ data, auth, isRescue: true })).rejects.toThrow("cannot set them up");
+  await using node = await startConfiguredNode({ data, auth });
+  const changes = { users: { name: "reader", password }, "access/grant": { who: "reader", right: "pull", match: "**" } };
+  for (const [path, json] of Object.entries(changes)) {
+    expect((await node.client.post(`/api/v1/${path}`, { headers: as("admin"), body: JSON.stringify(json) })).status).toBe(200);
+  }
+  await node.stop();
+
+  await using rescue = await startConfiguredNode({ data, auth, isRescue: true });
+
+  const { client } = rescue;
+  const issued = await client.get(`/token?scope=repository:${REPO}:pull`, as("admin"));
+  const { token }: { token: string } = JSON.parse(issued.body.toString());
+  for (const path of [`/v2/${REPO}/manifests/v1`, `/v2/${REPO}/blobs/${layerOf("v1").digest}`]) {
+    expect((await client.get(path, { authorization: `Bearer ${token}` })).status).toBe(200);
+    expect((await client.get(path, as("reader"))).body.toString()).toContain("scan");
+    expect((await client.get(path)).status).toBe(401);
+    expect((await client.delete(path, as("admin"))).status).toBe(405);
+  }
+  expect((await client.get(`/v2/${REPO}/tags/list`, as("reader"))).status).toBe(200);
+});
+
+test("a rescue node with a live node's configuration neither takes its peer port nor asks it", async () => {
+  const dir = newFolder();
+  await using us = await startConfiguredNode({ data: newFolder(), node: "us-1", region: "us" });
+  await using eu = await startConfiguredNode({ data: newFolder(), join: [us.peer] });
+  await backup(eu, dir, "--all");
+  await pushImage(us.client, "later");
+  const listen = { registry: "127.0.0.1:0", ops: "127.0.0.1:0", peer: eu.peer };
+
+  await using rescue = await startConfiguredNode({ data: await restore(dir), join: [us.peer], listen, isRescue: true });
+
+  expect((await rescue.client.getManifest(REPO, "later")).status).toBe(404);
+  expect((await rescue.client.get("/readyz")).status).toBe(200);
+  expect((await rescue.client.get("/healthz/region")).status).toBe(503);
+  await expect(startConfiguredNode({ data: dir, isRescue: true })).rejects.toThrow("no data directory");
+});
