@@ -5,7 +5,7 @@
  */
 import type { IncompleteImage } from "../../storage/backup/dumped-images.ts";
 import type { BackupFolder, OpenSnapshot } from "./backup-folder.ts";
-import { gapsOf, nameOf } from "./snapshot-gaps.ts";
+import { barredIn, nameOf } from "./snapshot-gaps.ts";
 
 /** A snapshot that stays although `--keep` does not cover it. */
 export type Retained = {
@@ -74,12 +74,13 @@ async function imageNeeding(earlier: OpenSnapshot, later: OpenSnapshot): Promise
   const followsEvictions =
     earlier.all === false && later.all === false && (await earlier.images.origin()) === (await later.images.origin());
   const missing = new Set(later.missing);
-  for (const image of (await gapsOf(later.images, later.files, later.region)).incomplete) {
+  const isBarred = await barredIn(later.images, later.region);
+  for (const image of await later.images.incomplete(later.files)) {
+    const mayBeEvicted = followsEvictions || isBarred(image.repository);
     for (const part of image.lacks) {
       const isNeeded =
         part.reason === "absent"
-          ? (!followsEvictions || missing.has(part.digest)) &&
-            (await earlier.images.hasBytes(part.digest, earlier.files))
+          ? (!mayBeEvicted || missing.has(part.digest)) && (await earlier.images.hasBytes(part.digest, earlier.files))
           : await earlier.images.serves(image.repository, part, earlier.files);
       if (isNeeded) return image;
     }

@@ -20,15 +20,22 @@ export type Gaps = {
   readonly excluded: readonly RepositoryName[];
 };
 
-/** `files` are the blobs beside the metadata. An unknown region or an unreadable policy excuses nothing. */
+/** Returns a test for the policy's `never`. An unknown region or an unreadable policy bars nothing. */
+export async function barredIn(
+  images: DumpedImages,
+  region: string | undefined,
+): Promise<(repo: RepositoryName) => boolean> {
+  const policy = await readPolicy(images.reader);
+  return (repo) => region !== undefined && isRegion(region) && !policy.isUnknown && isNever(policy, repo, region);
+}
+
+/** `files` are the blobs beside the metadata. */
 export async function gapsOf(
   images: DumpedImages,
   files: Pick<ReadonlySet<Digest>, "has">,
   region: string | undefined,
 ): Promise<Gaps> {
-  const policy = await readPolicy(images.reader);
-  const isBarred = (repo: RepositoryName): boolean =>
-    region !== undefined && isRegion(region) && !policy.isUnknown && isNever(policy, repo, region);
+  const isBarred = await barredIn(images, region);
   const all = await images.incomplete(files);
   return {
     incomplete: all.filter(({ repository }) => !isBarred(repository)),

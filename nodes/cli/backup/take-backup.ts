@@ -117,7 +117,11 @@ async function copyBlobs(
   await forEachBlob(digests, async (digest) => {
     run.signal.throwIfAborted();
     if (await hasBlob(run, digest, sizes.get(digest))) return;
-    const size = await copyBlob(run, id, digest);
+    const size = await copyBlob(run, id, digest).catch(async (cause: unknown) => {
+      // A node breaks off when it finds the bytes corrupt, or loses their holder. Asked again, it has others or none.
+      if (!(cause instanceof CliError) || cause.exitCode !== EXIT.unreachable) throw cause;
+      return await copyBlob(run, id, digest);
+    });
     if (size === undefined) missing.push(digest);
     else copied.copiedBlobs += 1;
     copied.copiedBytes += size ?? 0;

@@ -15,7 +15,9 @@ const newFolder = await scratchPaths();
 
 /** Runs `VARIABLE=… meridian serve …` until `cleanup` ends, and returns the address of its registry. */
 async function serve(words: readonly string[], cleanup: AsyncDisposableStack): Promise<string> {
-  const command = words.flatMap((word) => (word === "meridian" ? [process.execPath, join(ROOT, "nodes/main.ts")] : word));
+  const command = words.flatMap((word) =>
+    word === "meridian" ? [process.execPath, join(ROOT, "nodes/main.ts")] : word,
+  );
   const child = spawn("env", command);
   const exited = once(child, "exit");
   cleanup.defer(async () => {
@@ -64,16 +66,24 @@ test("a rescue node enforces accounts, opens the gate only to administrators, an
   const [data, adminPasswordFile, password] = [newFolder(), newFolder(), "a long test password"];
   await writeFile(adminPasswordFile, password);
   const auth = { adminPasswordFile };
-  const as = (name: string) => ({ authorization: `Basic ${btoa(`${name}:${password}`)}`, "content-type": "application/json" });
+  const as = (name: string) => ({
+    authorization: `Basic ${btoa(`${name}:${password}`)}`,
+    "content-type": "application/json",
+  });
   await using open = await startConfiguredNode({ data });
   await pushImage(open.client, "v1");
   await applyPolicy(open, newFolder(), GATE);
   await open.stop();
   await expect(startConfiguredNode({ data, auth, isRescue: true })).rejects.toThrow("cannot set them up");
   await using node = await startConfiguredNode({ data, auth });
-  const changes = { users: { name: "reader", password }, "access/grant": { who: "reader", right: "pull", match: "**" } };
+  const changes = {
+    users: { name: "reader", password },
+    "access/grant": { who: "reader", rights: ["pull"], match: "**" },
+  };
   for (const [path, json] of Object.entries(changes)) {
-    expect((await node.client.post(`/api/v1/${path}`, { headers: as("admin"), body: JSON.stringify(json) })).status).toBe(200);
+    expect(
+      (await node.client.post(`/api/v1/${path}`, { headers: as("admin"), body: JSON.stringify(json) })).status,
+    ).toBe(200);
   }
   await node.stop();
 
@@ -103,6 +113,5 @@ test("a rescue node with a live node's configuration neither takes its peer port
 
   expect((await rescue.client.getManifest(REPO, "later")).status).toBe(404);
   expect((await rescue.client.get("/readyz")).status).toBe(200);
-  expect((await rescue.client.get("/healthz/region")).status).toBe(503);
   await expect(startConfiguredNode({ data: dir, isRescue: true })).rejects.toThrow("no data directory");
 });

@@ -1,0 +1,98 @@
+/** States that a running node passes through too quickly to be backed up in them, made on simulated storage. */
+import { expect, test } from "vitest";
+import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
+import { BackupFolder } from "../../../nodes/cli/backup/backup-folder.ts";
+import { pruneSnapshots } from "../../../nodes/cli/backup/prune-snapshots.ts";
+import { describeImage } from "../../../nodes/cli/backup/snapshot-gaps.ts";
+import { dumpMetadata } from "../../../nodes/storage/backup/metadata-dump.ts";
+import { StoredView } from "../../../nodes/storage/metadata/view.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
+import { DATA_FORMAT } from "../../../nodes/storage/schema/upgrades.ts";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { parseTag } from "../../../shared/oci/reference.ts";
+import { imageNamed, LATEST, openMetadata, push, REPO, sync } from "../../support/fixtures/metadata-fixture.ts";
+import { scratchPaths } from "./commands.ts";
+
+const newFolder = await scratchPaths();
+const SOURCE = { id: "", cluster: "test", node: "eu-1", version: "", dataFormat: DATA_FORMAT };
+const BLOB = digestOf(Buffer.from("v1"));
+const { signal } = new AbortController();
+
+async function snapshot(folder: BackupFolder, kv: SimKv, facts: object = {}): Promise<string> {
+  await folder.create();
+  const name = await folder.nextName(0);
+  const metadata = await folder.writeMetadata(name, dumpMetadata(kv));
+  await folder.commit(name, { source: SOURCE, metadata, fetched: [], missing: [], ...facts });
+  return name;
+}
+
+test("a dump reads like the store that it was taken from", async () => {
+  const [kv, folder] = [new SimKv(), new BackupFolder(newFolder())];
+  const eu = await openMetadata(kv, "eu");
+  for (let count = 0; count < 100; count += 1) await push(eu, imageNamed(String(count)));
+
+  const { view } = (await folder.images(await snapshot(folder, kv))).reader;
+
+  const stored = await Array.fromAsync(new StoredView(kv).rows({ from: "", to: "\xff" }));
+  expect(stored.length).toBeGreaterThan(500);
+  for (const [at, { key, value }] of stored.entries()) {
+    const from = keys.justAfter(keys.keyOf(key));
+    expect((await view.get(keys.keyOf(key)))?.toHex()).toBe(value.toHex());
+    const next = await Array.fromAsync(view.rows({ from, to: "\xff" }, { limit: 2 }), (row) => row.key.toHex());
+    expect(next).toEqual(stored.slice(at + 1, at + 3).map((row) => row.key.toHex()));
+  }
+});
+
+test("an image is named when its large manifest has not arrived, or nothing but its tag has", async () => {
+  const [kv, folder] = [new SimKv(), new BackupFolder(newFolder())];
+  const [eu, us] = [await openMetadata(kv, "eu"), await openMetadata(new SimKv(), "us")];
+  const large = imageNamed("large", { annotations: { padding: "x".repeat(40_000) } });
+  const { digest } = imageNamed("pushed elsewhere");
+  await push(us, large);
+  await us.transact("tester", async (transaction) => {
+    await transaction.set({ kind: "tag", repo: REPO, tag: parseTag("early") }, { kind: "tag", digest });
+  });
+  await sync(us, eu);
+
+  const { images, files } = await folder.open(await snapshot(folder, kv));
+
+  expect((await images.incomplete(files)).map(describeImage)).toEqual([
+    `${REPO}:latest: manifest ${large.digest} had not reached the node`,
+    `${REPO}:early: manifest ${digest} had not reached the node`,
+  ]);
+});
+
+test.each([
+  ["evicted between plain runs", { all: false }, [], []],
+  ["lost between plain runs", { all: false }, [BLOB], ["content"]],
+  ["evicted after --all", { all: true }, [], ["content"]],
+  ["evicted after a run of an earlier release", {}, [], ["content"]],
+])("--keep and a blob that was %s", async (_, earlier, missing, reasons) => {
+  const [kv, folder] = [new SimKv(), new BackupFolder(newFolder())];
+  await push(await openMetadata(kv, "eu"), imageNamed("v1"));
+  await snapshot(folder, kv, { ...earlier, fetched: [BLOB] });
+  await snapshot(folder, kv, { all: false, missing });
+
+  expect((await pruneSnapshots(folder, 1, signal)).retained.map(({ reason }) => reason)).toEqual(reasons);
+});
+
+test("--keep waits until a wiped node has caught up, and notices a row that was lost", async () => {
+  const [kv, wipedKv, folder] = [new SimKv(), new SimKv(), new BackupFolder(newFolder())];
+  const [eu, wiped] = [await openMetadata(kv, "eu"), await openMetadata(wipedKv, "eu", { seed: 1 })];
+  const retained = async (): Promise<readonly string[]> => {
+    await snapshot(folder, wipedKv);
+    return (await pruneSnapshots(folder, 1, signal)).retained.map(({ reason }) => reason);
+  };
+  for (const name of ["v1", "v2"]) await push(eu, imageNamed(name));
+  await sync(eu, wiped);
+  await push(eu, imageNamed("v1"));
+  await snapshot(folder, kv);
+
+  for (let run = 0; run < 10; run += 1) expect(await retained()).toEqual(["history"]);
+  await sync(eu, wiped);
+  expect(await retained()).toEqual([]);
+  await wipedKv.commit([
+    { kind: "delete", key: keys.bytesOf(keys.registerRow({ kind: "tag", repo: REPO, tag: LATEST })) },
+  ]);
+  expect(await retained()).toEqual(["history"]);
+});
