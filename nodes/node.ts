@@ -149,7 +149,8 @@ export async function createNode(
     isEvicted: (node) => membership.isEvicted(node),
     start: () => {
       isStarted = true;
-      if (isRescue) return;
+      // Not earlier, because opening the parts records this start.
+      if (isRescue) return metadata.fence(new Error("it was started with --rescue"), "info");
       for (const part of [directory, membership, ...background]) part.start();
     },
     stop: async () => {
@@ -204,9 +205,9 @@ async function openReplication(
   const discovery = new SeedDiscovery({ self, join, routes, peers, directory, membership, timers, random });
   const rollbackCheck = new RollbackCheck({ metadata, directory, membership, clock, timers, telemetry, onNewOrigin });
   const onContradicted: ReplicateDeps["onContradicted"] = (...evidence) => rollbackCheck.contradicted(...evidence);
-  const isAlone = join.length === 0 && membership.members().length <= 1;
+  const isAlone = isRescue || (join.length === 0 && membership.members().length <= 1);
   // Before anything can be written. A new origin needs no check: no other node can know more of it than this one.
-  if (!isAlone && !metadata.isNew && !forceSolo && !isRescue) rollbackCheck.hold();
+  if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.hold();
   const watchParked = new WatchParked({ metadata, ...world });
   const watchDisk = new WatchDisk({ reserve: ports.disk.reserve, metadata, clock, timers, telemetry });
   const watchClock = new WatchClock({ holds, membership, ...world });
@@ -230,7 +231,6 @@ async function openStorage(
   const writeRate = { perSecond: limits.changesPerSecond, burst: limits.changesBurst };
   const store = { kv, clock, random, telemetry, writeRate, ...tunables };
   const metadata = await Metadata.open(store, { cluster, node, region });
-  if (isRescue === true) metadata.fence(new Error("it was started with --rescue"), "info");
   // Nobody will be asked whether the directory was restored, so it is treated as if it had been.
   if (forceSolo && !metadata.isNew) {
     const origin = await metadata.rotateOrigin(metadata.self.origin);
@@ -257,6 +257,6 @@ async function openStorage(
   });
   // A client that will send another chunk keeps a connection.
   const bounds = { sessionsPerClientMax: limits.uploadsPerClient, idleFilesMax: limits.connections };
-  const uploads = await Uploads.open({ blobs, disk, metadata, clock, timers, random, telemetry, ...bounds });
+  const uploads = await Uploads.open({ blobs, disk, metadata, clock, timers, random, telemetry, ...bounds }, isRescue);
   return { metadata, blobs, uploads };
 }

@@ -17,7 +17,7 @@ export const NO_PEERS: Ports["peers"] = () => ({
 });
 
 /** Makes a live node's configuration safe to use beside that node. @throws {CliError} without a data directory. */
-export async function rescueConfig({ scanner: _, ...config }: RunConfig): Promise<RunConfig> {
+export async function rescueConfig({ scanner: _unused, ...config }: RunConfig): Promise<RunConfig> {
   if ((await namesIn(config.data))?.includes("journal") !== true) {
     throw new CliError({
       exitCode: EXIT.notFound,

@@ -88,10 +88,9 @@ export class Uploads {
   }
 
   /** Resolves when expired sessions and bytes without a session are gone, or the log says why they are not. */
-  static async open(deps: UploadsDeps): Promise<Uploads> {
+  static async open(deps: UploadsDeps, isReadOnly = false): Promise<Uploads> {
     const uploads = new Uploads(deps);
-    // A node that starts fenced, as in rescue mode, leaves everything as it is.
-    if (deps.metadata.fenceReason() === undefined) await uploads.#sweepAndRepeat();
+    if (!isReadOnly) await uploads.#sweepAndRepeat();
     return uploads;
   }
 

@@ -24,6 +24,6 @@ test("a node in rescue mode sets no timer and changes no row, not even after a p
 
   expect(timers.pending).toBe(0);
   expect(node.writes.fenceReason()?.message).toContain("--rescue");
-  await world.run(node.stop());
   expect(await Array.fromAsync(dumpMetadata(kv))).toEqual(before);
+  await world.run(node.stop());
 });
