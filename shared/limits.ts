@@ -99,6 +99,8 @@ export const DISK_FULL_RETRY_AFTER_SECONDS = 60;
  */
 export const RESERVE_BYTES = 64 * MIB;
 export const RESERVE_PARTS = 8;
+/** Parts that are released only for deletes and collection: whoever has filled the disk may take the others too. */
+export const RESERVE_PARTS_FOR_DELETES = 3;
 /** Free space that must be left beside a batch of metadata for it to begin: LevelDB also writes in the background. */
 export const COMMIT_SPACE_BYTES = 8 * MIB;
 /**
@@ -375,7 +377,10 @@ invariant(
     BODY_IDLE_MS_MAX,
   "a fetch without a holder ends before its readers do",
 );
-invariant(RESERVE_PARTS > FREE_FILES_MIN, "a reserve that is given up leaves as many names as a batch needs");
+invariant(
+  RESERVE_PARTS - RESERVE_PARTS_FOR_DELETES > FREE_FILES_MIN,
+  "a reserve that is given up leaves as many names as a batch needs",
+);
 invariant(COMMIT_SPACE_BYTES < RESERVE_BYTES, "a reserve that is given up makes room for batches");
 invariant(
   4 * JOURNAL_BULK_FACTOR * JOURNAL_SEGMENT_BYTES < UPLOAD_FREE_BYTES_MIN,

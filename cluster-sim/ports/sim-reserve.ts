@@ -31,8 +31,8 @@ export class SimReserve implements Reserve {
 
   readonly isWhole = (): boolean => this.#parts === RESERVE_PARTS;
 
-  readonly release = async (): Promise<void> => {
-    this.#parts = 0;
+  readonly release = async (partsKept = 0): Promise<void> => {
+    this.#parts = Math.min(this.#parts, partsKept);
     await Promise.resolve();
     this.#onReleased();
   };

@@ -11,8 +11,8 @@ export type Reserve = {
   readonly heldBytes: () => number;
   /** Whether all of it is held. */
   readonly isWhole: () => boolean;
-  /** Frees the whole reserve; the space can be written to when this resolves. Does nothing when there is none. */
-  readonly release: () => Promise<void>;
+  /** Frees the reserve, except for `partsKept`. The space can be written to when this resolves. */
+  readonly release: (partsKept?: number) => Promise<void>;
   /**
    * Allocates the next missing part, of a few MiB, so that the disk is not busy with it for long.
    * @throws {DiskFullError} when there is no room for it after all; {DurabilityError} when the disk fails.

@@ -63,6 +63,7 @@ export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<Gc
   const before = collectionState(deps);
   if (before.state !== "on") return before;
 
+  await metadata.holds.makeRoom();
   const members = [metadata.self.node, ...otherNames(deps)];
   const behind = await syncBarrier(
     deps,
@@ -81,6 +82,8 @@ export async function settle(
   members: readonly NodeId[],
 ): Promise<VersionVector> {
   const { metadata } = deps;
+  // The caller waits until its deletes are stored here.
+  await metadata.holds.makeRoom();
   let held = metadata.versionVector();
   await metadata.settled(() => {
     held = metadata.versionVector();

@@ -1,12 +1,17 @@
 /**
  * Watches the free room on the disk, and keeps a reserve, which it takes a part at a time while there is plenty. When a
- * batch needed the reserve, this node makes no more changes of its own, so that what is left goes to work already begun
- * and to changes from peers. It makes changes again when there is room for uploads.
+ * batch needed the reserve, this node makes no more changes of its own but deletes, so that what is left goes to work
+ * already begun, to changes from peers and to collection. It makes all changes again when there is room for uploads.
  */
 
 import { formatSize } from "../../../shared/config/units.ts";
 import { DiskFullError, DurabilityError } from "../../../shared/disk-errors.ts";
-import { RESERVE_BYTES, UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
+import {
+  COMMIT_SPACE_BYTES,
+  RESERVE_BYTES,
+  RESERVE_PARTS_FOR_DELETES,
+  UPLOAD_FREE_BYTES_MIN,
+} from "../../../shared/limits.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { DiskSpace } from "../../ports/peers.ts";
 import type { Reserve } from "../../ports/reserve.ts";
@@ -19,6 +24,7 @@ import { Tasks } from "../runtime/tasks.ts";
 export const DISK_WATCH_MS = 1_000;
 /** How long after a start a node begins to create its reserve, one part with each check of the free space. */
 export const RESERVE_START_MS = 10_000;
+const ROOM_FOR_DELETES_BYTES = 2 * COMMIT_SPACE_BYTES;
 
 export type WatchDiskDeps = {
   readonly reserve: Reserve;
@@ -42,6 +48,7 @@ export class WatchDisk {
   constructor(deps: WatchDiskDeps) {
     this.#deps = deps;
     this.#heldBytes = deps.reserve.heldBytes();
+    deps.metadata.holds.makeRoom = async () => await this.#makeRoom();
   }
 
   /** Says why uploads, and pulls of layers that are not here, are refused; `undefined` while there is room for them. */
@@ -62,6 +69,13 @@ export class WatchDisk {
   async stop(): Promise<void> {
     this.#timer?.cancel();
     await this.#tasks.ended();
+  }
+
+  async #makeRoom(): Promise<void> {
+    const { reserve } = this.#deps;
+    const isShort = (): boolean => (this.#freeBytes() ?? Number.POSITIVE_INFINITY) < ROOM_FOR_DELETES_BYTES;
+    if (isShort()) await reserve.release(RESERVE_PARTS_FOR_DELETES);
+    if (isShort()) await reserve.release();
   }
 
   #look(): void {

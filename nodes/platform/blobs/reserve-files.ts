@@ -69,9 +69,9 @@ export class ReserveFiles implements Reserve {
 
   readonly isWhole = (): boolean => this.#held.size >= RESERVE_PARTS;
 
-  readonly release = async (): Promise<void> => {
-    const names = [...this.#held, ...this.#unfinished];
-    this.#held.clear();
+  readonly release = async (partsKept = 0): Promise<void> => {
+    const names = [...this.#held.values().drop(partsKept), ...this.#unfinished];
+    for (const name of names) this.#held.delete(name);
     this.#unfinished.clear();
     for (const name of names) {
       await usingDisk("releasing the reserve", async () => await rm(join(this.#folder, name), { force: true }));

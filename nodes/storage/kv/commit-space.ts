@@ -1,12 +1,17 @@
 /**
  * Makes room for the metadata on a disk that may be full. A batch that fails half-way ends the node's right to write.
  * Lack of room would be a poor reason for that, because nothing is lost and it passes. So before a batch is begun there
- * must be room for it and for what LevelDB does behind it. If there is not, the reserve is given up; if that is not
- * enough either, the batch is refused as a whole. Others may take the room between the check and the write. Then the
- * write fails, the reserve is given up, and the write is tried once more.
+ * must be room for it and for what LevelDB does behind it. If there is not, most of the reserve is given up; if that is
+ * not enough, the batch is refused as a whole. Others may take the room between the check and the write. Then the
+ * write fails, the whole reserve is given up, and the write is tried once more.
  */
 import { DiskFullError } from "../../../shared/disk-errors.ts";
-import { CHECKPOINT_LEAVES_BYTES, COMMIT_SPACE_BYTES, UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
+import {
+  CHECKPOINT_LEAVES_BYTES,
+  COMMIT_SPACE_BYTES,
+  RESERVE_PARTS_FOR_DELETES,
+  UPLOAD_FREE_BYTES_MIN,
+} from "../../../shared/limits.ts";
 import type { KvWrite } from "../../ports/kv.ts";
 import type { Reserve } from "../../ports/reserve.ts";
 
@@ -21,7 +26,7 @@ export class CommitSpace {
   async expectFor(writes: readonly KvWrite[]): Promise<void> {
     const bytes = sizeOf(writes);
     if (this.#has(bytes)) return;
-    await this.#reserve.release();
+    await this.#reserve.release(RESERVE_PARTS_FOR_DELETES);
     if (!this.#has(bytes)) throw new DiskFullError("no space left for the metadata");
   }
 

@@ -38,7 +38,7 @@ export type TransactionDeps = {
   /** Returns the identity at the moment of a write: while a transaction reads, the node may go on under a new origin. */
   readonly self: () => NodeIdentity;
   readonly actor: string;
-  readonly holds: Pick<WriteGate, "expectNone" | "expectAllowed" | "isDeferring">;
+  readonly holds: Pick<WriteGate, "expectNone" | "expectNoneForDelete" | "makeRoom" | "expectAllowed" | "isDeferring">;
   readonly rate: Pick<WriteRate, "expectSpace" | "spend">;
   readonly wallMs: number;
   /** Timestamp up to which this node has promised to write nothing more. */
@@ -77,7 +77,8 @@ export class Transaction extends MetadataReader {
    * the transaction's first op would exceed the rate.
    */
   async set(key: RegisterKey, value: RegisterValue, content?: Uint8Array, isRenewed = false): Promise<void> {
-    const { rows, rate } = this.#deps;
+    const { rows, rate, holds } = this.#deps;
+    if (value.kind === "removed" && !this.#hasWritten) await holds.makeRoom();
     const { dot, isNew } = await rows.decide(() => this.#write(key, value, content, isRenewed));
     this.#dots.push(dot);
     if (!isNew) return;
@@ -98,7 +99,8 @@ export class Transaction extends MetadataReader {
     }
 
     holds.expectAllowed(key, actor);
-    holds.expectNone();
+    if (value.kind === "removed") holds.expectNoneForDelete();
+    else holds.expectNone();
     if (holds.isDeferring) throw new WriteDeferredError();
     if (!this.#hasWritten) rate.expectSpace();
     const hlc = this.#tick();

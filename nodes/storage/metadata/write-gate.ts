@@ -23,6 +23,8 @@ type Deferral = { readonly onWrite: () => void; readonly ended: PromiseWithResol
 export class WriteGate {
   /** Throws to refuse one op. Accounts set it, because they may be turned on after a request was authorized. */
   expectAllowed: (key: RegisterKey, actor: string) => void = () => undefined;
+  /** To be awaited before work that frees disk space, because it has to write first. The disk monitor sets it. */
+  makeRoom: () => Promise<void> = async () => await Promise.resolve();
   readonly #telemetry: Pick<Telemetry, "set" | "log">;
   readonly #reasons = new Map<HoldName, string>();
   #deferral: Deferral | undefined;
@@ -83,5 +85,10 @@ export class WriteGate {
       message: `this node accepts no writes for now: ${first}`,
       retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
     });
+  }
+
+  /** Like `expectNone`, but a full disk holds no deletes: they are how it gets free. */
+  expectNoneForDelete(): void {
+    for (const name of this.#reasons.keys()) if (name !== "disk") this.expectNone(name);
   }
 }

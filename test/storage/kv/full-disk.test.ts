@@ -2,7 +2,13 @@
 import { describe, expect, test } from "vitest";
 
 import { DiskFullError } from "../../../shared/disk-errors.ts";
-import { CHECKPOINT_LEAVES_BYTES, COMMIT_SPACE_BYTES, RESERVE_BYTES, RESERVE_PARTS } from "../../../shared/limits.ts";
+import {
+  CHECKPOINT_LEAVES_BYTES,
+  COMMIT_SPACE_BYTES,
+  RESERVE_BYTES,
+  RESERVE_PARTS,
+  RESERVE_PARTS_FOR_DELETES,
+} from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { imageNamed, LATEST, openMetadata, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
 import { JournaledStore } from "../../support/simulated/journaled-store.ts";
@@ -19,14 +25,14 @@ async function storeWithReserve(): Promise<JournaledStore> {
 }
 
 describe("a metadata store on a disk that is full", () => {
-  test("gives up its reserve for a batch, but not while there is room", async () => {
+  test("gives up most of its reserve for a batch, but not while there is room", async () => {
     const store = await storeWithReserve();
     expect(store.reserve.heldBytes()).toBe(RESERVE_BYTES);
 
     store.freeBytes = RESERVE_BYTES + COMMIT_SPACE_BYTES - 1;
     await store.put({ in: "the reserve" });
 
-    expect(store.reserve.heldBytes()).toBe(0);
+    expect(store.reserve.heldBytes()).toBe((RESERVE_BYTES / RESERVE_PARTS) * RESERVE_PARTS_FOR_DELETES);
     expect(await store.contents()).toEqual({ before: "it was full", in: "the reserve" });
   });
 
