@@ -11,6 +11,7 @@ export const PurgeRequestSchema = Type.Object(
   },
   { additionalProperties: false },
 );
+export type PurgeRequestJson = Static<typeof PurgeRequestSchema>;
 
 export const PurgeResultSchema = Type.Object({
   complete: Type.Boolean({ description: "Whether every member has confirmed that all but `kept` is gone." }),

@@ -128,6 +128,27 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       expect(asked).toEqual([options, undefined, 5, 6, US.region, [US.node], "plan"]);
     });
 
+    test("carries the steps of a purge and their answers", async () => {
+      const asked: unknown[] = [];
+      const answer = { items: [{ digest: LAYER, bytes: 2 ** 40, keptBy: ["app:v1"] }], hasMore: true, problem: "full" };
+      const link = await linkTo({
+        purge: async (step) => {
+          asked.push(step);
+          return answer;
+        },
+      });
+      const steps = [
+        { kind: "list", target: "trash" },
+        { kind: "list", target: { repo: REPO, digest: LAYER } },
+        { kind: "notice", digests: [LAYER] },
+      ] as const;
+
+      await pair.run(async () => {
+        for (const step of steps) expect(await link.purge(step, NEVER)).toEqual(answer);
+      });
+      expect(asked).toEqual(steps);
+    });
+
     test("delivers checks of the store, from its beginning and from a digest", async () => {
       const link = await linkTo({});
       const page = { blobs: 2, bytes: 2 ** 40 };

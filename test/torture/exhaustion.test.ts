@@ -26,6 +26,18 @@ describe.skipIf(!isPossible)("a disk that becomes full before each request of a 
   );
 });
 
+describe.skipIf(!isPossible)("a disk without a free byte", () => {
+  test.each(sample([false, true], 1))(
+    "is freed by rm and gc purge, and pushes resume (restarted while full: %s)",
+    async (isRestarted) => {
+      expect(await inSandbox.collectWhenFull({ isRestarted })).toEqual({
+        freeBlocksWhenFull: 0,
+        purged: expect.stringMatching(/eu-1 +3 +256MiB/),
+      });
+    },
+  );
+});
+
 describe.skipIf(!isPossible)("a node whose disk has less free space than its reserve", () => {
   test.each(["small-ext4", "small-tmpfs"] as const)(
     "serves reads, and refuses every upload before it starts (%s)",

@@ -73,8 +73,13 @@ export class Garbage {
         .flatMap((key) =>
           key.kind === "blob" && key.digest === blob && oracle.winner(key)?.value.kind === "linked" ? key.repo : [],
         );
-      // No rule applies to a blob that all its repositories have deleted. It stays while a manifest names it.
-      if (certain.get(blob)?.length === 0 && relinked.length === 0) return false;
+      if (certain.get(blob)?.length === 0 && relinked.length === 0) {
+        // A blob that all its repositories have deleted stays with its manifests, unless all of them are barred.
+        const naming = oracle
+          .linked()
+          .filter(({ digest }) => imageWith(digest).blobs.some((bytes) => digestOf(bytes) === blob));
+        return repos.length === 0 && naming.every(({ repo }) => isNever(policy, repo, host.region));
+      }
       const isBarredAt = ({ region }: NodeHost): boolean =>
         [...repos, ...relinked].every((repo) => isNever(policy, repo, region));
       return isBarredAt(host) && hosts.some((other) => !other.isGone && !isBarredAt(other));

@@ -92,6 +92,7 @@ export class Collector {
 
   async #outcomeOf(action: GcAction): Promise<Outcome> {
     if (action === "retain") {
+      await this.#deps.metadata.holds.makeRoom();
       const { waitingFor, ...deleted } = await this.#deps.retention.run(this.#stopping.signal);
       return { ...this.state(), retention: waitingFor === undefined ? deleted : { ...deleted, waits: waitingFor } };
     }
@@ -134,7 +135,7 @@ export class Collector {
   }
 
   async #cycle(isDryRun: boolean): Promise<Outcome> {
-    const { blobs, config, clock, metadata } = this.#deps;
+    const { blobs, config, clock, metadata, policy, transfers } = this.#deps;
     const { signal } = this.#stopping;
     const startedMs = blobs.pins.nowMs();
     const state = await passBarrier(this.#deps, signal);
@@ -151,7 +152,8 @@ export class Collector {
     };
     const stableAtMs = state.state === "on" ? startedMs : 0;
     const scanner = scannerOf(this.#deps, signal);
-    await new Sweep({ ...this.#deps, periods: config.gc, scanner, stableAtMs, isDryRun, onGarbage }).run();
+    const isBarred: SweepDeps["isBarred"] = (repo) => !policy.current().isUnknown && !transfers.residency.allows(repo);
+    await new Sweep({ ...this.#deps, periods: config.gc, scanner, stableAtMs, isBarred, isDryRun, onGarbage }).run();
     await this.#evictor.run(isDryRun, onEvicted, signal);
     if (!isDryRun) await blobs.pins.save();
     return { ...state, cycle: tally.finish(clock.wallMs()) };

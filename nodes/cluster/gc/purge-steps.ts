@@ -76,8 +76,9 @@ export class PurgeSteps {
     const { state, reason = state } = await passBarrier(this.#deps, signal);
     if (state !== "on") return { items: [], problem: reason };
     const scanner = scannerOf(this.#deps, signal);
-    if (target === "trash") return await listTrash(scanner, blobs.pins);
-    return { items: await listImage(scanner, new MetadataReader(new StoredView(kv)), target) };
+    const reader = new MetadataReader(new StoredView(kv));
+    if (target === "trash") return await listTrash(scanner, reader, blobs.pins);
+    return { items: await listImage(scanner, reader, target) };
   }
 
   async #notice(digests: readonly Digest[]): Promise<PurgeAnswer> {
@@ -122,8 +123,9 @@ export class PurgeSteps {
 
     // Listed again, because a node may have joined since the notices were sent.
     const unaware = new Set(otherMembers(directory, membership).map(({ node }) => node));
-    for (const { node, answer } of answers)
+    for (const { node, answer } of answers) {
       if (answer !== undefined && answer.problem === undefined) unaware.delete(node);
+    }
     return unaware.size === 0 ? undefined : `no confirmation from ${[...unaware].join(", ")}`;
   }
 

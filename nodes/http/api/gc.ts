@@ -1,5 +1,9 @@
 import { GcClusterSchema, GcWhyQuerySchema, GcWhySchema } from "../../../shared/api/gc.ts";
+import { type PurgeRequestJson, PurgeRequestSchema, PurgeResultSchema } from "../../../shared/api/purge.ts";
+import type { PurgeTarget } from "../../../shared/cluster/purge-step.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { Route } from "../request/call.ts";
 import { apiRoute } from "./api-route.ts";
 
@@ -37,4 +41,26 @@ export const GC_ROUTES: readonly Route[] = [
     response: GcWhySchema,
     handle: async ({ query, signal }, { operations }) => await operations.gc.why(parseDigest(query.digest), signal),
   }),
+  apiRoute({
+    method: "POST",
+    path: "/gc/purge",
+    access: "manage",
+    summary: "Remove a deleted image, or all garbage, from every node now",
+    body: PurgeRequestSchema,
+    response: PurgeResultSchema,
+    handle: async ({ json, actor, signal }, { operations }) =>
+      await operations.purge.run({ target: purgeTargetOf(json), actor }, signal),
+  }),
 ];
+
+function purgeTargetOf({ image, trash = false }: PurgeRequestJson): PurgeTarget {
+  if (trash && image === undefined) return "trash";
+  const [, name, digest] = /^([^@]*)@(.*)$/.exec(image ?? "") ?? [];
+  if (!trash && name !== undefined && digest !== undefined) {
+    return { repo: parseRepositoryName(name), digest: parseDigest(digest) };
+  }
+  throw new RegistryError("UNSUPPORTED", undefined, {
+    status: 400,
+    message: "give either image, as NAME@DIGEST, or trash: true",
+  });
+}

@@ -3,11 +3,13 @@
  * file makes the answer true. Manifests go only after all members have confirmed that the blobs are gone, so a purge
  * that was interrupted finds the rest when it is repeated.
  */
+
 import { PURGE_LISTED_MAX, type PurgeResult } from "../../../shared/api/purge.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { PurgeAnswer, PurgeStep, PurgeTarget } from "../../../shared/cluster/purge-step.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { Accounts } from "../../cluster/accounts/accounts.ts";
 import { type AskMembersDeps, askMembers, CYCLE_TIMEOUT_MS } from "../../cluster/gc/ask-members.ts";
 import type { Collector } from "../../cluster/gc/collector.ts";
 import { expectNoOutdatedMembers } from "../../cluster/membership/outdated-members.ts";
@@ -24,7 +26,11 @@ const SETBACKS_MAX = 3;
 export type PurgeRequest = { readonly target: PurgeTarget; readonly actor: string };
 
 export type PurgeDeps = AskMembersDeps &
-  DeleteOrphansDeps & { readonly gc: Pick<Collector, "purgeStep">; readonly telemetry: Pick<Telemetry, "log"> };
+  DeleteOrphansDeps & {
+    readonly accounts: Pick<Accounts, "auditLog">;
+    readonly gc: Pick<Collector, "purgeStep">;
+    readonly telemetry: Pick<Telemetry, "log">;
+  };
 
 export class Purge {
   readonly #deps: PurgeDeps;
@@ -42,12 +48,12 @@ export class Purge {
     const { target, actor } = request;
     expectNoOutdatedMembers(this.#deps, "purge", PURGE_PROTOCOL);
     const result = await new PurgeRun(this.#deps, request, signal).run();
-    const facts = {
-      target: target === "trash" ? target : formatManifestName(target),
-      actor,
-      problems: result.problems,
-    };
-    this.#deps.telemetry.log("info", result.complete ? "purged" : "a purge is incomplete", facts);
+    const subject = target === "trash" ? target : formatManifestName(target);
+    const detail = result.complete ? "complete" : "incomplete";
+    this.#deps.telemetry.log("info", `a purge is ${detail}`, { subject, actor, problems: result.problems });
+    if (result.nodes.length + result.deleted.length > 0) {
+      await this.#deps.accounts.auditLog.record(actor, { action: "gc.purge", subject, detail });
+    }
     return result;
   }
 }

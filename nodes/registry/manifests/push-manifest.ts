@@ -259,8 +259,14 @@ async function lacksBlob(
  * manifest alone does not link them in other regions, and must not: that would open blobs of other repositories.
  */
 async function linkExternal(transaction: Transaction, { repo, manifest }: Pushed, elsewhere: Elsewhere): Promise<void> {
-  for (const { digest } of manifest.external.filter(isSupported)) {
-    if (!(await hasBlob(transaction, repo, digest, { isKnown: false, elsewhere }))) continue;
-    await transaction.set({ kind: "blob", repo, digest }, { kind: "linked" }, undefined, true);
+  for (const { digest, urls } of manifest.external.filter(isSupported)) {
+    if (await hasBlob(transaction, repo, digest, { isKnown: false, elsewhere })) {
+      await transaction.set({ kind: "blob", repo, digest }, { kind: "linked" }, undefined, true);
+    } else if (urls.length === 0 && (await purgeNoticedAt(transaction.view, digest)) !== undefined) {
+      // The client may have been told that the purged part is here, and a pull could get it nowhere else.
+      if ((await transaction.manifestLink(repo, digest)) === undefined) {
+        throw new RegistryError("MANIFEST_BLOB_UNKNOWN", { digest });
+      }
+    }
   }
 }

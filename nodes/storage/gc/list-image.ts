@@ -1,8 +1,10 @@
 /** Lists what a purge of one image would remove, and what keeps the rest. */
+
 import type { PurgeItem } from "../../../shared/cluster/purge-step.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { lastLink } from "../images/deletions.ts";
 import { type ManifestName, RepositoryGraph, subjectOfTag } from "../images/repository-graph.ts";
 import type { MetadataReader } from "../metadata/metadata-reader.ts";
 import * as keys from "../schema/keys.ts";
@@ -56,12 +58,13 @@ async function isStoredFor(reader: MetadataReader, { repo, digest }: ManifestNam
 }
 
 async function readTree(scope: Scope, top: Digest): Promise<Tree> {
-  const { graph, reader } = scope;
+  const { graph, reader, repo } = scope;
   const referrers = await deletedReferrers(scope);
   const tree = new Map<Digest, readonly Digest[]>();
   const manifests = new Set([top]);
   for (const digest of manifests) {
-    const parts = await graph.directPartsOf({ manifest: await storedManifest(reader, digest), absent: [] });
+    const absent = await neverPushed(reader, { repo, digest });
+    const parts = await graph.directPartsOf({ manifest: await storedManifest(reader, digest), absent });
     const attachments = [
       ...(await graph.attachmentsOf(digest)),
       ...(referrers.get(digest) ?? []),
@@ -75,6 +78,15 @@ async function readTree(scope: Scope, top: Digest): Promise<Tree> {
     for (const attachment of attachments) manifests.add(attachment);
   }
   return tree;
+}
+
+/** Returns what a sparse manifest was pushed without, and that has not come since. */
+async function neverPushed(reader: MetadataReader, name: ManifestName): Promise<readonly Digest[]> {
+  const absent: Digest[] = [];
+  for (const digest of (await lastLink(reader, name))?.absent ?? []) {
+    if (!(await isStoredFor(reader, { ...name, digest }))) absent.push(digest);
+  }
+  return absent;
 }
 
 /** By subject. */

@@ -1,6 +1,7 @@
 import { PURGE_LISTED_MAX } from "../../../shared/api/purge.ts";
 import type { PurgeAnswer, PurgeItem } from "../../../shared/cluster/purge-step.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
+import type { MetadataReader } from "../metadata/metadata-reader.ts";
 import { FingerprintSet } from "./fingerprint-set.ts";
 import type { Pins } from "./pins.ts";
 import { findReferences, namedIn } from "./references.ts";
@@ -14,7 +15,7 @@ const BATCH_DIGESTS = 4_000;
  * Lists a batch of this node's garbage, in whatever stage. A pinned blob that no deleted manifest names is listed as kept:
  * it is probably the upload of a push that is still going on.
  */
-export async function listTrash(scanner: Scanner, pins: Pins): Promise<PurgeAnswer> {
+export async function listTrash(scanner: Scanner, reader: MetadataReader, pins: Pins): Promise<PurgeAnswer> {
   const { needed, live } = await findReferences(scanner);
   const ofDeleted = new FingerprintSet();
   const batch = new Set<Digest>();
@@ -26,7 +27,9 @@ export async function listTrash(scanner: Scanner, pins: Pins): Promise<PurgeAnsw
     const parts = namedIn(content, true).filter((part) => !needed.has(part));
     for (const part of parts) ofDeleted.add(part);
     if (needed.has(digest) || batch.size >= BATCH_DIGESTS) continue;
-    for (const part of [digest, ...parts]) batch.add(part);
+    batch.add(digest);
+    // In the same batch: without their manifest they would pass for uploads.
+    for (const part of parts) if ((await reader.blob(part)) !== undefined) batch.add(part);
     hasIndex ||= namedIn(content, false).some((child) => !live.has(child));
   }
   for await (const { digest } of storedBlobs(scanner)) {

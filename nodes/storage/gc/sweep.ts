@@ -13,6 +13,7 @@ import type { Transaction } from "../metadata/transaction.ts";
 import type { Row } from "../metadata/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeBlob, decodeContent } from "../schema/rows.ts";
+import { findBarredDeletes, type IsBarred, isBarredDelete } from "./barred-deletes.ts";
 import { readMark, writeMark } from "./garbage-mark.ts";
 import { dropContent, dropGarbageRows, isStillGarbage } from "./garbage-rows.ts";
 import { dropExpiredNotice } from "./purge-notice.ts";
@@ -26,12 +27,15 @@ export type SweepDeps = {
   readonly scanner: Scanner;
   /** See `stageAt`. 0 when the barrier failed: then garbage is only marked. */
   readonly stableAtMs: number;
+  /** Whether the policy keeps the repository out of this region. */
+  readonly isBarred: IsBarred;
   readonly isDryRun: boolean;
   readonly onGarbage: (digest: Digest, bytes: number, stage: GarbageStage) => void;
 };
 
 export class Sweep {
   readonly #deps: SweepDeps;
+  #barredDeletes: ReadonlySet<Digest> = new Set();
 
   constructor(deps: SweepDeps) {
     this.#deps = deps;
@@ -39,7 +43,9 @@ export class Sweep {
 
   /** Passes must not overlap. */
   async run(): Promise<void> {
-    const references = await findReferences(this.#deps.scanner);
+    const { scanner, metadata, isBarred } = this.#deps;
+    const references = await findReferences(scanner);
+    this.#barredDeletes = await findBarredDeletes(scanner, metadata.reader, isBarred);
     await this.#sweepSelfLinks(references);
     await this.#sweepTable(keys.blobs(undefined), references, (row) => decodeBlob(row).size);
     await this.#sweepTable(keys.allContents(), references, (row) => decodeContent(row).bytes.length);
@@ -59,15 +65,25 @@ export class Sweep {
     }
   }
 
-  async #sweepTable(span: keys.KeySpan, { needed }: References, sizeOf: (row: Uint8Array) => number): Promise<void> {
+  async #sweepTable(span: keys.KeySpan, references: References, sizeOf: (row: Uint8Array) => number): Promise<void> {
     await this.#forRows(
       span,
-      (key) => !needed.has(keys.digestPart(key, 0)),
+      (key) => this.#isGarbage(keys.digestPart(key, 0), references),
       async ({ key, value }) => {
         const digest = keys.digestPart(key, 0);
         this.#deps.onGarbage(digest, sizeOf(value), await this.#advance(digest));
       },
     );
+  }
+
+  #isGarbage(digest: Digest, { needed }: References): boolean {
+    return !needed.has(digest) || this.#barredDeletes.has(digest);
+  }
+
+  async #isStillGarbage(transaction: Transaction, digest: Digest): Promise<boolean> {
+    if (!this.#barredDeletes.has(digest)) return await isStillGarbage(transaction, digest);
+    const isMarked = (await readMark(transaction.view, digest)) !== undefined;
+    return isMarked && (await isBarredDelete(transaction, digest, this.#deps.isBarred));
   }
 
   /** Returns the stage that the digest is in afterwards. */
@@ -93,7 +109,7 @@ export class Sweep {
 
   async #trash(digest: Digest): Promise<boolean> {
     return await this.#transact(async (transaction) => {
-      const isGarbage = await isStillGarbage(transaction, digest);
+      const isGarbage = await this.#isStillGarbage(transaction, digest);
       if (isGarbage) this.#mark(transaction, digest, "trash");
       return isGarbage;
     });
@@ -102,17 +118,17 @@ export class Sweep {
   async #remove(digest: Digest): Promise<boolean> {
     const { blobs } = this.#deps;
     return await blobs.remove(digest, async (transaction) => {
-      if (!(await isStillGarbage(transaction, digest))) return false;
+      if (!(await this.#isStillGarbage(transaction, digest))) return false;
       await dropContent(transaction, digest);
       await dropGarbageRows(transaction, blobs.pins, digest);
       return true;
     });
   }
 
-  async #unmarkReferenced({ needed }: References): Promise<void> {
+  async #unmarkReferenced(references: References): Promise<void> {
     await this.#forRows(
       keys.allGarbage(),
-      (key) => needed.has(keys.digestPart(key, 0)),
+      (key) => !this.#isGarbage(keys.digestPart(key, 0), references),
       async ({ key }) => await this.#transact(async (transaction) => transaction.deleteLocal(keys.keyOf(key))),
     );
   }

@@ -31,6 +31,10 @@ export function manifestNames(scanner: Scanner): AsyncGenerator<InRepository, vo
   return namesIn(scanner, keys.manifestRegisters());
 }
 
+export function blobRegisterNames(scanner: Scanner): AsyncGenerator<InRepository, void> {
+  return namesIn(scanner, keys.blobRegisters());
+}
+
 async function* namesIn(scanner: Scanner, span: keys.KeySpan): AsyncGenerator<InRepository, void> {
   for await (const page of scanner.pages(span)) {
     for (const { key } of page) yield { repo: keys.repositoryPart(key, 0), digest: keys.digestPart(key, 1) };

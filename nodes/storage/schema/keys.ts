@@ -276,6 +276,10 @@ export function manifestPastsIn(repo: RepositoryName): KeySpan {
   return under(text("i", repo));
 }
 
+export function blobRegisters(): KeySpan {
+  return allOf("x");
+}
+
 export function blobRegistersIn(repo: RepositoryName): KeySpan {
   return under(text("x", repo));
 }

@@ -114,6 +114,19 @@ describe.skipIf(!requirements.seaweedfs().available)("a node on S3", () => {
     await expectImages(eu.client, ["kept"]);
   });
 
+  test("has no object of an image left when its purge returns", async () => {
+    const { onS3, keyOf, objects } = setUp();
+    await using eu = await startConfiguredNode(onS3);
+    for (const tag of ["kept", "leaked"]) await pushImage(eu.client, tag);
+    const name = `http://${eu.registry}/${REPO}`;
+    const leaked = `${name}@${(await type(["digest", `${name}:leaked`])).out.trim()}`;
+    await type(["rm", leaked]);
+
+    expect((await type(["gc", "purge", leaked])).exitCode).toBe(0);
+
+    expect(await objects()).toEqual([keyOf(layerOf("kept").digest)]);
+  });
+
   test(`exchanges images of ${LARGE_MIB} MiB with a region on disk, both ways`, SLOW, async () => {
     const { onS3, keyOf, objects } = setUp();
     await using eu = await startConfiguredNode(onS3);

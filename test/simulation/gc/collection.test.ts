@@ -1,9 +1,11 @@
 import { describe, expect, test, vi } from "vitest";
+import { RESERVE_PARTS_FOR_DELETES } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { indexOf } from "../../unit/registry/regions.ts";
+import { push } from "../placement/placing.ts";
 
 const GC = { grace: "10s", trash: "10s", interval: "1s" };
 const UNTIL_TRASHED_MS = 15_000;
@@ -182,7 +184,55 @@ describe("a pin", () => {
   });
 });
 
+test.each([
+  ["leaves a region that became never, though its manifest stays", undefined, ["eu-1"]],
+  ["stays there for an image of an allowed repository", "push", BOTH],
+  ["stays there if it was uploaded again", "upload", BOTH],
+] as const)("a deleted blob %s", async (_, again, holders) => {
+  const { cluster, world, eu, us } = await pushed({ minRegions: 2 });
+  const request = { repo: parseRepositoryName("app"), digest: digestOf(LAYER), actor: "test" };
+  await eu.run(async ({ deleteBlob }) => await deleteBlob.run(request, SIGNAL));
+  await cluster.apply({ replication: [{ match: "app", regions: { us: "never" } }] });
+
+  await world.runFor(UNTIL_TRASHED_MS);
+  if (again !== undefined) await us[again]("open", LAYER);
+  await world.runFor(again === "upload" ? UNTIL_TRASHED_MS : UNTIL_REMOVED_MS);
+
+  expect(cluster.holders(LAYER)).toEqual(holders);
+});
+
 describe("collection", () => {
+  test("goes on with deletes and retention on nodes whose disks are too full for pushes", async () => {
+    const { cluster, world, eu, us, image } = await pushed({ minRegions: 2 });
+    const expired = Buffer.from("expired");
+    await push(eu, "ci:old", expired);
+    await cluster.apply({ retention: [{ match: "ci", keepFor: "60s", untagged: "1s" }] });
+    await world.runFor(20_000);
+    for (const { disk, storageFaults } of cluster.members) {
+      storageFaults.takenBytes = disk.reserve.freeBytes();
+      await disk.reserve.release();
+    }
+    await world.runFor(2_000);
+    await expect(us.putManifest("app", manifestOf([BASE]))).rejects.toThrow("its disk is full");
+    expect(cluster.holders(expired)).toEqual(BOTH);
+
+    await us.deleteManifest("app", image);
+    await world.runFor(240_000);
+
+    expect([cluster.holders(LAYER), cluster.holders(expired)]).toEqual([[], []]);
+  });
+
+  test("of another node makes a full member release the rest of its reserve, so that it can confirm", async () => {
+    const { world, eu, us } = await pushed({ gc: { interval: "1h" } });
+    await world.runFor(20_000);
+    await us.disk.reserve.release(RESERVE_PARTS_FOR_DELETES);
+    us.storageFaults.takenBytes = us.disk.reserve.freeBytes();
+
+    const { state } = await eu.run(async ({ gc }) => await gc.perform("run"));
+
+    expect([state, eu.disk.reserve.isWhole(), us.disk.reserve.heldBytes()]).toEqual(["on", true, 0]);
+  });
+
   test("waits during a cut, says for whom, and keeps an image that the other side pushed again", async () => {
     const { cluster, world, eu, us, image } = await pushed();
     const heal = cluster.isolate(us);

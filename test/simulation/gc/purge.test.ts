@@ -54,8 +54,7 @@ async function pushing({ node }: Member, bytes: Buffer): Promise<boolean> {
 /** Runs `act` before the member next does a step of this kind. */
 function beforeStep({ node }: Member, kind: PurgeStep["kind"], act: () => unknown): void {
   const { gc } = node.operations;
-  const spy = vi.spyOn(gc, "purgeStep");
-  spy.mockImplementation(async (step, signal) => {
+  const spy = vi.spyOn(gc, "purgeStep").mockImplementation(async (step, signal) => {
     if (step.kind === kind) {
       spy.mockRestore();
       await act();
@@ -176,6 +175,59 @@ describe("a purge of an image", () => {
       expect([(await purge(eu)).problems, cluster.holders(SECRET), rowsLeft(cluster)]).toEqual([[], [], []]);
     },
   );
+
+  test("that is sparse does not keep it from being pushed again", async () => {
+    const { eu } = await pushed({ config: { allowSparse: true } });
+    const sparse = manifestOf([BASE, OTHER]);
+
+    for (const target of [digestOf(sparse), "trash"] as const) {
+      await eu.deleteManifest("app", await eu.putManifest("app", sparse));
+      expect((await purge(eu, target)).purged).toEqual([digestOf(sparse)]);
+    }
+
+    await eu.putManifest("app", sparse);
+  });
+
+  test("ends a transfer of its layer", async () => {
+    const { cluster, world, eu, us } = await pushed();
+    const large = blob("large", 2_000_000);
+    const image = await eu.push("app", large);
+    cluster.network.set(eu.name, us.name, { latencyMs: 50, bytesPerSecond: 100_000 });
+    const pulled = us.pulling("app", large).catch(String);
+    await world.runFor(1_000);
+    await eu.deleteManifest("app", image);
+
+    expect((await purge(eu, image)).problems).toEqual([]);
+
+    expect(await world.run(pulled)).toContain("purged");
+    expect([cluster.holders(large), await world.run(us.disk.staged())]).toEqual([[], []]);
+  });
+
+  test("either wins against an undelete in another region, or fails and leaves the image whole", async () => {
+    const outcomes = new Set<boolean>();
+    for (let delayMs = 0; !outcomes.has(false); delayMs += 45) {
+      const { cluster, world, eu, us } = await deleted();
+      const request = { repo, reference: parseReference(IMAGE), actor };
+      const undeleting = world
+        .delay(delayMs)
+        .then(async () => await us.node.operations.undelete.run(request, SIGNAL))
+        .then(
+          () => true,
+          () => false,
+        );
+
+      const isPurged = await purge(eu).then(
+        ({ complete }) => complete,
+        () => false,
+      );
+      const isRestored = await world.run(undeleting);
+
+      const holders = [BASE, SECRET].flatMap((bytes) => cluster.holders(bytes).slice(0, 1));
+      expect([isPurged, holders.length]).toEqual(isRestored ? [false, 2] : [true, 0]);
+      outcomes.add(isRestored);
+    }
+    expect(outcomes.size).toBe(2);
+  });
 
   test("removes a copy that turns up after the removal", async () => {
     const { cluster, eu, us } = await deleted();

@@ -8,6 +8,7 @@ import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { clusterText, type GcCommand, whyText } from "./gc-text.ts";
+import { definePurge } from "./purge.ts";
 
 /** The server sends nothing until every node has finished. */
 const CYCLE_TIMEOUT_MS = 3_600_000;
@@ -46,6 +47,7 @@ export function define(program: Command, session: Session): void {
     .description("Inspect and run garbage collection, which frees the space of deleted images.")
     .addHelpText("after", examples([["meridian gc status", "what is garbage, and what holds it up"]]));
   for (const subcommand of SUBCOMMANDS) defineAction(gc, subcommand, session);
+  definePurge(gc, CYCLE_TIMEOUT_MS, session);
 
   withServerOption(withWireOptions(withOutputOptions(gc.command("why"))))
     .description("Explain what keeps a blob or manifest on one node, or when it may go.")

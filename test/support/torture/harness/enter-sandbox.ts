@@ -6,6 +6,7 @@ import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 
 import { temporaryFolder } from "../../temporary-folder.ts";
+import type { CollectWhenFullReport } from "../scenarios/collect-when-full.ts";
 import type { CorruptionReport } from "../scenarios/corruption.ts";
 import type { PeerCorruptionReport } from "../scenarios/corruption-beside-peer.ts";
 import type { ExhaustionReport, TooSmallReport } from "../scenarios/exhaustion.ts";
@@ -46,6 +47,7 @@ export const inSandbox = {
   corruptBesidePeer: async (options: Given) => await reportOf<PeerCorruptionReport>("rot-beside-peer", options),
   exhaustion: async (scenario: "full-ext4" | "full-tmpfs" | "no-inodes", options: Given = {}) =>
     await reportOf<ExhaustionReport>(scenario, options),
+  collectWhenFull: async (options: Given) => await reportOf<CollectWhenFullReport>("collect-when-full", options),
   tooSmall: async (scenario: "small-ext4" | "small-tmpfs") => await reportOf<TooSmallReport>(scenario),
   failingDisk: async (scenario: "late-sync" | "read-only" | "lost-sectors") =>
     await reportOf<FailingDiskReport>(scenario),

@@ -1,5 +1,6 @@
 /** Scenarios that can run in an sandbox, by name. Options are JSON from `enter-sandbox.ts` or the command line. */
 import { execFile } from "node:child_process";
+import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 
@@ -7,6 +8,7 @@ import { type Ballast, BYTES, INODES } from "../harness/ballast.ts";
 import type { Fault, FaultKind } from "../harness/oracle.ts";
 import { PowerDisk } from "../harness/power-disk.ts";
 import { meridian, toyStore } from "../harness/store-process.ts";
+import { type CollectWhenFullReport, collectWhenFull } from "./collect-when-full.ts";
 import { rot } from "./corruption.ts";
 import { corruptBesidePeer } from "./corruption-beside-peer.ts";
 import { type ExhaustionReport, exhaust, startTooSmall, type TooSmallReport } from "./exhaustion.ts";
@@ -28,6 +30,8 @@ export type Options = {
   /** Fault of a toy store, and the kind of fault that the harness must find in it. */
   readonly fault: string;
   readonly kind?: FaultKind;
+  /** For `collect-when-full`. */
+  readonly isRestarted?: boolean;
   /** For `sweep`. */
   readonly faults?: readonly SweepFault[];
   /** For `sweep` and full disks: which share of the cases to run. */
@@ -44,6 +48,7 @@ const run = promisify(execFile);
 
 /** A little more than what the node keeps free for itself and its reserve. */
 const TIGHT_DISK_MIB = 400;
+const ONE_IMAGE_DISK_MIB = 600;
 const SMALL_DISK_MIB = 32;
 const FEW_INODES = 400;
 /** More than the node keeps free for itself. The file is sparse. */
@@ -64,6 +69,7 @@ export const SCENARIOS: ReadonlyMap<string, (options: Options) => Promise<unknow
     async (options: Options) =>
       await onTmpfs(options.place, TIGHT_DISK_MIB, async () => await exhaust(options.place, BYTES, options)),
   ],
+  ["collect-when-full", async (options: Options) => await collectOnTmpfs(options)],
   ["small-ext4", async ({ place }: Options) => await startOnSmallExt4(place)],
   [
     "small-tmpfs",
@@ -120,6 +126,12 @@ async function exhaustExt4({ place, ...share }: Options, ballast: Ballast): Prom
   const report = await exhaust(disk.path, ballast, share);
   await disk.destroy();
   return report;
+}
+
+async function collectOnTmpfs({ place, isRestarted = false }: Options): Promise<CollectWhenFullReport> {
+  const folder = join(place, "eu-1");
+  await mkdir(folder);
+  return await onTmpfs(folder, ONE_IMAGE_DISK_MIB, async () => await collectWhenFull(place, isRestarted));
 }
 
 async function startOnSmallExt4(place: string): Promise<TooSmallReport> {

@@ -1,0 +1,85 @@
+import type { Command } from "commander";
+import { type PurgeResult, PurgeResultSchema } from "../../../../shared/api/purge.ts";
+import { formatSize } from "../../../../shared/config/units.ts";
+import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { findServer } from "../../remote/find-server.ts";
+import { findManagedImage } from "../../remote/managed-image.ts";
+import type { ApiCall, ManagementClient } from "../../remote/management-client.ts";
+import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { printResult } from "../../terminal/output.ts";
+import { confirm } from "../../terminal/prompt.ts";
+import type { Session } from "../../terminal/session.ts";
+import { type Column, formatTable, safeText } from "../../terminal/table.ts";
+
+type PurgeOptions = ServerOptions & { readonly trash?: true; readonly yes?: true };
+type Target = { readonly client: ManagementClient; readonly json: object; readonly description: string };
+
+const COLUMNS: readonly Column[] = [
+  { title: "NODE" },
+  { title: "REMOVED", align: "right" },
+  { title: "FREED", align: "right" },
+];
+
+export function definePurge(gc: Command, timeoutMs: number, session: Session): void {
+  withServerOption(withWireOptions(withOutputOptions(gc.command("purge")), timeoutMs))
+    .description("Remove a deleted image, or all of them, from every node now. It can no longer be undeleted.")
+    .argument("[image]", "NAME@DIGEST of a deleted manifest, or of an upload that no manifest names")
+    .option("--trash", "all deleted images and other garbage")
+    .option("-y, --yes", "do not ask on a terminal")
+    .addHelpText(
+      "after",
+      examples([
+        ["meridian gc purge 127.0.0.1:5001/app@sha256:…", "a leaked secret, after meridian rm"],
+        ["meridian gc purge --trash", "a full disk; exit code 6 unless every node confirms"],
+      ]),
+    )
+    .action(async (text: string | undefined, options: PurgeOptions) => {
+      const { client, json, description } = await findTarget(text, options, session);
+      await confirm(session, `Purge ${description} from every node? This cannot be undone.`, options.yes);
+      const call: ApiCall = { method: "POST", path: "gc/purge", json, attemptsMax: 1 };
+      const result = await client.request(call, PurgeResultSchema, session.signal);
+      await printResult(session, options.format, { value: result, text: resultText(result) });
+      if (result.complete) return;
+      throw new CliError({
+        exitCode: EXIT.partial,
+        what: `the purge is not complete: ${safeText(result.problems.join("; "))}`,
+        where: client.host,
+        hint: "run it again when meridian gc status shows every node as on",
+      });
+    });
+}
+
+async function findTarget(text: string | undefined, options: PurgeOptions, session: Session): Promise<Target> {
+  if ((text === undefined) === (options.trash === undefined)) throw usage("give either an image or --trash");
+  if (text === undefined) {
+    const client = await findServer(options, session);
+    return { client, json: { trash: true }, description: `all deleted images of the cluster at ${client.host}` };
+  }
+
+  const { server } = options;
+  const environment = { ...session.environment, ...(server === undefined ? {} : { MERIDIAN_SERVER: server }) };
+  const { client, image } = await findManagedImage(text, options, { ...session, environment });
+  if (image.reference.kind === "tag") throw usage(`${safeText(text)} names no digest`);
+  if (server !== undefined && (await findServer(options, session)).host !== client.host) {
+    throw usage("the image and --server name different hosts");
+  }
+  const description = `${image.told} with its untagged children and its attachments`;
+  return { client, json: { image: `${image.repo}@${image.reference.digest}` }, description };
+}
+
+function usage(what: string): CliError {
+  const hint =
+    "write meridian gc purge NAME@DIGEST or meridian gc purge --trash; meridian history NAME:TAG shows digests";
+  return new CliError({ exitCode: EXIT.usage, what, where: undefined, hint });
+}
+
+function resultText({ complete, nodes, deleted, kept }: PurgeResult): string {
+  const rows = nodes.map(({ node, count, bytes }) => [node, String(count), formatSize(bytes)]);
+  const lines = [
+    ...deleted.map((digest) => `also deleted ${digest}`),
+    ...kept.flatMap(({ digest, keptBy }) => [`! ${digest} stays, kept by`, ...keptBy.map((keeper) => `    ${keeper}`)]),
+  ];
+  if (complete && rows.length === 0) lines.push("nothing to purge");
+  else if (complete) lines.push(`purged from every node${kept.length === 0 ? "" : ", except for what is kept"}`);
+  return (rows.length === 0 ? "" : formatTable(COLUMNS, rows)) + lines.map((line) => `${safeText(line)}\n`).join("");
+}

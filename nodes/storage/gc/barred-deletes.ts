@@ -1,0 +1,40 @@
+/**
+ * A deleted blob stays while a manifest names it, so that the image can be repaired. In a region that is barred from
+ * the repository it must not. It has no keepers that could confirm an eviction, so there it counts as garbage.
+ */
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { MetadataReader } from "../metadata/metadata-reader.ts";
+import * as keys from "../schema/keys.ts";
+import type { Scanner } from "./scanner.ts";
+import { blobRegisterNames, uploadLinks } from "./tables.ts";
+
+export type IsBarred = (repo: RepositoryName) => boolean;
+
+export async function findBarredDeletes(
+  scanner: Scanner,
+  reader: MetadataReader,
+  isBarred: IsBarred,
+): Promise<ReadonlySet<Digest>> {
+  const found = new Set<Digest>();
+  for await (const { repo, digest } of blobRegisterNames(scanner)) {
+    if (isBarred(repo) && (await isBarredDelete(reader, digest, isBarred))) found.add(digest);
+  }
+  if (found.size === 0) return found;
+  // A part that was uploaded after its sparse manifest has no other row.
+  for await (const { repo, digest } of uploadLinks(scanner)) {
+    if (found.has(digest) && (await reader.linksBlob(repo, digest))) found.delete(digest);
+  }
+  return found;
+}
+
+/** Reports whether the blob is here and named, but only in barred repositories that have deleted it. */
+export async function isBarredDelete(reader: MetadataReader, digest: Digest, isBarred: IsBarred): Promise<boolean> {
+  if ((await reader.blob(digest)) === undefined || (await reader.contentRow(digest)) !== undefined) return false;
+  let isNamed = false;
+  for await (const { key } of reader.view.rows(keys.manifestsNaming(digest))) {
+    if (!isBarred(keys.repositoryPart(key, 1))) return false;
+    isNamed = true;
+  }
+  return isNamed && (await reader.repositoryOfBlob(digest)) === undefined;
+}
