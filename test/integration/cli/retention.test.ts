@@ -22,7 +22,7 @@ test("tag lists show pulls, also those from the cache, but not looks at an image
     tags,
     lastPulled: { cached: time, head: time, pulled: time },
   });
-  expect(await meridian(`tags --long ${host}/app`)).toMatch(/LAST PULL\n.*Z\n.*Z\nlooked .* never\n/);
+  expect(await meridian(`tags --long ${host}/app`)).toMatch(/LAST PULL\n.*Z\n.*Z\nlooked .* none known\n/);
   const { body } = await node.client.get("/api/v1/repositories/app/images?text=head");
   expect(JSON.parse(body.toString())).toMatchObject({ images: [{ lastPulled: time }] });
 });

@@ -50,10 +50,10 @@ function pullsOf({ tags, pullsCompleteSince, pullsMissingFrom }: TagsJson): obje
   };
 }
 
-function tableOf({ tags, pullsCompleteSince, pullsMissingFrom }: TagsJson): string {
-  const none = (pullsCompleteSince ?? pullsMissingFrom) === undefined ? "never" : "none known";
+/** It never says "never": a node of an earlier release records no pulls, and does not say so. */
+function tableOf({ tags }: TagsJson): string {
   return formatTable(
     COLUMNS,
-    tags.map(({ tag, at, lastPulled = none }) => [tag, at, lastPulled]),
+    tags.map(({ tag, at, lastPulled = "none known" }) => [tag, at, lastPulled]),
   );
 }
