@@ -5,8 +5,9 @@ import type { ManifestName } from "./repository-graph.ts";
 
 /** Yields every manifest that any repository has or had. */
 export async function* manifestNames(view: View, span = keys.manifestRegisters()): AsyncGenerator<ManifestName, void> {
-  for await (const { key } of view.rows(span))
+  for await (const { key } of view.rows(span)) {
     yield { repo: keys.repositoryPart(key, 0), digest: keys.digestPart(key, 1) };
+  }
 }
 
 /** Like `manifestNames`, for those repositories that are wanted and not empty. */
