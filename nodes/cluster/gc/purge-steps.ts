@@ -77,7 +77,7 @@ export class PurgeSteps {
     if (state !== "on") return { items: [], problem: reason };
     const scanner = scannerOf(this.#deps, signal);
     const reader = new MetadataReader(new StoredView(kv));
-    if (target === "trash") return await listTrash(scanner, reader, blobs.pins);
+    if (target === "trash") return await listTrash(scanner, reader, blobs);
     return { items: await listImage(scanner, reader, target) };
   }
 

@@ -1,9 +1,8 @@
 import { PURGE_LISTED_MAX } from "../../../shared/api/purge.ts";
 import type { PurgeAnswer, PurgeItem } from "../../../shared/cluster/purge-step.ts";
-import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Blobs } from "../blobs/blobs.ts";
 import type { MetadataReader } from "../metadata/metadata-reader.ts";
 import { FingerprintSet } from "./fingerprint-set.ts";
-import type { Pins } from "./pins.ts";
 import { findReferences, namedIn } from "./references.ts";
 import type { Scanner } from "./scanner.ts";
 import { storedBlobs, storedManifests } from "./tables.ts";
@@ -15,10 +14,15 @@ const BATCH_DIGESTS = 4_000;
  * Lists a batch of this node's garbage, in whatever stage. A pinned blob that no deleted manifest names is listed as kept:
  * it is probably the upload of a push that is still going on.
  */
-export async function listTrash(scanner: Scanner, reader: MetadataReader, pins: Pins): Promise<PurgeAnswer> {
+export async function listTrash(
+  scanner: Scanner,
+  reader: MetadataReader,
+  { pins, lost, orphaned }: Pick<Blobs, "pins" | "lost" | "orphaned">,
+): Promise<PurgeAnswer> {
   const { needed, live } = await findReferences(scanner);
   const ofDeleted = new FingerprintSet();
-  const batch = new Set<Digest>();
+  // A removal that was interrupted has left bytes without a row.
+  const batch = new Set((await reader.removedBlobs()).filter((digest) => !needed.has(digest)));
   const kept: PurgeItem[] = [];
   let hasIndex = false;
 
@@ -29,7 +33,9 @@ export async function listTrash(scanner: Scanner, reader: MetadataReader, pins: 
     if (needed.has(digest) || batch.size >= BATCH_DIGESTS) continue;
     batch.add(digest);
     // In the same batch: without their manifest they would pass for uploads.
-    for (const part of parts) if ((await reader.blob(part)) !== undefined) batch.add(part);
+    for (const part of parts) {
+      if (lost.has(part) || orphaned.has(part) || (await reader.blob(part)) !== undefined) batch.add(part);
+    }
     hasIndex ||= namedIn(content, false).some((child) => !live.has(child));
   }
   for await (const { digest } of storedBlobs(scanner)) {

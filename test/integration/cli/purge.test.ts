@@ -33,9 +33,15 @@ test("gc purge asks first, and succeeds only once the image is no longer served,
   await client.delete(`/api/v1/backups/${id}`);
   expect((await client.getBlob("app", config.digest)).status).toBe(200);
 
-  expect(await purge([name])).toMatchObject({ exitCode: 0, out: expect.stringContaining("purged from every node\n") });
+  const [short] = /sha256:\w+/.exec((await type(["undelete", `${host}/app`, "--list"])).out) ?? [];
+  expect(await purge([`app@${short}`])).toMatchObject({
+    exitCode: 0,
+    out: expect.stringContaining("purged from every node\n"),
+  });
   expect((await client.getBlob("app", config.digest)).status).toBe(404);
   expect((await purge([name])).exitCode).toBe(3);
+  expect((await type(["undelete", `${host}/app`, "--list"])).out).toBe("");
+  expect((await type(["undelete", `${host}/app:v1`])).exitCode).toBe(3);
   expect(await purge(["--trash"])).toMatchObject({ exitCode: 0, out: "nothing to purge\n" });
 });
 

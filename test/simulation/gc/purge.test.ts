@@ -2,8 +2,11 @@ import { describe, expect, test, vi } from "vitest";
 import { Collector } from "../../../nodes/cluster/gc/collector.ts";
 import { Quotas } from "../../../nodes/registry/policy/quotas.ts";
 import { partialName } from "../../../nodes/storage/blobs/staging-names.ts";
+import { RepositoryGraph } from "../../../nodes/storage/images/repository-graph.ts";
+import { StoredView } from "../../../nodes/storage/metadata/view.ts";
 import type { PurgeResult } from "../../../shared/api/purge.ts";
 import { DIGEST_STEPS, type PurgeStep } from "../../../shared/cluster/purge-step.ts";
+import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
@@ -252,6 +255,20 @@ test("a purge of the trash takes all deleted images and spares uploads, which ca
   expect(rowsLeft(cluster)).toEqual([]);
 });
 
+test("a purge of the trash is incomplete for as long as a store fails to remove the bytes", async () => {
+  const { cluster, eu } = await deleted();
+  const { remove } = eu.disk;
+  const outage = vi.spyOn(eu.disk, "remove").mockImplementation(async (digest) => {
+    if (digest === digestOf(SECRET)) throw new BlobStoreUnavailableError("the bucket does not answer");
+    await remove(digest);
+  });
+
+  expect([(await purge(eu, "trash")).complete, (await purge(eu, "trash")).complete]).toEqual([false, false]);
+
+  outage.mockRestore();
+  expect([(await purge(eu, "trash")).complete, cluster.holders(SECRET)]).toEqual([true, []]);
+});
+
 test("a purge removes nothing while a member is being backed up, is away, does not collect or is too old", async () => {
   const { cluster, world, eu, us } = await deleted();
   await world.run(us.node.operations.backups.begin());
@@ -306,7 +323,16 @@ describe("a push in another region", () => {
       const { problems } = await purge(eu, index);
       const isAcknowledged = await world.run(racing);
 
-      expect([delayMs, problems, cluster.holders(SECRET).length > 0]).toEqual([delayMs, [], isAcknowledged]);
+      const { unserved } = await world.run(
+        new RepositoryGraph(new StoredView(us.kv), repo).contentsOf(digestOf(bytes)),
+      );
+      const isStored = cluster.holders(SECRET).length > 0;
+      expect({ delayMs, problems, unserved, isStored }).toEqual({
+        delayMs,
+        problems: [],
+        unserved: [],
+        isStored: isAcknowledged,
+      });
       outcomes.add(isAcknowledged);
     }
     expect(outcomes.size).toBe(2);

@@ -5,11 +5,13 @@ import { examples, type ServerOptions, withOutputOptions, withServerOption, with
 import { findServer } from "../../remote/find-server.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
 import type { ApiCall, ManagementClient } from "../../remote/management-client.ts";
+import { SHORT_DIGEST } from "../../remote/registry-image.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
+import { wholeDigest } from "../images/undelete.ts";
 
 type PurgeOptions = ServerOptions & { readonly trash?: true; readonly yes?: true };
 type Target = { readonly client: ManagementClient; readonly json: object; readonly description: string };
@@ -58,18 +60,24 @@ async function findTarget(text: string | undefined, options: PurgeOptions, sessi
 
   const { server } = options;
   const environment = { ...session.environment, ...(server === undefined ? {} : { MERIDIAN_SERVER: server }) };
-  const { client, image } = await findManagedImage(text, options, { ...session, environment });
-  if (image.reference.kind === "tag") throw usage(`${safeText(text)} names no digest`);
+  const [, named = text, short] = SHORT_DIGEST.exec(text) ?? [];
+  const { client, image } = await findManagedImage(named, options, { ...session, environment });
   if (server !== undefined && (await findServer(options, session)).host !== client.host) {
     throw usage("the image and --server name different hosts");
   }
-  const description = `${image.told} with its untagged children and its attachments`;
-  return { client, json: { image: `${image.repo}@${image.reference.digest}` }, description };
+  const digest =
+    short === undefined
+      ? image.name.digest
+      : await wholeDigest({ client, image, tag: undefined, digest: short }, session);
+  if (digest === undefined) throw usage(`${safeText(text)} names no digest`);
+  const name = `${image.repo}@${digest}`;
+  const description = `${client.host}/${safeText(name)} with its untagged children and its attachments`;
+  return { client, json: { image: name }, description };
 }
 
 function usage(what: string): CliError {
   const hint =
-    "write meridian gc purge NAME@DIGEST or meridian gc purge --trash; meridian history NAME:TAG shows digests";
+    "write meridian gc purge NAME@DIGEST or meridian gc purge --trash; meridian undelete NAME --list shows digests";
   return new CliError({ exitCode: EXIT.usage, what, where: undefined, hint });
 }
 

@@ -65,7 +65,7 @@ async function listDeleted({ client, image, tag, digest = "" }: Target, { signal
     .filter((one) => tag === undefined || one.tags.includes(tag) || one.skippedTags.some((other) => other.tag === tag));
 }
 
-async function wholeDigest(target: Target, session: Session): Promise<string> {
+export async function wholeDigest(target: Target, session: Session): Promise<string> {
   const [match, other] = await listDeleted(target, session);
   if (match !== undefined && other === undefined) return match.digest;
   throw new CliError({
