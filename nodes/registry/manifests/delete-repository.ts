@@ -2,6 +2,7 @@
  * Deletes all that a repository has when the call begins. It checks everything first, and then deletes in small
  * transactions, between which other clients write. An image that is pushed meanwhile stays whole.
  */
+
 import { sameDot, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Dot } from "../../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -9,23 +10,26 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
+import type { SyncBarrierDeps } from "../../cluster/policy/sync-barrier.ts";
 import { beginRepositoryDelete, endRepositoryDelete } from "../../storage/images/repository-deletes.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
 import type { Transaction } from "../../storage/metadata/transaction.ts";
+import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { removeManifest } from "./delete-manifest.ts";
 
-type DeleteRepositoryDeps = MemberSources & {
-  readonly metadata: Metadata;
-  readonly policy: Pick<PolicyView, "current">;
-};
+type DeleteRepositoryDeps = MemberSources &
+  SyncBarrierDeps & {
+    readonly metadata: Metadata;
+    readonly policy: Pick<PolicyView, "current">;
+  };
 type DeleteRepositoryRequest = { readonly repo: RepositoryName; readonly actor: string; readonly isDryRun?: boolean };
 type Counts = { manifests: number; tags: number; kept: number };
 type Found = ReadonlyMap<Digest, { readonly dot: Dot; readonly tags: number; readonly subjects: readonly Digest[] }>;
 
-const MANIFESTS_PER_TRANSACTION = 32;
+const MANIFESTS_PER_TRANSACTION = 16;
 
 export class DeleteRepository {
   readonly #deps: DeleteRepositoryDeps;
@@ -40,6 +44,7 @@ export class DeleteRepository {
    */
   async run({ repo, actor, isDryRun }: DeleteRepositoryRequest, signal: AbortSignal): Promise<Counts> {
     const { metadata } = this.#deps;
+    await catchUpBriefly(this.#deps, signal);
     const found = await this.#find(repo, signal);
     if (found.size === 0) throw new RegistryError("NAME_UNKNOWN", { name: repo });
     if (isDryRun === true) {

@@ -3,6 +3,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { endRepositoryDelete, lastRepositoryDelete } from "../../storage/images/repository-deletes.ts";
+import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
 import { cursorOf, type DeletedImage, DeletedImages, IMAGES_AT_ONCE } from "./deleted-images.ts";
 import { Remains } from "./remains.ts";
 import { restoreImage, type Undeleted } from "./restore-image.ts";
@@ -37,6 +38,7 @@ export class UndeleteRepository {
   async run({ repo, after, actor }: UndeleteRepositoryRequest, signal: AbortSignal): Promise<RestoredPage> {
     const { metadata, residency, clock } = this.#deps;
     residency.expectAllowed(repo);
+    await catchUpBriefly(this.#deps, signal);
     // An interrupted delete that is undone must not be continued by the next.
     await metadata.transact(actor, async (transaction) => await endRepositoryDelete(transaction, repo));
     const whole = await lastRepositoryDelete(metadata.reader, repo);

@@ -2,9 +2,9 @@ import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
 import { DeletedImages, type FormerTag } from "./deleted-images.ts";
 import { Remains, type RemainsDeps } from "./remains.ts";
 import { type RestoreDeps, restoreImage, type Undeleted } from "./restore-image.ts";
@@ -12,7 +12,6 @@ import { type RestoreDeps, restoreImage, type Undeleted } from "./restore-image.
 export type UndeleteDeps = RestoreDeps &
   RemainsDeps & {
     readonly residency: Pick<Residency, "expectAllowed">;
-    readonly probeMiss: Pick<ProbeMiss, "manifest">;
   };
 export type UndeleteRequest = { readonly repo: RepositoryName; readonly reference: Reference; readonly actor: string };
 
@@ -32,7 +31,7 @@ export class Undelete {
   async run({ repo, reference, actor }: UndeleteRequest, signal: AbortSignal): Promise<Undeleted> {
     const { metadata, residency } = this.#deps;
     residency.expectAllowed(repo);
-    await this.#askForDeletes(repo, reference);
+    await catchUpBriefly(this.#deps, signal);
     if (reference.kind === "digest") {
       const { versions } = await metadata.reader.register({ kind: "manifest", repo, digest: reference.digest });
       if (versions.length === 0) throw unknown(`${repo} never had ${reference.digest}`);
@@ -40,18 +39,6 @@ export class Undelete {
     const deleted = await DeletedImages.read(new Remains(this.#deps, repo, signal));
     const image = reference.kind === "tag" ? await imageOf(deleted, reference.tag) : { digest: reference.digest };
     return await restoreImage(this.#deps, deleted, { ...image, actor });
-  }
-
-  /** The image may have been deleted in another region a moment ago. */
-  async #askForDeletes(repo: RepositoryName, reference: Reference): Promise<void> {
-    const {
-      metadata: { reader },
-      probeMiss,
-    } = this.#deps;
-    if (reference.kind === "tag") await probeMiss.manifest(repo, reference);
-    const digest = reference.kind === "tag" ? (await reader.history(repo, reference.tag))[0]?.from : reference.digest;
-    if (digest === undefined || (await probeMiss.manifest(repo, { kind: "digest", digest }))) return;
-    for (const tag of await reader.tagsAt(repo, digest)) await probeMiss.manifest(repo, { kind: "tag", tag });
   }
 }
 

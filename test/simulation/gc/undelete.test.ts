@@ -264,7 +264,7 @@ test("a tag under keepLast waits for a member that would count it as the newest"
 });
 
 test("undoing the delete of a repository brings back exactly what it had then", async () => {
-  const { pass, eu, us } = await start();
+  const { eu, us } = await start();
   const root = named("root", [app]);
   const sbom = named("sbom", [], { subject: descriptorOf(app) });
   const kept = {
@@ -284,8 +284,7 @@ test("undoing the delete of a repository brings back exactly what it had then", 
   const tags = await eu.tags();
 
   expect(await eu.removeAll()).toEqual({ manifests: 6, tags: 3, kept: 0 });
-  await pass();
-  await expect(us.tags()).rejects.toMatchObject({ code: "NAME_UNKNOWN" });
+  await expect(eu.tags()).rejects.toMatchObject({ code: "NAME_UNKNOWN" });
   const { failed } = await us.member.run(
     async ({ undeleteRepository }) => await undeleteRepository.run({ repo, actor }, SIGNAL),
   );
@@ -293,8 +292,19 @@ test("undoing the delete of a repository brings back exactly what it had then", 
   expect([failed, await us.tags(), await us.present({ ...kept, ...earlier })]).toEqual([[], tags, Object.keys(kept)]);
 });
 
+test("an immutable tag that another region has just taken keeps the repository from being deleted", async () => {
+  const { cluster, eu, us } = await start();
+  await cluster.apply({ immutable: [{ match, tags: "v*" }] });
+  await eu.pushApp("dev");
+  await us.push(named("release"), "v1");
+
+  await expect(eu.removeAll()).rejects.toThrow("ci/app:v1 is immutable");
+  expect(await eu.tags()).toEqual(["dev", "v1"]);
+});
+
 test("an image that is pushed while its repository is deleted stays whole", async () => {
-  const { eu } = await start();
+  // No simulated time passes between the pushes below, so there must be no peer to wait for.
+  const eu = new Client((await BlobCluster.start(["eu-1"])).at("eu-1"));
   const root = named("root", [app]);
   await eu.pushApp();
   for (let at = 0; at < 200; at += 1) await eu.push(named(`${at}`), `t${at}`);

@@ -13,6 +13,9 @@ import { tagsOfManifest } from "../tags/provenance.ts";
 
 type RmOptions = OutputOptions & WireOptions & { readonly yes?: true; readonly all?: true };
 
+/** The node answers only when the whole repository is deleted. */
+const ALL_TIMEOUT_MS = 60 * 60_000;
+
 export function define(program: Command, session: Session): void {
   withWireOptions(withOutputOptions(program.command("rm").argument("<image>")))
     .description("Remove a tag, or a manifest (by its digest) with every tag that points to it, in all regions.")
@@ -26,8 +29,13 @@ export function define(program: Command, session: Session): void {
         ["meridian rm 127.0.0.1:5001/hello --all", "the repository; meridian undelete brings it back"],
       ]),
     )
-    .action(async (text: string, options: RmOptions) => {
-      const managed = await findManagedImage(text, options, session);
+    .action(async (text: string, options: RmOptions, command: Command) => {
+      const isPatient = options.all === true && command.getOptionValueSource("timeout") === "default";
+      const managed = await findManagedImage(
+        text,
+        isPatient ? { ...options, timeout: ALL_TIMEOUT_MS } : options,
+        session,
+      );
       const { image } = managed;
       if (options.all === true) return await removeRepository(managed, options, session);
       if (!image.hasReference) throw nothingNamed(`${text}:latest`);
