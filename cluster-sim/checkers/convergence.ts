@@ -126,10 +126,23 @@ export class Convergence {
         continue;
       }
       const { stateHash } = await reportOf(node);
+      if (await this.#mayRepair(node)) differences.push(`${name} has deletes that it has not judged`);
       if (stateHash !== expected) differences.push(`${name} holds ${stateHash}, and all ops come to ${expected}`);
       differences.push(...(await this.#tagsThatDiffer(name, node)), ...(await this.#manifestsLacked(name, node)));
     }
+    if (oracle.stateHash() !== expected) differences.push("the nodes are still writing");
     return differences;
+  }
+
+  /** Deletes stay pending while a lost machine counts as a member, or a manifest is lost. */
+  async #mayRepair(node: Node): Promise<boolean> {
+    const { hosts, oracle } = this.#deps;
+    if (!(await node.operations.overrule.hasPending())) return false;
+    const isExcused =
+      hosts.some(({ isGone }) => isGone) || oracle.linked().some(({ repo, digest }) => this.#hasLostPart(repo, digest));
+    if (!isExcused) return true;
+    await node.operations.overrule.settle();
+    return false;
   }
 
   /** Large manifests, and deleted children of an index, follow their ops. */

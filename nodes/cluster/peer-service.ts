@@ -9,6 +9,7 @@ import type { Metadata } from "../storage/metadata/metadata.ts";
 import type { AuditState } from "./audit/audit-state.ts";
 import type { Collector } from "./gc/collector.ts";
 import { settle } from "./gc/gate.ts";
+import type { GcDeps } from "./gc/gc-deps.ts";
 import { pinFound, pinKept } from "./gc/pin-for-peer.ts";
 import type { Membership } from "./membership/membership.ts";
 import type { PeerDirectory } from "./membership/peer-directory.ts";
@@ -25,6 +26,7 @@ export type PeerServiceDeps = {
   readonly metadata: Metadata;
   readonly transfers: Pick<Transfers, "serveBlobs" | "limiter">;
   readonly blobs: Blobs;
+  readonly overrule: GcDeps["overrule"];
   readonly gc: Pick<Collector, "perform" | "purgeStep">;
   readonly pulls: Pick<PullRecorder, "lastPulls">;
   readonly directory: PeerDirectory;

@@ -43,7 +43,7 @@ import { DescribeCluster } from "./cluster/describe-cluster.ts";
 import { DescribeScrub } from "./cluster/describe-scrub.ts";
 import { ListUnapplied } from "./cluster/list-unapplied.ts";
 import { ReleaseOrigin } from "./cluster/release-origin.ts";
-import { AskPeers } from "./consistency/ask-peers.ts";
+import type { AskPeers } from "./consistency/ask-peers.ts";
 import { AwaitFreshness } from "./consistency/await-freshness.ts";
 import { AwaitVersion } from "./consistency/await-version.ts";
 import { NodesAhead } from "./consistency/nodes-ahead.ts";
@@ -60,6 +60,7 @@ import { DeleteRepository } from "./manifests/delete-repository.ts";
 import { PullManifest } from "./manifests/pull-manifest.ts";
 import { PushManifest } from "./manifests/push-manifest.ts";
 import { RollbackTag } from "./manifests/rollback-tag.ts";
+import type { OverruleDeletes } from "./overrule/overrule-deletes.ts";
 import { ApplyPolicy } from "./policy/apply-policy.ts";
 import { PolicyAlerts } from "./policy/policy-alerts.ts";
 import { PolicyHistory } from "./policy/policy-history.ts";
@@ -108,6 +109,7 @@ export type Operations = {
   readonly inspectImage: InspectImage;
   readonly listHistory: ListHistory;
   readonly listConflicts: ListConflicts;
+  readonly overrule: Pick<OverruleDeletes, "hasPending" | "settle">;
 
   /** Runs before a read whose client has seen something elsewhere. */
   readonly awaitVersion: AwaitVersion;
@@ -161,6 +163,8 @@ export type OperationsDeps = {
   readonly events: Events;
   readonly gc: Collector;
   readonly scrubBlobs: ScrubBlobs;
+  readonly askPeers: AskPeers;
+  readonly overrule: OverruleDeletes;
   readonly fetchContent: FetchContent;
   readonly probeMiss: ProbeMiss;
   readonly directory: PeerDirectory;
@@ -184,7 +188,7 @@ export type OperationsDeps = {
 };
 
 export function createOperations(deps: OperationsDeps): Operations {
-  const { metadata, blobs, probeMiss, directory, clusterView, verifyState } = deps;
+  const { metadata, blobs, askPeers, probeMiss, directory, clusterView, verifyState } = deps;
   const { membership, timers, telemetry, refuseDeletes } = deps;
   const { fetchBlob, fetchRange, residency } = deps.transfers;
   const uploads = allowedUploads(deps.uploads, residency, deps.quotas);
@@ -193,7 +197,6 @@ export function createOperations(deps: OperationsDeps): Operations {
   const rows = metadata.rowSource();
   const held = new HeldBlobs({ rows, lost: blobs.lost });
   const leaveCluster = new LeaveCluster(deps);
-  const askPeers = new AskPeers({ pins: blobs.pins, self: metadata.self, directory, membership, reader, timers });
   const { quotas, retention } = deps;
   const { gate, describeScan } = deps.security;
   const pullGate = new PullGate({ gate, reader, accounts: deps.accounts, isRescue: deps.isRescue });
@@ -219,6 +222,7 @@ export function createOperations(deps: OperationsDeps): Operations {
     inspectImage: new InspectImage({ reader, pullBlob, gate, timers }),
     listHistory: new ListHistory({ reader }),
     listConflicts: new ListConflicts({ reader }),
+    overrule: deps.overrule,
 
     awaitVersion: new AwaitVersion({ metadata, timers }),
     awaitFreshness: new AwaitFreshness({ clusterView, metadata, timers }),

@@ -1,5 +1,6 @@
 import { type Static, Type } from "typebox";
 import { AUTHOR_FIELDS, NEXT_PAGE } from "./fields.ts";
+import { DeletedSchema } from "./overruled-delete.ts";
 
 export const MOVE_OUTCOMES = ["current", "replaced", "conflict-lost"] as const;
 
@@ -67,6 +68,17 @@ export const ConflictsSchema = Type.Object({
       winner: VERSION,
       losers: Type.Array(VERSION),
     }),
+  ),
+  overruledDeletes: Type.Optional(
+    Type.Array(
+      Type.Object({
+        name: Type.String({ description: "Repository." }),
+        tag: Type.String({ description: "The tag that has kept its image." }),
+        tagged: VERSION,
+        deleted: DeletedSchema,
+      }),
+      { description: "Deletes that lost against a concurrent tag. They begin on the page of the last conflict." },
+    ),
   ),
   next: NEXT_PAGE,
 });

@@ -73,23 +73,27 @@ export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<Gc
   );
   if (behind.length > 0) return waiting(`no confirmation from ${behind.join(", ")}`, behind);
   const incomplete = await findIncomplete(metadata.reader.view);
-  return incomplete === undefined ? removalState(deps) : waiting(`the manifest ${incomplete} has not arrived whole`);
+  if (incomplete !== undefined) return waiting(`the manifest ${incomplete} has not arrived whole`);
+  const unsettled = await deps.overrule.settle();
+  return unsettled === undefined ? removalState(deps) : waiting(unsettled);
 }
 
 /** Answers `PeerCalls.settle`. */
 export async function settle(
-  deps: Pick<GcDeps, "metadata" | "blobs" | "directory" | "membership">,
+  deps: Pick<GcDeps, "metadata" | "blobs" | "directory" | "membership" | "overrule">,
   members: readonly NodeId[],
 ): Promise<VersionVector> {
   const { metadata } = deps;
   // The caller waits until its deletes are stored here.
   await metadata.holds.makeRoom();
+  const unsettled = await deps.overrule.settle();
   let held = metadata.versionVector();
   await metadata.settled(() => {
     held = metadata.versionVector();
   });
   const stranger = otherNames(deps).find((node) => !members.includes(node));
-  const message = stranger === undefined ? localProblem(deps) : `the caller does not wait for the member ${stranger}`;
+  const message =
+    stranger === undefined ? (localProblem(deps) ?? unsettled) : `the caller does not wait for the member ${stranger}`;
   if (message !== undefined) throw new RegistryError("UNAVAILABLE", undefined, { message });
   return held;
 }

@@ -19,6 +19,8 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
   readonly directory: PeerDirectory;
   readonly membership: Membership;
   readonly placement: Pick<Placement, "lineage" | "map" | "images">;
+  /** `settle` returns why a tag may still overrule a delete, if one may. */
+  readonly overrule: { readonly settle: () => Promise<string | undefined> };
   readonly retention: Pick<Retention, "run">;
   readonly transfers: Pick<Transfers, "residency" | "fetchBlob">;
 };

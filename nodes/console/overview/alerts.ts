@@ -22,6 +22,7 @@ export function alertsOf(cluster: ClusterJson, lag: readonly LagEntry[], conflic
     ...cluster.members.flatMap((member) => [...ofMember(member, cluster.node, lag)]),
     ...(cluster.copies === undefined ? [] : ofCopies(cluster.copies)),
     ...ofConflicts(conflicts),
+    ...ofOverruledDeletes(conflicts),
     ...ofPolicy(cluster),
     ...(cluster.unsatisfiableRules ?? []).map((line) => bad("A rule cannot be met", line)),
     ...(cluster.unadmitted ?? []).map(({ node, reason }) => bad(`${node} is not admitted`, reason)),
@@ -68,12 +69,22 @@ function* ofCopies(copies: CopiesJson): Iterable<Alert> {
   if (copies.stale) yield warn("Still counting copies", "The numbers may be out of date.");
 }
 
-function* ofConflicts({ conflicts, next }: ConflictsJson): Iterable<Alert> {
+function* ofConflicts({ conflicts, overruledDeletes, next }: ConflictsJson): Iterable<Alert> {
   if (conflicts.length === 0) return;
-  const title = `${next === undefined ? "" : "More than "}${counted(conflicts.length, "tag conflict")}`;
+  const hasMore = next !== undefined && overruledDeletes === undefined;
+  const title = `${hasMore ? "More than " : ""}${counted(conflicts.length, "tag conflict")}`;
   yield {
     ...warn(title, "Concurrent pushes met. Choose which one stays."),
     images: conflicts.map(({ name, tag }) => `${name}:${tag}`),
+  };
+}
+
+function* ofOverruledDeletes({ overruledDeletes, next }: ConflictsJson): Iterable<Alert> {
+  if (overruledDeletes === undefined) return;
+  const title = `${next === undefined ? "" : "More than "}${counted(overruledDeletes.length, "overruled delete")}`;
+  yield {
+    ...warn(title, "These were tagged while another node deleted them, and stay. Push the tag again, or delete it."),
+    images: [...new Set(overruledDeletes.map(({ name, tag }) => `${name}:${tag}`))],
   };
 }
 

@@ -76,13 +76,23 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
     method: "GET",
     path: "/conflicts",
     access: "catalog",
-    summary: "Tags with concurrent moves that nobody has resolved",
+    summary: "Tags with concurrent moves that nobody has resolved, and deletes that tags have overruled",
     query: PageQuerySchema,
     isScan: true,
     response: ConflictsSchema,
     handle: async ({ target, caller }, { operations }) => {
       const page = parsePage(target.query, PAGE_ENTRIES_DEFAULT);
-      const { entries, hasMore } = await operations.listConflicts.run(page, caller);
+      // Overruled deletes follow the last conflict, and only their cursors have an @.
+      const isPastConflicts = page.after?.includes("@") === true;
+      const { entries, hasMore } = await operations.listConflicts.run(isPastConflicts ? { limit: 0 } : page, caller);
+      const rest = isPastConflicts ? page : { limit: hasMore ? 0 : page.limit };
+      const overruled = await operations.listConflicts.overruled(rest, caller);
+      const deletes = overruled.entries.map(({ repo, tag, tagged, deleted }) => ({
+        name: repo,
+        tag,
+        tagged: versionJson(tagged),
+        deleted,
+      }));
       const conflicts = entries.map(({ repo, tag, winner, losers }) => ({
         name: repo,
         tag,
@@ -90,8 +100,9 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
         losers: losers.map(versionJson),
       }));
       const last = entries.at(-1);
-      const next = hasMore && last !== undefined ? `${last.repo}:${last.tag}` : undefined;
-      return { conflicts, ...defined({ next }) };
+      const nextDelete = overruled.hasMore ? overruled.entries.at(-1)?.cursor : undefined;
+      const next = hasMore && last !== undefined ? `${last.repo}:${last.tag}` : nextDelete;
+      return { conflicts, ...defined({ overruledDeletes: deletes.length === 0 ? undefined : deletes, next }) };
     },
   }),
 ];

@@ -1,7 +1,8 @@
 import type { Caller } from "../../../shared/auth/caller.ts";
 import type { Page } from "../../storage/metadata/lists.ts";
 import type { Conflict, MetadataReader } from "../../storage/metadata/metadata-reader.ts";
-import { filteredPageOf, type ListPage } from "./list-page.ts";
+import { type OverruledDelete, overruledDeletes } from "../overrule/overruled-deletes.ts";
+import { filteredPageOf, type ListPage, pageOf } from "./list-page.ts";
 
 /** Lists tags whose last moves did not see each other, with the versions that lost. The next push settles it. */
 export class ListConflicts {
@@ -15,6 +16,17 @@ export class ListConflicts {
     return await filteredPageOf(page, async (more) => await this.#reader.conflicts(more), {
       isShown: ({ repo }) => caller?.mayList(repo) ?? true,
       cursorOf: ({ repo, tag }) => `${repo}:${tag}`,
+    });
+  }
+
+  /** Lists the deletes that lost against a tag. */
+  async overruled(page: Page, caller?: Caller): Promise<ListPage<OverruledDelete>> {
+    return await pageOf(page, async ({ after, limit }) => {
+      const shown: OverruledDelete[] = [];
+      for await (const entry of overruledDeletes(this.#reader, { after })) {
+        if ((caller?.mayList(entry.repo) ?? true) && shown.push(entry) === limit) break;
+      }
+      return shown;
     });
   }
 }

@@ -1,5 +1,6 @@
 /** Refuses writes that would change what an immutable tag serves. Both checks belong in the writing transaction. */
 
+import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
@@ -8,6 +9,7 @@ import type { Rule } from "../../../shared/policy/rule.ts";
 import { firstMatch, formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import { pendingDelete } from "../../storage/registers/pending-deletes.ts";
 
 /**
  * `target` is what the tag would point to; `undefined` for a delete.
@@ -21,10 +23,17 @@ export async function expectTagWritable(
 ): Promise<void> {
   expectKnown(policy);
   const rule = firstMatch(policy.immutable, repo, tag);
-  const current = rule === undefined ? undefined : (await reader.lastWrittenTo(repo, tag))?.digest;
+  const current = rule === undefined ? undefined : await targetToKeep(reader, { repo, tag });
   if (rule === undefined || current === undefined || current === target) return;
   if (target === undefined) throw immutableRefusal(rule, { repo, tag }, "it cannot be deleted");
   throw immutableRefusal(rule, { repo, tag }, `it points to ${current} and cannot be moved`, "push under another tag");
+}
+
+/** A tag whose manifest was deleted is free only once it is certain that the image does not come back. */
+async function targetToKeep(reader: MetadataReader, { repo, tag }: TagName): Promise<Digest | undefined> {
+  const digest = targetOf(winnerOf(await reader.register({ kind: "tag", repo, tag })));
+  if (digest === undefined || (await reader.lastWrittenTo(repo, tag)) !== undefined) return digest;
+  return (await pendingDelete(reader.view, { kind: "manifest", repo, digest })) && digest;
 }
 
 /**

@@ -189,6 +189,7 @@ export class Metadata {
           log: new OpLog(rows, this.#deps.opLogOpsMax ?? OP_LOG_OPS_MAX),
           self: () => this.self,
           actor,
+          versionVector: this.versionVector,
           holds: this.holds,
           rate: this.#writeRate,
           wallMs: this.#deps.clock.wallMs(),

@@ -6,13 +6,14 @@ import { encodeChange, opOf, travelling } from "../../../shared/crdt/change.ts";
 import { type Collection, documentKey, documentValue } from "../../../shared/crdt/document.ts";
 import { type Hlc, hlcOf, nextHlc } from "../../../shared/crdt/hlc.ts";
 import { type RegisterKey, type RegisterValue, sameValue, winnerOf } from "../../../shared/crdt/register.ts";
-import type { Dot } from "../../../shared/crdt/version-vector.ts";
+import type { Dot, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { type Digest, digestOf, hexOf } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { EventWriter } from "../events/event-rows.ts";
 import { eventsOf } from "../events/register-events.ts";
 import type { MergeChange } from "../registers/merge-change.ts";
+import { isDelete, isPartKey, noteOwnDelete } from "../registers/pending-deletes.ts";
 import type { OpLog } from "../replication/op-log.ts";
 import * as keys from "../schema/keys.ts";
 import {
@@ -38,6 +39,7 @@ export type TransactionDeps = {
   /** Returns the identity at the moment of a write: while a transaction reads, the node may go on under a new origin. */
   readonly self: () => NodeIdentity;
   readonly actor: string;
+  readonly versionVector: () => VersionVector;
   readonly holds: Pick<WriteGate, "expectNone" | "expectNoneForDelete" | "makeRoom" | "expectAllowed" | "isDeferring">;
   readonly rate: Pick<WriteRate, "expectSpace" | "spend">;
   readonly wallMs: number;
@@ -84,6 +86,9 @@ export class Transaction extends MetadataReader {
     if (!isNew) return;
     this.#hasWritten = true;
     rate.spend();
+    if (value.kind !== "removed" || !isPartKey(key)) return;
+    const tombstone = (await this.register(key)).versions.find(isDelete);
+    if (tombstone !== undefined) await noteOwnDelete(rows, key, tombstone, this.#deps.versionVector());
   }
 
   #write(key: RegisterKey, value: RegisterValue, content: Uint8Array | undefined, isRenewed: boolean): WrittenOp {

@@ -39,6 +39,7 @@ import { encodeContent, encodeReferrer, encodeTagRow, referrerRowOf, type TagRow
 import { Counters } from "./counters.ts";
 import { recordFirstPush } from "./former-tags.ts";
 import { recordMoves } from "./history.ts";
+import { isPartKey, notePending } from "./pending-deletes.ts";
 
 /** A change with the key of its register's row, which is passed on: V8 would hash and look up every copy anew. */
 export type KeyedChange = { readonly change: Change; readonly rowKey: keys.Key };
@@ -72,6 +73,7 @@ export class MergeChange {
     const after = mergeRegisters(before, change.register);
     const isChanged = this.#replace(change.key, before, after);
     const transition = { key: change.key, before, after, isNewConflict: false };
+    if (isChanged && isPartKey(change.key)) notePending(this.#rows, change.key, before, after);
 
     switch (change.key.kind) {
       case "tag": {

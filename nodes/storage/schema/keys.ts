@@ -38,6 +38,7 @@
  *   s repo tag|digest     last pull from this node        O pulls   until when the last process stored its pulls
  *   i repo digest tag     a former tag that no history shows        O moves   histories may lack moves before this time
  *   i repo digest         first push of a manifest that was written again
+ *   j pending register    a delete that a tag may overrule                j own register  what this node knew at its delete
  *   Z                     where the scrubber is                           U  secret that signs the names of uploads
  */
 
@@ -245,6 +246,18 @@ export function tagsStartingWith(repo: RepositoryName, prefix: string): KeySpan 
 
 export function manifestRegistersIn(repo: RepositoryName): KeySpan {
   return under(text("m", repo));
+}
+
+export function pendingDeleteRow(key: RegisterKey): Key {
+  return text("j", "pending") + registerRow(key);
+}
+
+export function allPendingDeletes(): KeySpan {
+  return under(text("j", "pending"));
+}
+
+export function ownDeleteRow(key: RegisterKey): Key {
+  return text("j", "own") + registerRow(key);
 }
 
 export function lastLinkRow(repo: RepositoryName, digest: Digest): Key {

@@ -323,7 +323,8 @@ async function startNode(
   };
   const pulls = { lastPulls: async () => await Promise.reject(new Error("this node serves no clients")) };
   const answering = { metadata, pulls, blobs, gc, transfers, directory, membership, replicate, audit, placement };
-  const service = createPeerService({ self: () => self, ...answering, clusterView: view });
+  const overrule = { settle: async () => undefined };
+  const service = createPeerService({ self: () => self, ...answering, overrule, clusterView: view });
   const stopListening = network.listen(self, service);
   directory.start();
   membership.start();

@@ -256,7 +256,7 @@ describe("a push that races with a write in another region", () => {
     });
   });
 
-  test("loses its manifest to a later delete, even if that had not seen the push, and its tag is then 404", async () => {
+  test("keeps its manifest against a later delete that had not seen its tag", async () => {
     await inTwoRegions(async ({ eu, us, cut, heal, settle }) => {
       const digest = await eu.pushImage("v1", []);
       await settle();
@@ -269,8 +269,7 @@ describe("a push that races with a write in another region", () => {
       heal();
       await settle();
 
-      const unknown = { status: 404, codes: ["MANIFEST_UNKNOWN"] };
-      expect([await eu.pullTag("prod"), await us.pullTag("prod")]).toMatchObject([unknown, unknown]);
+      expect([await eu.pullTag("prod"), await us.pullTag("prod")]).toEqual([digest, digest]);
     });
   });
 

@@ -8,32 +8,45 @@ import { formatTable } from "../../terminal/table.ts";
 import { DIGEST_LENGTH } from "../images/history.ts";
 
 type Conflict = ConflictsJson["conflicts"][number];
+type OverruledDelete = NonNullable<ConflictsJson["overruledDeletes"]>[number];
 
 const COLUMNS = ["IMAGE", "OUTCOME", "DIGEST", "REGION", "BY", "WHEN"].map((title) => ({ title }));
 
 export function define(program: Command, session: Session): void {
   withServerOption(withWireOptions(withOutputOptions(program.command("conflicts"))))
-    .description("List the tags that were moved in two places at once, with the move that won and those that lost.")
+    .description("List the tags that were moved in two places at once, and the deletes that lost against a tag.")
     .addHelpText(
       "after",
       examples([
         ["meridian conflicts", "after a partition has healed"],
         ["meridian tag shop/api@sha256:5cc7c8a97e51 v1", "settles one, in favour of this digest"],
+        ["meridian tag shop/api:v1 v1", "accepts that a delete was overruled"],
       ]),
     )
     .action(async (options: ServerOptions) => {
       const client = await findServer(options, session);
       const conflicts: Conflict[] = [];
+      const overruledDeletes: OverruledDelete[] = [];
       let last: string | undefined;
       do {
         const page = await client.request({ path: "conflicts", query: { last } }, ConflictsSchema, session.signal);
         conflicts.push(...page.conflicts);
+        overruledDeletes.push(...(page.overruledDeletes ?? []));
         last = page.next;
       } while (last !== undefined);
 
-      if (conflicts.length === 0) note(session, options.quiet, "no conflicts");
-      const text = conflicts.length === 0 ? "" : formatTable(COLUMNS, conflicts.flatMap(rowsOf));
-      await printResult(session, options.format, { value: { conflicts }, text });
+      const rows = [...conflicts.flatMap(rowsOf), ...overruledDeletes.map(rowOfDelete)];
+      if (rows.length === 0) note(session, options.quiet, "no conflicts");
+      const text = rows.length === 0 ? "" : formatTable(COLUMNS, rows);
+      const value = overruledDeletes.length === 0 ? { conflicts } : { conflicts, overruledDeletes };
+      await printResult(session, options.format, { value, text });
+      if (overruledDeletes.length > 0) {
+        note(
+          session,
+          options.quiet,
+          "to clear an overruled delete, push its tag again, or delete the tag or its image",
+        );
+      }
     });
 }
 
@@ -46,4 +59,8 @@ function rowsOf({ name, tag, winner, losers }: Conflict): readonly (readonly str
     actor,
     at,
   ]);
+}
+
+function rowOfDelete({ name, tag, deleted: { reference, region, actor, at } }: OverruledDelete): readonly string[] {
+  return [`${name}:${tag}`, "delete-overruled", reference.slice(0, DIGEST_LENGTH), region, actor, at];
 }

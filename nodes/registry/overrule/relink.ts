@@ -1,0 +1,56 @@
+/** Brings back what an overruled delete took, with all below it or not at all. Unlike a push, no policy refuses it. */
+import { type RegisterValue, type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import { linkValue } from "../../../shared/crdt/sparse.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
+import type { Transaction } from "../../storage/metadata/transaction.ts";
+import type { PartKey } from "../../storage/registers/pending-deletes.ts";
+import { planRestore, type RestorePlan } from "../undelete/plan-restore.ts";
+import type { Remains } from "../undelete/remains.ts";
+
+export type RelinkPlan = RestorePlan & { readonly root: Digest };
+export type Undone = { readonly key: PartKey; readonly tombstone: Version };
+
+/** Finds and pins the bytes. Returns `undefined` if no node that answers has some of them. */
+export async function planRelink(remains: Remains, key: PartKey): Promise<RelinkPlan | undefined> {
+  if (key.kind === "blob") {
+    const { digest } = key;
+    const isHere = (await remains.reader.blobSize(digest)) !== undefined;
+    const holder = isHere ? "here" : (await remains.heldByPeers([digest], "pin")).get(digest);
+    return holder && { kind: "plan", root: digest, manifests: [], blobs: new Map([[digest, holder]]) };
+  }
+  const moves = key.kind === "tag" ? await remains.reader.history(key.repo, key.tag) : [];
+  const root = key.kind === "tag" ? moves.find(({ outcome }) => outcome === "current")?.from : key.digest;
+  if (root === undefined) return undefined;
+  const plan = await planRestore(remains, root, "pin");
+  return plan.kind === "plan" ? { ...plan, root } : undefined;
+}
+
+/** Writes only what is deleted: any other write could win against a delete that is still on its way. */
+export async function relink(transaction: Transaction, top: PartKey, plan: RelinkPlan): Promise<readonly Undone[]> {
+  const { repo } = top;
+  const undone: Undone[] = [];
+  const restore = async (key: PartKey, value: RegisterValue, content?: Uint8Array): Promise<void> => {
+    const tombstone = winnerOf(await transaction.register(key));
+    if (tombstone?.value.kind !== "removed") return;
+    await transaction.set(key, value, content);
+    undone.push({ key, tombstone });
+  };
+
+  for (const [digest, holder] of plan.blobs) {
+    const isHeld =
+      holder === "here"
+        ? (await transaction.blobSize(digest)) !== undefined
+        : holder.isPinned(await purgeNoticedAt(transaction.view, digest));
+    if (!isHeld)
+      throw new RegistryError("UNAVAILABLE", { digest }, { message: `${digest} may have been collected just now` });
+    await restore({ kind: "blob", repo, digest }, { kind: "linked" });
+  }
+  for (const { digest, bytes, manifest, link } of plan.manifests) {
+    const value = linkValue({ mediaType: manifest.mediaType, size: bytes.length }, link?.absent ?? []);
+    await restore({ kind: "manifest", repo, digest }, value, bytes);
+  }
+  if (top.kind === "tag") await restore(top, { kind: "tag", digest: plan.root });
+  return undone;
+}

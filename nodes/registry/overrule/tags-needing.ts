@@ -1,0 +1,62 @@
+import { targetOf, type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import { readManifest } from "../../../shared/oci/manifest.ts";
+import type { TagName } from "../../../shared/oci/reference.ts";
+import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
+import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { PartKey } from "../../storage/registers/pending-deletes.ts";
+
+/** One write of a tag, and what something is to its image. */
+export type Need = TagName & {
+  readonly version: Version;
+  readonly isWinner: boolean;
+  readonly role: "root" | "part" | "attachment";
+};
+
+/**
+ * Yields the tags whose images have this part, or would if it were not deleted. The search ends at a deleted manifest
+ * above it, whose own repair brings back all its parts.
+ */
+export async function* tagsNeeding(reader: MetadataReader, key: PartKey): AsyncGenerator<Need, void> {
+  const { repo } = key;
+  const graph = new RepositoryGraph(reader.view, repo);
+  const own = new Set(key.kind === "tag" ? [] : [key.digest]);
+  const subjects = new Set(await subjectsNamedBy(reader, key));
+  for (const manifests of [own, subjects]) {
+    for (const digest of manifests) {
+      if (manifests === subjects && (await graph.linked(digest)) === undefined) continue;
+      const isRoot = key.kind !== "tag" && key.digest === digest;
+      const role = isRoot ? "root" : "part";
+      for (const tag of isRoot && key.kind === "blob" ? [] : await graph.tagsOf(digest)) {
+        yield* await needsOf(reader, { repo, tag }, digest, manifests === own ? role : "attachment");
+      }
+      for await (const parent of graph.parentsOf(digest)) manifests.add(parent);
+      for (const subject of await graph.subjectsOf(digest)) subjects.add(subject);
+    }
+  }
+}
+
+/** A write that lost against another push counts, since it can be chosen. One that lost against a removal does not. */
+async function needsOf(
+  reader: MetadataReader,
+  name: TagName,
+  digest: Digest,
+  role: Need["role"],
+): Promise<readonly Need[]> {
+  // A list of referrers may name deleted ones, and is no image by itself.
+  if (role !== "root" && subjectOfTag(name.tag) !== undefined) return [];
+  const register = await reader.register({ kind: "tag", ...name });
+  const winner = winnerOf(register);
+  if (targetOf(winner) === undefined) return [];
+  return register.versions
+    .filter((version) => targetOf(version) === digest)
+    .map((version) => ({ ...name, version, role, isWinner: version === winner }));
+}
+
+/** The graph knows the subjects of served manifests only. */
+async function subjectsNamedBy(reader: MetadataReader, key: PartKey): Promise<readonly Digest[]> {
+  if (key.kind === "tag") return [subjectOfTag(key.tag) ?? []].flat();
+  const content = key.kind === "manifest" ? await reader.contentRow(key.digest) : undefined;
+  const subject = content && readManifest(content.bytes, content.mediaType)?.subject?.digest;
+  return subject !== undefined && isDigest(subject) ? [subject] : [];
+}

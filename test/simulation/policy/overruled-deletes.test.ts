@@ -1,0 +1,150 @@
+import { expect, test } from "vitest";
+import { parseDigest } from "../../../shared/oci/digest.ts";
+import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { type Content, config, descriptorOf, image, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { named, Repository, signatureTag } from "./repository.ts";
+
+const repo = parseRepositoryName("ci/app");
+const [settings, blob] = [config("app"), layer("app")];
+const nested = image({ config: settings, layers: [blob] });
+const child = named("child", [nested]);
+const root = named("root", [child]);
+const referrer = named("referrer", [], { subject: descriptorOf(root) });
+const signature = named("signature");
+const MANIFESTS = { nested, child, root, referrer, signature };
+const PARTS = { ...MANIFESTS, blob };
+const GC = { enabled: true, grace: "1s", trash: "0s" };
+
+/** Starts three regions with a signed image, and cuts the deleter off. */
+async function startCut() {
+  const cluster = await BlobCluster.start(["eu-1", "us-1", "ap-1"], { config: { gc: GC } });
+  await cluster.apply({ immutable: [{ match: "ci/**", tags: "v*" }] });
+  const at = (name: string): Repository => new Repository(cluster.at(name));
+  const [tagger, third, deleter] = [at("eu-1"), at("us-1"), at("ap-1")];
+  for (const { bytes } of [settings, blob]) await tagger.member.upload(repo, bytes);
+  for (const manifest of [nested, child, root, referrer]) await tagger.push(manifest);
+  await tagger.push(signature, signatureTag(root));
+  const pass = async (ms = 8_000): Promise<void> => await cluster.world.runFor(ms);
+  await pass(1_000);
+  return { cluster, tagger, third, deleter, pass, heal: cluster.isolate(deleter.member) };
+}
+
+async function remove(at: Repository, part: Content): Promise<void> {
+  const request = { repo, digest: parseDigest(part.digest), actor: "ada" };
+  if (part === blob) await at.member.run(async ({ deleteBlob }) => await deleteBlob.run(request, SIGNAL));
+  else await at.remove(part.digest);
+}
+
+async function overruled({ member }: Repository): Promise<readonly string[]> {
+  const { entries } = await member.run(async ({ listConflicts }) => await listConflicts.overruled({ limit: 100 }));
+  return entries.map(({ tag, deleted }) => `${tag} ${deleted.reference} ${deleted.node}`);
+}
+
+async function expectWhole(at: Repository, tag: string): Promise<void> {
+  expect([await at.resolve(tag), await at.resolve(signatureTag(root))]).toEqual([root.digest, signature.digest]);
+  expect(await at.present(MANIFESTS)).toEqual(Object.keys(MANIFESTS));
+  await at.member.pull(repo, blob.bytes);
+}
+
+const CASES = [
+  ...Object.entries(PARTS).map(([name, part]) => ({
+    name,
+    parts: [part],
+    tag: [referrer, signature].includes(part) ? "v1" : "stable",
+  })),
+  { name: "whole image", parts: [signature, blob, root, child, nested, referrer], tag: "stable" },
+].flatMap((one) => ["earlier", "later"].map((when) => ({ ...one, when })));
+
+test.for(CASES)("a tag overrules an unseen $when delete of its $name", async ({ parts, tag, when }) => {
+  const { tagger, third, deleter, heal, pass } = await startCut();
+  if (when === "later") await tagger.push(root, tag);
+  await pass(10);
+  for (const part of parts) await remove(deleter, part);
+  await pass(10);
+  if (when === "earlier") await tagger.push(root, tag);
+  heal();
+  await pass();
+
+  for (const at of [tagger, third, deleter]) await expectWhole(at, tag);
+  expect(await overruled(third)).toEqual(expect.arrayContaining(parts.map(({ digest }) => `${tag} ${digest} ap-1`)));
+  await third.push(root, tag);
+  expect(await overruled(third)).toEqual([]);
+});
+
+test.for(["root", "nested", "blob"] as const)(
+  "a delete of the %s by somebody who saw the tag outlasts the repair of another",
+  async (name) => {
+    const { cluster, tagger, third, deleter, heal, pass } = await startCut();
+    await tagger.push(root, "stable");
+    await pass(500);
+    await remove(deleter, PARTS[name]);
+    heal();
+    const healThird = cluster.isolate(third.member);
+    await remove(third, PARTS[name]);
+    await pass();
+    await expectWhole(tagger, "stable");
+    healThird();
+    await pass(15_000);
+
+    if (name === "blob")
+      await expect(tagger.member.pull(repo, blob.bytes)).rejects.toMatchObject({ code: "BLOB_UNKNOWN" });
+    else expect(await tagger.has(PARTS[name])).toBe(false);
+    for (const member of cluster.members)
+      expect(await member.run(async ({ overrule }) => await overrule.hasPending())).toBe(false);
+  },
+);
+
+test("a tag brings back neither what its node knew to be deleted, nor a signature that was revoked", async () => {
+  const { tagger, third, deleter, heal, pass } = await startCut();
+  await remove(third, nested);
+  await pass(500);
+  await tagger.push(root, "stable");
+  await remove(deleter, referrer);
+  heal();
+  await pass();
+
+  expect(await tagger.present(MANIFESTS)).toEqual(["child", "root", "signature"]);
+});
+
+test("a tag that lost a conflict keeps its image, also if the deleter restarts", async () => {
+  const { tagger, deleter, heal, pass } = await startCut();
+  await tagger.push(root, "stable");
+  await pass(10);
+  await remove(deleter, nested);
+  await deleter.push(named("other"), "stable");
+  await deleter.member.stop();
+  heal();
+  await deleter.member.start();
+  await pass();
+
+  expect([await tagger.conflicts(), await tagger.has(nested)]).toEqual([["stable"], true]);
+});
+
+test("between the merge and the repair, an immutable tag stays taken and a purge takes nothing", async () => {
+  const { tagger, deleter, heal, pass } = await startCut();
+  await tagger.push(root, "v1");
+  await pass(10);
+  for (const part of [root, child, nested]) await remove(deleter, part);
+  heal();
+  for (let step = 0; step < 1_000 && (await tagger.has(root)); step += 1) await pass(10);
+
+  expect(await tagger.has(root)).toBe(false);
+  await expect(tagger.push(named("other"), "v1")).rejects.toThrow("immutable");
+  await tagger.member.run(async ({ purge }) => await purge.run({ target: "trash", actor: "ada" }, SIGNAL));
+  await pass();
+  await expectWhole(deleter, "v1");
+});
+
+test("an image whose layers are gone does not come back, and its tag becomes free", async () => {
+  const { cluster, tagger, deleter, heal, pass } = await startCut();
+  await tagger.push(root, "v1");
+  await pass(10);
+  for (const part of [root, child, nested]) await remove(deleter, part);
+  for (const { disk } of cluster.members) await disk.remove(parseDigest(blob.digest));
+  heal();
+  await pass(20_000);
+
+  expect(await tagger.resolve("v1")).toBeUndefined();
+  await tagger.push(named("other"), "v1");
+});
