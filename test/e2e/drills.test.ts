@@ -60,3 +60,34 @@ steps:
   expect(html).toContain("&lt;b&gt;single copies");
   expect(html).not.toMatch(/<b>|<script|src=|href=|NaN/);
 });
+
+test("an expectation that has examined nothing is not met", async () => {
+  const { exitCode, result } = await run(`
+topology: eu,us
+steps:
+  - { expect: nothing lost }
+  - { expect: rpo, atMost: 1h }
+  - { kill: us }
+  - { load: 10/s }
+  - { after: 1s, load: stop }
+  - { expect: availability, in: eu us, atLeast: 100% }
+  - { kill: eu }
+  - { expect: rto, atMost: 1h }
+`);
+
+  expect(result.steps.flatMap(({ isMet, text }) => (isMet ? [] : text))).toEqual([
+    "cannot check nothing lost: no push was acknowledged",
+    "cannot check rpo: no push was acknowledged",
+    "cannot check availability: there were no requests in us",
+    "cannot check rto: no request was made during kill eu",
+  ]);
+  expect([exitCode, result.rtoMs]).toEqual([1, undefined]);
+});
+
+test("the report of a drill without pushes and expectations claims nothing", async () => {
+  const { exitCode, err, html } = await run("{ topology: eu, steps: [{ after: 10ms, load: stop }] }");
+
+  expect(html).toContain("<dt>RPO</dt><dd>-</dd>");
+  expect(html).toContain(">nothing checked</span>");
+  expect([exitCode, err]).toEqual([0, expect.stringContaining("has no expect step")]);
+});

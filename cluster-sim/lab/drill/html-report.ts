@@ -1,7 +1,7 @@
 /** A drill's result as one page, without scripts or other files, so that it can be attached to a ticket. */
 import { escaped } from "../../report/svg.ts";
 import { Charts } from "./charts.ts";
-import { type DrillResult, durationText, headlines, REGION_COLUMNS, regionRows } from "./result.ts";
+import { type DrillResult, durationText, hasExpectations, headlines, REGION_COLUMNS, regionRows } from "./result.ts";
 
 const STYLE = `
 :root { color-scheme: light dark; --text: light-dark(#1b2330, #e6eaf0); --muted: light-dark(#596577, #9aa6b8);
@@ -11,7 +11,7 @@ body { font: 14px/1.5 system-ui, sans-serif; color: var(--text); background: lig
 main { max-width: 1000px; margin: auto; padding: 24px }
 h1 { font-size: 24px; margin: 0; overflow-wrap: anywhere }
 h1 span { font-size: 13px; color: #fff; padding: 4px 12px; border-radius: 20px; margin-left: 8px; vertical-align: 4px }
-.passed { background: #187a4a } .failed { background: #c22a30 }
+.passed { background: #187a4a } .failed { background: #c22a30 } .unchecked { background: #596577 }
 h2 { font-size: 15px; margin: 0 0 6px } svg + h2 { margin-top: 10px }
 p, dt, th, small { color: var(--muted); font-size: 13px; font-weight: 400 } p { margin: 4px 0 16px }
 small { margin-left: 14px; white-space: nowrap }
@@ -28,7 +28,9 @@ svg { display: block; min-width: 640px } text { font-size: 12px; fill: var(--mut
 
 export function htmlReport(result: DrillResult): string {
   const name = escaped(result.drill);
-  const verdict = result.passed ? "passed" : "failed";
+  const outcome = result.passed ? "passed" : "failed";
+  const [style, verdict] =
+    result.passed && !hasExpectations(result) ? ["unchecked", "nothing checked"] : [outcome, outcome];
   const figures = headlines(result).map(([label, value]) => `<div><dt>${label}</dt><dd>${value}</dd></div>`);
   const expectations = result.steps
     .filter(({ kind }) => kind === "expect")
@@ -52,7 +54,7 @@ export function htmlReport(result: DrillResult): string {
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
 <title>${name}: ${verdict}</title><style>${STYLE}</style></head>
 <body><main>
-<h1>${name} <span class="${verdict}">${verdict}</span></h1>
+<h1>${name} <span class="${style}">${verdict}</span></h1>
 <p>Meridian drill · ${new Date(result.startedAt).toUTCString()} · ${escaped(result.nodes.map((node) => node.name).join(", "))}</p>
 <dl>${figures.join("")}</dl>
 ${timeline(result)}

@@ -57,8 +57,28 @@ export function recoveryMs(
   return times.length === 0 ? undefined : Math.max(...times);
 }
 
-/** Returns the longest recovery; `undefined` when none was measured. */
+/** Returns a fault that came after the last request, or was undone before the first one after it. */
+export function unobservedFault(faults: readonly Fault[], requests: readonly RequestRecord[]): Fault | undefined {
+  return faults.find((fault, index) => {
+    if (/^(?:heal|resume|restart)\b/.test(fault.command)) return false;
+    const undoneMs = faults.slice(index + 1).find((later) => undoes(later, fault))?.endMs ?? Number.POSITIVE_INFINITY;
+    return !requests.some(
+      ({ startMs, endMs, isNodeDown }) => isNodeDown !== true && endMs >= fault.startMs && startMs <= undoneMs,
+    );
+  });
+}
+
+function undoes({ command }: Fault, fault: Fault): boolean {
+  const [verb = "", ...names] = fault.command.split(" ");
+  if (["kill", "stop", "destroy", "pause"].includes(verb)) {
+    return ["restart", "resume"].some((repair) => command === `${repair} ${names[0]}`);
+  }
+  return command === "heal" || command === `heal ${names.slice(0, 2).join(" ")}`;
+}
+
+/** Returns the longest recovery; `undefined` when none was measured, or a fault met no request. */
 export function rtoMs(faults: readonly Fault[], requests: readonly RequestRecord[]): number | undefined {
+  if (unobservedFault(faults, requests) !== undefined) return undefined;
   const times = faults.flatMap((fault, index) => recoveryMs(fault, faults[index + 1], requests) ?? []);
   return times.length === 0 ? undefined : Math.max(...times);
 }

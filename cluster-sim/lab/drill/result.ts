@@ -48,10 +48,14 @@ export function successText({ total, failed }: RequestStats): string {
   return total === 0 ? "-" : `${Math.floor((1000 * (total - failed)) / total) / 10}%`;
 }
 
+export function hasExpectations({ steps }: DrillResult): boolean {
+  return steps.some(({ kind }) => kind === "expect");
+}
+
 export function headlines(result: DrillResult): readonly (readonly [label: string, value: string])[] {
   return [
     ["Images lost", `${result.lost.length} of ${result.acknowledged}`],
-    ["RPO", durationText(result.rpoMs)],
+    ["RPO", durationText(result.acknowledged === 0 ? undefined : result.rpoMs)],
     ["RTO", durationText(result.rtoMs)],
     ["Failed pushes", `${result.pushes.failed} of ${result.pushes.total}`],
     ["Failed pulls", `${result.pulls.failed} of ${result.pulls.total}`],
@@ -60,9 +64,9 @@ export function headlines(result: DrillResult): readonly (readonly [label: strin
 
 export const REGION_COLUMNS = ["Region", "Pushes", "OK", "p50", "p99", "Pulls", "OK", "p50", "p99", "Max lag"] as const;
 
-export function regionRows({ regions }: DrillResult): readonly (readonly string[])[] {
+export function regionRows({ regions, acknowledged }: DrillResult): readonly (readonly string[])[] {
   return regions.map(({ region, pushes, pulls, lagMsMax }) =>
-    [region, statsCells(pushes), statsCells(pulls), durationText(lagMsMax)].flat(),
+    [region, statsCells(pushes), statsCells(pulls), durationText(acknowledged === 0 ? undefined : lagMsMax)].flat(),
   );
 }
 

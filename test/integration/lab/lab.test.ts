@@ -254,10 +254,11 @@ describe("the load generator of a lab", () => {
 
 test("a drill counts only losses since its own start, not those of an earlier drill", async () => {
   const lab = single;
-  const forgetful = {
-    ...createLoadClient(),
-    push: async () => await Promise.resolve("pushed"),
-    digestOf: async () => await Promise.resolve(undefined),
+  const client = createLoadClient();
+  let isForgetting = true;
+  const forgetful: typeof client = {
+    ...client,
+    push: async (...request) => (isForgetting ? "pushed" : await client.push(...request)),
   };
   const load = new Load(lab, forgetful, { lostAfterMs: 0 });
   load.setRate(10);
@@ -265,7 +266,10 @@ test("a drill counts only losses since its own start, not those of an earlier dr
   load.setRate(0);
   await eventually(async () => await Promise.resolve(load.counters().pending === 0));
 
-  const later = await typeDrill({ steps: [{ expect: "nothing lost", within: "10s" }] }, { lab, load, folder });
+  const drill = { steps: [{ load: "1/s" }, { load: "stop" }, { expect: "nothing lost", within: "10s" }] };
+  isForgetting = false;
+  const later = await typeDrill(drill, { lab, load, folder });
+  isForgetting = true;
   const losing = await typeDrill(
     { steps: [{ load: "10/s" }, { at: "1s", load: "stop" }, { expect: "nothing lost", within: "1s" }] },
     { lab, load, folder },

@@ -1,7 +1,13 @@
 import { appendFile, writeFile } from "node:fs/promises";
 import { startControl } from "../../../../cluster-sim/lab/control.ts";
 import { htmlReport } from "../../../../cluster-sim/lab/drill/html-report.ts";
-import { type DrillResult, headlines, REGION_COLUMNS, regionRows } from "../../../../cluster-sim/lab/drill/result.ts";
+import {
+  type DrillResult,
+  hasExpectations,
+  headlines,
+  REGION_COLUMNS,
+  regionRows,
+} from "../../../../cluster-sim/lab/drill/result.ts";
 import { startLab } from "../../../../cluster-sim/lab/lab.ts";
 import { Load } from "../../../../cluster-sim/lab/load.ts";
 import type { NamedNode } from "../../../../cluster-sim/lab/topology.ts";
@@ -10,7 +16,7 @@ import { imageLines } from "../../commands/cluster/member-alerts.ts";
 import type { OutputOptions } from "../../options.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { fileFailure } from "../../terminal/file-failure.ts";
-import { note, printResult } from "../../terminal/output.ts";
+import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
 import { LabAccess } from "../lab-access.ts";
@@ -49,6 +55,7 @@ export async function drillCommand(file: string, options: DrillOptions, session:
   );
 
   note(session, quiet, summaryOf(result));
+  if (!hasExpectations(result)) warn(session, "this drill has no expect step, so it has checked nothing");
   await printResult(session, format, { value: result, text: result.passed ? `${safeText(drill.name)}: passed\n` : "" });
   if (report !== undefined) await writing(report, writeFile(report, htmlReport(result)));
   if (result.passed) return;

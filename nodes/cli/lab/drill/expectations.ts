@@ -1,6 +1,12 @@
 /** Checks a drill's expectations. One that could not be measured is not met. */
 import type { Expectation } from "../../../../cluster-sim/lab/drill/expectation.ts";
-import { rpoMs, rtoMs, statsOf } from "../../../../cluster-sim/lab/drill/measures.ts";
+import {
+  type RequestStats,
+  rpoMs,
+  rtoMs,
+  statsOf,
+  unobservedFault,
+} from "../../../../cluster-sim/lab/drill/measures.ts";
 import { durationText, successText } from "../../../../cluster-sim/lab/drill/result.ts";
 import { timeUntil, type Verdict } from "../../../../cluster-sim/lab/drill/run-steps.ts";
 import type { LoadCounters } from "../../../../cluster-sim/lab/load.ts";
@@ -55,6 +61,9 @@ async function gapInRecords(
 }
 
 async function nothingLost(run: DrillRun, withinMs: number): Promise<Verdict> {
+  if (run.recorder.acknowledged.length === 0) {
+    return { text: "cannot check nothing lost: no push was acknowledged", isMet: false };
+  }
   const startedMs = run.recorder.nowMs();
   const missing = await pullUntil(run, (some) => some.length === 0, withinMs);
   if (missing.length === 0) return { text: `nothing lost after ${run.recorder.nowMs() - startedMs} ms`, isMet: true };
@@ -95,20 +104,31 @@ async function pullUntil(
 
 function rto({ faults, requests }: Recorder, atMostMs: number): Verdict {
   const measuredMs = rtoMs(faults, requests);
-  if (measuredMs === undefined) return { text: "cannot check rto: no request followed a fault", isMet: false };
-  return limited("RTO", measuredMs, atMostMs);
+  if (measuredMs !== undefined) return limited("RTO", measuredMs, atMostMs);
+  const unobserved = unobservedFault(faults, requests);
+  const why =
+    unobserved === undefined ? "no request followed a fault" : `no request was made during ${unobserved.command}`;
+  return { text: `cannot check rto: ${why}`, isMet: false };
 }
 
 function availability(
   { requests }: Recorder,
   { percentMin, of, places }: Expectation & { readonly kind: "availability" },
 ): Verdict {
-  const there = requests.filter(
-    ({ node, region }) => places.length === 0 || places.includes(node) || places.includes(region),
-  );
-  const stats = statsOf(there.filter(({ kind }) => of === undefined || kind === of));
-  const what = `${PLURALS[of ?? "any"]}${places.length === 0 ? "" : ` in ${places.join(", ")}`}`;
-  if (stats.total === 0) return { text: `cannot check availability: there were no ${what}`, isMet: false };
+  const statsIn = (some: readonly string[]): RequestStats =>
+    statsOf(
+      requests.filter(
+        ({ kind, node, region }) =>
+          kind === (of ?? kind) && (some.length === 0 || some.includes(node) || some.includes(region)),
+      ),
+    );
+  const requestsIn = (some: readonly string[]): string =>
+    `${PLURALS[of ?? "any"]}${some.length === 0 ? "" : ` in ${some.join(", ")}`}`;
+  const [stats, what] = [statsIn(places), requestsIn(places)];
+  const idle = places.filter((place) => statsIn([place]).total === 0);
+  if (stats.total === 0 || idle.length > 0) {
+    return { text: `cannot check availability: there were no ${requestsIn(idle)}`, isMet: false };
+  }
   const isMet = 100 * (stats.total - stats.failed) >= percentMin * stats.total;
   return { text: `${successText(stats)} of ${stats.total} ${what} succeeded (at least ${percentMin}%)`, isMet };
 }

@@ -40,3 +40,10 @@ test("the RTO runs on when only the next step ends the outage", () => {
 test("the RPO is the age of the oldest lost image at the fault, and 0 only if none is lost", () => {
   expect([[ok(700), ok(200)], [ok(950)], []].map((lost) => rpoMs(lost, [KILL], 9_000))).toEqual([700, 1, 0]);
 });
+
+test.each([
+  ["unknown when the fault was undone before any request", "restart eu", undefined],
+  ["measured when another fault followed at once", "kill ap", 200],
+])("the RTO is %s", (_, command, expected) => {
+  expect(rtoMs([KILL, { command, startMs: 1_000, endMs: 2_000, downed: [] }], [ok(2_100)])).toBe(expected);
+});
