@@ -70,7 +70,8 @@ export type HostDeps = {
     | "auditPeriodMs"
     | "commitMsMax"
     | "isChopped"
-  >;
+  > &
+    Partial<Pick<Settings, "places">>;
 };
 
 /** What a process says of itself when it begins to answer, and the boot counter that its disk holds then. */
@@ -168,10 +169,16 @@ export class NodeHost {
       node: place.name,
       region: place.region,
       join: [...join],
+      labels: labelsOf(place, deps.settings.places ?? []),
       ...deps.settings.config,
     });
     if (parsed.kind === "invalid") throw new Error(JSON.stringify(parsed.problems));
     this.#config = parsed.config;
+  }
+
+  /** Empty without the label. */
+  get zone(): string {
+    return this.#config.labels.zone;
   }
 
   get region(): Region {
@@ -577,4 +584,10 @@ export class NodeHost {
 /** Returns what the node would report of itself to a peer. */
 export async function reportOf(node: Node): Promise<NodeReport> {
   return await node.peerService(node.self).report(new AbortController().signal);
+}
+
+/** Zones make a difference from three nodes in a region on. The first two then share one. */
+function labelsOf({ name, region }: Place, places: readonly Place[]): { readonly zone?: string } {
+  const here = places.filter((place) => place.region === region).map((place) => place.name);
+  return here.length < 3 ? {} : { zone: here.indexOf(name) < 2 ? "a" : "b" };
 }

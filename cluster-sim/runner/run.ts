@@ -242,7 +242,10 @@ class Run {
       onFailure: (what, cause) => this.mistake(what, cause),
       copyOf: (host, image) => this.#copyOf(host, image),
       onLost: (host) => this.#lost(host),
-      onLeft: (host) => this.#departures.check(host, this.#hasLost),
+      onLeft: (host) => {
+        this.#departures.check(host, this.#hasLost);
+        this.#policyRules.left(host);
+      },
       onRetiring: (host, report) => this.#retiring(host, report),
       onRepeated: (host) => this.#durability.repeated(host.origin),
       onUnnoticed: (what) => this.#findings.add("I18 identity", what),

@@ -18,8 +18,8 @@ export type ImageTargets = {
   readonly eager: readonly Region[];
   /** Regions that must have a copy. Dead ones count towards what is possible, so an outage does not lower it. */
   readonly minRegions: number;
-  /** Nodes in each region that keep each blob. */
-  readonly copies: number;
+  /** For each allowed region, the nodes that keep each blob if it keeps the image. At most as many as it has. */
+  readonly copies: ReadonlyMap<Region, number>;
   /** Live regions that keep the image: the eager ones, those where it was pushed, then the ring's up to `minRegions`. */
   readonly regions: readonly Region[];
 };
@@ -40,7 +40,27 @@ export function targetsOf(policy: Policy, ring: Ring, image: PlacedImage): Image
     (region) => eager.includes(region) || image.authors.some((author) => author.region === region),
   );
   const regions = [...new Set([...fixed, ...live])].slice(0, Math.max(fixed.length, asked));
-  return { allowed, eager, minRegions, copies: Math.max(...rules.map(({ copies }) => copies)), regions };
+  return { allowed, eager, minRegions, copies: copiesByRegion(ring, image.repo, rules, allowed), regions };
+}
+
+/** The regions take turns at the copies that are missing for `minRegions`. Dead nodes count, so an outage moves none. */
+function copiesByRegion(
+  ring: Ring,
+  repo: RepositoryName,
+  rules: readonly ReplicationRule[],
+  allowed: readonly Region[],
+): ReadonlyMap<Region, number> {
+  const each = Math.max(...rules.map((rule) => rule.copies));
+  const copies = new Map(allowed.map((region) => [region, Math.min(each, ring.sizeOf(region))]));
+  const wanted = Math.max(...rules.map(({ isCopiesSet, minRegions }) => (isCopiesSet ? 0 : minRegions)));
+  let missing = ring.isSpreading ? wanted - copies.values().reduce((sum, count) => sum + count, 0) : 0;
+  for (let count = each + 1; missing > 0; count += 1) {
+    const takers = ring.allRegionsFor(repo).filter((region) => copies.has(region) && ring.sizeOf(region) >= count);
+    if (takers.length === 0) break;
+    for (const region of takers.slice(0, missing)) copies.set(region, count);
+    missing -= takers.length;
+  }
+  return copies;
 }
 
 /** Returns the nodes of the region that keep one blob of an image; none if the region does not keep the image. */
@@ -50,7 +70,7 @@ export function keepersOf(
   region: Region,
   blob: Digest,
 ): readonly NodeId[] {
-  return regions.includes(region) ? ring.nodesFor(region, blob).slice(0, copies) : [];
+  return regions.includes(region) ? ring.nodesFor(region, blob).slice(0, copies.get(region)) : [];
 }
 
 export type CopyState = "replicated" | "under-replicated" | "unavailable";
@@ -61,17 +81,26 @@ export type CopyCount = {
   readonly regions: readonly Region[];
 };
 
+type Holder = { readonly node: NodeId; readonly region: Region };
+
+/** Reports whether the holders of a blob are enough nodes of the region, in as many zones as they can be. */
+export function hasEnoughIn(ring: Ring, targets: ImageTargets, region: Region, holders: readonly Holder[]): boolean {
+  const copies = targets.copies.get(region) ?? 0;
+  const here = holders.filter((holder) => holder.region === region);
+  return here.length >= copies && (copies < 2 || ring.zonesAmong(here) >= Math.min(copies, ring.zonesIn(region)));
+}
+
 /**
- * Compares the copies of an image with its targets. `holders` has, for each blob, the region of each node that holds it.
- * A copy counts on any node, whether or not the ring chose it.
+ * Compares the copies of an image with its targets. `holders` has, for each blob, the nodes that hold it. A copy counts
+ * on any node, whether or not the ring chose it.
  */
-export function countCopies(ring: Ring, targets: ImageTargets, holders: readonly (readonly Region[])[]): CopyCount {
-  const hasCopies = (region: Region, copies: number): boolean =>
-    holders.every((regions) => regions.filter((one) => one === region).length >= copies);
-  const regions = targets.allowed.filter((region) => hasCopies(region, 1));
+export function countCopies(ring: Ring, targets: ImageTargets, holders: readonly (readonly Holder[])[]): CopyCount {
+  const regions = targets.allowed.filter((region) =>
+    holders.every((nodes) => nodes.some((one) => one.region === region)),
+  );
   if (holders.some(({ length }) => length === 0)) return { state: "unavailable", regions };
 
-  const complete = regions.filter((region) => hasCopies(region, Math.min(targets.copies, ring.sizeOf(region))));
+  const complete = regions.filter((region) => holders.every((nodes) => hasEnoughIn(ring, targets, region, nodes)));
   const isEnough = complete.length >= targets.minRegions && targets.eager.every((region) => complete.includes(region));
   return { state: isEnough ? "replicated" : "under-replicated", regions };
 }

@@ -11,7 +11,10 @@ import { type ClusterMember, isBelievedAlive, isOfCluster } from "../../shared/c
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";
 
-export type RingMember = Pick<ClusterMember, "node" | "region" | "status" | "labels">;
+export type RingMember = Pick<ClusterMember, "node" | "region" | "status" | "labels" | "protocol">;
+
+/** The first protocol version whose nodes spread copies over zones, and make up for missing regions. */
+const SPREADING_PROTOCOL = 3;
 
 /** Virtual nodes of the heaviest entry. Each is four points, which keeps shares within about a tenth of their weight. */
 const VIRTUAL_NODES = 100;
@@ -25,6 +28,12 @@ export class Ring {
   readonly regions: readonly Region[];
   /** Equal for two rings that give the same answers. */
   readonly fingerprint: string;
+  /**
+   * False while a member of an older release would choose other keepers. Each node fetches only what it takes for its
+   * own share, so two that disagree could each leave a copy to the other.
+   */
+  readonly isSpreading: boolean;
+  readonly #zones: ReadonlyMap<NodeId, string>;
   readonly #members: ReadonlyMap<Region, readonly RingMember[]>;
   readonly #liveNodes: ReadonlySet<NodeId>;
   readonly #liveRegions: ReadonlySet<Region>;
@@ -40,9 +49,14 @@ export class Ring {
     this.#liveNodes = new Set(live.map(({ node }) => node));
     this.#liveRegions = new Set(live.map(({ region }) => region));
     this.regions = [...this.#members.keys()].toSorted();
-    this.fingerprint = storing
-      .map(({ node, region, labels }) => `${node} ${region} ${labels.capacityBytes ?? ""} ${this.#liveNodes.has(node)}`)
-      .join();
+    this.isSpreading = storing.every(({ protocol }) => protocol.max >= SPREADING_PROTOCOL);
+    const zoned = storing.filter(({ labels }) => this.isSpreading && labels.zone !== "");
+    this.#zones = new Map(zoned.map(({ node, labels }) => [node, labels.zone]));
+    const described = storing.map(
+      ({ node, region, labels }) =>
+        `${node} ${region} ${labels.zone} ${labels.capacityBytes ?? ""} ${this.#liveNodes.has(node)}`,
+    );
+    this.fingerprint = `${this.isSpreading} ${described.join()}`;
   }
 
   /** Returns how many nodes of the region store blobs, dead or alive. */
@@ -50,16 +64,43 @@ export class Ring {
     return this.#members.get(region)?.length ?? 0;
   }
 
-  /** Returns the regions with a live node, in the order in which they keep copies of the repository. */
-  regionsFor(repo: RepositoryName): readonly Region[] {
-    this.#regionRing ??= ringOf(new Map(this.regions.map((region) => [region, 1])));
-    return this.#regionRing(repo).filter((region) => this.#liveRegions.has(region));
+  /** Returns how many zones those nodes are in. */
+  zonesIn(region: Region): number {
+    return this.zonesAmong(this.#members.get(region) ?? []);
   }
 
-  /** Returns the live nodes of the region, in the order in which they keep copies of the blob. */
+  /** Returns how many zones some nodes of one region are in. */
+  zonesAmong(nodes: readonly { readonly node: NodeId }[]): number {
+    return new Set(nodes.map(({ node }) => this.#zoneOf(node))).size;
+  }
+
+  /** Returns the regions with a live node, in the order in which they keep copies of the repository. */
+  regionsFor(repo: RepositoryName): readonly Region[] {
+    return this.allRegionsFor(repo).filter((region) => this.#liveRegions.has(region));
+  }
+
+  /** Like `regionsFor`, with the dead ones. */
+  allRegionsFor(repo: RepositoryName): readonly Region[] {
+    this.#regionRing ??= ringOf(new Map(this.regions.map((region) => [region, 1])));
+    return this.#regionRing(repo);
+  }
+
+  /**
+   * Returns the live nodes of the region, in the order in which they keep copies of the blob: the first of each zone on
+   * the ring, then the others. So zones move only a copy that would share one.
+   */
   nodesFor(region: Region, digest: Digest): readonly NodeId[] {
     const ring = this.#nodeRings.getOrInsertComputed(region, () => ringOf(weightsOf(this.#members.get(region) ?? [])));
-    return ring(digest).filter((node) => this.#liveNodes.has(node));
+    const live = ring(digest).filter((node) => this.#liveNodes.has(node));
+    if (this.#zones.size === 0) return live;
+    const firsts = new Map<string, NodeId>();
+    for (const node of live) firsts.getOrInsert(this.#zoneOf(node), node);
+    return [...new Set([...firsts.values(), ...live])];
+  }
+
+  /** A node without the label is a zone of its own. */
+  #zoneOf(node: NodeId): string {
+    return this.#zones.get(node) ?? `node ${node}`;
   }
 }
 

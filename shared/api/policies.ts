@@ -130,6 +130,11 @@ export const PolicyTestSchema = Type.Object({
   rule: Type.Optional(RULE),
   regions: Type.Array(Type.Object({ region: Type.String(), mode: Type.String(), barredBy: Type.Optional(RULE) })),
   copies: count("Nodes in each region that keeps the image."),
+  copiesByRegion: Type.Optional(
+    Type.Record(Type.String(), Type.Integer(), {
+      description: "Where more nodes make up for missing regions; copies is the least of these.",
+    }),
+  ),
   minRegions: count("Regions that keep a copy."),
   writeConcern: Type.Object({
     regions: count("Regions that hold the image before a push succeeds."),

@@ -36,3 +36,12 @@ export function explainPolicy(
     ),
   };
 }
+
+/** Adds the copies that make up for missing regions. `byRegion` has the number of keepers in each allowed region. */
+export function withAddedCopies(
+  test: Omit<PolicyTestJson, "image">,
+  byRegion: ReadonlyMap<string, number>,
+): Omit<PolicyTestJson, "image"> {
+  if (byRegion.values().every((copies) => copies <= test.copies)) return test;
+  return { ...test, copies: Math.min(...byRegion.values()), copiesByRegion: Object.fromEntries(byRegion) };
+}

@@ -125,6 +125,7 @@ function replicationLosses(regions: readonly string[]): Losses<ReplicationRule> 
     ),
     next.minRegions < old.minRegions && `minRegions falls below ${old.minRegions}`,
     next.copies < old.copies && `copies falls below ${old.copies}`,
+    losesAddedCopies(old, next, regions) && "other nodes no longer make up for missing regions",
     next.writeConcern.regions < old.writeConcern.regions &&
       `a push no longer waits for ${old.writeConcern.regions} regions`,
     old.writeConcern.regions > 1 &&
@@ -132,6 +133,14 @@ function replicationLosses(regions: readonly string[]): Losses<ReplicationRule> 
       next.writeConcern.onTimeout === "degrade" &&
       "a push succeeds when its write concern times out",
   ];
+}
+
+function losesAddedCopies(old: ReplicationRule, next: ReplicationRule, regions: readonly string[]): boolean {
+  const allowedBy = (rule: ReplicationRule): number =>
+    regions.filter((region) => modeInRule(rule, region) !== "never").length;
+  return (
+    !old.isCopiesSet && next.isCopiesSet && Math.max(allowedBy(old), next.copies * allowedBy(next)) < old.minRegions
+  );
 }
 
 function bandwidthLosses(

@@ -47,7 +47,7 @@ export async function checkHealedPlacement(
 
   let shortfalls: readonly string[] = [];
   for (let waitedMs = 0; waitedMs <= PLACED_MS_MAX; waitedMs += POLL_MS) {
-    shortfalls = units.flatMap((unit) => shortfallsOf(unit, policy, running));
+    shortfalls = units.flatMap((unit) => shortfallsOf(unit, policy, running, running.length === hosts.length));
     if (shortfalls.length === 0) return;
     await world.delay(POLL_MS);
   }
@@ -70,23 +70,40 @@ function shortfallsOf(
   { repo, tag, image, pushedIn, blobs }: Unit,
   policy: Policy,
   hosts: readonly NodeHost[],
+  isEveryHostUp: boolean,
 ): readonly string[] {
   const byRegion = Map.groupBy(hosts, ({ region }) => region);
   const { rule, allowed, eager, minRegions } = placementOf(policy, repo, tag, [...byRegion.keys()]);
   const surviving = blobs.filter((blob) => hosts.some((host) => host.holdsWhole(blob)));
   const complete = allowed.filter((region) => {
     const here = byRegion.get(region) ?? [];
-    return surviving.every(
-      (blob) => here.filter((host) => host.holdsBlob(blob)).length >= Math.min(rule.copies, here.length),
-    );
+    return surviving.every((blob) => isSpread(blob, here, rule.copies));
   });
+  // A region that is lost for good still counts as one until it is evicted, and no node stands in for it.
+  const isMadeUpFor = isEveryHostUp && policy.document.replication?.[rule.number - 1]?.copies === undefined;
+  const permitted = hosts.filter(({ region }) => allowed.includes(region));
+  const total = allowed.length < rule.minRegions && isMadeUpFor ? rule.minRegions : 0;
+  const hasTotal = surviving.every((blob) =>
+    allowed.length === 1
+      ? isSpread(blob, permitted, total)
+      : permitted.filter((host) => host.holdsBlob(blob)).length >= Math.min(total, permitted.length),
+  );
 
   const name = `${repo}:${tag ?? "<untagged>"} (${image.name})`;
   const required = allowed.filter((region) => eager.includes(region) || region === pushedIn);
   return [
     ...required.filter((region) => !complete.includes(region)).map((region) => `${name} lacks copies in ${region}`),
     ...(complete.length < minRegions ? [`${name} is in ${complete.length} of ${minRegions} regions`] : []),
+    ...(hasTotal ? [] : [`${name} lacks the copies that make up for missing regions`]),
   ];
+}
+
+/** Reports whether `copies` of one region's hosts hold the blob, in as many zones, as far as there are so many. */
+function isSpread(blob: Digest, hosts: readonly NodeHost[], copies: number): boolean {
+  const zonesOf = (some: readonly NodeHost[]): number =>
+    new Set(some.map((host) => (host.zone === "" ? host : host.zone))).size;
+  const holders = hosts.filter((host) => host.holdsBlob(blob));
+  return holders.length >= Math.min(copies, hosts.length) && zonesOf(holders) >= Math.min(copies, zonesOf(hosts));
 }
 
 async function unitsOf(oracle: Oracle, node: Node): Promise<readonly Unit[]> {

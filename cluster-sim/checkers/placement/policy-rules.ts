@@ -102,6 +102,16 @@ export class PolicyRules {
     findings.expect(regions.length >= concern, "write concern is met", what);
   }
 
+  /** To be called when a node has left. Of the regions that the write concern needs, it must not have been the last node. */
+  left(host: NodeHost): void {
+    const { story, hosts, findings } = this.#deps;
+    const { concern } = restrictionsOf(story.settings);
+    if (concern === 1 || this.#isBarred(host) || host.node === undefined || !this.#hasPolicy(host.node)) return;
+    const regions = new Set(hosts.filter((one) => one !== host && !this.#isBarred(one)).map(({ region }) => region));
+    const what = (): string => `${host.name} has left ${regions.size} regions to a write concern of ${concern}`;
+    findings.expect(regions.size >= concern, "write concern is met", what);
+  }
+
   #isBarred({ region }: NodeHost): boolean {
     return region === restrictionsOf(this.#deps.story.settings).barred;
   }

@@ -48,10 +48,10 @@ export class Survey {
       const holders = await inventory.holdersOf(blobsIn(page), signal);
       for (const image of page) {
         const targets = targetsOf(policy, ring, image);
-        const held = image.blobs.map(({ digest }) => holders(digest).map(({ region }) => region));
+        const held = image.blobs.map(({ digest }) => holders(digest));
         // No node holds a part that is not served.
         if (defectOf(image) !== undefined) held.push([]);
-        const hasBarredHolder = held.flat().some((region) => isNever(policy, image.repo, region));
+        const hasBarredHolder = held.flat().some(({ region }) => isNever(policy, image.repo, region));
         const forbidden = hasBarredHolder ? await this.#forbidden(image, holders) : [];
         const missing = this.#missing(image, targets, holders);
         yield { ...countCopies(ring, targets, held), image, targets, holders, missing, forbidden, hasBarredHolder };

@@ -1,7 +1,7 @@
 /** Finds the copies on this node that images need, but that the policy wants elsewhere. */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { keepersOf } from "../../protocol/image-targets.ts";
+import { hasEnoughIn, keepersOf } from "../../protocol/image-targets.ts";
 import { storedBlobs, uploadLinks } from "../../storage/gc/tables.ts";
 import { type GcDeps, scannerOf } from "./gc-deps.ts";
 
@@ -48,11 +48,12 @@ export async function sufficientKeepers(
   const keepers = new Set<NodeId>();
   for await (const image of images.containing(digest)) {
     const targets = map.targetsOf(image);
-    const byRegion = targets.regions
-      .map((region) => keepersOf(map.ring, targets, region, digest))
-      .filter((nodes) => nodes.length > 0);
-    if (byRegion.length < targets.minRegions) return [];
-    for (const node of byRegion.flat()) keepers.add(node);
+    const chosen = targets.regions.flatMap((region) =>
+      keepersOf(map.ring, targets, region, digest).map((node) => ({ node, region })),
+    );
+    const complete = targets.regions.filter((region) => hasEnoughIn(map.ring, targets, region, chosen));
+    if (complete.length < targets.minRegions) return [];
+    for (const { node } of chosen) keepers.add(node);
     if (keepers.has(metadata.self.node)) return [];
   }
   return [...keepers];

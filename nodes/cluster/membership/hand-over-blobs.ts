@@ -156,7 +156,7 @@ export class HandOverBlobs {
     return isManifest === true ? regions : await this.#deps.rules.allowedAmong(regions, digest);
   }
 
-  /** Prefers a node that has it, then one that will keep it anyway, one with the role `full`, one in this region. */
+  /** Prefers a node that has it, then one that will keep it anyway, then one in this region. */
   async #keeperOf(
     { digest, isManifest }: Held,
     candidates: readonly ReachablePeer[],
@@ -168,12 +168,8 @@ export class HandOverBlobs {
 
     const members = this.#deps.membership.members();
     const home = members.find(({ isSelf }) => isSelf)?.region;
-    const preferences = [
-      await this.#deps.rules.nextKeepers(digest),
-      members.filter(({ labels }) => labels.role === "full").map(({ node }) => node),
-      members.filter(({ region }) => region === home).map(({ node }) => node),
-    ];
-    return keeperAmong(preferences.reduce(preferring, candidates), digest);
+    const near = members.filter(({ region }) => region === home).map(({ node }) => node);
+    return keeperAmong(preferring(preferring(candidates, await this.#deps.rules.nextKeepers(digest)), near), digest);
   }
 
   async #askToKeep(keeper: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<void> {

@@ -49,7 +49,7 @@ export async function withPlacement(
   if (digest === undefined || roots.length === 0) return { ...state, regions, copies: undefined };
 
   const { ownBlobs, unserved } = await graph.contentsOf(digest);
-  const holders = ownBlobs.map((blob) => holdersAmong(accounts, digest, blob.digest).map(({ region }) => region));
+  const holders = ownBlobs.map((blob) => holdersAmong(accounts, digest, blob.digest));
   // No node holds a part that is not served.
   if (unserved.length > 0) holders.push([]);
   return { ...state, regions, copies: { ...countCopies(map.ring, targets, holders), minRegions: targets.minRegions } };

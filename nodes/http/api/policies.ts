@@ -13,8 +13,9 @@ import {
   RollbackPolicySchema,
   TestPolicySchema,
 } from "../../../shared/api/policies.ts";
-import { explainPolicy } from "../../../shared/policy/explain.ts";
+import { explainPolicy, withAddedCopies } from "../../../shared/policy/explain.ts";
 import type { PolicyVersion } from "../../../shared/policy/stored-policy.ts";
+import { targetsOf } from "../../protocol/image-targets.ts";
 import type { Operations } from "../../registry/operations.ts";
 import type { ApplyPolicyRequest } from "../../registry/policy/apply-policy.ts";
 import type { Route } from "../request/call.ts";
@@ -92,11 +93,17 @@ export const POLICY_ROUTES: readonly Route[] = [
     summary: "The rules that an image meets",
     body: TestPolicySchema,
     response: PolicyTestSchema,
-    handle: async ({ json }, { operations: { applyPolicy } }) => {
+    handle: async ({ json }, { operations: { applyPolicy, placement } }) => {
       const { repo, reference } = parseImage(json.image);
       const tag = reference.kind === "tag" ? reference.tag : undefined;
       const image = reference.kind === "tag" ? `${repo}:${reference.tag}` : `${repo}@${reference.digest}`;
-      return { image, ...explainPolicy(await applyPolicy.draftOrCurrent(json.text), repo, tag, applyPolicy.regions()) };
+      const policy = await applyPolicy.draftOrCurrent(json.text);
+      const { copies } = targetsOf(policy, placement.map.ring, {
+        repo,
+        tags: tag === undefined ? [] : [tag],
+        authors: [],
+      });
+      return { image, ...withAddedCopies(explainPolicy(policy, repo, tag, applyPolicy.regions()), copies) };
     },
   }),
   apiRoute({

@@ -40,6 +40,8 @@ export type WriteConcern = {
 export type ReplicationRule = Rule & {
   readonly regions: ReadonlyMap<string, ReplicationMode>;
   readonly copies: number;
+  /** Unless it is, more nodes keep the image when there are too few regions for `minRegions`. */
+  readonly isCopiesSet: boolean;
   readonly minRegions: number;
   readonly writeConcern: WriteConcern;
 };
@@ -49,6 +51,7 @@ export function parseReplicationRule(rule: Static<typeof REPLICATION_RULE>, inde
     ...parseRule(rule, index),
     regions: new Map(Object.entries(rule.regions ?? {})),
     copies: rule.copies ?? 1,
+    isCopiesSet: rule.copies !== undefined,
     minRegions: rule.minRegions ?? 2,
     writeConcern: {
       regions: rule.writeConcern?.regions ?? 1,

@@ -63,7 +63,13 @@ describe("lazy copies", () => {
       [us, eu],
     ] as const) {
       const regions = [other.node.self.region];
-      const targets = { regions, allowed: regions, eager: [], minRegions: 1, copies: 1 };
+      const targets = {
+        regions,
+        allowed: regions,
+        eager: [],
+        minRegions: 1,
+        copies: new Map([[other.node.self.region, 1]]),
+      };
       vi.spyOn(one.node.operations.placement.map, "targetsOf").mockReturnValue(targets);
       one.storageFaults.takenBytes = 2 ** 40 - EVICTION_FREE_BYTES_MIN / 2;
     }

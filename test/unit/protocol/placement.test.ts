@@ -1,9 +1,13 @@
 import { expect, test } from "vitest";
+import { targetsOf } from "../../../nodes/protocol/image-targets.ts";
 import { Ring, type RingMember } from "../../../nodes/protocol/placement.ts";
 import { parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
 import type { MemberLabels, MemberStatus } from "../../../shared/cluster/member.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { explainPolicy, withAddedCopies } from "../../../shared/policy/explain.ts";
+import { parsePolicy } from "../../../shared/policy/policy.ts";
+import { removedProtections } from "../../../shared/policy/removed-protections.ts";
 
 const EU = parseRegion("eu");
 const DIGESTS = Array.from({ length: 2_000 }, (_, index) => digestOf(Buffer.from(`blob ${index}`)));
@@ -11,7 +15,13 @@ const MEMBERS = ["eu-1", "eu-2", "eu-3", "us-1", "ap-1"].map((name) => member(na
 
 function member(name: string, labels: Partial<MemberLabels> = {}, status: MemberStatus = "alive"): RingMember {
   const defaults = { zone: "", role: "full", capacityBytes: undefined, costClass: "" } as const;
-  return { node: parseNodeId(name), region: parseRegion(name.slice(0, 2)), status, labels: { ...defaults, ...labels } };
+  return {
+    node: parseNodeId(name),
+    region: parseRegion(name.slice(0, 2)),
+    status,
+    protocol: { min: 1, max: 3 },
+    labels: { ...defaults, ...labels },
+  };
 }
 
 function ordersIn(members: readonly RingMember[]): readonly (readonly string[])[] {
@@ -78,4 +88,43 @@ test("skips caches, witnesses, and nodes that are dead or gone, but not those th
   ];
 
   expect(ordersIn([member("eu-1", {}, "suspect"), ...MEMBERS.slice(1), ...skipped])).toEqual(ordersIn(MEMBERS));
+});
+
+test("zones move only a second copy that shares one with the first", () => {
+  const zoned = ordersIn([member("eu-1", { zone: "a" }), member("eu-2", { zone: "a" }), member("eu-3")]);
+
+  expect(zoned.map((order) => order.slice(0, 2))).toEqual(
+    ordersIn(MEMBERS).map(([first, second]) => [first, first === "eu-3" ? second : "eu-3"]),
+  );
+});
+
+test.each([
+  ["eu-1 eu-2 eu-3", {}, 2, { eu: 2 }],
+  ["eu-1 eu-2 eu-3", { minRegions: 9 }, 3, { eu: 3 }],
+  ["eu-1 eu-2 eu-3", { copies: 1 }, 1, undefined],
+  ["eu-1 eu-2 eu-3", { minRegions: 1 }, 1, undefined],
+  ["eu-1", {}, 1, undefined],
+  ["eu-1 eu-2 us-1", {}, 1, undefined],
+  ["eu-1 eu-2 us-1", { minRegions: 3 }, 1, { eu: 2, us: 1 }],
+  ["eu-1 eu-2 us-1 us-2", { minRegions: 3 }, 1, { eu: 1, us: 2 }],
+])("%s under %j keep at least %i in each region: %j", (names, rule, ...expected) => {
+  const ring = new Ring(names.split(" ").map((name) => member(name)));
+  const [policy, repo] = [parsePolicy({ replication: [{ match: "**", ...rule }] }), parseRepositoryName("app")];
+
+  const targets = targetsOf(policy, ring, { repo, tags: [], authors: [] });
+  const { copies, copiesByRegion } = withAddedCopies(
+    explainPolicy(policy, repo, undefined, ring.regions),
+    targets.copies,
+  );
+
+  expect([copies, copiesByRegion]).toEqual(expected);
+});
+
+test("`copies: 1` removes a protection only where regions are missing", () => {
+  const [before, after] = [parsePolicy({}), parsePolicy({ replication: [{ match: "**", copies: 1 }] })];
+
+  expect([["eu"], ["eu", "us"]].map((regions) => removedProtections(before, after, regions))).toEqual([
+    [{ section: "replication", message: "replication default: other nodes no longer make up for missing regions" }],
+    [],
+  ]);
 });

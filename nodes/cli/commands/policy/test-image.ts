@@ -37,13 +37,19 @@ export function defineTest(parent: Command, session: Session): void {
     });
 }
 
+function copiesLine({ copies, copiesByRegion }: PolicyTestJson): string {
+  if (copiesByRegion === undefined) return `${copies} in each region that keeps it`;
+  const counts = Object.entries(copiesByRegion).map(([region, count]) => `${count} in ${region}`);
+  return `${counts.join(", ")}, because there are too few regions for minRegions`;
+}
+
 function testText(test: PolicyTestJson): string {
   const { regions, timeoutMs, onTimeout } = test.writeConcern;
   const lines = [
     `image          ${test.image}`,
     `replication    ${test.rule === undefined ? "no rule matches; the defaults hold" : formatRule(test.rule)}`,
     `min. regions   ${test.minRegions}`,
-    `copies         ${test.copies} in each region that keeps it`,
+    `copies         ${copiesLine(test)}`,
     `write concern  ${regions === 1 ? "1 region" : `${regions} regions within ${formatDuration(timeoutMs)}, else ${onTimeout}`}`,
     ...test.otherRules.map(({ section, rule }) => `${section.padEnd(15)}${formatRule(rule)}`),
   ];
