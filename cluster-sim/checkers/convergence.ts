@@ -13,6 +13,7 @@ import type { Node } from "../../nodes/node.ts";
 import type { NodeReport } from "../../nodes/ports/peers.ts";
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import { encodeRegister } from "../../shared/crdt/change.ts";
+import { isRetentionDelete } from "../../shared/crdt/register.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
@@ -199,7 +200,8 @@ export class Convergence {
   async #checkConflicts(name: string, node: Node): Promise<void> {
     const { oracle, findings } = this.#deps;
     const disputed = oracle.tagKeys().filter((key) => {
-      const values = oracle.register(key).versions.map(({ value }) => (value.kind === "tag" ? value.digest : ""));
+      const versions = oracle.register(key).versions.filter((version) => !isRetentionDelete(version));
+      const values = versions.map(({ value }) => (value.kind === "tag" ? value.digest : ""));
       return new Set(values).size > 1;
     });
     const { entries } = await node.operations.listConflicts.run(EVERYTHING);

@@ -49,7 +49,19 @@ const SEEN = [
   "an op passed on by a relay",
 ] as const;
 
+/** What a list of seeds of the scenario `releases` must reach. */
+export const RELEASE_PROBES = [
+  "a release that outlasts the delete of a manifest",
+  "a release that outlasts the delete of a blob",
+  "an image undeleted",
+  "a purge completed",
+  "a delete by retention",
+  "retention just after a pull",
+  "a node that has left",
+] as const;
+
 export type Probe =
+  | (typeof RELEASE_PROBES)[number]
   | (typeof SEEN)[number]
   | (typeof LOGGED)[keyof typeof LOGGED]
   | (typeof COUNTED)[keyof typeof COUNTED];

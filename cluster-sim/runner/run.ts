@@ -30,6 +30,7 @@ import { Members } from "../checkers/members.ts";
 import { Garbage } from "../checkers/placement/garbage.ts";
 import { checkHealedPlacement, checkNothingCopied } from "../checkers/placement/healed-placement.ts";
 import { PolicyRules } from "../checkers/placement/policy-rules.ts";
+import { Releases } from "../checkers/releases.ts";
 import { Reports } from "../checkers/reports.ts";
 import { Sessions } from "../checkers/sessions.ts";
 import { Staleness } from "../checkers/staleness.ts";
@@ -41,6 +42,7 @@ import { latencyMsBetween } from "../network/regions.ts";
 import { SimNetwork } from "../network/sim-network.ts";
 import { Trace } from "../trace.ts";
 import { Oracle } from "../workload/oracle.ts";
+import { LAST_POLICY } from "../workload/policies.ts";
 import { Workload } from "../workload/workload.ts";
 import { World } from "../world.ts";
 import type { RunOutcome, Telling } from "./outcome.ts";
@@ -103,6 +105,7 @@ class Run {
   readonly #auditSilence: AuditSilence;
   readonly #staleness: Staleness;
   readonly #reports: Reports;
+  readonly #releases: Releases;
   readonly #garbage: Garbage;
   readonly #policyRules: PolicyRules;
   /** When the faults and the requests began, whose times count from there. */
@@ -177,7 +180,8 @@ class Run {
     const policy = (): Policy => this.#policyRules.final();
     const reports = new Reports({ ...watched, policy, sessions, hasLost: () => this.#hasLost });
     this.#reports = reports;
-    const judging = { durability, sessions, staleness, reports, probes: this.#probes, look };
+    this.#releases = new Releases({ ...watched, probes: this.#probes });
+    const judging = { durability, releases: this.#releases, sessions, staleness, reports, probes: this.#probes, look };
     this.#workload = new Workload({ ...watched, ...judging, policyRules: this.#policyRules, settings, note });
     this.#honesty = new Honesty(this.#oracle, story.faults, findings);
     this.#auditSilence = new AuditSilence(story.faults, findings);
@@ -245,6 +249,7 @@ class Run {
       onLeft: (host) => {
         this.#departures.check(host, this.#hasLost);
         this.#policyRules.left(host);
+        this.#probes.hit("a node that has left");
       },
       onRetiring: (host, report) => this.#retiring(host, report),
       onRepeated: (host) => this.#durability.repeated(host.origin),
@@ -334,11 +339,21 @@ class Run {
 
   /** Applies it at every node that takes it, so the run begins with a conflict. Others get it when they can. */
   async #applyFirstPolicy(): Promise<void> {
+    if (this.#story.settings.buildMs !== undefined) return await this.#applyOnce(this.#story.seed);
     if (this.#story.settings.operatorMs === undefined) return;
     const applying = [...this.#hosts.values()].map(
       async (host) => await host.ask(async (node) => await this.#policyRules.apply(node, this.#story.seed)),
     );
     await this.#world.run(Promise.allSettled(applying));
+  }
+
+  /** Applies a policy without a conflict, and waits until all nodes have it. */
+  async #applyOnce(number: number): Promise<void> {
+    const [first] = this.#hosts.values();
+    await this.#world.run(this.#writable());
+    if (first !== undefined)
+      await this.#world.run(first.ask(async (node) => await this.#policyRules.apply(node, number)));
+    await this.#world.run(this.#convergence.reached(LIVENESS_MS_MAX));
   }
 
   async #checkPlacement(): Promise<void> {
@@ -359,6 +374,11 @@ class Run {
   async #liveness(): Promise<number | undefined> {
     const agreedAtMs = await this.#world.run(this.#within(END_MS_MAX, this.#convergence.reached(LIVENESS_MS_MAX)));
     if (agreedAtMs === undefined) return undefined;
+    const agreedAfterMs = agreedAtMs - this.#lastChangeMs;
+    if (this.#story.settings.buildMs !== undefined) {
+      await this.#applyOnce(LAST_POLICY);
+      this.#releases.checkHealed();
+    }
     await this.#checkPlacement();
     await this.#world.run(this.#within(END_MS_MAX, this.#convergence.check()));
     await this.#world.run(this.#writable());
@@ -367,7 +387,7 @@ class Run {
     this.#isHealed = true;
     for (const host of this.#hosts.values()) await this.#world.run(this.#look(host));
     await this.#stopAll();
-    return agreedAtMs - this.#lastChangeMs;
+    return agreedAfterMs;
   }
 
   /**

@@ -29,6 +29,7 @@ export const SCENARIOS = [
   "twists",
   "versions",
   "deletes",
+  "pipelines",
   "releases",
   "policies",
   "garbage",
@@ -100,6 +101,8 @@ export type Settings = {
   readonly releaseMs?: number;
   /** Mean time between two requests of the operators, who edit the policy; there is no policy when left out. */
   readonly operatorMs?: number;
+  /** Time between two builds of `workload/release-plan.ts`; there are none when left out. */
+  readonly buildMs?: number;
   /** Makes this a run of `accounts/`, which has these steps in place of faults and work. */
   readonly accountSteps?: readonly AccountStep[];
   /** Whether the cluster counts as upgraded, so that without a policy blobs move only when they are pulled. */
@@ -153,7 +156,8 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   twists: ["twist"],
   versions: ["version", "version", "exit", "cut"],
   deletes: ["cut", "exit"],
-  releases: ["cut", "cut", "slow", "exit", "leave"],
+  releases: ["cut", "cut", "slow", "exit", "crash", "restart in cut", "leave", "leave"],
+  pipelines: ["cut", "cut", "slow", "exit", "leave"],
   policies: ["cut", "cut", "slow", "exit", "crash", "stop", "wipe", "ailment", "leave"],
   garbage: ["cut", "cut", "slow", "exit", "crash", "stop", "pause", "clock", "ailment", "late store", "leave"],
   // Collection and policy edits in every run.
@@ -166,7 +170,7 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
 
 /** Settings that are not left to chance. `lite` is for trying a change, `performance` for comparing speed. */
 const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
-  releases: {
+  pipelines: {
     places: placesIn(["us-east", "us-east", "eu-west", "eu-west"]),
     clients: 2,
     watchMs: 1_500,
@@ -259,6 +263,7 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
     isUpgraded: prng.branch("upgraded").chance(UPGRADED_SHARE),
     auditPeriodMs: prng.branch("audit").pick([500, 5_000, AUDIT_PERIOD_MS]),
   };
+  if (scenario === "releases") return { ...drawn, ...drawBuilds(prng.branch("builds"), safetyMs) };
   if (scenario === "garbage") return { ...drawn, ...drawGarbage(prng.branch("garbage"), drawn) };
   if (scenario === "lifecycle") {
     const garbage = drawGarbage(prng.branch("garbage"), drawn);
@@ -295,6 +300,21 @@ function drawGarbage(prng: Prng, { work, faults, places }: Settings): Partial<Se
     work: [...work, "move-tag", "pull", ...Array.from({ length: 8 }, () => "delete-manifest" as const)],
     images: prng.pick([4, 12]),
     watchMs: 1_500,
+  };
+}
+
+/** Few faults in a run: retention, collection and purges work only while all members answer. */
+function drawBuilds(prng: Prng, safetyMs: number): Partial<Settings> {
+  return {
+    places: placesIn(["us-east", "us-west", "eu-west", prng.pick(["us-east", "eu-west"])]),
+    config: { gc: { enabled: true, grace: "1s", trash: prng.pick(["0s", "2s"]), interval: "2s" } },
+    faultEveryMs: Math.min(prng.pick([3_000, 6_000]), safetyMs / 2),
+    buildMs: 1_200,
+    clients: 0,
+    watchMs: safetyMs,
+    // A repair writes many ops in one batch.
+    opLogOpsMax: prng.pick([40, 20_000]),
+    isUpgraded: false,
   };
 }
 

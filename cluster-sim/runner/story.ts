@@ -12,6 +12,7 @@ import { planAccounts } from "../accounts/account-plan.ts";
 import { type Fault, planFaults } from "../faults/faults.ts";
 import { Prng } from "../prng.ts";
 import { planOperators } from "../workload/policies.ts";
+import { planBuilds } from "../workload/release-plan.ts";
 import { planWork, type WorkStep } from "../workload/work-plan.ts";
 import { drawSettings, type Scenario, type Settings } from "./settings.ts";
 
@@ -39,6 +40,10 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
     seed,
     settings,
     faults,
-    work: [...planWork((name) => prng.branch(name), settings), ...planOperators(prng.branch("operators"), settings)],
+    work: [
+      ...planWork((name) => prng.branch(name), settings),
+      ...planOperators(prng.branch("operators"), settings),
+      ...planBuilds(prng.branch("builds"), settings),
+    ],
   };
 }

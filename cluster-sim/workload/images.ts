@@ -43,6 +43,10 @@ export function referrerOf(number: number): Image & { readonly subject: Image } 
   return { ...NAMED.getOrInsertComputed(`signature-${number}`, make), subject };
 }
 
+export function signatureOf(subject: Image): Image {
+  return NAMED.getOrInsertComputed(`signature-${subject.name}`, (name) => manifestWith(name, [], "small", subject));
+}
+
 /** An index that names nothing, so that a single request pushes it. */
 export const EMPTY_INDEX: Image = indexWith("empty", []);
 

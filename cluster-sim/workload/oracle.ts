@@ -6,7 +6,13 @@
  */
 import { hash } from "node:crypto";
 import { type Change, decodeOp, dotOf, encodeKey, encodeRegister } from "../../shared/crdt/change.ts";
-import type { Context, Register, RegisterKey, Version } from "../../shared/crdt/register.ts";
+import {
+  type Context,
+  isRetentionDelete,
+  type Register,
+  type RegisterKey,
+  type Version,
+} from "../../shared/crdt/register.ts";
 import { nameInScope, scopeOf } from "../../shared/crdt/register-kinds.ts";
 import { compareDots, type Dot } from "../../shared/crdt/version-vector.ts";
 import { ByteReader } from "../../shared/encoding/bytes.ts";
@@ -196,11 +202,12 @@ export class Oracle {
     return this.isLinked(key.repo, version.value.digest) ? version : undefined;
   }
 
-  /** The version with the latest timestamp. Ties go to the higher origin, then to the higher sequence number. */
+  /** The version with the latest timestamp; deletes by retention come first. Ties go to the higher dot. */
   winner(key: RegisterKey): Version | undefined {
     const { versions } = this.register(key);
     return versions
       .toSorted((left, right) => {
+        if (isRetentionDelete(left) !== isRetentionDelete(right)) return isRetentionDelete(left) ? -1 : 1;
         if (left.hlc !== right.hlc) return left.hlc < right.hlc ? -1 : 1;
         return compareDots(left.dot, right.dot);
       })

@@ -13,6 +13,10 @@ export const RESTRICTED = parseRepositoryName("restricted/app");
 const RESTRICTED_IMAGES_FROM = 100_000;
 const OPERATOR_KINDS = ["apply-policy", "push-image", "push-index", "pull"] as const;
 
+export const KEEP_PULLED_MS = 4_000;
+/** The policy with which a run of builds ends. It has no retention, which would delete while the checkers compare. */
+export const LAST_POLICY = -1;
+
 type Places = Pick<Settings, "places">;
 
 /** `barred` is the region that must never see the repository; there is none in a cluster of one region. */
@@ -42,6 +46,23 @@ export function policyOf(number: number, settings: Places): PolicyDocument {
       { match: "shop/**", tags: "v1", ...drawRule(["eager", "lazy"]), minRegions: 1 },
       { match: "shop/app1", ...drawRule(["eager", "lazy", "never"]) },
     ],
+  };
+}
+
+/** `remaining` are the regions that have not left: a policy may name no other. */
+export function policyOfBuilds(number: number, settings: Places, remaining: readonly string[]): PolicyDocument {
+  const barred = remaining.find((region) => region === restrictionsOf(settings).barred);
+  const concern = number === LAST_POLICY ? 1 : 2;
+  const match = RESTRICTED;
+  const regions = {
+    "*": number % 2 === 0 ? "eager" : "lazy",
+    ...(barred === undefined ? {} : { [barred]: "never" }),
+  } as const;
+  const expiry = { match, keepLast: 1, keepPulledFor: `${KEEP_PULLED_MS / 1_000}s`, untagged: "2s" };
+  return {
+    replication: [{ match, regions, writeConcern: { regions: concern, timeout: "3s", onTimeout: "fail" } }],
+    immutable: [{ match, tags: "v*" }],
+    retention: number === LAST_POLICY ? [] : [expiry],
   };
 }
 

@@ -31,13 +31,35 @@ const RELEASE_KINDS = [
   "verify",
 ] as const;
 
+/** See `release-plan.ts`. */
+const BUILD_KINDS = [
+  "build",
+  "deploy",
+  "promote",
+  "move-release",
+  "retain",
+  "remove-root",
+  "remove-child",
+  "remove-nested",
+  "remove-layer",
+  "remove-all",
+  "undelete",
+  "purge",
+  "purge-trash",
+] as const;
+export type BuildKind = (typeof BUILD_KINDS)[number];
+
+export function isBuildKind(kind: string): kind is BuildKind {
+  return BUILD_KINDS.some((one) => one === kind);
+}
+
 /**
  * Kinds of steps: those that a seed draws, and those that only stories have. `push-wrong` sends other bytes than their
  * digest says. `push-roaming` tries to continue each upload at all other nodes. `look` sends no request: the checkers
  * examine the node at that moment.
  */
 export const STEP_KINDS = [
-  ...new Set([...WORK_KINDS, ...WATCH_KINDS, ...RELEASE_KINDS]),
+  ...new Set([...WORK_KINDS, ...WATCH_KINDS, ...RELEASE_KINDS, ...BUILD_KINDS]),
   ...(["push-manifest", "push-wrong", "push-roaming", "apply-policy", "look"] as const),
 ];
 export type RequestKind = Exclude<(typeof STEP_KINDS)[number], "look">;

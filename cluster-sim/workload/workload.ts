@@ -17,6 +17,7 @@ import { pulledBlob, referrersAt } from "../checkers/convergence.ts";
 import type { Durability } from "../checkers/durability.ts";
 import type { Findings } from "../checkers/findings.ts";
 import type { PolicyRules } from "../checkers/placement/policy-rules.ts";
+import type { Releases } from "../checkers/releases.ts";
 import type { Reports } from "../checkers/reports.ts";
 import type { Sessions } from "../checkers/sessions.ts";
 import { EVERYTHING } from "../checkers/shown-images.ts";
@@ -28,7 +29,8 @@ import type { Settings } from "../runner/settings.ts";
 import type { World } from "../world.ts";
 import { type Image, imageOf, imageWith, indexOf, nestedIndexOf, referrerOf } from "./images.ts";
 import type { Written } from "./oracle.ts";
-import type { RequestKind, WorkStep } from "./work-plan.ts";
+import { performBuildStep } from "./release-requests.ts";
+import { type BuildKind, isBuildKind, type RequestKind, type WorkStep } from "./work-plan.ts";
 
 const NO_CONDITION = { oneOf: undefined, noneOf: undefined };
 /** Time after which a client gives up. `END_MS_MAX` later, everything done for it must have ended. */
@@ -66,6 +68,19 @@ const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
   // A node that has lost its disk may not know all regions yet.
   "apply-policy": ["UNSUPPORTED"],
   verify: ["UNSUPPORTED"],
+  build: ["MANIFEST_BLOB_UNKNOWN"],
+  deploy: ["MANIFEST_UNKNOWN", "UNAVAILABLE"],
+  promote: ["MANIFEST_BLOB_UNKNOWN", "UNAVAILABLE", "DENIED"],
+  "move-release": ["UNAVAILABLE", "DENIED"],
+  retain: [],
+  "remove-root": ["MANIFEST_UNKNOWN", "DENIED"],
+  "remove-child": ["MANIFEST_UNKNOWN", "DENIED"],
+  "remove-nested": ["MANIFEST_UNKNOWN", "DENIED"],
+  "remove-all": ["MANIFEST_UNKNOWN", "DENIED"],
+  "remove-layer": ["BLOB_UNKNOWN", "DENIED"],
+  undelete: ["MANIFEST_UNKNOWN", "UNAVAILABLE"],
+  purge: ["MANIFEST_UNKNOWN", "DENIED"],
+  "purge-trash": [],
 };
 
 /** Beginnings of the messages of refusals that end by themselves. */
@@ -83,6 +98,7 @@ export type WorkloadDeps = {
   readonly sessions: Sessions;
   readonly staleness: Staleness;
   readonly reports: Reports;
+  readonly releases: Releases;
   readonly policyRules: PolicyRules;
   readonly findings: Findings;
   /** Checks what a node shows at this moment. */
@@ -153,7 +169,7 @@ export class Workload {
     const wasIll = target.host.watchStorageFaults();
     try {
       await target.host.ask(
-        async (node) => await this.#work(kind, target, { node, skipsKnown, signal: ending.signal }),
+        async (node) => await this.#dispatch(kind, target, { node, skipsKnown, signal: ending.signal }),
       );
       return "ok";
     } catch (cause) {
@@ -182,7 +198,13 @@ export class Workload {
     return isRestored && message.startsWith(OWN_PAST);
   }
 
-  async #work(kind: RequestKind, target: Target, request: Request): Promise<void> {
+  async #dispatch(kind: RequestKind, target: Target, request: Request): Promise<void> {
+    if (!isBuildKind(kind)) return await this.#work(kind, target, request);
+    const upload = async (bytes: Uint8Array): Promise<void> => await pushBlob(target, bytes, request);
+    await performBuildStep(kind, { ...target, ...request, releases: this.#deps.releases, upload });
+  }
+
+  async #work(kind: Exclude<RequestKind, BuildKind>, target: Target, request: Request): Promise<void> {
     const { settings, reports } = this.#deps;
     const { number } = target;
     switch (kind) {

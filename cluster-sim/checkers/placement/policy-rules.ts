@@ -11,7 +11,7 @@ import type { NodeHost } from "../../host/node-host.ts";
 import type { Story } from "../../runner/story.ts";
 import { imageOf, imageWith, manifestsIn } from "../../workload/images.ts";
 import type { Oracle } from "../../workload/oracle.ts";
-import { policyOf, RESTRICTED, restrictionsOf } from "../../workload/policies.ts";
+import { policyOf, policyOfBuilds, RESTRICTED, restrictionsOf } from "../../workload/policies.ts";
 import type { Findings } from "../findings.ts";
 
 export type PolicyRulesDeps = {
@@ -43,7 +43,11 @@ export class PolicyRules {
   }
 
   async apply(node: Node, number: number): Promise<void> {
-    const [actor, document] = [`editor-${number}`, policyOf(number, this.#deps.story.settings)];
+    const { settings } = this.#deps.story;
+    const remaining = this.#deps.hosts.flatMap(({ isGone, region }) => (isGone ? [] : region));
+    const document =
+      settings.buildMs === undefined ? policyOf(number, settings) : policyOfBuilds(number, settings, remaining);
+    const actor = `editor-${number}`;
     this.#policies.set(actor, parsePolicy(document));
     await node.operations.applyPolicy.run({ text: JSON.stringify(document), actor });
   }

@@ -1,7 +1,7 @@
 /** Runs the simulator over fixed lists of seeds, as `make sim` does. */
 import { availableParallelism } from "node:os";
 import { describe, expect, test } from "vitest";
-import { RARE_PROBES } from "../../../cluster-sim/runner/probes.ts";
+import { RARE_PROBES, RELEASE_PROBES } from "../../../cluster-sim/runner/probes.ts";
 import { effort, IS_SOAK, sampleSeeds } from "../../support/runner/effort.ts";
 import { findingsOf, simulate } from "../../support/simulated/simulate.ts";
 
@@ -50,6 +50,15 @@ describe("whole nodes under faults", { timeout: SWEEP_MS_MAX }, () => {
       expect(await findingsOf([...wordsFor(seeds, ticks), `--scenario=${scenario}`])).toEqual([]);
     });
   }
+
+  test("lose no release to deletes, retention, purges or leaving", async () => {
+    const seeds = sampleSeeds(2, 300);
+
+    const { told } = await simulate([...wordsFor(seeds, 12), "--scenario=releases"], undefined, SWEEP_MS_MAX);
+
+    expect(told).toContain(`${seeds.length} seeds, 0 failed`);
+    if (IS_SOAK) for (const probe of RELEASE_PROBES) expect(told).toMatch(new RegExp(`^ +[1-9]\\d+ {2}${probe}$`, "m"));
+  });
 
   test("replay a seed to the same history", async () => {
     const unusedSeeds = sampleSeeds(2, 30).map((seed) => 500 + seed);

@@ -679,7 +679,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: "nodes/cluster/status/image-replication.ts",
     correct: "if (behind !== undefined) return",
     wrong: "if (behind === null) return",
-    scenario: "releases",
+    scenario: "pipelines",
   },
   {
     name: "count a layer as resident because a manifest names it",
@@ -687,7 +687,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: "nodes/cluster/status/describe-image.ts",
     correct: "stored.has(part.digest)",
     wrong: "true",
-    scenario: "releases",
+    scenario: "pipelines",
   },
   {
     name: "call nodes different while ops are on their way",
@@ -695,7 +695,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: "nodes/cluster/audit/verify-state.ts",
     correct: "[] : unexplained(first, now);",
     wrong: "[] : [...now.lanes.keys()];",
-    scenario: "releases",
+    scenario: "pipelines",
     seed: 19,
   },
   {
@@ -704,7 +704,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: MERGE,
     correct: "if (manifest?.subject !== undefined) this.#rows.delete(",
     wrong: "if (manifest === null) this.#rows.delete(",
-    scenario: "releases",
+    scenario: "pipelines",
   },
   {
     name: "list referrers for a token before a large one has arrived",
@@ -712,7 +712,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: "nodes/storage/metadata/metadata-reader.ts",
     correct: 'if (isWrittenBy(await this.register({ kind: "manifest", repo, digest }))) return true;',
     wrong: "",
-    scenario: "releases",
+    scenario: "pipelines",
   },
   {
     name: "collect garbage before every member has seen the delete",
