@@ -13,7 +13,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { EventWriter } from "../events/event-rows.ts";
 import { eventsOf } from "../events/register-events.ts";
 import type { MergeChange } from "../registers/merge-change.ts";
-import { isDelete, isPartKey, noteOwnDelete } from "../registers/pending-deletes.ts";
+import { isDelete, isPartKey, noteOwnDelete, REPAIR_ACTOR } from "../registers/pending-deletes.ts";
 import type { OpLog } from "../replication/op-log.ts";
 import * as keys from "../schema/keys.ts";
 import {
@@ -104,7 +104,8 @@ export class Transaction extends MetadataReader {
     }
 
     holds.expectAllowed(key, actor);
-    if (value.kind === "removed") holds.expectNoneForDelete();
+    // Collection waits for repairs, so a full disk must not hold them either.
+    if (value.kind === "removed" || actor === REPAIR_ACTOR) holds.expectNoneForDelete();
     else holds.expectNone();
     if (holds.isDeferring) throw new WriteDeferredError();
     if (!this.#hasWritten) rate.expectSpace();
