@@ -376,6 +376,7 @@ class Run {
     if (agreedAtMs === undefined) return undefined;
     const agreedAfterMs = agreedAtMs - this.#lastChangeMs;
     if (this.#story.settings.buildMs !== undefined) {
+      await this.#world.run(this.#within(END_MS_MAX, this.#members.settled()));
       await this.#applyOnce(LAST_POLICY);
       this.#releases.checkHealed();
     }

@@ -308,7 +308,7 @@ function drawBuilds(prng: Prng, safetyMs: number): Partial<Settings> {
   return {
     places: placesIn(["us-east", "us-west", "eu-west", prng.pick(["us-east", "eu-west"])]),
     config: { gc: { enabled: true, grace: "1s", trash: prng.pick(["0s", "2s"]), interval: "2s" } },
-    faultEveryMs: Math.min(prng.pick([3_000, 6_000]), safetyMs / 2),
+    faultEveryMs: Math.min(prng.pick([3_000, 6_000, 9_000]), safetyMs),
     buildMs: 1_200,
     clients: 0,
     watchMs: safetyMs,

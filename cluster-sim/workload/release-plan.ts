@@ -29,15 +29,16 @@ export function planBuilds(prng: Prng, { buildMs, places, safetyMs }: Settings):
     };
     const promotedMs = prng.integer(1_500, 3_000);
     const removedMs = promotedMs + prng.pick([-600, -30, -10, 10, 30, 600]);
+    const cleanUp = prng.pick(CLEAN_UPS);
+    const purge = cleanUp === "remove-root" || cleanUp === "remove-all" ? "purge" : "purge-trash";
     add("build", 0);
     add("retain", prng.integer(0, buildMs));
     if (prng.chance(0.5)) add("deploy", prng.integer(700, 1_500), places);
     if (prng.chance(0.6)) add("promote", promotedMs);
     if (prng.chance(0.2)) add("move-release", promotedMs + prng.integer(300, 2_000));
-    if (prng.chance(0.8)) add(prng.pick(CLEAN_UPS), removedMs, places);
+    if (prng.chance(0.8)) add(cleanUp, removedMs, places);
     if (prng.chance(0.4)) add("undelete", removedMs + prng.integer(100, 3_000));
-    if (prng.chance(0.4))
-      add(prng.pick(["purge", "purge", "purge-trash"]), removedMs + prng.integer(50, 1_500), places);
+    if (prng.chance(0.6)) add(purge, removedMs + prng.integer(50, 1_500), places);
   }
   return steps.filter(({ atMs }) => atMs < safetyMs);
 }

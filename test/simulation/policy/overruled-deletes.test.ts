@@ -148,3 +148,23 @@ test("an image whose layers are gone does not come back, and its tag becomes fre
   expect(await tagger.resolve("v1")).toBeUndefined();
   await tagger.push(named("other"), "v1");
 });
+
+test.for([
+  { tag: "v1", parts: [nested] },
+  { tag: "stable", parts: [root, child, blob, signature, referrer] },
+])("the others restore $tag when its deleter is gone", async ({ tag, parts }) => {
+  const { cluster, tagger, third, deleter, heal, pass } = await startCut();
+  heal();
+  const healTagger = cluster.isolate(tagger.member);
+  await tagger.push(root, tag);
+  await pass(10);
+  for (const part of parts) await remove(deleter, part);
+  await pass(3_000);
+  await deleter.member.stop();
+  healTagger();
+  await pass();
+  await third.member.run(async ({ changeMember }) => await changeMember.run(deleter.member.name, "evict", SIGNAL));
+  await pass();
+
+  await expectWhole(third, tag);
+});

@@ -4,6 +4,7 @@
  * switch for them.
  */
 
+import { RELEASE_BUGS } from "./release-bugs.ts";
 import type { Invariant } from "../../../cluster-sim/checkers/findings.ts";
 import type { Scenario } from "../../../cluster-sim/runner/settings.ts";
 import { ACCOUNT_BUGS } from "./account-bugs.ts";
@@ -739,5 +740,6 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     scenario: "story-86",
   },
   ...PLACEMENT_BUGS,
+  ...RELEASE_BUGS,
   ...ACCOUNT_BUGS,
 ];

@@ -1,0 +1,35 @@
+/** Deliberate bugs that cost a release. See `deliberate-bugs.ts`. */
+export const RELEASE_BUGS = [
+  {
+    name: "let a delete of a part win against a tag that it had not seen",
+    breaks: "no release is lost",
+    file: "nodes/registry/overrule/tags-needing.ts",
+    correct: "for await (const parent of graph.parentsOf(digest)) manifests.add(parent);",
+    wrong: "",
+    scenario: "releases",
+  },
+  {
+    name: "undelete an index without its nested children",
+    breaks: "an undelete is whole",
+    file: "nodes/registry/undelete/restore-image.ts",
+    correct: "for (const one of manifests) restore.manifests.getOrInsert(one.digest, one);",
+    wrong: "for (const one of manifests.slice(manifests.at(-1)?.tombstone ? 0 : -1)) restore.manifests.getOrInsert(one.digest, one);",
+    scenario: "releases",
+  },
+  {
+    name: "move an immutable tag",
+    breaks: "I11 immutability",
+    file: "nodes/registry/policy/immutable-tags.ts",
+    correct: "|| current === target) return;",
+    wrong: "|| target !== undefined) return;",
+    scenario: "releases",
+  },
+  {
+    name: "overlook pulls that are not stored yet",
+    breaks: "retention spares what is pulled",
+    file: "nodes/cluster/pulls/pull-recorder.ts",
+    correct: "Math.max(atMs, pending[index] ?? 0)",
+    wrong: "atMs",
+    scenario: "releases",
+  },
+] as const;
