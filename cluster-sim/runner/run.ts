@@ -165,9 +165,8 @@ class Run {
       settings,
     };
     this.#hostDeps = deps;
-    const { places } = settings;
-    this.#join = places.map(({ name }) => `${name}:7000`);
-    this.#hosts = new Map(places.map((place) => [place.name, new NodeHost(deps, place, this.#join)]));
+    this.#join = settings.places.map(({ name }) => `${name}:7000`);
+    this.#hosts = new Map(settings.places.map((place) => [place.name, new NodeHost(deps, place, this.#join)]));
 
     const hosts = [...this.#hosts.values()];
     const sessions = new Sessions(this.#oracle, findings);
@@ -351,8 +350,9 @@ class Run {
   async #applyOnce(number: number): Promise<void> {
     const [first] = this.#hosts.values();
     await this.#world.run(this.#writable());
-    if (first !== undefined)
+    if (first !== undefined) {
       await this.#world.run(first.ask(async (node) => await this.#policyRules.apply(node, number)));
+    }
     await this.#world.run(this.#convergence.reached(LIVENESS_MS_MAX));
   }
 

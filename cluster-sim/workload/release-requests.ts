@@ -51,8 +51,9 @@ export async function performBuildStep(kind: BuildKind, job: Job): Promise<void>
     case "remove-all":
       return await remove(job, [...manifestsIn(image), signatureOf(image)]);
     case "remove-layer":
-      for (const layer of nested.blobs.slice(-1))
+      for (const layer of nested.blobs.slice(-1)) {
         await operations.deleteBlob.run({ repo, digest: digestOf(layer), actor }, signal);
+      }
       return;
     case "undelete": {
       const reference = { kind: "digest", digest: image.digest } as const;

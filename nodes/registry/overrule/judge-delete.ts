@@ -79,8 +79,9 @@ export async function judgeDelete(
     if (!isInForce && isRetentionDelete(tombstone)) continue;
     const needs = await tagsOverruling(facts, tombstone, isInForce);
     if (isInForce && needs.length > 0) return { kind: "restore", tombstone, needs };
-    for (const need of needs)
+    for (const need of needs) {
       if (!(await isRecorded(reader, need, pending.key))) return { kind: "record", tombstone, needs };
+    }
   }
   return { kind: isSettled && (await isWronglyUndone(facts)) ? "repeat" : "none" };
 }

@@ -78,7 +78,7 @@ export class OverruleDeletes {
       while (!signal.aborted) {
         if ((await this.settle()) === undefined) await this.#wake.next(signal);
         const pauseMs = Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN + this.#pendingCount * PAUSE_MS_PER_DELETE);
-        if (!signal.aborted) await new Notifier().nextWithin(timers, pauseMs, signal);
+        await new Notifier().nextWithin(timers, pauseMs, signal);
       }
     });
   }

@@ -18,7 +18,8 @@ export async function planRelink(remains: Remains, key: PartKey): Promise<Relink
     const { digest } = key;
     const isHere = (await remains.reader.blobSize(digest)) !== undefined;
     const holder = isHere ? "here" : (await remains.heldByPeers([digest], "pin")).get(digest);
-    return holder && { kind: "plan", root: digest, manifests: [], blobs: new Map([[digest, holder]]) };
+    if (holder === undefined) return undefined;
+    return { kind: "plan", root: digest, manifests: [], blobs: new Map([[digest, holder]]) };
   }
   const moves = key.kind === "tag" ? await remains.reader.history(key.repo, key.tag) : [];
   const root = key.kind === "tag" ? moves.find(({ outcome }) => outcome === "current")?.from : key.digest;
@@ -43,8 +44,9 @@ export async function relink(transaction: Transaction, top: PartKey, plan: Relin
       holder === "here"
         ? (await transaction.blobSize(digest)) !== undefined
         : holder.isPinned(await purgeNoticedAt(transaction.view, digest));
-    if (!isHeld)
+    if (!isHeld) {
       throw new RegistryError("UNAVAILABLE", { digest }, { message: `${digest} may have been collected just now` });
+    }
     await restore({ kind: "blob", repo, digest }, { kind: "linked" });
   }
   for (const { digest, bytes, manifest, link } of plan.manifests) {

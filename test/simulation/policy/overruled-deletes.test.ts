@@ -87,11 +87,12 @@ test.for(["root", "nested", "blob"] as const)(
     healThird();
     await pass(15_000);
 
-    if (name === "blob")
+    if (name === "blob") {
       await expect(tagger.member.pull(repo, blob.bytes)).rejects.toMatchObject({ code: "BLOB_UNKNOWN" });
-    else expect(await tagger.has(PARTS[name])).toBe(false);
-    for (const member of cluster.members)
+    } else expect(await tagger.has(PARTS[name])).toBe(false);
+    for (const member of cluster.members) {
       expect(await member.run(async ({ overrule }) => await overrule.hasPending())).toBe(false);
+    }
   },
 );
 

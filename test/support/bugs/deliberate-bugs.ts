@@ -4,11 +4,11 @@
  * switch for them.
  */
 
-import { RELEASE_BUGS } from "./release-bugs.ts";
 import type { Invariant } from "../../../cluster-sim/checkers/findings.ts";
 import type { Scenario } from "../../../cluster-sim/runner/settings.ts";
 import { ACCOUNT_BUGS } from "./account-bugs.ts";
 import { PLACEMENT_BUGS } from "./placement-bugs.ts";
+import { RELEASE_BUGS } from "./release-bugs.ts";
 
 export type SourceChange = {
   /** Relative to the project. */

@@ -13,7 +13,8 @@ export const RELEASE_BUGS = [
     breaks: "an undelete is whole",
     file: "nodes/registry/undelete/restore-image.ts",
     correct: "for (const one of manifests) restore.manifests.getOrInsert(one.digest, one);",
-    wrong: "for (const one of manifests.slice(manifests.at(-1)?.tombstone ? 0 : -1)) restore.manifests.getOrInsert(one.digest, one);",
+    wrong:
+      "for (const one of manifests.slice(manifests.at(-1)?.tombstone ? 0 : -1)) restore.manifests.getOrInsert(one.digest, one);",
     scenario: "releases",
   },
   {
