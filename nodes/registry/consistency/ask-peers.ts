@@ -45,7 +45,7 @@ export type AskPeersDeps = {
 };
 
 type Question = {
-  readonly repo: RepositoryName;
+  readonly repo: RepositoryName | undefined;
   readonly digests: readonly Digest[];
   readonly pinMs: number | undefined;
 };
@@ -68,10 +68,10 @@ export class AskPeers {
 
   /**
    * The same for all peers, up to a bound, before a client's work is refused. The near ones are asked again, because
-   * others may be the nearest by now.
+   * others may be the nearest by now. Without `repo`, peers tell what they store and not who links it.
    */
   async everybody(
-    repo: RepositoryName,
+    repo: RepositoryName | undefined,
     digests: readonly Digest[],
     signal: AbortSignal,
   ): Promise<ReadonlyMap<Digest, HeldElsewhere>> {
@@ -90,7 +90,7 @@ export class AskPeers {
 
   async #ask(
     peers: readonly ReachablePeer[],
-    repo: RepositoryName,
+    repo: RepositoryName | undefined,
     digests: readonly Digest[],
     signal: AbortSignal,
   ): Promise<ReadonlyMap<Digest, HeldElsewhere>> {

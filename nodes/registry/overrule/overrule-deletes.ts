@@ -12,6 +12,7 @@ import { nameInScope } from "../../../shared/crdt/register-kinds.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
+import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
@@ -162,7 +163,7 @@ export class OverruleDeletes {
     signal.throwIfAborted();
     const { kind } = await judgeDelete(metadata.reader, pending, knowledge);
     if (kind === "none") return false;
-    const plan = kind === "restore" ? await planRelink(new Remains(this.#deps, key.repo, signal), key) : undefined;
+    const plan = kind === "restore" ? await planRelink(this.#remains(key), key) : undefined;
     if (kind === "restore" && plan === undefined) return false;
 
     const { token } = await metadata.transact(
@@ -176,6 +177,17 @@ export class OverruleDeletes {
       factsOf(key),
     );
     return true;
+  }
+
+  /** A region that is `never` can delete, so it has to repair too. It finds the blobs by inventory, and gets no bytes. */
+  #remains({ repo }: PartKey): Remains {
+    const { askPeers: peers, policy, metadata } = this.#deps;
+    const scope = isNever(policy.current(), repo, metadata.self.region) ? undefined : repo;
+    const askPeers: RemainsDeps["askPeers"] = {
+      everybody: async (_, digests, signal) => await peers.everybody(scope, digests, signal),
+      withoutPins: peers.withoutPins.bind(peers),
+    };
+    return new Remains({ ...this.#deps, askPeers }, repo, this.#stopping.signal);
   }
 
   /** Judges again: the tag may have been removed while peers were asked. */

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { type Content, config, descriptorOf, image, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { named, Repository, signatureTag } from "./repository.ts";
@@ -17,9 +18,9 @@ const PARTS = { ...MANIFESTS, blob };
 const GC = { enabled: true, grace: "1s", trash: "0s" };
 
 /** Starts three regions with a signed image, and cuts the deleter off. */
-async function startCut() {
+async function startCut(policy: PolicyDocument = {}) {
   const cluster = await BlobCluster.start(["eu-1", "us-1", "ap-1"], { config: { gc: GC } });
-  await cluster.apply({ immutable: [{ match: "ci/**", tags: "v*" }] });
+  await cluster.apply({ ...policy, immutable: [{ match: "ci/**", tags: "v*" }] });
   const at = (name: string): Repository => new Repository(cluster.at(name));
   const [tagger, third, deleter] = [at("eu-1"), at("us-1"), at("ap-1")];
   for (const { bytes } of [settings, blob]) await tagger.member.upload(repo, bytes);
@@ -168,4 +169,18 @@ test.for([
   await pass();
 
   await expectWhole(third, tag);
+});
+
+test("a region that may not hold the layers repairs its own delete", async () => {
+  const { cluster, tagger, deleter, heal, pass } = await startCut({
+    replication: [{ match: "**", regions: { ap: "never" } }],
+  });
+  await tagger.push(root, "stable");
+  await pass(10);
+  await remove(deleter, nested);
+  heal();
+  await pass();
+
+  await expectWhole(tagger, "stable");
+  expect(cluster.holders(blob.bytes)).not.toContain("ap-1");
 });
