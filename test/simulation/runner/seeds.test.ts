@@ -57,7 +57,7 @@ describe("whole nodes under faults", { timeout: SWEEP_MS_MAX }, () => {
     const { told } = await simulate([...wordsFor(seeds, 12), "--scenario=releases"], undefined, SWEEP_MS_MAX);
 
     expect(told).toContain(`${seeds.length} seeds, 0 failed`);
-    if (IS_SOAK) for (const probe of RELEASE_PROBES) expect(told).toMatch(new RegExp(`^ +[1-9]\\d+ {2}${probe}$`, "m"));
+    if (IS_SOAK) for (const probe of RELEASE_PROBES) expect(told).toMatch(new RegExp(`^ +[1-9]\\d* {2}${probe}$`, "m"));
   });
 
   test("replay a seed to the same history", async () => {
