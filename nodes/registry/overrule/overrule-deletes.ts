@@ -235,7 +235,9 @@ export class OverruleDeletes {
   async #close(transaction: Transaction, { key, isDue, isNeeded }: Judged, settled: VersionVector): Promise<void> {
     const register = await transaction.register(key);
     const pending = await pendingDelete(transaction.view, key);
-    if (pending === undefined || !register.versions.every(({ dot }) => settled.includes(dot))) return;
+    if (pending === undefined) return;
+    // A push that came during the barrier has not asked for another run.
+    if (!register.versions.every(({ dot }) => settled.includes(dot))) return this.#wake.notify();
     if (isDue && pending.misses + 1 < MISSES_MAX) return countMiss(transaction, pending);
     if (isDue) this.#deps.telemetry.log("error", "a tag needs a deleted image whose bytes no node has", factsOf(key));
     dropPending(transaction, key);
