@@ -10,12 +10,12 @@ export const RELEASE_BUGS = [
     scenario: "releases",
   },
   {
-    name: "undelete an index without its nested children",
+    name: "take an index for restored although a child is deleted",
     breaks: "an undelete is whole",
     file: "nodes/registry/undelete/restore-image.ts",
-    correct: "for (const one of manifests) restore.manifests.getOrInsert(one.digest, one);",
+    correct: "const restore = await gather(deleted, wanted);",
     wrong:
-      "for (const one of manifests.slice(manifests.at(-1)?.tombstone ? 0 : -1)) restore.manifests.getOrInsert(one.digest, one);",
+      "if (await reader.manifestLink(repo, digest)) return { digest }; const restore = await gather(deleted, wanted);",
     scenario: "releases",
   },
   {
