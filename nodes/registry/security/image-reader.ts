@@ -86,6 +86,15 @@ export class ImageReader {
     for await (const digest of this.#graph.parentsUnlessRequired(part)) yield* await this.#asParent(digest);
   }
 
+  /** Yields the images that have the blob as a foreign layer. `parentsOf` omits them once any manifest requires it. */
+  async *withForeignLayer(blob: Digest): AsyncGenerator<Digest, void> {
+    for await (const digest of this.#graph.optionalParentsOf(blob)) {
+      const manifest = await this.manifest(digest);
+      if (manifest?.kind !== "image" || contentKindOf(manifest) !== "image") continue;
+      if (manifest.layers.some((layer) => layer.digest === blob)) yield digest;
+    }
+  }
+
   /**
    * Returns the subject of files that are merely attached to it, as by `oras attach`. A pusher can give anything a
    * subject, so what has a config or a tag, by which a deployment would find it, does not count.

@@ -91,6 +91,15 @@ test("without accounts an unsigned config is refused if its layers can be had el
   expect(await statusOf("signed/foreign", CONFIG)).toBe(403);
 });
 
+test("a blocked foreign layer is not served as the config of another image", async () => {
+  const layers = [{ ...descriptorOf(LAYER), urls: ["https://layers.invalid/1"] }];
+  await client.pushManifest("signed/relabelled", "v1", image({ config: CONFIG, layers }), [CONFIG, LAYER]);
+  const relabelled = image({ config: { ...LAYER, mediaType: CONFIG.mediaType }, layers: [CONFIG] });
+  await client.pushManifest("signed/relabelled", "v2", relabelled);
+
+  expect(await statusOf("signed/relabelled", LAYER)).toBe(403);
+});
+
 /** Pushes what `oras attach` does. */
 async function attach(repo: string, subject: Content, file: Content, itsConfig = EMPTY): Promise<Content> {
   const fields = { artifactType: "application/x.notes", subject: descriptorOf(subject) };

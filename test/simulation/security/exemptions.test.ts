@@ -197,3 +197,13 @@ test.each([
 
   expect(await answersFor(cluster.at("ap-1"), pushable)).toEqual([answer]);
 });
+
+test("a blocked foreign layer stays blocked when another manifest calls it a document", async () => {
+  const { eu } = await gatedBy(SCANNED);
+  const foreign = image({ config: CONFIG, layers: [elsewhere(LAYER)] });
+  await push(eu, [foreign, [CONFIG, LAYER]]);
+
+  await push(eu, shape(EMPTY, RELABELLED));
+
+  expect(await answersFor(eu, [foreign, [LAYER]])).toEqual(["unscanned"]);
+});

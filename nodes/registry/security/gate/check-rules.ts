@@ -69,10 +69,22 @@ export async function checkBlob(context: CheckContext, blob: Digest): Promise<Vi
     if (parent.kind !== "image") others.push(parent);
     else if (await passes(parent.digest)) return undefined;
   }
+  if (violations.length === 0 && others.length > 0) violations.push(...(await checkAsForeignLayer(context, blob)));
   const counted = violations.length === 0 ? await strictestOf(context, others).catch(unverified) : [];
   if ("reason" in counted) return counted;
   for (const { digest } of counted) if (await passes(digest)) return undefined;
   return violations.find(({ reason }) => reason === "unverified") ?? violations[0] ?? checkUnreferenced(context.rules);
+}
+
+/** Returns nothing if an image with this foreign layer passes. That opens no blob: its scan may have lacked the layer. */
+async function checkAsForeignLayer(context: CheckContext, blob: Digest): Promise<readonly Violation[]> {
+  const violations: Violation[] = [];
+  for await (const image of context.images.withForeignLayer(blob)) {
+    const found = await checkManifest(context, image);
+    if (found === undefined) return [];
+    violations.push(found);
+  }
+  return violations;
 }
 
 /** Returns the first that there are of: images under another label, artifacts, attached files, attachments. */

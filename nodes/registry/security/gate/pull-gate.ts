@@ -88,7 +88,7 @@ export class PullGate {
       if (this.#deps.accounts.phase === "off" && !(await this.#isAnyBlocked(repo, layers))) return false;
       isConfig = true;
     }
-    return isConfig;
+    return isConfig && (await images.withForeignLayer(blob).next()).done === true;
   }
 
   async #isAnyBlocked(repo: RepositoryName, layers: readonly Descriptor[]): Promise<boolean> {
