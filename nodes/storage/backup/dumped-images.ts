@@ -98,8 +98,13 @@ export class DumpedImages {
     if ((await graph.linked(top)) === undefined) return [awaited(top)];
     const lacks: LackingPart[] = [];
     for await (const { kind, digest, state } of graph.partsOf(top)) {
-      if (state !== "linked") lacks.push({ kind, digest, reason: state });
-      else if (kind === "blob" && !(await this.hasBytes(digest, files))) lacks.push({ kind, digest, reason: "absent" });
+      if (state !== "linked") {
+        lacks.push({ kind, digest, reason: state });
+        continue;
+      }
+      for (const blob of kind === "blob" ? [digest] : await graph.lateBlobsOf(digest)) {
+        if (!(await this.hasBytes(blob, files))) lacks.push({ kind: "blob", digest: blob, reason: "absent" });
+      }
     }
     return lacks;
   }

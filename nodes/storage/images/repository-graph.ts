@@ -134,6 +134,20 @@ export class RepositoryGraph {
     return await directParts({ reader: this.#reader, repo: this.#repo, hasBlobRegisters }, named);
   }
 
+  /**
+   * Returns the blobs that a manifest lists and this node serves, but that are no parts: they were uploaded after it, or
+   * to a release that did not mark them. Unlike all else here, the answer differs between nodes.
+   */
+  async lateBlobsOf(digest: Digest): Promise<readonly Digest[]> {
+    const linked = await this.linked(digest);
+    if (linked?.manifest === undefined) return [];
+    const listed = new Set([...linked.absent, ...linked.manifest.external.map((part): string => part.digest)]);
+    if (listed.size > 0) for (const part of await this.directPartsOf(linked)) listed.delete(part.digest);
+    const late: Digest[] = [];
+    for (const blob of listed) if (isDigest(blob) && (await this.#reader.linksBlob(this.#repo, blob))) late.push(blob);
+    return late;
+  }
+
   /** Returns the manifests that a served one names itself, deleted ones included. */
   async childrenOf(digest: Digest): Promise<readonly Part[]> {
     const linked = await this.linked(digest);

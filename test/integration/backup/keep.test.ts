@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { BackupFolder } from "../../../nodes/cli/backup/backup-folder.ts";
 import { type } from "../../support/clients/cli-session.ts";
-import { digestOf, EMPTY, image, index } from "../../support/fixtures/oci-fixtures.ts";
+import { descriptorOf, digestOf, EMPTY, image, index, manifest } from "../../support/fixtures/oci-fixtures.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { layerOf, pushImage, REPO } from "../storage/images.ts";
 import { applyPolicy, backup, fileOf, flipBit, restore, scratchPaths, tryBackup } from "./commands.ts";
@@ -111,4 +111,27 @@ test("neither a corrupt blob in the folder, a clock that was set back nor a dama
   });
   await flipBit(join(dir, "snapshots", `${snapshot}.json`));
   await restore(dir, "--snapshot", snapshot);
+});
+
+const LATE = layerOf("late");
+const BUNDLE = "application/vnd.example.bundle+json";
+
+test.each([
+  ["a sparse manifest", image({ layers: [LATE] })],
+  ["a manifest of an unknown type", manifest({ mediaType: BUNDLE, blobs: [descriptorOf(LATE)] }, BUNDLE)],
+])("the last copy of a layer that was uploaded after %s stays", async (_, root) => {
+  const [dir, data] = [newFolder(), newFolder()];
+  await using node = await startConfiguredNode({ data, allowSparse: true });
+  await node.client.pushManifest(REPO, "v1", root, [EMPTY]);
+  await node.client.pushBlob(REPO, LATE.bytes);
+  const { snapshot } = await backup(node, dir, "--all");
+  await rm(join(data, fileOf("late")));
+  await node.client.get(`/v2/${REPO}/blobs/${LATE.digest}`);
+  await expect.poll(async () => (await backup(node, newFolder())).missing).toEqual([]);
+
+  await backup(node, dir, "--all", ...KEEP);
+
+  expect(await snapshotsIn(dir)).not.toContain(snapshot);
+  expect(await readdir(await restore(dir), { recursive: true })).toContain(fileOf("late"));
+  expect(await tryBackup(node, newFolder(), "--all")).toMatchObject({ exitCode: 6 });
 });
