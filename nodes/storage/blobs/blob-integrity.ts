@@ -10,7 +10,12 @@
  * Bytes without a row are *orphaned*. They are hashed and adopted: mostly a crash has left them, but after a loss of
  * the metadata they may be the last copies of all images.
  */
-import { BlobStoreUnavailableError, DurabilityError, TooManyFilesError } from "../../../shared/disk-errors.ts";
+import {
+  BlobStoreUnavailableError,
+  DiskFullError,
+  DurabilityError,
+  TooManyFilesError,
+} from "../../../shared/disk-errors.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
@@ -149,10 +154,15 @@ export class BlobIntegrity {
     await this.#state.exclusively(digest, async () => {
       if (!(await this.#isStillWrong(digest, place))) return;
       this.#report(digest, finding);
-      await this.#state.guarded(async () => {
+      try {
         if (place !== "row" && place.stamp !== undefined) await store.quarantine(digest);
         await this.#state.write((transaction) => transaction.loseBlob(digest));
-      });
+      } catch (cause) {
+        const refusal = this.#state.refusalOf(cause);
+        if (!(refusal instanceof Error && refusal.cause instanceof DiskFullError)) throw refusal;
+        // It must stop counting as a copy all the same.
+        return this.#state.addUnreadable(digest);
+      }
       unreadable.delete(digest);
       this.#state.addLost(digest);
     });

@@ -22,8 +22,8 @@ export class BlobState {
   readonly verified: VerifiedBlobs;
   readonly lost = new Set<Digest>();
   /**
-   * Those lost blobs that only failed to be read, or were found on a fenced node, with the monotonic time from which
-   * they are tried again. They are in no durable queue.
+   * Those lost blobs that only failed to be read, or were found on a fenced or full node, with the monotonic time from
+   * which they are tried again. They are in no durable queue.
    */
   readonly unreadable = new Map<Digest, number>();
   readonly orphaned = new Set<Digest>();

@@ -2,6 +2,7 @@
 import { describe, expect, test } from "vitest";
 
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
+import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import type { DiskOperation } from "../../../cluster-sim/ports/sim-staging.ts";
 import { CopyQueue, RETRY_MS_MAX } from "../../../nodes/cluster/placement/copy-queue.ts";
 import { queueRepairs } from "../../../nodes/cluster/placement/repair-jobs.ts";
@@ -22,8 +23,8 @@ function repairer(node: PullingNode, blobs = node.blobs): CopyQueue {
 }
 
 /** A node that has pulled the blob, and whose copy has rotted since. */
-async function corruptNode(): Promise<{ readonly node: PullingNode; readonly digest: Digest }> {
-  const node = await PullingNode.start();
+async function corruptNode(kv = new SimKv()): Promise<{ readonly node: PullingNode; readonly digest: Digest }> {
+  const node = await PullingNode.start({ kv });
   const digest = await node.know(BLOB, ["eu"]);
   expect((await node.pull(digest)).equals(BLOB)).toBe(true);
   await node.world.runFor(1_000);
@@ -120,6 +121,21 @@ describe("a blob whose push is refused after its file was stored", () => {
 });
 
 describe("a blob that has rotted", () => {
+  test("counts as lost although the disk is too full to record that, and is replaced when there is space", async () => {
+    const kv = new SimKv();
+    const { node } = await corruptNode(kv);
+    const repairing = repairer(node);
+    kv.needSpace(() => false);
+
+    expect(await node.world.run(node.blobs.open(DIGEST))).toBeUndefined();
+    expect([...node.blobs.lost]).toEqual([DIGEST]);
+
+    kv.needSpace(() => true);
+    await node.world.runFor(RETRY_MS_MAX);
+    expect([...(await node.world.run(node.blobs.confirm([DIGEST], "pull")))]).toEqual([DIGEST]);
+    await node.world.run(repairing.stop());
+  });
+
   test("is served correctly from another node, even to the first client that asks", async () => {
     const { node, digest } = await corruptNode();
 

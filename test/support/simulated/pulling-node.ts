@@ -247,6 +247,7 @@ export type PullingNodeOptions = {
   readonly seed?: string | number;
   /** From near to far; by default `eu` and `us`. */
   readonly holders?: readonly HolderOptions[];
+  readonly kv?: SimKv;
   readonly disk?: Omit<SimDiskOptions, "pause">;
   /** Milliseconds of the pauses around each operation of the disk. */
   readonly diskMs?: number;
@@ -302,7 +303,7 @@ export class PullingNode {
     const holders = (options.holders ?? EU_AND_US).map((holder, index) => new Holder(timers, holder, index + 1));
     const disk = new SimDisk({ ...options.disk, pause: async () => await timers.sleep(diskMs) });
 
-    const metadata = await world.run(openMetadata(new SimKv(), "ap", { clock }));
+    const metadata = await world.run(openMetadata(options.kv ?? new SimKv(), "ap", { clock }));
     const counted = countingOpenBlobs(disk);
     const blobs = new Blobs({ disk: counted.disk, metadata, clock, random, telemetry, blobInlineBytesMax: 0 });
     const directory = directoryOf(metadata.self, holders, { clock, timers, random, telemetry });
