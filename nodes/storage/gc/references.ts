@@ -8,6 +8,7 @@ import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
+import { isManifestMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { View } from "../metadata/view.ts";
 import * as keys from "../schema/keys.ts";
@@ -16,6 +17,9 @@ import { FingerprintSet } from "./fingerprint-set.ts";
 import type { Scanner } from "./scanner.ts";
 
 const ANY_DIGEST = /sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}/g;
+
+/** The scope of what a manifest of an unknown type mentions. No index tells in which repository, so all links stay. */
+export const ANY_REPOSITORY = "*";
 
 export type References = {
   /** Every needed digest; and, with a repository as the scope, what its manifests name. */
@@ -41,7 +45,11 @@ export async function findReferences(scanner: Scanner, purging?: ReadonlySet<Dig
   await scanner.each(keys.allContents(), ({ key, value }) => {
     const digest = keys.digestPart(key, 0);
     if (!live.has(digest) && purging?.has(digest) === true) return;
-    for (const named of namedIn(decodeContent(value), live.has(digest))) needed.add(named);
+    const content = decodeContent(value);
+    for (const named of namedIn(content, live.has(digest))) {
+      needed.add(named);
+      if (!isManifestMediaType(content.mediaType)) needed.add(named, ANY_REPOSITORY);
+    }
   });
   await scanner.each(keys.allNamers(), ({ key }) => {
     const [named = "", repo, manifest] = keys.partsOf(key);

@@ -17,7 +17,7 @@ import { findBarredDeletes, type IsBarred, isBarredDelete } from "./barred-delet
 import { readMark, writeMark } from "./garbage-mark.ts";
 import { dropContent, dropGarbageRows, isStillGarbage } from "./garbage-rows.ts";
 import { dropExpiredNotice } from "./purge-notice.ts";
-import { findReferences, type References } from "./references.ts";
+import { ANY_REPOSITORY, findReferences, type References } from "./references.ts";
 import type { Scanner } from "./scanner.ts";
 
 export type SweepDeps = {
@@ -142,7 +142,8 @@ export class Sweep {
       (await readMark(view, digest)) === undefined && (await blobs.pins.lastExpiry(digest, view)) <= stableAtMs;
     await this.#forRows(
       keys.allBlobLinks(),
-      (key) => !needed.has(keys.digestPart(key, 1), keys.repositoryPart(key, 0)),
+      (key) =>
+        ![keys.repositoryPart(key, 0), ANY_REPOSITORY].some((scope) => needed.has(keys.digestPart(key, 1), scope)),
       async ({ key }) => {
         const digest = keys.digestPart(key, 1);
         if (!(await isStale(digest))) return;

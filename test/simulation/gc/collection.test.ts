@@ -5,7 +5,7 @@ import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { indexOf } from "../../unit/registry/regions.ts";
-import { push } from "../placement/placing.ts";
+import { push, tag } from "../placement/placing.ts";
 
 const GC = { grace: "10s", trash: "10s", interval: "1s" };
 const UNTIL_TRASHED_MS = 15_000;
@@ -34,6 +34,21 @@ function rowsLeft({ kv }: Member): readonly string[] {
     .map(({ key }) => String.fromCharCode(key[0] ?? 0))
     .filter((letter) => "bBMlrwgGX".includes(letter));
 }
+
+test("an upload stays in its repository while a manifest of an unknown type mentions it", async () => {
+  const { world, eu } = await pushed();
+  const payload = Buffer.from("payload");
+  await eu.upload("app", payload);
+  await tag(
+    eu,
+    "app:odd",
+    Buffer.from(JSON.stringify({ mediaType: "application/x-odd+json", uses: digestOf(payload) })),
+  );
+
+  await world.runFor(UNTIL_REMOVED_MS);
+
+  expect(await eu.head("app", payload)).toMatchObject({ size: payload.length });
+});
 
 describe("a deleted image", () => {
   test("passes through the grace period and the trash, and leaves no bytes or rows on any node", async () => {
