@@ -1,11 +1,15 @@
 import { PURGE_LISTED_MAX } from "../../../shared/api/purge.ts";
 import type { PurgeAnswer, PurgeItem } from "../../../shared/cluster/purge-step.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { Blobs } from "../blobs/blobs.ts";
+import { lastLink } from "../images/deletions.ts";
+import { type ManifestName, RepositoryGraph } from "../images/repository-graph.ts";
 import type { MetadataReader } from "../metadata/metadata-reader.ts";
 import { FingerprintSet } from "./fingerprint-set.ts";
 import { findReferences, namedIn } from "./references.ts";
 import type { Scanner } from "./scanner.ts";
-import { storedBlobs, storedManifests } from "./tables.ts";
+import { manifestNames, storedBlobs, storedManifests } from "./tables.ts";
 
 /** Keeps messages small, and transactions within the reserve of a full disk. */
 const BATCH_DIGESTS = 4_000;
@@ -24,6 +28,7 @@ export async function listTrash(
   // A removal that was interrupted has left bytes without a row.
   const batch = new Set((await reader.removedBlobs()).filter((digest) => !needed.has(digest)));
   const kept: PurgeItem[] = [];
+  const unproven = new Set<Digest>();
   let hasIndex = false;
 
   for await (const [digest, content] of storedManifests(scanner)) {
@@ -32,9 +37,11 @@ export async function listTrash(
     for (const part of parts) ofDeleted.add(part);
     if (needed.has(digest) || batch.size >= BATCH_DIGESTS) continue;
     batch.add(digest);
-    // In the same batch: without their manifest they would pass for uploads.
-    for (const part of parts) {
-      if (lost.has(part) || orphaned.has(part) || (await reader.blob(part)) !== undefined) batch.add(part);
+    unproven.delete(digest);
+    // Also those that only other nodes hold: every node removes the manifest, after which they would pass for uploads.
+    for (const part of parts.filter((one) => !batch.has(one))) {
+      batch.add(part);
+      if (!lost.has(part) && !orphaned.has(part) && (await reader.blob(part)) === undefined) unproven.add(part);
     }
     hasIndex ||= namedIn(content, false).some((child) => !live.has(child));
   }
@@ -46,6 +53,20 @@ export async function listTrash(
       kept.push({ digest, bytes: 0, keptBy: ["a push that may be in progress"] });
     }
   }
-  const items = [...batch].map((digest) => ({ digest, bytes: 0, keptBy: [] }));
-  return { items: [...items, ...kept], hasMore: hasIndex || batch.size >= BATCH_DIGESTS };
+  const hasMore = hasIndex || batch.size >= BATCH_DIGESTS;
+  // A manifest could not be pushed again after a purge of the parts that it was pushed without.
+  for await (const name of manifestNames(scanner)) {
+    if (batch.has(name.digest) && unproven.size > 0)
+      for (const part of await pushedParts(reader, name)) unproven.delete(part);
+  }
+  const items = [...batch.difference(unproven)].map((digest) => ({ digest, bytes: 0, keptBy: [] }));
+  return { items: [...items, ...kept], hasMore };
+}
+
+async function pushedParts(reader: MetadataReader, name: ManifestName): Promise<readonly Digest[]> {
+  const content = await reader.contentRow(name.digest);
+  const manifest = content && readManifest(content.bytes, content.mediaType);
+  const absent = (await lastLink(reader, name))?.absent ?? [];
+  const parts = await new RepositoryGraph(reader.view, name.repo).directPartsOf({ manifest, absent });
+  return parts.map(({ digest }) => digest);
 }
