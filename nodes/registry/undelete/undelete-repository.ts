@@ -1,4 +1,6 @@
-import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Hlc } from "../../../shared/crdt/hlc.ts";
+import { winnerOf } from "../../../shared/crdt/register.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -43,10 +45,10 @@ export class UndeleteRepository {
     await metadata.transact(actor, async (transaction) => await endRepositoryDelete(transaction, repo));
     const whole = await lastRepositoryDelete(metadata.reader, repo);
     const deleted = await DeletedImages.read(new Remains(this.#deps, repo, signal));
-    // An attachment that was deleted by itself may be a revoked signature. It comes back only by name.
-    const roots = deleted
-      .roots(after, whole?.began)
-      .filter(({ subject, hlc }) => subject === undefined || hlc < (whole?.ended ?? 0n));
+    const roots: DeletedImage[] = [];
+    for (const root of deleted.roots(after, whole?.began)) {
+      if (!(await mayBeRevoked(deleted.remains, root, whole?.ended))) roots.push(root);
+    }
 
     const images: Undeleted[] = [];
     const failed: Failure[] = [];
@@ -66,4 +68,20 @@ export class UndeleteRepository {
     const last = at < roots.length ? roots[at - 1] : undefined;
     return { images, failed, next: last && cursorOf(last) };
   }
+}
+
+/**
+ * An attachment that was deleted by itself comes back only by name. The time alone does not tell: an interrupted delete
+ * of the repository may have `ended` weeks later. But that delete takes no attachment before its subject.
+ */
+async function mayBeRevoked(
+  { reader, repo }: Remains,
+  { subject, hlc }: DeletedImage,
+  ended: Hlc | undefined,
+): Promise<boolean> {
+  if (subject === undefined) return false;
+  if (ended === undefined || hlc >= ended) return true;
+  if (!isDigest(subject)) return false;
+  const last = winnerOf(await reader.register({ kind: "manifest", repo, digest: subject }));
+  return last !== undefined && (last.value.kind !== "removed" || last.hlc > hlc);
 }

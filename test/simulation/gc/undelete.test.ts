@@ -1,5 +1,6 @@
 /** Undelete, and deleting a repository, on whole simulated nodes. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import { RepositoryGraph } from "../../../nodes/storage/images/repository-graph.ts";
 import { digestOf, parseDigest } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
@@ -325,4 +326,24 @@ test("an image that is pushed while its repository is deleted stays whole", asyn
 
   expect(result.kept).toBeGreaterThan(0);
   expect([await eu.tags(), await eu.present({ root, app })]).toEqual([["new"], ["root", "app"]]);
+});
+
+test("a signature that was revoked after an interrupted delete of the repository stays revoked", async () => {
+  const { eu } = await start();
+  const later = named("deleted later");
+  const revoked = {
+    first: named("", [], { subject: descriptorOf(app) }),
+    second: named("", [], { subject: descriptorOf(later) }),
+  };
+  await eu.pushApp("v1");
+  for (const one of [later, ...Object.values(revoked)]) await eu.push(one);
+  {
+    using _ = vi.spyOn(RepositoryGraph.prototype, "parentsOf").mockThrow(new Error("interrupted"));
+    await expect(eu.removeAll()).rejects.toThrow("interrupted");
+  }
+  for (const { digest } of [...Object.values(revoked), later]) await eu.remove(digest);
+
+  await eu.member.run(async ({ undeleteRepository }) => await undeleteRepository.run({ repo, actor }, SIGNAL));
+
+  expect(await eu.present({ later, ...revoked })).toEqual(["later"]);
 });
