@@ -40,7 +40,10 @@ export class AuditLog {
     const { metadata, enforcement, telemetry } = this.#deps;
     if (enforcement.phase === "off") return;
     try {
-      await metadata.transact(actor, async (transaction) => await this.append(transaction, entry));
+      await metadata.transact(actor, async (transaction) => {
+        await transaction.useReserve();
+        await this.append(transaction, entry);
+      });
     } catch (cause) {
       if (!(cause instanceof RegistryError)) throw cause;
       telemetry.log("warn", "an audit entry waits until this node can write", { actor, ...entry });

@@ -48,12 +48,9 @@ export class Purge {
     const { target, actor } = request;
     expectNoOutdatedMembers(this.#deps, "purge", PURGE_PROTOCOL);
     const result = await new PurgeRun(this.#deps, request, signal).run();
-    const subject = target === "trash" ? target : formatManifestName(target);
+    const subject = subjectOf(target);
     const detail = result.complete ? "complete" : "incomplete";
     this.#deps.telemetry.log("info", `a purge is ${detail}`, { subject, actor, problems: result.problems });
-    if (result.nodes.length + result.deleted.length > 0) {
-      await this.#deps.accounts.auditLog.record(actor, { action: "gc.purge", subject, detail });
-    }
     return result;
   }
 }
@@ -77,6 +74,7 @@ class PurgeRun {
   readonly #kept = new Map<Digest, readonly string[]>();
   readonly #freed = new Map<NodeId, { count: number; bytes: number }>();
   #setbacks = 0;
+  #hasStarted = false;
 
   constructor(deps: PurgeDeps, request: PurgeRequest, signal: AbortSignal) {
     this.#deps = deps;
@@ -92,6 +90,7 @@ class PurgeRun {
       if (!(cause instanceof IncompleteError)) throw cause;
       problems.push(...cause.problems);
     }
+    if (this.#hasStarted) await this.#audit(problems.length === 0 ? "complete" : "incomplete");
     return {
       complete: problems.length === 0,
       problems,
@@ -110,11 +109,12 @@ class PurgeRun {
     for (const { digest, keptBy } of listed) if (keptBy.length > 0) this.#kept.getOrInsert(digest, keptBy);
     const digests = [...new Set(listed.map(({ digest }) => digest)).difference(this.#kept)];
 
-    if (target !== "trash") {
-      if (!digests.includes(target.digest)) throw this.#refusal(target);
-      if (await this.#deleteServed(target, digests)) return "again";
-    }
+    if (target !== "trash" && !digests.includes(target.digest)) throw this.#refusal(target);
     if (digests.length === 0) return "done";
+    // Before anything is removed, because this node may crash before the end.
+    if (!this.#hasStarted) await this.#audit("started");
+    this.#hasStarted = true;
+    if (target !== "trash" && (await this.#deleteServed(target, digests))) return "again";
     if (!(await this.#remove("blobs", digests)) || !(await this.#remove("manifests", digests))) return "again";
     for (const digest of digests) if (this.#purged.size < PURGE_LISTED_MAX) this.#purged.add(digest);
     return lists.some(({ hasMore }) => hasMore === true) ? "again" : "done";
@@ -152,6 +152,11 @@ class PurgeRun {
     return left.length === 0;
   }
 
+  async #audit(detail: string): Promise<void> {
+    const { target, actor } = this.#request;
+    await this.#deps.accounts.auditLog.record(actor, { action: "gc.purge", subject: subjectOf(target), detail });
+  }
+
   #setBack(problems: readonly string[]): void {
     this.#setbacks += 1;
     if (this.#setbacks === SETBACKS_MAX) throw new IncompleteError(problems);
@@ -183,6 +188,10 @@ class PurgeRun {
     // Once something has changed, the caller has to learn what.
     return this.#deleted.size + this.#freed.size === 0 ? refusal : new IncompleteError([refusal.message]);
   }
+}
+
+function subjectOf(target: PurgeTarget): string {
+  return target === "trash" ? target : formatManifestName(target);
 }
 
 function refusalOf(image: string, keptBy: readonly string[] | undefined): RegistryError {

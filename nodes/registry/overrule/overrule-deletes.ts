@@ -198,6 +198,8 @@ export class OverruleDeletes {
     plan: RelinkPlan | undefined,
   ): Promise<void> {
     const { key } = pending;
+    // Collection on every node waits for this repair.
+    await transaction.useReserve();
     const verdict = await judgeDelete(transaction, pending, knowledge);
     if (verdict.kind === "repeat") await transaction.set(key, { kind: "removed" }, undefined, true);
     if (!("needs" in verdict) || (verdict.kind === "restore") !== (plan !== undefined)) return;

@@ -22,7 +22,7 @@ export type RemainsDeps = AskMembersDeps & {
   readonly metadata: Metadata;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly timers: Timers;
-  readonly blobs: Pick<Blobs, "confirm">;
+  readonly blobs: Pick<Blobs, "confirm" | "readableSize">;
   readonly askPeers: Pick<AskPeers, "everybody" | "withoutPins">;
   readonly fetchContent: Pick<FetchContent, "readAnywhere">;
 };
@@ -112,8 +112,13 @@ export class Remains {
     return manifest && { digest, bytes, manifest, link };
   }
 
+  /** A store that is down confirms nothing, but has lost nothing either. */
   async heldHere(blobs: readonly Digest[]): Promise<Iterable<Digest>> {
-    return (await this.#deps.blobs.confirm(blobs)).keys();
+    const held = new Set(await this.#deps.blobs.confirm(blobs));
+    for (const digest of blobs) {
+      if (!held.has(digest) && (await this.#deps.blobs.readableSize(digest)) !== undefined) held.add(digest);
+    }
+    return held;
   }
 
   /** A list only looks: its pins would keep collection from ever finishing. */

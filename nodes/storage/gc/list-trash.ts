@@ -56,8 +56,9 @@ export async function listTrash(
   const hasMore = hasIndex || batch.size >= BATCH_DIGESTS;
   // A manifest could not be pushed again after a purge of the parts that it was pushed without.
   for await (const name of manifestNames(scanner)) {
-    if (batch.has(name.digest) && unproven.size > 0)
-      for (const part of await pushedParts(reader, name)) unproven.delete(part);
+    if (unproven.size === 0) break;
+    if (!batch.has(name.digest)) continue;
+    for (const part of await pushedParts(reader, name)) unproven.delete(part);
   }
   const items = [...batch.difference(unproven)].map((digest) => ({ digest, bytes: 0, keptBy: [] }));
   return { items: [...items, ...kept], hasMore };

@@ -21,11 +21,14 @@ export async function lastRepositoryDelete(
 /** Continues one that was interrupted. */
 export async function beginRepositoryDelete(transaction: Transaction, repo: RepositoryName): Promise<void> {
   const last = await lastRepositoryDelete(transaction, repo);
-  if (last === undefined || last.ended !== undefined) await transaction.putDocument(REPOSITORY_DELETES, repo, {});
+  if (last !== undefined && last.ended === undefined) return;
+  await transaction.useReserve();
+  await transaction.putDocument(REPOSITORY_DELETES, repo, {});
 }
 
 export async function endRepositoryDelete(transaction: Transaction, repo: RepositoryName): Promise<void> {
   const last = await lastRepositoryDelete(transaction, repo);
   if (last === undefined || last.ended !== undefined) return;
+  await transaction.useReserve();
   await transaction.putDocument(REPOSITORY_DELETES, repo, { began: String(last.began) });
 }

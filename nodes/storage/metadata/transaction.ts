@@ -13,7 +13,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { EventWriter } from "../events/event-rows.ts";
 import { eventsOf } from "../events/register-events.ts";
 import type { MergeChange } from "../registers/merge-change.ts";
-import { isDelete, isPartKey, noteOwnDelete, REPAIR_ACTOR } from "../registers/pending-deletes.ts";
+import { isDelete, isPartKey, noteOwnDelete } from "../registers/pending-deletes.ts";
 import type { OpLog } from "../replication/op-log.ts";
 import * as keys from "../schema/keys.ts";
 import {
@@ -59,6 +59,7 @@ export class Transaction extends MetadataReader {
   readonly #deps: TransactionDeps;
   readonly #dots: Dot[] = [];
   #hasWritten = false;
+  #mayUseReserve = false;
 
   constructor(deps: TransactionDeps) {
     super(deps.rows);
@@ -69,6 +70,12 @@ export class Transaction extends MetadataReader {
   /** The dots of what this transaction has written, or found to be written already. */
   get dots(): readonly Dot[] {
     return this.#dots;
+  }
+
+  /** Lets the following writes pass on a full disk, as deletes do. For the few that cannot wait for space. */
+  async useReserve(): Promise<void> {
+    await this.#deps.holds.makeRoom();
+    this.#mayUseReserve = true;
   }
 
   /**
@@ -104,8 +111,7 @@ export class Transaction extends MetadataReader {
     }
 
     holds.expectAllowed(key, actor);
-    // Collection waits for repairs, so a full disk must not hold them either.
-    if (value.kind === "removed" || actor === REPAIR_ACTOR) holds.expectNoneForDelete();
+    if (value.kind === "removed" || this.#mayUseReserve) holds.expectNoneForDelete();
     else holds.expectNone();
     if (holds.isDeferring) throw new WriteDeferredError();
     if (!this.#hasWritten) rate.expectSpace();

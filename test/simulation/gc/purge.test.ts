@@ -7,10 +7,12 @@ import { StoredView } from "../../../nodes/storage/metadata/view.ts";
 import type { PurgeResult } from "../../../shared/api/purge.ts";
 import { DIGEST_STEPS, type PurgeStep } from "../../../shared/cluster/purge-step.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
+import { RESERVE_BYTES } from "../../../shared/limits.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { indexOf } from "../../unit/registry/regions.ts";
+import { AUTH } from "../accounts/secure-cluster.ts";
 import { blob, descriptorOf, push } from "../placement/placing.ts";
 
 const [BASE, SECRET, OTHER] = [blob("base"), blob("secret"), blob("other")];
@@ -253,6 +255,33 @@ test("a purge of the trash takes all deleted images and spares uploads, which ca
 
   await purge(eu, digestOf(OTHER));
   expect(rowsLeft(cluster)).toEqual([]);
+});
+
+test("a node lists a deleted manifest with all its layers, because the batch of their holder may end before it", async () => {
+  const { cluster, us } = await deleted();
+
+  const { items } = await us.run(async ({ gc }) => await gc.purgeStep({ kind: "list", target: "trash" }, SIGNAL));
+
+  expect(cluster.holders(SECRET)).toEqual(["eu-1"]);
+  expect(items.map(({ digest }) => digest)).toEqual([MANIFEST, BASE, SECRET].map((bytes) => digestOf(bytes)));
+});
+
+test("a purge is in the audit log before it removes anything, also on a full disk", async () => {
+  const { world, eu, us } = await deleted({ config: AUTH });
+  await world.runFor(20_000);
+  eu.storageFaults.takenBytes = 2 ** 40 - RESERVE_BYTES;
+  await eu.deleteManifest("app", await us.push("app", OTHER));
+  await world.runFor(2_000);
+  await expect(eu.putManifest("app", indexOf([]))).rejects.toThrow("its disk is full");
+
+  beforeStep(eu, "remove-blobs", async () => await Promise.reject(new Error("interrupted")));
+  await expect(purge(eu)).rejects.toThrow("interrupted");
+  await purge(eu);
+
+  const entries = await eu.run(async ({ accounts }) => await accounts.auditLog.list({ limit: 3 }));
+  expect(entries).toMatchObject(
+    ["complete", "started", "started"].map((detail) => ({ action: "gc.purge", subject: `app@${IMAGE}`, detail })),
+  );
 });
 
 test("a purge of the trash is incomplete for as long as a store fails to remove the bytes", async () => {

@@ -1,4 +1,6 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
+import { RESERVE_BYTES } from "../../../shared/limits.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
@@ -183,4 +185,38 @@ test("a region that may not hold the layers repairs its own delete", async () =>
 
   await expectWhole(tagger, "stable");
   expect(cluster.holders(blob.bytes)).not.toContain("ap-1");
+});
+
+test("a deleter whose disk is full restores the image, and can then delete and purge the repository", async () => {
+  const { tagger, deleter, heal, pass } = await startCut();
+  const { member } = deleter;
+  await pass(20_000);
+  await tagger.push(root, "stable");
+  await pass(10);
+  member.storageFaults.takenBytes = 2 ** 40 - RESERVE_BYTES;
+  await remove(deleter, nested);
+  await pass(2_000);
+  await expect(deleter.push(named("other"))).rejects.toThrow("its disk is full");
+  heal();
+  await pass(20_000);
+  await expectWhole(tagger, "stable");
+
+  await member.run(async ({ deleteRepository }) => await deleteRepository.run({ repo, actor: "ada" }, SIGNAL));
+  const result = await member.run(async ({ purge }) => await purge.run({ target: "trash", actor: "ada" }, SIGNAL));
+  expect(result).toMatchObject({ problems: [], purged: expect.arrayContaining([blob.digest]) });
+});
+
+test("a layer in a bucket that is down does not count as gone", async () => {
+  const { cluster, tagger, deleter, heal, pass } = await startCut({ replication: [{ match: "**", minRegions: 1 }] });
+  await remove(deleter, nested);
+  await pass(10);
+  await tagger.push(root, "stable");
+  const outage = vi.spyOn(tagger.member.disk, "open").mockRejectedValue(new BlobStoreUnavailableError("no answer"));
+  expect(cluster.holders(blob.bytes)).toEqual(["eu-1"]);
+  heal();
+  await pass(20_000);
+  outage.mockRestore();
+  await pass();
+
+  await expectWhole(tagger, "stable");
 });
