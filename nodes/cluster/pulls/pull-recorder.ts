@@ -4,8 +4,8 @@
  * restored or not yet admitted one must not be.
  *
  * Records can be lost, so they come with the time since which they are *complete*. It moves to the present when the last
- * process left no checkpoint (a crash, a restore, a release that did not record), when a member's store is gone, and
- * when a pull finds no room in memory.
+ * process left no checkpoint (a crash, a restore, a release that did not record), when a member's store is gone or
+ * has gone back, and when a pull finds no room in memory.
  */
 
 import { isOfCluster } from "../../../shared/cluster/member.ts";
@@ -14,7 +14,14 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PullTimes } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { type Pull, putCheckpoint, putPull, readCheckpoint, readPulls } from "../../storage/images/pull-rows.ts";
+import {
+  type Pull,
+  putCheckpoint,
+  putPull,
+  readCheckpoint,
+  readPulls,
+  type Start,
+} from "../../storage/images/pull-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/metadata/transaction.ts";
 import type { Store } from "../../storage/metadata/view.ts";
@@ -39,7 +46,7 @@ export class PullRecorder {
   readonly #alarm: Alarm;
   readonly #flushes = new OneAtATime();
   readonly #tasks = new Tasks();
-  #origins: readonly string[] = [];
+  #starts: readonly Start[] = [];
   #completeSinceMs = 0;
   #isRunning = false;
 
@@ -53,7 +60,7 @@ export class PullRecorder {
     const last = await readCheckpoint(deps.store);
     if (last?.boot === deps.metadata.self.boot - 1) {
       recorder.#completeSinceMs = last.completeSinceMs;
-      recorder.#origins = last.origins;
+      recorder.#starts = last.starts;
     } else if (!deps.metadata.isNew) recorder.#noteLoss();
     recorder.#checkMembers();
     deps.membership.onChanged(() => recorder.#checkMembers());
@@ -73,7 +80,7 @@ export class PullRecorder {
     if (this.#pending.size > 0) return;
     const { boot } = this.#deps.metadata.self;
     await this.#write(async (transaction) =>
-      putCheckpoint(transaction, { boot, completeSinceMs: this.#completeSinceMs, origins: this.#origins }),
+      putCheckpoint(transaction, { boot, completeSinceMs: this.#completeSinceMs, starts: this.#starts }),
     );
   }
 
@@ -100,13 +107,16 @@ export class PullRecorder {
     };
   }
 
-  /** An origin ends when its node leaves, is evicted, or comes back with an empty or older store. */
+  /**
+   * An origin ends when its node leaves, is evicted, or comes back without some of its ops. A node that has only served
+   * pulls keeps its origin on an older copy of its store, but counts a start for the second time.
+   */
   #checkMembers(): void {
     const { membership, metadata } = this.#deps;
     const others = membership.members().filter(({ status, isSelf }) => !isSelf && isOfCluster(status));
-    const origins = new Set<string>([metadata.self, ...others].map(({ origin }) => origin));
-    if (this.#origins.some((origin) => !origins.has(origin))) this.#noteLoss();
-    this.#origins = [...origins];
+    const starts = new Map([metadata.self, ...others].map((start) => [start.origin, start]));
+    if (!this.#starts.every((known) => continues(starts.get(known.origin), known))) this.#noteLoss();
+    this.#starts = [...starts.values()];
   }
 
   #noteLoss(): void {
@@ -150,6 +160,10 @@ export class PullRecorder {
       return false;
     }
   }
+}
+
+function continues(start: Start | undefined, known: Start): boolean {
+  return start !== undefined && (start.boot > known.boot || start.nonce === known.nonce);
 }
 
 function keyOf(repo: RepositoryName, name: Pull["name"]): string {

@@ -1,5 +1,6 @@
 /** When clients last pulled tags and manifests from this node. The rows are not replicated, and go with what they name. */
 
+import { type NodeIdentity, parseOrigin } from "../../../shared/cluster/identity.ts";
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
@@ -11,12 +12,14 @@ import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 
 export type Pull = { readonly repo: RepositoryName; readonly name: Tag | Digest; readonly atMs: number };
 
+export type Start = Pick<NodeIdentity, "origin" | "boot" | "nonce">;
+
 /** Written by a process that has stored all its pulls and ends. */
 export type PullCheckpoint = {
   readonly boot: number;
   readonly completeSinceMs: number;
-  /** Of all members, this node included. */
-  readonly origins: readonly string[];
+  /** The latest of each member, this node included. */
+  readonly starts: readonly Start[];
 };
 
 /** Returns Unix times in the order of `names`; 0 for no pull. */
@@ -40,14 +43,23 @@ export async function readCheckpoint(view: View): Promise<PullCheckpoint | undef
     const row = await view.get(keys.PULL_CHECKPOINT);
     if (row === undefined) return undefined;
     const reader = new ByteReader(row);
-    return { boot: reader.readVarint(), completeSinceMs: reader.readVarint(), origins: reader.readString().split(" ") };
+    return {
+      boot: reader.readVarint(),
+      completeSinceMs: reader.readVarint(),
+      starts: Array.from({ length: reader.readVarint() }, () => ({
+        origin: parseOrigin(reader.readString()),
+        boot: reader.readVarint(),
+        nonce: reader.readString(),
+      })),
+    };
   } catch (cause) {
     if (cause instanceof DamagedRowError) return undefined;
     throw cause;
   }
 }
 
-export function putCheckpoint(transaction: Transaction, { boot, completeSinceMs, origins }: PullCheckpoint): void {
-  const row = new ByteWriter().writeVarint(boot).writeVarint(completeSinceMs).writeString(origins.join(" "));
+export function putCheckpoint(transaction: Transaction, { boot, completeSinceMs, starts }: PullCheckpoint): void {
+  const row = new ByteWriter().writeVarint(boot).writeVarint(completeSinceMs).writeVarint(starts.length);
+  for (const start of starts) row.writeString(start.origin).writeVarint(start.boot).writeString(start.nonce);
   transaction.putLocal(keys.PULL_CHECKPOINT, row.finish());
 }

@@ -65,9 +65,11 @@ test("records make no op, survive a restart and go with their image", async () =
   const { cluster, owner, other } = await startWithPull();
   const held = async () => (await other.member.node.peerService(owner.member.node.self).report(SIGNAL)).held.entries();
   const before = await held();
-  await other.member.stop();
-  await other.member.start();
-  await cluster.world.runFor(10_000);
+  for (const { member } of [other, owner]) {
+    await member.stop();
+    await member.start();
+    await cluster.world.runFor(10_000);
+  }
   expect(await held()).toEqual(before);
 
   await owner.runRetention();
@@ -126,6 +128,29 @@ test.each<[string, (regions: Regions) => Promise<unknown>]>([
   await cluster.world.runFor(25_000);
   await owner.runRetention();
   expect([await owner.has(used), await owner.has(unused)]).toEqual([false, false]);
+});
+
+test.each([1, 2])("a copy of a store from %i starts ago hides no pull, though it lacks no op", async (starts) => {
+  const { cluster, owner, other } = await startRegions({
+    retention: [{ ...rule, keepFor: "25s", keepPulledFor: "1h" }],
+  });
+  await owner.push(used, "used");
+  await cluster.world.runFor(500);
+  await other.member.stop();
+  const copy = other.member.kv.image();
+  for (let count = 0; count < starts; count += 1) {
+    await other.member.start();
+    await cluster.world.runFor(5_000);
+    await other.resolve("used");
+    await other.member.stop();
+  }
+  await owner.member.stop();
+  other.member.kv.restore(copy);
+  for (const { member } of [owner, other]) await member.start();
+  await cluster.world.runFor(25_000);
+
+  expect(await owner.runRetention()).toEqual({ tags: 0, manifests: 0 });
+  expect(await owner.tags()).toEqual(["used"]);
 });
 
 test("a pull that the gate refuses is not recorded", async () => {
