@@ -11,6 +11,8 @@ import type { Session } from "../terminal/session.ts";
 import type { CopiedTag, RepositoryCopy } from "./repository-copy.ts";
 import { builtMsOf, type DatedTag, oldestFirst } from "./tag-order.ts";
 
+const TAGS_NAMED_MAX = 10;
+
 type Failure = { readonly source: string; readonly error: CliError };
 
 export class AllTagsCopy {
@@ -57,6 +59,7 @@ export class AllTagsCopy {
         note(this.#session, this.#options.quiet, `tag ${at + 1}/${dated.length}  ${target}  ${copied.outcome}`);
       });
     }
+    warnOfOvertaken(this.#session, repository.target.repo, repository.overtakenBy(tags));
     this.#referrers.copied += repository.referrers.copied;
     this.#referrers.left += repository.referrers.left;
   }
@@ -100,6 +103,16 @@ export class AllTagsCopy {
     const what = `${failures.length} could not be copied; the first: ${message}`;
     throw new CliError({ exitCode: images.length === 0 ? exitCode : EXIT.failed, what, where: first.source, hint });
   }
+}
+
+function warnOfOvertaken(session: Session, repo: string, tags: readonly string[]): void {
+  if (tags.length === 0) return;
+  const more = tags.length > TAGS_NAMED_MAX ? ` and ${tags.length - TAGS_NAMED_MAX} more` : "";
+  const named = `${tags.slice(0, TAGS_NAMED_MAX).join(", ")}${more}`;
+  warn(
+    session,
+    `a keepLast rule would delete the other tags of ${repo} before the copied ones: ${named}. Push those again that are newer`,
+  );
 }
 
 export function warnOfLeftReferrers(session: Session, count: number): void {

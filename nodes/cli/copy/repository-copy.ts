@@ -1,7 +1,7 @@
 /** Copies images, and what is attached to them, from one repository to another. */
 
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type { ImageReader, ImageWriter } from "../images/image.ts";
 import { forPlatform } from "../images/platform.ts";
 import { manifestIn, type Transferred, transferImage } from "../images/transfer.ts";
@@ -50,6 +50,14 @@ export class RepositoryCopy {
     return { copied: this.#copied.size, left: this.#left.size };
   }
 
+  /** The target's tags, other than `copied`, that retention now takes for older than those written here. */
+  overtakenBy(copied: readonly string[]): readonly string[] {
+    if (this.#previousMs !== Infinity) return [];
+    return [...new Set(this.#pushedMs?.keys()).difference(new Set(copied))].filter(
+      (tag) => isTag(tag) && !isCosignTag(tag),
+    );
+  }
+
   async copyImage(image: ImageReader, name: RegistryImage): Promise<Transferred> {
     const transferred = await this.#transfer(image, name);
     await this.#handleAttachments(image);
@@ -78,9 +86,13 @@ export class RepositoryCopy {
     const existing = await this.#digestAtTarget(tag === undefined ? { digest } : { digest, tag });
     const isSkipped = existing === digest || (existing !== undefined && (await this.#wouldLoseSignatures(image, tag)));
     const name = imageIn(this.target, { tag, digest });
+    const isOrdered = tag !== undefined && !isCosignTag(tag);
+    // Read before a write lets retention delete some. A write needs them only for a warning, so it goes on without.
+    if (isOrdered)
+      this.#pushedMs ??= (await unlessFailing(isSkipped ? [] : Object.values(EXIT), this.#readPushes())) ?? new Map();
     const external = isSkipped ? 0 : (await this.#transfer(image, name)).external;
     if (external > 0) warn(this.#session, `${name.told}: parts left out, which the source does not hold: ${external}`);
-    if (tag !== undefined && !isCosignTag(tag)) {
+    if (isOrdered) {
       if (isSkipped) await this.#keepOrder(image, tag);
       else this.#previousMs = Infinity;
     }
@@ -89,17 +101,19 @@ export class RepositoryCopy {
     return existing === undefined ? "copied" : "replaced";
   }
 
+  /** A proxy may pass on /v2/ alone. Then only what this run writes is known to be later. */
+  async #readPushes(): Promise<ReadonlyMap<string, number>> {
+    if (!this.target.client.isMeridian) return new Map();
+    const states = await unlessFailing([EXIT.notFound, EXIT.denied], readTagStates(this.target, this.#session.signal));
+    return new Map(states?.tags.map(({ tag, at }) => [tag, Date.parse(at)]));
+  }
+
   /** Pushes a tag again that retention would take for older than the one before it. Other registries may refuse that. */
   async #keepOrder({ root }: ImageReader, tag: Tag): Promise<void> {
     const { client, repo } = this.target;
     const { signal } = this.#session;
     if (!client.isMeridian) return;
-    if (this.#pushedMs === undefined) {
-      // A proxy may pass on /v2/ alone. Then only what this run has written is known to be later.
-      const states = await unlessFailing([EXIT.notFound, EXIT.denied], readTagStates(this.target, signal));
-      this.#pushedMs = new Map(states?.tags.map((state) => [state.tag, Date.parse(state.at)]));
-    }
-    const atMs = this.#pushedMs.get(tag) ?? 0;
+    const atMs = this.#pushedMs?.get(tag) ?? 0;
     const isInOrder = atMs >= this.#previousMs;
     if (!isInOrder) await client.putManifest(repo, byTag(tag), root, signal);
     this.#previousMs = isInOrder ? atMs : Infinity;

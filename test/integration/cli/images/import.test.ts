@@ -55,6 +55,15 @@ describe("retention sees copied tags in their order", () => {
     await expectAges("new/twice", ["v1", "v2"]);
     expect(await meridian(`history ${host}/new/twice:v2 --format json`)).toBe(history);
   });
+
+  test("and a run that writes warns of the target's own tags, which now count as older", async () => {
+    const line = ["import", "-q", `${host}/late`, `${host}/new/late`];
+    await pushBuilt("late", "v1", 2021);
+    await pushBuilt("new/late", "v2", 2022);
+
+    expect(await type(line)).toMatchObject({ exitCode: 0, err: expect.stringMatching(/keepLast.*: v2\./) });
+    expect(await type(line)).toMatchObject({ exitCode: 0, err: "" });
+  });
 });
 
 describe("import from a registry", () => {
