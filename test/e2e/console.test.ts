@@ -11,7 +11,7 @@ import { AccountClient, ADMIN_PASSWORD, basic } from "../integration/accounts/se
 import { axeFindings, launchBrowser } from "../support/clients/browser.ts";
 import { jsonOf } from "../support/clients/registry-client.ts";
 import { eventually } from "../support/eventually.ts";
-import { artifact, type Content, config, EMPTY, image, layer } from "../support/fixtures/oci-fixtures.ts";
+import { artifact, type Content, config, EMPTY, image, index, layer } from "../support/fixtures/oci-fixtures.ts";
 import { requirements } from "../support/runner/requirements.ts";
 
 const MARKUP = '<img src="x" onerror="document.title=1"><b>bold</b>';
@@ -168,6 +168,19 @@ describe.skipIf(!requirements.chromium().available)("the console", () => {
     await sees("Nothing to restore");
     await expectAccessible();
     expect((await us.getManifest("team/gone", "v1")).status).toBe(200);
+  });
+
+  test("shows a pull in another region, and does not claim that an index used through its child has none", async () => {
+    const child = await push(eu, "team/pulled:v1", "child");
+    await eu.pushManifest("team/pulled", "v1", index([child]));
+    await eu.getManifest("team/pulled", child.digest);
+    const lastPull = page.locator('[data-label="Last pull"]');
+    await page.goto("#/repositories/team/pulled");
+    expect(await lastPull.innerText()).toBe("none known");
+
+    await eventually(async () => (await us.getManifest("team/pulled", "v1")).status === 200);
+    await page.reload();
+    await lastPull.locator("time").waitFor();
   });
 
   test("names the line of a mistake in a policy, keeps the draft, plans it and applies it", async () => {

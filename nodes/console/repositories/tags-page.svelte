@@ -23,7 +23,7 @@
 </div>
 <div class="card">
   <Loaded query={found}>
-    {#snippet children({ images, next, pullsCompleteSince, pullsMissingFrom })}
+    {#snippet children({ images, next, pullsMissingFrom })}
       {#if images.length === 0}
         <p class="empty"><strong>No tag found</strong>Untagged images can still be pulled by digest.</p>
       {:else}
@@ -57,7 +57,7 @@
                   {#if image.lastPulled}
                     <Time at={image.lastPulled} />
                   {:else}
-                    <span class="muted">{pullsCompleteSince || pullsMissingFrom ? "none known" : "never"}</span>
+                    <span class="muted">none known</span>
                   {/if}
                 </td>
                 <td data-label="Regions">
