@@ -88,8 +88,9 @@ export class RepositoryCopy {
     const name = imageIn(this.target, { tag, digest });
     const isOrdered = tag !== undefined && !isCosignTag(tag);
     // Read before a write lets retention delete some. A write needs them only for a warning, so it goes on without.
-    if (isOrdered)
+    if (isOrdered) {
       this.#pushedMs ??= (await unlessFailing(isSkipped ? [] : Object.values(EXIT), this.#readPushes())) ?? new Map();
+    }
     const external = isSkipped ? 0 : (await this.#transfer(image, name)).external;
     if (external > 0) warn(this.#session, `${name.told}: parts left out, which the source does not hold: ${external}`);
     if (isOrdered) {
