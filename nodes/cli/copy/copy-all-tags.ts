@@ -8,6 +8,7 @@ import { imageIn, readFromRegistry } from "../remote/registry-image.ts";
 import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
 import { note, printResult, warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
+import { renewNewerTags } from "./renew-newer-tags.ts";
 import type { CopiedTag, RepositoryCopy } from "./repository-copy.ts";
 import { builtMsOf, type DatedTag, oldestFirst } from "./tag-order.ts";
 
@@ -59,9 +60,21 @@ export class AllTagsCopy {
         note(this.#session, this.#options.quiet, `tag ${at + 1}/${dated.length}  ${target}  ${copied.outcome}`);
       });
     }
-    warnOfOvertaken(this.#session, repository.target.repo, repository.overtakenBy(tags));
+    await this.#keepOwnTags(repository, tags, dated);
     this.#referrers.copied += repository.referrers.copied;
     this.#referrers.left += repository.referrers.left;
+  }
+
+  async #keepOwnTags(repository: RepositoryCopy, tags: readonly string[], dated: readonly DatedTag[]): Promise<void> {
+    const { target } = repository;
+    // Names such as `latest` and those of signatures sort last, whatever their age.
+    const ordered = oldestFirst(dated);
+    const newest = ordered.findLast(({ tag }) => /\d/.test(tag) && !tag.startsWith("sha256-")) ?? ordered.at(-1);
+    if (newest === undefined) return;
+    await this.attempt(`the order of the tags in ${target.repo}`, async () => {
+      const left = await renewNewerTags(target, repository.overtakenBy(tags), newest, this.#session.signal);
+      warnOfOvertaken(this.#session, target.repo, left);
+    });
   }
 
   /** Records a failure of `step`. @throws when a registry cannot be reached, since every other step would fail too. */

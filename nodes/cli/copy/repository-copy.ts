@@ -1,7 +1,7 @@
 /** Copies images, and what is attached to them, from one repository to another. */
 
-import type { Digest } from "../../../shared/oci/digest.ts";
-import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import { type Digest, parseDigest } from "../../../shared/oci/digest.ts";
+import { parseTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type { ImageReader, ImageWriter } from "../images/image.ts";
 import { forPlatform } from "../images/platform.ts";
 import { manifestIn, type Transferred, transferImage } from "../images/transfer.ts";
@@ -14,6 +14,7 @@ import { warn } from "../terminal/output.ts";
 import { createProgress } from "../terminal/progress.ts";
 import type { Session } from "../terminal/session.ts";
 import { type Attachment, attachmentsOf, isCosignTag, isReferrersList } from "./attachments.ts";
+import type { OwnTag } from "./renew-newer-tags.ts";
 
 export type CopySettings = {
   readonly referrers?: true;
@@ -34,8 +35,8 @@ export class RepositoryCopy {
   readonly #visited = new Set<Digest>();
   readonly #copied = new Set<Digest>();
   readonly #left = new Set<Digest>();
-  /** When the target's tags were pushed, and when the tag that was handled last was. */
-  #pushedMs: ReadonlyMap<string, number> | undefined;
+  /** The target's tags before the copy, and when the tag that was handled last was pushed. */
+  #before: ReadonlyMap<string, OwnTag> | undefined;
   #previousMs = 0;
 
   constructor(source: Repository, target: Repository, settings: CopySettings, session: Session) {
@@ -51,11 +52,10 @@ export class RepositoryCopy {
   }
 
   /** The target's tags, other than `copied`, that retention now takes for older than those written here. */
-  overtakenBy(copied: readonly string[]): readonly string[] {
+  overtakenBy(copied: readonly string[]): readonly OwnTag[] {
     if (this.#previousMs !== Infinity) return [];
-    return [...new Set(this.#pushedMs?.keys()).difference(new Set(copied))].filter(
-      (tag) => isTag(tag) && !isCosignTag(tag),
-    );
+    const written = new Set(copied);
+    return [...(this.#before?.values() ?? [])].filter(({ tag }) => !written.has(tag) && !isCosignTag(tag));
   }
 
   async copyImage(image: ImageReader, name: RegistryImage): Promise<Transferred> {
@@ -87,9 +87,9 @@ export class RepositoryCopy {
     const isSkipped = existing === digest || (existing !== undefined && (await this.#wouldLoseSignatures(image, tag)));
     const name = imageIn(this.target, { tag, digest });
     const isOrdered = tag !== undefined && !isCosignTag(tag);
-    // Read before a write lets retention delete some. A write needs them only for a warning, so it goes on without.
+    // Read before a write lets retention delete some. A write does not need them, so it goes on without.
     if (isOrdered) {
-      this.#pushedMs ??= (await unlessFailing(isSkipped ? [] : Object.values(EXIT), this.#readPushes())) ?? new Map();
+      this.#before ??= (await unlessFailing(isSkipped ? [] : Object.values(EXIT), this.#readPushes())) ?? new Map();
     }
     const external = isSkipped ? 0 : (await this.#transfer(image, name)).external;
     if (external > 0) warn(this.#session, `${name.told}: parts left out, which the source does not hold: ${external}`);
@@ -103,10 +103,15 @@ export class RepositoryCopy {
   }
 
   /** A proxy may pass on /v2/ alone. Then only what this run writes is known to be later. */
-  async #readPushes(): Promise<ReadonlyMap<string, number>> {
+  async #readPushes(): Promise<ReadonlyMap<string, OwnTag>> {
     if (!this.target.client.isMeridian) return new Map();
     const states = await unlessFailing([EXIT.notFound, EXIT.denied], readTagStates(this.target, this.#session.signal));
-    return new Map(states?.tags.map(({ tag, at }) => [tag, Date.parse(at)]));
+    return new Map(
+      states?.tags.map(({ tag, digest, at }) => [
+        tag,
+        { tag: parseTag(tag), digest: parseDigest(digest), pushedMs: Date.parse(at) },
+      ]),
+    );
   }
 
   /** Pushes a tag again that retention would take for older than the one before it. Other registries may refuse that. */
@@ -114,7 +119,7 @@ export class RepositoryCopy {
     const { client, repo } = this.target;
     const { signal } = this.#session;
     if (!client.isMeridian) return;
-    const atMs = this.#pushedMs?.get(tag) ?? 0;
+    const atMs = this.#before?.get(tag)?.pushedMs ?? 0;
     const isInOrder = atMs >= this.#previousMs;
     if (!isInOrder) await client.putManifest(repo, byTag(tag), root, signal);
     this.#previousMs = isInOrder ? atMs : Infinity;

@@ -112,7 +112,12 @@ export class RegistryClient {
   async putManifest(
     repo: RepositoryName,
     reference: Reference,
-    { bytes, mediaType, digest }: ManifestContent,
+    {
+      bytes,
+      mediaType,
+      digest,
+      condition,
+    }: ManifestContent & { readonly condition?: Readonly<Record<string, string>> },
     signal: AbortSignal,
   ): Promise<{ readonly isSubjectIndexed: boolean }> {
     // What is put under a tag gets a SHA-256 digest. Another digest is kept by naming the tag in the query instead.
@@ -120,7 +125,7 @@ export class RegistryClient {
     const url = isTagInQuery
       ? this.#url(repo, `manifests/${digest}?tag=${reference.tag}`)
       : this.#manifestUrl(repo, reference);
-    const [headers, body] = [{ "content-type": mediaType }, { kind: "bytes", bytes } as const];
+    const [headers, body] = [{ "content-type": mediaType, ...condition }, { kind: "bytes", bytes } as const];
     const response = await this.#expect(repo, { method: "PUT", url, headers, body }, [201], signal);
     response.discard();
     const stored = response.header("docker-content-digest") ?? digest;

@@ -56,12 +56,15 @@ describe("retention sees copied tags in their order", () => {
     expect(await meridian(`history ${host}/new/twice:v2 --format json`)).toBe(history);
   });
 
-  test("and a run that writes warns of the target's own tags, which now count as older", async () => {
+  test("and the target's own newer releases after them, with a warning of its older ones", async () => {
     const line = ["import", "-q", `${host}/late`, `${host}/new/late`];
     await pushBuilt("late", "v1", 2021);
-    await pushBuilt("new/late", "v2", 2022);
+    for (const [tag, year] of Object.entries({ v0: 2020, v2: 2022, stable: 2019 })) {
+      await pushBuilt("new/late", tag, year);
+    }
 
-    expect(await type(line)).toMatchObject({ exitCode: 0, err: expect.stringMatching(/keepLast.*: v2\./) });
+    expect(await type(line)).toMatchObject({ exitCode: 0, err: expect.stringMatching(/keepLast.*: v0\./) });
+    await expectAges("new/late", ["v0", "v1", "v2", "stable"]);
     expect(await type(line)).toMatchObject({ exitCode: 0, err: "" });
   });
 });

@@ -1,0 +1,48 @@
+/** Keeps `keepLast` from deleting the releases that only the target has, after older ones were copied on top of them. */
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Tag } from "../../../shared/oci/reference.ts";
+import type { Repository } from "../remote/referrers.ts";
+import { byTag } from "../remote/registry-client.ts";
+import { imageIn, readFromRegistry } from "../remote/registry-image.ts";
+import { EXIT, unlessFailing } from "../terminal/cli-error.ts";
+import { builtMsOf, type DatedTag, oldestFirst } from "./tag-order.ts";
+
+/** A tag of the target as it was before the copy. */
+export type OwnTag = { readonly tag: Tag; readonly digest: Digest; readonly pushedMs: number };
+
+/**
+ * Pushes again the first of `own` that is newer than `newestCopied`, and all that were pushed after it, so that their
+ * order stays. Returns the tags that it has not pushed.
+ */
+export async function renewNewerTags(
+  target: Repository,
+  own: readonly OwnTag[],
+  newestCopied: DatedTag,
+  signal: AbortSignal,
+): Promise<readonly Tag[]> {
+  const { client, repo } = target;
+  const left: Tag[] = [];
+  let isNewer = false;
+  for (const { tag, digest } of own.toSorted((one, other) => one.pushedMs - other.pushedMs)) {
+    const image = await unlessUnreadable(readFromRegistry(imageIn(target, { digest }), signal, "inspect"));
+    if (image !== undefined && !isNewer) {
+      const builtMs = await unlessUnreadable(builtMsOf(image, signal));
+      isNewer = oldestFirst([newestCopied, { tag, builtMs }])[0] === newestCopied;
+    }
+    if (image === undefined || !isNewer) {
+      left.push(tag);
+      continue;
+    }
+    // Retention may have removed the tag during the copy. One that somebody has moved must not go back.
+    const current = (await client.find(repo, byTag(tag), signal))?.digest;
+    const condition = current === undefined ? { "if-none-match": "*" } : { "if-match": `"${digest}"` };
+    if ((current ?? digest) === digest) {
+      await client.putManifest(repo, byTag(tag), { ...image.root, condition }, signal);
+    }
+  }
+  return left;
+}
+
+async function unlessUnreadable<Result>(reading: Promise<Result>): Promise<Result | undefined> {
+  return await unlessFailing([EXIT.notFound, EXIT.denied], reading);
+}
