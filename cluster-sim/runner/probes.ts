@@ -49,7 +49,7 @@ const SEEN = [
   "an op passed on by a relay",
 ] as const;
 
-/** What a list of seeds of the scenario `releases` must reach. */
+/** What a list of seeds of the scenario `promotions` must reach. */
 export const RELEASE_PROBES = [
   "a release that outlasts the delete of a manifest",
   "a release that outlasts the delete of a blob",

@@ -29,8 +29,8 @@ export const SCENARIOS = [
   "twists",
   "versions",
   "deletes",
-  "pipelines",
   "releases",
+  "promotions",
   "policies",
   "garbage",
   "lifecycle",
@@ -156,8 +156,8 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   twists: ["twist"],
   versions: ["version", "version", "exit", "cut"],
   deletes: ["cut", "exit"],
-  releases: ["cut", "cut", "slow", "exit", "crash", "restart in cut", "leave", "leave"],
-  pipelines: ["cut", "cut", "slow", "exit", "leave"],
+  promotions: ["cut", "cut", "slow", "exit", "crash", "restart in cut", "leave", "leave"],
+  releases: ["cut", "cut", "slow", "exit", "leave"],
   policies: ["cut", "cut", "slow", "exit", "crash", "stop", "wipe", "ailment", "leave"],
   garbage: ["cut", "cut", "slow", "exit", "crash", "stop", "pause", "clock", "ailment", "late store", "leave"],
   // Collection and policy edits in every run.
@@ -170,7 +170,7 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
 
 /** Settings that are not left to chance. `lite` is for trying a change, `performance` for comparing speed. */
 const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
-  pipelines: {
+  releases: {
     places: placesIn(["us-east", "us-east", "eu-west", "eu-west"]),
     clients: 2,
     watchMs: 1_500,
@@ -263,7 +263,7 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
     isUpgraded: prng.branch("upgraded").chance(UPGRADED_SHARE),
     auditPeriodMs: prng.branch("audit").pick([500, 5_000, AUDIT_PERIOD_MS]),
   };
-  if (scenario === "releases") return { ...drawn, ...drawBuilds(prng.branch("builds"), safetyMs) };
+  if (scenario === "promotions") return { ...drawn, ...drawBuilds(prng.branch("builds"), safetyMs) };
   if (scenario === "garbage") return { ...drawn, ...drawGarbage(prng.branch("garbage"), drawn) };
   if (scenario === "lifecycle") {
     const garbage = drawGarbage(prng.branch("garbage"), drawn);

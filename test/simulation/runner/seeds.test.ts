@@ -54,7 +54,7 @@ describe("whole nodes under faults", { timeout: SWEEP_MS_MAX }, () => {
   test("lose no release to deletes, retention, purges or leaving", async () => {
     const seeds = sampleSeeds(2, 300);
 
-    const { told } = await simulate([...wordsFor(seeds, 12), "--scenario=releases"], undefined, SWEEP_MS_MAX);
+    const { told } = await simulate([...wordsFor(seeds, 12), "--scenario=promotions"], undefined, SWEEP_MS_MAX);
 
     expect(told).toContain(`${seeds.length} seeds, 0 failed`);
     if (IS_SOAK) for (const probe of RELEASE_PROBES) expect(told).toMatch(new RegExp(`^ +[1-9]\\d* {2}${probe}$`, "m"));

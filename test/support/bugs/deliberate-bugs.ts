@@ -680,7 +680,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: "nodes/cluster/status/image-replication.ts",
     correct: "if (behind !== undefined) return",
     wrong: "if (behind === null) return",
-    scenario: "pipelines",
+    scenario: "releases",
   },
   {
     name: "count a layer as resident because a manifest names it",
@@ -688,7 +688,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: "nodes/cluster/status/describe-image.ts",
     correct: "stored.has(part.digest)",
     wrong: "true",
-    scenario: "pipelines",
+    scenario: "releases",
   },
   {
     name: "call nodes different while ops are on their way",
@@ -696,7 +696,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: "nodes/cluster/audit/verify-state.ts",
     correct: "[] : unexplained(first, now);",
     wrong: "[] : [...now.lanes.keys()];",
-    scenario: "pipelines",
+    scenario: "releases",
     seed: 19,
   },
   {
@@ -705,7 +705,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: MERGE,
     correct: "if (manifest?.subject !== undefined) this.#rows.delete(",
     wrong: "if (manifest === null) this.#rows.delete(",
-    scenario: "pipelines",
+    scenario: "releases",
   },
   {
     name: "list referrers for a token before a large one has arrived",
@@ -713,7 +713,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: "nodes/storage/metadata/metadata-reader.ts",
     correct: 'if (isWrittenBy(await this.register({ kind: "manifest", repo, digest }))) return true;',
     wrong: "",
-    scenario: "pipelines",
+    scenario: "releases",
   },
   {
     name: "collect garbage before every member has seen the delete",

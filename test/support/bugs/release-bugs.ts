@@ -7,7 +7,7 @@ export const RELEASE_BUGS = [
     correct: "for await (const parent of graph.parentsOf(digest)) manifests.add(parent);",
     wrong: "",
     seed: 7,
-    scenario: "releases",
+    scenario: "promotions",
   },
   {
     name: "take an index for restored although a child is deleted",
@@ -16,7 +16,7 @@ export const RELEASE_BUGS = [
     correct: "const restore = await gather(deleted, wanted);",
     wrong:
       "if (await reader.manifestLink(repo, digest)) return { digest }; const restore = await gather(deleted, wanted);",
-    scenario: "releases",
+    scenario: "promotions",
   },
   {
     name: "move an immutable tag",
@@ -24,7 +24,7 @@ export const RELEASE_BUGS = [
     file: "nodes/registry/policy/immutable-tags.ts",
     correct: "|| current === target) return;",
     wrong: "|| target !== undefined) return;",
-    scenario: "releases",
+    scenario: "promotions",
   },
   {
     name: "overlook pulls that are not stored yet",
@@ -32,6 +32,6 @@ export const RELEASE_BUGS = [
     file: "nodes/cluster/pulls/pull-recorder.ts",
     correct: "Math.max(atMs, pending[index] ?? 0)",
     wrong: "atMs",
-    scenario: "releases",
+    scenario: "promotions",
   },
 ] as const;
