@@ -3,6 +3,8 @@
  * refuses writes exactly when its clock is wrong. The checker knows which clocks are wrong, because it knows the true
  * time.
  */
+
+import type { Node } from "../../nodes/node.ts";
 import { CLOCK_EARLIEST_MS, CLOCK_OFFSET_REFUSED_MS } from "../../shared/limits.ts";
 import type { NodeHost } from "../host/node-host.ts";
 
@@ -12,12 +14,16 @@ const UNSURE_MS = 250;
 /** Describes each node that wrongly takes or refuses writes. Leaves out clocks near the limit. */
 export function clocksMisjudged(hosts: readonly NodeHost[]): readonly string[] {
   return hosts.flatMap((host) => {
-    const isHeld = host.node?.health().checks.some(({ name, isPassing }) => name === "clock" && !isPassing) === true;
+    const isHeld = host.node !== undefined && isHeldByClock(host.node);
     const isWrong = isClockWrong(host, hosts);
     if (host.node === undefined || isWrong === undefined || isWrong === isHeld) return [];
     const what = isWrong ? "is wrong, and it takes writes" : "is right, and it takes none";
     return [`the clock of ${host.name} ${what}`];
   });
+}
+
+export function isHeldByClock(node: Node): boolean {
+  return node.health().checks.some(({ name, isPassing }) => name === "clock" && !isPassing);
 }
 
 /** `undefined` when either answer is acceptable: near the limit, or when it depends on which lost nodes count. */

@@ -25,6 +25,7 @@ import { type NodeHost, reportOf } from "../host/node-host.ts";
 import { imageWith, manifestsIn } from "../workload/images.ts";
 import { keyNameOf, nameOf, type Oracle } from "../workload/oracle.ts";
 import type { World } from "../world.ts";
+import { isHeldByClock } from "./clocks.ts";
 import type { Findings } from "./findings.ts";
 import { registerAt } from "./honesty.ts";
 import { EVERYTHING } from "./shown-images.ts";
@@ -135,12 +136,14 @@ export class Convergence {
     return differences;
   }
 
-  /** Deletes stay pending while a lost machine counts as a member, or a manifest is lost. */
+  /** Deletes stay pending while a lost machine counts as a member, a manifest is lost, or the clock forbids writes. */
   async #mayRepair(node: Node): Promise<boolean> {
     const { hosts, oracle } = this.#deps;
     if (!(await node.operations.overrule.hasPending())) return false;
     const isExcused =
-      hosts.some(({ isGone }) => isGone) || oracle.linked().some(({ repo, digest }) => this.#hasLostPart(repo, digest));
+      isHeldByClock(node) ||
+      hosts.some(({ isGone }) => isGone) ||
+      oracle.linked().some(({ repo, digest }) => this.#hasLostPart(repo, digest));
     if (!isExcused) return true;
     await node.operations.overrule.settle();
     return false;
