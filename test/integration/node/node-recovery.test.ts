@@ -100,7 +100,10 @@ test("a node whose mapped tables can't be read any more ends, and rebuilds its s
   // To the process, pages beyond the end of a file are like those that the disk can't read.
   for (const name of await readdir(meta)) if (name.endsWith(".ldb")) await truncate(join(meta, name));
 
-  await expect(store.client.getBlob(REPO, digestOf(noise(10_000, "filler 10")))).rejects.toThrow("socket hang up");
+  // The count of copies that follows a start may read such a page before this request does.
+  await expect(store.client.getBlob(REPO, digestOf(noise(10_000, "filler 10")))).rejects.toMatchObject({
+    code: expect.stringMatching(/^ECONN(?:RESET|REFUSED)$/),
+  });
   await store.ended();
 
   const after = await start("eu");
