@@ -283,6 +283,14 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: METADATA,
     correct: "    await this.#parts.writer.drained();\n    await this.#deps.kv.close();",
     wrong: "    await this.#deps.kv.close();",
+    // Waiting for this last write waits for all earlier ones, too.
+    also: [
+      {
+        file: "nodes/cluster/pulls/pull-recorder.ts",
+        correct: "    await this.#write(async (transaction) =>\n      putCheckpoint",
+        wrong: "    void this.#write(async (transaction) =>\n      putCheckpoint",
+      },
+    ],
     scenario: "sessions",
   },
   {
