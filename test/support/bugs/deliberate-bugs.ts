@@ -458,12 +458,12 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     wrong: "  if (before.context.size >= 0) return undefined;\n",
   },
   {
-    name: "go on showing tags of a manifest that was deleted",
+    name: "go on counting a manifest that was deleted",
+    breaks: "I15 collection progress",
     file: MERGE,
     correct: "    else this.#stopCounting(repo, digest);\n",
     wrong: "",
-    scenario: "deletes",
-    seed: 30,
+    scenario: "garbage",
   },
   {
     name: "trust a short blob",
