@@ -9,6 +9,7 @@ import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import type { NodeHost } from "../../host/node-host.ts";
 import { imageWith, manifestsIn } from "../../workload/images.ts";
+import { isHeldByClock } from "../clocks.ts";
 import type { HealedPlacementDeps } from "./healed-placement.ts";
 
 const COLLECTED_MS_MAX = 90_000;
@@ -49,14 +50,33 @@ export class Garbage {
   }
 
   async checkCollected(policy: Policy): Promise<void> {
-    const { world, hosts, findings } = this.#deps;
+    let left = await this.#awaitCollection(policy);
+    if (left.length > 0 && this.#correctClocks()) left = await this.#awaitCollection(policy);
+    for (const what of left) this.#deps.findings.add("I15 collection progress", what);
+  }
+
+  /** Returns what is left when the time is up. */
+  async #awaitCollection(policy: Policy): Promise<readonly string[]> {
+    const { world, hosts } = this.#deps;
     let left: readonly string[] = [];
     for (let waitedMs = 0; waitedMs <= COLLECTED_MS_MAX; waitedMs += POLL_MS) {
       left = (await Promise.all(hosts.map(async (host) => await this.#leftOn(host, policy)))).flat();
-      if (left.length === 0) return;
+      if (left.length === 0) break;
       await world.delay(POLL_MS);
     }
-    for (const what of left) findings.add("I15 collection progress", what);
+    return left;
+  }
+
+  /**
+   * Healing leaves clocks wrong. Such a node cannot restore a deleted image that a tag needs, and collection rightly waits
+   * for it. Returns whether there was one.
+   */
+  #correctClocks(): boolean {
+    const { hosts } = this.#deps;
+    if (!hosts.some(({ node }) => node !== undefined && isHeldByClock(node))) return false;
+    const latestMs = Math.max(...hosts.map(({ clock }) => clock.wallMs()));
+    for (const { clock } of hosts) clock.shift(latestMs - clock.wallMs());
+    return true;
   }
 
   async #leftOn(host: NodeHost, policy: Policy): Promise<readonly string[]> {

@@ -55,6 +55,7 @@ const ONCE_FAILED: readonly {
   { seed: 865, ticks: 4, scenario: "lifecycle", what: "a barred blob was deleted from its last allowed repository" },
   { seed: 134, what: "a row cannot be read while a node takes a new origin" },
   { seed: 194, scenario: "lifecycle", what: "a barred blob is deleted just before a large manifest is pushed" },
+  { seed: 308, ticks: 20, scenario: "garbage", what: "collection waits for a node whose clock is wrong" },
 ];
 
 test.for(sample(ONCE_FAILED, 2))(
