@@ -15,6 +15,7 @@ import { parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { pushImage, REPO as SCANNED, scanAt, threeRegions } from "../security/scanning-cluster.ts";
 import { named, type Regions, type Repository, startRegions } from "./repository.ts";
 
 const repo = parseRepositoryName("ci/app");
@@ -77,6 +78,31 @@ test("records make no op, survive a restart and go with their image", async () =
 
   await other.remove(used.digest);
   expect(await recordedAt(other)).toEqual([false, false]);
+});
+
+test("a hundred pulls cause next to no writes", async () => {
+  const { cluster, other } = await startWithPull();
+  const before = other.member.kv.commits;
+
+  for (let count = 0; count < 100; count += 1) {
+    await other.resolve("used");
+    await cluster.world.runFor(50);
+  }
+
+  // Background work writes now and then.
+  expect(other.member.kv.commits - before).toBeLessThan(10);
+});
+
+test("scans and replication do not count as pulls", async () => {
+  const { cluster, world, eu, ap } = await threeRegions();
+  const digest = await pushImage(ap);
+  await world.runFor(30_000);
+  expect(await scanAt(eu, digest)).toMatchObject({ counts: { high: 1 } });
+
+  for (const { node } of cluster.members) {
+    const { pulledMs } = await world.run(node.peerService(node.self).lastPulls(SCANNED, [digest], SIGNAL));
+    expect(pulledMs, node.self.node).toEqual([0]);
+  }
 });
 
 test("a pull is stored within a minute, and a fenced node serves and tells of pulls", async () => {
