@@ -168,3 +168,13 @@ describe.for(Object.entries(JUDGES))("%s is green exactly when a pull succeeds",
     await fc.assert(property, { seed, numRuns: 1, plugins: [fc.unbiased()], endOnFailure: true });
   });
 });
+
+// The samples above do not always include these.
+test.for([
+  ["verify", "lose in both"],
+  ["wait --level resident", "lose in eu"],
+  ["write concern", "lose in eu"],
+] as const)("%s does not count a file that is gone", async ([name, kind]) => {
+  expect.hasAssertions();
+  await compare(JUDGES[name] ?? expect.unreachable(), "oci", [{ kind, at: 1 }]);
+});
