@@ -6,11 +6,12 @@
 import type { NodeConfig } from "../shared/config/config.ts";
 import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from "../shared/limits.ts";
 import { VERSION } from "../shared/version.ts";
-import { Accounts } from "./cluster/accounts/accounts.ts";
 import { Enforcement } from "./cluster/accounts/enforcement.ts";
+import { Accounts } from "./cluster/accounts.ts";
 import { Strangers } from "./cluster/admission/strangers.ts";
 import { AuditState } from "./cluster/audit/audit-state.ts";
 import { VerifyState } from "./cluster/audit/verify-state.ts";
+import { Copies } from "./cluster/census/copies.ts";
 import { Events } from "./cluster/events/events.ts";
 import { Collector } from "./cluster/gc/collector.ts";
 import { type Health, healthChecks, RESCUE_CHECK } from "./cluster/health/health-checks.ts";
@@ -18,26 +19,30 @@ import { ScrubBlobs } from "./cluster/health/scrub-blobs.ts";
 import { WatchClock } from "./cluster/health/watch-clock.ts";
 import { WatchDisk } from "./cluster/health/watch-disk.ts";
 import { WatchParked } from "./cluster/health/watch-parked.ts";
+import { ImageFeed } from "./cluster/images/image-feed.ts";
 import { Drain } from "./cluster/membership/drain.ts";
-import { openLineage } from "./cluster/membership/lineage.ts";
 import { Membership } from "./cluster/membership/membership.ts";
 import { PeerDirectory } from "./cluster/membership/peer-directory.ts";
 import { SeedDiscovery } from "./cluster/membership/seed-discovery.ts";
+import { openUpgradeState } from "./cluster/membership/upgrade-state.ts";
 import { createPeerService } from "./cluster/peer-service.ts";
 import { Placement } from "./cluster/placement/placement.ts";
 import { openPolicyView } from "./cluster/policy/current-policy.ts";
 import { announcePolicy, guardPolicy } from "./cluster/policy/guard-policy.ts";
-import { Retention } from "./cluster/policy/retention.ts";
 import { PullRecorder } from "./cluster/pulls/pull-recorder.ts";
 import { FetchContent } from "./cluster/replication/fetch-content.ts";
 import { ProbeMiss } from "./cluster/replication/probe-miss.ts";
 import { Replicate, type ReplicateDeps } from "./cluster/replication/replicate.ts";
 import { RollbackCheck } from "./cluster/replication/rollback-check.ts";
+import { Retention } from "./cluster/retention/retention.ts";
+import { Workers } from "./cluster/runtime/worker.ts";
 import { ClusterView } from "./cluster/status/cluster-view.ts";
 import { createTransfers } from "./cluster/transfer/transfers.ts";
 import type { NodeInfo, PeerService } from "./ports/peers.ts";
 import type { Ports } from "./ports/ports.ts";
 import { Backups } from "./registry/backup/backups.ts";
+import { allowedUploads } from "./registry/blobs/allowed-uploads.ts";
+import { PushBlob } from "./registry/blobs/push-blob.ts";
 import { AskPeers } from "./registry/consistency/ask-peers.ts";
 import { createOperations, type Operations } from "./registry/operations.ts";
 import { OverruleDeletes } from "./registry/overrule/overrule-deletes.ts";
@@ -45,7 +50,7 @@ import { Quotas } from "./registry/policy/quotas.ts";
 import { Security } from "./registry/security/security.ts";
 import { Blobs } from "./storage/blobs/blobs.ts";
 import { Metadata, type MetadataDeps } from "./storage/metadata/metadata.ts";
-import { StoredView } from "./storage/metadata/view.ts";
+import { StoredView } from "./storage/rows/view.ts";
 import { Uploads } from "./storage/uploads/uploads.ts";
 
 /** The kv port of production, a journal in front of a store. The simulator opens it on simulated files. */
@@ -104,6 +109,8 @@ export async function createNode(
   const { isRescue = false } = config;
   const switches = { isRescue, refuseDeletes: config.refuseDeletes, allowSparse: config.allowSparse };
   const { metadata, blobs, uploads } = await openStorage(config, ports, tunables);
+  const workers = new Workers(ports);
+  const feed = await ImageFeed.open({ ...ports, metadata, workers });
   const policy = await openPolicyView(metadata, telemetry);
   const { protocol = PROTOCOL } = tunables;
   const enforcement = await Enforcement.open(config, metadata);
@@ -117,14 +124,38 @@ export async function createNode(
   const transfers = createTransfers({ ...ports, isRescue, metadata, blobs, directory, membership, policy });
   const { fetchBlob } = transfers;
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal);
-  const placement = new Placement({ ...ports, metadata, blobs, policy, directory, membership, fetchBlob, reports });
+  const placement = new Placement({
+    ...ports,
+    metadata,
+    blobs,
+    policy,
+    directory,
+    membership,
+    fetchBlob,
+    feed,
+    workers,
+  });
+  const { images, map } = placement;
+  const copies = new Copies({
+    ...ports,
+    self: metadata.self,
+    metadata,
+    blobs,
+    policy,
+    directory,
+    membership,
+    images,
+    map,
+    reports,
+  });
   const store = new StoredView(ports.kv);
   const pulls = await PullRecorder.open({ ...ports, metadata, store, membership });
   const retention = new Retention({ ...ports, metadata, store, pulls, policy, directory, membership });
   const quotas = new Quotas({ metadata, store, policy });
   const scrubBlobs = new ScrubBlobs({ metadata, blobs, clock, timers, telemetry, ...config.storage });
   const events = await Events.open({ ...ports, metadata, directory, membership }, config.webhooks);
-  const security = new Security({ ...ports, config, metadata, uploads, transfers, policy, directory, membership });
+  const pushBlob = new PushBlob({ uploads: allowedUploads(uploads, transfers.residency) });
+  const security = new Security({ ...ports, config, metadata, pushBlob, transfers, policy, directory, membership });
   const askPeers = new AskPeers({ ...replication, pins: blobs.pins, self: config, reader: metadata.reader, timers });
   const overrule = new OverruleDeletes({ ...ports, ...replication, metadata, blobs, askPeers, policy });
   const held = { gate: security.gate, overrule, metadata, blobs, transfers, placement, policy, pulls };
@@ -132,10 +163,23 @@ export async function createNode(
 
   const backups = new Backups({ ...ports, ...transfers, metadata, blobs, directory, membership });
   const gc = new Collector({ ...ports, ...held, config, directory, membership, retention });
-  const served = { ...held, gc, retention, quotas, accounts, uploads, events, backups, scrubBlobs, probeMiss };
+  const served = { ...held, copies, gc, retention, quotas, accounts, uploads, events, backups, scrubBlobs, probeMiss };
   const told = { config, askPeers, security, clusterView, verifyState, membership, clock, timers, telemetry };
-  const workers = [security, retention, overrule, pulls, accounts, events, fetchBlob, placement, gc, scrubBlobs];
-  const background = [...replication.background, ...workers];
+  const others = [
+    workers,
+    copies.census,
+    security,
+    retention,
+    overrule,
+    pulls,
+    accounts,
+    events,
+    fetchBlob,
+    placement,
+    gc,
+    scrubBlobs,
+  ];
+  const background = [...replication.background, ...others];
   const peerService = createPeerService({ self, ...held, gc, directory, membership, replicate, audit, clusterView });
   let isStarted = false;
   return {
@@ -182,19 +226,19 @@ async function openReplication(
   { metadata, self, enforcement, tunables }: ReplicationParts,
 ) {
   const { clock, timers, random, telemetry } = ports;
-  const { holds } = metadata;
+  const { writeGate } = metadata;
   const fence = (cause: Error): void => metadata.fence(cause);
   const world = { clock, timers, random, telemetry };
   const peers = ports.peers(self);
   const strangers = new Strangers({ enforcement, clock, self });
   const accepts: Strangers["meet"] = (said, address) => strangers.meet(said, address);
-  const directory = new PeerDirectory({ self: self(), join, peers, fence, holds, accepts, ...world });
+  const directory = new PeerDirectory({ self: self(), join, peers, fence, writeGate, accepts, ...world });
   const onNewOrigin = (): void => {
     directory.introduce(self());
     membership.introduce();
     replicate.rotateOrigin();
   };
-  const features = await openLineage(metadata, tunables.isUpgraded);
+  const features = await openUpgradeState(metadata, tunables.isUpgraded);
   const isAuthenticated = peerConfig?.tls !== undefined;
   const membership = await Membership.open({
     self,
@@ -214,7 +258,7 @@ async function openReplication(
   if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.hold();
   const watchParked = new WatchParked({ metadata, ...world });
   const watchDisk = new WatchDisk({ reserve: ports.disk.reserve, metadata, clock, timers, telemetry });
-  const watchClock = new WatchClock({ holds, membership, ...world });
+  const watchClock = new WatchClock({ writeGate, membership, ...world });
   const replicate = new Replicate({ metadata, directory, membership, clock, timers, telemetry, onContradicted });
   const fetchContent = new FetchContent({ metadata, directory, clock, timers, random, telemetry });
   const audit = new AuditState({ metadata, directory, ...world, periodMs: tunables.auditPeriodMs });

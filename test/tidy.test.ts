@@ -281,7 +281,7 @@ test("signatures are compared in constant time (Harbor CVE-2023-20902, GO-2023-2
 describe("names and places", () => {
   test("no folder or file is called utils, helpers or common", () => {
     expect(
-      breachesOfNaming(["nodes/utils/a.ts", "shared/helpers.ts", "test/common/a.test.ts", "shared/config/units.ts"]),
+      breachesOfNaming(["nodes/utils/a.ts", "shared/helpers.ts", "test/common/a.test.ts", "shared/units.ts"]),
     ).toEqual([
       "nodes/utils/a.ts:1: a name that says nothing",
       "shared/helpers.ts:1: a name that says nothing",

@@ -8,7 +8,7 @@ import type { KvImage } from "../ports/sim-kv.ts";
 const ORIGIN_LETTER = "v".charCodeAt(0);
 const PAGE_LETTER = "d".charCodeAt(0);
 const UNAPPLIED_LETTER = "y".charCodeAt(0);
-/** Bytes before each value in the metadata store: a version and a checksum (see `nodes/storage/kv/envelope.ts`). */
+/** Bytes before each value in the metadata store: a version and a checksum (see `nodes/storage/schema/envelope.ts`). */
 const ENVELOPE_BYTES = 5;
 
 export class StoredOps {

@@ -22,7 +22,7 @@ import type { RepositoryName } from "../../shared/oci/reference.ts";
 const LOG_LETTER = "q".charCodeAt(0);
 const SELF_LETTER = "I".charCodeAt(0);
 const BLOB_LETTER = "b";
-/** Bytes before each value in the metadata store: a version and a checksum (see `nodes/storage/kv/envelope.ts`). */
+/** Bytes before each value in the metadata store: a version and a checksum (see `nodes/storage/schema/envelope.ts`). */
 const ENVELOPE_BYTES = 5;
 const STATE_SUM_MODULUS = 1n << 128n;
 

@@ -1,7 +1,7 @@
 /** Options that commands share, so that each has the same name, help and parser everywhere. */
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { formatDuration, parseDuration } from "../../shared/config/units.ts";
 import { invariant } from "../../shared/invariant.ts";
+import { formatDuration, parseDuration } from "../../shared/units.ts";
 import { FORMATS, type Format } from "./terminal/output.ts";
 
 /** Longest time without a byte, unless `--timeout` says another. */

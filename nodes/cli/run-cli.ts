@@ -1,7 +1,7 @@
 /** Runs a command line and returns its exit code. Whatever a command throws is explained to the user here. */
 import { Command, CommanderError } from "commander";
-import { nearestTo } from "../../shared/config/nearest.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
+import { nearestTo } from "../../shared/yaml/nearest.ts";
 import { COMMANDS, type CommandEntry } from "./commands.ts";
 import { COMPLETE_COMMAND, completions } from "./complete.ts";
 import { CliError, EXIT, type ExitCode } from "./terminal/cli-error.ts";

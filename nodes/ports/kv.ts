@@ -1,6 +1,6 @@
 /**
  * An ordered key-value store. Keys and values are bytes; the order is that of the bytes, unsigned.
- * Damage is not this port's concern: `nodes/storage/kv/envelope.ts` puts a checksum around every value.
+ * Damage is not this port's concern: `nodes/storage/schema/envelope.ts` puts a checksum around every value.
  */
 export type KvWrite =
   | { readonly kind: "put"; readonly key: Uint8Array; readonly value: Uint8Array }

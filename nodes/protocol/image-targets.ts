@@ -64,7 +64,7 @@ function copiesByRegion(
 }
 
 /** Returns the nodes of the region that keep one blob of an image; none if the region does not keep the image. */
-export function keepersOf(
+export function replicasOf(
   ring: Ring,
   { regions, copies }: ImageTargets,
   region: Region,

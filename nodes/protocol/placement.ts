@@ -29,7 +29,7 @@ export class Ring {
   /** Equal for two rings that give the same answers. */
   readonly fingerprint: string;
   /**
-   * False while a member of an older release would choose other keepers. Each node fetches only what it takes for its
+   * False while a member of an older release would choose other replicas. Each node fetches only what it takes for its
    * own share, so two that disagree could each leave a copy to the other.
    */
   readonly isSpreading: boolean;

@@ -1,20 +1,22 @@
 import type { NodeIdentity } from "../../shared/cluster/identity.ts";
 import type { NodeConfig } from "../../shared/config/config.ts";
 import type { PolicyView } from "../../shared/policy/policy.ts";
-import type { Accounts } from "../cluster/accounts/accounts.ts";
+import type { Accounts } from "../cluster/accounts.ts";
 import type { VerifyState } from "../cluster/audit/verify-state.ts";
+import type { Copies } from "../cluster/census/copies.ts";
 import type { Events } from "../cluster/events/events.ts";
 import type { Collector } from "../cluster/gc/collector.ts";
 import type { ScrubBlobs } from "../cluster/health/scrub-blobs.ts";
+import { LeaveCluster } from "../cluster/leaving/leave-cluster.ts";
 import type { Drain } from "../cluster/membership/drain.ts";
-import { LeaveCluster } from "../cluster/membership/leave-cluster.ts";
 import type { Membership } from "../cluster/membership/membership.ts";
 import type { PeerDirectory } from "../cluster/membership/peer-directory.ts";
 import type { Placement } from "../cluster/placement/placement.ts";
-import type { Retention } from "../cluster/policy/retention.ts";
 import type { PullRecorder } from "../cluster/pulls/pull-recorder.ts";
 import type { FetchContent } from "../cluster/replication/fetch-content.ts";
 import type { ProbeMiss } from "../cluster/replication/probe-miss.ts";
+import type { Retention } from "../cluster/retention/retention.ts";
+import { BlobContent } from "../cluster/scanning/blob-content.ts";
 import type { ClusterView } from "../cluster/status/cluster-view.ts";
 import type { Transfers } from "../cluster/transfer/transfers.ts";
 import type { Clock } from "../ports/clock.ts";
@@ -22,8 +24,8 @@ import type { Telemetry } from "../ports/telemetry.ts";
 import type { Timers } from "../ports/timers.ts";
 import type { Blobs } from "../storage/blobs/blobs.ts";
 import type { Metadata } from "../storage/metadata/metadata.ts";
-import type { MetadataReader } from "../storage/metadata/metadata-reader.ts";
-import type { Store } from "../storage/metadata/view.ts";
+import type { MetadataReader } from "../storage/reader/metadata-reader.ts";
+import type { Store } from "../storage/rows/view.ts";
 import type { Uploads } from "../storage/uploads/uploads.ts";
 import { ChangeRights } from "./accounts/change-rights.ts";
 import { ManageAccounts } from "./accounts/manage-accounts.ts";
@@ -67,7 +69,6 @@ import { PolicyHistory } from "./policy/policy-history.ts";
 import type { Quotas } from "./policy/quotas.ts";
 import { SignatureGuard } from "./policy/signature-guard.ts";
 import { REFUSE_DELETE } from "./refuse-delete.ts";
-import { BlobContent } from "./security/blob-content.ts";
 import { PullGate } from "./security/gate/pull-gate.ts";
 import type { Security } from "./security/security.ts";
 import { ListDeleted } from "./undelete/list-deleted.ts";
@@ -138,10 +139,8 @@ export type Operations = {
   readonly drain: Drain;
   readonly backups: Backups;
   /** Where the copies of images are. `awaitWriteConcern` must follow each `pushManifest` before it is acknowledged. */
-  readonly placement: Pick<
-    Placement,
-    "awaitWriteConcern" | "plan" | "lastCopiesOn" | "stranded" | "census" | "checkStores" | "map" | "lineage"
-  >;
+  readonly placement: Pick<Placement, "awaitWriteConcern" | "map" | "upgradeState">;
+  readonly copies: Copies;
 
   readonly applyPolicy: ApplyPolicy;
   readonly retention: Pick<Retention, "run" | "plan">;
@@ -173,6 +172,7 @@ export type OperationsDeps = {
   readonly membership: Membership;
   readonly drain: Drain;
   readonly placement: Placement;
+  readonly copies: Copies;
   readonly config: Pick<NodeConfig, "webhooks">;
   readonly policy: PolicyView;
   readonly retention: Retention;
@@ -240,6 +240,7 @@ export function createOperations(deps: OperationsDeps): Operations {
     verifyState,
     backups: deps.backups,
     placement: deps.placement,
+    copies: deps.copies,
     drain: deps.drain,
     changeMember: new ChangeMember({ membership, leaveCluster, accounts: deps.accounts }),
 

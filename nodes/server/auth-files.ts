@@ -4,7 +4,7 @@ import { parseHtpasswd } from "../../shared/auth/htpasswd.ts";
 import type { NodeConfig } from "../../shared/config/sections.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import { CliError, EXIT } from "../cli/terminal/cli-error.ts";
-import type { Accounts } from "../cluster/accounts/accounts.ts";
+import type { Accounts } from "../cluster/accounts.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 
 const RELOAD_MS = 2_000;

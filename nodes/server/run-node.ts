@@ -6,9 +6,9 @@
 
 import { once } from "node:events";
 import { createServer } from "node:net";
-import { formatHostPort, type HostPort } from "../../shared/cluster/host-port.ts";
 import { advertisedBy, type NodeConfig } from "../../shared/config/config.ts";
 import { DiskFullError } from "../../shared/disk-errors.ts";
+import { formatHostPort, type HostPort } from "../../shared/host-port.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { PEER_CONNECTIONS_MAX } from "../../shared/limits.ts";
 import { messageOf } from "../../shared/oci/errors.ts";

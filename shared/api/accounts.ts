@@ -1,7 +1,7 @@
 import { type Static, Type } from "typebox";
 import { ACCOUNT_NAME_RULE, isAccountName } from "../auth/account.ts";
 import { RIGHTS } from "../auth/caller.ts";
-import { repositoryGlobField } from "../policy/glob.ts";
+import { repositoryGlobField } from "../glob/glob.ts";
 import { checkedString } from "../yaml/fields.ts";
 import { AUTHOR_FIELDS, CLOSED, NEXT_PAGE } from "./fields.ts";
 

@@ -1,5 +1,5 @@
+import { compileGlob, type Glob } from "../glob/glob.ts";
 import { isRepositoryName } from "../oci/reference.ts";
-import { compileGlob, type Glob } from "../policy/glob.ts";
 import type { Grant } from "./account.ts";
 import { ANONYMOUS, type Right } from "./caller.ts";
 

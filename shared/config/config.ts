@@ -2,8 +2,9 @@
  * A node's configuration. An unknown key is an error, because a node with a misspelt `insecure` or `join` would
  * otherwise start differently from what was meant.
  */
-import { formatHostPort, type HostPort, isWildcardHost } from "../cluster/host-port.ts";
+
 import { isJsonObject, type JsonObject } from "../encoding/json.ts";
+import { formatHostPort, type HostPort, isWildcardHost } from "../host-port.ts";
 import { invariant } from "../invariant.ts";
 import { checkValue } from "../yaml/check-value.ts";
 import type { Problem } from "../yaml/problem.ts";

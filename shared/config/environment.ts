@@ -2,10 +2,10 @@
 import { IsItems, IsItemsUnsized, type XSchema } from "typebox/schema";
 
 import { isJsonArray, isJsonObject } from "../encoding/json.ts";
+import { nearestTo } from "../yaml/nearest.ts";
 import { normalize } from "../yaml/normalize.ts";
 import { parseYaml } from "../yaml/read-yaml.ts";
 import { leavesOf, schemaOfKey } from "../yaml/schema-keys.ts";
-import { nearestTo } from "./nearest.ts";
 import { CONFIG_SCHEMA } from "./sections.ts";
 
 const ENVIRONMENT_PREFIX = "MERIDIAN_";

@@ -1,5 +1,5 @@
 /** Rules that relate keys of different sections. */
-import { formatHostPort, type HostPort, isLoopbackHost, isWildcardHost } from "../cluster/host-port.ts";
+import { formatHostPort, type HostPort, isLoopbackHost, isWildcardHost } from "../host-port.ts";
 import type { KeyPath, Problem } from "../yaml/problem.ts";
 import type { NodeConfig } from "./sections.ts";
 

@@ -4,10 +4,10 @@
  */
 import type { Static, TSchema } from "typebox";
 import { Check } from "typebox/schema";
-import { formatSize } from "../config/units.ts";
 import { invariant } from "../invariant.ts";
 import { RegistryError } from "../oci/errors.ts";
 import { isRepositoryName } from "../oci/reference.ts";
+import { formatSize } from "../units.ts";
 import type { Register, RegisterKey, RegisterValue, Version } from "./register.ts";
 import { latestFirst } from "./register.ts";
 import { isDocumentName } from "./register-kinds.ts";

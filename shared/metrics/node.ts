@@ -17,6 +17,23 @@ export const NODE_METRICS = {
     help: "Writes refused because of too many changes on this node in a short time.",
     labels: [],
   },
+  meridian_worker_state: {
+    type: "gauge",
+    help: "1 for the state that a background worker is in: busy, idle, failing or done.",
+    labels: ["worker", "state"],
+  },
+  meridian_worker_backlog: { type: "gauge", help: "Items that are known to wait for a worker.", labels: ["worker"] },
+  meridian_worker_errors_total: { type: "counter", help: "Steps of a worker that failed.", labels: ["worker"] },
+  meridian_worker_last_error_timestamp_seconds: {
+    type: "gauge",
+    help: "When a step of a worker last failed.",
+    labels: ["worker"],
+  },
+  meridian_feed_manifests_total: {
+    type: "counter",
+    help: "Manifests that a worker has looked at, by why: changes, sweep or pending.",
+    labels: ["worker", "source"],
+  },
   meridian_event_loop_lag_seconds: {
     type: "gauge",
     help: "How late the event loop ran, 99th percentile of the last interval.",

@@ -4,7 +4,7 @@
  * Docker, Meridian has no default registry: for a name without one the caller must know where to ask.
  */
 
-import { parseHostPort } from "../cluster/host-port.ts";
+import { parseHostPort } from "../host-port.ts";
 import { type Digest, isDigest } from "./digest.ts";
 import { isRepositoryName, isTag, parseTag, type Reference, type RepositoryName, type Tag } from "./reference.ts";
 

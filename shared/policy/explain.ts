@@ -37,7 +37,7 @@ export function explainPolicy(
   };
 }
 
-/** Adds the copies that make up for missing regions. `byRegion` has the number of keepers in each allowed region. */
+/** Adds the copies that make up for missing regions. `byRegion` has the number of replicas in each allowed region. */
 export function withAddedCopies(
   test: Omit<PolicyTestJson, "image">,
   byRegion: ReadonlyMap<string, number>,

@@ -1,5 +1,5 @@
+import { type GlobKind, globProblem } from "../glob/syntax.ts";
 import type { KeyPath, Problem } from "../yaml/problem.ts";
-import { type GlobKind, globProblem } from "./glob/syntax.ts";
 import type { PolicyDocument } from "./policy.ts";
 
 const GLOB_KEYS: ReadonlyMap<string | number | undefined, GlobKind> = new Map([

@@ -4,8 +4,8 @@
  */
 import type { RemovedProtectionJson } from "../api/policies.ts";
 import { SEVERITIES } from "../api/scans.ts";
-import { formatDuration, formatSize } from "../config/units.ts";
-import { covers, mayOverlap } from "./glob/compare.ts";
+import { covers, mayOverlap } from "../glob/compare.ts";
+import { formatDuration, formatSize } from "../units.ts";
 import type { Policy } from "./policy.ts";
 import { formatRule, type Rule, ruleJson } from "./rule.ts";
 import type { BandwidthRule } from "./sections/bandwidth.ts";

@@ -1,8 +1,8 @@
 /** What the rules of all sections that select images have in common. */
 import type { RuleJson } from "../api/policies.ts";
+import type { Glob } from "../glob/glob.ts";
+import { compileGlob } from "../glob/glob.ts";
 import type { RepositoryName, Tag } from "../oci/reference.ts";
-import type { Glob } from "./glob.ts";
-import { compileGlob } from "./glob.ts";
 
 export type Rule = {
   /** Position in its section, from 1. */

@@ -3,9 +3,9 @@
  * an intricate case may be missed, but no rule is named wrongly.
  */
 import type { PolicyWarningJson } from "../api/policies.ts";
-import { covers, mayOverlap } from "./glob/compare.ts";
-import { expand } from "./glob/syntax.ts";
-import { compileGlob, type Glob } from "./glob.ts";
+import { covers, mayOverlap } from "../glob/compare.ts";
+import { compileGlob, type Glob } from "../glob/glob.ts";
+import { expand } from "../glob/syntax.ts";
 import type { Policy } from "./policy.ts";
 import { formatRule, parseRule, type Rule, ruleJson } from "./rule.ts";
 import { type BandwidthRule, minutesOf } from "./sections/bandwidth.ts";

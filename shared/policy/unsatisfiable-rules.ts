@@ -1,7 +1,7 @@
 /** Finds replication rules that need more regions than may hold their images. It goes by globs, not by today's names. */
 import type { Region } from "../cluster/identity.ts";
-import { covers } from "./glob/compare.ts";
-import type { Glob } from "./glob.ts";
+import { covers } from "../glob/compare.ts";
+import type { Glob } from "../glob/glob.ts";
 import type { Policy } from "./policy.ts";
 import { formatRule, ruleJson } from "./rule.ts";
 import { modeInRule, type ReplicationRule } from "./sections/replication.ts";

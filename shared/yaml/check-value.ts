@@ -5,10 +5,9 @@
 import type { Static, TSchema } from "typebox";
 import type { TLocalizedValidationError } from "typebox/error";
 import { Check, Errors, IsItemsUnsized, IsProperties, type XSchema } from "typebox/schema";
-
-import { nearestTo } from "../config/nearest.ts";
 import { isJsonArray, isJsonObject } from "../encoding/json.ts";
 import { NAME_PATTERN } from "./fields.ts";
+import { nearestTo } from "./nearest.ts";
 import { normalize } from "./normalize.ts";
 import { type KeyPath, type Problem, QUOTED_LENGTH_MAX, quoted, typeName, typeNameOf } from "./problem.ts";
 import { leavesOf, schemaOfKey } from "./schema-keys.ts";

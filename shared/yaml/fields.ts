@@ -1,9 +1,8 @@
 /** Schema builders for the files that people write: configuration, policy and drills. */
 import { type TObject, type TProperties, type TSchemaOptions, type TString, type TUnsafe, Type } from "typebox";
-
-import { parseDuration, parseSize } from "../config/units.ts";
 import { invariant } from "../invariant.ts";
 import { NODE_NAME_LENGTH_MAX } from "../limits.ts";
+import { parseDuration, parseSize } from "../units.ts";
 import { quoted } from "./problem.ts";
 
 /** A mapping in which an unknown key is a mistake. */

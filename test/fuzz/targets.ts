@@ -6,11 +6,9 @@
 import { parseTarget } from "../../nodes/http/request/target.ts";
 import { parseEntityTags } from "../../nodes/http/response/entity-tag.ts";
 import { parsePage } from "../../nodes/http/response/page.ts";
-import { formatHostPort, parseHostPort } from "../../shared/cluster/host-port.ts";
 import { decodeMemberNews, encodeMemberNews } from "../../shared/cluster/member-news.ts";
 import { parseNodeConfig, writtenConfig } from "../../shared/config/config.ts";
 import { applyEnvironment } from "../../shared/config/environment.ts";
-import { formatDuration, formatSize, parseDuration, parseSize } from "../../shared/config/units.ts";
 import { encodeCausalToken, parseCausalToken } from "../../shared/crdt/causal-token.ts";
 import {
   decodeChange,
@@ -24,6 +22,7 @@ import {
 import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/version-vector.ts";
 import { MalformedBytesError } from "../../shared/encoding/bytes.ts";
 import { parseJson } from "../../shared/encoding/json.ts";
+import { formatHostPort, parseHostPort } from "../../shared/host-port.ts";
 import {
   ERRORS_TOLD_MAX,
   MANIFEST_DESCRIPTORS_MAX,
@@ -36,6 +35,7 @@ import { RegistryError } from "../../shared/oci/errors.ts";
 import { formatImageName, ImageNameError, parseImageName } from "../../shared/oci/image-name.ts";
 import { parseManifest } from "../../shared/oci/manifest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
+import { formatDuration, formatSize, parseDuration, parseSize } from "../../shared/units.ts";
 import { parseYaml } from "../../shared/yaml/read-yaml.ts";
 import type { FuzzTarget } from "../support/fuzz/fuzzer.ts";
 import { GUARD_TARGETS } from "./guard-targets.ts";

@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { globProblem } from "../../shared/policy/glob/syntax.ts";
-import { compileGlob, isWellFormedGlob } from "../../shared/policy/glob.ts";
+import { compileGlob, isWellFormedGlob } from "../../shared/glob/glob.ts";
+import { globProblem } from "../../shared/glob/syntax.ts";
 import { matchesByManual, NAMES, releasedMatcher } from "../support/fixtures/glob-reference.ts";
 import { effort } from "../support/runner/effort.ts";
 

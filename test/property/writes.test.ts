@@ -2,7 +2,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
-import { type Write, Writes } from "../../nodes/storage/metadata/writes.ts";
+import { type Write, Writes } from "../../nodes/storage/rows/writes.ts";
 
 const key = fc.tuple(fc.constantFrom("a", "b", "q"), fc.constantFrom("one\0", "two\0"), fc.constantFrom("x", "y"));
 const write = fc.record({

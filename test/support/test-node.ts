@@ -21,8 +21,8 @@ import type { Labels, LogFields, Telemetry } from "../../nodes/ports/telemetry.t
 import { createGrpc } from "../../nodes/rpc/grpc.ts";
 import { startPeerServer } from "../../nodes/rpc/server/server.ts";
 import type { CounterName, GaugeName } from "../../shared/api/metrics.ts";
-import { formatHostPort } from "../../shared/cluster/host-port.ts";
 import { advertisedBy, type NodeConfig, parseNodeConfig } from "../../shared/config/config.ts";
+import { formatHostPort } from "../../shared/host-port.ts";
 import { RegistryClient } from "./clients/registry-client.ts";
 import { eventually } from "./eventually.ts";
 

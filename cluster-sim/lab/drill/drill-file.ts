@@ -1,7 +1,7 @@
 /** A drill: faults at given times, and what must hold after them. docs/failover.md describes the file. */
 import { Type } from "typebox";
-import { parseDuration } from "../../../shared/config/units.ts";
 import { isJsonArray, isJsonObject } from "../../../shared/encoding/json.ts";
+import { parseDuration } from "../../../shared/units.ts";
 import { checkedString, closedObject } from "../../../shared/yaml/fields.ts";
 import { expectNodes, LabCommandError, parseLabCommand } from "../lab-command.ts";
 import { LAB_NODES_MAX, type NamedNode, parseTopology, UnknownNodeError } from "../topology.ts";

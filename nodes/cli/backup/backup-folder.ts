@@ -20,7 +20,7 @@ import type { KvEntry } from "../../ports/kv.ts";
 import { DumpView } from "../../storage/backup/dump-view.ts";
 import { DumpedImages } from "../../storage/backup/dumped-images.ts";
 import { rowsOfDump } from "../../storage/backup/metadata-dump.ts";
-import { DATA_FORMAT } from "../../storage/schema/upgrades.ts";
+import { DATA_FORMAT } from "../../storage/repair/upgrades.ts";
 import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
 
 const READ_BYTES = 1024 * 1024;

@@ -1,7 +1,7 @@
 /** Names of images outside a registry: a path, `oci:DIR`, `oci-archive:FILE`, `docker-archive:FILE`, `sample:NAME`. */
 import { existsSync, statSync } from "node:fs";
 
-import { parseSize } from "../../../shared/config/units.ts";
+import { parseSize } from "../../../shared/units.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { SAMPLE_BYTES_MAX } from "./sample-image.ts";
 

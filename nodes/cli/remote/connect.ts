@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { connect } from "node:tls";
-import { isLoopbackHost } from "../../../shared/cluster/host-port.ts";
+import { isLoopbackHost } from "../../../shared/host-port.ts";
 import { codeOf } from "../../platform/system/system-error.ts";
 import type { WireOptions } from "../options.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";

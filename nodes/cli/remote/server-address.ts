@@ -1,5 +1,5 @@
 /** Addresses of servers as people write them, and whether they mean HTTP or HTTPS. */
-import { isLoopbackHost, parseHostPort } from "../../../shared/cluster/host-port.ts";
+import { isLoopbackHost, parseHostPort } from "../../../shared/host-port.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { type Session, variable } from "../terminal/session.ts";
 

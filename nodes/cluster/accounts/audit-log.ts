@@ -4,9 +4,9 @@ import { AUDIT_LOG, type AuditEntry } from "../../../shared/auth/account.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { Page } from "../../storage/metadata/lists.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { Transaction } from "../../storage/metadata/transaction.ts";
+import type { Page } from "../../storage/reader/lists.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { Enforcement } from "./enforcement.ts";
 
 export type AuditRecord = AuditEntry & Pick<Version, "hlc" | "author"> & { readonly id: string };
@@ -53,7 +53,7 @@ export class AuditLog {
 
   async retry(): Promise<void> {
     const { metadata } = this.#deps;
-    if (!metadata.holds.isFree || metadata.fenceReason() !== undefined) return;
+    if (!metadata.writeGate.isFree || metadata.fenceReason() !== undefined) return;
     for (const { actor, entry } of this.#unwritten.splice(0)) await this.record(actor, entry);
   }
 

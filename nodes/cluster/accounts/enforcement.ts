@@ -19,7 +19,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { Transaction } from "../../storage/metadata/transaction.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
 import { DOCUMENTS_PROTOCOL, isTooOld } from "../membership/outdated-members.ts";
 
 const PHASES = ["off", "pending", "ready"] as const;
@@ -41,7 +41,7 @@ export class Enforcement {
     this.#metadata = metadata;
     this.keys = keys;
     this.#state = state;
-    metadata.holds.expectAllowed = (key, actor) => this.#expectAllowed(key, actor);
+    metadata.writeGate.expectAllowed = (key, actor) => this.#expectAllowed(key, actor);
   }
 
   static async open({ auth }: Pick<NodeConfig, "auth">, metadata: Metadata): Promise<Enforcement> {

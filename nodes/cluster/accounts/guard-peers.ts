@@ -1,5 +1,5 @@
-import { isLoopbackHost } from "../../../shared/cluster/host-port.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
+import { isLoopbackHost } from "../../../shared/host-port.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PeerService } from "../../ports/peers.ts";
 import { isTooOld } from "../membership/outdated-members.ts";

@@ -3,9 +3,9 @@ import { EMPTY_REGISTER, type Register, type RegisterKey } from "../../../shared
 import { AUDIT_GROUPS, AUDIT_LANES_PER_GROUP, VERIFY_DIFFERENCES_TOLD_MAX } from "../../../shared/limits.ts";
 import type { PeerCalls } from "../../ports/peers.ts";
 import type { LaneSums, Observation } from "../../protocol/audit.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { RegisterRow } from "../../storage/metadata/replication-source.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { StateSums } from "../../storage/repair/state-sums.ts";
-import type { RegisterRow } from "../../storage/replication/replication-source.ts";
 
 /**
  * Compares the sums of this node with a peer's: the total, then the groups that differ, then their lanes. Ops that are

@@ -18,11 +18,11 @@ import type { Image } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { Inventory, type InventoryDeps } from "../placement/inventory.ts";
 import type { PlacementMap } from "../placement/placement-map.ts";
 import { unlessAborted, within } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { Tasks } from "../runtime/tasks.ts";
-import { Inventory, type InventoryDeps } from "./inventory.ts";
 import { Survey } from "./survey.ts";
 import { Tally } from "./tally.ts";
 

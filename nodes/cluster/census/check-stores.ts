@@ -6,8 +6,8 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { StoreCheckPage, StoreCheckRequest } from "../../ports/peers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { otherMembers } from "../membership/other-members.ts";
+import type { InventoryDeps } from "../placement/inventory.ts";
 import { within } from "../runtime/deadline.ts";
-import type { InventoryDeps } from "./inventory.ts";
 
 const CHECK_STORE_PROTOCOL = 3;
 

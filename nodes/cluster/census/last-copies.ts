@@ -1,6 +1,6 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { blobsIn } from "../../storage/images/images.ts";
-import { Inventory, type InventoryDeps } from "./inventory.ts";
+import { Inventory, type InventoryDeps } from "../placement/inventory.ts";
 import { IMAGES_LISTED_MAX, nameOf } from "./tally.ts";
 
 export type LastCopies = {

@@ -2,8 +2,8 @@ import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { bandwidthLimitAt } from "../../../shared/policy/sections/bandwidth.ts";
 import type { Clock } from "../../ports/clock.ts";
+import { Inventory, type InventoryDeps } from "../placement/inventory.ts";
 import type { PlacementMap } from "../placement/placement-map.ts";
-import { Inventory, type InventoryDeps } from "./inventory.ts";
 import { type ImageFinding, Survey } from "./survey.ts";
 import { sourceOf } from "./tally.ts";
 

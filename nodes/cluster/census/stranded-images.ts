@@ -3,8 +3,8 @@ import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { blobsIn, type Image } from "../../storage/images/images.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { Inventory, type InventoryDeps } from "../placement/inventory.ts";
 import type { CensusDeps } from "./census.ts";
-import { Inventory, type InventoryDeps } from "./inventory.ts";
 import { IMAGES_LISTED_MAX, nameOf } from "./tally.ts";
 
 type StrandedDeps = InventoryDeps & Pick<CensusDeps, "reports"> & { readonly metadata: Pick<Metadata, "reader"> };

@@ -2,18 +2,18 @@
 import { BloomFilter } from "../../../shared/collections/bloom-filter.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
-import { type CopyCount, countCopies, type ImageTargets, keepersOf, targetsOf } from "../../protocol/image-targets.ts";
+import { type CopyCount, countCopies, type ImageTargets, replicasOf, targetsOf } from "../../protocol/image-targets.ts";
 import type { Ring } from "../../protocol/placement.ts";
 import { blobsIn, defectOf, type Image, type Images } from "../../storage/images/images.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
-import type { Keeper } from "../placement/placement-map.ts";
-import type { Holders, Inventory } from "./inventory.ts";
+import type { Holders, Inventory } from "../placement/inventory.ts";
+import type { Replica } from "../placement/placement-map.ts";
 
 /** Enough to tell a million copies apart with an error below one percent. */
 const SEEN_FILTER_BYTES = 4 * 1024 * 1024;
 
 /** One blob on one node. Images share layers, so sums must skip a copy that `isRepeat`. */
-export type Copy = SizedBlob & Keeper & { readonly isRepeat: boolean };
+export type Copy = SizedBlob & Replica & { readonly isRepeat: boolean };
 
 export type ImageFinding = CopyCount & {
   readonly image: Image;
@@ -73,7 +73,7 @@ export class Survey {
     return blobs.flatMap((blob) => {
       const skipped = new Set([...unreachable, ...holders(blob.digest).map(({ node }) => node)]);
       return targets.regions.flatMap((region) =>
-        keepersOf(ring, targets, region, blob.digest)
+        replicasOf(ring, targets, region, blob.digest)
           .filter((node) => !skipped.has(node))
           .map((node) => this.#copy(blob, { node, region })),
       );
@@ -93,7 +93,7 @@ export class Survey {
     return copies;
   }
 
-  #copy(blob: SizedBlob, { node, region }: Keeper): Copy {
+  #copy(blob: SizedBlob, { node, region }: Replica): Copy {
     return { ...blob, node, region, isRepeat: this.isRepeat(`node ${node} ${blob.digest}`) };
   }
 }

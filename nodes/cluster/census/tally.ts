@@ -1,7 +1,7 @@
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { defectOf, formatManifestName, type Image } from "../../storage/images/images.ts";
-import type { Keeper } from "../placement/placement-map.ts";
+import type { Replica } from "../placement/placement-map.ts";
 import type { Copy, ImageFinding } from "./survey.ts";
 
 export const IMAGES_LISTED_MAX = 20;
@@ -65,7 +65,7 @@ export class Tally {
 }
 
 /** Guesses where a missing copy will come from: a holder in its region, else where it was pushed, else any holder. */
-export function sourceOf({ image, holders }: ImageFinding, copy: Copy): Keeper | undefined {
+export function sourceOf({ image, holders }: ImageFinding, copy: Copy): Replica | undefined {
   const all = holders(copy.digest);
   const authors = image.authors.filter(({ node }) => node !== copy.node);
   return (

@@ -1,5 +1,5 @@
 import type { EventJson } from "../../../shared/api/events.ts";
-import { compileGlob } from "../../../shared/policy/glob.ts";
+import { compileGlob } from "../../../shared/glob/glob.ts";
 import type { RegistryEvent } from "../../storage/events/event-rows.ts";
 
 export function cloudEventOf({ id, type, timeMs, data }: RegistryEvent, cluster: string): EventJson {

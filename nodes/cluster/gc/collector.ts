@@ -13,11 +13,11 @@ import { messageOf } from "../../../shared/oci/errors.ts";
 import { Sweep, type SweepDeps } from "../../storage/gc/sweep.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { Tasks } from "../runtime/tasks.ts";
+import { collectionState, passBarrier, removalState, waiting } from "./barrier.ts";
 import { CycleTally } from "./cycle-tally.ts";
 import { Evictor } from "./evictor.ts";
 import { explain } from "./explain.ts";
-import { collectionState, passBarrier, removalState, waiting } from "./gate.ts";
-import { type GcDeps, scannerOf } from "./gc-deps.ts";
+import { type GcDeps, tableScanOf } from "./gc-deps.ts";
 import { PurgeSteps } from "./purge-steps.ts";
 import type { SurplusCopy } from "./surplus.ts";
 
@@ -92,7 +92,7 @@ export class Collector {
 
   async #outcomeOf(action: GcAction): Promise<Outcome> {
     if (action === "retain") {
-      await this.#deps.metadata.holds.makeRoom();
+      await this.#deps.metadata.writeGate.makeRoom();
       const { waitingFor, ...deleted } = await this.#deps.retention.run(this.#stopping.signal);
       return { ...this.state(), retention: waitingFor === undefined ? deleted : { ...deleted, waits: waitingFor } };
     }
@@ -151,9 +151,9 @@ export class Collector {
       if (!isDryRun) this.#countFreed(digest, size, reason);
     };
     const stableAtMs = state.state === "on" ? startedMs : 0;
-    const scanner = scannerOf(this.#deps, signal);
+    const tableScan = tableScanOf(this.#deps, signal);
     const isBarred: SweepDeps["isBarred"] = (repo) => !policy.current().isUnknown && !transfers.residency.allows(repo);
-    await new Sweep({ ...this.#deps, periods: config.gc, scanner, stableAtMs, isBarred, isDryRun, onGarbage }).run();
+    await new Sweep({ ...this.#deps, periods: config.gc, tableScan, stableAtMs, isBarred, isDryRun, onGarbage }).run();
     await this.#evictor.run(isDryRun, onEvicted, signal);
     if (!isDryRun) await blobs.pins.save();
     return { ...state, cycle: tally.finish(clock.wallMs()) };

@@ -1,6 +1,6 @@
 /**
  * Drops copies without risking the last one. Nodes may disagree about the policy or the members, so each of two could
- * take the other for the keeper. Hence a node first has every keeper verify and durably pin its copy, and drops its own
+ * take the other for the replica. Hence a node first has every replica verify and durably pin its copy, and drops its own
  * only while those pins last and no other node has pinned it. Of two nodes that rely on each other, at least one finds
  * its copy pinned.
  */
@@ -12,14 +12,14 @@ import type { PeerLink } from "../../ports/peers.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { within } from "../runtime/deadline.ts";
 import type { GcDeps } from "./gc-deps.ts";
-import { type SurplusCopy, sufficientKeepers } from "./surplus.ts";
+import { type SurplusCopy, sufficientReplicas } from "./surplus.ts";
 
-/** After the pin, a keeper's copy is as safe as any: it too can only go by these rules. */
+/** After the pin, a replica's copy is as safe as any: it too can only go by these rules. */
 const KEEPER_PIN_MS_MAX = 60_000;
 const CONFIRM_TIMEOUT_MS = 5_000;
 const CONFIRM_POLL_MS = 200;
 
-/** Returns those of `copies` that were dropped; in a dry run, those that all keepers hold. */
+/** Returns those of `copies` that were dropped; in a dry run, those that all replicas hold. */
 export async function evictCopies(
   deps: GcDeps,
   copies: readonly SurplusCopy[],
@@ -29,15 +29,16 @@ export async function evictCopies(
   const { blobs, placement } = deps;
   const { pins } = blobs;
   const { version } = placement.map;
-  const keepers = new Map<Digest, readonly NodeId[]>();
+  const replicas = new Map<Digest, readonly NodeId[]>();
   for (const { digest } of copies) {
-    if ((await pins.expiry(digest, "peer")) <= pins.nowMs()) keepers.set(digest, await sufficientKeepers(deps, digest));
+    if ((await pins.expiry(digest, "peer")) <= pins.nowMs())
+      replicas.set(digest, await sufficientReplicas(deps, digest));
   }
 
   const pinMs = Math.min(pins.remoteMs, KEEPER_PIN_MS_MAX);
   const askedMs = pins.nowMs();
   const pinnedUntilMs = askedMs + pinMs;
-  const confirmed = await confirmAtKeepers(deps, keepers, isDryRun ? undefined : pinMs, signal);
+  const confirmed = await confirmAtReplicas(deps, replicas, isDryRun ? undefined : pinMs, signal);
   const safe = copies.filter(({ digest }) => confirmed.has(digest));
   if (isDryRun) return safe;
 
@@ -56,15 +57,15 @@ export async function evictCopies(
   return dropped;
 }
 
-/** Returns the blobs that have keepers, all of which confirmed. */
-async function confirmAtKeepers(
+/** Returns the blobs that have replicas, all of which confirmed. */
+async function confirmAtReplicas(
   { directory, timers }: GcDeps,
-  keepers: ReadonlyMap<Digest, readonly NodeId[]>,
+  replicas: ReadonlyMap<Digest, readonly NodeId[]>,
   pinMs: number | undefined,
   signal: AbortSignal,
 ): Promise<ReadonlySet<Digest>> {
   const unconfirmed = new Map(
-    [...keepers].filter(([, nodes]) => nodes.length > 0).map(([digest, nodes]) => [digest, new Set(nodes)]),
+    [...replicas].filter(([, nodes]) => nodes.length > 0).map(([digest, nodes]) => [digest, new Set(nodes)]),
   );
   const confirmAt = async (node: NodeId, link: PeerLink, limit: AbortSignal): Promise<void> => {
     const isOpen = (digest: Digest): boolean => unconfirmed.get(digest)?.has(node) === true;

@@ -1,9 +1,9 @@
 import { GC_LISTED_MAX, type GcWhy } from "../../../shared/api/gc.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { stageEndMs } from "../../protocol/garbage.ts";
-import { readMark } from "../../storage/gc/garbage-mark.ts";
+import { readMark } from "../../storage/blobs/garbage-mark.ts";
 import { eachLiveManifest, findReferences } from "../../storage/gc/references.ts";
-import { type GcDeps, scannerOf } from "./gc-deps.ts";
+import { type GcDeps, tableScanOf } from "./gc-deps.ts";
 
 /** Tells what keeps a blob or manifest on this node, or when it may go. */
 export async function explain(deps: GcDeps, digest: Digest, signal: AbortSignal): Promise<Omit<GcWhy, "collection">> {
@@ -17,13 +17,13 @@ export async function explain(deps: GcDeps, digest: Digest, signal: AbortSignal)
     digest,
     ...(bytes === undefined ? {} : { bytes }),
     references: await referencesTo(deps, digest, signal),
-    keepers: (await placement.map.keepersOf(digest)).map(({ node }) => node).toSorted(),
+    keepers: (await placement.map.replicasOf(digest)).map(({ node }) => node).toSorted(),
     pinnedForMs: timeUntil(await pins.expiry(digest, "client")),
     pinnedForPeerMs: timeUntil(await pins.expiry(digest, "peer")),
   };
   if (facts.references.length > 0) return { ...facts, stage: "referenced" };
   if (bytes === undefined) return { ...facts, stage: "absent" };
-  if ((await findReferences(scannerOf(deps, signal))).needed.has(digest)) return { ...facts, stage: "referenced" };
+  if ((await findReferences(tableScanOf(deps, signal))).needed.has(digest)) return { ...facts, stage: "referenced" };
 
   const mark = (await readMark(reader.view, digest)) ?? { stage: "grace", sinceMs: pins.nowMs() };
   const leftMs = timeUntil(stageEndMs(mark, await pins.lastExpiry(digest), config.gc));
@@ -38,7 +38,7 @@ async function referencesTo(deps: GcDeps, digest: Digest, signal: AbortSignal): 
   const { reader } = deps.metadata;
   const names: string[] = [];
   if ((await reader.content(digest)) !== undefined) {
-    await eachLiveManifest(scannerOf(deps, signal), (repo, live) => {
+    await eachLiveManifest(tableScanOf(deps, signal), (repo, live) => {
       if (live === digest) names.push(`${repo}@${digest}`);
     });
   }

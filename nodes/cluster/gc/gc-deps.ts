@@ -2,13 +2,13 @@ import type { NodeConfig } from "../../../shared/config/config.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
-import { Scanner } from "../../storage/gc/scanner.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { StoredView } from "../../storage/metadata/view.ts";
+import { TableScan } from "../../storage/rows/table-scan.ts";
+import { StoredView } from "../../storage/rows/view.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Placement } from "../placement/placement.ts";
-import type { Retention } from "../policy/retention.ts";
+import type { Retention } from "../retention/retention.ts";
 import type { Transfers } from "../transfer/transfers.ts";
 
 export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry"> & {
@@ -18,7 +18,7 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
   readonly policy: PolicyView;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
-  readonly placement: Pick<Placement, "lineage" | "map" | "images">;
+  readonly placement: Pick<Placement, "upgradeState" | "map" | "images">;
   /** `settle` returns why a tag may still overrule a delete, if one may. */
   readonly overrule: { readonly settle: () => Promise<string | undefined> };
   readonly retention: Pick<Retention, "run">;
@@ -26,6 +26,6 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
 };
 
 /** Scans go past the row cache, which is for what clients read. */
-export function scannerOf(deps: GcDeps, signal: AbortSignal): Scanner {
-  return new Scanner({ ...deps, store: new StoredView(deps.kv) }, signal);
+export function tableScanOf(deps: GcDeps, signal: AbortSignal): TableScan {
+  return new TableScan({ ...deps, store: new StoredView(deps.kv) }, signal);
 }

@@ -15,12 +15,12 @@ import { listImage } from "../../storage/gc/list-image.ts";
 import { listTrash } from "../../storage/gc/list-trash.ts";
 import { writePurgeNotices } from "../../storage/gc/purge-notice.ts";
 import { PurgeSweep } from "../../storage/gc/purge-sweep.ts";
-import { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
-import { StoredView } from "../../storage/metadata/view.ts";
+import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { StoredView } from "../../storage/rows/view.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { askMembers } from "./ask-members.ts";
-import { passBarrier } from "./gate.ts";
-import { type GcDeps, scannerOf } from "./gc-deps.ts";
+import { passBarrier } from "./barrier.ts";
+import { type GcDeps, tableScanOf } from "./gc-deps.ts";
 
 const NOTICE_TIMEOUT_MS = 10_000;
 
@@ -75,10 +75,10 @@ export class PurgeSteps {
     const { blobs, kv } = this.#deps;
     const { state, reason = state } = await passBarrier(this.#deps, signal);
     if (state !== "on") return { items: [], problem: reason };
-    const scanner = scannerOf(this.#deps, signal);
+    const tableScan = tableScanOf(this.#deps, signal);
     const reader = new MetadataReader(new StoredView(kv));
-    if (target === "trash") return await listTrash(scanner, reader, blobs);
-    return { items: await listImage(scanner, reader, target) };
+    if (target === "trash") return await listTrash(tableScan, reader, blobs);
+    return { items: await listImage(tableScan, reader, target) };
   }
 
   async #notice(digests: readonly Digest[]): Promise<PurgeAnswer> {
@@ -96,7 +96,7 @@ export class PurgeSteps {
       items.push({ digest, bytes, keptBy: [] });
       onFreed(digest, bytes);
     };
-    const sweep = new PurgeSweep({ ...this.#deps, scanner: scannerOf(this.#deps, signal), onRemoved }, digests);
+    const sweep = new PurgeSweep({ ...this.#deps, tableScan: tableScanOf(this.#deps, signal), onRemoved }, digests);
 
     await sweep.mark();
     const problem = await this.#revokePins(digests, signal);

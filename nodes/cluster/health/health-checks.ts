@@ -1,6 +1,6 @@
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { HOLD_NAMES, type HoldName } from "../../storage/metadata/write-gate.ts";
+import { HOLD_NAMES, type HoldName } from "../../storage/writer/write-gate.ts";
 import type { Drain } from "../membership/drain.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { WatchDisk } from "./watch-disk.ts";
@@ -30,7 +30,7 @@ export const RESCUE_CHECK: HealthCheck = {
 };
 
 type HealthSources = {
-  readonly metadata: Pick<Metadata, "self" | "holds" | "fenceReason">;
+  readonly metadata: Pick<Metadata, "self" | "writeGate" | "fenceReason">;
   readonly watchDisk: Pick<WatchDisk, "shortage">;
   readonly membership: Pick<Membership, "isolation">;
   readonly policy: Pick<PolicyView, "current">;
@@ -55,7 +55,7 @@ export function healthChecks({
   };
   const checks: HealthCheck[] = [{ name: "writes", isPassing: fence === undefined, reason: fence }];
   for (const name of HOLD_NAMES) {
-    const hold = metadata.holds.reason(name);
+    const hold = metadata.writeGate.reason(name);
     checks.push({
       name,
       isPassing: hold === undefined,
@@ -88,7 +88,7 @@ export function writeRefusal({
   metadata,
   watchDisk,
 }: Pick<HealthSources, "metadata" | "watchDisk">): string | undefined {
-  const reasons = [fenceOf(metadata), ...HOLD_NAMES.map((name) => metadata.holds.reason(name)), watchDisk.shortage];
+  const reasons = [fenceOf(metadata), ...HOLD_NAMES.map((name) => metadata.writeGate.reason(name)), watchDisk.shortage];
   return reasons.find((reason) => reason !== undefined);
 }
 

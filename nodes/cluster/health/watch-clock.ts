@@ -4,7 +4,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 import { ClockWatch, type ClockWatchEffect, type ClockWatchInput } from "../../protocol/clock-watch.ts";
-import type { WriteGate } from "../../storage/metadata/write-gate.ts";
+import type { WriteGate } from "../../storage/writer/write-gate.ts";
 import type { Membership, ProbeSample } from "../membership/membership.ts";
 import { PeerGauge } from "../membership/peer-gauge.ts";
 import { Driver } from "../runtime/driver.ts";
@@ -12,7 +12,7 @@ import { Driver } from "../runtime/driver.ts";
 const ROUND_PERIOD_MS = 1_000;
 
 export type WatchClockDeps = {
-  readonly holds: WriteGate;
+  readonly writeGate: WriteGate;
   readonly membership: Pick<Membership, "onProbed" | "members">;
   readonly clock: Clock;
   readonly timers: Timers;
@@ -71,13 +71,13 @@ export class WatchClock {
   }
 
   #perform(effect: ClockWatchEffect): void {
-    const { holds, telemetry, clock } = this.#deps;
+    const { writeGate, telemetry, clock } = this.#deps;
     switch (effect.kind) {
       case "warn":
         telemetry.log("warn", "this node's clock is off", { aheadMs: effect.aheadMs });
         return;
       case "refuse":
-        holds.hold(
+        writeGate.hold(
           "clock",
           effect.why === "epoch"
             ? `its clock says ${new Date(clock.wallMs()).toISOString()}`
@@ -85,7 +85,7 @@ export class WatchClock {
         );
         return;
       case "take":
-        holds.lift("clock");
+        writeGate.lift("clock");
         return;
       default:
         unreachable(effect);

@@ -4,7 +4,6 @@
  * already begun, to changes from peers and to collection. It makes all changes again when there is room for uploads.
  */
 
-import { formatSize } from "../../../shared/config/units.ts";
 import { DiskFullError, DurabilityError } from "../../../shared/disk-errors.ts";
 import {
   COMMIT_SPACE_BYTES,
@@ -12,6 +11,7 @@ import {
   RESERVE_PARTS_FOR_DELETES,
   UPLOAD_FREE_BYTES_MIN,
 } from "../../../shared/limits.ts";
+import { formatSize } from "../../../shared/units.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { DiskSpace } from "../../ports/peers.ts";
 import type { Reserve } from "../../ports/reserve.ts";
@@ -28,7 +28,7 @@ const ROOM_FOR_DELETES_BYTES = 2 * COMMIT_SPACE_BYTES;
 
 export type WatchDiskDeps = {
   readonly reserve: Reserve;
-  readonly metadata: Pick<Metadata, "holds" | "fence" | "fenceReason">;
+  readonly metadata: Pick<Metadata, "writeGate" | "fence" | "fenceReason">;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly telemetry: Telemetry;
@@ -48,7 +48,7 @@ export class WatchDisk {
   constructor(deps: WatchDiskDeps) {
     this.#deps = deps;
     this.#heldBytes = deps.reserve.heldBytes();
-    deps.metadata.holds.makeRoom = async () => await this.#makeRoom();
+    deps.metadata.writeGate.makeRoom = async () => await this.#makeRoom();
   }
 
   /** Says why uploads, and pulls of layers that are not here, are refused; `undefined` while there is room for them. */
@@ -89,10 +89,10 @@ export class WatchDisk {
     this.#tellShortage(freeBytes);
     const wasNeeded = heldBytes < this.#heldBytes;
     if (wasNeeded) telemetry.log("error", "the disk was full: metadata now uses the reserve", { freeBytes });
-    const isHeld = metadata.holds.reason("disk") !== undefined;
-    if (freeBytes >= UPLOAD_FREE_BYTES_MIN) metadata.holds.lift("disk");
+    const isHeld = metadata.writeGate.reason("disk") !== undefined;
+    if (freeBytes >= UPLOAD_FREE_BYTES_MIN) metadata.writeGate.lift("disk");
     else if (wasNeeded || isHeld) {
-      metadata.holds.hold("disk", `its disk is full: ${formatSize(freeBytes)} free, and the reserve is in use`);
+      metadata.writeGate.hold("disk", `its disk is full: ${formatSize(freeBytes)} free, and the reserve is in use`);
     }
     this.#heldBytes = heldBytes;
     if (this.#mayTake(freeBytes)) this.#tasks.begin(async () => await this.#take());

@@ -2,9 +2,10 @@
  * Which nodes ask load balancers to send clients elsewhere. It is replicated state, so any node can change it, and it
  * lasts through the restart for which a node is usually drained.
  */
-import { DRAINED_NODES } from "../../../shared/cluster/drained-nodes.ts";
+
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { DRAINED_NODES } from "../../../shared/crdt/drained-nodes.ts";
 import type { Dot } from "../../../shared/crdt/version-vector.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";

@@ -358,11 +358,11 @@ export class Membership {
    * peer has the same list as this node.
    */
   #holdWhileUnlisted(theirs: readonly MemberNews[] | undefined): void {
-    const { holds } = this.#deps.metadata;
+    const { writeGate } = this.#deps.metadata;
     const own = this.#deps.self().node;
     this.#isListed ||= theirs === undefined || theirs.some(({ node }) => node === own);
-    if (this.#isListed) return holds.lift("peers");
-    holds.hold("peers", `the cluster is full: no node can have more than ${PEERS_MAX} living peers`);
+    if (this.#isListed) return writeGate.lift("peers");
+    writeGate.hold("peers", `the cluster is full: no node can have more than ${PEERS_MAX} living peers`);
   }
 
   async #reserve(upto: number): Promise<void> {
@@ -413,10 +413,10 @@ export class Membership {
    * evicted each other: a node that knows no other member goes on, or nobody would take a push.
    */
   #holdWhileEvicted(): void {
-    const { holds } = this.#deps.metadata;
+    const { writeGate } = this.#deps.metadata;
     const reason = this.#eviction();
-    if (reason !== undefined && this.#hasOtherMembers()) holds.hold("membership", reason);
-    else holds.lift("membership");
+    if (reason !== undefined && this.#hasOtherMembers()) writeGate.hold("membership", reason);
+    else writeGate.lift("membership");
   }
 
   /** Returns that this node is evicted, and what to do about it; `undefined` when it is not. */

@@ -14,7 +14,7 @@ import type {
   ReachabilityInput,
   ReachabilityProblem,
 } from "../../protocol/reachability/reachability-io.ts";
-import type { WriteGate } from "../../storage/metadata/write-gate.ts";
+import type { WriteGate } from "../../storage/writer/write-gate.ts";
 import { Alarm } from "../runtime/alarm.ts";
 import { within } from "../runtime/deadline.ts";
 import { Driver } from "../runtime/driver.ts";
@@ -52,7 +52,7 @@ export type PeerDirectoryDeps = {
   /** Ends this node's right to write. */
   readonly fence: (cause: Error) => void;
   /** Holds writes while another node has this one's name, because they would reach nobody. */
-  readonly holds: Pick<WriteGate, "hold" | "lift">;
+  readonly writeGate: Pick<WriteGate, "hold" | "lift">;
   /** Told of each other node that answers. One that it refuses counts as unreachable. */
   readonly accepts?: (said: NodeInfo, address: PeerAddress) => boolean;
 };
@@ -303,14 +303,14 @@ export class PeerDirectory {
   }
 
   #holdOrLiftName(isAccepted: boolean, nowMs: number): void {
-    const { holds } = this.#deps;
+    const { writeGate } = this.#deps;
     if (this.#reachability.hasTwin(nowMs)) {
       const { node, advertise } = this.#self;
-      holds.hold(
+      writeGate.hold(
         "name",
         `another node called ${node} answers at ${advertise.peer}; give this one its own name and address`,
       );
-    } else if (isAccepted || nowMs - this.#deniedAtMs > NAME_KEPT_MS) holds.lift("name");
+    } else if (isAccepted || nowMs - this.#deniedAtMs > NAME_KEPT_MS) writeGate.lift("name");
   }
 
   async #seek({ address, timeoutMs }: ReachabilityEffect & { readonly kind: "seek" }): Promise<void> {
@@ -323,7 +323,7 @@ export class PeerDirectory {
     if (!(cause instanceof PeerError) || cause.kind !== "refused") return;
     if (cause.code === "DENIED" && this.reachable().length === 0) {
       this.#deniedAtMs = this.#nowMs();
-      this.#deps.holds.hold("name", cause.message);
+      this.#deps.writeGate.hold("name", cause.message);
     }
     if (this.#refusals.get(address) === cause.message) return;
     this.#refusals.set(address, cause.message);

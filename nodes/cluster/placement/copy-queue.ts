@@ -1,9 +1,11 @@
 /**
  * The reconciler's work queue. Every blob that this node fetches without a client goes through it: for the policy, to
  * replace a lost copy, or for a node that leaves. It limits concurrency, merges duplicates and retries with backoff.
- * Nothing in it is durable: after a restart the work is derived again from the metadata.
+ * Nothing in it is durable: after a restart the work is derived again from the pending images.
  */
+
 import PQueue from "p-queue";
+import { backoffMs } from "../../../shared/backoff.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -11,8 +13,7 @@ import type { Timer, Timers } from "../../ports/timers.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 
 const LANE_CONCURRENCY = 8;
-const RETRY_MS_MIN = 250;
-export const RETRY_MS_MAX = 60_000;
+export const COPY_RETRY = { firstMs: 250, maxMs: 60_000 };
 
 export type CopyJob = {
   /** A job replaces a waiting one with the same key. */
@@ -42,6 +43,7 @@ export class CopyQueue {
   readonly #entries = new Map<string, Entry>();
   readonly #retries = new Map<Entry, Timer>();
   readonly #lanes = new Map<string, PQueue>();
+  readonly #listeners: (() => void)[] = [];
   readonly #stopping = new AbortController();
   readonly #stopListening: () => void;
 
@@ -65,9 +67,18 @@ export class CopyQueue {
     return this.#lanes.get(lane)?.size ?? 0;
   }
 
-  /** Resolves when fewer than `limit` jobs wait in the lane, at the latest when the queue stops. */
-  async backlogBelow(lane: string, limit: number): Promise<void> {
-    await this.#lanes.get(lane)?.onSizeLessThan(limit);
+  /** Jobs that wait, run or will be tried again. */
+  get size(): number {
+    return this.#entries.size;
+  }
+
+  get longestBacklog(): number {
+    return Math.max(0, ...this.#lanes.values().map(({ size }) => size));
+  }
+
+  /** Calls `listener` after each attempt at a job. */
+  onAttempted(listener: () => void): void {
+    this.#listeners.push(listener);
   }
 
   add(job: CopyJob): void {
@@ -87,8 +98,12 @@ export class CopyQueue {
   #enqueue(entry: Entry): void {
     const { lane, isBackfill = false } = entry.job;
     const queue = this.#lanes.getOrInsertComputed(lane, () => new PQueue({ concurrency: LANE_CONCURRENCY }));
+    const run = async (): Promise<void> => {
+      await this.#run(entry);
+      for (const listener of this.#listeners) listener();
+    };
     // oxlint-disable-next-line typescript/no-floating-promises -- only a broken invariant rejects, and must end the process
-    queue.add(async () => await this.#run(entry), { priority: isBackfill ? 0 : 1 });
+    queue.add(run, { priority: isBackfill ? 0 : 1 });
   }
 
   async #run(entry: Entry): Promise<void> {
@@ -104,11 +119,10 @@ export class CopyQueue {
       if (!isDone) job.onDropped?.();
       return;
     }
-    const pauseMs = Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** entry.failures);
     entry.failures += 1;
     this.#retries.set(
       entry,
-      timers.after(pauseMs, () => this.#retryNow(entry)),
+      timers.after(backoffMs(COPY_RETRY, entry.failures), () => this.#retryNow(entry)),
     );
   }
 

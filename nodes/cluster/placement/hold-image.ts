@@ -10,21 +10,21 @@ import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { ResidentEvents } from "../census/resident-events.ts";
 import { unlessAborted, within } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import { isStaying } from "./keep-promises.ts";
+import type { ResidentEvents } from "./resident-events.ts";
 
 /** Calls are short, so that the caller soon notices a node that has gone. */
 export const HOLD_ANSWER_MS = 1_000;
 const FETCH_CONCURRENCY = 16;
 
 export type HoldImageDeps = {
-  readonly metadata: Pick<Metadata, "self" | "reader" | "versionVector" | "onCommitted" | "fenceReason" | "holds">;
+  readonly metadata: Pick<Metadata, "self" | "reader" | "versionVector" | "onCommitted" | "fenceReason" | "writeGate">;
   readonly blobs: Pick<Blobs, "confirm">;
   readonly policy: Pick<PolicyView, "current">;
-  readonly fetchBlob: Pick<FetchBlob, "bring">;
+  readonly fetchBlob: Pick<FetchBlob, "prefetch">;
   readonly residentEvents: Pick<ResidentEvents, "prompt">;
   readonly timers: Timers;
 };
@@ -44,23 +44,23 @@ export class HoldImage {
     const hold = async (limit: AbortSignal): Promise<boolean> => {
       try {
         await this.#awaitManifest(request, limit);
-        this.#expectKeeper(request);
+        this.#expectReplica(request);
         await this.#fetchMissing(request, limit);
-        this.#expectKeeper(request);
+        this.#expectReplica(request);
         return true;
       } catch (cause) {
         if (cause instanceof InvariantError || !limit.aborted) throw cause;
         return false;
       }
     };
-    this.#expectKeeper(request);
+    this.#expectReplica(request);
     if (request.blobs.length === 0 && !request.isUrgent) {
       this.#deps.residentEvents.prompt({ repo: request.repo, digest: request.manifest });
     }
     return await within(this.#deps.timers, HOLD_ANSWER_MS, hold, signal);
   }
 
-  #expectKeeper({ repo }: HoldRequest): void {
+  #expectReplica({ repo }: HoldRequest): void {
     const { metadata, policy } = this.#deps;
     const { region } = metadata.self;
     if (isNever(policy.current(), repo, region)) {
@@ -113,7 +113,7 @@ export class HoldImage {
     // The transfer ends by itself when it stalls, or when the node stops.
     const { signal } = new AbortController();
     await this.#fetches.getOrInsertComputed(key, () =>
-      this.#deps.fetchBlob.bring(digest, signal, priority).finally(() => this.#fetches.delete(key)),
+      this.#deps.fetchBlob.prefetch(digest, signal, priority).finally(() => this.#fetches.delete(key)),
     );
   }
 }

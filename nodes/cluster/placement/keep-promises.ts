@@ -26,9 +26,9 @@ const HASHES_KEPT_MS = 60 * 60 * 1000;
 const TRACES_BLOBS_PROTOCOL = 3;
 
 export type KeepPromisesDeps = {
-  readonly metadata: Pick<Metadata, "self" | "reader" | "fenceReason" | "holds">;
+  readonly metadata: Pick<Metadata, "self" | "reader" | "fenceReason" | "writeGate">;
   readonly blobs: Pick<Blobs, "scrub" | "stamp" | "lost">;
-  readonly fetchBlob: Pick<FetchBlob, "bring" | "discard">;
+  readonly fetchBlob: Pick<FetchBlob, "prefetch" | "discard">;
   readonly policy: Pick<PolicyView, "current" | "onChange">;
   readonly queue: CopyQueue;
   readonly clock: Clock;
@@ -127,7 +127,7 @@ export class KeepPromises {
     const { fetchBlob, telemetry } = this.#deps;
     try {
       if (await this.#hash(digest, signal)) return;
-      await fetchBlob.bring(digest, signal);
+      await fetchBlob.prefetch(digest, signal);
       await this.#hash(digest, signal);
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
@@ -146,6 +146,6 @@ export class KeepPromises {
 }
 
 /** Reports whether others may rely on this node to keep anything: it is neither fenced nor leaving. */
-export function isStaying(metadata: Pick<Metadata, "fenceReason" | "holds">): boolean {
-  return metadata.fenceReason() === undefined && metadata.holds.reason("leaving") === undefined;
+export function isStaying(metadata: Pick<Metadata, "fenceReason" | "writeGate">): boolean {
+  return metadata.fenceReason() === undefined && metadata.writeGate.reason("leaving") === undefined;
 }

@@ -1,26 +1,28 @@
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { PolicyView } from "../../../shared/policy/policy.ts";
-import { type ImageTargets, keepersOf, type PlacedImage, targetsOf } from "../../protocol/image-targets.ts";
+import { type Fingerprint, fingerprintOf, type SectionFingerprint } from "../../../shared/policy/fingerprint.ts";
+import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
+import { type ImageTargets, type PlacedImage, replicasOf, targetsOf } from "../../protocol/image-targets.ts";
 import type { Ring } from "../../protocol/placement.ts";
 import type { Images } from "../../storage/images/images.ts";
 import { currentRing } from "../membership/current-ring.ts";
-import type { Lineage } from "../membership/lineage.ts";
 import type { Membership } from "../membership/membership.ts";
+import type { UpgradeState } from "../membership/upgrade-state.ts";
 
-export type Keeper = { readonly node: NodeId; readonly region: Region };
+export type Replica = { readonly node: NodeId; readonly region: Region };
 
 export type PlacementMapDeps = {
-  readonly self: Keeper;
+  readonly self: Replica;
   readonly policy: PolicyView;
   readonly membership: Pick<Membership, "members" | "onChanged">;
-  readonly lineage: Pick<Lineage, "current">;
+  readonly upgradeState: Pick<UpgradeState, "current">;
   readonly images: Pick<Images, "containing">;
 };
 
 /** Where blobs belong, by the policy and the members that this node knows now. */
 export class PlacementMap {
   readonly #deps: PlacementMapDeps;
+  readonly #sections = new WeakMap<Policy, SectionFingerprint>();
   #ring: Ring;
 
   constructor(deps: PlacementMapDeps) {
@@ -40,12 +42,23 @@ export class PlacementMap {
 
   /** Whether nodes copy blobs to their targets: in an upgraded cluster, only after the first policy was applied. */
   get isEnforced(): boolean {
-    return this.#deps.policy.wasApplied() || this.#deps.lineage.current() === "new";
+    return this.#deps.policy.wasApplied() || this.#deps.upgradeState.current() === "new";
   }
 
-  /** Changes whenever the targets of an unchanged image may change. */
+  /** Changes whenever the targets of an unchanged image may change, or come into doubt. */
   get version(): string {
-    return `${this.isEnforced} ${this.#deps.policy.revision()} ${this.#ring.fingerprint}`;
+    return `${this.isEnforced} ${this.#deps.policy.whyUnsettled() ?? ""} ${this.#section().hash} ${this.#ring.fingerprint}`;
+  }
+
+  /** Like `version`, but tells which repositories a change concerns. */
+  get fingerprint(): Fingerprint {
+    return { global: `${this.isEnforced} ${this.#ring.fingerprint}`, rules: this.#section().rules };
+  }
+
+  #section(): SectionFingerprint {
+    return this.#sections.getOrInsertComputed(this.#deps.policy.current(), ({ replication, neverRules }) =>
+      fingerprintOf(replication, neverRules),
+    );
   }
 
   targetsOf(image: PlacedImage): ImageTargets {
@@ -53,28 +66,28 @@ export class PlacementMap {
   }
 
   /** Reports whether this node keeps the blob for an image with these targets. */
-  isKeeper(targets: ImageTargets, blob: Digest): boolean {
+  isReplica(targets: ImageTargets, blob: Digest): boolean {
     const { node, region } = this.#deps.self;
-    return keepersOf(this.#ring, targets, region, blob).includes(node);
+    return replicasOf(this.#ring, targets, region, blob).includes(node);
   }
 
   /** Reports whether this node keeps the blob for any image, whether or not that is enforced. */
   async isWantedHere(blob: Digest): Promise<boolean> {
     for await (const image of this.#deps.images.containing(blob)) {
-      if (this.isKeeper(this.targetsOf(image), blob)) return true;
+      if (this.isReplica(this.targetsOf(image), blob)) return true;
     }
     return false;
   }
 
   /** Returns the nodes that keep the blob for any image, whether or not that is enforced. */
-  async keepersOf(blob: Digest): Promise<readonly Keeper[]> {
-    const keepers = new Map<NodeId, Keeper>();
+  async replicasOf(blob: Digest): Promise<readonly Replica[]> {
+    const replicas = new Map<NodeId, Replica>();
     for await (const image of this.#deps.images.containing(blob)) {
       const targets = this.targetsOf(image);
       for (const region of targets.regions) {
-        for (const node of keepersOf(this.#ring, targets, region, blob)) keepers.set(node, { node, region });
+        for (const node of replicasOf(this.#ring, targets, region, blob)) replicas.set(node, { node, region });
       }
     }
-    return [...keepers.values()];
+    return [...replicas.values()];
   }
 }

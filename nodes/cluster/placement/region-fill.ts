@@ -8,12 +8,12 @@ import type { Images } from "../../storage/images/images.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
 import { HOLD_ANSWER_MS, type HoldImage } from "./hold-image.ts";
-import type { Keeper, PlacementMap } from "./placement-map.ts";
+import type { PlacementMap, Replica } from "./placement-map.ts";
 
 const CALL_TIMEOUT_MS = HOLD_ANSWER_MS + 2_000;
 
 export type RegionFillDeps = {
-  readonly self: Keeper;
+  readonly self: Replica;
   readonly map: Pick<PlacementMap, "ring">;
   readonly images: Pick<Images, "stored" | "graphOf">;
   readonly directory: Pick<PeerDirectory, "reachable">;

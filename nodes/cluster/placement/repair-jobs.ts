@@ -8,7 +8,7 @@ import type { CopyQueue } from "./copy-queue.ts";
 export type RepairDeps = {
   readonly metadata: Pick<Metadata, "reader" | "fenceReason">;
   readonly blobs: Pick<Blobs, "lost" | "forgetLost" | "orphaned" | "adopt">;
-  readonly fetchBlob: Pick<FetchBlob, "bring">;
+  readonly fetchBlob: Pick<FetchBlob, "prefetch">;
   readonly queue: Pick<CopyQueue, "add">;
   readonly telemetry: Telemetry;
 };
@@ -30,7 +30,7 @@ export function queueRepairs(deps: RepairDeps): (digest: Digest) => void {
   };
   const replace = async (digest: Digest, signal: AbortSignal): Promise<void> => {
     if ((await metadata.reader.repositoryOfBlob(digest)) === undefined) return await blobs.forgetLost(digest);
-    await fetchBlob.bring(digest, signal);
+    await fetchBlob.prefetch(digest, signal);
     telemetry.count("meridian_blobs_mended_total", {});
   };
   const repair = (digest: Digest): void => {

@@ -23,8 +23,8 @@ import {
   type Start,
 } from "../../storage/images/pull-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { Transaction } from "../../storage/metadata/transaction.ts";
-import type { Store } from "../../storage/metadata/view.ts";
+import type { Store } from "../../storage/rows/view.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { Membership } from "../membership/membership.ts";
 import { Alarm } from "../runtime/alarm.ts";
 import { Tasks } from "../runtime/tasks.ts";
@@ -149,7 +149,7 @@ export class PullRecorder {
   /** Returns whether it is durable. The last room on a disk is left to the writes that free some. */
   async #write(change: (transaction: Transaction) => Promise<void>): Promise<boolean> {
     const { metadata, telemetry } = this.#deps;
-    const isFull = this.#isRunning && metadata.holds.reason("disk") !== undefined;
+    const isFull = this.#isRunning && metadata.writeGate.reason("disk") !== undefined;
     if (isFull || metadata.fenceReason() !== undefined) return false;
     try {
       await metadata.transact(metadata.self.node, change);

@@ -6,7 +6,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { ChainError } from "../../storage/replication/hash-chain.ts";
 import type { Arrived } from "../../storage/replication/merge-remote.ts";
-import { countWanBytes } from "../status/wan-bytes.ts";
+import { countWanBytes } from "../runtime/wan-bytes.ts";
 
 type Deps = { readonly metadata: Metadata; readonly telemetry: Telemetry };
 export type Sender = { readonly nodeInfo: Pick<NodeInfo, "node" | "region"> };

@@ -6,13 +6,13 @@ import type { Random } from "../../ports/random.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { WantedContent } from "../../storage/replication/replication-source.ts";
+import type { WantedContent } from "../../storage/metadata/replication-source.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { Tasks } from "../runtime/tasks.ts";
-import { countWanBytes } from "../status/wan-bytes.ts";
+import { countWanBytes } from "../runtime/wan-bytes.ts";
 
 export type FetchContentDeps = {
   readonly metadata: Metadata;

@@ -67,11 +67,11 @@ export class RollbackCheck {
 
   /** Makes all writes wait. To be called before anything can be written. */
   hold(): void {
-    this.#deps.metadata.holds.defer(() => this.#give({ kind: "write", nowMs: this.#nowMs() }));
+    this.#deps.metadata.writeGate.defer(() => this.#give({ kind: "write", nowMs: this.#nowMs() }));
   }
 
   start(): void {
-    if (!this.#deps.metadata.holds.isDeferring) return;
+    if (!this.#deps.metadata.writeGate.isDeferring) return;
     const { directory, membership } = this.#deps;
     const endings = [directory, membership].map((source) => source.onChanged(() => this.#lookAround()));
     this.#stopListening = () => {
@@ -86,13 +86,13 @@ export class RollbackCheck {
     this.#alarm.cancel();
     this.#retry?.cancel();
     await this.#tasks.ended();
-    if (this.#deps.metadata.holds.isDeferring) this.#refuseWrites("it is shutting down");
+    if (this.#deps.metadata.writeGate.isDeferring) this.#refuseWrites("it is shutting down");
   }
 
   #refuseWrites(reason: string): void {
-    const { holds } = this.#deps.metadata;
-    holds.hold("identity", reason);
-    holds.resume();
+    const { writeGate } = this.#deps.metadata;
+    writeGate.hold("identity", reason);
+    writeGate.resume();
   }
 
   /** Called when a peer holds `head` ops of `origin`, this node's own, and fewer or other ones are here. */
@@ -142,7 +142,7 @@ export class RollbackCheck {
         this.#alarm.cancel();
         this.#stopListening();
         if (effect.doubt !== undefined) this.#seal(this.#origin, effect.doubt);
-        else if (this.#sealed.size === 0) this.#deps.metadata.holds.resume();
+        else if (this.#sealed.size === 0) this.#deps.metadata.writeGate.resume();
     }
   }
 
@@ -193,7 +193,7 @@ export class RollbackCheck {
     telemetry.count("meridian_origins_sealed_total", { reason });
     telemetry.log("warn", SEALED[reason], { sealed, held, ...evidence, origin });
     onNewOrigin();
-    metadata.holds.lift("identity");
-    metadata.holds.resume();
+    metadata.writeGate.lift("identity");
+    metadata.writeGate.resume();
   }
 }

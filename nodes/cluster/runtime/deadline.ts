@@ -1,4 +1,5 @@
 import type { Timers } from "../../ports/timers.ts";
+import { Notifier } from "./notifier.ts";
 
 /**
  * Makes a call with a signal that aborts after `limitMs`, or when `signal` does, until the call has ended. It does
@@ -34,4 +35,9 @@ export async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): P
   } finally {
     signal.removeEventListener("abort", onAbort);
   }
+}
+
+/** Resolves after `delayMs`, rounded up, or when `signal` aborts, and never rejects. */
+export async function pause(timers: Timers, delayMs: number, signal: AbortSignal): Promise<void> {
+  await new Notifier().nextWithin(timers, delayMs, signal);
 }

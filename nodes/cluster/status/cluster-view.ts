@@ -108,7 +108,7 @@ export class ClusterView {
       nodeInfo: self(),
       held: metadata.versionVector(),
       parked,
-      isLeaving: metadata.holds.reason("leaving") !== undefined,
+      isLeaving: metadata.writeGate.reason("leaving") !== undefined,
       refusesBlobs: metadata.fenceReason() !== undefined || watchDisk.shortage !== undefined,
       writeRefusal: writeRefusal(this.#deps),
       uptimeMs: clock.monotonicMs() - this.#startedMs,

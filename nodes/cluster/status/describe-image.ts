@@ -8,7 +8,7 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { describeUnserved, type Part } from "../../storage/images/direct-parts.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import { findWrongSize } from "../../storage/images/wrong-size.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 
 /** Maximum number of missing parts that are listed; the counts include the others. */
 const MISSING_TOLD_MAX = 1_000;

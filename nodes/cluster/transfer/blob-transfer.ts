@@ -21,12 +21,12 @@ import { BlobFetch, type BlobFetchEffect, type BlobFetchInput } from "../../prot
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
 import type { PartialBlobs } from "../../storage/blobs/partial-blobs.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { Alarm } from "../runtime/alarm.ts";
 import { Driver } from "../runtime/driver.ts";
 import { Tasks } from "../runtime/tasks.ts";
-import { countWanBytes } from "../status/wan-bytes.ts";
+import { countWanBytes } from "../runtime/wan-bytes.ts";
 import { findHolders, findHoldersAmongNew, type HolderFound } from "./find-holders.ts";
 import { type GatewayDeps, gatewayFor } from "./gateway.ts";
 import { GrowingBlob } from "./growing-blob.ts";

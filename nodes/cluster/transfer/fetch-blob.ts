@@ -98,7 +98,7 @@ export class FetchBlob {
    * @throws {RegistryError} `UNAVAILABLE` when no node that can be reached holds it, or the transfer fails;
    * `DENIED` when the blob is barred from this region.
    */
-  async bring(digest: Digest, signal: AbortSignal, priority: Priority = "background"): Promise<void> {
+  async prefetch(digest: Digest, signal: AbortSignal, priority: Priority = "background"): Promise<void> {
     const { metadata, residency } = this.#deps;
     await residency.expectNotBarred(digest, metadata.self.region);
     const blob = await this.#open({ repo: await metadata.reader.repositoryOfBlob(digest), digest, priority }, signal);

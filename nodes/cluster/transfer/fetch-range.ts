@@ -9,7 +9,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
-import { countWanBytes } from "../status/wan-bytes.ts";
+import { countWanBytes } from "../runtime/wan-bytes.ts";
 import type { FetchBlob, FetchBlobDeps } from "./fetch-blob.ts";
 import type { FetchedBlob, FetchedFrom } from "./fetched-blob.ts";
 import { findHolders, type HolderFound } from "./find-holders.ts";

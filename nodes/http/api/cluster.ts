@@ -52,7 +52,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       const webhooks = operations.events.webhooks();
       const isEvicted = members.some(({ isSelf, status }) => isSelf && status === "evicted");
       const stranded = isEvicted
-        ? await operations.placement.stranded((repo) => caller.may("pull", repo), signal)
+        ? await operations.copies.stranded((repo) => caller.may("pull", repo), signal)
         : undefined;
       const scrub = scrubJson(operations.describeScrub.run());
       return {
@@ -78,7 +78,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
     handle: async ({ signal }, { operations }) => {
       const [lag, census] = await Promise.all([
         operations.clusterView.lag(signal),
-        operations.placement.census.current(OVERVIEW_WAIT_MS, signal),
+        operations.copies.census.current(OVERVIEW_WAIT_MS, signal),
       ]);
       const entries = lag.map(({ isReachable, pendingOps, lagMs, roundTripMs, ...pair }) => ({
         ...pair,

@@ -33,18 +33,18 @@ export const COPIES_ROUTES: readonly Route[] = [
         if (node !== undefined) return node;
         throw new RegistryError("NAME_UNKNOWN", { members }, { message: "no member has this name" });
       });
-      const { count, images, unreachable } = await operations.placement.lastCopiesOn(nodes, signal);
+      const { count, images, unreachable } = await operations.copies.lastCopiesOn(nodes, signal);
       return { count, images: [...images], unreachable: [...unreachable] };
     },
   }),
 ];
 
 export async function copiesJson(
-  { placement: { census, map, lineage } }: Operations,
+  { copies: { census }, placement: { map, upgradeState } }: Operations,
   { caller, signal }: { readonly caller: Caller; readonly signal: AbortSignal },
   waitMs: number,
 ): Promise<CopiesJson> {
-  const awaitingFirstPolicy = !map.isEnforced && lineage.current() === "upgraded";
+  const awaitingFirstPolicy = !map.isEnforced && upgradeState.current() === "upgraded";
   const result = await census.current(waitMs, signal);
   if (result === undefined) return { awaitingFirstPolicy, stale: true, images: [], paused: [], unreachable: [] };
 

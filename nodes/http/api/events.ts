@@ -1,9 +1,9 @@
 import { EVENT_TYPES, EventSchema, EventsQuerySchema } from "../../../shared/api/events.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
-import { parseDuration } from "../../../shared/config/units.ts";
+import { isWellFormedGlob } from "../../../shared/glob/glob.ts";
+import { globProblem } from "../../../shared/glob/syntax.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { globProblem } from "../../../shared/policy/glob/syntax.ts";
-import { isWellFormedGlob } from "../../../shared/policy/glob.ts";
+import { parseDuration } from "../../../shared/units.ts";
 import { type EventFilter, eventFilter } from "../../cluster/events/cloud-event.ts";
 import { CURSOR_PATTERN, type EventMessage } from "../../cluster/events/event-stream.ts";
 import type { Principal } from "../auth/principal.ts";

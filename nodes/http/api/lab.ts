@@ -2,8 +2,8 @@
 import type { Static, TSchema } from "typebox";
 import { Check } from "typebox/schema";
 import { LabCommandSchema, LabDoneSchema, LabSchema } from "../../../shared/api/lab.ts";
-import { isLoopbackHost, parseHostPort } from "../../../shared/cluster/host-port.ts";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
+import { isLoopbackHost, parseHostPort } from "../../../shared/host-port.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Call, HandlerDeps, Route } from "../request/call.ts";
 import { apiRoute } from "./api-route.ts";

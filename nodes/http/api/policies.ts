@@ -58,7 +58,7 @@ export const POLICY_ROUTES: readonly Route[] = [
     response: PolicyPlanSchema,
     handle: async ({ json, signal }, { operations }) => {
       const policy = await operations.applyPolicy.draftOrCurrent(json.text);
-      const { images, regions, unreachable } = await operations.placement.plan(policy, signal);
+      const { images, regions, unreachable } = await operations.copies.plan(policy, signal);
       const retention = await operations.retention.plan(policy, signal);
       const quotas = await operations.quotas.usage(policy);
       const removedProtections = operations.applyPolicy.removedBy(policy);

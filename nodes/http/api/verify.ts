@@ -37,8 +37,8 @@ export const VERIFY_ROUTES: readonly Route[] = [
         more: hasMore,
       }));
       const unheard = [...operations.clusterView.unheard()];
-      const stores = [...(await operations.placement.checkStores.all(CHECK_WAIT_MS, signal))];
-      operations.placement.census.invalidate();
+      const stores = [...(await operations.copies.checkStores.all(CHECK_WAIT_MS, signal))];
+      operations.copies.census.invalidate();
       const copies = await copiesJson(operations, { caller, signal }, COUNT_WAIT_MS);
       return { node: self.node, nodes, unheard, copies, stores };
     },
@@ -52,7 +52,7 @@ export const VERIFY_ROUTES: readonly Route[] = [
     response: HashedPageSchema,
     handle: async ({ json, signal }, { operations }) => {
       const request = { after: json.after === undefined ? undefined : parseDigest(json.after), isDeep: true };
-      const { next, ...sums } = await operations.placement.checkStores.page(json.node, request, signal);
+      const { next, ...sums } = await operations.copies.checkStores.page(json.node, request, signal);
       return { ...sums, ...defined({ next }) };
     },
   }),

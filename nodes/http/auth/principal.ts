@@ -1,6 +1,6 @@
 import type { AccessKind } from "../../../shared/api/access.ts";
 import { ANONYMOUS, type Caller, type Right } from "../../../shared/auth/caller.ts";
-import type { Accounts } from "../../cluster/accounts/accounts.ts";
+import type { Accounts } from "../../cluster/accounts.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { isInScope, type Scope } from "./scope.ts";
 import { UnauthorizedError } from "./unauthorized-error.ts";

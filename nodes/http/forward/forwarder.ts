@@ -11,9 +11,8 @@ import { BlockList } from "node:net";
 import type { Readable } from "node:stream";
 import type { TLSSocket } from "node:tls";
 import type { buildConnector, Dispatcher, Pool } from "undici";
-
-import { isLoopbackHost } from "../../../shared/cluster/host-port.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { isLoopbackHost } from "../../../shared/host-port.ts";
 import { FORWARDED_BY, type RequestSource } from "../request/request-source.ts";
 
 const CONNECT_TIMEOUT_MS = 3_000;

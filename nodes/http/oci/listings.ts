@@ -3,7 +3,7 @@ import { parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { OCI_IMAGE_INDEX } from "../../../shared/oci/media-types.ts";
 import { parseRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Referrer } from "../../storage/metadata/lists.ts";
+import type { Referrer } from "../../storage/reader/lists.ts";
 import { type Call, type HandlerDeps, pathParam } from "../request/call.ts";
 import { stalenessHeaders } from "../request/meridian-headers.ts";
 import { linkToNext, parsePage } from "../response/page.ts";

@@ -1,9 +1,9 @@
 import type { IncomingHttpHeaders } from "node:http";
 import type { FastifySchema } from "fastify";
 import type { AccessKind } from "../../../shared/api/access.ts";
-import { formatHostPort, type HostPort } from "../../../shared/cluster/host-port.ts";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import type { FairQueue } from "../../../shared/collections/fair-queue.ts";
+import { formatHostPort, type HostPort } from "../../../shared/host-port.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Health } from "../../node.ts";

@@ -1,10 +1,9 @@
 /** Where a request comes from. Any client can send forwarding headers, so they count only from proxies and peers. */
 import type { IncomingMessage } from "node:http";
 import { BlockList, isIP, type Socket } from "node:net";
-
-import { parseHostPort } from "../../../shared/cluster/host-port.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { parseSubnet } from "../../../shared/cluster/subnet.ts";
+import { parseHostPort } from "../../../shared/host-port.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 
 /** Names the node that forwarded a request. The receiver answers or refuses it, and never forwards it again. */

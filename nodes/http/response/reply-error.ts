@@ -16,8 +16,8 @@ import {
   type RegistryErrorCode,
   type RegistryErrorOptions,
 } from "../../../shared/oci/errors.ts";
-import { tooManyFiles } from "../../storage/blobs/disk-full.ts";
-import { DamagedRowError } from "../../storage/kv/envelope.ts";
+import { DamagedRowError } from "../../storage/schema/envelope.ts";
+import { tooManyFiles } from "../../storage/writer/disk-full.ts";
 import { type Headers, jsonReply, type Reply } from "./reply.ts";
 
 type ErrorEntry = { readonly code: RegistryErrorCode; readonly message: string; readonly detail?: unknown };

@@ -9,10 +9,10 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { type FastifyInstance, fastify } from "fastify";
-import type { HostPort } from "../../../shared/cluster/host-port.ts";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import type { ConnectionLimits } from "../../../shared/collections/client-connections.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
+import type { HostPort } from "../../../shared/host-port.ts";
 import { InvariantError, invariant } from "../../../shared/invariant.ts";
 import {
   CONNECTIONS_MAX,

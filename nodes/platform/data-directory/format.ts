@@ -4,7 +4,7 @@
  *
  *   1. the journal, from which all metadata can be rebuilt, is copied to `format-N.backup/`, whole or not at all
  *   2. `format.json` gets the new format and `upgradingFrom`, so that the earlier version refuses the directory
- *   3. the rows are changed (`storage/schema/upgrades.ts`); a start that finds `upgradingFrom` goes on here
+ *   3. the rows are changed (`storage/repair/upgrades.ts`); a start that finds `upgradingFrom` goes on here
  *   4. `upgradingFrom` is removed
  */
 import { open, readdir, rename, rm } from "node:fs/promises";
@@ -14,7 +14,7 @@ import { VERSION } from "../../../shared/version.ts";
 import type { Kv } from "../../ports/kv.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { commitInGroups } from "../../storage/kv/commit-in-groups.ts";
-import { DATA_FORMAT, UPGRADES } from "../../storage/schema/upgrades.ts";
+import { DATA_FORMAT, UPGRADES } from "../../storage/repair/upgrades.ts";
 import { DataDirectoryError } from "./data-directory-error.ts";
 import { usingDisk } from "./disk-failure.ts";
 import { makeFolder, syncFolder, writeWhole } from "./folders.ts";

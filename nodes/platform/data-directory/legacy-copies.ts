@@ -10,8 +10,8 @@ import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import type { KvEntry } from "../../ports/kv.ts";
 import type { Remains } from "../../ports/row-store.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { isSealed } from "../../storage/kv/envelope.ts";
 import { decodeBatch } from "../../storage/kv/journal-record.ts";
+import { isSealed } from "../../storage/schema/envelope.ts";
 import { namesIn, syncFolder, writeWhole } from "./folders.ts";
 
 export const LEGACY_SPARES = join("blobs", "spares");

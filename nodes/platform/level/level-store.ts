@@ -29,7 +29,7 @@ import { invariant } from "../../../shared/invariant.ts";
 import { JOURNAL_BULK_FACTOR, JOURNAL_SEGMENT_BYTES } from "../../../shared/limits.ts";
 import type { KvEntries, KvEntry, KvRange, KvWrite } from "../../ports/kv.ts";
 import type { Remains, RowStore, RowStorePlace } from "../../ports/row-store.ts";
-import { DamagedRowError } from "../../storage/kv/envelope.ts";
+import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import { stampAt } from "../blobs/file-stamp.ts";
 import { usingDisk } from "../data-directory/disk-failure.ts";
 import { makeFolder, PRIVATE_FILE, syncFolder } from "../data-directory/folders.ts";

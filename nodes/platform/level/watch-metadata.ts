@@ -3,8 +3,8 @@ import { METADATA_CHECK_MS, METADATA_CHECK_START_MS } from "../../../shared/limi
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { JournaledKv } from "../../storage/kv/journaled-kv.ts";
-import { StoredView } from "../../storage/metadata/view.ts";
-import { wrongCounters } from "../../storage/repair/recount.ts";
+import { StoredView } from "../../storage/rows/view.ts";
+import { wrongCounters } from "../../storage/writer/recount.ts";
 
 /** Pause of that check after each mebibyte of the journal, and each thousand rows. */
 const METADATA_CHECK_PAUSE_MS = 20;

@@ -2,9 +2,9 @@ import type { GrantJson } from "../../../shared/api/accounts.ts";
 import { GRANTS, grantName } from "../../../shared/auth/account.ts";
 import { ANONYMOUS, type Right } from "../../../shared/auth/caller.ts";
 import { documentKey } from "../../../shared/crdt/document.ts";
+import { globProblem } from "../../../shared/glob/syntax.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { globProblem } from "../../../shared/policy/glob/syntax.ts";
-import type { Accounts } from "../../cluster/accounts/accounts.ts";
+import type { Accounts } from "../../cluster/accounts.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { unknownAccount } from "./manage-accounts.ts";
 

@@ -10,9 +10,9 @@ import {
 } from "../../../shared/auth/account.ts";
 import { REMOVALS, seenRemovals } from "../../../shared/auth/removal.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Accounts } from "../../cluster/accounts/accounts.ts";
+import type { Accounts } from "../../cluster/accounts.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { Transaction } from "../../storage/metadata/transaction.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
 
 type Deps = { readonly metadata: Metadata; readonly accounts: Accounts };
 

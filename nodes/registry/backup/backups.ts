@@ -16,7 +16,7 @@ import type { Timer } from "../../ports/timers.ts";
 import { dumpMetadata } from "../../storage/backup/metadata-dump.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { DATA_FORMAT } from "../../storage/schema/upgrades.ts";
+import { DATA_FORMAT } from "../../storage/repair/upgrades.ts";
 import { type CatchUpDeps, catchUp } from "./catch-up.ts";
 
 const ID_BYTES = 16;

@@ -1,6 +1,6 @@
 /** Brings a node up to date before a snapshot that is to contain every image of the cluster. */
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
-import { type SyncBarrierDeps, syncBarrier } from "../../cluster/policy/sync-barrier.ts";
+import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/sync-barrier.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { PeerLink } from "../../ports/peers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";

@@ -1,7 +1,7 @@
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 
 /**
  * Whether a repository has a blob, as far as this node knows. `removed` holds until an op brings the blob back: a peer
@@ -10,7 +10,11 @@ import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
  */
 export type BlobLinkState = "linked" | "removed" | "unknown";
 
-export async function standingOf(reader: MetadataReader, repo: RepositoryName, digest: Digest): Promise<BlobLinkState> {
+export async function linkStateOf(
+  reader: MetadataReader,
+  repo: RepositoryName,
+  digest: Digest,
+): Promise<BlobLinkState> {
   if (await reader.linksBlob(repo, digest)) return "linked";
   const mark = winnerOf(await reader.register({ kind: "blob", repo, digest }));
   return mark?.value.kind === "removed" ? "removed" : "unknown";

@@ -8,7 +8,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
 import { expectDeletable } from "../policy/immutable-tags.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
-import { standingOf } from "./blob-link-state.ts";
+import { linkStateOf } from "./blob-link-state.ts";
 
 export type DeleteBlobRequest = {
   readonly repo: RepositoryName;
@@ -41,14 +41,14 @@ export class DeleteBlob {
    */
   async run({ repo, digest, actor }: DeleteBlobRequest, signal: AbortSignal): Promise<CausalToken | undefined> {
     const { metadata, askPeers } = this.#deps;
-    const standing = await standingOf(metadata.reader, repo, digest);
-    const isAsked = standing === "unknown";
+    const linkState = await linkStateOf(metadata.reader, repo, digest);
+    const isAsked = linkState === "unknown";
     const there = isAsked ? (await askPeers.everybody(repo, [digest], signal)).get(digest) : undefined;
     const expectSignaturesKept = await this.#deps.signatures.prepare(repo, [{ kind: "digest", digest }]);
 
     const { token } = await metadata.transact(actor, async (transaction) => {
-      const standingNow = await standingOf(transaction, repo, digest);
-      const isLinked = standingNow === "linked" || (standingNow === "unknown" && there?.isLinked === true);
+      const linkStateNow = await linkStateOf(transaction, repo, digest);
+      const isLinked = linkStateNow === "linked" || (linkStateNow === "unknown" && there?.isLinked === true);
       if (!isLinked) throw new RegistryError("BLOB_UNKNOWN", { digest });
       await expectDeletable(transaction, this.#deps.policy.current(), repo, digest);
       await expectSignaturesKept(transaction);

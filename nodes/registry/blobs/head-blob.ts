@@ -3,9 +3,9 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
-import { standingOf } from "./blob-link-state.ts";
+import { linkStateOf } from "./blob-link-state.ts";
 import type { HeldBlobs } from "./held-blobs.ts";
 import type { BlobSource } from "./pull-blob.ts";
 
@@ -51,9 +51,9 @@ export class HeadBlob {
     const heldBytes = await held.sizeOf(repo, digest);
     if (heldBytes !== undefined && (await blobs.pins.pinForClient(digest))) return { size: heldBytes, source: "local" };
 
-    const standing = await standingOf(reader, repo, digest);
-    if (standing === "removed") throw new RegistryError("BLOB_UNKNOWN", { digest });
-    const isLinked = standing === "linked";
+    const linkState = await linkStateOf(reader, repo, digest);
+    if (linkState === "removed") throw new RegistryError("BLOB_UNKNOWN", { digest });
+    const isLinked = linkState === "linked";
     const size = await reader.blobSize(digest);
     const elsewhere = (await askPeers.near(repo, [digest], signal)).get(digest);
     if (elsewhere === undefined || !(isLinked || elsewhere.isLinked)) {

@@ -1,7 +1,8 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { QueryCache, type RowSource } from "../../storage/metadata/query-cache.ts";
-import { standingOf } from "./blob-link-state.ts";
+import { QueryCache } from "../../storage/reader/query-cache.ts";
+import type { RowSource } from "../../storage/rows/view.ts";
+import { linkStateOf } from "./blob-link-state.ts";
 
 /** Cache of whether a repository has a blob, as asked lately. */
 const BLOB_LINK_MEMORY_BYTES_MAX = 8 * 1024 * 1024;
@@ -29,7 +30,7 @@ export class HeldBlobs {
   async sizeOf(repo: RepositoryName, digest: Digest): Promise<number | undefined> {
     if (this.#lost.has(digest)) return undefined;
     return await this.#sizes.get(nameOf(repo, digest), async (reader) =>
-      (await standingOf(reader, repo, digest)) === "linked" ? await reader.blobSize(digest) : undefined,
+      (await linkStateOf(reader, repo, digest)) === "linked" ? await reader.blobSize(digest) : undefined,
     );
   }
 }

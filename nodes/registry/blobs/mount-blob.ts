@@ -6,11 +6,11 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { findMountSource } from "../../storage/blobs/mount-source.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { LinkedBlob } from "../../storage/uploads/uploads.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
 import type { Gate } from "../security/gate/gate.ts";
-import { standingOf } from "./blob-link-state.ts";
+import { linkStateOf } from "./blob-link-state.ts";
 
 export type MountBlobRequest = {
   readonly repo: RepositoryName;
@@ -55,17 +55,17 @@ export class MountBlob {
     // The target may have no gate.
     if (from !== repo && (await this.#deps.gate.check("blob", from, digest)) !== undefined) return undefined;
     // The link would be here alone.
-    if (metadata.holds.reason("leaving") !== undefined) return undefined;
+    if (metadata.writeGate.reason("leaving") !== undefined) return undefined;
     const isHeld = async (reader: MetadataReader): Promise<boolean> =>
       !blobs.lost.has(digest) && (await reader.blobSize(digest)) !== undefined;
-    const standing = await standingOf(metadata.reader, from, digest);
-    if (standing === "removed") return undefined;
-    const isHere = standing === "linked" && (await isHeld(metadata.reader));
+    const linkState = await linkStateOf(metadata.reader, from, digest);
+    if (linkState === "removed") return undefined;
+    const isHere = linkState === "linked" && (await isHeld(metadata.reader));
     const there = isHere ? undefined : (await askPeers.near(from, [digest], signal)).get(digest);
 
     const { result: isMounted, token } = await metadata.transact(actor, async (transaction) => {
-      const standingNow = await standingOf(transaction, from, digest);
-      const isLinked = standingNow === "linked" || (standingNow === "unknown" && there?.isLinked === true);
+      const linkStateNow = await linkStateOf(transaction, from, digest);
+      const isLinked = linkStateNow === "linked" || (linkStateNow === "unknown" && there?.isLinked === true);
       const isHereNow = await isHeld(transaction);
       const isThere = there?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true;
       if (!isLinked || !(isHereNow || isThere)) return false;

@@ -7,9 +7,9 @@ import { type FetchedBlob, type FetchedFrom, localBlob } from "../../cluster/tra
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Puller, PullGate } from "../security/gate/pull-gate.ts";
-import { standingOf } from "./blob-link-state.ts";
+import { linkStateOf } from "./blob-link-state.ts";
 import type { HeldBlobs } from "./held-blobs.ts";
 
 const FROM_HERE = Object.freeze({ source: "local" });
@@ -68,7 +68,7 @@ export class PullBlob {
     const isHeld = (await this.#deps.held.sizeOf(repo, digest)) !== undefined;
     const local = isHeld ? await this.#openLocal(digest) : undefined;
     if (local !== undefined) return local;
-    if ((await standingOf(this.#deps.reader, repo, digest)) === "removed") {
+    if ((await linkStateOf(this.#deps.reader, repo, digest)) === "removed") {
       throw new RegistryError("BLOB_UNKNOWN", { digest });
     }
     return await (options.isPartial === true ? this.#deps.fetchRange : this.#deps.fetchBlob).open(repo, digest, signal);

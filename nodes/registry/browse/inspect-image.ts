@@ -13,7 +13,7 @@ import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import { isImageConfigMediaType } from "../../../shared/oci/media-types.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { type ImageConfig, type ImageConfigDeps, readImageConfig } from "./image-config.ts";
 
 const LISTED_MAX = 100;

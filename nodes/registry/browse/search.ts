@@ -2,8 +2,8 @@ import type { FoundRepositoriesJson } from "../../../shared/api/images.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import type { Lists, Page } from "../../storage/metadata/lists.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { Lists, Page } from "../../storage/reader/lists.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { filteredPageOf, type ListPage } from "../lists/list-page.ts";
 
 const FIRST_TAGS = 4;

@@ -3,8 +3,8 @@ import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { ClusterMember, MemberStatus } from "../../../shared/cluster/member.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Accounts } from "../../cluster/accounts/accounts.ts";
-import type { LeaveCluster } from "../../cluster/membership/leave-cluster.ts";
+import type { Accounts } from "../../cluster/accounts.ts";
+import type { LeaveCluster } from "../../cluster/leaving/leave-cluster.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 
 /** How long a leaving node waits for others to hold what it wrote and the blobs that only it had. */

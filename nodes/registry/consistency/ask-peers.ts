@@ -21,8 +21,8 @@ import type { PeerDirectory, ReachablePeer } from "../../cluster/membership/peer
 import { within } from "../../cluster/runtime/deadline.ts";
 import type { BlobFound } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
-import type { Pins } from "../../storage/gc/pins.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { Pins } from "../../storage/blobs/pins.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 
 /** Content that a peer holds. */
 export type HeldElsewhere = {

@@ -1,4 +1,4 @@
-import { type SyncBarrierDeps, syncBarrier } from "../../cluster/policy/sync-barrier.ts";
+import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/sync-barrier.ts";
 
 const CATCH_UP_MS_MAX = 5_000;
 

@@ -9,7 +9,7 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { PurgeAnswer, PurgeStep, PurgeTarget } from "../../../shared/cluster/purge-step.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Accounts } from "../../cluster/accounts/accounts.ts";
+import type { Accounts } from "../../cluster/accounts.ts";
 import { type AskMembersDeps, askMembers, CYCLE_TIMEOUT_MS } from "../../cluster/gc/ask-members.ts";
 import type { Collector } from "../../cluster/gc/collector.ts";
 import { expectNoOutdatedMembers } from "../../cluster/membership/outdated-members.ts";

@@ -1,6 +1,6 @@
 import type { Caller } from "../../../shared/auth/caller.ts";
-import type { Page } from "../../storage/metadata/lists.ts";
-import type { Conflict, MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { Page } from "../../storage/reader/lists.ts";
+import type { Conflict, MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { type OverruledDelete, overruledDeletes } from "../overrule/overruled-deletes.ts";
 import { filteredPageOf, type ListPage, pageOf } from "./list-page.ts";
 

@@ -1,6 +1,6 @@
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Move } from "../../storage/registers/history.ts";
 
 /** The last moves of a tag, newest first: who, where, when, from what to what. */

@@ -1,4 +1,4 @@
-import type { Page } from "../../storage/metadata/lists.ts";
+import type { Page } from "../../storage/reader/lists.ts";
 
 export type ListPage<Entry> = {
   readonly entries: readonly Entry[];

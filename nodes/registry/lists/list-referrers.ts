@@ -1,7 +1,7 @@
 import { REFERRERS_PAGE_BYTES_MAX, REFERRERS_SKIPPED_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Lists, Referrer } from "../../storage/metadata/lists.ts";
+import type { Lists, Referrer } from "../../storage/reader/lists.ts";
 
 export type ListReferrersRequest = {
   readonly repo: RepositoryName;

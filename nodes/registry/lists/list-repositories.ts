@@ -1,6 +1,6 @@
 import type { Caller } from "../../../shared/auth/caller.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Lists, Page } from "../../storage/metadata/lists.ts";
+import type { Lists, Page } from "../../storage/reader/lists.ts";
 import { filteredPageOf, type ListPage } from "./list-page.ts";
 
 /** Repositories that hold a manifest, in byte order. */

@@ -1,8 +1,8 @@
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { askLastPulls, type LastPulls, type LastPullsDeps } from "../../cluster/pulls/last-pulls.ts";
-import type { Lists, Page } from "../../storage/metadata/lists.ts";
-import type { MetadataReader, TagState } from "../../storage/metadata/metadata-reader.ts";
+import type { Lists, Page } from "../../storage/reader/lists.ts";
+import type { MetadataReader, TagState } from "../../storage/reader/metadata-reader.ts";
 import { type ListPage, pageOf } from "./list-page.ts";
 
 export type NamedTagState = TagState & { readonly tag: Tag };

@@ -1,7 +1,7 @@
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import type { Lists, Page } from "../../storage/metadata/lists.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { Lists, Page } from "../../storage/reader/lists.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { type ListPage, pageOf } from "./list-page.ts";
 
 /** The tags of a repository in byte order. */

@@ -5,7 +5,7 @@ import type { Reference, RepositoryName, Tag } from "../../../shared/oci/referen
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { Transaction } from "../../storage/metadata/transaction.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
 import { expectDeletable, expectTagWritable } from "../policy/immutable-tags.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
 import { digestNow, expectPrecondition, type Precondition } from "./precondition.ts";

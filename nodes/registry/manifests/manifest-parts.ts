@@ -8,8 +8,8 @@ import type { Manifest } from "../../../shared/oci/manifest.ts";
 import { isIndexMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
-import type { Transaction } from "../../storage/metadata/transaction.ts";
-import { standingOf } from "../blobs/blob-link-state.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
+import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { HeldElsewhere } from "../consistency/ask-peers.ts";
 import { outOfReach } from "../consistency/out-of-reach.ts";
 
@@ -112,10 +112,10 @@ export async function hasBlob(
   digest: Digest,
   { isKnown, elsewhere }: { readonly isKnown: boolean; readonly elsewhere: Elsewhere },
 ): Promise<boolean> {
-  const standing = await standingOf(transaction, repo, digest);
+  const linkState = await linkStateOf(transaction, repo, digest);
   const reported = elsewhere.get(digest);
   const there = reported?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true ? reported : undefined;
-  switch (standing) {
+  switch (linkState) {
     case "removed":
       return false;
     case "linked":

@@ -5,8 +5,8 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
-import type { Transaction } from "../../storage/metadata/transaction.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
 
 /** Digests to compare with the one that the reference names now; `any` matches whatever exists. */
 type DigestSet = "any" | readonly string[];

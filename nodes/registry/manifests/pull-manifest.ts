@@ -6,8 +6,9 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
-import { QueryCache, type RowSource } from "../../storage/metadata/query-cache.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { QueryCache } from "../../storage/reader/query-cache.ts";
+import type { RowSource } from "../../storage/rows/view.ts";
 import { outOfReach, type ToldOfManifest } from "../consistency/out-of-reach.ts";
 import type { Puller, PullGate } from "../security/gate/pull-gate.ts";
 

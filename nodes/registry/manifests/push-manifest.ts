@@ -20,19 +20,19 @@ import { firstMatch } from "../../../shared/policy/rule.ts";
 import { mayDeleteManifests } from "../../../shared/policy/sections/retention.ts";
 import { expectNoOutdatedMembers, type MemberSources } from "../../cluster/membership/outdated-members.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
+import { inheritResult } from "../../cluster/scanning/shared-results.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { findWrongSize } from "../../storage/images/wrong-size.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
-import type { Transaction } from "../../storage/metadata/transaction.ts";
-import { standingOf } from "../blobs/blob-link-state.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
+import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
-import { inheritResult } from "../security/shared-results.ts";
 import { type Elsewhere, expectParts, hasBlob, type Pushed, sparseChildren } from "./manifest-parts.ts";
 import { expectPrecondition, type Precondition } from "./precondition.ts";
 
@@ -249,7 +249,7 @@ async function lacksBlob(
   manifest: Manifest | undefined,
 ): Promise<boolean> {
   for (const { digest } of [...(manifest?.blobs ?? []), ...(manifest?.others ?? [])]) {
-    if ((await standingOf(transaction, repo, digest)) === "removed") return true;
+    if ((await linkStateOf(transaction, repo, digest)) === "removed") return true;
   }
   return false;
 }

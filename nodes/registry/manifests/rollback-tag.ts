@@ -3,7 +3,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { algorithmOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Move } from "../../storage/registers/history.ts";
 import type { Precondition } from "./precondition.ts";
 import type { PushedManifest, PushManifest, PushManifestRequest } from "./push-manifest.ts";

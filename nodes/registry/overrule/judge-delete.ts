@@ -17,7 +17,7 @@ import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { ANY_POLICY, POLICY_NAME } from "../../../shared/policy/stored-policy.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import {
   isDelete,
   type OwnDelete,

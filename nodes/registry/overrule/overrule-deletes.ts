@@ -16,12 +16,11 @@ import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
-import { type SyncBarrierDeps, syncBarrier } from "../../cluster/policy/sync-barrier.ts";
+import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/sync-barrier.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import { Tasks } from "../../cluster/runtime/tasks.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { findIncomplete } from "../../storage/gc/references.ts";
-import type { Transaction } from "../../storage/metadata/transaction.ts";
 import {
   addsPendingDelete,
   countMiss,
@@ -33,6 +32,7 @@ import {
   pendingDeletes,
   REPAIR_ACTOR,
 } from "../../storage/registers/pending-deletes.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
 import { Remains, type RemainsDeps } from "../undelete/remains.ts";
 import { judgeDelete, type Knowledge } from "./judge-delete.ts";
 import { record } from "./overruled-deletes.ts";

@@ -4,9 +4,9 @@ import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
 import { nameInScope } from "../../../shared/crdt/register-kinds.ts";
 import { isRepositoryName, isTag, type TagName } from "../../../shared/oci/reference.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
-import type { Transaction } from "../../storage/metadata/transaction.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { PartKey } from "../../storage/registers/pending-deletes.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { Need } from "./tags-needing.ts";
 
 export type OverruledDelete = TagName & {

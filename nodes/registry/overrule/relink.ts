@@ -4,8 +4,8 @@ import { linkValue } from "../../../shared/crdt/sparse.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
-import type { Transaction } from "../../storage/metadata/transaction.ts";
 import type { PartKey } from "../../storage/registers/pending-deletes.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
 import { planRestore, type RestorePlan } from "../undelete/plan-restore.ts";
 import type { Remains } from "../undelete/remains.ts";
 

@@ -3,7 +3,7 @@ import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { PartKey } from "../../storage/registers/pending-deletes.ts";
 
 /** One write of a tag, and what something is to its image. */

@@ -21,14 +21,14 @@ import {
 import { formatMistake } from "../../../shared/yaml/problem.ts";
 import type { YamlDocument } from "../../../shared/yaml/read-yaml.ts";
 import { decodeText } from "../../../shared/yaml/source-text.ts";
-import type { Accounts } from "../../cluster/accounts/accounts.ts";
+import type { Accounts } from "../../cluster/accounts.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
 import {
   expectNoOutdatedMembers,
   type MemberSources,
   outdatedMembers,
 } from "../../cluster/membership/outdated-members.ts";
-import { type SyncBarrierDeps, syncBarrier } from "../../cluster/policy/sync-barrier.ts";
+import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/sync-barrier.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 export type ApplyPolicyRequest = {

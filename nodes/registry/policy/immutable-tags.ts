@@ -8,7 +8,7 @@ import { expectKnown, type Policy } from "../../../shared/policy/policy.ts";
 import type { Rule } from "../../../shared/policy/rule.ts";
 import { firstMatch, formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { pendingDelete } from "../../storage/registers/pending-deletes.ts";
 
 /**

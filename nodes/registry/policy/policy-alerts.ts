@@ -2,14 +2,14 @@
 
 import type { ClusterJson } from "../../../shared/api/cluster.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
-import { globProblem } from "../../../shared/policy/glob/syntax.ts";
+import { globProblem } from "../../../shared/glob/syntax.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import {
   describeUnsatisfiable,
   type UnsatisfiableRule,
   unsatisfiableRules,
 } from "../../../shared/policy/unsatisfiable-rules.ts";
-import type { Accounts } from "../../cluster/accounts/accounts.ts";
+import type { Accounts } from "../../cluster/accounts.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
 
 type PolicyAlertsDeps = {

@@ -11,7 +11,7 @@ import {
   revisionOf,
 } from "../../../shared/policy/stored-policy.ts";
 import { quoted } from "../../../shared/yaml/problem.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Move } from "../../storage/registers/history.ts";
 
 const LISTED_MAX = 100;

@@ -18,13 +18,13 @@ import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { SecurityRule } from "../../../shared/policy/sections/security.ts";
 import { signs } from "../../../shared/security/cosign.ts";
 import { within } from "../../cluster/runtime/deadline.ts";
+import type { BlobContent } from "../../cluster/scanning/blob-content.ts";
+import { ImageReader } from "../../cluster/scanning/image-reader.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
-import type { BlobContent } from "../security/blob-content.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { SIGNATURE_BYTES_MAX, signatureLayersIn } from "../security/gate/check-signatures.ts";
 import { SIGNATURE_FETCH_MS_MAX } from "../security/gate/gate.ts";
-import { ImageReader } from "../security/image-reader.ts";
 import { immutableRefusal } from "./immutable-tags.ts";
 
 /** The delete of a manifest or a blob; or the delete of a tag, or its move `to` a manifest. */

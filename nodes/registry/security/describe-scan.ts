@@ -15,15 +15,15 @@ import { dayOf, isIgnored } from "../../../shared/policy/sections/security.ts";
 import { findingsIn, parseReport, SCAN_OUTPUT_BYTES_MAX } from "../../../shared/security/trivy-formats.ts";
 import { bySeverity, type ScanResult, type Verdict } from "../../../shared/security/verdict.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
+import type { BlobContent } from "../../cluster/scanning/blob-content.ts";
+import { type Classifier, UnclassifiedError } from "../../cluster/scanning/classifier.ts";
+import { ImageReader, isListedAttestation, type Leaf } from "../../cluster/scanning/image-reader.ts";
+import { hasScanner, scannersFor } from "../../cluster/scanning/scan-owner.ts";
+import { bestResult, type SharedResult } from "../../cluster/scanning/shared-results.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { BlobContent } from "./blob-content.ts";
-import { type Classifier, UnclassifiedError } from "./classifier.ts";
 import type { Gate } from "./gate/gate.ts";
-import { ImageReader, isListedAttestation, type Leaf } from "./image-reader.ts";
-import { hasScanner, scannersFor } from "./scanning/scan-owner.ts";
-import { bestResult, type SharedResult } from "./shared-results.ts";
 
 type DescribeScanDeps = MemberSources & {
   readonly metadata: Metadata;

@@ -5,23 +5,20 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { millisecondsOf } from "../../../shared/yaml/fields.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import type { PeerDirectory } from "../../cluster/membership/peer-directory.ts";
+import { BlobContent } from "../../cluster/scanning/blob-content.ts";
+import { Classifier } from "../../cluster/scanning/classifier.ts";
+import { ScanWatcher } from "../../cluster/scanning/scan-watcher.ts";
+import { VerdictStore, type VerdictStoreDeps } from "../../cluster/scanning/verdict-store.ts";
 import type { Transfers } from "../../cluster/transfer/transfers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { Uploads } from "../../storage/uploads/uploads.ts";
-import { allowedUploads } from "../blobs/allowed-uploads.ts";
-import { PushBlob } from "../blobs/push-blob.ts";
-import { BlobContent } from "./blob-content.ts";
-import { Classifier } from "./classifier.ts";
 import { DescribeScan } from "./describe-scan.ts";
 import { Gate } from "./gate/gate.ts";
-import { ScanWatcher } from "./scanning/scan-watcher.ts";
-import { VerdictStore } from "./scanning/verdict-store.ts";
 
 type SecurityDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "scanner"> & {
   readonly config: Pick<NodeConfig, "scanner">;
   readonly metadata: Metadata;
-  readonly uploads: Uploads;
+  readonly pushBlob: VerdictStoreDeps["pushBlob"];
   readonly transfers: Transfers;
   readonly policy: PolicyView;
   readonly directory: PeerDirectory;
@@ -34,7 +31,7 @@ export class Security {
   readonly #watcher: ScanWatcher | undefined;
 
   constructor(deps: SecurityDeps) {
-    const { config, metadata, uploads, transfers, scanner } = deps;
+    const { config, metadata, pushBlob, transfers, scanner } = deps;
     const content = new BlobContent(transfers);
     const classifier = new Classifier(content);
     this.gate = new Gate({ ...deps, content, classifier, rows: metadata.rowSource() });
@@ -44,7 +41,6 @@ export class Security {
     invariant(scanner !== undefined, "a node that is configured to scan has a scanner");
     const { concurrency, timeout, refresh } = config.scanner;
     const limits = { concurrency, timeoutMs: millisecondsOf(timeout), refreshMs: millisecondsOf(refresh) };
-    const pushBlob = new PushBlob({ uploads: allowedUploads(uploads, transfers.residency) });
     this.#watcher = new ScanWatcher({
       ...deps,
       ...limits,

@@ -3,7 +3,7 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { FormerTag } from "./deleted-images.ts";
 
 export type SkippedTag = { readonly tag: Tag; readonly reason: string };

@@ -1,5 +1,5 @@
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Page } from "../../storage/metadata/lists.ts";
+import type { Page } from "../../storage/reader/lists.ts";
 import { cursorOf, type DeletedImage, DeletedImages, IMAGES_AT_ONCE } from "./deleted-images.ts";
 import { type FreeTags, freeTags } from "./free-tags.ts";
 import { planRestore } from "./plan-restore.ts";

@@ -2,7 +2,7 @@
 import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
-import { standingOf } from "../blobs/blob-link-state.ts";
+import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { HeldElsewhere } from "../consistency/ask-peers.ts";
 import type { FoundManifest, Remains } from "./remains.ts";
 
@@ -46,7 +46,7 @@ export async function planRestore(
       }
       blobs.add(part.digest);
       // Without its link, the manifest may have been a sparse one that names blobs of other repositories.
-      if (found.link !== undefined || (await standingOf(reader, repo, part.digest)) !== "unknown") {
+      if (found.link !== undefined || (await linkStateOf(reader, repo, part.digest)) !== "unknown") {
         proven.add(part.digest);
       }
     }

@@ -15,7 +15,7 @@ import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { lastLink, type TagRemoval, tagRemovalsIn } from "../../storage/images/deletions.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { MetadataReader } from "../../storage/metadata/metadata-reader.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { AskPeers, HeldElsewhere } from "../consistency/ask-peers.ts";
 
 export type RemainsDeps = AskMembersDeps & {

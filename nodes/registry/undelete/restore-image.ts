@@ -15,8 +15,8 @@ import type { Placement } from "../../cluster/placement/placement.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { markRestored, restoreTag } from "../../storage/images/restore-marks.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { Transaction } from "../../storage/metadata/transaction.ts";
-import { standingOf } from "../blobs/blob-link-state.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
+import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { HeldElsewhere } from "../consistency/ask-peers.ts";
 import type { PushManifest } from "../manifests/push-manifest.ts";
 import type { Quotas } from "../policy/quotas.ts";
@@ -175,7 +175,7 @@ async function relinkBlobs(
       throw tryAgain(`${digest} may have been collected just now`);
     }
     held.set(digest, { size, region, isPinned, isLinked: true });
-    if ((await standingOf(transaction, repo, digest)) !== "removed") continue;
+    if ((await linkStateOf(transaction, repo, digest)) !== "removed") continue;
     await transaction.set({ kind: "blob", repo, digest }, { kind: "linked" });
     blobs.push(digest);
   }

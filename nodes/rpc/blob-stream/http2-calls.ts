@@ -117,9 +117,9 @@ export class Http2Calls {
     const cancel = (): void => stream.close(constants.NGHTTP2_CANCEL);
     signal.addEventListener("abort", cancel, { once: true });
     if (signal.aborted) cancel();
-    const requestPipeline = new MessageReception(stream, bytesMax, (memory) => this.#free(memory, stream));
+    const reception = new MessageReception(stream, bytesMax, (memory) => this.#free(memory, stream));
     try {
-      yield* requestPipeline.messages();
+      yield* reception.messages();
     } finally {
       signal.removeEventListener("abort", cancel);
       // A stream that the peer has ended would stay for as long as something of it is unread.

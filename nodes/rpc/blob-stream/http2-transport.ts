@@ -4,7 +4,7 @@
  */
 import { type ClientHttp2Session, connect as connectHttp2 } from "node:http2";
 import { connect, type Socket } from "node:net";
-import { parseHostPort } from "../../../shared/cluster/host-port.ts";
+import { parseHostPort } from "../../../shared/host-port.ts";
 import { RPC_WINDOW_BYTES } from "../../../shared/limits.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 import { OPEN_TIMEOUT_MS, type Transport } from "../client/connection.ts";

@@ -1,6 +1,6 @@
 import { connect } from "node:net";
-import { parseHostPort } from "../../../shared/cluster/host-port.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { parseHostPort } from "../../../shared/host-port.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 
 /**

@@ -1,8 +1,8 @@
 /** Converts errors to gRPC statuses on the side that answers, and statuses to errors on the side that asked. */
 import { Metadata, status } from "@grpc/grpc-js";
-import { parseHostPort } from "../../../shared/cluster/host-port.ts";
 import { OriginInUseError, PeerError, type PeerErrorKind } from "../../../shared/cluster/peer-error.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
+import { parseHostPort } from "../../../shared/host-port.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { REGISTRY_ERRORS, RegistryError, type RegistryErrorCode } from "../../../shared/oci/errors.ts";
 import { MalformedMessageError } from "./fields.ts";

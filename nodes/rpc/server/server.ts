@@ -8,8 +8,8 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Server as Listener, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
-import { formatHostPort, parseHostPort } from "../../../shared/cluster/host-port.ts";
 import { ClientConnections } from "../../../shared/collections/client-connections.ts";
+import { formatHostPort, parseHostPort } from "../../../shared/host-port.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { PEER_CONNECTIONS_MAX } from "../../../shared/limits.ts";
 import type { PeerAddress } from "../../ports/peers.ts";

@@ -10,8 +10,8 @@ import { connect, createSecureContext, createServer, type SecureContext, type Se
 import { LRUCache } from "lru-cache";
 
 import { certifiedNode } from "../../../shared/cluster/certified-node.ts";
-import { parseHostPort } from "../../../shared/cluster/host-port.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { parseHostPort } from "../../../shared/host-port.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { TlsSource } from "../../ports/tls.ts";

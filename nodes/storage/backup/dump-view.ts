@@ -2,8 +2,8 @@
 import { LRUCache } from "lru-cache";
 import { invariant } from "../../../shared/invariant.ts";
 import type { KvEntry } from "../../ports/kv.ts";
-import { unseal } from "../kv/envelope.ts";
-import type { Row, RowsOptions, View } from "../metadata/view.ts";
+import type { Row, RowsOptions, View } from "../rows/view.ts";
+import { unseal } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { batchesOfDump, rowsOfBatch } from "./metadata-dump.ts";
 

@@ -7,9 +7,9 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Part } from "../images/direct-parts.ts";
 import { type ManifestName, RepositoryGraph } from "../images/repository-graph.ts";
-import { MetadataReader } from "../metadata/metadata-reader.ts";
-import type { View } from "../metadata/view.ts";
+import { MetadataReader } from "../reader/metadata-reader.ts";
 import { readOrigins } from "../replication/origins.ts";
+import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeSelf } from "../schema/rows.ts";
 

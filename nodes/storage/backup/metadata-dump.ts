@@ -8,11 +8,11 @@ import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Kv, KvEntry, KvWrite } from "../../ports/kv.ts";
 import { commitInGroups } from "../kv/commit-in-groups.ts";
-import { seal, unseal } from "../kv/envelope.ts";
 import { decodeBatch, encodeBatch } from "../kv/journal-record.ts";
+import { UPGRADES } from "../repair/upgrades.ts";
+import { seal, unseal } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { encodeBlob } from "../schema/rows.ts";
-import { UPGRADES } from "../schema/upgrades.ts";
 
 const LENGTH_BYTES = 4;
 

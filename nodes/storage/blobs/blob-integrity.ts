@@ -19,7 +19,7 @@ import {
 import { InvariantError } from "../../../shared/invariant.ts";
 import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
-import { DamagedRowError } from "../kv/envelope.ts";
+import { DamagedRowError } from "../schema/envelope.ts";
 import type { BlobRemoval } from "./blob-removal.ts";
 import type { BlobState } from "./blob-state.ts";
 import { watchReads } from "./watch-reads.ts";

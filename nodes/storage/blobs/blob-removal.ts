@@ -4,7 +4,7 @@
  * going first, the leftover row would be reported as corruption.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { Transaction } from "../metadata/transaction.ts";
+import type { Transaction } from "../writer/transaction.ts";
 import type { BlobState } from "./blob-state.ts";
 
 /** Decides, in the transaction that drops the blob's row, whether it may go. It may write further rows. */

@@ -5,10 +5,10 @@ import type { BlobStore } from "../../ports/blob-store.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Metadata } from "../metadata/metadata.ts";
-import type { Transaction } from "../metadata/transaction.ts";
+import { diskFull, tooManyFiles } from "../writer/disk-full.ts";
 import { writesEnded } from "../writer/group-commit.ts";
+import type { Transaction } from "../writer/transaction.ts";
 import { BlobCache } from "./blob-cache.ts";
-import { diskFull, tooManyFiles } from "./disk-full.ts";
 import { VerifiedBlobs } from "./verified-blobs.ts";
 
 type BlobStateDeps = { readonly metadata: Metadata; readonly clock: Clock; readonly telemetry: Telemetry };

@@ -21,18 +21,18 @@ import type { StoreCheckPage, StoreCheckRequest } from "../../ports/peers.ts";
 import type { Random } from "../../ports/random.ts";
 import type { StagingName } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { Pins } from "../gc/pins.ts";
 import type { Metadata } from "../metadata/metadata.ts";
-import type { Transaction } from "../metadata/transaction.ts";
-import { UploadSpace } from "../uploads/upload-space.ts";
 import { writesEnded } from "../writer/group-commit.ts";
+import type { Transaction } from "../writer/transaction.ts";
 import { BlobIntegrity } from "./blob-integrity.ts";
 import { BlobReader, type ConfirmDepth, type Pace, type ScrubDepth } from "./blob-reader.ts";
 import { BlobRemoval, type RemovalCheck } from "./blob-removal.ts";
 import { BlobState } from "./blob-state.ts";
 import { checkPage } from "./check-page.ts";
 import { IncomingBytes } from "./incoming-bytes.ts";
+import { Pins } from "./pins.ts";
 import { newFetchName } from "./staging-names.ts";
+import { UploadSpace } from "./upload-space.ts";
 import type { BlobCheck } from "./verified-blobs.ts";
 
 export type BlobsDeps = {
@@ -284,7 +284,7 @@ export class Blobs {
     await this.#trustWritten(digest, size);
     const name = async (transaction: Transaction): Promise<void> => {
       // A leave that began while the file was being synced does not see this blob.
-      if (repo !== undefined) this.#deps.metadata.holds.expectNone("leaving");
+      if (repo !== undefined) this.#deps.metadata.writeGate.expectNone("leaving");
       transaction.storeBlob(digest, size, few);
       if (this.lost.has(digest)) transaction.forgetLostBlob(digest);
       if (repo !== undefined) await transaction.linkBlob(repo, digest);

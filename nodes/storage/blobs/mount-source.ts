@@ -1,6 +1,6 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { MetadataReader } from "../metadata/metadata-reader.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
 import * as keys from "../schema/keys.ts";
 
 /** Uploads that no manifest names yet have no index by digest, so each repository costs a seek. */

@@ -4,7 +4,7 @@ import { decodeKey, decodeRegister } from "../../../shared/crdt/change.ts";
 import type { ClusterDocument, Collection } from "../../../shared/crdt/document.ts";
 import { documentOf, hasLiveVersion } from "../../../shared/crdt/document.ts";
 import type { Metadata } from "../metadata/metadata.ts";
-import type { Replacement } from "../repair/audit-lanes.ts";
+import type { Replacement } from "../rows/view.ts";
 
 type DocumentSource = Pick<Metadata, "reader" | "onReplaced" | "onCommitted">;
 

@@ -3,8 +3,8 @@
 import { isJsonArray } from "../../../shared/encoding/json.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { DamagedRowError } from "../kv/envelope.ts";
 import type { Metadata } from "../metadata/metadata.ts";
+import { DamagedRowError } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 
 export class LastReadablePolicy {

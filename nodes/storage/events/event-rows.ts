@@ -5,7 +5,7 @@
 import type { EventData, EventType } from "../../../shared/api/events.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { invariant } from "../../../shared/invariant.ts";
-import type { Overlay } from "../metadata/view.ts";
+import type { Overlay } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 

@@ -1,5 +1,4 @@
-import type { RowSource } from "../metadata/query-cache.ts";
-import type { View } from "../metadata/view.ts";
+import type { RowSource, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber } from "../schema/rows.ts";
 import { decodeEvent, decodeHead, type EventRow } from "./event-rows.ts";

@@ -1,28 +1,28 @@
 /**
  * A deleted blob stays while a manifest names it, so that the image can be repaired. In a region that is barred from
- * the repository it must not. It has no keepers that could confirm an eviction, so there it counts as garbage.
+ * the repository it must not. It has no replicas that could confirm an eviction, so there it counts as garbage.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { MetadataReader } from "../metadata/metadata-reader.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
+import type { TableScan } from "../rows/table-scan.ts";
 import * as keys from "../schema/keys.ts";
-import type { Scanner } from "./scanner.ts";
 import { blobRegisterNames, uploadLinks } from "./tables.ts";
 
 export type IsBarred = (repo: RepositoryName) => boolean;
 
 export async function findBarredDeletes(
-  scanner: Scanner,
+  tableScan: TableScan,
   reader: MetadataReader,
   isBarred: IsBarred,
 ): Promise<ReadonlySet<Digest>> {
   const found = new Set<Digest>();
-  for await (const { repo, digest } of blobRegisterNames(scanner)) {
+  for await (const { repo, digest } of blobRegisterNames(tableScan)) {
     if (isBarred(repo) && (await isBarredDelete(reader, digest, isBarred))) found.add(digest);
   }
   if (found.size === 0) return found;
   // A part that was uploaded after its sparse manifest has no other row.
-  for await (const { repo, digest } of uploadLinks(scanner)) {
+  for await (const { repo, digest } of uploadLinks(tableScan)) {
     if (found.has(digest) && (await reader.linksBlob(repo, digest))) found.delete(digest);
   }
   return found;

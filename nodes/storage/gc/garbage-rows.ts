@@ -1,10 +1,10 @@
 /** The last check before garbage is removed, and the rows that go with it. */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
-import type { Transaction } from "../metadata/transaction.ts";
+import { readMark } from "../blobs/garbage-mark.ts";
+import type { Pins } from "../blobs/pins.ts";
 import * as keys from "../schema/keys.ts";
-import { readMark } from "./garbage-mark.ts";
-import type { Pins } from "./pins.ts";
+import type { Transaction } from "../writer/transaction.ts";
 
 export async function isStillGarbage({ view }: Transaction, digest: Digest): Promise<boolean> {
   for await (const { key } of view.rows(keys.manifestsNaming(digest))) {

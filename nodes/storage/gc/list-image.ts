@@ -6,17 +6,17 @@ import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { lastLink } from "../images/deletions.ts";
 import { type ManifestName, RepositoryGraph, subjectOfTag } from "../images/repository-graph.ts";
-import type { MetadataReader } from "../metadata/metadata-reader.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
+import type { TableScan } from "../rows/table-scan.ts";
 import * as keys from "../schema/keys.ts";
 import { eachLiveManifest, namedIn } from "./references.ts";
-import type { Scanner } from "./scanner.ts";
 import { manifestNames, storedManifests } from "./tables.ts";
 
 /** A base layer has very many. */
 const KEEPERS_MAX = 3;
 
 type Scope = {
-  readonly scanner: Scanner;
+  readonly tableScan: TableScan;
   readonly reader: MetadataReader;
   readonly graph: RepositoryGraph;
   readonly repo: RepositoryName;
@@ -27,12 +27,12 @@ type Keep = (digest: Digest, keeper: string) => void;
 
 /** Returns nothing if this node does not store the manifest, or the blob, for that repository. */
 export async function listImage(
-  scanner: Scanner,
+  tableScan: TableScan,
   reader: MetadataReader,
   { repo, digest }: ManifestName,
 ): Promise<readonly PurgeItem[]> {
   if (!(await isStoredFor(reader, { repo, digest }))) return [];
-  const scope = { scanner, reader, repo, graph: new RepositoryGraph(reader.view, repo) };
+  const scope = { tableScan, reader, repo, graph: new RepositoryGraph(reader.view, repo) };
   const tree = await readTree(scope, digest);
 
   const keepers = new Map<Digest, Set<string>>();
@@ -109,8 +109,8 @@ async function formerlyAttachedByTag({ reader, repo }: Scope, subject: Digest): 
 
 /** Keeps what has a tag of its own, is attached to another image, or is served by another repository. */
 async function keepManifestsInUse(scope: Scope, tree: Tree, top: Digest, keep: Keep): Promise<void> {
-  const { scanner, graph, repo } = scope;
-  await eachLiveManifest(scanner, (other, digest) => {
+  const { tableScan, graph, repo } = scope;
+  await eachLiveManifest(tableScan, (other, digest) => {
     if (tree.has(digest) && (other !== repo || digest === top)) keep(digest, `${other}@${digest}`);
   });
   for (const digest of tree.keys()) {
@@ -122,10 +122,10 @@ async function keepManifestsInUse(scope: Scope, tree: Tree, top: Digest, keep: K
 }
 
 /** Keeps what other manifests name. Deleted ones count, because the purge of one image must leave others restorable. */
-async function keepSharedParts({ scanner, reader }: Scope, tree: Tree, keep: Keep): Promise<void> {
+async function keepSharedParts({ tableScan, reader }: Scope, tree: Tree, keep: Keep): Promise<void> {
   const namers = new Map<Digest, Digest[]>();
   const counts = new Map<Digest, number>();
-  for await (const [digest, content] of storedManifests(scanner)) {
+  for await (const [digest, content] of storedManifests(tableScan)) {
     if (tree.has(digest)) continue;
     for (const part of new Set(namedIn(content, true))) {
       const count = counts.get(part) ?? 0;
@@ -134,7 +134,7 @@ async function keepSharedParts({ scanner, reader }: Scope, tree: Tree, keep: Kee
       namers.getOrInsertComputed(digest, () => []).push(part);
     }
   }
-  for await (const { repo, digest } of manifestNames(scanner)) {
+  for await (const { repo, digest } of manifestNames(tableScan)) {
     for (const part of namers.get(digest) ?? []) {
       const isDeleted = (await reader.manifestLink(repo, digest)) === undefined;
       keep(part, `${repo}@${digest}${isDeleted ? " (deleted)" : ""}`);

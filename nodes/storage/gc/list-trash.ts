@@ -5,10 +5,10 @@ import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 import { lastLink } from "../images/deletions.ts";
 import { type ManifestName, RepositoryGraph } from "../images/repository-graph.ts";
-import type { MetadataReader } from "../metadata/metadata-reader.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
+import type { TableScan } from "../rows/table-scan.ts";
 import { FingerprintSet } from "./fingerprint-set.ts";
 import { findReferences, namedIn } from "./references.ts";
-import type { Scanner } from "./scanner.ts";
 import { manifestNames, storedBlobs, storedManifests } from "./tables.ts";
 
 /** Keeps messages small, and transactions within the reserve of a full disk. */
@@ -19,11 +19,11 @@ const BATCH_DIGESTS = 4_000;
  * it is probably the upload of a push that is still going on.
  */
 export async function listTrash(
-  scanner: Scanner,
+  tableScan: TableScan,
   reader: MetadataReader,
   { pins, lost, orphaned }: Pick<Blobs, "pins" | "lost" | "orphaned">,
 ): Promise<PurgeAnswer> {
-  const { needed, live } = await findReferences(scanner);
+  const { needed, live } = await findReferences(tableScan);
   const ofDeleted = new FingerprintSet();
   // A removal that was interrupted has left bytes without a row.
   const batch = new Set((await reader.removedBlobs()).filter((digest) => !needed.has(digest)));
@@ -31,7 +31,7 @@ export async function listTrash(
   const unproven = new Set<Digest>();
   let hasIndex = false;
 
-  for await (const [digest, content] of storedManifests(scanner)) {
+  for await (const [digest, content] of storedManifests(tableScan)) {
     if (live.has(digest)) continue;
     const parts = namedIn(content, true).filter((part) => !needed.has(part));
     for (const part of parts) ofDeleted.add(part);
@@ -45,7 +45,7 @@ export async function listTrash(
     }
     hasIndex ||= namedIn(content, false).some((child) => !live.has(child));
   }
-  for await (const { digest } of storedBlobs(scanner)) {
+  for await (const { digest } of storedBlobs(tableScan)) {
     if (needed.has(digest)) continue;
     if (ofDeleted.has(digest) || (await pins.lastExpiry(digest)) <= pins.nowMs()) {
       if (batch.size < BATCH_DIGESTS) batch.add(digest);
@@ -55,7 +55,7 @@ export async function listTrash(
   }
   const hasMore = hasIndex || batch.size >= BATCH_DIGESTS;
   // A manifest could not be pushed again after a purge of the parts that it was pushed without.
-  for await (const name of manifestNames(scanner)) {
+  for await (const name of manifestNames(tableScan)) {
     if (unproven.size === 0) break;
     if (!batch.has(name.digest)) continue;
     for (const part of await pushedParts(reader, name)) unproven.delete(part);

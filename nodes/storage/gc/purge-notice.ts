@@ -3,11 +3,11 @@
  * this row in their transaction, and distrust what they, or their clients, were told about the digest before.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { Transaction } from "../metadata/transaction.ts";
-import type { View } from "../metadata/view.ts";
+import type { Pins } from "../blobs/pins.ts";
+import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, encodeNumber } from "../schema/rows.ts";
-import type { Pins } from "./pins.ts";
+import type { Transaction } from "../writer/transaction.ts";
 
 /** A notice outlasts the pins that it revokes, and this long the purge itself. */
 const NOTICE_MS_MIN = 3_600_000;

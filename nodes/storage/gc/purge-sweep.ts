@@ -5,13 +5,13 @@
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Blobs } from "../blobs/blobs.ts";
+import { readMark, writeMark } from "../blobs/garbage-mark.ts";
 import type { Metadata } from "../metadata/metadata.ts";
-import type { Transaction } from "../metadata/transaction.ts";
+import type { TableScan } from "../rows/table-scan.ts";
 import * as keys from "../schema/keys.ts";
-import { readMark, writeMark } from "./garbage-mark.ts";
+import type { Transaction } from "../writer/transaction.ts";
 import { dropContent, dropGarbageRows, isStillGarbage } from "./garbage-rows.ts";
 import { findReferences, namedIn } from "./references.ts";
-import type { Scanner } from "./scanner.ts";
 import { uploadLinks } from "./tables.ts";
 
 const REMOVALS_AT_ONCE = 32;
@@ -19,7 +19,7 @@ const REMOVALS_AT_ONCE = 32;
 export type PurgeSweepDeps = {
   readonly metadata: Pick<Metadata, "self" | "transact">;
   readonly blobs: Pick<Blobs, "pins" | "remove" | "releaseQuarantined" | "isRemovalSuspended">;
-  readonly scanner: Scanner;
+  readonly tableScan: TableScan;
   readonly onRemoved: (digest: Digest, bytes: number) => void;
 };
 
@@ -46,9 +46,10 @@ export class PurgeSweep {
 
   /** Also takes blobs without a row: a crash may have left their bytes in the store, or a scrub in the quarantine. */
   async removeBlobs(): Promise<void> {
-    const { blobs, scanner, onRemoved } = this.#deps;
+    const { blobs, tableScan, onRemoved } = this.#deps;
     const links = new Map((await this.#unreferenced()).map((digest): [Digest, keys.Key[]] => [digest, []]));
-    for await (const { repo, digest } of uploadLinks(scanner)) links.get(digest)?.push(keys.blobLinkRow(repo, digest));
+    for await (const { repo, digest } of uploadLinks(tableScan))
+      links.get(digest)?.push(keys.blobLinkRow(repo, digest));
 
     await forEachConcurrently([...links], REMOVALS_AT_ONCE, async ([digest, linkRows]) => {
       let bytes: number | undefined;
@@ -95,7 +96,7 @@ export class PurgeSweep {
   }
 
   async #unreferenced(): Promise<readonly Digest[]> {
-    const { needed } = await findReferences(this.#deps.scanner, this.#digests);
+    const { needed } = await findReferences(this.#deps.tableScan, this.#digests);
     return [...this.#digests].filter((digest) => !needed.has(digest));
   }
 }

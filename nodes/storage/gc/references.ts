@@ -10,11 +10,11 @@ import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import { isManifestMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { View } from "../metadata/view.ts";
+import type { TableScan } from "../rows/table-scan.ts";
+import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { type ContentRow, decodeContent, registerIn } from "../schema/rows.ts";
 import { FingerprintSet } from "./fingerprint-set.ts";
-import type { Scanner } from "./scanner.ts";
 
 const ANY_DIGEST = /sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}/g;
 
@@ -31,18 +31,18 @@ export type References = {
 };
 
 /** A deleted index among `purging` does not keep its children: the caller removes them together. */
-export async function findReferences(scanner: Scanner, purging?: ReadonlySet<Digest>): Promise<References> {
+export async function findReferences(tableScan: TableScan, purging?: ReadonlySet<Digest>): Promise<References> {
   const live = new FingerprintSet();
   const needed = new FingerprintSet();
   const selfLinked = new Set<Digest>();
 
-  await eachLiveManifest(scanner, (repo, digest, absent) => {
+  await eachLiveManifest(tableScan, (repo, digest, absent) => {
     // Keeps the link of a part that was uploaded after its sparse manifest.
     for (const part of absent) needed.add(part, repo);
     live.add(digest);
     needed.add(digest);
   });
-  await scanner.each(keys.allContents(), ({ key, value }) => {
+  await tableScan.each(keys.allContents(), ({ key, value }) => {
     const digest = keys.digestPart(key, 0);
     if (!live.has(digest) && purging?.has(digest) === true) return;
     const content = decodeContent(value);
@@ -51,7 +51,7 @@ export async function findReferences(scanner: Scanner, purging?: ReadonlySet<Dig
       if (!isManifestMediaType(content.mediaType)) needed.add(named, ANY_REPOSITORY);
     }
   });
-  await scanner.each(keys.allNamers(), ({ key }) => {
+  await tableScan.each(keys.allNamers(), ({ key }) => {
     const [named = "", repo, manifest] = keys.partsOf(key);
     if (!isDigest(named)) return;
     needed.add(named, repo);
@@ -62,10 +62,10 @@ export async function findReferences(scanner: Scanner, purging?: ReadonlySet<Dig
 }
 
 export async function eachLiveManifest(
-  scanner: Scanner,
+  tableScan: TableScan,
   visit: (repo: RepositoryName, digest: Digest, absent: readonly Digest[]) => void,
 ): Promise<void> {
-  await scanner.each(keys.manifestRegisters(), ({ key, value }) => {
+  await tableScan.each(keys.manifestRegisters(), ({ key, value }) => {
     const name = { kind: "manifest", repo: keys.repositoryPart(key, 0), digest: keys.digestPart(key, 1) } as const;
     const link = registerIn(name, value);
     if (winnerOf(link)?.value.kind === "manifest") visit(name.repo, name.digest, absentPartsOf(link));

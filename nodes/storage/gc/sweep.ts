@@ -8,23 +8,23 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { type GarbageMark, type GarbagePeriods, type GarbageStage, stageAt } from "../../protocol/garbage.ts";
 import type { Blobs } from "../blobs/blobs.ts";
+import { readMark, writeMark } from "../blobs/garbage-mark.ts";
 import type { Metadata } from "../metadata/metadata.ts";
-import type { Transaction } from "../metadata/transaction.ts";
-import type { Row } from "../metadata/view.ts";
+import type { TableScan } from "../rows/table-scan.ts";
+import type { Row } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeBlob, decodeContent } from "../schema/rows.ts";
+import type { Transaction } from "../writer/transaction.ts";
 import { findBarredDeletes, type IsBarred, isBarredDelete } from "./barred-deletes.ts";
-import { readMark, writeMark } from "./garbage-mark.ts";
 import { dropContent, dropGarbageRows, isStillGarbage } from "./garbage-rows.ts";
 import { dropExpiredNotice } from "./purge-notice.ts";
 import { ANY_REPOSITORY, findReferences, type References } from "./references.ts";
-import type { Scanner } from "./scanner.ts";
 
 export type SweepDeps = {
   readonly metadata: Pick<Metadata, "self" | "reader" | "transact">;
   readonly blobs: Pick<Blobs, "pins" | "remove">;
   readonly periods: GarbagePeriods;
-  readonly scanner: Scanner;
+  readonly tableScan: TableScan;
   /** See `stageAt`. 0 when the barrier failed: then garbage is only marked. */
   readonly stableAtMs: number;
   /** Whether the policy keeps the repository out of this region. */
@@ -43,9 +43,9 @@ export class Sweep {
 
   /** Passes must not overlap. */
   async run(): Promise<void> {
-    const { scanner, metadata, isBarred } = this.#deps;
-    const references = await findReferences(scanner);
-    this.#barredDeletes = await findBarredDeletes(scanner, metadata.reader, isBarred);
+    const { tableScan, metadata, isBarred } = this.#deps;
+    const references = await findReferences(tableScan);
+    this.#barredDeletes = await findBarredDeletes(tableScan, metadata.reader, isBarred);
     await this.#sweepSelfLinks(references);
     await this.#sweepTable(keys.blobs(undefined), references, (row) => decodeBlob(row).size);
     await this.#sweepTable(keys.allContents(), references, (row) => decodeContent(row).bytes.length);
@@ -172,7 +172,7 @@ export class Sweep {
     isChosen: (key: Uint8Array) => boolean,
     work: (row: Row) => Promise<void>,
   ): Promise<void> {
-    for await (const page of this.#deps.scanner.pages(span)) {
+    for await (const page of this.#deps.tableScan.pages(span)) {
       const working = page.filter(({ key }) => isChosen(key)).map(work);
       // Even after a failure, nothing of this pass may run when the next begins.
       await Promise.allSettled(working);

@@ -10,7 +10,7 @@ import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag, TagName } from "../../../shared/oci/reference.ts";
 import type { LastLink, LastValues, LastValuesQuestion } from "../../ports/last-values.ts";
-import type { MetadataReader } from "../metadata/metadata-reader.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeTagRow } from "../schema/rows.ts";
 import type { ManifestName } from "./repository-graph.ts";

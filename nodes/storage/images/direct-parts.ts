@@ -11,7 +11,7 @@ import { isSupported } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { MetadataReader } from "../metadata/metadata-reader.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
 
 export type Part = {
   readonly kind: "manifest" | "blob";

@@ -2,8 +2,8 @@
 
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
-import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
-import type { Write } from "../metadata/writes.ts";
+import { isDigest } from "../../../shared/oci/digest.ts";
+import type { Write } from "../rows/writes.ts";
 import * as keys from "../schema/keys.ts";
 import { formatManifestName } from "./images.ts";
 import { type ManifestName, targetsIn } from "./repository-graph.ts";
@@ -41,19 +41,6 @@ export class DirtyManifests {
     this.#names = new Map();
     return names === "all" ? names : [...names.values()];
   }
-}
-
-export type BlobChange = { readonly kind: "stored" | "removed" | "relinked"; readonly digest: Digest };
-
-/** `relinked`: a repository has gained or lost the blob without a change to any manifest. */
-export function blobChangesIn(rows: readonly Write[]): readonly BlobChange[] {
-  return rows
-    .filter(({ key }) => key.startsWith("b") || key.startsWith("x"))
-    .map(({ key, value }) =>
-      key.startsWith("x")
-        ? { kind: "relinked", digest: keys.digestPart(keys.bytesOf(key), 1) }
-        : { kind: value === undefined ? "removed" : "stored", digest: keys.digestPart(keys.bytesOf(key), 0) },
-    );
 }
 
 /** Reports whether the batch deletes a blob from a repository. */

@@ -1,18 +1,19 @@
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
-import { decodeRegister } from "../../../shared/crdt/change.ts";
-import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { MetadataReader } from "../metadata/metadata-reader.ts";
-import type { Row, Store } from "../metadata/view.ts";
+import { MetadataReader } from "../reader/metadata-reader.ts";
+import type { Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { describeUnserved } from "./direct-parts.ts";
+import { type ManifestFilter, type ManifestPage, manifestsAfter, PAGE_MANIFESTS } from "./manifest-names.ts";
 import { PrefetchedView } from "./prefetched-view.ts";
 import { type ImageContents, type ImageRoot, type ManifestName, RepositoryGraph } from "./repository-graph.ts";
 
 export type Image = ImageRoot & ImageContents;
 
-const PAGE_MANIFESTS = 256;
+/** Which images are loaded for a manifest: the one whose root it is, or all that a change of it may have altered. */
+export type Relation = "root" | "affected";
+
 /** Reads in flight. More would delay those of clients, which share the store's threads. */
 const READ_CONCURRENCY = 8;
 
@@ -29,40 +30,45 @@ export class Images {
     return new RepositoryGraph(this.#store, repo);
   }
 
-  /** Yields every image, or those pushed since a time. No scan stays open between pages, so the caller may pause. */
-  async *all(pushedSinceMs?: number): AsyncGenerator<readonly Image[], void> {
-    let span = keys.manifestRegisters();
-    while (true) {
-      const rows = await Array.fromAsync(this.#store.rows(span, { limit: PAGE_MANIFESTS }));
-      const last = rows.at(-1);
-      if (last === undefined) return;
-      span = { ...span, from: keys.justAfter(keys.keyOf(last.key)) };
-      const isWanted = ({ value }: Row): boolean =>
-        pushedSinceMs === undefined || decodeRegister(value).versions.some(({ hlc }) => wallMsOf(hlc) >= pushedSinceMs);
-      const names = rows
-        .filter(isWanted)
-        .map(({ key }) => ({ repo: keys.repositoryPart(key, 0), digest: keys.digestPart(key, 1) }));
-      yield await this.#read(names, async (graph, digest) => await graph.asRoot(digest));
-    }
+  async manifestsAfter(after: ManifestName | undefined, filter: ManifestFilter = {}): Promise<ManifestPage> {
+    return await manifestsAfter(this.#store, after, filter);
+  }
+
+  /** Yields every image. No scan stays open between pages, so the caller may pause. */
+  async *all(filter: ManifestFilter = {}): AsyncGenerator<readonly Image[], void> {
+    let after: ManifestName | undefined;
+    do {
+      const { names, next } = await this.manifestsAfter(after, filter);
+      yield [...(await this.load(names, "root")).values()].flat();
+      after = next;
+    } while (after !== undefined);
   }
 
   /** Yields, once each, the images that a change of these manifests may have altered. */
   async *affectedBy(changed: readonly ManifestName[]): AsyncGenerator<readonly Image[], void> {
-    const keyOf = (name: ManifestName): keys.Key => keys.registerRow({ kind: "manifest", ...name });
-    const names = changed.toSorted((left, right) => (keyOf(left) < keyOf(right) ? -1 : 1));
+    const names = inKeyOrder(changed);
     const seen = new Set<string>();
-    const isFirst = (root: ImageRoot): boolean => seen.size < seen.add(formatManifestName(root)).size;
     for (let at = 0; at < names.length; at += PAGE_MANIFESTS) {
-      yield await this.#read(names.slice(at, at + PAGE_MANIFESTS), async (graph, digest) => {
-        const roots = [...(await graph.rootsOf(digest))];
-        // The attachments of a deleted manifest have become images of their own, and its parents are broken.
-        if (roots.length === 0 && (await graph.isDeleted(digest))) {
-          const related = [...(await graph.attachmentsOf(digest)), ...(await Array.fromAsync(graph.parentsOf(digest)))];
-          for (const other of related) roots.push(...(await graph.rootsOf(other)));
-        }
-        return roots.filter(isFirst);
-      });
+      yield distinct([...(await this.load(names.slice(at, at + PAGE_MANIFESTS), "affected")).values()].flat(), seen);
     }
+  }
+
+  /** Returns the images for one page of manifests, by `formatManifestName`. */
+  async load(names: readonly ManifestName[], relation: Relation): Promise<ReadonlyMap<string, readonly Image[]>> {
+    const view = await PrefetchedView.around(this.#store, inKeyOrder(names));
+    const graphs = new Map<RepositoryName, RepositoryGraph>();
+    const byRoot = new Map<string, Promise<Image>>();
+    const found = new Map<string, readonly Image[]>();
+    await forEachConcurrently(names, READ_CONCURRENCY, async (name) => {
+      const graph = graphs.getOrInsertComputed(name.repo, () => new RepositoryGraph(view, name.repo));
+      const images: Image[] = [];
+      for (const root of await (relation === "root" ? graph.asRoot(name.digest) : affectedRoots(graph, name.digest))) {
+        const read = async (): Promise<Image> => ({ ...root, ...(await graph.contentsOf(root.digest)) });
+        images.push(await byRoot.getOrInsertComputed(formatManifestName(root), read));
+      }
+      found.set(formatManifestName(name), images);
+    });
+    return found;
   }
 
   /** Returns the manifests whose links have arrived without their bytes, each as an image that cannot be pulled here. */
@@ -111,22 +117,30 @@ export class Images {
     const rows = await this.#store.getMany(blobs.map((digest) => keys.blobRow(digest)));
     return new Set(blobs.filter((_, index) => rows[index] !== undefined));
   }
+}
 
-  async #read(
-    names: readonly ManifestName[],
-    rootsOf: (graph: RepositoryGraph, digest: Digest) => Promise<readonly ImageRoot[]>,
-  ): Promise<readonly Image[]> {
-    const view = await PrefetchedView.around(this.#store, names);
-    const graphs = new Map<RepositoryName, RepositoryGraph>();
-    const images: Image[] = [];
-    await forEachConcurrently(names, READ_CONCURRENCY, async ({ repo, digest }) => {
-      const graph = graphs.getOrInsertComputed(repo, () => new RepositoryGraph(view, repo));
-      for (const root of await rootsOf(graph, digest)) {
-        images.push({ ...root, ...(await graph.contentsOf(root.digest)) });
-      }
-    });
-    return images;
+async function affectedRoots(graph: RepositoryGraph, digest: Digest): Promise<readonly ImageRoot[]> {
+  const roots = [...(await graph.rootsOf(digest))];
+  // The attachments of a deleted manifest have become images of their own, and its parents are broken.
+  if (roots.length === 0 && (await graph.isDeleted(digest))) {
+    const related = [...(await graph.attachmentsOf(digest)), ...(await Array.fromAsync(graph.parentsOf(digest)))];
+    for (const other of related) roots.push(...(await graph.rootsOf(other)));
   }
+  return roots;
+}
+
+function inKeyOrder(names: readonly ManifestName[]): readonly ManifestName[] {
+  return names.toSorted((left, right) =>
+    (left.repo === right.repo ? left.digest < right.digest : left.repo < right.repo) ? -1 : 1,
+  );
+}
+
+/** Keeps the first of each name. */
+export function distinct<Named extends ManifestName>(
+  all: readonly Named[],
+  seen = new Set<string>(),
+): readonly Named[] {
+  return all.filter((one) => seen.size < seen.add(formatManifestName(one)).size);
 }
 
 export function formatManifestName({ repo, digest }: ManifestName): string {

@@ -1,7 +1,7 @@
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { MANIFEST_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
-import type { Row, RowsOptions, Store, View } from "../metadata/view.ts";
+import type { Row, RowsOptions, Store, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import type { ManifestName } from "./repository-graph.ts";
 

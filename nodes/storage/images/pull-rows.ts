@@ -4,11 +4,11 @@ import { type NodeIdentity, parseOrigin } from "../../../shared/cluster/identity
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import { DamagedRowError } from "../kv/envelope.ts";
-import type { Transaction } from "../metadata/transaction.ts";
-import type { Store, View } from "../metadata/view.ts";
+import type { Store, View } from "../rows/view.ts";
+import { DamagedRowError } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, encodeNumber } from "../schema/rows.ts";
+import type { Transaction } from "../writer/transaction.ts";
 
 export type Pull = { readonly repo: RepositoryName; readonly name: Tag | Digest; readonly atMs: number };
 

@@ -3,8 +3,8 @@
 import { type Hlc, hlcOf } from "../../../shared/crdt/hlc.ts";
 import { REPOSITORY_DELETES } from "../../../shared/crdt/undelete-documents.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { MetadataReader } from "../metadata/metadata-reader.ts";
-import type { Transaction } from "../metadata/transaction.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
+import type { Transaction } from "../writer/transaction.ts";
 
 type RepositoryDelete = { readonly began: Hlc; readonly ended: Hlc | undefined };
 

@@ -14,8 +14,8 @@ import { type Digest, isDigest, parseDigest } from "../../../shared/oci/digest.t
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import { isManifestMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import { MetadataReader } from "../metadata/metadata-reader.ts";
-import type { Row, View } from "../metadata/view.ts";
+import { MetadataReader } from "../reader/metadata-reader.ts";
+import type { Row, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeTagRow } from "../schema/rows.ts";
 import { directParts, type Part } from "./direct-parts.ts";

@@ -8,8 +8,8 @@ import { winnerOf } from "../../../shared/crdt/register.ts";
 import { RESTORES } from "../../../shared/crdt/undelete-documents.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
-import type { MetadataReader } from "../metadata/metadata-reader.ts";
-import type { Transaction } from "../metadata/transaction.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
+import type { Transaction } from "../writer/transaction.ts";
 import type { ManifestName } from "./repository-graph.ts";
 
 /** Follows the write of the manifest, and precedes those of its tags. */

@@ -5,8 +5,8 @@ import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { RepositoryFacts, TagFacts } from "../../protocol/retention.ts";
-import { MetadataReader } from "../metadata/metadata-reader.ts";
-import type { View } from "../metadata/view.ts";
+import { MetadataReader } from "../reader/metadata-reader.ts";
+import type { View } from "../rows/view.ts";
 import { RepositoryGraph } from "./repository-graph.ts";
 import { hasRestores, originalPush } from "./restore-marks.ts";
 

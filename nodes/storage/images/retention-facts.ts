@@ -18,14 +18,14 @@ import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { RepositoryFacts, TagFacts } from "../../protocol/retention.ts";
-import { MetadataReader } from "../metadata/metadata-reader.ts";
-import type { Transaction } from "../metadata/transaction.ts";
-import type { View } from "../metadata/view.ts";
+import { MetadataReader } from "../reader/metadata-reader.ts";
 import { movesCompleteSinceMs, readPasts, targetsOfMoves } from "../registers/former-tags.ts";
 import type { Move } from "../registers/history.ts";
 import { readHistory } from "../registers/history.ts";
+import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, decodeTagRow, encodeNumber, type TagRow } from "../schema/rows.ts";
+import type { Transaction } from "../writer/transaction.ts";
 import { RepositoryGraph, subjectOfTag } from "./repository-graph.ts";
 
 export type StoredFacts = RepositoryFacts & { readonly marks: ReadonlyMap<Digest, number> };

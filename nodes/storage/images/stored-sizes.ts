@@ -1,5 +1,5 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { Store } from "../metadata/view.ts";
+import type { Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeBlob, decodeContent } from "../schema/rows.ts";
 

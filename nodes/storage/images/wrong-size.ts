@@ -2,7 +2,7 @@ import { isSupported } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { MetadataReader } from "../metadata/metadata-reader.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
 
 /** Describes the first descriptor with a wrong size, as far as sizes are known here or given in `elsewhere`. */
 export async function findWrongSize(

@@ -6,8 +6,8 @@
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
 import type { KvWrite } from "../../ports/kv.ts";
 import type { RowStore } from "../../ports/row-store.ts";
+import { DamagedRowError, seal, unseal } from "../schema/envelope.ts";
 import { JOURNAL_MARK } from "../schema/keys.ts";
-import { DamagedRowError, seal, unseal } from "./envelope.ts";
 
 export type JournalMark = {
   readonly id: Uint8Array;

@@ -6,7 +6,7 @@ import { readManifest } from "../../../shared/oci/manifest.ts";
 import { isImageMediaType } from "../../../shared/oci/media-types.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import { RepositoryGraph } from "../images/repository-graph.ts";
-import type { MetadataReader } from "./metadata-reader.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
 
 /** Limits of an answer with the children of an index, for which a client waits. Further ones come with their ops. */
 const MANIFESTS_MAX = 256;

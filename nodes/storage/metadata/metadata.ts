@@ -19,24 +19,24 @@ import type { Kv } from "../../ports/kv.ts";
 import type { Random } from "../../ports/random.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Rate } from "../../protocol/token-bucket.ts";
+import { Lists } from "../reader/lists.ts";
+import { MetadataReader } from "../reader/metadata-reader.ts";
 import { keyed, MergeChange, rowsReadFor } from "../registers/merge-change.ts";
 import { OpLog } from "../replication/op-log.ts";
 import { readParked } from "../replication/parking.ts";
-import { RemoteApplier } from "../replication/remote-applier.ts";
-import { ReplicationSource } from "../replication/replication-source.ts";
 import type { UnappliedChanges } from "../replication/unapplied.ts";
+import { StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { ClosedClock } from "../writer/closed-clock.ts";
 import { CommittedState, readHlc } from "../writer/committed-state.ts";
 import { GroupCommit } from "../writer/group-commit.ts";
 import type { NodeName } from "../writer/stored-identity.ts";
 import { recordStart, StoredIdentity } from "../writer/stored-identity.ts";
-import { Lists } from "./lists.ts";
-import { MetadataReader } from "./metadata-reader.ts";
-import { Transaction } from "./transaction.ts";
-import { StoredView } from "./view.ts";
-import { WriteDeferredError, WriteGate } from "./write-gate.ts";
-import { WriteRate } from "./write-rate.ts";
+import { Transaction } from "../writer/transaction.ts";
+import { WriteDeferredError, WriteGate } from "../writer/write-gate.ts";
+import { WriteRate } from "../writer/write-rate.ts";
+import { RemoteApplier } from "./remote-applier.ts";
+import { ReplicationSource } from "./replication-source.ts";
 
 export type MetadataDeps = {
   readonly kv: Kv;
@@ -69,12 +69,13 @@ type Parts = {
 
 export class Metadata {
   /** Why this node makes no ops for now. */
-  readonly holds: WriteGate;
+  readonly writeGate: WriteGate;
   /** Whether the origin was created at this start, so that nobody can remember anything of it. */
   readonly isNew: boolean;
   /** Reads what is durable. */
   readonly reader: MetadataReader;
   readonly lists: Lists;
+  readonly changeLog: CommittedState["changeLog"];
   /** Changes that are durable and count as held, but were not applied. */
   readonly unapplied: UnappliedChanges;
 
@@ -118,8 +119,9 @@ export class Metadata {
     this.#deps = deps;
     this.#parts = parts;
     this.#writeRate = new WriteRate({ clock: deps.clock, telemetry: deps.telemetry, rate: deps.writeRate });
-    this.holds = new WriteGate(deps.telemetry);
+    this.writeGate = new WriteGate(deps.telemetry);
     this.isNew = parts.identity.self.boot === 1;
+    this.changeLog = parts.state.changeLog;
     this.reader = parts.reader;
     this.lists = new Lists(new StoredView(deps.kv));
     this.unapplied = parts.remote.unapplied;
@@ -170,7 +172,7 @@ export class Metadata {
     } catch (cause) {
       if (!(cause instanceof WriteDeferredError)) throw cause;
       // Not inside the transaction: a new origin needs the writer too.
-      await this.holds.resumed();
+      await this.writeGate.resumed();
       return await this.transact(actor, decide, expected);
     }
   }
@@ -190,7 +192,7 @@ export class Metadata {
           self: () => this.self,
           actor,
           versionVector: this.versionVector,
-          holds: this.holds,
+          writeGate: this.writeGate,
           rate: this.#writeRate,
           wallMs: this.#deps.clock.wallMs(),
           clockFloor: this.#parts.closed.promised,
@@ -208,10 +210,10 @@ export class Metadata {
    * during any other hold, and `TOOMANYREQUESTS`.
    */
   async expectLinkable(repo: RepositoryName, digest: Digest): Promise<void> {
-    this.holds.expectNone("leaving");
-    if (this.holds.isFree && this.#writeRate.hasSpace) return;
+    this.writeGate.expectNone("leaving");
+    if (this.writeGate.isFree && this.#writeRate.hasSpace) return;
     if (winnerOf(await this.reader.register({ kind: "blob", repo, digest }))?.value.kind !== "removed") return;
-    this.holds.expectNone();
+    this.writeGate.expectNone();
     this.#writeRate.expectSpace();
   }
 

@@ -6,7 +6,7 @@
 import type { RegisterKind } from "../../../shared/crdt/register-kinds.ts";
 import { SUM_BITS } from "../../../shared/encoding/sha256.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Overlay } from "../metadata/view.ts";
+import type { Overlay } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import {
   decodeCounters,

@@ -10,7 +10,7 @@ import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { type Register, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import type { Overlay, View } from "../metadata/view.ts";
+import type { Overlay, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeHlc, decodeMove, decodeNumber, encodeNumber } from "../schema/rows.ts";
 

@@ -22,7 +22,7 @@ import {
 import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
-import type { Overlay, View } from "../metadata/view.ts";
+import type { Overlay, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeMove, encodeMove, type MoveRow, type NewMove, type TagRow } from "../schema/rows.ts";
 

@@ -15,8 +15,8 @@ import {
 import { decodeVersionVector, encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
 import { SCANNER_ACTOR } from "../../../shared/security/verdict.ts";
-import type { Overlay, View } from "../metadata/view.ts";
-import type { Write } from "../metadata/writes.ts";
+import type { Overlay, View } from "../rows/view.ts";
+import type { Write } from "../rows/writes.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeHlc } from "../schema/rows.ts";
 

@@ -22,16 +22,7 @@ import { scopeOf } from "../../../shared/crdt/register-kinds.ts";
 import { SUM_BITS, sha128, sha256 } from "../../../shared/encoding/sha256.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { AUDIT_GROUPS, AUDIT_LANES, AUDIT_LANES_PER_GROUP } from "../../../shared/limits.ts";
-
-/** A register that one batch has replaced by another. It waits for the disk encoded, which takes far less memory. */
-export type Replacement = {
-  /** The repository or collection. */
-  readonly scope: string;
-  readonly key: Uint8Array;
-  /** `undefined` if it was never written. */
-  readonly before: Uint8Array | undefined;
-  readonly after: Uint8Array;
-};
+import type { Replacement } from "../rows/view.ts";
 
 export class AuditLanes {
   readonly #secret: Buffer;

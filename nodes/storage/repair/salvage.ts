@@ -11,8 +11,8 @@
 import { decodeRegister, encodeChange } from "../../../shared/crdt/change.ts";
 import type { Kv, KvEntry, KvWrite } from "../../ports/kv.ts";
 import type { Remains } from "../../ports/row-store.ts";
-import { isSealed, seal, unseal } from "../kv/envelope.ts";
 import { unappliedRow } from "../replication/unapplied.ts";
+import { isSealed, seal, unseal } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeContent, decodeTagRow } from "../schema/rows.ts";
 

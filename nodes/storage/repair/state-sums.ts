@@ -10,7 +10,7 @@ import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { AUDIT_LANE_REGISTERS_MAX, AUDIT_SCAN_STEP, OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
 import type { LaneFrame } from "../../ports/peers.ts";
 import type { Metadata } from "../metadata/metadata.ts";
-import type { RegisterRow } from "../replication/replication-source.ts";
+import type { RegisterRow } from "../metadata/replication-source.ts";
 import { AuditLanes } from "./audit-lanes.ts";
 
 type Pause = () => Promise<void>;

@@ -19,9 +19,9 @@ import { type Dot, type VectorEntry, VersionVector } from "../../../shared/crdt/
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
 import type { PullFrame } from "../../ports/peers.ts";
-import { closeScans } from "../kv/close-scans.ts";
-import type { MetadataReader } from "../metadata/metadata-reader.ts";
-import type { Row, Store } from "../metadata/view.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
+import { closeScans } from "../rows/close-scans.ts";
+import type { Row, Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { encodedRegisterIn } from "../schema/rows.ts";
 import { batchesOf, chainAt } from "./op-log.ts";

@@ -7,7 +7,7 @@
  */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { type SeqRange, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
-import type { Overlay, Row, View } from "../metadata/view.ts";
+import type { Overlay, Row, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import {
   decodeNumber,

@@ -19,7 +19,7 @@ import type { Dot } from "../../../shared/crdt/version-vector.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { OP_BATCH_OPS_MAX } from "../../../shared/limits.ts";
 import type { OpBatch } from "../../ports/peers.ts";
-import type { Overlay, View } from "../metadata/view.ts";
+import type { Overlay, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { chainAfter, chainWithin } from "./hash-chain.ts";
 

@@ -19,8 +19,8 @@
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Change } from "../../../shared/crdt/change.ts";
 import { type SeqRange, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
-import { MetadataReader } from "../metadata/metadata-reader.ts";
-import type { View } from "../metadata/view.ts";
+import { MetadataReader } from "../reader/metadata-reader.ts";
+import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { chainAfter } from "./hash-chain.ts";
 import { readOrigin } from "./origins.ts";

@@ -31,7 +31,7 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Overlay, Row } from "../metadata/view.ts";
+import type { Overlay, Row } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 
 /** `unknown`: of a later version. `unreadable`: valid where it was written, but not here. `failed`: a bug of ours. */

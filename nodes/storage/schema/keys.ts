@@ -40,6 +40,10 @@
  *   i repo digest         first push of a manifest that was written again
  *   j pending register    a delete that a tag may overrule                j own register  what this node knew at its delete
  *   Z                     where the scrubber is                           U  secret that signs the names of uploads
+ *
+ *   the image feed, on this node alone
+ *   # position            the changes up to a position                    ? subscriber repo digest   a pending manifest
+ *   @ head, @ cursors     where the log and its subscribers are           @ boot   the last start that kept the log
  */
 
 import { isOrigin, type NodeId, type Origin } from "../../../shared/cluster/identity.ts";
@@ -169,7 +173,7 @@ export const SELF: Key = text("I");
 export const CLOCK: Key = text("H");
 export const CLOSED_CEILING: Key = text("E");
 export const INCARNATIONS: Key = text("N");
-export const LINEAGE: Key = text("L");
+export const UPGRADE_STATE: Key = text("L");
 export const COUNTERS: Key = text("C");
 export const SUSPICION: Key = text("S");
 export const RUNNING_TIME: Key = text("K");
@@ -181,6 +185,9 @@ export const EVENTS_HEAD: Key = text("W", "head");
 export const UNREACHABLE_REGIONS: Key = text("W", "regions");
 export const ACCOUNTS_PHASE: Key = text("Q");
 export const TRUST_DOMAIN: Key = text("Q", "domain");
+export const FEED_HEAD: Key = text("@", "head");
+export const FEED_BOOT: Key = text("@", "boot");
+export const FEED_CURSORS: Key = text("@", "cursors");
 export const UPLOAD_SECRET: Key = text("U");
 
 /** In bytes, like every key below the views. */
@@ -591,6 +598,23 @@ export function eventConsumerRow(consumer: string): Key {
   return text("W", "consumer", consumer);
 }
 
+export function changesRow(end: number): Key {
+  return text("#") + number(end);
+}
+
+/** Spans the rows that end after `start`, and no later than `end`. */
+export function changesBetween(start: number, end: number): KeySpan {
+  return { from: changesRow(start + 1), to: changesRow(end + 1) };
+}
+
+export function pendingImageRow(subscriber: string, repo: RepositoryName, digest: Digest): Key {
+  return text("?", subscriber, repo, digest);
+}
+
+export function pendingImages(subscriber: string): KeySpan {
+  return under(text("?", subscriber));
+}
+
 export function memberRow(node: NodeId): Key {
   return text("n", node);
 }
@@ -605,7 +629,7 @@ export function justAfter(key: Key): Key {
 }
 
 /** Letters of the live index and the logs. Their rows are many, and no cached answer depends on a scan of them. */
-const UNGROUPED = ["o", "q", "V"];
+const UNGROUPED = ["o", "q", "V", "#", "?", "@"];
 
 /** Returns the letter and the first part of a key. */
 export function groupOf(name: Key): string | undefined {

@@ -27,8 +27,8 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 import { IncomingBytes } from "../blobs/incoming-bytes.ts";
-import type { Transaction } from "../metadata/transaction.ts";
 import { writesEnded } from "../writer/group-commit.ts";
+import type { Transaction } from "../writer/transaction.ts";
 import { IdleFiles } from "./idle-files.ts";
 import { UploadRecovery, type UploadRecoveryDeps } from "./upload-recovery.ts";
 import {
@@ -104,7 +104,7 @@ export class Uploads {
     await this.#recovery.load();
     const fence = metadata.fenceReason();
     if (fence !== undefined) throw writesEnded(fence);
-    metadata.holds.expectNone("leaving");
+    metadata.writeGate.expectNone("leaving");
     await this.#deps.blobs.space.expect();
     const ids = await this.#recovery.ids(actor);
     this.#sessions.expectCapacity(client);

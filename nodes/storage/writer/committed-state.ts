@@ -10,23 +10,23 @@ import { SUM_BITS } from "../../../shared/encoding/sha256.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Kv } from "../../ports/kv.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import type { FailedBatch } from "../metadata/failed-batch.ts";
-import { failedBatchOf } from "../metadata/failed-batch.ts";
-import type { RowSource } from "../metadata/query-cache.ts";
-import { RowCache } from "../metadata/row-cache.ts";
-import type { Overlay, View } from "../metadata/view.ts";
-import { StoredView } from "../metadata/view.ts";
-import type { Write } from "../metadata/writes.ts";
-import type { Replacement } from "../repair/audit-lanes.ts";
+import { ChangeLog } from "../feed/change-log.ts";
 import { originsWrittenIn, readOrigins } from "../replication/origins.ts";
+import { RowCache } from "../rows/row-cache.ts";
+import type { Overlay, Replacement, RowSource, View } from "../rows/view.ts";
+import { StoredView } from "../rows/view.ts";
+import type { Write } from "../rows/writes.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeCounters, decodeHlc, NO_COUNTERS } from "../schema/rows.ts";
+import type { FailedBatch } from "./failed-batch.ts";
+import { failedBatchOf } from "./failed-batch.ts";
 
 type CommittedStateDeps = { readonly kv: Kv; readonly clock: Clock; readonly telemetry: Telemetry };
 
 export class CommittedState {
   /** The durable rows, behind a cache. */
   readonly stored: RowCache;
+  readonly changeLog: ChangeLog;
   readonly #deps: CommittedStateDeps;
   readonly #held = new VersionVector();
   /** The ops of the batch that is being written, or has failed. */
@@ -40,7 +40,8 @@ export class CommittedState {
   #failedBatch: FailedBatch | undefined;
   #isParkingWritten = false;
 
-  private constructor(deps: CommittedStateDeps, stored: RowCache) {
+  private constructor(deps: CommittedStateDeps, stored: RowCache, changeLog: ChangeLog) {
+    this.changeLog = changeLog;
     this.#deps = deps;
     this.stored = stored;
   }
@@ -50,7 +51,7 @@ export class CommittedState {
     const origins = await readOrigins(stored);
     const counters = await stored.get(keys.COUNTERS);
     const lastHlc = await readHlc(stored, keys.CLOCK);
-    const state = new CommittedState(deps, await RowCache.open(stored));
+    const state = new CommittedState(deps, await RowCache.open(stored), await ChangeLog.open(stored));
     state.#held.merge(VersionVector.from(origins));
     for (const { origin, chain } of origins) state.#chains.set(origin, chain);
     if (counters !== undefined) state.#counters = decodeCounters(counters);
@@ -136,6 +137,7 @@ export class CommittedState {
 
   /** @returns the news, as for `onCommitted`. */
   async commit(batch: Overlay, transactions: number): Promise<VersionVector> {
+    const confirmChanges = this.changeLog.append(batch);
     const written = batch.written();
     const { rows, pages } = originsWrittenIn(batch);
     const news = VersionVector.from([...rows, ...pages.map((page) => ({ ...page, upto: this.upto(page.origin) }))]);
@@ -158,6 +160,7 @@ export class CommittedState {
     // Before the transactions are answered: nobody who was told of a write may be shown what was there before it.
     this.stored.written(written);
     for (const listener of this.#writeListeners) listener(written);
+    confirmChanges();
 
     this.#isParkingWritten ||= batch.writtenIn(keys.parkedOrigins()).length > 0;
     for (const { origin, chain } of rows) this.#chains.set(origin, chain);

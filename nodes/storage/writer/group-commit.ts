@@ -15,10 +15,10 @@ import { TRANSACTIONS_PER_COMMIT_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "..
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Kv } from "../../ports/kv.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { diskFull } from "../blobs/disk-full.ts";
-import { Overlay } from "../metadata/view.ts";
+import { Overlay } from "../rows/view.ts";
 import type * as keys from "../schema/keys.ts";
 import type { CommittedState } from "./committed-state.ts";
+import { diskFull } from "./disk-full.ts";
 
 type Waiting = {
   readonly reads: readonly keys.Key[];

@@ -5,15 +5,16 @@ import { parseOrigin } from "../../../shared/cluster/identity.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Random } from "../../ports/random.ts";
-import { Overlay, StoredView } from "../metadata/view.ts";
-import { recount } from "../repair/recount.ts";
+import { resumeChangeLog } from "../feed/change-log.ts";
 import { ceilingAt } from "../replication/closed-timestamp.ts";
 import { readOrigin } from "../replication/origins.ts";
+import { Overlay, StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeSelf, encodeHlc, encodeNumber, encodeSelf } from "../schema/rows.ts";
 import type { ClosedClock } from "./closed-clock.ts";
 import { readHlc } from "./committed-state.ts";
 import type { GroupCommit } from "./group-commit.ts";
+import { recount } from "./recount.ts";
 
 /** Length of an origin, and of a nonce, in bytes. */
 const RANDOM_BYTES = 8;
@@ -43,6 +44,7 @@ export async function recordStart(
 
   const rows = new Overlay(stored);
   rows.put(keys.SELF, encodeSelf(self));
+  await resumeChangeLog(rows, isOwn ? last.boot : undefined, self.boot);
   if (isSuspect) {
     rows.delete(keys.SUSPICION);
     await recount(stored, rows);

@@ -1,6 +1,6 @@
 import { Type } from "typebox";
 import { ACCOUNT_NAME_RULE, isAccountName } from "../../auth/account.ts";
-import { isLoopbackHost } from "../../cluster/host-port.ts";
+import { isLoopbackHost } from "../../host-port.ts";
 import { checkedString, closedObject } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
 

@@ -1,7 +1,6 @@
 import { Type } from "typebox";
-
-import { isWildcardHost, parseHostPort } from "../../cluster/host-port.ts";
 import { isNodeId, type NodeId } from "../../cluster/identity.ts";
+import { isWildcardHost, parseHostPort } from "../../host-port.ts";
 import { PEERS_MAX } from "../../limits.ts";
 import { checkedString, validated } from "../../yaml/fields.ts";
 import { section } from "../section.ts";

@@ -1,6 +1,6 @@
 import { Type } from "typebox";
 
-import { formatHostPort, isWildcardHost, parseHostPort } from "../../cluster/host-port.ts";
+import { formatHostPort, isWildcardHost, parseHostPort } from "../../host-port.ts";
 import { checkedString, closedObject, validated } from "../../yaml/fields.ts";
 import { quoted } from "../../yaml/problem.ts";
 import { section } from "../section.ts";

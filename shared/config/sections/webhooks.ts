@@ -1,7 +1,7 @@
 import { type Static, Type } from "typebox";
 
 import { EVENT_TYPES } from "../../api/events.ts";
-import { repositoryGlobField } from "../../policy/glob.ts";
+import { repositoryGlobField } from "../../glob/glob.ts";
 import { closedObject } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
 

@@ -2,7 +2,7 @@
 import { type Static, Type } from "typebox";
 
 import type { Region } from "../../cluster/identity.ts";
-import { parseSize } from "../../config/units.ts";
+import { parseSize } from "../../units.ts";
 import { checkedString, closedObject, validated } from "../../yaml/fields.ts";
 import { OTHER_REGIONS } from "./replication.ts";
 

@@ -1,7 +1,7 @@
 /** The `immutable` section: tags that can be created, but neither moved nor deleted. */
 import { Type } from "typebox";
+import { repositoryGlobField, tagGlobField } from "../../glob/glob.ts";
 import { closedObject } from "../../yaml/fields.ts";
-import { repositoryGlobField, tagGlobField } from "../glob.ts";
 
 export const IMMUTABLE_RULE = closedObject({
   match: repositoryGlobField(),

@@ -1,7 +1,7 @@
 /** The `quotas` section: how much the repositories of a rule may hold together. */
 import type { Static } from "typebox";
+import { repositoryGlobField } from "../../glob/glob.ts";
 import { bytesOf, closedObject, sizeField } from "../../yaml/fields.ts";
-import { repositoryGlobField } from "../glob.ts";
 import type { Rule } from "../rule.ts";
 import { parseRule } from "../rule.ts";
 

@@ -1,8 +1,7 @@
 /** The `replication` section: which regions keep the blobs of an image, and when a push is acknowledged. */
 import { type Static, Type } from "typebox";
-
+import { repositoryGlobField, tagGlobField } from "../../glob/glob.ts";
 import { closedObject, durationField, millisecondsOf } from "../../yaml/fields.ts";
-import { repositoryGlobField, tagGlobField } from "../glob.ts";
 import type { Rule } from "../rule.ts";
 import { parseRule } from "../rule.ts";
 

@@ -1,9 +1,9 @@
 /** The `retention` section: which tags and untagged manifests are deleted. */
 import { type Static, Type } from "typebox";
+import type { Glob } from "../../glob/glob.ts";
+import { compileGlob, repositoryGlobField, tagGlobField } from "../../glob/glob.ts";
 import type { RepositoryName } from "../../oci/reference.ts";
 import { closedObject, durationField, millisecondsOf } from "../../yaml/fields.ts";
-import type { Glob } from "../glob.ts";
-import { compileGlob, repositoryGlobField, tagGlobField } from "../glob.ts";
 import type { Rule } from "../rule.ts";
 import { parseRule } from "../rule.ts";
 

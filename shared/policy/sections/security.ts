@@ -2,8 +2,8 @@
 import { createPublicKey, type KeyObject } from "node:crypto";
 import { type Static, Type } from "typebox";
 import { SEVERITIES, type Severity } from "../../api/scans.ts";
+import { repositoryGlobField } from "../../glob/glob.ts";
 import { checkedString, closedObject, validated } from "../../yaml/fields.ts";
-import { repositoryGlobField } from "../glob.ts";
 import { parseRule, type Rule } from "../rule.ts";
 
 const DAY_MS = 24 * 60 * 60 * 1000;

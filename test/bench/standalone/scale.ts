@@ -18,7 +18,7 @@ import { openDataDirectory } from "../../../nodes/platform/data-directory/data-d
 import { systemClock } from "../../../nodes/platform/system/system-clock.ts";
 import { systemRandom } from "../../../nodes/platform/system/system-random.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
-import type { Transaction } from "../../../nodes/storage/metadata/transaction.ts";
+import type { Transaction } from "../../../nodes/storage/writer/transaction.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName, parseTag, type RepositoryName } from "../../../shared/oci/reference.ts";

@@ -1,6 +1,6 @@
 /** Short forms of what the tests of accounts ask of simulated nodes. */
 import type { Credential } from "../../../nodes/cluster/accounts/account-directory.ts";
-import type { Accounts } from "../../../nodes/cluster/accounts/accounts.ts";
+import type { Accounts } from "../../../nodes/cluster/accounts.ts";
 import type { StoredAccount } from "../../../shared/auth/account.ts";
 import type { Member } from "../../support/simulated/blob-cluster.ts";
 

@@ -7,7 +7,7 @@ import type { DiskOperation } from "../../../cluster-sim/ports/sim-staging.ts";
 import { CopyQueue, RETRY_MS_MAX } from "../../../nodes/cluster/placement/copy-queue.ts";
 import { queueRepairs } from "../../../nodes/cluster/placement/repair-jobs.ts";
 import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
-import type { Transaction } from "../../../nodes/storage/metadata/transaction.ts";
+import type { Transaction } from "../../../nodes/storage/writer/transaction.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { REPO } from "../../support/fixtures/metadata-fixture.ts";
 import { bytesOf, PullingNode } from "../../support/simulated/pulling-node.ts";
@@ -39,7 +39,7 @@ async function failedPush({ world, metadata, blobs }: PullingNode): Promise<void
   const removal = async (transaction: Transaction): Promise<void> =>
     await transaction.set({ kind: "blob", repo: REPO, digest: DIGEST }, { kind: "removed" });
   await world.run(metadata.transact("operator", removal));
-  metadata.holds.hold("clock", "its clock is wrong");
+  metadata.writeGate.hold("clock", "its clock is wrong");
   const staging = await world.run(blobs.stage());
   await world.run(staging.append(BLOB));
   await expect(world.run(blobs.commit(staging, DIGEST, REPO))).rejects.toThrow(/accepts no writes for now|EACCES/);

@@ -61,12 +61,12 @@ test("a node whose data directory was restored from a backup takes a new origin 
   kv.isFull = true;
   rollbackCheck.contradicted(origin, 100);
   await world.runFor(60_000);
-  expect([metadata.self.origin, metadata.holds.reason("identity")]).toEqual([origin, expect.any(String)]);
+  expect([metadata.self.origin, metadata.writeGate.reason("identity")]).toEqual([origin, expect.any(String)]);
   kv.isFull = false;
   await world.runFor(60_000);
 
   expect(metadata.self.origin).not.toBe(origin);
-  expect(metadata.holds.reason("identity")).toBeUndefined();
+  expect(metadata.writeGate.reason("identity")).toBeUndefined();
   await world.run(rollbackCheck.stop());
 });
 
@@ -94,7 +94,7 @@ test("a restored node holds its writes until it has a new origin, even if no pee
   rollbackCheck.start();
   await world.runFor(1_000);
 
-  expect(metadata.holds.reason("identity")).toMatch(/restored or copied/);
+  expect(metadata.writeGate.reason("identity")).toMatch(/restored or copied/);
   await world.run(rollbackCheck.stop());
 });
 
@@ -106,7 +106,7 @@ test("a restored node that has reused sequence numbers holds its writes while it
   kv.isFull = true;
   rollbackCheck.contradicted(metadata.self.origin, 3);
   await world.runFor(60_000);
-  expect([metadata.fenceReason(), metadata.holds.reason("identity")]).toEqual([undefined, expect.any(String)]);
+  expect([metadata.fenceReason(), metadata.writeGate.reason("identity")]).toEqual([undefined, expect.any(String)]);
   kv.isFull = false;
   await world.runFor(60_000);
 

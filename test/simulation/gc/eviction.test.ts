@@ -56,7 +56,7 @@ describe("lazy copies", () => {
     expect(await holdersLater()).toEqual(["eu-1", "eu-1", "eu-1"]);
   });
 
-  test("are not both dropped by two nodes that each take the other for the keeper", async () => {
+  test("are not both dropped by two nodes that each take the other for the replica", async () => {
     const { eu, us, holdersLater } = await cached();
     for (const [one, other] of [
       [eu, us],
@@ -77,7 +77,7 @@ describe("lazy copies", () => {
     expect(await holdersLater(60_000)).not.toContain("");
   });
 
-  test("stay while the keeper is out of reach", async () => {
+  test("stay while the replica is out of reach", async () => {
     const { cluster, us, holdersLater } = await cached();
     cluster.isolate(us);
 
@@ -96,7 +96,7 @@ describe("copies in a region that became never", () => {
     expect(await holdersLater()).toEqual(["us-1", "us-1", "us-1"]);
   });
 
-  test("repair a keeper's corrupt copy before they go", async () => {
+  test("repair a replica's corrupt copy before they go", async () => {
     const { cluster, eu, holdersLater } = await cached();
     eu.disk.damageSilently(digestOf(A), B);
 

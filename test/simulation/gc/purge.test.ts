@@ -3,7 +3,7 @@ import { Collector } from "../../../nodes/cluster/gc/collector.ts";
 import { Quotas } from "../../../nodes/registry/policy/quotas.ts";
 import { partialName } from "../../../nodes/storage/blobs/staging-names.ts";
 import { RepositoryGraph } from "../../../nodes/storage/images/repository-graph.ts";
-import { StoredView } from "../../../nodes/storage/metadata/view.ts";
+import { StoredView } from "../../../nodes/storage/rows/view.ts";
 import type { PurgeResult } from "../../../shared/api/purge.ts";
 import { DIGEST_STEPS, type PurgeStep } from "../../../shared/cluster/purge-step.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";

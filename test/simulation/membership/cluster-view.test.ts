@@ -491,7 +491,7 @@ describe("waiting for replication", () => {
   test("ends at its timeout and reports the progress so far", async () => {
     const { cluster } = await clusterWithImage();
     // A node that is leaving fetches nothing for `wait`.
-    cluster.node(1).metadata.holds.hold("leaving", "it is leaving");
+    cluster.node(1).metadata.writeGate.hold("leaving", "it is leaving");
     const startedMs = cluster.world.nowMs;
 
     const outcome = await cluster.world.run(

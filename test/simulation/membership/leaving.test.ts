@@ -2,10 +2,10 @@
 
 import { describe, expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
-import { LeaveCluster } from "../../../nodes/cluster/membership/leave-cluster.ts";
+import { LeaveCluster } from "../../../nodes/cluster/leaving/leave-cluster.ts";
 import { AskPeers } from "../../../nodes/registry/consistency/ask-peers.ts";
 import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
-import { StoredView } from "../../../nodes/storage/metadata/view.ts";
+import { StoredView } from "../../../nodes/storage/rows/view.ts";
 import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";

@@ -20,7 +20,7 @@ test("images with too few copies, and with none, are counted while a region is a
     us.telemetry.read("meridian_images_under_replicated", {}),
     us.telemetry.read("meridian_images_unavailable", {}),
   ];
-  const lastCopies = await us.run(async ({ placement }) => await placement.lastCopiesOn([eu.name], SIGNAL));
+  const lastCopies = await us.run(async ({ copies }) => await copies.lastCopiesOn([eu.name], SIGNAL));
 
   const heal = cluster.isolate(eu);
   await cluster.world.runFor(20_000);
@@ -87,7 +87,7 @@ test("a member that does not answer is not counted as having checked its files",
   const cluster = await BlobCluster.start(["eu-1", "us-1"]);
   cluster.isolate(cluster.at("us-1"));
 
-  expect(await cluster.at("eu-1").run(async ({ placement }) => await placement.checkStores.all(500, SIGNAL))).toEqual([
+  expect(await cluster.at("eu-1").run(async ({ copies }) => await copies.checkStores.all(500, SIGNAL))).toEqual([
     { node: "eu-1", state: "checked", faults: 0 },
     { node: "us-1", state: "failed", faults: 0, reason: "us-1 could not check its files in time" },
   ]);
@@ -104,7 +104,7 @@ test("a plan says what then moves, counting a shared layer once, and the bytes a
   const diskBytes = 4_000_000 - 500_000 * (cluster.holders(blob("pulled", 500_000)).length - 1);
   const before = cluster.wanBytes("us", "eu");
 
-  const plan = await us.run(async ({ placement }) => await placement.plan(parsePolicy(policy), SIGNAL));
+  const plan = await us.run(async ({ copies }) => await copies.plan(parsePolicy(policy), SIGNAL));
   await cluster.apply(policy);
   const { tally } = await censusAt(us);
   await cluster.world.runFor(20_000);

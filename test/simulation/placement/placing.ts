@@ -39,7 +39,7 @@ export async function push(member: Member, image: string, ...blobs: readonly Buf
 }
 
 export async function censusAt(member: Member): Promise<CensusResult> {
-  const result = await member.run(async ({ placement }) => await placement.census.current(60_000, SIGNAL));
+  const result = await member.run(async ({ copies }) => await copies.census.current(60_000, SIGNAL));
   invariant(result?.isStale === false, "a count ends in time");
   return result;
 }

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { RETRY_MS_MAX } from "../../../nodes/cluster/placement/copy-queue.ts";
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
-import { bytesOf, LINEAGE } from "../../../nodes/storage/schema/keys.ts";
+import { bytesOf, UPGRADE_STATE } from "../../../nodes/storage/schema/keys.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_INDEX } from "../../../shared/oci/media-types.ts";
 import { BlobCluster, manifestOf } from "../../support/simulated/blob-cluster.ts";
@@ -37,7 +37,7 @@ describe("without a policy", () => {
     const cluster = await BlobCluster.start(THREE);
     const [old, ...young] = [cluster.at("ap-1"), cluster.at("eu-1"), cluster.at("us-1")];
     await old.stop();
-    await cluster.world.run(old.kv.commit([{ kind: "delete", key: bytesOf(LINEAGE) }]));
+    await cluster.world.run(old.kv.commit([{ kind: "delete", key: bytesOf(UPGRADE_STATE) }]));
     await old.start();
     await cluster.world.runFor(SETTLE_MS);
     for (const member of cluster.members) await member.stop();
@@ -45,7 +45,7 @@ describe("without a policy", () => {
 
     await cluster.at("eu-1").push("app", LAYER);
     await cluster.world.runFor(10_000);
-    expect(young.map(({ node }) => node.operations.placement.lineage.current())).toEqual(["upgraded", "upgraded"]);
+    expect(young.map(({ node }) => node.operations.placement.upgradeState.current())).toEqual(["upgraded", "upgraded"]);
     expect(cluster.holders(LAYER)).toEqual(["eu-1"]);
 
     await old.start();

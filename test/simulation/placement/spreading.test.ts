@@ -74,7 +74,7 @@ test("a single region keeps two copies unless `copies` is set, and the plan says
   await eu.push("app", ...LAYERS);
   expect(await settled(cluster)).toEqual(EU);
 
-  const plan = await eu.run(async ({ placement }) => await placement.plan(parsePolicy({}), SIGNAL));
+  const plan = await eu.run(async ({ copies }) => await copies.plan(parsePolicy({}), SIGNAL));
   await cluster.apply({});
 
   expect(plan.regions).toMatchObject([{ images: 1, bytes: 0, diskBytes: 12_000 }]);

@@ -1,7 +1,7 @@
 /** One repository as a client of one simulated node sees it. Its manifests need no blobs. */
 
 import { registerAt } from "../../../cluster-sim/checkers/honesty.ts";
-import type { RetentionRun } from "../../../nodes/cluster/policy/retention.ts";
+import type { RetentionRun } from "../../../nodes/cluster/retention/retention.ts";
 import type { Tunables } from "../../../nodes/node.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { invariant } from "../../../shared/invariant.ts";

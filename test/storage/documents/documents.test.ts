@@ -3,8 +3,8 @@ import { expect, test } from "vitest";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { DocumentView } from "../../../nodes/storage/documents/document-view.ts";
 import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
-import { StoredView } from "../../../nodes/storage/metadata/view.ts";
-import { wrongCounters } from "../../../nodes/storage/repair/recount.ts";
+import { StoredView } from "../../../nodes/storage/rows/view.ts";
+import { wrongCounters } from "../../../nodes/storage/writer/recount.ts";
 import { defineCollection } from "../../../shared/crdt/document.ts";
 import { openMetadata, sync } from "../../support/fixtures/metadata-fixture.ts";
 

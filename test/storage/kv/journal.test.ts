@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { DamagedRowError, unseal } from "../../../nodes/storage/kv/envelope.ts";
+import { DamagedRowError, unseal } from "../../../nodes/storage/schema/envelope.ts";
 import { JOURNAL_BULK_BATCH_BYTES, JOURNAL_OUTDATED_PERCENT, UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { openMetadata } from "../../support/fixtures/metadata-fixture.ts";
 import { JournaledStore, putOf } from "../../support/simulated/journaled-store.ts";

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
-import { QueryCache } from "../../../nodes/storage/metadata/query-cache.ts";
+import { QueryCache } from "../../../nodes/storage/reader/query-cache.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { parseTag, type Tag } from "../../../shared/oci/reference.ts";
 import { imageNamed, LATEST, openMetadata, push, REPO, sync } from "../../support/fixtures/metadata-fixture.ts";

@@ -2,8 +2,8 @@ import { describe, expect, test } from "vitest";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
-import { WriteGate } from "../../../nodes/storage/metadata/write-gate.ts";
 import { OwnPastError } from "../../../nodes/storage/replication/merge-remote.ts";
+import { WriteGate } from "../../../nodes/storage/writer/write-gate.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { imageNamed, LATEST, openMetadata, push, REPO, sync } from "../../support/fixtures/metadata-fixture.ts";
@@ -85,10 +85,10 @@ describe("a data directory that was restored from a backup", () => {
 describe("a node whose writes are on hold", () => {
   test("logs a warning, except for the routine check of its identity at each start", () => {
     const telemetry = new SimTelemetry();
-    const holds = new WriteGate(telemetry);
+    const writeGate = new WriteGate(telemetry);
 
-    holds.defer(() => undefined);
-    holds.hold("clock", "its clock is off");
+    writeGate.defer(() => undefined);
+    writeGate.hold("clock", "its clock is off");
 
     expect(telemetry.told.map(({ level }) => level)).toEqual(["warn"]);
   });
@@ -97,7 +97,7 @@ describe("a node whose writes are on hold", () => {
     const us = await openMetadata(new SimKv(), "us");
     const eu = await openMetadata(new SimKv(), "eu");
     await push(us, imageNamed("one"));
-    eu.holds.hold("identity", "it has not asked yet");
+    eu.writeGate.hold("identity", "it has not asked yet");
 
     await sync(us, eu);
     const again = push(eu, imageNamed("one"));
@@ -115,11 +115,11 @@ describe("a node whose writes are on hold", () => {
 
   test("writes again once every hold is lifted", async () => {
     const eu = await openMetadata(new SimKv(), "eu");
-    eu.holds.hold("identity", "one");
-    eu.holds.hold("clock", "two");
-    eu.holds.lift("identity");
+    eu.writeGate.hold("identity", "one");
+    eu.writeGate.hold("clock", "two");
+    eu.writeGate.lift("identity");
     const held = await rejectionOf(push(eu, imageNamed("one")));
-    eu.holds.lift("clock");
+    eu.writeGate.lift("clock");
 
     await push(eu, imageNamed("one"));
 

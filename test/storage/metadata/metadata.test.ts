@@ -4,11 +4,11 @@ import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import type { Kv, KvEntries, KvRange, KvWrite } from "../../../nodes/ports/kv.ts";
 import type { PullFrame } from "../../../nodes/ports/peers.ts";
-import { DamagedRowError, seal } from "../../../nodes/storage/kv/envelope.ts";
-import type { Referrer } from "../../../nodes/storage/metadata/lists.ts";
 import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
-import { MetadataReader } from "../../../nodes/storage/metadata/metadata-reader.ts";
-import { StoredView } from "../../../nodes/storage/metadata/view.ts";
+import type { Referrer } from "../../../nodes/storage/reader/lists.ts";
+import { MetadataReader } from "../../../nodes/storage/reader/metadata-reader.ts";
+import { StoredView } from "../../../nodes/storage/rows/view.ts";
+import { DamagedRowError, seal } from "../../../nodes/storage/schema/envelope.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import {
   decodeMove,

@@ -2,12 +2,12 @@ import { describe, expect, test } from "vitest";
 
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import type { KvEntries, KvRange } from "../../../nodes/ports/kv.ts";
-import { DamagedRowError } from "../../../nodes/storage/kv/envelope.ts";
 import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
-import type { MetadataReader } from "../../../nodes/storage/metadata/metadata-reader.ts";
-import { QueryCache } from "../../../nodes/storage/metadata/query-cache.ts";
-import { RowCache } from "../../../nodes/storage/metadata/row-cache.ts";
-import { ABSENT, Overlay, StoredView } from "../../../nodes/storage/metadata/view.ts";
+import type { MetadataReader } from "../../../nodes/storage/reader/metadata-reader.ts";
+import { QueryCache } from "../../../nodes/storage/reader/query-cache.ts";
+import { RowCache } from "../../../nodes/storage/rows/row-cache.ts";
+import { ABSENT, Overlay, StoredView } from "../../../nodes/storage/rows/view.ts";
+import { DamagedRowError } from "../../../nodes/storage/schema/envelope.ts";
 import { bytesOf, CLOCK, contentRow, registerRow } from "../../../nodes/storage/schema/keys.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";

@@ -5,7 +5,7 @@ import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import type { Kv, KvWrite } from "../../../nodes/ports/kv.ts";
 import type { PullFrame } from "../../../nodes/ports/peers.ts";
 import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
-import { Overlay, StoredView } from "../../../nodes/storage/metadata/view.ts";
+import { Overlay, StoredView } from "../../../nodes/storage/rows/view.ts";
 import { contentRow, tagsAt } from "../../../nodes/storage/schema/keys.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
@@ -118,7 +118,7 @@ describe("a transaction that starts while the batch before it is being written",
     const kv = new SlowKv();
     const metadata = await openMetadata(kv, "eu");
     const sealed = metadata.self.origin;
-    metadata.holds.hold("identity", "the others are being asked");
+    metadata.writeGate.hold("identity", "the others are being asked");
     const hasRead = Promise.withResolvers<undefined>();
 
     kv.hold();
@@ -133,7 +133,7 @@ describe("a transaction that starts while the batch before it is being written",
     });
     first();
     const origin = await begun;
-    metadata.holds.lift("identity");
+    metadata.writeGate.lift("identity");
     hasRead.resolve(undefined);
     (await kv.next())();
     await written;

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 
 import { type DataDirectory, openDataDirectory } from "../../../nodes/platform/data-directory/data-directory.ts";
 import { formatOf, upgrade } from "../../../nodes/platform/data-directory/format.ts";
-import { seal, unseal } from "../../../nodes/storage/kv/envelope.ts";
+import { seal, unseal } from "../../../nodes/storage/schema/envelope.ts";
 import { bytesOf, contentRow, referrerRow } from "../../../nodes/storage/schema/keys.ts";
 import { imageNamed, openMetadata, push, REPO, SILENT } from "../../support/fixtures/metadata-fixture.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";

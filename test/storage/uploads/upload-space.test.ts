@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { World } from "../../../cluster-sim/world.ts";
-import { DISK_SPACE_CACHED_MS_MAX, UploadSpace } from "../../../nodes/storage/uploads/upload-space.ts";
+import { DISK_SPACE_CACHED_MS_MAX, UploadSpace } from "../../../nodes/storage/blobs/upload-space.ts";
 import { UPLOAD_FREE_BYTES_MIN, UPLOAD_SPACE_CHECK_BYTES } from "../../../shared/limits.ts";
 
 /** A disk with `spareBytes` more than uploads must leave free. It counts how often it is asked. */

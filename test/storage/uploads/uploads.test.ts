@@ -1041,10 +1041,10 @@ test("an upload of a deleted blob keeps its bytes while the node makes no ops, a
   await node.metadata.transact("tester", async (transaction) => await transaction.set(key, { kind: "removed" }));
   const id = await started(node);
   await append(node, id, body(WHOLE));
-  node.metadata.holds.hold("identity", "it asks its peers");
+  node.metadata.writeGate.hold("identity", "it asks its peers");
 
   await expect(finish(node, id, DIGEST)).rejects.toMatchObject({ code: "UNAVAILABLE" });
 
-  node.metadata.holds.lift("identity");
+  node.metadata.writeGate.lift("identity");
   expect(await finish(node, id, DIGEST)).toBe(DIGEST);
 });

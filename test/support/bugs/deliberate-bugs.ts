@@ -35,7 +35,7 @@ const GROUP_COMMIT = "nodes/storage/writer/group-commit.ts";
 const COMMITTED_STATE = "nodes/storage/writer/committed-state.ts";
 const IDENTITY = "nodes/storage/writer/stored-identity.ts";
 const CLOSED_CLOCK = "nodes/storage/writer/closed-clock.ts";
-const REPLICATION_SOURCE = "nodes/storage/replication/replication-source.ts";
+const REPLICATION_SOURCE = "nodes/storage/metadata/replication-source.ts";
 const CATCH_UP = "nodes/storage/replication/catch-up.ts";
 const OP_LOG = "nodes/storage/replication/op-log.ts";
 const MERGE_ARRIVED = "nodes/storage/replication/merge-remote.ts";
@@ -49,7 +49,7 @@ const AWAIT_VERSION = "nodes/registry/consistency/await-version.ts";
 const TRANSFER = "nodes/cluster/transfer/blob-transfer.ts";
 const BLOB_FETCH = "nodes/protocol/blob-fetch.ts";
 const GROWING = "nodes/cluster/transfer/growing-blob.ts";
-const TRANSACTION = "nodes/storage/metadata/transaction.ts";
+const TRANSACTION = "nodes/storage/writer/transaction.ts";
 const BLOBS = "nodes/storage/blobs/blobs.ts";
 
 export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
@@ -599,7 +599,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   },
   {
     name: "believe a row whose checksum differs",
-    file: "nodes/storage/kv/envelope.ts",
+    file: "nodes/storage/schema/envelope.ts",
     correct: "return sumIn(sealed) === checksum(key, value) ? undefined",
     wrong: "return sealed.length > 0 ? undefined",
     scenario: "story-36",
@@ -615,7 +615,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "leave with the only copy of a blob",
     breaks: "I14 durability",
-    file: "nodes/cluster/membership/hand-over-blobs.ts",
+    file: "nodes/cluster/leaving/hand-over-blobs.ts",
     correct: "return this.#isAllSeen && this.#left.size === 0;",
     wrong: "return true;",
     also: [
@@ -630,7 +630,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "leave without the blobs that no manifest names yet",
     breaks: "I14 durability",
-    file: "nodes/cluster/membership/hand-over-blobs.ts",
+    file: "nodes/cluster/leaving/hand-over-blobs.ts",
     correct: "  yield* reader.blobs();",
     wrong: "  for await (const blob of reader.blobs()) if (await reader.repositoryOfBlob(blob.digest)) yield blob;",
     scenario: "story-47",
@@ -718,7 +718,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "list referrers for a token before a large one has arrived",
     breaks: "I8 causality",
-    file: "nodes/storage/metadata/metadata-reader.ts",
+    file: "nodes/storage/reader/metadata-reader.ts",
     correct: 'if (isWrittenBy(await this.register({ kind: "manifest", repo, digest }))) return true;',
     wrong: "",
     scenario: "releases",
@@ -740,11 +740,11 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     scenario: "story-78",
   },
   {
-    name: "evict a copy that its keepers have not confirmed",
+    name: "evict a copy that its replicas have not confirmed",
     breaks: "I13 blob liveness",
     file: "nodes/cluster/gc/evict-copies.ts",
     correct: "confirmed.has(digest));",
-    wrong: "keepers.has(digest));",
+    wrong: "replicas.has(digest));",
     scenario: "story-86",
   },
   ...PLACEMENT_BUGS,

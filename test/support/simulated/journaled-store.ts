@@ -7,8 +7,8 @@ import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { Prng } from "../../../cluster-sim/prng.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import type { KvWrite } from "../../../nodes/ports/kv.ts";
-import { seal, unseal } from "../../../nodes/storage/kv/envelope.ts";
 import { JournaledKv } from "../../../nodes/storage/kv/journaled-kv.ts";
+import { seal, unseal } from "../../../nodes/storage/schema/envelope.ts";
 
 const SUSPICION = "S";
 

@@ -20,7 +20,7 @@ import type { Labels, Telemetry } from "../../../nodes/ports/telemetry.ts";
 import type { Timers } from "../../../nodes/ports/timers.ts";
 import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
 import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
-import { WriteGate } from "../../../nodes/storage/metadata/write-gate.ts";
+import { WriteGate } from "../../../nodes/storage/writer/write-gate.ts";
 import {
   type NodeIdentity,
   parseClusterId,
@@ -402,7 +402,7 @@ function directoryOf(
     fence: (cause) => {
       throw cause;
     },
-    holds: new WriteGate(ports.telemetry),
+    writeGate: new WriteGate(ports.telemetry),
   });
 }
 

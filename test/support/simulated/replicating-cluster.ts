@@ -14,6 +14,7 @@ import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { AuditState } from "../../../nodes/cluster/audit/audit-state.ts";
 import { VerifyState } from "../../../nodes/cluster/audit/verify-state.ts";
+import { ImageFeed } from "../../../nodes/cluster/images/image-feed.ts";
 import { Membership } from "../../../nodes/cluster/membership/membership.ts";
 import { PeerDirectory } from "../../../nodes/cluster/membership/peer-directory.ts";
 import { createPeerService } from "../../../nodes/cluster/peer-service.ts";
@@ -22,6 +23,7 @@ import { openPolicyView } from "../../../nodes/cluster/policy/current-policy.ts"
 import { FetchContent } from "../../../nodes/cluster/replication/fetch-content.ts";
 import { ProbeMiss } from "../../../nodes/cluster/replication/probe-miss.ts";
 import { Replicate } from "../../../nodes/cluster/replication/replicate.ts";
+import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
 import { ClusterView } from "../../../nodes/cluster/status/cluster-view.ts";
 import { createTransfers } from "../../../nodes/cluster/transfer/transfers.ts";
 import type { Kv, KvWrite } from "../../../nodes/ports/kv.ts";
@@ -267,7 +269,7 @@ async function startNode(
       self,
     ),
     fence: (cause) => metadata.fence(cause),
-    holds: metadata.holds,
+    writeGate: metadata.writeGate,
     ...ports,
   });
   const onContradicted = (): void => metadata.fence(new Error("its data directory was restored from an older copy"));
@@ -290,7 +292,8 @@ async function startNode(
   const policy = await openPolicyView(metadata, telemetry);
   const transfers = createTransfers({ metadata, blobs, directory, membership, policy, disk, ...ports });
   const { fetchBlob } = transfers;
-  const reports: ClusterView["reports"] = async (signal) => await view.reports(signal);
+  const idleWorkers = new Workers(ports);
+  const feed = await ImageFeed.open({ kv, metadata, workers: idleWorkers, ...ports });
   // It is not started, so blobs move only when a test asks for that.
   const placement = new Placement({
     metadata,
@@ -299,8 +302,8 @@ async function startNode(
     directory,
     membership,
     fetchBlob,
-    reports,
-    kv,
+    feed,
+    workers: idleWorkers,
     disk,
     ...ports,
   });

@@ -155,7 +155,7 @@ export const STEADY_WRITES: PlantedBug = {
   wrong: "const IDLE_CHECK_MS = 60_000;",
   also: [
     {
-      file: "nodes/cluster/census/resident-events.ts",
+      file: "nodes/cluster/placement/resident-events.ts",
       correct: "const BATCH_MS = 200;",
       wrong: "const BATCH_MS = 3_600_000;",
     },

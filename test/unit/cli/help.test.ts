@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import { describe, expect, test } from "vitest";
 
 import { COMMANDS } from "../../../nodes/cli/commands.ts";
-import { parseDuration } from "../../../shared/config/units.ts";
+import { parseDuration } from "../../../shared/units.ts";
 import { type } from "../../support/clients/cli-session.ts";
 
 /** Names of the commands that a help text lists. */

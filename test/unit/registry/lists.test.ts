@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { pageOf } from "../../../nodes/registry/lists/list-page.ts";
 import { ListReferrers } from "../../../nodes/registry/lists/list-referrers.ts";
-import type { Page, Referrer } from "../../../nodes/storage/metadata/lists.ts";
+import type { Page, Referrer } from "../../../nodes/storage/reader/lists.ts";
 import { REFERRERS_PAGE_BYTES_MAX } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { REPO } from "./regions.ts";

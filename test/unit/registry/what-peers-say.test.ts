@@ -13,7 +13,7 @@ import { MountBlob } from "../../../nodes/registry/blobs/mount-blob.ts";
 import { PullBlob } from "../../../nodes/registry/blobs/pull-blob.ts";
 import { AskPeers } from "../../../nodes/registry/consistency/ask-peers.ts";
 import { PushManifest } from "../../../nodes/registry/manifests/push-manifest.ts";
-import { Pins } from "../../../nodes/storage/gc/pins.ts";
+import { Pins } from "../../../nodes/storage/blobs/pins.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";

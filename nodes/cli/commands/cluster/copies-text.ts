@@ -1,6 +1,6 @@
 /** What `status`, `verify` and `replication` say about the copies of images. */
 import type { CopiesJson, ImageCopiesJson } from "../../../../shared/api/copies.ts";
-import { formatSize } from "../../../../shared/config/units.ts";
+import { formatSize } from "../../../../shared/units.ts";
 import { safeText } from "../../terminal/table.ts";
 
 const UPGRADED =

@@ -1,7 +1,7 @@
 /** `verify --deep`: has every member hash its blobs, all at the same time, and shows how far they have come. */
 import { HashedPageSchema, type StoreCheckJson } from "../../../../shared/api/verify.ts";
-import { formatSize } from "../../../../shared/config/units.ts";
 import { parseDigest, positionOf } from "../../../../shared/oci/digest.ts";
+import { formatSize } from "../../../../shared/units.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError } from "../../terminal/cli-error.ts";
 import { safeText } from "../../terminal/table.ts";

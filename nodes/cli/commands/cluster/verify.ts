@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import type { StoreCheckJson, VerifyOutcomeJson } from "../../../../shared/api/verify.ts";
-import { formatDuration } from "../../../../shared/config/units.ts";
 import { VERIFY_TIMEOUT_MS_DEFAULT } from "../../../../shared/limits.ts";
+import { formatDuration } from "../../../../shared/units.ts";
 import {
   examples,
   plainHttpOption,

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import { type PurgeResult, PurgeResultSchema } from "../../../../shared/api/purge.ts";
-import { formatSize } from "../../../../shared/config/units.ts";
+import { formatSize } from "../../../../shared/units.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";

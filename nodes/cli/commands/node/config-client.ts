@@ -1,6 +1,6 @@
 import { Argument, type Command, InvalidArgumentError } from "commander";
 import type { ClusterJson, MemberJson } from "../../../../shared/api/cluster.ts";
-import { parseHostPort } from "../../../../shared/cluster/host-port.ts";
+import { parseHostPort } from "../../../../shared/host-port.ts";
 import { MIRROR_FILES, type Runtime } from "../../config/mirror-files.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";

@@ -1,9 +1,9 @@
 import type { Command } from "commander";
 import type { PolicyTestJson } from "../../../../shared/api/policies.ts";
 import { PolicyTestSchema } from "../../../../shared/api/policies.ts";
-import { formatDuration } from "../../../../shared/config/units.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
+import { formatDuration } from "../../../../shared/units.ts";
 import type { ServerOptions } from "../../options.ts";
 import { examples } from "../../options.ts";
 import { findImage } from "../../remote/registry-image.ts";

@@ -1,7 +1,7 @@
 /** What a tag pointed to at a past time, from its history. */
 import { InvalidArgumentError } from "commander";
 import type { HistoryJson } from "../../../../shared/api/repositories.ts";
-import { parseDuration } from "../../../../shared/config/units.ts";
+import { parseDuration } from "../../../../shared/units.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 
 type MoveJson = HistoryJson["moves"][number];

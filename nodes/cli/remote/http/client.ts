@@ -3,7 +3,7 @@
  * interceptors cannot do these for an upload, whose body has to be opened again for each attempt.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { formatDuration } from "../../../../shared/config/units.ts";
+import { formatDuration } from "../../../../shared/units.ts";
 import { Authenticator, type FindCredentials } from "../auth/authenticator.ts";
 import { type HttpRequest, type HttpResponse, protocolFailure, resolveLink, retryAfterMs } from "./message.ts";
 import { Transport, type TransportOptions } from "./transport.ts";

@@ -3,7 +3,7 @@
  * choice differs: it sends loopback through the proxy, and knows no address ranges.
  */
 import { BlockList, isIP } from "node:net";
-import { isLoopbackHost, parseHostPort } from "../../../../shared/cluster/host-port.ts";
+import { isLoopbackHost, parseHostPort } from "../../../../shared/host-port.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { type Session, variable } from "../../terminal/session.ts";
 import { hostnameOf } from "../server-address.ts";

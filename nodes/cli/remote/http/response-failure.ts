@@ -1,8 +1,8 @@
 /** Turns a server's refusal into an error that the user can act on. */
 
-import { formatDuration } from "../../../../shared/config/units.ts";
 import { isJsonArray, isJsonObject, type JsonObject, parseJson } from "../../../../shared/encoding/json.ts";
 import { MANIFEST_JSON_DEPTH_MAX } from "../../../../shared/limits.ts";
+import { formatDuration } from "../../../../shared/units.ts";
 import { CliError, EXIT, type ExitCode } from "../../terminal/cli-error.ts";
 import { safeText } from "../../terminal/table.ts";
 import { addressOf } from "../server-address.ts";

@@ -2,8 +2,8 @@
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { SecurityRule } from "../../../../shared/policy/sections/security.ts";
 import { EMPTY_JSON } from "../../../../shared/security/content-kind.ts";
-import { type Classifier, UnclassifiedError } from "../classifier.ts";
-import { isListedAttestation, type Labelled, type Leaf } from "../image-reader.ts";
+import { type Classifier, UnclassifiedError } from "../../../cluster/scanning/classifier.ts";
+import { isListedAttestation, type Labelled, type Leaf } from "../../../cluster/scanning/image-reader.ts";
 import { checkSignatures, type SignatureSource } from "./check-signatures.ts";
 import { scanViolation, type Violation, violation } from "./violation.ts";
 

@@ -5,8 +5,8 @@ import type { Digest } from "../../../../shared/oci/digest.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../../shared/oci/manifest.ts";
 import { isSignatureType, signs } from "../../../../shared/security/cosign.ts";
-import type { BlobContent } from "../blob-content.ts";
-import type { ImageReader } from "../image-reader.ts";
+import type { BlobContent } from "../../../cluster/scanning/blob-content.ts";
+import type { ImageReader } from "../../../cluster/scanning/image-reader.ts";
 import { type Violation, violation } from "./violation.ts";
 
 /** Larger bundles are attestations. */

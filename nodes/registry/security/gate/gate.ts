@@ -8,11 +8,12 @@ import { securityRulesFor } from "../../../../shared/policy/evaluate.ts";
 import { expectKnown, type PolicyView } from "../../../../shared/policy/policy.ts";
 import { dayOf } from "../../../../shared/policy/sections/security.ts";
 import { within } from "../../../cluster/runtime/deadline.ts";
+import type { BlobContent } from "../../../cluster/scanning/blob-content.ts";
+import type { Classifier } from "../../../cluster/scanning/classifier.ts";
+import { ImageReader } from "../../../cluster/scanning/image-reader.ts";
 import type { Ports } from "../../../ports/ports.ts";
-import { QueryCache, type RowSource } from "../../../storage/metadata/query-cache.ts";
-import type { BlobContent } from "../blob-content.ts";
-import type { Classifier } from "../classifier.ts";
-import { ImageReader } from "../image-reader.ts";
+import { QueryCache } from "../../../storage/reader/query-cache.ts";
+import type { RowSource } from "../../../storage/rows/view.ts";
 import { checkBlob, checkManifest } from "./check-rules.ts";
 import { refusalOf, type Violation } from "./violation.ts";
 

@@ -9,9 +9,9 @@ import type { Caller, Right } from "../../../../shared/auth/caller.ts";
 import { type Descriptor, isExternal, isSupported } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
-import type { Accounts } from "../../../cluster/accounts/accounts.ts";
-import type { MetadataReader } from "../../../storage/metadata/metadata-reader.ts";
-import { ImageReader } from "../image-reader.ts";
+import type { Accounts } from "../../../cluster/accounts.ts";
+import { ImageReader } from "../../../cluster/scanning/image-reader.ts";
+import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
 import type { Gate } from "./gate.ts";
 import type { Violation } from "./violation.ts";
 

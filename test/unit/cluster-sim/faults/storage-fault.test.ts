@@ -7,7 +7,7 @@ import { SimKv } from "../../../../cluster-sim/ports/sim-kv.ts";
 import { Prng } from "../../../../cluster-sim/prng.ts";
 import { World } from "../../../../cluster-sim/world.ts";
 import type { Kv } from "../../../../nodes/ports/kv.ts";
-import { seal, unseal } from "../../../../nodes/storage/kv/envelope.ts";
+import { seal, unseal } from "../../../../nodes/storage/schema/envelope.ts";
 import { DiskFullError, DurabilityError } from "../../../../shared/disk-errors.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
 import { staged } from "../../../contract/disk-contract.ts";

@@ -48,24 +48,24 @@ describe("the disk monitor", () => {
   test("holds the node's own changes once the reserve was needed, says why, and releases them when there is room", async () => {
     const it = await watched(PLENTY);
     const { node } = it;
-    const { holds } = node.metadata;
+    const { writeGate } = node.metadata;
     await node.world.runFor(TAKEN_MS);
     it.othersTake = UPLOAD_FREE_BYTES_MIN;
     await node.world.runFor(DISK_WATCH_MS);
-    expect(holds.reason("disk")).toBeUndefined();
+    expect(writeGate.reason("disk")).toBeUndefined();
 
     await node.disk.reserve.release();
     await node.world.runFor(DISK_WATCH_MS);
 
-    expect(holds.reason("disk")).toBe("its disk is full: 64MiB free, and the reserve is in use");
+    expect(writeGate.reason("disk")).toBe("its disk is full: 64MiB free, and the reserve is in use");
     expect(node.telemetry.read("meridian_writes_held", { reason: "disk" })).toBe(1);
     await node.world.runFor(TAKEN_MS);
-    expect(holds.reason("disk")).toBeDefined();
+    expect(writeGate.reason("disk")).toBeDefined();
 
     it.othersTake = 0;
     await node.world.runFor(TAKEN_MS);
 
-    expect(holds.reason("disk")).toBeUndefined();
+    expect(writeGate.reason("disk")).toBeUndefined();
     expect(node.disk.reserve.isWhole()).toBe(true);
   });
 
@@ -76,7 +76,7 @@ describe("the disk monitor", () => {
     await node.disk.reserve.release();
     await node.world.runFor(DISK_WATCH_MS);
 
-    expect(node.metadata.holds.reason("disk")).toBeUndefined();
+    expect(node.metadata.writeGate.reason("disk")).toBeUndefined();
     expect(node.telemetry.told.map(({ event }) => event)).toContain("the disk was full: metadata now uses the reserve");
   });
 

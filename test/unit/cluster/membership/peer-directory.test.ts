@@ -7,7 +7,7 @@ import { World } from "../../../../cluster-sim/world.ts";
 import { PeerDirectory } from "../../../../nodes/cluster/membership/peer-directory.ts";
 import type { NodeInfo } from "../../../../nodes/ports/peers.ts";
 import { NAME_KEPT_MS } from "../../../../nodes/protocol/reachability/reachability.ts";
-import { WriteGate } from "../../../../nodes/storage/metadata/write-gate.ts";
+import { WriteGate } from "../../../../nodes/storage/writer/write-gate.ts";
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
 import { linkTo, nodeInfo } from "../../../support/fixtures/rpc-fixture.ts";
 
@@ -17,12 +17,12 @@ const REFUSAL = "us-1 belongs to cluster theirs, eu-1 to ours";
 function directoryWith(greet: (address: string) => Promise<NodeInfo>): {
   readonly world: World;
   readonly telemetry: SimTelemetry;
-  readonly holds: WriteGate;
+  readonly writeGate: WriteGate;
   readonly directory: PeerDirectory;
 } {
   const world = new World(1);
   const telemetry = new SimTelemetry();
-  const holds = new WriteGate(telemetry);
+  const writeGate = new WriteGate(telemetry);
   const directory = new PeerDirectory({
     self: nodeInfo("eu-1"),
     join: [ADDRESS],
@@ -32,9 +32,9 @@ function directoryWith(greet: (address: string) => Promise<NodeInfo>): {
     random: world.prngFor("random"),
     telemetry,
     fence: () => undefined,
-    holds,
+    writeGate,
   });
-  return { world, telemetry, holds, directory };
+  return { world, telemetry, writeGate, directory };
 }
 
 function toldOfRefusals({ told }: SimTelemetry): readonly unknown[] {
@@ -78,18 +78,18 @@ test("a node whose name is taken accepts no writes until the other nodes accept 
   const problem = "the node at eu.example:7000 is already called eu-1; rename the node at eu-1:7000";
   for (const after of [nodeInfo("us-1"), new PeerError("unreachable", "it is gone")]) {
     let isTaken = true;
-    const { world, holds, directory } = directoryWith(async () => {
+    const { world, writeGate, directory } = directoryWith(async () => {
       if (isTaken) throw new PeerError("refused", problem, { code: "DENIED" });
       if (after instanceof PeerError) throw after;
       return await Promise.resolve(after);
     });
     directory.start();
     await world.runFor(1_000);
-    const reason = holds.reason("name");
+    const reason = writeGate.reason("name");
     isTaken = false;
     await world.runFor(NAME_KEPT_MS + 10_000);
 
-    expect([reason, holds.reason("name")]).toEqual([problem, undefined]);
+    expect([reason, writeGate.reason("name")]).toEqual([problem, undefined]);
     await world.run(directory.stop());
   }
 });

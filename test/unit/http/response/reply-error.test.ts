@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { Reply } from "../../../../nodes/http/response/reply.ts";
 import { isFault, replyToError } from "../../../../nodes/http/response/reply-error.ts";
-import { DamagedRowError } from "../../../../nodes/storage/kv/envelope.ts";
+import { DamagedRowError } from "../../../../nodes/storage/schema/envelope.ts";
 import { InvariantError } from "../../../../shared/invariant.ts";
 import { ERRORS_TOLD_MAX } from "../../../../shared/limits.ts";
 import { REGISTRY_ERRORS, RegistryError, type RegistryErrorCode } from "../../../../shared/oci/errors.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { editsBetween, nearestTo } from "../../../../shared/config/nearest.ts";
+import { editsBetween, nearestTo } from "../../../../shared/yaml/nearest.ts";
 
 describe("the edit distance", () => {
   test.each([

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { formatDuration, formatSize, parseDuration, parseSize } from "../../../../shared/config/units.ts";
+import { formatDuration, formatSize, parseDuration, parseSize } from "../../../../shared/units.ts";
 
 describe("a size", () => {
   test.each([

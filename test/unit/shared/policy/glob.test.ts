@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { compileGlob } from "../../../../shared/policy/glob.ts";
+import { compileGlob } from "../../../../shared/glob/glob.ts";
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
 
 function mistakesOf(rule: object): readonly string[] {

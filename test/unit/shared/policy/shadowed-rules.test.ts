@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { compileGlob } from "../../../../shared/glob/glob.ts";
 import { invariant } from "../../../../shared/invariant.ts";
-import { compileGlob } from "../../../../shared/policy/glob.ts";
 import { POLICY_SCHEMA, parsePolicy } from "../../../../shared/policy/policy.ts";
 import { shadowedRules } from "../../../../shared/policy/shadowed-rules.ts";
 import { readYaml } from "../../../../shared/yaml/read-yaml.ts";

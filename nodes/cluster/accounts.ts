@@ -1,0 +1,233 @@
+/** Brings a node from `pending` to `ready`, then keeps its htpasswd users and OIDC rules published. Idle while accounts are off. */
+
+import { PROVIDERS, SIGNING_KEY_NAME, SIGNING_KEYS, type SigningKey } from "../../shared/auth/account.ts";
+import { RETIRED_CREDENTIALS } from "../../shared/auth/removal.ts";
+import { hashSecret } from "../../shared/auth/secret-hash.ts";
+import { DOMAIN_NAME, DOMAINS, isDomainId, NO_DOMAIN } from "../../shared/auth/trust-domain.ts";
+import type { NodeConfig } from "../../shared/config/sections.ts";
+import { hasLiveVersion } from "../../shared/crdt/document.ts";
+import { InvariantError } from "../../shared/invariant.ts";
+import { messageOf, RegistryError } from "../../shared/oci/errors.ts";
+import type { NodeInfo, PeerService } from "../ports/peers.ts";
+import type { Ports } from "../ports/ports.ts";
+import type { Random } from "../ports/random.ts";
+import type { Metadata } from "../storage/metadata/metadata.ts";
+import { AccountDirectory } from "./accounts/account-directory.ts";
+import { AuditLog } from "./accounts/audit-log.ts";
+import { type AccountsPhase, domainOfData, type Enforcement } from "./accounts/enforcement.ts";
+import { FirstCatchUp } from "./accounts/first-catch-up.ts";
+import { guardPeers, isPeerListenerOpen, NEEDS_PEER_TLS } from "./accounts/guard-peers.ts";
+import { Admission } from "./admission/admission.ts";
+import { guardDomain } from "./admission/guard-domain.ts";
+import { Inspector } from "./admission/inspector.ts";
+import { JoinDomain } from "./admission/join-domain.ts";
+import type { Strangers } from "./admission/strangers.ts";
+import type { HealthCheck } from "./health/health-checks.ts";
+import type { Membership } from "./membership/membership.ts";
+import type { PeerDirectory } from "./membership/peer-directory.ts";
+import { Tasks } from "./runtime/tasks.ts";
+
+const PENDING_POLL_MS = 200;
+const READY_WAIT_MS = 2_000;
+const READY_POLL_MS = 1_000;
+
+export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "peers"> & {
+  readonly config: NodeConfig;
+  readonly self: () => NodeInfo;
+  readonly metadata: Metadata;
+  readonly enforcement: Enforcement;
+  readonly strangers: Strangers;
+  readonly directory: PeerDirectory;
+  readonly membership: Membership;
+};
+
+export class Accounts {
+  readonly directory: AccountDirectory;
+  readonly auditLog: AuditLog;
+  readonly admission: Admission;
+  readonly #inspector: Inspector;
+  readonly #joinDomain: JoinDomain;
+  readonly #deps: AccountsDeps;
+  readonly #catchUp: FirstCatchUp;
+  readonly #tasks = new Tasks();
+  readonly #stopping = new AbortController();
+  #problem: string | undefined;
+
+  private constructor(deps: AccountsDeps, directory: AccountDirectory) {
+    this.#deps = deps;
+    this.directory = directory;
+    this.auditLog = new AuditLog(deps);
+    this.#catchUp = new FirstCatchUp(deps);
+    this.#inspector = new Inspector({ ...deps, accounts: directory });
+    const parts = { ...deps, inspector: this.#inspector, auditLog: this.auditLog };
+    this.#joinDomain = new JoinDomain(parts);
+    this.admission = new Admission({ ...parts, joinDomain: this.#joinDomain });
+    deps.enforcement.onDomainChanged(() => {
+      this.#catchUp.reset();
+      deps.directory.introduce(deps.self());
+      deps.directory.reconnect();
+    });
+  }
+
+  static async open(deps: AccountsDeps): Promise<Accounts> {
+    return new Accounts(deps, await AccountDirectory.open({ ...deps, auth: deps.config.auth }, deps.enforcement.keys));
+  }
+
+  get phase(): AccountsPhase {
+    return this.#deps.enforcement.phase;
+  }
+
+  /** Refuses the peers through which accounts could be bypassed. */
+  guard(service: PeerService): PeerService {
+    const { config, enforcement } = this.#deps;
+    return guardPeers(guardDomain(service, { ...this.#deps, inspector: this.#inspector }), config, enforcement);
+  }
+
+  start(): void {
+    const { turnedOn } = this.#deps.enforcement;
+    const begin = (): void => this.#tasks.begin(async () => await this.#run(this.#stopping.signal));
+    if (turnedOn.aborted) begin();
+    else turnedOn.addEventListener("abort", begin);
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort(new Error("the node is shutting down"));
+    await this.#tasks.ended();
+  }
+
+  /** @throws {RegistryError} `UNSUPPORTED` (409) while accounts are off, `UNAVAILABLE` before the first catch-up. */
+  expectReady(): void {
+    if (this.phase === "ready") return;
+    if (this.phase === "pending") {
+      throw new RegistryError("UNAVAILABLE", undefined, { message: this.#whyPending(), retryAfterSeconds: 1 });
+    }
+    const message = "accounts are off; set auth.adminPasswordFile in a node's configuration to turn them on";
+    throw new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
+  }
+
+  /** Like `expectReady`, but gives a node that has just started a moment. */
+  async awaitReady(): Promise<void> {
+    for (let waitedMs = 0; this.phase === "pending" && waitedMs < READY_WAIT_MS; waitedMs += PENDING_POLL_MS) {
+      await this.#deps.timers.sleep(PENDING_POLL_MS);
+    }
+    this.expectReady();
+  }
+
+  /** A node that waits for absent peers is ready, because they may be started only when it is. */
+  checks(): readonly HealthCheck[] {
+    const name = "accounts";
+    if (this.phase === "off") return [];
+    if (isPeerListenerOpen(this.#deps.config)) return [{ name, isPassing: false, reason: NEEDS_PEER_TLS }];
+    if (this.phase === "ready") return [{ name, isPassing: true }];
+    const isTrafficOnly = this.#catchUp.awaited().length > 0 && this.admission.whyWaiting() === undefined;
+    return [{ name, isPassing: false, isTrafficOnly, reason: this.#whyPending() }];
+  }
+
+  /** Ends every issued token. Returns the ID of the new key. */
+  async rotateKey(actor: string): Promise<string> {
+    this.expectReady();
+    const key = newSigningKey(this.#deps.random);
+    await this.#deps.metadata.transact(actor, async (transaction) => {
+      await transaction.putDocument(SIGNING_KEYS, SIGNING_KEY_NAME, key);
+      await this.auditLog.append(transaction, { action: "key.rotate", subject: key.id });
+    });
+    return key.id;
+  }
+
+  #whyPending(): string {
+    const waiting = this.admission.whyWaiting();
+    if (waiting !== undefined) return `this node is not admitted: ${waiting}`;
+    const awaited = this.#catchUp.awaited();
+    const reason =
+      awaited.length > 0 ? `it waits for ${awaited.join(", ")}` : (this.#problem ?? "it has to catch up with a member");
+    return `this node does not know the cluster's accounts yet: ${reason}`;
+  }
+
+  async #run(signal: AbortSignal): Promise<void> {
+    const { timers, telemetry, directory, strangers, self } = this.#deps;
+    // Not within the directory's or the writer's callback that turned accounts on.
+    await Promise.resolve();
+    directory.introduce(self());
+    while (!signal.aborted) {
+      try {
+        await this.#step(signal);
+        this.#problem = undefined;
+      } catch (cause) {
+        if (cause instanceof InvariantError) throw cause;
+        const problem = messageOf(cause);
+        if (problem !== this.#problem) telemetry.log("warn", "cannot store account settings yet", { problem });
+        this.#problem = problem;
+      }
+      await strangers.news.nextWithin(timers, this.phase === "ready" ? READY_POLL_MS : PENDING_POLL_MS, signal);
+    }
+  }
+
+  async #step(signal: AbortSignal): Promise<void> {
+    const { config, enforcement } = this.#deps;
+    await enforcement.store();
+    if (this.phase === "pending" && config.forceSolo && !enforcement.hasGivenWay) {
+      await this.#becomeReady(isDomainId(enforcement.domain) ? enforcement.domain : this.#newDomain([]));
+    }
+    await this.#joinDomain.step(signal);
+    this.admission.log();
+    const domain = this.phase === "pending" ? await this.#caughtUpDomain(signal) : undefined;
+    if (domain !== undefined) await this.#becomeReady(domain);
+    if (this.phase === "ready") await this.#publish();
+  }
+
+  /** Returns the domain in which this node can be ready now. */
+  async #caughtUpDomain(signal: AbortSignal): Promise<string | undefined> {
+    const { enforcement, metadata, strangers } = this.#deps;
+    const sources = await this.#catchUp.sources(signal);
+    if (sources === undefined) return undefined;
+    const { domain } = enforcement;
+    const ready = sources.find(({ accounts }) => accounts === "ready");
+    if (ready === undefined) {
+      return domain === NO_DOMAIN && strangers.all().length === 0 ? this.#newDomain(sources) : undefined;
+    }
+    if (isDomainId(domain)) return domain;
+    return ready.domain === undefined ? await domainOfData(metadata) : undefined;
+  }
+
+  /** Nodes that turn accounts on together arrive at the same ID. */
+  #newDomain(others: readonly NodeInfo[]): string {
+    const nonces = new Set([this.#deps.self(), ...others].map(({ nonce }) => nonce));
+    return hashSecret([...nonces].toSorted().join());
+  }
+
+  async #becomeReady(domain: string): Promise<void> {
+    const { metadata, enforcement, random, telemetry } = this.#deps;
+    const { node } = metadata.self;
+    await enforcement.store("ready", domain, async (transaction) => {
+      if (!hasLiveVersion(await transaction.document(DOMAINS, DOMAIN_NAME))) {
+        await transaction.putDocument(DOMAINS, DOMAIN_NAME, { id: domain });
+      }
+      if (hasLiveVersion(await transaction.document(SIGNING_KEYS, SIGNING_KEY_NAME))) return;
+      await transaction.putDocument(SIGNING_KEYS, SIGNING_KEY_NAME, newSigningKey(random));
+    });
+    telemetry.log("info", "this node enforces the cluster's accounts");
+    await this.auditLog.record(node, { action: "member.join", subject: node });
+  }
+
+  async #publish(): Promise<void> {
+    const { metadata } = this.#deps;
+    const { node } = metadata.self;
+    await this.auditLog.retry();
+    const providers = this.directory.unpublished();
+    if (providers === undefined) return;
+    await metadata.transact(node, async (transaction) => {
+      const detail = `htpasswd users: ${providers.htpasswd.length}, OIDC rules: ${providers.oidc.length}`;
+      const dropped = this.directory.droppedBy(providers);
+      for (const id of dropped) await transaction.putDocument(RETIRED_CREDENTIALS, id, {});
+      await transaction.putDocument(PROVIDERS, node, providers);
+      // Then only the record of the password file has changed.
+      if (dropped.length + providers.htpasswd.length + providers.oidc.length === 0) return;
+      await this.auditLog.append(transaction, { action: "providers.change", subject: node, detail });
+    });
+  }
+}
+
+function newSigningKey(random: Random): SigningKey {
+  const draw = (bytes: number): string => Buffer.from(random.bytes(bytes)).toString("base64url");
+  return { id: draw(9), secret: draw(32) };
+}

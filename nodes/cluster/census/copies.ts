@@ -1,0 +1,35 @@
+/** Wires the parts that tell where the copies of images are. */
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Policy } from "../../../shared/policy/policy.ts";
+import { Census, type CensusDeps } from "./census.ts";
+import { CheckStores } from "./check-stores.ts";
+import { findLastCopies, type LastCopies } from "./last-copies.ts";
+import { type PlacementPlan, type PlanDeps, planPlacement } from "./plan.ts";
+import { findStranded, type StrandedImages } from "./stranded-images.ts";
+
+type CopiesDeps = CensusDeps & PlanDeps & ConstructorParameters<typeof CheckStores>[0];
+
+export class Copies {
+  readonly census: Census;
+  readonly checkStores: CheckStores;
+  readonly #deps: CopiesDeps;
+
+  constructor(deps: CopiesDeps) {
+    this.#deps = deps;
+    this.census = new Census(deps);
+    this.checkStores = new CheckStores(deps);
+  }
+
+  async plan(policy: Policy, signal: AbortSignal): Promise<PlacementPlan> {
+    return await planPlacement(this.#deps, policy, signal);
+  }
+
+  async lastCopiesOn(nodes: readonly NodeId[], signal: AbortSignal): Promise<LastCopies> {
+    return await findLastCopies(this.#deps, nodes, signal);
+  }
+
+  async stranded(isVisible: (repo: RepositoryName) => boolean, signal: AbortSignal): Promise<StrandedImages> {
+    return await findStranded(this.#deps, isVisible, signal);
+  }
+}

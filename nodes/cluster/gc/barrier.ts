@@ -1,0 +1,115 @@
+/**
+ * Decides whether this node may remove garbage now.
+ *
+ * A member accepts a manifest on three grounds: it holds the blobs, it has pinned them at a holder, or it already has the
+ * manifest and only tags it. The first two protect a copy by themselves. The barrier rules out the third: once a member
+ * has seen the delete it cannot do that again, and whatever it accepted before is fetched before the scan begins.
+ */
+import type { GcState } from "../../../shared/api/gc.ts";
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { findIncomplete } from "../../storage/gc/references.ts";
+import { goneMembers, otherMembers } from "../membership/other-members.ts";
+import { outdatedMembers } from "../membership/outdated-members.ts";
+import { syncBarrier } from "../replication/sync-barrier.ts";
+import type { GcDeps } from "./gc-deps.ts";
+
+const BARRIER_TIMEOUT_MS = 10_000;
+const ON: GcState = { state: "on", waitingFor: [] };
+
+export function waiting(reason: string, waitingFor: readonly string[] = []): GcState {
+  return { state: "waiting", reason, waitingFor: [...waitingFor] };
+}
+
+/** The conditions for removing anything, be it garbage or a surplus copy. */
+export function removalState(deps: GcDeps): GcState {
+  const { config, placement, metadata, membership } = deps;
+  const upgradeState = placement.upgradeState.current();
+  if (config.gc.enabled === false) return { state: "off", reason: "gc.enabled is false", waitingFor: [] };
+  if (config.gc.enabled === undefined && upgradeState === "upgraded") {
+    return { state: "off", reason: "the cluster was upgraded; set gc.enabled: true to collect", waitingFor: [] };
+  }
+
+  const outdated = outdatedMembers(deps);
+  if (outdated.length > 0) {
+    const reasons = outdated.map(
+      ({ name, reason }) => `${name} ${reason === "too-old" ? "is too old to pin blobs" : "has never answered"}`,
+    );
+    return waiting(
+      reasons.join("; "),
+      outdated.map(({ name }) => name),
+    );
+  }
+  if (upgradeState === "unknown") return waiting("this node has not joined the cluster yet");
+  if (metadata.writeGate.reason("leaving") !== undefined || goneMembers(membership).has(metadata.self.node)) {
+    return waiting("this node is leaving, or is no member any more");
+  }
+  const problem = localProblem(deps);
+  return problem === undefined ? ON : waiting(problem);
+}
+
+/** What is known without asking anybody. */
+export function collectionState(deps: GcDeps): GcState {
+  const state = removalState(deps);
+  const reachable = new Set(deps.directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
+  const away = otherNames(deps).filter((node) => !reachable.has(node));
+  return state.state !== "on" || away.length === 0 ? state : waiting(`${away.join(", ")} cannot be reached`, away);
+}
+
+/** Resolves with `on` if every member has seen what this node had at the call, and the other way round. */
+export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<GcState> {
+  const { metadata } = deps;
+  const before = collectionState(deps);
+  if (before.state !== "on") return before;
+
+  await metadata.writeGate.makeRoom();
+  const members = [metadata.self.node, ...otherNames(deps)];
+  const behind = await syncBarrier(
+    deps,
+    BARRIER_TIMEOUT_MS,
+    signal,
+    async (link, limit) => await link.settle(members, limit),
+  );
+  if (behind.length > 0) return waiting(`no confirmation from ${behind.join(", ")}`, behind);
+  const incomplete = await findIncomplete(metadata.reader.view);
+  if (incomplete !== undefined) return waiting(`the manifest ${incomplete} has not arrived whole`);
+  const unsettled = await deps.overrule.settle();
+  return unsettled === undefined ? removalState(deps) : waiting(unsettled);
+}
+
+/** Answers `PeerCalls.settle`. */
+export async function settle(
+  deps: Pick<GcDeps, "metadata" | "blobs" | "directory" | "membership" | "overrule">,
+  members: readonly NodeId[],
+): Promise<VersionVector> {
+  const { metadata } = deps;
+  // The caller waits until its deletes are stored here.
+  await metadata.writeGate.makeRoom();
+  const unsettled = await deps.overrule.settle();
+  let held = metadata.versionVector();
+  await metadata.settled(() => {
+    held = metadata.versionVector();
+  });
+  const stranger = otherNames(deps).find((node) => !members.includes(node));
+  const message =
+    stranger === undefined ? (localProblem(deps) ?? unsettled) : `the caller does not wait for the member ${stranger}`;
+  if (message !== undefined) throw new RegistryError("UNAVAILABLE", undefined, { message });
+  return held;
+}
+
+function otherNames({ directory, membership }: Pick<GcDeps, "directory" | "membership">): readonly NodeId[] {
+  return otherMembers(directory, membership)
+    .map(({ node }) => node)
+    .toSorted();
+}
+
+/** Tells why no node may collect on the strength of this one's version vector. */
+function localProblem({ metadata, blobs }: Pick<GcDeps, "metadata" | "blobs">): string | undefined {
+  // A backup also reads blobs from other nodes.
+  if (blobs.isRemovalSuspended) return "a backup is running";
+  if (metadata.fenceReason() !== undefined) return "this node is fenced";
+  return metadata.parked().length + metadata.unapplied.size > 0
+    ? "this node holds changes that it has not applied"
+    : undefined;
+}

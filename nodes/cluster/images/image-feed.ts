@@ -1,0 +1,112 @@
+/**
+ * Tells background work which images to look at, so that its cost follows the changes and not the size of the registry.
+ * Each subscriber gets pages from three sources, at its own pace:
+ *
+ *   changes   the change log, from its cursor on
+ *   sweep     all manifests when it is new, and those that a change of its fingerprint concerns
+ *   pending   those that it has marked as not done
+ *
+ * Cursors, sweeps and pending sets are saved together, every few seconds and at a stop. A restart resumes from there.
+ */
+import type { Ports } from "../../ports/ports.ts";
+import { type Checkpoint, readCheckpoint, rowsToTrim, writeCheckpoint } from "../../storage/feed/checkpoint.ts";
+import { PendingSet } from "../../storage/feed/pending-set.ts";
+import { Images } from "../../storage/images/images.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { StoredView } from "../../storage/rows/view.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Progress, Workers } from "../runtime/worker.ts";
+import { ImageLoader } from "./image-loader.ts";
+import type { Subscriber } from "./subscriber.ts";
+import { Subscription } from "./subscription.ts";
+
+const CHECKPOINT_PERIOD_MS = 5_000;
+/** More edits of a pending set bring the checkpoint forward. */
+const UNSAVED_EDITS_MAX = 2_000;
+
+type ImageFeedDeps = Pick<Ports, "kv" | "clock" | "timers" | "telemetry"> & {
+  readonly metadata: Metadata;
+  readonly workers: Pick<Workers, "add">;
+};
+
+export class ImageFeed {
+  readonly images: Images;
+  /** False after a crash, which loses what was added to pending sets other than for a page. */
+  readonly wasStoppedCleanly: boolean;
+  readonly #deps: ImageFeedDeps;
+  readonly #loader: ImageLoader;
+  readonly #subscriptions: Subscription[] = [];
+  readonly #progressed = new Notifier();
+  readonly #filled = new Notifier();
+  #saved: Checkpoint;
+
+  private constructor(deps: ImageFeedDeps, saved: Checkpoint) {
+    const { kv, metadata, timers, workers } = deps;
+    this.images = new Images(new StoredView(kv));
+    this.wasStoppedCleanly = saved.stoppedBoot === metadata.self.boot - 1;
+    this.#deps = deps;
+    this.#loader = new ImageLoader(this.images, metadata.changeLog);
+    this.#saved = saved;
+    workers.add({
+      name: "feed",
+      startDelayMs: CHECKPOINT_PERIOD_MS,
+      work: async () => await this.#save(undefined),
+      waitForWork: async (signal) => {
+        await this.#progressed.next(signal);
+        await this.#filled.nextWithin(timers, CHECKPOINT_PERIOD_MS, signal);
+      },
+      backlog: () => metadata.changeLog.head - this.#saved.tail,
+      close: async () => void (await this.#save(metadata.self.boot)),
+    });
+  }
+
+  static async open(deps: ImageFeedDeps): Promise<ImageFeed> {
+    return new ImageFeed(deps, await readCheckpoint(new StoredView(deps.kv)));
+  }
+
+  /** Call it before the workers start, and give them the result. The cursor of one that stays away is forgotten. */
+  subscribe(subscriber: Subscriber): Subscription {
+    const { kv, metadata } = this.#deps;
+    const stored = this.#saved.cursors[subscriber.name];
+    const pending = new PendingSet(kv, subscriber.name, stored?.pending);
+    const onProgress = (): void => {
+      this.#progressed.notify();
+      if (pending.unsavedEdits > UNSAVED_EDITS_MAX) this.#filled.notify();
+    };
+    const parts = { log: metadata.changeLog, boot: metadata.self.boot, images: this.images, loader: this.#loader };
+    const subscription = new Subscription({ ...this.#deps, ...parts, pending, onProgress }, subscriber, stored);
+    this.#subscriptions.push(subscription);
+    return subscription;
+  }
+
+  /** Also removes the changes that every subscriber has seen. */
+  async #save(stoppedBoot: number | undefined): Promise<Progress> {
+    const { kv, metadata, telemetry } = this.#deps;
+    this.#loader.clear();
+    // All are taken at one moment, because a subscriber may add to the pending set of another.
+    const states = await Promise.all(
+      this.#subscriptions.map(async ({ name, cursor, pending }) => ({
+        name,
+        cursor,
+        flush: await pending.prepareFlush(),
+      })),
+    );
+    if (metadata.fenceReason() !== undefined) return "idle";
+
+    const seen = Math.min(metadata.changeLog.head, ...states.map(({ cursor }) => cursor.position));
+    const trimmed = await rowsToTrim(kv, this.#saved.tail, seen);
+    const cursors = Object.fromEntries(
+      states.map(({ name, cursor, flush }) => [name, { ...cursor, pending: flush.size }]),
+    );
+    const checkpoint = { stoppedBoot, tail: trimmed.at(-1) ?? seen, cursors };
+    await metadata.transact(metadata.self.node, async (transaction) => {
+      for (const { flush } of states) flush.write(transaction);
+      if (JSON.stringify(checkpoint) !== JSON.stringify(this.#saved)) writeCheckpoint(transaction, checkpoint, trimmed);
+    });
+    this.#saved = checkpoint;
+    for (const { flush } of states) flush.confirm();
+    for (const one of this.#subscriptions)
+      telemetry.set("meridian_worker_backlog", { worker: one.name }, one.backlog());
+    return checkpoint.tail < seen ? "busy" : "idle";
+  }
+}

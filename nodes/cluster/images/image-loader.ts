@@ -1,0 +1,54 @@
+/** Loads images for the subscribers of the feed, and keeps the latest, so that those at the same place share the reads. */
+import { LRUCache } from "lru-cache";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { ChangeLog } from "../../storage/feed/change-log.ts";
+import { distinct, formatManifestName, type Image, type Images, type Relation } from "../../storage/images/images.ts";
+import type { ManifestName } from "../../storage/images/repository-graph.ts";
+
+const CACHED_MAX = 2_048;
+
+/** `position` is the head of the log when the load began. */
+type Load = { readonly position: number; readonly images: ReturnType<Images["load"]> };
+
+export class ImageLoader {
+  readonly #images: Images;
+  readonly #log: ChangeLog;
+  readonly #loads = new LRUCache<string, Load>({ max: CACHED_MAX });
+  readonly #lastChanges = new Map<RepositoryName, number>();
+
+  constructor(images: Images, log: ChangeLog) {
+    this.#images = images;
+    this.#log = log;
+    log.onAppended((changes) => {
+      for (const { repo } of changes) if (repo !== undefined) this.#lastChanges.set(repo, log.head);
+      if (this.#lastChanges.size > CACHED_MAX) this.clear();
+    });
+  }
+
+  clear(): void {
+    this.#loads.clear();
+    this.#lastChanges.clear();
+  }
+
+  /** The images show at least the changes before `position`. The caller will hear of the later ones. */
+  async load(names: readonly ManifestName[], relation: Relation, position: number): Promise<readonly Image[]> {
+    const keyOf = (name: ManifestName): string => `${relation} ${formatManifestName(name)}`;
+    const cached = names.map((name) => {
+      const load = this.#loads.get(keyOf(name));
+      const needed = Math.min(position, this.#lastChanges.get(name.repo) ?? 0);
+      return load !== undefined && load.position >= needed ? load : undefined;
+    });
+    const missing = names.filter((_, index) => cached[index] === undefined);
+    const fresh = { position: this.#log.head, images: this.#images.load(missing, relation) };
+    for (const name of missing) this.#loads.set(keyOf(name), fresh);
+    try {
+      const found = names.map(
+        async (name, index) => (await (cached[index] ?? fresh).images).get(formatManifestName(name)) ?? [],
+      );
+      return distinct((await Promise.all(found)).flat());
+    } catch (cause) {
+      this.clear();
+      throw cause;
+    }
+  }
+}

@@ -1,0 +1,210 @@
+/** One subscriber's place in the image feed, and the worker that moves it on. */
+import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { changedScope, matcherOf, mergeScopes, type RepositoryScope } from "../../../shared/policy/fingerprint.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { ChangeLog } from "../../storage/feed/change-log.ts";
+import type { Cursor, Sweep } from "../../storage/feed/checkpoint.ts";
+import type { PendingSet } from "../../storage/feed/pending-set.ts";
+import { distinct, type Images } from "../../storage/images/images.ts";
+import { PAGE_MANIFESTS } from "../../storage/images/manifest-names.ts";
+import type { ManifestName } from "../../storage/images/repository-graph.ts";
+import { pause } from "../runtime/deadline.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Progress, Worker } from "../runtime/worker.ts";
+import type { ImageLoader } from "./image-loader.ts";
+import type { FeedPage, Subscriber } from "./subscriber.ts";
+
+type SubscriptionDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
+  readonly log: ChangeLog;
+  readonly boot: number;
+  readonly images: Images;
+  readonly loader: ImageLoader;
+  readonly pending: PendingSet;
+  readonly onProgress: () => void;
+};
+
+export class Subscription implements Worker {
+  readonly name: string;
+  readonly startDelayMs: number | undefined;
+  readonly pending: PendingSet;
+  readonly #deps: SubscriptionDeps;
+  readonly #subscriber: Subscriber;
+  readonly #steps = new OneAtATime();
+  readonly #woken = new Notifier();
+  #cursor: Cursor;
+  #isSweepPageOpen = false;
+  #addedDuringPage: ManifestName[] | undefined;
+  /** The pass over the pending set that is under way. */
+  #pass: { readonly after: ManifestName | undefined } | undefined;
+  #nextPassAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(deps: SubscriptionDeps, subscriber: Subscriber, stored: Cursor | undefined) {
+    this.name = subscriber.name;
+    this.startDelayMs = subscriber.startDelayMs;
+    this.pending = deps.pending;
+    this.#deps = deps;
+    this.#subscriber = subscriber;
+    this.#cursor = stored ?? this.#cursorAtHead();
+    deps.log.onAppended(() => this.wake());
+  }
+
+  get cursor(): Cursor {
+    return this.#cursor;
+  }
+
+  /** Changes that it has yet to see. */
+  get lag(): number {
+    return this.#deps.log.head - this.#cursor.position;
+  }
+
+  backlog(): number {
+    return this.lag + this.pending.storedSize;
+  }
+
+  wake(): void {
+    this.#woken.notify();
+  }
+
+  /** Shows the subscriber every manifest of the scope once more. */
+  requestSweep(scope: RepositoryScope): void {
+    if (this.#subscriber.sweeps === "never") return;
+    const { sweep } = this.#cursor;
+    const hasBegun = sweep !== undefined && (sweep.after !== undefined || this.#isSweepPageOpen);
+    this.#update({
+      sweep: hasBegun
+        ? { ...sweep, next: mergeScopes(sweep.next ?? [], scope) }
+        : { ...sweep, scope: mergeScopes(sweep?.scope ?? [], scope) },
+    });
+    this.wake();
+  }
+
+  /** Begins a pass over the pending set within `delayMs`, or after the pass that is under way. */
+  revisit(delayMs = 0): void {
+    this.#nextPassAtMs = Math.min(this.#nextPassAtMs, this.#deps.clock.monotonicMs() + delayMs);
+    this.wake();
+  }
+
+  /** Adds a pending manifest from outside `handle`, and revisits it. A page that is open cannot undo that. */
+  addPending(name: ManifestName): void {
+    this.pending.add(name);
+    this.#addedDuringPage?.push(name);
+    this.#deps.onProgress();
+    this.revisit();
+  }
+
+  /** Hands over a page from each source, so that none waits for another to end. A request may call it too. */
+  async work(signal: AbortSignal): Promise<Progress> {
+    return await this.#steps.run(async () => {
+      signal.throwIfAborted();
+      const { head } = this.#deps.log;
+      if (!this.#applyFingerprint()) return "idle";
+      if (this.lag > 0) await this.#readChanges(signal);
+      if (this.#hasRoom()) await this.#readPending(signal);
+      if (this.#hasRoom() && this.#cursor.sweep !== undefined) await this.#readSweep(this.#cursor.sweep, signal);
+      const { position, fingerprint, sweep } = this.#cursor;
+      const hasMore = this.#hasRoom() && (sweep !== undefined || this.#pass !== undefined);
+      return position < head || fingerprint === undefined || hasMore ? "busy" : "idle";
+    });
+  }
+
+  async waitForWork(signal: AbortSignal): Promise<void> {
+    const { clock, timers } = this.#deps;
+    await pause(timers, this.#subscriber.batchMs, signal);
+    const delayMs = this.#nextPassAtMs - clock.monotonicMs();
+    const canPass = !this.pending.isKnownEmpty && this.#hasRoom() && typeof this.#subscriber.fingerprint() !== "string";
+    if (canPass && delayMs < Number.POSITIVE_INFINITY)
+      await this.#woken.nextWithin(timers, Math.max(1, delayMs), signal);
+    else await this.#woken.next(signal);
+  }
+
+  #hasRoom(): boolean {
+    return this.#subscriber.hasRoom?.() ?? true;
+  }
+
+  /** Returns whether the subscriber takes pages. */
+  #applyFingerprint(): boolean {
+    const fingerprint = this.#subscriber.fingerprint();
+    if (fingerprint === "off" && this.lag > 0) this.#update(this.#cursorAtHead());
+    if (typeof fingerprint === "string") return false;
+    const scope = changedScope(this.#cursor.fingerprint, fingerprint);
+    if (scope === undefined) return true;
+    this.#update({ fingerprint });
+    this.requestSweep(scope);
+    return true;
+  }
+
+  async #readChanges(signal: AbortSignal): Promise<void> {
+    const page = await this.#deps.log.read(this.#cursor.position);
+    if (page === undefined) {
+      this.#deps.telemetry.log("warn", "the change log has a gap, so all images are read again", { worker: this.name });
+      return this.#update(this.#cursorAtHead());
+    }
+    const { changes, end } = page;
+    const names = distinct(
+      changes.flatMap(({ kind, repo, digest }) => (kind === "manifest" ? [{ repo, digest }] : [])),
+    );
+    await this.#handle({ source: "changes", changes, names }, end, signal);
+    this.#update({ position: end });
+  }
+
+  async #readPending(signal: AbortSignal): Promise<void> {
+    const { clock } = this.#deps;
+    if (this.#pass === undefined) {
+      if (clock.monotonicMs() < this.#nextPassAtMs) return;
+      this.#nextPassAtMs = Number.POSITIVE_INFINITY;
+      this.#pass = { after: undefined };
+    }
+    const { names, next } = await this.pending.page(this.#pass.after, PAGE_MANIFESTS);
+    // Another subscriber may have added them for a change that this one has yet to see.
+    await this.#handle({ source: "pending", changes: [], names }, this.#deps.log.head, signal);
+    this.#pass = next === undefined ? undefined : { after: next };
+    const { revisitMs = Number.POSITIVE_INFINITY } = this.#subscriber;
+    if (next === undefined) this.#nextPassAtMs = Math.min(this.#nextPassAtMs, clock.monotonicMs() + revisitMs);
+  }
+
+  async #readSweep({ scope, after }: Sweep, signal: AbortSignal): Promise<void> {
+    const { sweeps } = this.#subscriber;
+    const pushedSinceMs = typeof sweeps === "object" ? sweeps.sinceMs() : undefined;
+    this.#isSweepPageOpen = true;
+    try {
+      const page = await this.#deps.images.manifestsAfter(after, { isWanted: matcherOf(scope), pushedSinceMs });
+      await this.#handle({ source: "sweep", changes: [], names: page.names }, this.#cursor.position, signal);
+      const next = this.#cursor.sweep?.next;
+      if (page.next === undefined) this.#update({ sweep: next === undefined ? undefined : { scope: next } });
+      else this.#update({ sweep: { scope, after: page.next, next } });
+    } finally {
+      this.#isSweepPageOpen = false;
+    }
+  }
+
+  async #handle(page: Omit<FeedPage, "images">, position: number, signal: AbortSignal): Promise<void> {
+    const { source, names, changes } = page;
+    if (names.length + changes.length === 0) return;
+    const { loader, telemetry, onProgress } = this.#deps;
+    const images: FeedPage["images"] = async () =>
+      await loader.load(names, source === "sweep" ? "root" : "affected", position);
+    this.#addedDuringPage = [];
+    try {
+      await this.#subscriber.handle({ ...page, images }, signal);
+    } finally {
+      for (const name of this.#addedDuringPage) this.pending.add(name);
+      this.#addedDuringPage = undefined;
+    }
+    // The page may have been judged by a newer fingerprint, which may be gone again by the next step.
+    if (typeof this.#subscriber.fingerprint() !== "string") this.#applyFingerprint();
+    // A page that a stop has cut short must come again.
+    signal.throwIfAborted();
+    telemetry.count("meridian_feed_manifests_total", { worker: this.name, source }, names.length);
+    onProgress();
+  }
+
+  #cursorAtHead(): Cursor {
+    const { log, boot } = this.#deps;
+    return { position: log.head, epoch: `${boot}.${log.head}`, fingerprint: undefined, sweep: undefined };
+  }
+
+  #update(fields: Partial<Cursor>): void {
+    this.#cursor = { ...this.#cursor, ...fields };
+    this.#deps.onProgress();
+  }
+}

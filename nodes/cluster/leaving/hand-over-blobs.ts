@@ -1,0 +1,241 @@
+/**
+ * Finds nodes that keep what a leaving node holds: its blobs, and manifests too large to travel in their op. For each,
+ * a node that stays must promise to keep it; one that lacks it is asked to fetch it. That another node merely *has* it
+ * is not enough: its copy may be corrupt, and two nodes may leave at once and each rely on the other. So a node hashes
+ * what it promises, and never promises while it is leaving itself (`keep-promises.ts`).
+ *
+ * Blobs that no manifest names are handed over too. To leave those behind would take the word of every member: one that
+ * is down or cut off may have accepted a manifest because this node had its layers. `undelete` needs them as well.
+ * Only those that the policy bars from all other members stay behind, once every member has been heard.
+ *
+ * The bytes are not pushed. The nodes that will keep them pull them, like all bytes, so a hand-over that is not
+ * finished in time goes on by itself, and the next attempt to leave finds less to do.
+ */
+
+import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { DIGESTS_ASKED_MAX, KEPT_WAITING_MAX, MANIFEST_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { PeerLink } from "../../ports/peers.ts";
+import type { Timers } from "../../ports/timers.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import type { Membership } from "../membership/membership.ts";
+import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import { within } from "../runtime/deadline.ts";
+import type { HandOverPolicy } from "./hand-over-policy.ts";
+
+const ASK_TIMEOUT_MS = 2_000;
+/** Time after which a node that has promised nothing is passed over: its disk may be full. */
+const KEEPER_PATIENCE_MS = 20_000;
+
+export type HandOverBlobsDeps = {
+  readonly reader: Pick<MetadataReader, "blobs" | "repositoryOfBlob" | "largeManifests">;
+  readonly blobs: Pick<Blobs, "orphaned" | "readableSize">;
+  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly membership: Pick<Membership, "members">;
+  readonly rules: HandOverPolicy;
+  readonly clock: Clock;
+  readonly timers: Timers;
+};
+
+type Held = { readonly digest: Digest; readonly size: number; readonly isManifest?: true };
+type Call = (link: PeerLink, limit: AbortSignal) => Promise<readonly Digest[]>;
+
+export class HandOverBlobs {
+  readonly #deps: HandOverBlobsDeps;
+  /** What has not been looked at yet, in batches. */
+  readonly #batches: AsyncGenerator<readonly Held[], void>;
+  /** What was looked at, and no node that stays has promised to keep. */
+  readonly #left = new Map<Digest, Held>();
+  /** The monotonic time from which each node is passed over, unless it promises something before. */
+  readonly #deadlines = new Map<NodeId, number>();
+  #isAllSeen = false;
+
+  constructor(deps: HandOverBlobsDeps) {
+    this.#deps = deps;
+    this.#batches = batchesOf(everything(deps));
+  }
+
+  get isOver(): boolean {
+    return this.#isAllSeen && this.#left.size === 0;
+  }
+
+  /** What no other node has promised to keep yet. */
+  get left(): { readonly blobs: number; readonly bytes: number } {
+    return { blobs: this.#left.size, bytes: this.#left.values().reduce((sum, { size }) => sum + size, 0) };
+  }
+
+  /**
+   * Asks once about everything that is left, then about what was not looked at yet. Resolves early when `signal`
+   * aborts.
+   */
+  async advance(signal: AbortSignal): Promise<void> {
+    await this.#dropUnreadable();
+    await this.#deps.rules.trace(signal);
+    const left = [...this.#left.values()];
+    for (let at = 0; at < left.length && !signal.aborted; at += DIGESTS_ASKED_MAX) {
+      await this.#ask(left.slice(at, at + DIGESTS_ASKED_MAX), signal);
+    }
+    // What others keep costs no memory here, and of the rest there is only as much as another node can take on.
+    while (!this.#isAllSeen && this.#left.size < KEPT_WAITING_MAX && !signal.aborted) {
+      const { done, value: batch } = await this.#batches.next();
+      this.#isAllSeen = done === true;
+      if (batch === undefined) continue;
+      for (const held of batch) this.#left.set(held.digest, held);
+      await this.#ask(batch, signal);
+    }
+  }
+
+  /**
+   * Returns what is left and may go to none of `regions`, which are those of all other members.
+   * @throws {RegistryError} `UNSUPPORTED` (409) if an image needs any of it.
+   */
+  async barredFrom(regions: readonly Region[]): Promise<readonly Digest[]> {
+    const barred: Digest[] = [];
+    for (const held of this.#left.values()) {
+      if ((await this.#allowedAmong(regions, held))?.length !== 0) continue;
+      await this.#deps.rules.expectUnneeded(held.digest, regions);
+      barred.push(held.digest);
+    }
+    return barred;
+  }
+
+  /** Stops looking for a node that keeps it. */
+  drop(digest: Digest): void {
+    this.#left.delete(digest);
+    this.#deps.rules.forget(digest);
+  }
+
+  /** Stops looking for more. */
+  async close(): Promise<void> {
+    await this.#batches.return();
+  }
+
+  /** Gives up the blobs that this node can't read and no repository has: a failing disk is a common reason to leave. */
+  async #dropUnreadable(): Promise<void> {
+    const { blobs, reader } = this.#deps;
+    for (const { digest, isManifest } of this.#left.values()) {
+      if (isManifest === true || (await blobs.readableSize(digest)) !== undefined) continue;
+      if ((await reader.repositoryOfBlob(digest)) === undefined) this.drop(digest);
+    }
+  }
+
+  async #ask(batch: readonly Held[], signal: AbortSignal): Promise<void> {
+    const members = this.#deps.directory.reachable();
+    if (members.length === 0) return;
+
+    const digests = digestsOf(batch);
+    const have: Call = async (link, limit) => digestsOf(await link.have(undefined, digests, limit));
+    const looking = members.map(
+      async (member) => [member, new Set(await this.#answered(member, have, signal))] as const,
+    );
+    const held = new Map(await Promise.all(looking));
+
+    const regions = [...new Set(members.map(({ nodeInfo }) => nodeInfo.region))];
+    const candidates = this.#candidatesAmong(members);
+    const shares = new Map<ReachablePeer, Digest[]>();
+    for (const one of batch) {
+      const allowed = (await this.#allowedAmong(regions, one)) ?? [];
+      const isAllowed = ({ nodeInfo }: ReachablePeer): boolean => allowed.includes(nodeInfo.region);
+      const holders = members.filter((member) => isAllowed(member) && held.get(member)?.has(one.digest) === true);
+      const replica = await this.#replicaOf(one, candidates.filter(isAllowed), holders);
+      // A node that was passed over may only have been slow, so it is still asked for what it has.
+      for (const member of [replica, ...holders.filter((holder) => !candidates.includes(holder))]) {
+        if (member !== undefined) shares.getOrInsert(member, []).push(one.digest);
+      }
+    }
+    await Promise.all([...shares].map(async ([member, wanted]) => await this.#askToKeep(member, wanted, signal)));
+  }
+
+  async #allowedAmong(
+    regions: readonly Region[],
+    { digest, isManifest }: Held,
+  ): Promise<readonly Region[] | undefined> {
+    return isManifest === true ? regions : await this.#deps.rules.allowedAmong(regions, digest);
+  }
+
+  /** Prefers a node that has it, then one that will keep it anyway, then one in this region. */
+  async #replicaOf(
+    { digest, isManifest }: Held,
+    candidates: readonly ReachablePeer[],
+    holders: readonly ReachablePeer[],
+  ): Promise<ReachablePeer | undefined> {
+    const holding = candidates.filter((member) => holders.includes(member));
+    // Every node fetches large manifests by itself. Asked to keep one that it lacks, it would store it as a blob.
+    if (holding.length > 0 || isManifest === true) return replicaAmong(holding, digest);
+
+    const members = this.#deps.membership.members();
+    const home = members.find(({ isSelf }) => isSelf)?.region;
+    const near = members.filter(({ region }) => region === home).map(({ node }) => node);
+    return replicaAmong(preferring(preferring(candidates, await this.#deps.rules.nextReplicas(digest)), near), digest);
+  }
+
+  async #askToKeep(replica: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<void> {
+    const { node } = replica.nodeInfo;
+    const keep: Call = async (link, limit) => digestsOf(await link.keep(digests, limit));
+    const promised = (await this.#answered(replica, keep, signal)) ?? [];
+    for (const digest of promised) this.drop(digest);
+    if (promised.length > 0) this.#deadlines.delete(node);
+    else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + KEEPER_PATIENCE_MS);
+  }
+
+  /** Returns the nodes that are not passed over, by name. When all have been, all get another chance. */
+  #candidatesAmong(members: readonly ReachablePeer[]): readonly ReachablePeer[] {
+    const nowMs = this.#deps.clock.monotonicMs();
+    const isCandidate = ({ nodeInfo }: ReachablePeer): boolean =>
+      nowMs < (this.#deadlines.get(nodeInfo.node) ?? Number.POSITIVE_INFINITY);
+    if (!members.some(isCandidate)) this.#deadlines.clear();
+    return members.filter(isCandidate).toSorted((left, right) => (left.nodeInfo.node < right.nodeInfo.node ? -1 : 1));
+  }
+
+  /** Returns `undefined` when the call fails. A node that refuses it is passed over at once. */
+  async #answered(
+    { link, nodeInfo }: ReachablePeer,
+    call: Call,
+    signal: AbortSignal,
+  ): Promise<readonly Digest[] | undefined> {
+    try {
+      return await within(this.#deps.timers, ASK_TIMEOUT_MS, async (limit) => await call(link, limit), signal);
+    } catch (cause) {
+      if (!(cause instanceof PeerError)) throw cause;
+      if (cause.kind === "refused") this.#deadlines.set(nodeInfo.node, Number.NEGATIVE_INFINITY);
+      return undefined;
+    }
+  }
+}
+
+function preferring(members: readonly ReachablePeer[], nodes: readonly NodeId[]): readonly ReachablePeer[] {
+  const preferred = members.filter(({ nodeInfo }) => nodes.includes(nodeInfo.node));
+  return preferred.length > 0 ? preferred : members;
+}
+
+/** Spreads the work evenly, and picks the same of the same members in every round. */
+function replicaAmong(members: readonly ReachablePeer[], digest: Digest): ReachablePeer | undefined {
+  return members[Number.parseInt(digest.slice(-4), 16) % members.length];
+}
+
+function digestsOf(all: readonly { readonly digest: Digest }[]): readonly Digest[] {
+  return all.map(({ digest }) => digest);
+}
+
+async function* everything({ reader, blobs }: HandOverBlobsDeps): AsyncGenerator<Held, void> {
+  // Files without a row come first, because they get one meanwhile. Their size is not known before that.
+  yield* [...blobs.orphaned].map((digest) => ({ digest, size: 0 }));
+  yield* reader.blobs();
+  for await (const manifest of reader.largeManifests(MANIFEST_INLINE_BYTES_MAX)) {
+    yield { ...manifest, isManifest: true };
+  }
+}
+
+async function* batchesOf(all: AsyncIterable<Held>): AsyncGenerator<readonly Held[], void> {
+  let batch: Held[] = [];
+  for await (const one of all) {
+    batch.push(one);
+    if (batch.length < DIGESTS_ASKED_MAX) continue;
+    yield batch;
+    batch = [];
+  }
+  if (batch.length > 0) yield batch;
+}

@@ -1,0 +1,104 @@
+/**
+ * Tells a leaving node where the policy lets each of its blobs go, and where it wants them.
+ *
+ * `never` is about repositories, and a blob that is deleted or has no manifest yet is in none. It goes by those that it
+ * came from. One of unknown origin could be of any, so it enters no other region that has a `never`.
+ */
+import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { isNever, isRestricted, neverRuleFor } from "../../../shared/policy/evaluate.ts";
+import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
+import { replicasOf, targetsOf } from "../../protocol/image-targets.ts";
+import { Ring } from "../../protocol/placement.ts";
+import { formerRepositories } from "../../storage/gc/former-repositories.ts";
+import { Images } from "../../storage/images/images.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { TableScan, type TableScanDeps } from "../../storage/rows/table-scan.ts";
+import type { Membership } from "../membership/membership.ts";
+
+export type HandOverPolicyDeps = TableScanDeps & {
+  readonly metadata: Pick<Metadata, "self" | "reader">;
+  readonly membership: Pick<Membership, "members">;
+  readonly policy: Pick<PolicyView, "current">;
+};
+
+/** Serves one attempt to leave, and remembers what it has read about a blob until `forget`. */
+export class HandOverPolicy {
+  readonly #deps: HandOverPolicyDeps;
+  readonly #images: Images;
+  readonly #ringAfter: Ring;
+  readonly #origins = new Map<Digest, ReadonlySet<RepositoryName>>();
+  readonly #untraced = new Set<Digest>();
+  readonly #replicas = new Map<Digest, Promise<readonly NodeId[]>>();
+
+  constructor(deps: HandOverPolicyDeps) {
+    this.#deps = deps;
+    this.#images = new Images(deps.store);
+    this.#ringAfter = new Ring(deps.membership.members().filter(({ isSelf }) => !isSelf));
+  }
+
+  /** Returns those of `regions` that may hold the blob; `undefined` if that is not known before the next `trace`. */
+  async allowedAmong(regions: readonly Region[], blob: Digest): Promise<readonly Region[] | undefined> {
+    const policy = this.#deps.policy.current();
+    if (policy.neverRules.length === 0) return regions;
+    expectKnown(policy);
+    const live = await this.#images.repositoriesWith(blob);
+    const repos = live.length > 0 ? new Set(live) : this.#origins.get(blob);
+    if (repos === undefined) {
+      this.#untraced.add(blob);
+      return undefined;
+    }
+    return regions.filter((region) =>
+      repos.size === 0
+        ? region === this.#deps.metadata.self.region || !isRestricted(policy, region)
+        : repos.values().some((repo) => !isNever(policy, repo, region)),
+    );
+  }
+
+  /** Finds out, in one pass over the store, where the unreferenced blobs that were asked about came from. */
+  async trace(signal: AbortSignal): Promise<void> {
+    if (this.#untraced.size === 0) return;
+    const { reader } = this.#deps.metadata;
+    const found = await formerRepositories(new TableScan(this.#deps, signal), reader, [...this.#untraced]);
+    for (const [blob, repos] of found) this.#origins.set(blob, repos);
+    this.#untraced.clear();
+  }
+
+  /** Returns nodes that will fetch the blob anyway once this one has left. */
+  async nextReplicas(blob: Digest): Promise<readonly NodeId[]> {
+    return await this.#replicas.getOrInsertComputed(blob, async () => {
+      for await (const image of this.#images.containing(blob)) {
+        const targets = targetsOf(this.#deps.policy.current(), this.#ringAfter, image);
+        return targets.regions.flatMap((region) => replicasOf(this.#ringAfter, targets, region, blob));
+      }
+      return [];
+    });
+  }
+
+  /** @throws {RegistryError} `UNSUPPORTED` (409) if an image needs a blob that is barred from all of `regions`. */
+  async expectUnneeded(blob: Digest, regions: readonly Region[]): Promise<void> {
+    for (const repo of await this.#images.repositoriesWith(blob)) {
+      // The link of a mounted blob outlives the images that had it.
+      for await (const _ of this.#images.graphOf(repo).ancestorsOf(blob)) throw this.#lastHolder(repo, regions);
+    }
+  }
+
+  forget(blob: Digest): void {
+    this.#origins.delete(blob);
+    this.#replicas.delete(blob);
+  }
+
+  #lastHolder(repo: RepositoryName, regions: readonly Region[]): RegistryError {
+    const { metadata, policy } = this.#deps;
+    const byRule = Map.groupBy(regions.toSorted(), (region) => neverRuleFor(policy.current(), repo, region));
+    const reasons = [...byRule].flatMap(([rule, barred]) =>
+      rule === undefined ? [] : [`replication ${formatRule(ruleJson(rule))} keeps it out of ${barred.join(", ")}`],
+    );
+    const message = `${metadata.self.node} is the last node that may hold ${repo}: ${reasons.join("; ")}`;
+    const hint = "add a node in an allowed region, change the rule, or delete the images; this node stays until then";
+    return new RegistryError("UNSUPPORTED", { repository: repo, hint }, { status: 409, message });
+  }
+}

@@ -1,0 +1,257 @@
+/**
+ * Makes this node leave the cluster for good. It takes no more writes, waits until what it wrote is durable in every
+ * region that it can reach and until no blob is here alone, tells the others, and stays long enough to answer those that
+ * have not heard of it. A restart does not leave the cluster, and a start after leaving returns to it. If the hand-over
+ * does not finish in time, the node goes on as before, and need not hand over the same things again.
+ */
+
+import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts";
+import { type ClusterMember, isBelievedAlive } from "../../../shared/cluster/member.ts";
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { describeUnsatisfiable, writeConcernLost } from "../../../shared/policy/unsatisfiable-rules.ts";
+import { formatSize } from "../../../shared/units.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { NodeReport } from "../../ports/peers.ts";
+import type { Timers } from "../../ports/timers.ts";
+import { Ring } from "../../protocol/placement.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { Parked } from "../../storage/replication/parking.ts";
+import type { Membership } from "../membership/membership.ts";
+import { otherMembers } from "../membership/other-members.ts";
+import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import { syncBarrier } from "../replication/sync-barrier.ts";
+import { unlessAborted, within } from "../runtime/deadline.ts";
+import { HandOverBlobs } from "./hand-over-blobs.ts";
+import { HandOverPolicy, type HandOverPolicyDeps } from "./hand-over-policy.ts";
+
+const ASK_TIMEOUT_MS = 1_000;
+const BARRIER_TIMEOUT_MS = 5_000;
+const ASK_PERIOD_MS = 250;
+/** Time in which this node still answers the last probes, by nodes that have not heard the farewell. */
+const LEAVE_NOTICE_MS = 1_000;
+
+export type LeaveClusterDeps = Pick<HandOverPolicyDeps, "policy" | "store"> & {
+  readonly metadata: Metadata;
+  readonly blobs: Pick<Blobs, "orphaned" | "readableSize">;
+  readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
+  readonly membership: Pick<Membership, "members" | "announceLeave">;
+  readonly clock: Clock;
+  readonly timers: Timers;
+};
+
+export class LeaveCluster {
+  readonly #deps: LeaveClusterDeps;
+  /** The leave that is under way, or has succeeded. */
+  #leaving: Promise<void> | undefined;
+
+  constructor(deps: LeaveClusterDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Leaves the cluster. When it resolves, the node may be switched off. A further call while the node leaves, or after,
+   * gets the same outcome.
+   * @throws {RegistryError} `UNAVAILABLE` when something is still only here after `timeoutMs`, or nobody can be
+   * reached; `UNSUPPORTED` (409) when a rule of the policy needs this node.
+   */
+  async run(timeoutMs: number, signal: AbortSignal): Promise<void> {
+    const isFirst = this.#leaving === undefined;
+    this.#leaving ??= this.#leave(timeoutMs, signal).catch((cause: unknown) => {
+      this.#leaving = undefined;
+      throw cause;
+    });
+    try {
+      await this.#leaving;
+    } catch (cause) {
+      // The leave may have failed because its first caller went away; this caller has not.
+      if (isFirst || signal.aborted || cause instanceof RegistryError) throw cause;
+      await this.run(timeoutMs, signal);
+    }
+  }
+
+  async #leave(timeoutMs: number, signal: AbortSignal): Promise<void> {
+    const { metadata, membership, clock, timers } = this.#deps;
+    const { writeGate } = metadata;
+    const endMs = clock.monotonicMs() + timeoutMs;
+    this.#expectWriteConcernKept();
+    writeGate.hold("leaving", "it is leaving the cluster");
+    try {
+      await this.#finishWrites(timeoutMs, signal);
+      // What others write from here on, they hold themselves.
+      await this.#handOver(metadata.versionVector(), endMs, signal);
+      membership.announceLeave();
+    } catch (cause) {
+      writeGate.lift("leaving");
+      throw cause;
+    }
+    // From here on the node has left, even if its caller has gone away.
+    writeGate.hold("leaving", "it has left the cluster, and joins again when its process is restarted");
+    await timers.sleep(LEAVE_NOTICE_MS);
+  }
+
+  /** Ops that were stamped before the hold will be acknowledged, but count as held only once they are synced. */
+  async #finishWrites(timeoutMs: number, signal: AbortSignal): Promise<void> {
+    const { metadata, timers } = this.#deps;
+    const finish = async (limit: AbortSignal): Promise<void> => {
+      try {
+        await unlessAborted(metadata.settled(), limit);
+      } catch (cause) {
+        throw limit.aborted && !signal.aborted ? notYet("its disk has not finished the last writes") : cause;
+      }
+    };
+    await within(timers, timeoutMs, finish, signal);
+  }
+
+  /** @throws {RegistryError} `UNAVAILABLE` when something is still only here at `endMs`. */
+  async #handOver(owed: VersionVector, endMs: number, signal: AbortSignal): Promise<void> {
+    const { metadata, blobs, clock, timers } = this.#deps;
+    const directory = { reachable: () => this.#staying() };
+    const handOver = new HandOverBlobs({
+      reader: metadata.reader,
+      blobs,
+      membership: this.#deps.membership,
+      rules: new HandOverPolicy(this.#deps),
+      directory,
+      clock,
+      timers,
+    });
+    try {
+      for (let why = await this.#whyNot(owed, handOver, signal); why !== undefined; ) {
+        // When the caller has gone away, its signal ended the questions, so the answers say nothing about the others.
+        signal.throwIfAborted();
+        if (clock.monotonicMs() >= endMs) throw notYet(why);
+        await timers.sleep(ASK_PERIOD_MS, signal);
+        why = await this.#whyNot(owed, handOver, signal);
+      }
+    } finally {
+      await handOver.close();
+    }
+  }
+
+  /** Says what is still here alone; `undefined` when nothing is. Ops come first: they name the large manifests. */
+  async #whyNot(owed: VersionVector, handOver: HandOverBlobs, signal: AbortSignal): Promise<string | undefined> {
+    const asking = this.#staying().map(async (member) => ({
+      ...member.nodeInfo,
+      report: await this.#reportOf(member, signal),
+    }));
+    const reachable = await Promise.all(asking);
+    if (reachable.length === 0) return "no other node can be reached";
+    // Two that leave at once must not rely on each other.
+    const successors = reachable.filter(({ report }) => report?.isLeaving !== true);
+    if (successors.length === 0) return "all nodes that can be reached are leaving too";
+    // A node that does not answer may be leaving too.
+    const inDoubt = reachable.filter(({ report }) => report?.isLeaving !== false).map(({ node }) => node);
+    this.#expectWriteConcernKept();
+    const unmet = this.#writeConcernLost(inDoubt);
+    if (unmet !== undefined) return `other nodes may be leaving too: ${unmet}`;
+    const holding = new Set(
+      successors.filter(({ report }) => report?.held.covers(owed) === true).map(({ region }) => region),
+    );
+    const lacking = new Set(successors.map(({ region }) => region)).difference(holding);
+    if (lacking.size > 0) return `not all changes have reached ${[...lacking].join(", ")} yet`;
+    const orphan = this.#orphanKeptAside(successors);
+    if (orphan !== undefined) {
+      const gone = `if it is gone for good, meridian release ${orphan} merges them`;
+      return `changes of origin ${orphan} are held back here, and its node cannot be reached, or leaves; ${gone}`;
+    }
+    await handOver.advance(signal);
+    const unheard = await this.#leaveBarredBehind(handOver, signal);
+    if (unheard.length > 0) {
+      return `no other node may hold some unreferenced blobs, and it is not known whether images on ${unheard.join(", ")} need them`;
+    }
+    if (!handOver.isOver) {
+      const { blobs, bytes } = handOver.left;
+      const away = this.#away();
+      const note = away.length === 0 ? "" : ` (${away.join(", ")} cannot be reached)`;
+      return `not yet verified on any other node: ${blobs} ${blobs === 1 ? "blob" : "blobs"}, ${formatSize(bytes)}${note}`;
+    }
+    // The others do not know of such a delete, and still need a large manifest that it may have hidden.
+    const isInDoubt = this.#deps.metadata.failedBatch()?.hasDeletes === true;
+    return isInDoubt ? "its disk has failed during a delete, so restart it first" : undefined;
+  }
+
+  #expectWriteConcernKept(): void {
+    const message = this.#writeConcernLost([]);
+    if (message === undefined) return;
+    const hint = "lower the rule's writeConcern, or add a node first; this node stays until then";
+    throw new RegistryError("UNSUPPORTED", { hint }, { status: 409, message });
+  }
+
+  /** Describes a write concern that needs this node once `others` have left. */
+  #writeConcernLost(others: readonly NodeId[]): string | undefined {
+    const { metadata, membership, policy } = this.#deps;
+    const regionsWithout = (gone: readonly NodeId[]): readonly Region[] =>
+      new Ring(membership.members().filter(({ node }) => !gone.includes(node))).regions;
+    const leaving = [metadata.self.node, ...others];
+    const lost = writeConcernLost(policy.current(), regionsWithout(others), regionsWithout(leaving));
+    return lost === undefined ? undefined : `without ${leaving.join(", ")}, ${describeUnsatisfiable(lost)}`;
+  }
+
+  /** Gives up the unreferenced blobs that no other member may hold. Returns the members that must be heard first. */
+  async #leaveBarredBehind(handOver: HandOverBlobs, signal: AbortSignal): Promise<readonly NodeId[]> {
+    const { directory, membership } = this.#deps;
+    const barred = async () =>
+      await handOver.barredFrom([...new Set(otherMembers(directory, membership).map(({ region }) => region))]);
+    if ((await barred()).length === 0) return [];
+    const unheard = await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal);
+    // Asked again, because the barrier may have brought a manifest or a policy.
+    if (unheard.length === 0) for (const digest of await barred()) handOver.drop(digest);
+    return unheard;
+  }
+
+  #away(): readonly NodeId[] {
+    const { directory, membership } = this.#deps;
+    const reached = new Set(this.#staying().map(({ nodeInfo }) => nodeInfo.node));
+    return otherMembers(directory, membership).flatMap(({ node }) => (reached.has(node) ? [] : node));
+  }
+
+  /**
+   * Returns an origin whose parked ops may be here alone. Its own node is sure to have them, and so is any that has
+   * merged as many, unless there are two histories.
+   */
+  #orphanKeptAside(
+    successors: readonly { readonly origin: Origin; readonly report: NodeReport | undefined }[],
+  ): Origin | undefined {
+    const isInherited = ({ origin, reason, upto }: Parked): boolean =>
+      successors.some(
+        (successor) =>
+          successor.origin === origin || (reason === "clock" && (successor.report?.held.upto(origin) ?? 0) >= upto),
+      );
+    return this.#deps.metadata.parked().find((parked) => parked.upto >= parked.at && !isInherited(parked))?.origin;
+  }
+
+  /**
+   * Returns the peers that stay in the cluster. An evicted one may answer for long, but is then switched off with its
+   * data.
+   */
+  #staying(): readonly ReachablePeer[] {
+    const { directory, membership } = this.#deps;
+    const isStaying = ({ status }: ClusterMember): boolean => isBelievedAlive(status);
+    const staying = new Set(
+      membership
+        .members()
+        .filter(isStaying)
+        .map(({ node }) => node),
+    );
+    return directory.reachable().filter(({ nodeInfo }) => staying.has(nodeInfo.node));
+  }
+
+  /** Returns `undefined` when the node does not answer. */
+  async #reportOf({ link }: ReachablePeer, signal: AbortSignal): Promise<NodeReport | undefined> {
+    try {
+      return await within(this.#deps.timers, ASK_TIMEOUT_MS, async (limit) => await link.report(limit), signal);
+    } catch (cause) {
+      if (!(cause instanceof PeerError)) throw cause;
+      return undefined;
+    }
+  }
+}
+
+function notYet(why: string): RegistryError {
+  const message = `${why}; this node stays in the cluster; try again, and it continues where it stopped`;
+  return new RegistryError("UNAVAILABLE", { why }, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
+}

@@ -1,0 +1,95 @@
+/**
+ * Whether the cluster was created by a release with policies, or upgraded from one without. An upgraded cluster must not
+ * begin to copy or delete blobs before its operator has asked for that.
+ *
+ * A node is marked as upgraded when it opens an older data directory, or meets a member that is older or marked. The
+ * mark is durable and travels among the member's features, so it outlives the nodes that were upgraded. It is no
+ * replicated register, because older nodes could not apply one.
+ */
+import { InvariantError } from "../../../shared/invariant.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { Tasks } from "../runtime/tasks.ts";
+import type { Membership } from "./membership.ts";
+import type { PeerDirectory } from "./peer-directory.ts";
+
+const UPGRADED_FEATURE = "upgraded";
+
+/** `unknown`: the node has yet to hear from the cluster that it joins. */
+export type ClusterUpgradeState = "new" | "upgraded" | "unknown";
+
+export type UpgradeStateDeps = {
+  readonly metadata: Pick<Metadata, "self" | "reader" | "transact">;
+  readonly membership: Pick<Membership, "members" | "onChanged" | "addFeature">;
+  readonly directory: Pick<PeerDirectory, "peers" | "reachable">;
+  readonly telemetry: Pick<Telemetry, "log">;
+};
+
+export class UpgradeState {
+  readonly #deps: UpgradeStateDeps;
+  readonly #tasks = new Tasks();
+  #hasJoined = false;
+  #isMarked = false;
+  #stopListening = (): void => {};
+
+  constructor(deps: UpgradeStateDeps) {
+    this.#deps = deps;
+  }
+
+  current(): ClusterUpgradeState {
+    const { membership, directory } = this.#deps;
+    const members = membership.members();
+    if (members.some(({ protocol, features }) => protocol.max < 2 || features.includes(UPGRADED_FEATURE))) {
+      return "upgraded";
+    }
+    const reachable = directory.reachable().map(({ nodeInfo }) => nodeInfo);
+    if (reachable.some(({ protocol }) => protocol.max < 2)) return "upgraded";
+    this.#hasJoined ||=
+      members.length > 1 && reachable.every(({ node }) => members.some((member) => member.node === node));
+    return this.#hasJoined || directory.peers().length === 0 ? "new" : "unknown";
+  }
+
+  start(): void {
+    const { membership } = this.#deps;
+    this.#isMarked = membership.members().some(({ isSelf, features }) => isSelf && features.includes(UPGRADED_FEATURE));
+    this.#stopListening = membership.onChanged(() => this.#markIfUpgraded());
+    this.#markIfUpgraded();
+  }
+
+  async stop(): Promise<void> {
+    this.#stopListening();
+    await this.#tasks.ended();
+  }
+
+  #markIfUpgraded(): void {
+    if (this.#isMarked || this.current() !== "upgraded") return;
+    const { metadata, membership, telemetry } = this.#deps;
+    this.#isMarked = true;
+    membership.addFeature(UPGRADED_FEATURE);
+    this.#tasks.begin(async () => {
+      try {
+        await metadata.transact(metadata.self.node, async (transaction) => transaction.putIsUpgraded(true));
+      } catch (cause) {
+        if (cause instanceof InvariantError) throw cause;
+        // The next start learns it again from the other members.
+        telemetry.log("warn", "could not record that the cluster was upgraded", { error: cause });
+      }
+    });
+  }
+}
+
+/**
+ * Returns the features that this node announces. Must run before the membership is opened: a directory that has reserved
+ * incarnations and has no upgrade state was written by an older release.
+ */
+export async function openUpgradeState(
+  metadata: UpgradeStateDeps["metadata"],
+  isNewUpgraded = false,
+): Promise<readonly string[]> {
+  const stored = await metadata.reader.isUpgraded();
+  const isUpgraded = stored ?? (isNewUpgraded || (await metadata.reader.incarnationsReserved(() => {})) > 0);
+  if (stored === undefined) {
+    await metadata.transact(metadata.self.node, async (transaction) => transaction.putIsUpgraded(isUpgraded));
+  }
+  return isUpgraded ? [UPGRADED_FEATURE] : [];
+}

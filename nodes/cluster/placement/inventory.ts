@@ -1,0 +1,81 @@
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Timers } from "../../ports/timers.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
+import type { Images } from "../../storage/images/images.ts";
+import type { Membership } from "../membership/membership.ts";
+import { otherMembers } from "../membership/other-members.ts";
+import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import { within } from "../runtime/deadline.ts";
+import type { Replica } from "./placement-map.ts";
+
+const ASK_TIMEOUT_MS = 15_000;
+
+export type InventoryDeps = {
+  readonly self: Replica;
+  readonly images: Images;
+  readonly blobs: Pick<Blobs, "lost">;
+  readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
+  readonly membership: Pick<Membership, "members">;
+  readonly timers: Timers;
+};
+
+export type Holders = (blob: Digest) => readonly Replica[];
+
+/** Asks the members which blobs they hold, for one pass over images. A member that fails once is not asked again. */
+export class Inventory {
+  readonly #deps: InventoryDeps;
+  readonly #others: readonly NodeId[];
+  readonly #peers: Map<NodeId, ReachablePeer>;
+
+  /** The nodes in `skipped` are treated as unreachable. */
+  constructor(deps: InventoryDeps, skipped: readonly NodeId[] = []) {
+    this.#deps = deps;
+    this.#others = otherMembers(deps.directory, deps.membership).map(({ node }) => node);
+    const peers = deps.directory.reachable().map((peer) => [peer.nodeInfo.node, peer] as const);
+    this.#peers = new Map(peers.filter(([node]) => this.#others.includes(node) && !skipped.includes(node)));
+  }
+
+  /** Members whose copies are not counted. */
+  get unreachable(): readonly NodeId[] {
+    return this.#others.filter((node) => !this.#peers.has(node)).toSorted();
+  }
+
+  async holdersOf(digests: readonly Digest[], signal: AbortSignal): Promise<Holders> {
+    const { self, images, blobs } = this.#deps;
+    const own = (await images.stored(digests)).difference(blobs.lost);
+    const asking = [...this.#peers.values()].map(async (peer) => ({
+      replica: peer.nodeInfo,
+      held: await this.#ask(peer, digests, signal),
+    }));
+    const answers = [{ replica: self, held: own }, ...(await Promise.all(asking))];
+    signal.throwIfAborted();
+    return (blob) => answers.filter(({ held }) => held.has(blob)).map(({ replica }) => replica);
+  }
+
+  async #ask(
+    { link, nodeInfo }: ReachablePeer,
+    digests: readonly Digest[],
+    signal: AbortSignal,
+  ): Promise<ReadonlySet<Digest>> {
+    const held = new Set<Digest>();
+    try {
+      for (let at = 0; at < digests.length; at += DIGESTS_ASKED_MAX) {
+        const batch = digests.slice(at, at + DIGESTS_ASKED_MAX);
+        const found = await within(
+          this.#deps.timers,
+          ASK_TIMEOUT_MS,
+          async (limit) => await link.have(undefined, batch, limit),
+          signal,
+        );
+        for (const { digest } of found) held.add(digest);
+      }
+    } catch (cause) {
+      if (!(cause instanceof PeerError)) throw cause;
+      this.#peers.delete(nodeInfo.node);
+    }
+    return held;
+  }
+}

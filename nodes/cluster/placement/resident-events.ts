@@ -1,0 +1,144 @@
+/**
+ * Records `image.resident` when a region has come to hold every blob of an image. One node of the region does so for each
+ * image, the first on the ring that can be reached, and marks the image in the same batch so that it does not repeat
+ * itself. A neighbour that stores a blob prompts it with an empty `hold`.
+ *
+ * A sweep checks only recent pushes: an upgrade must not announce every old image.
+ */
+
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { isNever } from "../../../shared/policy/evaluate.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { blobsIn, distinct, formatManifestName, type Image } from "../../storage/images/images.ts";
+import type { ManifestName } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { ImageFeed } from "../images/image-feed.ts";
+import type { FeedPage } from "../images/subscriber.ts";
+import type { Subscription } from "../images/subscription.ts";
+import { otherMembers } from "../membership/other-members.ts";
+import type { ReachablePeer } from "../membership/peer-directory.ts";
+import { within } from "../runtime/deadline.ts";
+import type { Workers } from "../runtime/worker.ts";
+import { Inventory, type InventoryDeps } from "./inventory.ts";
+import type { PlacementMap } from "./placement-map.ts";
+
+const RECENT_MS = 60 * 60 * 1000;
+/** Lets a node meet its neighbours before it decides which images it answers for. */
+const START_DELAY_MS = 2_000;
+const BATCH_MS = 200;
+/** When more manifests name the blobs that were stored, a sweep takes their place. */
+const NAMERS_MAX = 10_000;
+const PROMPT_TIMEOUT_MS = 3_000;
+
+export type ResidentEventsDeps = InventoryDeps & {
+  readonly metadata: Pick<Metadata, "transact" | "reader" | "fenceReason">;
+  readonly map: Pick<PlacementMap, "ring">;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly clock: Clock;
+  readonly feed: ImageFeed;
+  readonly workers: Workers;
+};
+
+export class ResidentEvents {
+  readonly #deps: ResidentEventsDeps;
+  readonly #subscription: Subscription;
+
+  constructor(deps: ResidentEventsDeps) {
+    const { feed, workers, metadata, directory, membership, clock } = deps;
+    this.#deps = deps;
+    this.#subscription = feed.subscribe({
+      name: "resident-events",
+      fingerprint: () => (metadata.fenceReason() === undefined ? { global: "", rules: [] } : "paused"),
+      handle: async (page) => await this.#handle(page),
+      sweeps: { sinceMs: () => clock.wallMs() - RECENT_MS },
+      batchMs: BATCH_MS,
+      startDelayMs: directory.peers().length === 0 && membership.members().length <= 1 ? BATCH_MS : START_DELAY_MS,
+    });
+    workers.add(this.#subscription);
+    if (!feed.wasStoppedCleanly) this.#subscription.requestSweep("all");
+  }
+
+  prompt(name: ManifestName): void {
+    this.#subscription.addPending(name);
+  }
+
+  async #handle(page: FeedPage): Promise<void> {
+    // What a neighbour asked about is not passed on, in case the two disagree on who answers.
+    const isPrompted = page.source === "pending";
+    await this.#announce(await page.images(), !isPrompted);
+    for await (const images of this.#deps.images.affectedBy(await this.#namersOfStored(page))) {
+      await this.#announce(images, true);
+    }
+    this.#deps.workers.signal.throwIfAborted();
+    if (isPrompted) for (const name of page.names) this.#subscription.pending.delete(name);
+  }
+
+  /** Returns the manifests that a stored blob may have completed, other than those of the page. */
+  async #namersOfStored({ changes, names }: FeedPage): Promise<readonly ManifestName[]> {
+    const namers: ManifestName[] = [];
+    for (const { digest } of changes.filter(({ kind }) => kind === "blob-stored")) {
+      const before = namers.length;
+      for await (const name of this.#deps.images.manifestsNaming(digest)) {
+        if (namers.push(name) <= NAMERS_MAX) continue;
+        namers.length = before;
+        this.#subscription.requestSweep("all");
+        break;
+      }
+    }
+    return distinct(namers, new Set(names.map(formatManifestName)));
+  }
+
+  async #announce(images: readonly Image[], mayPassOn: boolean): Promise<void> {
+    const { metadata, self } = this.#deps;
+    const own: Image[] = [];
+    for (const image of await this.#newlyResident(images)) {
+      const owner = mayPassOn ? this.#otherOwnerOf(image) : undefined;
+      if (owner === undefined || !(await this.#passOn(owner, image))) own.push(image);
+    }
+    if (own.length === 0) return;
+    await metadata.transact(self.node, async (transaction) => {
+      for (const { repo, digest } of own) await transaction.announceResident(repo, digest);
+    });
+  }
+
+  async #newlyResident(page: readonly Image[]): Promise<readonly Image[]> {
+    const { images, policy, self, directory, membership } = this.#deps;
+    const candidates = await images.unannounced(
+      page.filter(({ repo }) => !isNever(policy.current(), repo, self.region)),
+    );
+    const abroad = otherMembers(directory, membership).filter(({ region }) => region !== self.region);
+    const inventory = new Inventory(
+      this.#deps,
+      abroad.map(({ node }) => node),
+    );
+    const holders = await inventory.holdersOf(blobsIn(candidates), this.#deps.workers.signal);
+    return candidates.filter(
+      ({ ownBlobs, unserved }) => unserved.length === 0 && ownBlobs.every(({ digest }) => holders(digest).length > 0),
+    );
+  }
+
+  #otherOwnerOf({ digest }: Image): ReachablePeer | undefined {
+    const { map, self, directory } = this.#deps;
+    const reachable = new Map(directory.reachable().map((peer) => [peer.nodeInfo.node, peer]));
+    const owner = map.ring.nodesFor(self.region, digest).find((node) => node === self.node || reachable.has(node));
+    return owner === undefined ? undefined : reachable.get(owner);
+  }
+
+  /** Returns whether the owner was told. */
+  async #passOn({ link }: ReachablePeer, { repo, digest: manifest }: Image): Promise<boolean> {
+    const request = { repo, manifest, token: undefined, blobs: [], isUrgent: false };
+    try {
+      await within(
+        this.#deps.timers,
+        PROMPT_TIMEOUT_MS,
+        async (limit) => await link.hold(request, limit),
+        this.#deps.workers.signal,
+      );
+      return true;
+    } catch (cause) {
+      if (!(cause instanceof PeerError)) throw cause;
+      return false;
+    }
+  }
+}

@@ -1,0 +1,59 @@
+/** Deletes what retention found expired, unless it has changed since. */
+
+import { isDisputed, sameDot, winnerOf } from "../../../shared/crdt/register.ts";
+import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Expired } from "../../protocol/retention.ts";
+import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
+import { putFormerTag } from "../../storage/images/retention-facts.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
+
+/**
+ * A manifest goes only if `settled` has its last push: of a later push, the tag may still be on its way.
+ * @returns whether it was deleted.
+ */
+export async function deleteExpired(
+  transaction: Transaction,
+  repo: RepositoryName,
+  expired: Expired,
+  settled: VersionVector,
+): Promise<boolean> {
+  if (expired.kind === "manifest") return await deleteManifest(transaction, repo, expired, settled);
+  const key = { kind: "tag", repo, tag: expired.tag } as const;
+  const register = await transaction.register(key);
+  const winner = winnerOf(register);
+  if (winner === undefined || !sameDot(winner.dot, expired.dot) || isDisputed(register)) return false;
+  await transaction.set(key, { kind: "removed" });
+  return true;
+}
+
+async function deleteManifest(
+  transaction: Transaction,
+  repo: RepositoryName,
+  { digest, hlc, formerTags }: Expired & { readonly kind: "manifest" },
+  settled: VersionVector,
+): Promise<boolean> {
+  const link = await transaction.register({ kind: "manifest", repo, digest });
+  if (winnerOf(link)?.hlc !== hlc || !link.versions.every(({ dot }) => settled.includes(dot))) return false;
+  const graph = new RepositoryGraph(transaction.view, repo);
+  for await (const _ of graph.parentsOf(digest)) return false;
+
+  const tags = await graph.tagsOf(digest);
+  for (const tag of tags) {
+    if (subjectOfTag(tag) === undefined || isDisputed(await transaction.register({ kind: "tag", repo, tag }))) {
+      return false;
+    }
+  }
+  for (const subject of await graph.subjectsOf(digest)) {
+    if ((await transaction.manifestLink(repo, subject)) !== undefined) return false;
+  }
+
+  // What is below goes in a later round, when nothing else tells whose rule it follows.
+  const children = (await graph.childrenOf(digest)).map((child) => child.digest);
+  for (const below of [...children, ...(await graph.attachmentsOf(digest))]) {
+    for (const tag of formerTags) putFormerTag(transaction, repo, below, tag);
+  }
+  for (const tag of tags) await transaction.set({ kind: "tag", repo, tag }, { kind: "removed" });
+  await transaction.set({ kind: "manifest", repo, digest }, { kind: "removed" });
+  return true;
+}

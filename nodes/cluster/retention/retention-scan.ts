@@ -1,0 +1,138 @@
+/** Applies the retention rules to what this node knows, without deleting anything. */
+
+import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Policy } from "../../../shared/policy/policy.ts";
+import { ruleJson } from "../../../shared/policy/rule.ts";
+import type { RetentionDecision } from "../../protocol/retention.ts";
+import { decideRetention, NO_PULLS } from "../../protocol/retention.ts";
+import { withExemptions } from "../../storage/images/retention-exemptions.ts";
+import type { StoredFacts } from "../../storage/images/retention-facts.ts";
+import { putMark, readRetentionFacts } from "../../storage/images/retention-facts.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { View } from "../../storage/rows/view.ts";
+import { askLastPulls, type LastPulls, type LastPullsDeps } from "../pulls/last-pulls.ts";
+
+const PAGE_REPOSITORIES = 500;
+const MARKS_PER_TRANSACTION = 500;
+const LISTED_MAX = 1_000;
+const DATE_MS_MAX = 8.64e15;
+
+export type RetentionScanDeps = LastPullsDeps & {
+  readonly metadata: Metadata;
+  /** The rows past their cache, which a scan would flush. */
+  readonly store: View;
+};
+
+export type ScannedRepository = RetentionDecision &
+  Pick<StoredFacts, "repo" | "marks"> & {
+    readonly atMs: number;
+    /** Only if they matter. Nothing may be deleted while a member has not answered. */
+    readonly pulls?: LastPulls;
+  };
+
+/** Yields the repositories that some retention rule matches. */
+export async function* repositoriesWithRetention(
+  { lists }: Metadata,
+  { retention }: Policy,
+): AsyncGenerator<RepositoryName> {
+  if (retention.length === 0) return;
+  let after: RepositoryName | undefined;
+  do {
+    const page: readonly RepositoryName[] = await lists.repositories({ after, limit: PAGE_REPOSITORIES });
+    yield* page.filter((repo) => retention.some(({ match }) => match.matches(repo)));
+    after = page.at(-1);
+  } while (after !== undefined);
+}
+
+/** Marks do not depend on pulls, so with `isMarkingOnly` nobody is asked, and `expired` includes what is in use. */
+export async function scanRepository(
+  deps: RetentionScanDeps,
+  policy: Policy,
+  repo: RepositoryName,
+  { signal, isMarkingOnly = false }: { readonly signal: AbortSignal; readonly isMarkingOnly?: boolean },
+): Promise<ScannedRepository> {
+  const { store, clock, metadata } = deps;
+  const stored = await readRetentionFacts({ view: store, origin: metadata.self.origin }, repo, policy, signal);
+  const atMs = clock.wallMs();
+  if (stored === undefined) return { repo, atMs, expired: [], unreachable: new Map(), marks: new Map() };
+  const facts = await withExemptions(store, policy, stored, atMs);
+  const scanned = { repo, atMs, marks: stored.marks, ...decideRetention(policy, facts, NO_PULLS, atMs) };
+  if (isMarkingOnly || scanned.expired.every(({ pulledForMs }) => pulledForMs === 0)) return scanned;
+
+  const names = [...facts.manifests.keys(), ...scanned.expired.flatMap((one) => (one.kind === "tag" ? one.tag : []))];
+  const pulls = await askLastPulls(deps, repo, names, signal);
+  return { ...scanned, pulls, ...decideRetention(policy, facts, pulls, atMs) };
+}
+
+/** Stores since when manifests are unreachable, and drops the marks of those that are reachable again, or gone. */
+export async function storeMarks(
+  metadata: Metadata,
+  { repo, atMs, marks, unreachable }: ScannedRepository,
+): Promise<void> {
+  // A manifest that is unreachable from now on still has its tag, which a change of the policy may yet save.
+  const wanted = new Map(
+    unreachable.entries().flatMap(([digest, { sinceMs }]) => (sinceMs < atMs ? [[digest, sinceMs] as const] : [])),
+  );
+  const changed = [...new Set([...marks.keys(), ...wanted.keys()])].filter(
+    (digest) => marks.get(digest) !== wanted.get(digest),
+  );
+  for (let at = 0; at < changed.length; at += MARKS_PER_TRANSACTION) {
+    await metadata.transact(metadata.self.node, async (transaction) => {
+      for (const digest of changed.slice(at, at + MARKS_PER_TRANSACTION)) {
+        putMark(transaction, repo, digest, wanted.get(digest));
+      }
+    });
+  }
+}
+
+/** Lists what `policy` would delete now, in all repositories. */
+export async function planRetention(
+  deps: RetentionScanDeps,
+  policy: Policy,
+  signal: AbortSignal,
+): Promise<RetentionPlanJson> {
+  let waitingFor: string | undefined;
+  const rules: RetentionPlanJson["rules"] = policy.retention.map((rule) => ({
+    rule: ruleJson(rule),
+    tags: 0,
+    manifests: 0,
+    manifestsLater: 0,
+  }));
+  const deletes: RetentionPlanJson["deletes"] = [];
+  for await (const repo of repositoriesWithRetention(deps.metadata, policy)) {
+    const { expired, unreachable, pulls, atMs } = await scanRepository(deps, policy, repo, { signal });
+    waitingFor ??= whyIncomplete(pulls);
+    for (const { number, match, pulledForMs = 0 } of policy.retention) {
+      const totals = rules[number - 1];
+      if (totals === undefined || pulls === undefined || pulls.completeSinceMs === 0 || !match.matches(repo)) continue;
+      const untilMs = Math.min(pulls.completeSinceMs + pulledForMs, DATE_MS_MAX);
+      if (pulledForMs > 0 && untilMs > atMs) totals.pausedUntil = new Date(untilMs).toISOString();
+    }
+    for (const one of expired) {
+      const totals = rules[one.rule.number - 1];
+      if (totals !== undefined) totals[`${one.kind}s`] += 1;
+      if (deletes.length === LISTED_MAX) continue;
+      const pushed = new Date(wallMsOf(one.hlc)).toISOString();
+      deletes.push({
+        name: repo,
+        ...(one.kind === "tag" ? { tag: one.tag } : {}),
+        digest: one.digest,
+        pushed,
+        rule: one.rule.number,
+      });
+    }
+    const deletedNow = new Set(expired.flatMap(({ kind, digest }) => (kind === "manifest" ? digest : [])));
+    for (const [digest, { rule }] of unreachable) {
+      const totals = rules[rule.number - 1];
+      if (totals !== undefined && !deletedNow.has(digest)) totals.manifestsLater += 1;
+    }
+  }
+  return { rules, deletes, ...(waitingFor === undefined ? {} : { waitingFor }) };
+}
+
+export function whyIncomplete(pulls: LastPulls | undefined): string | undefined {
+  if (pulls === undefined || pulls.unanswered.length === 0) return undefined;
+  return `the last pulls at ${pulls.unanswered.join(", ")} are unknown`;
+}

@@ -1,0 +1,266 @@
+/**
+ * Carries out the retention rules. Every node scans, so that any can take over; the ring picks the one that deletes
+ * from a repository. Three things keep it from breaking an image that is pushed elsewhere at the same time:
+ *
+ * - It deletes only just after a barrier with every member, under a policy without conflict.
+ * - Its deletes lose against any concurrent write (`isRetentionDelete`), and a push rewrites the manifests it relies on.
+ * - It deletes top down, one level between two barriers. So if an image survives, that is known here before its
+ *   children and signatures are touched.
+ */
+
+import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
+import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { RETENTION_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
+import { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
+import { ACTOR_LENGTH_MAX } from "../../../shared/limits.ts";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
+import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Ring } from "../../protocol/placement.ts";
+import { type Expired, namesOf } from "../../protocol/retention.ts";
+import { DamagedRowError } from "../../storage/schema/envelope.ts";
+import { currentRing } from "../membership/current-ring.ts";
+import type { MemberSources } from "../membership/outdated-members.ts";
+import { outdatedMembers } from "../membership/outdated-members.ts";
+import { askLastPulls, type LastPulls } from "../pulls/last-pulls.ts";
+import type { SyncBarrierDeps } from "../replication/sync-barrier.ts";
+import { syncBarrier } from "../replication/sync-barrier.ts";
+import { Alarm } from "../runtime/alarm.ts";
+import { Tasks } from "../runtime/tasks.ts";
+import { deleteExpired } from "./delete-expired.ts";
+import type { RetentionScanDeps } from "./retention-scan.ts";
+import {
+  planRetention,
+  repositoriesWithRetention,
+  scanRepository,
+  storeMarks,
+  whyIncomplete,
+} from "./retention-scan.ts";
+
+const PERIOD_MS_MIN = 30_000;
+const PERIOD_MS_MAX = 3_600_000;
+/** The pause between two scans, in multiples of the time that a scan takes. */
+const PAUSE_FACTOR = 100;
+const BARRIER_TIMEOUT_MS = 5_000;
+const BARRIER_VALID_MS = 10_000;
+/** Levels that one run deletes. The next run goes on with deeper ones. */
+const ROUNDS_MAX = 8;
+/** At most 500 deletes a second: they count against `limits.changesPerSecond`, which clients need too. */
+const BATCH_DELETES = 50;
+const DELETE_PAUSE_MS = 2;
+
+export type RetentionDeps = RetentionScanDeps &
+  MemberSources &
+  SyncBarrierDeps & { readonly policy: PolicyView; readonly telemetry: Telemetry };
+
+export type RetentionRun = {
+  readonly tags: number;
+  readonly manifests: number;
+  /** Why it stopped before it was done. */
+  readonly waitingFor: string | undefined;
+};
+
+type Progress = {
+  readonly policy: Policy;
+  readonly signal: AbortSignal;
+  tags: number;
+  manifests: number;
+  barrierAtMs: number;
+  /** What was here before the last barrier. */
+  settled: VersionVector;
+};
+
+export class Retention {
+  readonly #deps: RetentionDeps;
+  readonly #ring: () => Ring;
+  readonly #alarm: Alarm;
+  readonly #runs = new OneAtATime();
+  readonly #tasks = new Tasks();
+  readonly #stopping = new AbortController();
+  #scanMs = 0;
+  #waitingFor: string | undefined;
+
+  constructor(deps: RetentionDeps) {
+    this.#deps = deps;
+    this.#ring = currentRing(deps.membership);
+    this.#alarm = new Alarm(deps, () => this.#tasks.begin(async () => await this.#runInBackground()));
+  }
+
+  start(): void {
+    this.#deps.policy.onChange(() => this.#schedule());
+    this.#schedule();
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort(new Error("the node is shutting down"));
+    this.#alarm.cancel();
+    await this.#tasks.ended();
+  }
+
+  /** Lists what `policy` would delete now, and what retention would have to wait for. */
+  async plan(policy: Policy, signal: AbortSignal): Promise<RetentionPlanJson> {
+    const plan = await planRetention(this.#deps, policy, signal);
+    const waitingFor = plan.deletes.length === 0 ? undefined : await this.#obstacle(signal);
+    return waitingFor === undefined ? plan : { ...plan, waitingFor };
+  }
+
+  /** Deletes what has expired in the repositories that this node is responsible for. */
+  async run(signal: AbortSignal): Promise<RetentionRun> {
+    return await this.#runs.run(async () => {
+      const { policy, telemetry } = this.#deps;
+      const progress: Progress = {
+        policy: policy.current(),
+        signal,
+        tags: 0,
+        manifests: 0,
+        barrierAtMs: 0,
+        settled: new VersionVector(),
+      };
+      let waitingFor: string | undefined;
+      try {
+        await this.#deleteInRounds(await this.#scanAll(progress), progress);
+      } catch (cause) {
+        if (!(cause instanceof RegistryError || cause instanceof DamagedRowError)) throw cause;
+        waitingFor = cause.message;
+      }
+      const { tags, manifests } = progress;
+      if (tags + manifests > 0) telemetry.log("info", "retention deleted expired images", { tags, manifests });
+      if (waitingFor !== undefined && waitingFor !== this.#waitingFor) {
+        telemetry.log("warn", "retention waits", { reason: waitingFor });
+      }
+      this.#waitingFor = waitingFor;
+      return { tags, manifests, waitingFor };
+    });
+  }
+
+  #schedule(): void {
+    const { policy, clock } = this.#deps;
+    if (this.#stopping.signal.aborted || policy.current().retention.length === 0) return;
+    this.#alarm.setTo(
+      clock.monotonicMs() + Math.min(PERIOD_MS_MAX, Math.max(PERIOD_MS_MIN, PAUSE_FACTOR * this.#scanMs)),
+    );
+  }
+
+  async #runInBackground(): Promise<void> {
+    try {
+      await this.run(this.#stopping.signal);
+    } catch (cause) {
+      if (cause instanceof InvariantError) throw cause;
+      if (!this.#stopping.signal.aborted) this.#deps.telemetry.log("error", "retention failed", { error: cause });
+    }
+    this.#schedule();
+  }
+
+  /** Returns the repositories from which this node has something to delete. */
+  async #scanAll(progress: Progress): Promise<readonly RepositoryName[]> {
+    const { metadata, clock } = this.#deps;
+    if (progress.policy.retention.length === 0) return [];
+    // A node that is behind would mark manifests as untagged whose tags have yet to arrive.
+    await this.#passBarrier(progress);
+    const startedMs = clock.monotonicMs();
+    const due: RepositoryName[] = [];
+    for await (const repo of repositoriesWithRetention(metadata, progress.policy)) {
+      if ((await this.#expiredIn(repo, progress)).length > 0) due.push(repo);
+    }
+    this.#scanMs = clock.monotonicMs() - startedMs;
+    return due;
+  }
+
+  #isResponsible(repo: RepositoryName): boolean {
+    const ring = this.#ring();
+    const [region] = ring.regionsFor(repo);
+    return (
+      region !== undefined && ring.nodesFor(region, digestOf(Buffer.from(repo)))[0] === this.#deps.metadata.self.node
+    );
+  }
+
+  /** Returns the top level of what has expired, if this node is to delete it. */
+  async #expiredIn(repo: RepositoryName, { policy, signal }: Progress): Promise<readonly Expired[]> {
+    const isMarkingOnly = !this.#isResponsible(repo);
+    const scanned = await scanRepository(this.#deps, policy, repo, { signal, isMarkingOnly });
+    await storeMarks(this.#deps.metadata, scanned);
+    if (isMarkingOnly) return [];
+    expectComplete(scanned.pulls);
+    return scanned.expired.filter((one) => one.kind === "tag" || one.parents.length === 0);
+  }
+
+  async #deleteInRounds(repositories: readonly RepositoryName[], progress: Progress): Promise<void> {
+    const due = new Set(repositories);
+    for (let round = 0; round < ROUNDS_MAX && due.size > 0; round += 1) {
+      await this.#passBarrier(progress);
+      for (const repo of due) {
+        const expired = await this.#expiredIn(repo, progress);
+        if (expired.length === 0) due.delete(repo);
+        for (let at = 0; at < expired.length; at += BATCH_DELETES) {
+          await this.#deleteBatch(repo, expired.slice(at, at + BATCH_DELETES), progress);
+        }
+      }
+    }
+  }
+
+  async #deleteBatch(repo: RepositoryName, batch: readonly Expired[], progress: Progress): Promise<void> {
+    const { metadata, policy, clock, timers, telemetry } = this.#deps;
+    if (clock.monotonicMs() - progress.barrierAtMs > BARRIER_VALID_MS) await this.#passBarrier(progress);
+    const unused = await this.#stillUnused(repo, batch, progress.signal);
+    for (const [rule, own] of Map.groupBy(unused, (one) => one.rule)) {
+      const actor = `${RETENTION_ACTOR_PREFIX}${formatRule(ruleJson(rule))}`.slice(0, ACTOR_LENGTH_MAX);
+      const { result } = await metadata.transact(actor, async (transaction) => {
+        if (policy.current() !== progress.policy) throw waiting("the policy has changed during the run");
+        const deleted: Expired[] = [];
+        for (const one of own) if (await deleteExpired(transaction, repo, one, progress.settled)) deleted.push(one);
+        return deleted;
+      });
+      for (const { kind } of result) {
+        progress[`${kind}s`] += 1;
+        telemetry.count("meridian_retention_deletes_total", { kind });
+      }
+    }
+    await timers.sleep(batch.length * DELETE_PAUSE_MS, progress.signal);
+  }
+
+  /** In a large repository, minutes pass between the scan and the last batch. */
+  async #stillUnused(
+    repo: RepositoryName,
+    batch: readonly Expired[],
+    signal: AbortSignal,
+  ): Promise<readonly Expired[]> {
+    if (batch.every(({ pulledForMs }) => pulledForMs === 0)) return batch;
+    const pulls = await askLastPulls(this.#deps, repo, batch.flatMap(namesOf), signal);
+    expectComplete(pulls);
+    const nowMs = this.#deps.clock.wallMs();
+    return batch.filter((one) => {
+      const lastMs = Math.max(pulls.completeSinceMs, ...namesOf(one).map((name) => pulls.pulledMs.get(name) ?? 0));
+      return one.pulledForMs === 0 || lastMs === 0 || nowMs - lastMs >= one.pulledForMs;
+    });
+  }
+
+  async #passBarrier(progress: Progress): Promise<void> {
+    progress.settled = this.#deps.metadata.versionVector();
+    const obstacle = await this.#obstacle(progress.signal);
+    if (obstacle !== undefined) throw waiting(obstacle);
+    progress.barrierAtMs = this.#deps.clock.monotonicMs();
+  }
+
+  async #obstacle(signal: AbortSignal): Promise<string | undefined> {
+    const { metadata, policy } = this.#deps;
+    const behind = await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal);
+    if (behind.length > 0) return `not caught up with ${behind.join(", ")}`;
+    const outdated = outdatedMembers(this.#deps).map(({ name }) => name);
+    if (outdated.length > 0) return `too old, or of unknown version: ${outdated.join(", ")}`;
+    if (metadata.unapplied.size > 0) return `${metadata.self.node} holds changes that it cannot apply`;
+    return policy.whyUnsettled();
+  }
+}
+
+function expectComplete(pulls: LastPulls | undefined): void {
+  const reason = whyIncomplete(pulls);
+  if (reason !== undefined) throw waiting(reason);
+}
+
+function waiting(message: string): RegistryError {
+  return new RegistryError("UNAVAILABLE", undefined, { message });
+}

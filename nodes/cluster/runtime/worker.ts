@@ -1,0 +1,151 @@
+/**
+ * Runs all background work but the drivers of protocols. A worker says what to do and what to wait for; the runner owns
+ * stopping, failures, pacing and status.
+ */
+import { type Backoff, backoffMs } from "../../../shared/backoff.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import type { Ports } from "../../ports/ports.ts";
+import { pause } from "./deadline.ts";
+import { Tasks } from "./tasks.ts";
+
+const RETRY: Backoff = { firstMs: 1_000, maxMs: 30_000 };
+/** A step that took longer has mostly waited, and has not kept clients from the processor. */
+const REST_MS_MAX = 250;
+
+/** `busy`: there is more to do at once. `done`: there will never be. */
+export type Progress = "busy" | "idle" | "done";
+
+export type Worker = {
+  /** A label of metrics. */
+  readonly name: string;
+  /** Does one step. If it throws, it runs again after a back-off. */
+  readonly work: (signal: AbortSignal) => Promise<Progress>;
+  /** Called after an `idle` step. Must end when `signal` aborts. */
+  readonly waitForWork: (signal: AbortSignal) => Promise<void>;
+  /** Items that are known to wait. Reads memory only. */
+  readonly backlog?: () => number;
+  readonly startDelayMs?: number | undefined;
+  readonly retry?: Backoff;
+  /** Runs at a stop, when the last step of every worker has ended. */
+  readonly close?: () => Promise<void>;
+};
+
+export type WorkerStatus = {
+  readonly name: string;
+  /** `failing` lasts until a step succeeds. */
+  readonly state: Progress | "failing";
+  readonly backlog: number;
+  readonly lastError: { readonly message: string; readonly atMs: number } | undefined;
+};
+
+type Entry = {
+  readonly worker: Worker;
+  state: WorkerStatus["state"];
+  lastError: WorkerStatus["lastError"];
+  failures: number;
+};
+
+type WorkersDeps = Pick<Ports, "clock" | "timers" | "telemetry">;
+
+export class Workers {
+  readonly #deps: WorkersDeps;
+  readonly #entries: Entry[] = [];
+  readonly #tasks = new Tasks();
+  readonly #stopping = new AbortController();
+  #isStarted = false;
+
+  constructor(deps: WorkersDeps) {
+    this.#deps = deps;
+  }
+
+  /** Aborts when the node stops. */
+  get signal(): AbortSignal {
+    return this.#stopping.signal;
+  }
+
+  add(worker: Worker): void {
+    const entry: Entry = { worker, state: "idle", lastError: undefined, failures: 0 };
+    this.#entries.push(entry);
+    if (this.#isStarted) this.#tasks.begin(async () => await this.#run(entry));
+  }
+
+  start(): void {
+    this.#isStarted = true;
+    for (const entry of this.#entries) this.#tasks.begin(async () => await this.#run(entry));
+  }
+
+  /** Closes the workers in the reverse order of `add`, so each may still use those that it was built on. */
+  async stop(): Promise<void> {
+    this.#stopping.abort(new Error("the node is shutting down"));
+    await this.#tasks.ended();
+    if (!this.#isStarted) return;
+    this.#isStarted = false;
+    for (const entry of this.#entries.toReversed()) {
+      await entry.worker.close?.().catch((cause: unknown) => this.#recordFailure(entry, cause));
+    }
+  }
+
+  status(): readonly WorkerStatus[] {
+    return this.#entries.map(({ worker, state, lastError }) => ({
+      name: worker.name,
+      state,
+      backlog: worker.backlog?.() ?? 0,
+      lastError,
+    }));
+  }
+
+  async #run(entry: Entry): Promise<void> {
+    const { timers } = this.#deps;
+    const { worker } = entry;
+    const { signal } = this;
+    this.#setState(entry, "idle");
+    if (worker.startDelayMs !== undefined) await pause(timers, worker.startDelayMs, signal);
+    while (!signal.aborted && entry.state !== "done") {
+      try {
+        await this.#step(entry);
+      } catch (cause) {
+        if (this.signal.aborted && !(cause instanceof InvariantError)) return;
+        this.#recordFailure(entry, cause);
+        await pause(timers, backoffMs(worker.retry ?? RETRY, entry.failures), signal);
+      }
+    }
+  }
+
+  /** A busy worker rests for as long as it has worked, which leaves time for clients. */
+  async #step(entry: Entry): Promise<void> {
+    const { clock, timers } = this.#deps;
+    const startedMs = clock.monotonicMs();
+    if (entry.state === "idle") this.#setState(entry, "busy");
+    const progress = await entry.worker.work(this.signal);
+    entry.failures = 0;
+    this.#setState(entry, progress);
+    if (progress === "idle") await entry.worker.waitForWork(this.signal);
+    if (progress !== "busy") return;
+    await pause(timers, Math.min(REST_MS_MAX, Math.max(1, clock.monotonicMs() - startedMs)), this.signal);
+  }
+
+  /** @throws {InvariantError} which is our own mistake, and ends the process. */
+  #recordFailure(entry: Entry, cause: unknown): void {
+    if (cause instanceof InvariantError) throw cause;
+    const { clock, telemetry } = this.#deps;
+    const worker = entry.worker.name;
+    const message = messageOf(cause);
+    const isRepeat = entry.failures > 0 && entry.lastError?.message === message;
+    telemetry.log(isRepeat ? "debug" : "warn", "background work failed", { worker, error: cause });
+    entry.failures += 1;
+    entry.lastError = { message, atMs: clock.wallMs() };
+    telemetry.count("meridian_worker_errors_total", { worker });
+    telemetry.set("meridian_worker_last_error_timestamp_seconds", { worker }, entry.lastError.atMs / 1000);
+    this.#setState(entry, "failing");
+  }
+
+  #setState(entry: Entry, state: Entry["state"]): void {
+    const { telemetry } = this.#deps;
+    const worker = entry.worker.name;
+    telemetry.set("meridian_worker_state", { worker, state: entry.state }, 0);
+    telemetry.set("meridian_worker_state", { worker, state }, 1);
+    telemetry.set("meridian_worker_backlog", { worker }, entry.worker.backlog?.() ?? 0);
+    entry.state = state;
+  }
+}

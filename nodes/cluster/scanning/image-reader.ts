@@ -1,0 +1,125 @@
+import { isSupported, type Platform } from "../../../shared/oci/descriptor.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Manifest } from "../../../shared/oci/manifest.ts";
+import { canonicalMediaType, isManifestMediaType, OCI_EMPTY } from "../../../shared/oci/media-types.ts";
+import { isTag, type RepositoryName } from "../../../shared/oci/reference.ts";
+import { type ContentKind, contentKindOf, hasImageFields, mayBeImage } from "../../../shared/security/content-kind.ts";
+import type { Verdict } from "../../../shared/security/verdict.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { bestResult, storedVerdict } from "./shared-results.ts";
+
+/** `kind` is what the manifest claims to be. The `Classifier` checks that. */
+export type Labelled = { readonly digest: Digest; readonly kind: ContentKind; readonly manifest: Manifest | undefined };
+export type Leaf = Labelled & { readonly platform: Platform | undefined };
+
+/**
+ * Reports whether an index lists it as BuildKit lists attestations. No runtime selects such an entry, and it is gated by
+ * itself, so the index need not wait for its content, which a region that pulls only images does not have.
+ */
+export function isListedAttestation({ kind, platform }: Leaf, leaves: readonly Leaf[]): boolean {
+  return kind === "attachment" && platform?.os === "unknown" && leaves.some((leaf) => leaf.kind === "image");
+}
+
+/** What scans and gates ask of the metadata of one repository. */
+export class ImageReader {
+  readonly repo: RepositoryName;
+  readonly #reader: MetadataReader;
+  readonly #graph: RepositoryGraph;
+
+  constructor(reader: MetadataReader, repo: RepositoryName) {
+    this.#reader = reader;
+    this.#graph = new RepositoryGraph(reader.view, repo);
+    this.repo = repo;
+  }
+
+  async manifest(digest: Digest): Promise<Manifest | undefined> {
+    const record = await this.#reader.manifest(this.repo, digest);
+    return record === undefined ? undefined : await this.#reader.presentParts(this.repo, record);
+  }
+
+  async labelled(digest: Digest): Promise<Labelled | undefined> {
+    const record = await this.#reader.manifest(this.repo, digest);
+    if (record === undefined) return undefined;
+    const manifest = await this.#reader.presentParts(this.repo, record);
+    const isUnknown = manifest === undefined || manifest.kind === "opaque";
+    return { digest, manifest, kind: isUnknown && hasImageFields(record.bytes) ? "image" : contentKindOf(manifest) };
+  }
+
+  async ownVerdict(digest: Digest): Promise<Verdict | undefined> {
+    return await storedVerdict(this.#reader, { repo: this.repo, digest });
+  }
+
+  /** Has the best result that any copy of the image has. */
+  async verdict(digest: Digest): Promise<Verdict | undefined> {
+    const own = await this.ownVerdict(digest);
+    const best = await bestResult(this.#reader, { repo: this.repo, digest });
+    return best === undefined ? own : { ...own, result: best.result };
+  }
+
+  /** Returns the manifest itself, or for an index all that is below it and is no index. */
+  async leavesOf(root: Digest): Promise<readonly Leaf[]> {
+    const leaves: Labelled[] = [];
+    const visited = new Map<Digest, Platform | undefined>([[root, undefined]]);
+    for (const digest of visited.keys()) {
+      const found = (await this.labelled(digest)) ?? { digest, kind: "artifact", manifest: undefined };
+      if (found.manifest?.kind !== "index") {
+        leaves.push(found);
+        continue;
+      }
+      const { entries, external } = found.manifest;
+      for (const entry of entries.filter(isSupported)) {
+        // Of two listings of one manifest, the one that a runtime may select counts.
+        if (!visited.has(entry.digest) || entry.platform?.os !== "unknown") visited.set(entry.digest, entry.platform);
+      }
+      // A runtime fetches these from elsewhere, so the index stands for images that are never scanned.
+      if (external.some(({ mediaType }) => isManifestMediaType(canonicalMediaType(mediaType)))) {
+        leaves.push({ ...found, kind: "image" });
+      }
+    }
+    return leaves.map((leaf) => ({ ...leaf, platform: visited.get(leaf.digest) }));
+  }
+
+  /** Yields the manifests that name a blob or a manifest as one of their parts. */
+  async *parentsOf(part: Digest): AsyncIterable<Labelled> {
+    for await (const digest of this.#graph.parentsOf(part)) yield* await this.#asParent(digest);
+    for await (const digest of this.#graph.parentsUnlessRequired(part)) yield* await this.#asParent(digest);
+  }
+
+  /** Yields the images that have the blob as a foreign layer. `parentsOf` omits them once any manifest requires it. */
+  async *withForeignLayer(blob: Digest): AsyncGenerator<Digest, void> {
+    for await (const digest of this.#graph.optionalParentsOf(blob)) {
+      const manifest = await this.manifest(digest);
+      if (manifest?.kind !== "image" || contentKindOf(manifest) !== "image") continue;
+      if (manifest.layers.some((layer) => layer.digest === blob)) yield digest;
+    }
+  }
+
+  /**
+   * Returns the subject of files that are merely attached to it, as by `oras attach`. A pusher can give anything a
+   * subject, so what has a config or a tag, by which a deployment would find it, does not count.
+   */
+  async attachedTo(digest: Digest): Promise<Digest | undefined> {
+    const manifest = await this.manifest(digest);
+    if (manifest?.kind !== "image" || mayBeImage(manifest)) return undefined;
+    const { config, subject } = manifest;
+    if (config.mediaType !== OCI_EMPTY || subject === undefined || !isSupported(subject)) return undefined;
+    return (await this.#reader.tagsAt(this.repo, digest)).length === 0 ? subject.digest : undefined;
+  }
+
+  /** Returns where cosign puts signatures: the referrers, and the tag `sha256-HEX.sig`. */
+  async signatureCandidatesOf(digest: Digest): Promise<readonly Digest[]> {
+    const referrers = await this.#graph.referrersOf(digest);
+    const tag = `${digest.replace(":", "-")}.sig`;
+    const tagged = isTag(tag) ? await this.#reader.tag(this.repo, tag) : undefined;
+    return tagged === undefined ? referrers : [tagged.digest, ...referrers];
+  }
+
+  /** A manifest of an unknown type is not inspected, so it must not open the blobs that it lists. */
+  async #asParent(digest: Digest): Promise<readonly Labelled[]> {
+    const manifest = await this.manifest(digest);
+    return manifest === undefined || manifest.kind === "opaque"
+      ? []
+      : [{ digest, manifest, kind: contentKindOf(manifest) }];
+  }
+}

@@ -1,0 +1,131 @@
+/** Gets an image's result in the cheapest way that equals a scan of its layers: from a copy, its SBOM, or the layers. */
+import { isExternal, isSupported } from "../../../shared/oci/descriptor.ts";
+import { type Digest, digestOf, parseDigest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { parseManifest } from "../../../shared/oci/manifest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { findingsIn, parseReport, SCAN_OUTPUT_BYTES_MAX } from "../../../shared/security/trivy-formats.ts";
+import {
+  gapHiding,
+  isCurrent,
+  isFinal,
+  type ScanAttachment,
+  type ScanResult,
+  summarize,
+} from "../../../shared/security/verdict.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { ImageScan, ScannedImage, Scanner } from "../../ports/scanner.ts";
+import type { ManifestName } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { BlobContent } from "./blob-content.ts";
+import { bestResult } from "./shared-results.ts";
+
+export type ObtainResultDeps = {
+  readonly metadata: Metadata;
+  readonly scanner: Scanner;
+  readonly content: BlobContent;
+  readonly clock: Clock;
+};
+
+export type ObtainedResult = Pick<ImageScan, "report" | "sbom"> & {
+  readonly how: "copied" | "rescanned" | "scanned";
+  readonly summary: Omit<ScanResult, "report" | "sbom">;
+};
+
+type Context = ObtainResultDeps & { readonly databaseMs: number; readonly signal: AbortSignal };
+
+export async function obtainResult(context: Context, name: ManifestName): Promise<ObtainedResult> {
+  const copied = await copyResult(context, name);
+  if (copied !== undefined) return copied;
+  const scanned = await scan(context, name);
+  // Another node may have scanned a copy meanwhile, and no two SBOMs are alike.
+  return (await copyResult(context, name)) ?? scanned;
+}
+
+async function copyResult(context: Context, name: ManifestName): Promise<ObtainedResult | undefined> {
+  const best = await bestResult(context.metadata.reader, name);
+  if (best === undefined || !isCurrent(best.result, context.databaseMs)) return undefined;
+  const { repo, result } = best;
+  // The SBOMs of older releases name their repository.
+  if (repo === name.repo || !isFinal(result)) return undefined;
+  const sbom = await readIfPossible(context, repo, result.sbom);
+  const report = await readIfPossible(context, repo, result.report);
+  return sbom && report && { how: "copied", summary: result, sbom, report };
+}
+
+async function scan(context: Context, name: ManifestName): Promise<ObtainedResult> {
+  const { metadata, scanner, clock, databaseMs, signal } = context;
+  const { repo, result: last } = (await bestResult(metadata.reader, name)) ?? { repo: name.repo };
+  const absent = await metadata.reader.absentParts(name.repo, name.digest);
+  const storedSbom = last?.sbomSuffices === true ? await readIfPossible(context, repo, last.sbom) : undefined;
+  const { report, sbom, gaps, sbomSuffices } =
+    storedSbom === undefined
+      ? await scanner.scanImage(await openImage(context, name, absent), signal)
+      : { ...(await scanner.scanSbom(storedSbom, signal)), sbom: storedSbom, sbomSuffices: true };
+  const findings = findingsIn(parseReport(report));
+
+  const fingerprint = digestOf(Buffer.from(JSON.stringify(findings)));
+  const attempt = {
+    node: metadata.self.node,
+    atMs: clock.wallMs(),
+    databaseMs,
+    ...(absent.length > 0 ? { isSparse: true } : {}),
+  };
+  const summary = { ...summarize(findings), ...attempt, fingerprint, gaps: [...gaps], sbomSuffices };
+  const unread = gapHiding(summary, last);
+  if (unread !== undefined) throw new Error(unread.message);
+
+  // Trivy stamps all that it writes, so the old bytes are kept while they say the same.
+  const isSame = last?.fingerprint === fingerprint && JSON.stringify(last.gaps) === JSON.stringify(gaps);
+  const kept = async (part: "report" | "sbom"): Promise<Uint8Array | undefined> =>
+    isSame && last.sbomSuffices === sbomSuffices ? await readIfPossible(context, repo, last[part]) : undefined;
+  return {
+    how: storedSbom === undefined ? "scanned" : "rescanned",
+    summary,
+    report: (await kept("report")) ?? report,
+    sbom: storedSbom ?? (await kept("sbom")) ?? sbom,
+  };
+}
+
+async function openImage(
+  { metadata, content, signal }: Context,
+  { repo, digest }: ManifestName,
+  absentParts: readonly Digest[],
+): Promise<ScannedImage> {
+  const manifest = await metadata.reader.manifest(repo, digest);
+  if (manifest === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
+  const parsed = parseManifest(manifest.bytes, manifest.mediaType);
+  if (parsed.kind !== "image") throw new Error(`it has the fields of an image, but the type ${manifest.mediaType}`);
+
+  const blobs = new Set<Digest>();
+  for (const part of [parsed.config, ...parsed.layers].filter(isSupported)) {
+    // A layer that was deleted fails the scan: a result without it would pass for that of every copy.
+    const isRequired = !isExternal(part) && !absentParts.includes(part.digest);
+    if (isRequired || (await metadata.reader.linksBlob(repo, part.digest))) blobs.add(part.digest);
+  }
+  const absent = parsed.layers.filter((layer) => !isSupported(layer) || !blobs.has(layer.digest));
+  if (absent.length > 0 && absent.length === parsed.layers.length) {
+    throw new Error("none of its layers is in the registry");
+  }
+  return {
+    manifest,
+    layers: parsed.layers,
+    absentLayers: absent.map((layer) => layer.digest),
+    blobs: [...blobs],
+    read: (blob) => content.chunks(repo, blob, Number.POSITIVE_INFINITY, signal),
+  };
+}
+
+/** What was deleted, or is out of reach, is made again. */
+async function readIfPossible(
+  { content, signal }: Context,
+  repo: RepositoryName,
+  { blob }: ScanAttachment,
+): Promise<Uint8Array | undefined> {
+  try {
+    return await content.bytes(repo, parseDigest(blob), SCAN_OUTPUT_BYTES_MAX, signal);
+  } catch (cause) {
+    if (cause instanceof RegistryError) return undefined;
+    throw cause;
+  }
+}

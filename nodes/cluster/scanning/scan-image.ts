@@ -1,0 +1,75 @@
+/** One attempt at a scan, which ends in a verdict. */
+
+import { InvariantError } from "../../../shared/invariant.ts";
+import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+import { formatDuration } from "../../../shared/units.ts";
+import type { Ports } from "../../ports/ports.ts";
+import { formatManifestName } from "../../storage/images/images.ts";
+import type { ManifestName } from "../../storage/images/repository-graph.ts";
+import { type MemberSources, outdatedMembers } from "../membership/outdated-members.ts";
+import { within } from "../runtime/deadline.ts";
+import type { Classifier } from "./classifier.ts";
+import { ImageReader } from "./image-reader.ts";
+import { type ObtainResultDeps, obtainResult } from "./obtain-result.ts";
+import type { VerdictStore } from "./verdict-store.ts";
+
+const CAUSE_LENGTH_MAX = 600;
+export const PROTOCOL_WITH_GAPS = 3;
+
+export type ScanImageDeps = ObtainResultDeps &
+  MemberSources &
+  Pick<Ports, "timers" | "telemetry"> & {
+    readonly classifier: Classifier;
+    readonly verdicts: VerdictStore;
+    readonly timeoutMs: number;
+  };
+
+/** When the scanner's database was built, or why it has none. */
+export type Database = { readonly builtMs: number; readonly problem?: string };
+
+/** Records a result or a failure. @throws when neither can be written, the scanner needs a refresh, or `signal` aborts. */
+export async function scanImage(
+  deps: ScanImageDeps,
+  name: ManifestName,
+  database: Database,
+  signal: AbortSignal,
+): Promise<void> {
+  const { metadata, verdicts, clock, timers, telemetry, timeoutMs } = deps;
+  const attempt = async (limit: AbortSignal): Promise<void> => {
+    try {
+      await scan(deps, name, database, limit);
+    } catch (error) {
+      if (error instanceof InvariantError || signal.aborted || deps.scanner.needsRefresh()) throw error;
+      const cause = limit.aborted
+        ? `timed out after ${formatDuration(timeoutMs)}`
+        : messageOf(error).slice(0, CAUSE_LENGTH_MAX);
+      telemetry.count("meridian_scans_total", { result: "failed" });
+      telemetry.log("warn", "a scan failed", { image: formatManifestName(name), cause });
+      await verdicts.recordFailure(name, {
+        node: metadata.self.node,
+        atMs: clock.wallMs(),
+        databaseMs: database.builtMs,
+        cause,
+      });
+    }
+  };
+  await within(timers, timeoutMs, attempt, signal);
+}
+
+async function scan(deps: ScanImageDeps, name: ManifestName, database: Database, signal: AbortSignal): Promise<void> {
+  const { metadata, classifier, verdicts, telemetry } = deps;
+  const images = new ImageReader(metadata.reader, name.repo);
+  const labelled = await images.labelled(name.digest);
+  if (labelled === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
+  if (!(await classifier.isImage({ images, signal }, labelled))) {
+    return await verdicts.recordNoImage(name);
+  }
+  if (database.problem !== undefined) throw new Error(database.problem);
+
+  const obtained = await obtainResult({ ...deps, databaseMs: database.builtMs, signal }, name);
+  const unread = obtained.summary.gaps?.find(({ kind }) => kind === "partial");
+  // An older node would take the result for a whole one, and serve what `unscanned: block` has refused so far.
+  if (unread !== undefined && outdatedMembers(deps, PROTOCOL_WITH_GAPS).length > 0) throw new Error(unread.message);
+  await verdicts.recordResult(name, obtained, signal);
+  telemetry.count("meridian_scans_total", { result: obtained.how });
+}

@@ -1,0 +1,59 @@
+/** Derives the outstanding work from the metadata, so that there is no stored queue to lose or to hand over. */
+
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { winnerOf } from "../../../shared/crdt/register.ts";
+import { mayBeImage } from "../../../shared/security/content-kind.ts";
+import type { ManifestName } from "../../storage/images/repository-graph.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { ImageReader } from "./image-reader.ts";
+import { isSettled } from "./shared-results.ts";
+
+const RETRY_MS_MIN = 10_000;
+const RETRY_MS_MAX = 6 * 60 * 60_000;
+
+export type ScanJob = ManifestName & {
+  /** `forget`: the image was deleted, and its verdict and reports follow it. */
+  readonly kind: "scan" | "forget";
+  readonly pushedIn: string;
+  readonly failures: number;
+  readonly notBeforeMs: number;
+  /** Higher goes first. First scans go before repeated ones, and the latest push first: somebody is waiting for it. */
+  readonly priority: number;
+};
+
+/** `databaseMs` is when this node's database was built. An older database never replaces the result of a newer one. */
+export async function jobFor(
+  reader: MetadataReader,
+  { repo, digest }: ManifestName,
+  databaseMs: number,
+): Promise<ScanJob | undefined> {
+  const images = new ImageReader(reader, repo);
+  const written = winnerOf(await reader.register({ kind: "manifest", repo, digest }));
+  if (written === undefined) return undefined;
+  const verdict = await images.ownVerdict(digest);
+  const job: ScanJob = {
+    kind: "scan",
+    repo,
+    digest,
+    pushedIn: written.author.region,
+    failures: 0,
+    notBeforeMs: 0,
+    priority: 0,
+  };
+  if (written.value.kind !== "manifest") return verdict === undefined ? undefined : { ...job, kind: "forget" };
+
+  const { result, failure } = verdict ?? {};
+  if (await isSettled(reader, job, databaseMs)) return undefined;
+  const labelled = await images.labelled(digest);
+  if (labelled?.kind !== "image" && !mayBeImage(labelled?.manifest)) return undefined;
+  const pushedMs = wallMsOf(written.hlc);
+  const isFirst = result === undefined || result.isInherited === true;
+  if (failure === undefined) return isFirst ? { ...job, priority: pushedMs } : job;
+
+  const backoffMs = Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** (failure.attempts - 1));
+  return {
+    ...job,
+    failures: failure.attempts,
+    notBeforeMs: failure.databaseMs < databaseMs ? 0 : failure.atMs + backoffMs,
+  };
+}

@@ -1,0 +1,43 @@
+/**
+ * Which node scans an image. All nodes compute the same order from the member list, so nothing is claimed or locked.
+ * While their lists differ two may scan, which only wastes work.
+ */
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { type ClusterMember, isOfCluster } from "../../../shared/cluster/member.ts";
+import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { isNever } from "../../../shared/policy/evaluate.ts";
+import type { Policy } from "../../../shared/policy/policy.ts";
+
+export const SCANNER_FEATURE = "scanner";
+
+export function hasScanner({ status, features, labels }: ClusterMember): boolean {
+  return isOfCluster(status) && features.includes(SCANNER_FEATURE) && labels.role !== "witness";
+}
+
+/** Returns the members that have a scanner and may hold the repository's layers, dead or alive. */
+export function scannersFor(
+  members: readonly ClusterMember[],
+  policy: Policy,
+  repo: RepositoryName,
+): readonly ClusterMember[] {
+  return members.filter((member) => hasScanner(member) && !isNever(policy, repo, member.region));
+}
+
+/**
+ * Returns the live scanners, the owner first: by rendezvous hashing, with those ahead whose region took the push and so
+ * has the layers. Each failed attempt passes the image on to the next.
+ */
+export function scanOrder(
+  scanners: readonly ClusterMember[],
+  image: { readonly digest: Digest; readonly pushedIn: string; readonly failures: number },
+): readonly NodeId[] {
+  const sortKey = ({ node, region }: ClusterMember): string =>
+    `${region === image.pushedIn ? 0 : 1} ${digestOf(Buffer.from(`${node} ${image.digest}`))}`;
+  const nodes = scanners
+    .filter(({ status }) => status === "alive")
+    .toSorted((left, right) => (sortKey(left) < sortKey(right) ? -1 : 1))
+    .map(({ node }) => node);
+  const first = image.failures % Math.max(1, nodes.length);
+  return [...nodes.slice(first), ...nodes.slice(0, first)];
+}

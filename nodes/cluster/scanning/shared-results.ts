@@ -1,0 +1,69 @@
+/**
+ * The result of a scan belongs to the digest. It is stored for each repository, where older releases and events look for
+ * it, and shared among those that have the whole image. Whoever has the layers could scan them, so this reveals nothing
+ * of another repository. Failures are not shared: their causes may name one.
+ */
+import { readManifest } from "../../../shared/oci/manifest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { mayBeImage } from "../../../shared/security/content-kind.ts";
+import {
+  isBetter,
+  isCurrent,
+  type ScanResult,
+  VERDICTS,
+  type Verdict,
+  verdictOf,
+} from "../../../shared/security/verdict.ts";
+import { formatManifestName } from "../../storage/images/images.ts";
+import type { ManifestName } from "../../storage/images/repository-graph.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
+
+/** `repo` has the report and the SBOM. Clients must not learn its name. */
+export type SharedResult = { readonly repo: RepositoryName; readonly result: ScanResult };
+
+export async function storedVerdict(reader: MetadataReader, image: ManifestName): Promise<Verdict | undefined> {
+  return verdictOf(await reader.document(VERDICTS, formatManifestName(image)));
+}
+
+/** Reports whether a scanner with this database has nothing to do for the image. */
+export async function isSettled(reader: MetadataReader, image: ManifestName, databaseMs: number): Promise<boolean> {
+  const { result, isNoImage = false } = (await storedVerdict(reader, image)) ?? {};
+  if (result === undefined) return isNoImage;
+  const wasCompleted = result.isSparse === true && (await reader.absentParts(image.repo, image.digest)).length === 0;
+  return isCurrent(result, databaseMs) && !wasCompleted;
+}
+
+/** Yields the same image in other repositories. */
+export async function* copiesOf(reader: MetadataReader, { repo, digest }: ManifestName): AsyncIterable<ManifestName> {
+  const isWholeIn = async (one: RepositoryName): Promise<boolean> =>
+    (await reader.manifestLink(one, digest)) !== undefined && (await reader.absentParts(one, digest)).length === 0;
+  const record = await reader.manifest(repo, digest);
+  const manifest = record && readManifest(record.bytes, record.mediaType);
+  if (manifest?.external.length !== 0 || !mayBeImage(manifest) || !(await isWholeIn(repo))) return;
+
+  // Repositories are indexed by their blobs, and few other images have the same config.
+  const [config] = manifest.blobs;
+  for await (const other of config === undefined ? [] : reader.repositoriesOfBlob(config.digest)) {
+    if (other !== repo && (await isWholeIn(other))) yield { repo: other, digest };
+  }
+}
+
+/** Returns the repository's own result, unless a copy has a better one. */
+export async function bestResult(reader: MetadataReader, image: ManifestName): Promise<SharedResult | undefined> {
+  const own = (await storedVerdict(reader, image))?.result;
+  let best = own && { repo: image.repo, result: own };
+  for await (const copy of copiesOf(reader, image)) {
+    const result = (await storedVerdict(reader, copy))?.result;
+    if (result !== undefined && isBetter(result, best?.result)) best = { repo: copy.repo, result };
+  }
+  return best;
+}
+
+/** Stores a copy's result with a push, so that it outlasts that copy and also holds on nodes of older releases. */
+export async function inheritResult(transaction: Transaction, image: ManifestName): Promise<void> {
+  if ((await storedVerdict(transaction, image))?.result !== undefined) return;
+  const best = await bestResult(transaction, image);
+  if (best === undefined) return;
+  await transaction.putDocument(VERDICTS, formatManifestName(image), { result: { ...best.result, isInherited: true } });
+}

@@ -1,0 +1,22 @@
+/**
+ * The row that says since when a blob or manifest is garbage. Only a sweep writes it. Every pin, and every change that
+ * links or unlinks the digest, erases it in the same batch, which is also how a blob leaves the trash.
+ */
+import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { GarbageMark } from "../../protocol/garbage.ts";
+import type { View } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import type { Transaction } from "../writer/transaction.ts";
+
+export async function readMark(view: View, digest: Digest): Promise<GarbageMark | undefined> {
+  const row = await view.get(keys.garbageRow(digest));
+  if (row === undefined) return undefined;
+  const reader = new ByteReader(row);
+  return { stage: reader.readVarint() === 1 ? "trash" : "grace", sinceMs: reader.readVarint() };
+}
+
+export function writeMark(transaction: Transaction, digest: Digest, { stage, sinceMs }: GarbageMark): void {
+  const row = new ByteWriter().writeVarint(stage === "trash" ? 1 : 0).writeVarint(sinceMs);
+  transaction.putLocal(keys.garbageRow(digest), row.finish());
+}

@@ -1,0 +1,173 @@
+/**
+ * Pins keep a blob for whoever was told that it is here, and the time of its last use orders evictions.
+ *
+ * All times of garbage collection are *running time*: the ms for which this data directory has been in use. It is saved
+ * with every row that mentions it, and can only be slower than real time. So neither a step of the wall clock nor a
+ * long downtime expires a pin or a grace period early.
+ */
+import { LRUCache } from "lru-cache";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Metadata } from "../metadata/metadata.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
+import type { View } from "../rows/view.ts";
+import { DamagedRowError } from "../schema/envelope.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeNumber, encodeNumber } from "../schema/rows.ts";
+import type { Transaction } from "../writer/transaction.ts";
+import { readMark } from "./garbage-mark.ts";
+
+/** Pins are written this much longer than asked for, so that most renewals need no write. */
+const PIN_SLACK = 1 / 8;
+/** A pin at another node must outlast the calls and the commit that rely on it, however short the grace period is. */
+const REMOTE_PIN_MS_MIN = 10_000;
+const CACHE_OPTIONS = { maxSize: 20_000, sizeCalculation: () => 1 };
+
+export type PinsDeps = {
+  readonly metadata: Pick<Metadata, "self" | "reader" | "transact">;
+  readonly clock: Clock;
+  readonly graceMs: number;
+};
+
+type Holder = Exclude<keys.BlobTime, "used">;
+
+export class Pins {
+  /** How long this node asks other nodes to pin. */
+  readonly remoteMs: number;
+  readonly #deps: PinsDeps;
+  readonly #durableClientPins = new LRUCache<Digest, number>(CACHE_OPTIONS);
+  readonly #uses = new LRUCache<Digest, number>(CACHE_OPTIONS);
+  #usesSavedMs = 0;
+  #offsetMs: number;
+
+  constructor(deps: PinsDeps) {
+    this.#deps = deps;
+    this.remoteMs = Math.max(deps.graceMs, REMOTE_PIN_MS_MIN);
+    this.#offsetMs = -deps.clock.monotonicMs();
+  }
+
+  /** Continues the running time of earlier processes. */
+  async recover(): Promise<void> {
+    try {
+      this.#offsetMs += await readTime(this.#deps.metadata.reader.view, keys.RUNNING_TIME);
+    } catch (cause) {
+      // Starting from zero only makes pins and periods last longer.
+      if (!(cause instanceof DamagedRowError)) throw cause;
+    }
+  }
+
+  nowMs(): number {
+    return Math.floor(this.#deps.clock.monotonicMs() + this.#offsetMs);
+  }
+
+  saveTime(transaction: Transaction): void {
+    transaction.putLocal(keys.RUNNING_TIME, encodeNumber(this.nowMs()));
+  }
+
+  /** Reports, from memory, whether a durable pin covers a client that asks now. */
+  coversClient(digest: Digest): boolean {
+    return (this.#durableClientPins.get(digest) ?? 0) >= this.nowMs() + this.#deps.graceMs;
+  }
+
+  /** Pins a blob for a client, in the transaction that uploads or mounts it. */
+  pinIn(transaction: Transaction, digest: Digest): void {
+    this.touch(digest);
+    this.#write(transaction, digest, "client", this.#deps.graceMs);
+  }
+
+  /** Returns false if the blob is no longer here. */
+  async pinForClient(digest: Digest): Promise<boolean> {
+    if (this.coversClient(digest)) return true;
+    if (!(await this.pinOrTrustGrace(digest, "client", this.#deps.graceMs))) return false;
+    this.#durableClientPins.set(digest, await this.expiry(digest, "client"));
+    return true;
+  }
+
+  /** Pins durably; returns false if the blob is not here. @throws {RegistryError} when the store takes no writes. */
+  async pin(digest: Digest, holder: Holder, forMs: number): Promise<boolean> {
+    const { metadata } = this.#deps;
+    const untilMs = this.nowMs() + forMs;
+    // A purge goes by the mark alone. It is read first, because a removal takes both the mark and the pin.
+    const isMarked = holder === "peer" && (await readMark(metadata.reader.view, digest)) !== undefined;
+    if (!isMarked && (await this.expiry(digest, holder)) > untilMs) return true;
+    const { result } = await metadata.transact(metadata.self.node, async (transaction) => {
+      if (!(await isStored(transaction, digest))) return false;
+      if ((await this.expiry(digest, holder, transaction.view)) <= untilMs) {
+        this.#write(transaction, digest, holder, forMs);
+      }
+      transaction.deleteLocal(keys.garbageRow(digest));
+      return true;
+    });
+    return result;
+  }
+
+  /** Like `pin`, but a full or fenced node still vouches for a blob whose grace period has not begun. */
+  async pinOrTrustGrace(digest: Digest, holder: Holder, forMs: number): Promise<boolean> {
+    try {
+      return await this.pin(digest, holder, forMs);
+    } catch (cause) {
+      if (!(cause instanceof RegistryError)) throw cause;
+      const { reader } = this.#deps.metadata;
+      return (await readMark(reader.view, digest)) === undefined && (await isStored(reader, digest));
+    }
+  }
+
+  /** Returns 0 without a pin. */
+  async expiry(digest: Digest, holder: Holder, view = this.#deps.metadata.reader.view): Promise<number> {
+    return await readTime(view, keys.blobTimeRow(digest, holder));
+  }
+
+  async lastExpiry(digest: Digest, view?: View): Promise<number> {
+    return Math.max(await this.expiry(digest, "client", view), await this.expiry(digest, "peer", view));
+  }
+
+  /** To be called in the transaction that removes the blob. */
+  forget(transaction: Transaction, digest: Digest): void {
+    for (const time of keys.BLOB_TIMES) transaction.deleteLocal(keys.blobTimeRow(digest, time));
+    this.#durableClientPins.delete(digest);
+    this.#uses.delete(digest);
+  }
+
+  touch(digest: Digest): void {
+    this.#uses.set(digest, this.nowMs());
+  }
+
+  async lastUse(digest: Digest): Promise<number> {
+    return (
+      this.#uses.peek(digest) ?? (await readTime(this.#deps.metadata.reader.view, keys.blobTimeRow(digest, "used")))
+    );
+  }
+
+  /** Saves the running time and recent uses. Reads stay free of writes, and a crash only blurs the order of evictions. */
+  async save(): Promise<void> {
+    const { metadata } = this.#deps;
+    const startedMs = this.nowMs();
+    await metadata.transact(metadata.self.node, async (transaction) => {
+      this.saveTime(transaction);
+      for (const [digest, usedMs] of this.#uses) {
+        if (usedMs < this.#usesSavedMs) break;
+        transaction.putLocal(keys.blobTimeRow(digest, "used"), encodeNumber(usedMs));
+      }
+    });
+    this.#usesSavedMs = startedMs;
+  }
+
+  #write(transaction: Transaction, digest: Digest, holder: Holder, forMs: number): void {
+    transaction.putLocal(
+      keys.blobTimeRow(digest, holder),
+      encodeNumber(this.nowMs() + Math.ceil(forMs * (1 + PIN_SLACK))),
+    );
+    transaction.deleteLocal(keys.garbageRow(digest));
+    this.saveTime(transaction);
+  }
+}
+
+async function isStored(reader: MetadataReader, digest: Digest): Promise<boolean> {
+  return (await reader.blob(digest)) !== undefined || (await reader.contentRow(digest)) !== undefined;
+}
+
+async function readTime(view: View, key: keys.Key): Promise<number> {
+  const row = await view.get(key);
+  return row === undefined ? 0 : decodeNumber(row);
+}

@@ -1,0 +1,68 @@
+/** The row that says how far each subscriber of the image feed has got. */
+import { bufferOf } from "../../../shared/encoding/bytes.ts";
+import { invariant } from "../../../shared/invariant.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Fingerprint, RepositoryScope } from "../../../shared/policy/fingerprint.ts";
+import type { Kv } from "../../ports/kv.ts";
+import type { View } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import { unlessDamaged } from "./change-log.ts";
+
+const TRIM_ROWS_MAX = 5_000;
+
+export type ManifestPosition = { readonly repo: RepositoryName; readonly digest: Digest };
+
+export type LocalWriter = {
+  readonly putLocal: (key: keys.Key, value: Uint8Array) => void;
+  readonly deleteLocal: (key: keys.Key) => void;
+};
+
+export type Sweep = {
+  readonly scope: RepositoryScope;
+  readonly after?: ManifestPosition | undefined;
+  /** What to sweep afterwards. Starting over at each request might never reach the last repository. */
+  readonly next?: RepositoryScope | undefined;
+};
+
+export type Cursor = {
+  readonly position: number;
+  /** Changes whenever changes were skipped. */
+  readonly epoch: string;
+  /** Absent while no image counts as seen. */
+  readonly fingerprint?: Fingerprint | undefined;
+  readonly sweep?: Sweep | undefined;
+};
+
+export type Checkpoint = {
+  /** The start that wrote this when it stopped, if one did. */
+  readonly stoppedBoot?: number | undefined;
+  /** The log has no rows up to this position. */
+  readonly tail: number;
+  readonly cursors: Readonly<Record<string, Cursor & { readonly pending: number }>>;
+};
+
+export async function readCheckpoint(store: View): Promise<Checkpoint> {
+  const row = await unlessDamaged(store.get(keys.FEED_CURSORS));
+  const value: unknown = row === undefined ? { tail: 0, cursors: {} } : JSON.parse(bufferOf(row).toString("utf8"));
+  invariant(isCheckpoint(value), "the row of the cursors holds a checkpoint");
+  return value;
+}
+
+export function writeCheckpoint(writer: LocalWriter, checkpoint: Checkpoint, trimmed: readonly number[]): void {
+  writer.putLocal(keys.FEED_CURSORS, Buffer.from(JSON.stringify(checkpoint)));
+  for (const end of trimmed) writer.deleteLocal(keys.changesRow(end));
+}
+
+/** Returns the ends of the first rows of the log between two positions, damaged ones included. */
+export async function rowsToTrim(kv: Pick<Kv, "entries">, tail: number, upto: number): Promise<readonly number[]> {
+  if (upto <= tail) return [];
+  const { from, to } = keys.changesBetween(tail, upto);
+  const groups = kv.entries({ from: keys.bytesOf(from), to: keys.bytesOf(to), limit: TRIM_ROWS_MAX });
+  return (await Array.fromAsync(groups, (group) => group.map(({ key }) => keys.seqOf(key)))).flat();
+}
+
+/** The checksum of the row vouches for the other fields. */
+function isCheckpoint(value: unknown): value is Checkpoint {
+  return typeof value === "object" && value !== null && "cursors" in value;
+}

@@ -1,0 +1,63 @@
+/** Derives from the rows of a batch which images and blobs it touches. */
+
+import { decodeRegister } from "../../../shared/crdt/change.ts";
+import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { imageOfVerdict, VERDICTS } from "../../../shared/security/verdict.ts";
+import type { Write } from "../rows/writes.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeTagRow } from "../schema/rows.ts";
+
+/**
+ * `manifest`: it was pushed, deleted, completed, tagged, untagged, or has lost a parent.
+ * `blob-linked`, `blob-deleted`: a repository has gained or lost the blob without a change to any manifest.
+ * `blob-stored`, `blob-removed`: this node has gained or lost its bytes.
+ */
+export type ImageChange =
+  | {
+      readonly kind: "manifest" | "verdict" | "blob-linked" | "blob-deleted";
+      readonly repo: RepositoryName;
+      readonly digest: Digest;
+    }
+  | { readonly kind: "blob-stored" | "blob-removed"; readonly repo?: undefined; readonly digest: Digest };
+
+const VERDICT_PREFIX = keys.documentsOf(VERDICTS.name, {}).from;
+
+/** Returns each change once. */
+export function changesIn(rows: readonly Write[]): readonly ImageChange[] {
+  const changes = new Map<string, ImageChange>();
+  for (const row of rows) {
+    for (const change of changesOf(row)) changes.set(`${change.kind} ${change.repo ?? ""} ${change.digest}`, change);
+  }
+  return [...changes.values()];
+}
+
+/** The letters are those of `schema/keys.ts`. */
+function changesOf({ key, value }: Write): readonly ImageChange[] {
+  if (key.startsWith(VERDICT_PREFIX)) {
+    const image = imageOfVerdict(keys.registerOfRow(keys.bytesOf(key)));
+    return image === undefined ? [] : [{ kind: "verdict", ...image }];
+  }
+  const letter = key.charAt(0);
+  if (!"bxmTtr".includes(letter)) return [];
+  const bytes = keys.bytesOf(key);
+  if (letter === "b") {
+    return [{ kind: value === undefined ? "blob-removed" : "blob-stored", digest: keys.digestPart(bytes, 0) }];
+  }
+  const repo = keys.repositoryPart(bytes, letter === "r" ? 1 : 0);
+  if (letter !== "x") return manifestsOf(letter, bytes, value).map((digest) => ({ kind: "manifest", repo, digest }));
+  const isDeleted = value !== undefined && winnerOf(decodeRegister(value))?.value.kind === "removed";
+  return [{ kind: isDeleted ? "blob-deleted" : "blob-linked", repo, digest: keys.digestPart(bytes, 1) }];
+}
+
+function manifestsOf(letter: string, key: Uint8Array, value: Uint8Array | undefined): readonly Digest[] {
+  if (letter === "t") {
+    return value === undefined ? [] : decodeTagRow(value).register.versions.flatMap((one) => targetOf(one) ?? []);
+  }
+  if (letter !== "r") return [keys.digestPart(key, 1)];
+  // A new row means that the manifest has become complete. A deleted one may leave a child without its index. It may as
+  // well name a blob, which readers then do not find among the manifests.
+  const digest = keys.partsOf(key)[value === undefined ? 0 : 2] ?? "";
+  return isDigest(digest) ? [digest] : [];
+}

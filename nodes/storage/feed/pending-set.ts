@@ -1,0 +1,119 @@
+/**
+ * The manifests that a subscriber of the image feed has seen and is not done with. They are rows, so there may be any
+ * number. Edits stay in memory until the next checkpoint, and become durable together with the cursor that has passed them.
+ */
+import type { Kv } from "../../ports/kv.ts";
+import * as keys from "../schema/keys.ts";
+import type { LocalWriter, ManifestPosition } from "./checkpoint.ts";
+
+type Edit = { readonly isPending: boolean };
+
+/** `size` is the number of rows after `write`. Call `confirm` once that is durable. */
+export type PendingFlush = {
+  readonly size: number;
+  readonly write: (writer: LocalWriter) => void;
+  readonly confirm: () => void;
+};
+
+export class PendingSet {
+  /** Only the keys matter, so the rows are read without their checksums. */
+  readonly #kv: Kv;
+  readonly #subscriber: string;
+  readonly #edits = new Map<keys.Key, Edit>();
+  #storedSize: number | undefined;
+
+  constructor(kv: Kv, subscriber: string, storedSize: number | undefined) {
+    this.#kv = kv;
+    this.#subscriber = subscriber;
+    this.#storedSize = storedSize;
+  }
+
+  /** The size at the last checkpoint. */
+  get storedSize(): number {
+    return this.#storedSize ?? 0;
+  }
+
+  get unsavedEdits(): number {
+    return this.#edits.size;
+  }
+
+  /** May be false for an empty set until the next checkpoint. */
+  get isKnownEmpty(): boolean {
+    return this.#storedSize === 0 && !this.#edits.values().some(({ isPending }) => isPending);
+  }
+
+  add({ repo, digest }: ManifestPosition): void {
+    this.#edits.set(keys.pendingImageRow(this.#subscriber, repo, digest), { isPending: true });
+  }
+
+  delete({ repo, digest }: ManifestPosition): void {
+    const key = keys.pendingImageRow(this.#subscriber, repo, digest);
+    if (this.#storedSize !== 0 || this.#edits.has(key)) this.#edits.set(key, { isPending: false });
+  }
+
+  /** Returns some members in order, perhaps none, and where the next page begins unless this is the last. */
+  async page(
+    after: ManifestPosition | undefined,
+    limit: number,
+  ): Promise<{ readonly names: readonly ManifestPosition[]; readonly next: ManifestPosition | undefined }> {
+    const all = keys.pendingImages(this.#subscriber);
+    const from =
+      after === undefined ? all.from : keys.justAfter(keys.pendingImageRow(this.#subscriber, after.repo, after.digest));
+    // Copied first, because a checkpoint during the read moves edits into rows that the read does not see.
+    const edits = new Map(this.#edits.entries().filter(([key]) => key >= from));
+    const stored = this.#storedSize === 0 ? [] : await Array.fromAsync(this.#storedKeys({ ...all, from }, { limit }));
+    const first = [...new Set([...stored, ...edits.keys()])].toSorted().slice(0, limit);
+    const last = first[limit - 1];
+    return {
+      names: first.filter((key) => edits.get(key)?.isPending !== false).map(nameOf),
+      next: last === undefined ? undefined : nameOf(last),
+    };
+  }
+
+  /** Covers the edits that were made before the call. One flush at a time. */
+  async prepareFlush(): Promise<PendingFlush> {
+    const edits = [...this.#edits];
+    const before = this.#storedSize ?? (await this.#countRows());
+    const rows =
+      before === 0 || edits.length === 0 ? [] : await this.#kv.getMany(edits.map(([key]) => keys.bytesOf(key)));
+    const forget = ([key, edit]: [keys.Key, Edit]): void => {
+      if (this.#edits.get(key) === edit) this.#edits.delete(key);
+    };
+    const { changed = [], same = [] } = Object.groupBy(edits, ([, { isPending }], index) =>
+      isPending === (rows[index] !== undefined) ? "same" : "changed",
+    );
+    this.#storedSize = before;
+    for (const edit of same) forget(edit);
+    const size = changed.reduce((sum, [, { isPending }]) => sum + (isPending ? 1 : -1), before);
+    return {
+      size,
+      write: (writer) => {
+        for (const [key, { isPending }] of changed) {
+          if (isPending) writer.putLocal(key, new Uint8Array());
+          else writer.deleteLocal(key);
+        }
+      },
+      confirm: () => {
+        this.#storedSize = size;
+        for (const edit of changed) forget(edit);
+      },
+    };
+  }
+
+  async #countRows(): Promise<number> {
+    let count = 0;
+    for await (const _key of this.#storedKeys(keys.pendingImages(this.#subscriber))) count += 1;
+    return count;
+  }
+
+  async *#storedKeys({ from, to }: keys.KeySpan, options: { limit?: number } = {}): AsyncGenerator<keys.Key, void> {
+    for await (const group of this.#kv.entries({ from: keys.bytesOf(from), to: keys.bytesOf(to), ...options })) {
+      for (const { key } of group) yield keys.keyOf(key);
+    }
+  }
+}
+
+function nameOf(key: keys.Key): ManifestPosition {
+  const bytes = keys.bytesOf(key);
+  return { repo: keys.repositoryPart(bytes, 1), digest: keys.digestPart(bytes, 2) };
+}

@@ -1,0 +1,164 @@
+/** Runs the transactions that merge what peers send, and tracks what they could not merge: parked and unapplied ops. */
+
+import type { Origin } from "../../../shared/cluster/identity.ts";
+import type { Change } from "../../../shared/crdt/change.ts";
+import { TRANSACTIONS_PER_COMMIT_MAX } from "../../../shared/limits.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Arrived } from "../replication/merge-remote.ts";
+import { MergeRemote } from "../replication/merge-remote.ts";
+import { EquivocationError, OpLog } from "../replication/op-log.ts";
+import type { Parked } from "../replication/parking.ts";
+import { nameOfParked, readParked } from "../replication/parking.ts";
+import type { Unapplied } from "../replication/unapplied.ts";
+import { ApplyError, readUnapplied, UnappliedChanges } from "../replication/unapplied.ts";
+import type { Overlay } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import type { CommittedState } from "../writer/committed-state.ts";
+import type { GroupCommit } from "../writer/group-commit.ts";
+import type { StoredIdentity } from "../writer/stored-identity.ts";
+
+type RemoteApplierDeps = {
+  readonly state: CommittedState;
+  readonly writer: GroupCommit;
+  readonly identity: StoredIdentity;
+  readonly clock: Clock;
+  readonly telemetry: Telemetry;
+  readonly opLogOpsMax: number;
+  readonly read: (bytes: Uint8Array) => Change;
+};
+
+export class RemoteApplier {
+  readonly unapplied: UnappliedChanges;
+  readonly #deps: RemoteApplierDeps;
+  #parked: ReadonlyMap<Origin, Parked>;
+  readonly #parkedListeners = new Set<() => void>();
+  #releases = 0;
+  readonly #releasedAt = new Map<Origin, number>();
+
+  constructor(deps: RemoteApplierDeps, parked: readonly Parked[]) {
+    this.#deps = deps;
+    this.unapplied = new UnappliedChanges(deps.telemetry);
+    this.#parked = new Map(parked.map((one) => [one.origin, one]));
+  }
+
+  /**
+   * Merges what a peer has sent. Repeats change nothing, and ops behind a gap are left out, so any order and any number
+   * of deliveries is safe. Resolves when everything is durable: only then may it be acknowledged. Ops of an origin that
+   * can't be believed for now are kept aside: see `parked`.
+   * @throws {MalformedBytesError} when the peer's data is wrong, {OwnPastError} when it contains own ops that are not
+   * here; nothing of it is kept then.
+   */
+  async applyRemote(arrived: Arrived): Promise<void> {
+    try {
+      await this.#merging(async (merger) => await merger.merge(arrived));
+    } catch (cause) {
+      if (!(cause instanceof EquivocationError) || arrived.kind !== "ops") throw cause;
+      // The transaction that found the two histories was undone.
+      await this.#merging(async (merger) => await merger.parkForked(cause, arrived.batch));
+    }
+    await this.#reloadParked();
+  }
+
+  /** Tries again to apply what earlier starts could not: this version may know more. */
+  async retryUnapplied(): Promise<void> {
+    for (const span of [keys.unappliedOps(), keys.unappliedRegisters()]) {
+      let some: Unapplied[] = [];
+      for await (const held of readUnapplied(this.#deps.state.stored.rows(span))) {
+        some.push(held);
+        if (some.length < TRANSACTIONS_PER_COMMIT_MAX) continue;
+        await Promise.all(some.map(async (one) => await this.#retry(one)));
+        some = [];
+      }
+      await Promise.all(some.map(async (one) => await this.#retry(one)));
+    }
+  }
+
+  /** Returns the origins whose ops are kept aside, as of the last durable batch. */
+  parked(): readonly Parked[] {
+    return [...this.#parked.values()];
+  }
+
+  /** Number of releases so far. A catch-up session notes it at its beginning, and passes it on at its end. */
+  get releases(): number {
+    return this.#releases;
+  }
+
+  /** Calls `listener` when the set of parked origins has changed, or the reason of one. Returns how to stop that. */
+  onParked(listener: () => void): () => void {
+    this.#parkedListeners.add(listener);
+    return () => this.#parkedListeners.delete(listener);
+  }
+
+  /**
+   * Merges what is parked of `origin`, and releases the origin. `isForced`: a person asks for it, so the timestamps do
+   * not matter. An origin with two histories goes on with the present one; the audit finds what differs by then, and
+   * merging settles it. Resolves when everything is durable.
+   * @returns whether the origin was parked.
+   */
+  async release(origin: Origin, isForced: boolean): Promise<boolean> {
+    const parked = this.#parked.get(origin);
+    if (parked === undefined) return false;
+    const releaseSome = async (merger: MergeRemote): Promise<boolean> => {
+      this.#releases += 1;
+      this.#releasedAt.set(origin, this.#releases);
+      return await merger.release(origin, isForced);
+    };
+    while (await this.#merging(releaseSome));
+    await this.#reloadParked();
+    return true;
+  }
+
+  /** Runs `merge` in a transaction. If a change makes it throw, the transaction is repeated carefully, and that change is held. */
+  async #merging<Result>(merge: (merger: MergeRemote) => Promise<Result>, isCareful = false): Promise<Result> {
+    let held: readonly Unapplied[] = [];
+    try {
+      const result = await this.#deps.writer.run(async (rows) => {
+        const merger = this.#mergerFor(rows, isCareful);
+        const merged = await merge(merger);
+        ({ held } = merger);
+        return merged;
+      });
+      this.unapplied.add(held);
+      return result;
+    } catch (cause) {
+      if (!(cause instanceof ApplyError) || isCareful) throw cause;
+      return await this.#merging(merge, true);
+    }
+  }
+
+  async #retry(held: Unapplied): Promise<void> {
+    try {
+      if (await this.#deps.writer.run(async (rows) => await this.#mergerFor(rows, false).retry(held))) return;
+    } catch (cause) {
+      if (!(cause instanceof ApplyError)) throw cause;
+    }
+    this.unapplied.add([held]);
+  }
+
+  async #reloadParked(): Promise<void> {
+    if (!this.#deps.state.takeParkingChange()) return;
+    const summary = (): string => this.parked().map(nameOfParked).toSorted().join();
+    const before = summary();
+    this.#parked = new Map((await readParked(this.#deps.state.stored)).map((one) => [one.origin, one]));
+    if (summary() === before) return;
+    for (const listener of this.#parkedListeners) listener();
+  }
+
+  #mergerFor(rows: Overlay, isCareful: boolean): MergeRemote {
+    const { state, identity } = this.#deps;
+    return new MergeRemote({
+      read: this.#deps.read,
+      unapplied: this.unapplied.size,
+      isCareful,
+      rows,
+      log: new OpLog(rows, this.#deps.opLogOpsMax),
+      node: identity.self.node,
+      self: identity.self.origin,
+      ownHead: state.ownHead(identity.self.origin),
+      wallMs: this.#deps.clock.wallMs(),
+      telemetry: this.#deps.telemetry,
+      isReleasedSince: (origin, releases) => (this.#releasedAt.get(origin) ?? 0) > releases,
+    });
+  }
+}

@@ -1,0 +1,110 @@
+/** What peers read of this node's metadata: ops, catch-up sessions, and whole registers. */
+
+import type { Origin } from "../../../shared/cluster/identity.ts";
+import { encodeChange, travelling } from "../../../shared/crdt/change.ts";
+import type { Author, Register, RegisterKey } from "../../../shared/crdt/register.ts";
+import type { Dot, VersionVector } from "../../../shared/crdt/version-vector.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Kv } from "../../ports/kv.ts";
+import type { OpBatch, PullFrame } from "../../ports/peers.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
+import { scanMissing, sessionOf } from "../replication/catch-up.ts";
+import { chainAt, readBatch } from "../replication/op-log.ts";
+import { closeScans } from "../rows/close-scans.ts";
+import type { Row, Store } from "../rows/view.ts";
+import { StoredView } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import { registerIn } from "../schema/rows.ts";
+import type { GroupCommit } from "../writer/group-commit.ts";
+import { lookUp } from "./lookup.ts";
+
+export type RegisterRow = { readonly key: RegisterKey; readonly register: Register };
+
+export type WantedContent = { readonly digest: Digest; readonly authors: readonly Author[] };
+
+type ReplicationSourceDeps = {
+  readonly kv: Kv;
+  readonly stored: Store;
+  readonly reader: MetadataReader;
+  readonly writer: GroupCommit;
+};
+
+export class ReplicationSource {
+  readonly #deps: ReplicationSourceDeps;
+
+  constructor(deps: ReplicationSourceDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the hash chain after an earlier op; empty when it is not known here. */
+  async chainAt(dot: Dot): Promise<Uint8Array> {
+    return await chainAt(this.#deps.stored, dot);
+  }
+
+  /** Returns the next ops of `origin` from `seq` on; `undefined` when there are none yet, or the log has lost them. */
+  async opsFrom(origin: Origin, seq: number): Promise<OpBatch | undefined> {
+    return await readBatch(this.#deps.stored, origin, seq);
+  }
+
+  /**
+   * Yields everything that is held here and not in `have`: ops if the log still has them, otherwise the live index, and
+   * last the end frame, which lets the caller move its heads. All of it is as of one moment between two batches.
+   */
+  async *missing(have: VersionVector): AsyncGenerator<PullFrame, void> {
+    const scans = await this.#deps.writer.runReadOnly(async () => await scanMissing(this.#deps.stored, have));
+    // Past the cache of rows: each register is read once, and asking the cache for all would be a tenth of the work.
+    yield* sessionOf({ stored: new StoredView(this.#deps.kv), reader: this.#deps.reader }, scans, have);
+  }
+
+  /** Encodes the registers behind a reference, with the manifests' bytes, for a peer that lacks them. */
+  async lookup(repo: RepositoryName, reference: Reference): Promise<readonly Uint8Array[]> {
+    return await lookUp(this.#deps.reader, repo, reference);
+  }
+
+  /** Lists the manifests that are linked here while their bytes are elsewhere, with those who pushed them. */
+  async wantedContents(): Promise<readonly WantedContent[]> {
+    const wanted = new Map<Digest, Author[]>();
+    for await (const { key } of this.#deps.stored.rows(keys.allWaiters())) {
+      const digest = keys.digestPart(key, 0);
+      const waiter = keys.waiterOf(key);
+      // A tag waits for a manifest that nobody has linked yet. The op that does brings the bytes or says who has them.
+      if (waiter.kind === "tags" || (await this.#deps.reader.contentRow(digest)) !== undefined) continue;
+      const authors = wanted.get(digest) ?? [];
+      wanted.set(digest, authors);
+      if (waiter.kind === "repository") {
+        const { versions } = await this.#deps.reader.register({ kind: "manifest", repo: waiter.repo, digest });
+        authors.push(...versions.map(({ author }) => author));
+      }
+    }
+    return [...wanted].map(([digest, authors]) => ({ digest, authors }));
+  }
+
+  /** Reads every register as of the moment at which `begun` is called. No batch is under way then. */
+  async registers(begun: () => void = () => {}): Promise<AsyncIterable<RegisterRow>> {
+    return await this.#deps.writer.runReadOnly(async () => {
+      begun();
+      const scans = keys.allRegisters().map((span) => this.#deps.stored.rows(span));
+      return await Promise.resolve(registersIn(scans));
+    });
+  }
+
+  /** Encodes a whole register for a peer, a manifest's with its bytes if they are small. */
+  async changeOf({ key, register }: RegisterRow): Promise<Uint8Array> {
+    const content = key.kind === "manifest" ? await this.#deps.reader.content(key.digest) : undefined;
+    return encodeChange({ key, register, content: travelling(content) });
+  }
+}
+
+async function* registersIn(scans: readonly AsyncIterable<Row>[]): AsyncGenerator<RegisterRow> {
+  try {
+    for (const rows of scans) {
+      for await (const { key: row, value } of rows) {
+        const key = keys.registerOfRow(row);
+        yield { key, register: registerIn(key, value) };
+      }
+    }
+  } finally {
+    await closeScans(scans);
+  }
+}

@@ -1,0 +1,50 @@
+/**
+ * The lists that clients page through, a thousand rows at a time. They take the rows in the groups in which the store
+ * reads them, because a promise for each row would be a third of a page's cost. So they show only what is durable.
+ */
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import type { StoredView } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeReferrer, type ReferrerRow, showsTag } from "../schema/rows.ts";
+
+/** `after` is exclusive and need not exist. */
+export type Page = { readonly after?: string | undefined; readonly limit: number };
+
+export type Referrer = ReferrerRow & { readonly digest: Digest };
+
+export class Lists {
+  readonly #view: StoredView;
+
+  constructor(view: StoredView) {
+    this.#view = view;
+  }
+
+  /** Tags that show a manifest, in byte order. */
+  async tags(repo: RepositoryName, { after, limit }: Page): Promise<readonly Tag[]> {
+    const tags: Tag[] = [];
+    if (limit <= 0) return tags;
+    for await (const rows of this.#view.groups(keys.tagsOf(repo, after))) {
+      for (const { key, value } of rows) if (showsTag(value)) tags.push(keys.tagPart(key, 1));
+      if (tags.length >= limit) break;
+    }
+    return tags.slice(0, limit);
+  }
+
+  /** Repositories with at least one manifest, in byte order. */
+  async repositories({ after, limit }: Page): Promise<readonly RepositoryName[]> {
+    if (limit <= 0) return [];
+    const groups = await Array.fromAsync(this.#view.groups(keys.repositories(after), { limit }));
+    return groups.flatMap((rows) => rows.map(({ key }) => keys.repositoryPart(key, 0)));
+  }
+
+  /** Yields the manifests of `repo` that name `subject`, after `after`, in groups and in byte order of their digests. */
+  async *referrers(repo: RepositoryName, subject: string, after?: string): AsyncIterable<readonly Referrer[]> {
+    for await (const rows of this.#view.groups(keys.referrersOf(repo, subject, after))) {
+      yield rows.map(({ key, value }) => {
+        const { artifactType, descriptor } = decodeReferrer(value);
+        return { digest: keys.digestPart(key, 2), artifactType, descriptor };
+      });
+    }
+  }
+}

@@ -1,0 +1,138 @@
+/**
+ * Caches answers that were computed from rows, until one of those rows changes.
+ *
+ * Caches in front of registries go wrong because somebody has to remember what to drop: a tag that moved, a blob that
+ * was deleted from one repository and not from another (CVE-2026-35172 was such a cache). Here nobody has to. An answer
+ * is computed over a view that notes every row and every range it was asked for. The single writer names the rows of
+ * each batch before anybody hears of it, and every answer that was made of one of them is dropped at once. An absent
+ * row counts like any other, so an answer that depends on its absence is dropped when it appears. `undefined` is never
+ * cached.
+ */
+import { LRUCache } from "lru-cache";
+import type { Row, RowSource, RowsOptions, Store, View } from "../rows/view.ts";
+import type { Write } from "../rows/writes.ts";
+import { groupOf, type Key, type KeySpan } from "../schema/keys.ts";
+import { MetadataReader } from "./metadata-reader.ts";
+
+export type QueryCacheOptions<Answer> = {
+  /** Maximum size of all answers together. */
+  readonly bytesMax: number;
+  readonly bytesOf: (answer: Answer) => number;
+};
+
+type Kept<Answer> = { readonly answer: Answer; readonly basis: Basis };
+
+/** Approximate size of an answer and its bookkeeping without its bytes. */
+const ENTRY_BYTES = 1_024;
+
+export class QueryCache<Answer> {
+  readonly #view: View;
+  readonly #options: QueryCacheOptions<Answer>;
+  readonly #answers: LRUCache<string, Kept<Answer>>;
+  readonly #underWay = new Set<Basis>();
+  readonly #byRow = new Map<string, Set<string>>();
+  readonly #byGroup = new Map<string, Set<string>>();
+
+  constructor(source: RowSource, options: QueryCacheOptions<Answer>) {
+    this.#view = source.view;
+    this.#options = options;
+    this.#answers = new LRUCache({
+      maxSize: options.bytesMax,
+      dispose: ({ basis }, name) => this.#dropped(name, basis),
+    });
+    source.onWritten((rows) => this.#written(rows));
+  }
+
+  /** Returns the cached answer of that name, if there is one. */
+  peek(name: string): Answer | undefined {
+    return this.#answers.get(name)?.answer;
+  }
+
+  /** Returns the cached answer, or that of `workOut`, which may depend on nothing but the rows and `name`. */
+  async get(
+    name: string,
+    workOut: (reader: MetadataReader) => Promise<Answer | undefined>,
+  ): Promise<Answer | undefined> {
+    const kept = this.peek(name);
+    if (kept !== undefined) return kept;
+
+    const basis = new Basis(this.#view);
+    this.#underWay.add(basis);
+    try {
+      const answer = await workOut(new MetadataReader(basis));
+      if (answer !== undefined && basis.isValid) this.#keep(name, answer, basis);
+      return answer;
+    } finally {
+      this.#underWay.delete(basis);
+    }
+  }
+
+  #keep(name: string, answer: Answer, basis: Basis): void {
+    const bytes = ENTRY_BYTES + name.length + this.#options.bytesOf(answer);
+    if (!this.#answers.set(name, { answer, basis }, { size: bytes }).has(name)) return;
+    for (const row of basis.rowNames) addTo(this.#byRow, row, name);
+    for (const group of basis.groups) addTo(this.#byGroup, group, name);
+  }
+
+  #written(rows: readonly Write[]): void {
+    if (this.#byRow.size + this.#byGroup.size + this.#underWay.size === 0) return;
+    for (const { key: row } of rows) {
+      const group = groupOf(row);
+      for (const basis of this.#underWay) basis.changed(row, group);
+      for (const name of this.#byRow.get(row) ?? []) this.#answers.delete(name);
+      if (group === undefined) continue;
+      for (const name of this.#byGroup.get(group) ?? []) this.#answers.delete(name);
+    }
+  }
+
+  #dropped(name: string, basis: Basis): void {
+    for (const row of basis.rowNames) removeFrom(this.#byRow, row, name);
+    for (const group of basis.groups) removeFrom(this.#byGroup, group, name);
+  }
+}
+
+/** A view that notes what it was asked for. */
+class Basis implements View {
+  readonly rowNames = new Set<string>();
+  readonly groups = new Set<string>();
+  readonly #below: View;
+  #isValid = true;
+
+  constructor(below: View) {
+    this.#below = below;
+  }
+
+  /** Whether nothing that was read has changed since, and all of it was of a kind whose changes are noticed. */
+  get isValid(): boolean {
+    return this.#isValid;
+  }
+
+  async get(key: Key): Promise<Uint8Array | undefined> {
+    this.rowNames.add(key);
+    return await this.#below.get(key);
+  }
+
+  rows(span: KeySpan, options?: RowsOptions): AsyncIterable<Row> {
+    const group = groupOf(span.from);
+    const isInOneGroup = group !== undefined && groupOf(span.to) === group;
+    if (isInOneGroup) this.groups.add(group);
+    else this.#isValid = false;
+    return this.#below.rows(span, options);
+  }
+
+  changed(row: string, group: string | undefined): void {
+    if (this.rowNames.has(row) || (group !== undefined && this.groups.has(group))) this.#isValid = false;
+  }
+}
+
+function addTo(index: Map<string, Set<string>>, key: string, name: string): void {
+  const names = index.get(key);
+  if (names === undefined) index.set(key, new Set([name]));
+  else names.add(name);
+}
+
+function removeFrom(index: Map<string, Set<string>>, key: string, name: string): void {
+  const names = index.get(key);
+  names?.delete(name);
+  if (names?.size === 0) index.delete(key);
+}

@@ -1,0 +1,43 @@
+/**
+ * What turns the rows of one format of the data directory into those of the next. Each step is repeated after a crash,
+ * so it must do nothing to rows that it has changed already, and it passes over damaged rows, which must not keep a
+ * node from starting. `platform/data-directory/format.ts` runs them, after a backup.
+ */
+import { parseManifest } from "../../../shared/oci/manifest.ts";
+import type { Kv, KvWrite } from "../../ports/kv.ts";
+import { seal, unseal } from "../schema/envelope.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeContent, encodeReferrer, referrerRowOf } from "../schema/rows.ts";
+import { validRow, validRows } from "./salvage.ts";
+
+/** Yields the writes of one step. */
+type Upgrade = (kv: Kv) => AsyncIterable<KvWrite>;
+
+/** The first leads from format 1 to format 2, and so on. */
+export const UPGRADES: readonly Upgrade[] = [describeReferrers, keepRows, keepRows];
+
+/** The format that this version writes. */
+export const DATA_FORMAT = UPGRADES.length + 1;
+
+/** In format 1 the row of a referrer may be empty, and a list had to read the manifest. */
+async function* describeReferrers(kv: Kv): AsyncGenerator<KvWrite, void> {
+  for await (const { key, value } of validRows(kv, keys.allReferrers())) {
+    if (unseal(key, value).length === 0) yield await describedReferrer(kv, key);
+  }
+}
+
+/** A referrer whose manifest is lost can't be listed. */
+async function describedReferrer(kv: Kv, key: Uint8Array): Promise<KvWrite> {
+  const digest = keys.digestPart(key, 2);
+  const content = await validRow(kv, keys.bytesOf(keys.contentRow(digest)));
+  if (content === undefined) return { kind: "delete", key };
+  const { bytes, mediaType } = decodeContent(content);
+  const row = referrerRowOf(parseManifest(bytes, mediaType), digest, bytes.length);
+  return { kind: "put", key, value: seal(key, encodeReferrer(row)) };
+}
+
+/**
+ * Every row of format 2 is one of format 3, which adds what earlier versions would misread: runs of ops, pages of dots,
+ * and tags whose shown version and first move are implied. Format 4 adds documents in the same way.
+ */
+async function* keepRows(): AsyncGenerator<KvWrite, void> {}

@@ -1,0 +1,221 @@
+/**
+ * Cache of rows that were read or written lately, so that the writer's transactions do not ask the store for the same clock,
+ * counters and origin again and again. Absence is cached too, because most of what a push asks for is not there.
+ *
+ * The single writer makes this safe. Only its batches change rows, and it tells what it wrote once that is durable,
+ * before anybody else hears of it. A read that was under way at that moment may have seen the old row, so its result
+ * goes to its caller but is not cached.
+ *
+ * A node that bootstraps reads every register before it writes it, and finds none. Such misses cost time, and set off
+ * LevelDB's seek compactions. So a node that starts without tags and manifests keeps a filter of those that it writes.
+ */
+
+import { LRUCache } from "lru-cache";
+import { BloomFilter } from "../../../shared/collections/bloom-filter.ts";
+import { FairQueue } from "../../../shared/collections/fair-queue.ts";
+import { DamagedRowError } from "../schema/envelope.ts";
+import type { Key, KeySpan } from "../schema/keys.ts";
+import * as keys from "../schema/keys.ts";
+import { ABSENT, type Row, type RowsOptions, type Store } from "./view.ts";
+import type { Write } from "./writes.ts";
+
+/** Cache of rows of the metadata store that were read or written lately. */
+const ROW_MEMORY_BYTES_MAX = 16 * 1024 * 1024;
+/** Filter of the tags and manifests that a new node writes. Beyond some millions it saves little, and does no harm. */
+const ROW_FILTER_BYTES = 2 * 1024 * 1024;
+/** Rows that say what waits for a manifest; all are kept in memory while there are no more than this. */
+const WAITERS_CACHED_MAX = 20_000;
+
+/** Approximate size of an entry without its bytes; half of it is the cost of a buffer of its own. */
+const ENTRY_BYTES = 320;
+
+/**
+ * Letters of rows that are not cached. Ops leave rows in the log, the live index and the tag's history,
+ * and nobody reads them again soon. The others are indexes that are only scanned, and the bytes of small blobs, which
+ * have a cache of their own.
+ */
+const READ_ONCE = new Set(["q", "o", "c", "T", "r", "f", "B", "#", "?", "@"]);
+
+/** Rows above which a batch must be from a catch-up. Of these, only rows that were cached before are kept. */
+const ROWS_KEPT_MAX = 1_000;
+
+/** Letter of the rows that say what waits for a manifest. Every push asks for several, and hardly ever is there one. */
+const WAITER = "w";
+/** Letter of the bytes of manifests, which may be mebibytes. */
+const CONTENT = "M";
+/** Letters of the rows in the filter: the registers of tags and manifests, and the bytes of manifests. */
+const FILTERED = ["t", "m", CONTENT];
+
+export class RowCache implements Store {
+  readonly #below: Store;
+  readonly #rows = new LRUCache<string, Uint8Array | typeof ABSENT>({ maxSize: ROW_MEMORY_BYTES_MAX });
+  readonly #contents = new FairQueue();
+  /** Keys that are being read. A write removes them, so that the old row is not cached. */
+  readonly #reading = new Map<string, symbol>();
+  /** All rows of the letter `WAITER`, by the digest that they wait for; `undefined` when there are too many. */
+  #waiters: Map<string, Map<Key, Uint8Array>> | undefined = new Map();
+  #waitersCount = 0;
+  /** Has every row of the letters `FILTERED`; `undefined` when there were some at the start. */
+  readonly #filter: BloomFilter | undefined;
+
+  private constructor(below: Store, filter: BloomFilter | undefined) {
+    this.#below = below;
+    this.#filter = filter;
+  }
+
+  /** Reads the rows that are cached completely. */
+  static async open(below: Store): Promise<RowCache> {
+    const memory = new RowCache(below, (await isNew(below)) ? new BloomFilter(ROW_FILTER_BYTES) : undefined);
+    try {
+      for await (const { key, value } of below.rows(keys.allWaiters())) {
+        memory.#keepWaiter(keys.keyOf(key), value);
+        if (memory.#waiters === undefined) break;
+      }
+    } catch (cause) {
+      if (!(cause instanceof DamagedRowError)) throw cause;
+      // A caller that needs the damaged row gets the error. The other rows alone must not pass for all of them.
+      memory.#waiters = undefined;
+    }
+    return memory;
+  }
+
+  async get(key: Key): Promise<Uint8Array | undefined> {
+    // In a rollout everybody asks at the same moment. In turns, all but the first find the manifest in memory.
+    const isCostly = key.startsWith(CONTENT) && !this.#rows.has(key);
+    return await (isCostly ? this.#contents.run(key, async () => await this.#get(key)) : this.#get(key));
+  }
+
+  async #get(key: Key): Promise<Uint8Array | undefined> {
+    const known = this.known(key);
+    if (known !== undefined) return known === ABSENT ? undefined : known;
+
+    const token = Symbol(key);
+    this.#reading.set(key, token);
+    try {
+      const row = await this.#below.get(key);
+      if (this.#reading.get(key) === token && !READ_ONCE.has(key.charAt(0))) this.#keep(key, row);
+      return row;
+    } finally {
+      if (this.#reading.get(key) === token) this.#reading.delete(key);
+    }
+  }
+
+  /** Takes cached rows from here. The others are read but not cached, because very many are asked for at once. */
+  async getMany(wanted: readonly Key[]): Promise<readonly (Uint8Array | undefined)[]> {
+    const known = wanted.map((key) => this.known(key));
+    const unknown = wanted.filter((_, index) => known[index] === undefined);
+    const rows = unknown.length === 0 ? [] : await this.#below.getMany(unknown);
+    const read = rows.values();
+    return known.map((row) => {
+      if (row === undefined) return read.next().value;
+      return row === ABSENT ? undefined : row;
+    });
+  }
+
+  rows(span: KeySpan, options: RowsOptions = {}): AsyncIterable<Row> {
+    const known = this.knownRows(span);
+    if (known === undefined) return this.#below.rows(span, options);
+    const { reverse = false, limit } = options;
+    return each((reverse ? known.toReversed() : known).slice(0, limit));
+  }
+
+  groups(span: KeySpan, options: RowsOptions = {}): AsyncIterable<readonly Row[]> {
+    return this.#below.groups(span, options);
+  }
+
+  knownRows(span: KeySpan): readonly Row[] | undefined {
+    if (this.#waiters === undefined || !span.from.startsWith(WAITER)) return undefined;
+    const group = keys.groupOf(span.from);
+    if (group !== undefined && keys.groupOf(span.to) === group) return rowsOf(this.#waiters.get(group) ?? [], span);
+    const all = keys.allWaiters();
+    const isOfAll = span.from === all.from && span.to === all.to;
+    return isOfAll
+      ? rowsOf(
+          [...this.#waiters.values()].flatMap((of) => [...of]),
+          span,
+        )
+      : undefined;
+  }
+
+  /** Must be called before the rows go to the store, which may show them early, or even though their batch fails. */
+  writing(rows: readonly Write[]): void {
+    for (const { key } of rows) if (FILTERED.includes(key.charAt(0))) this.#filter?.add(key);
+  }
+
+  /** Must be called when the rows are durable, before anybody else is told. */
+  written(rows: readonly Write[]): void {
+    const isLarge = rows.length > ROWS_KEPT_MAX;
+    for (const { key: name, value } of rows) {
+      if (this.#reading.size > 0) this.#reading.delete(name);
+      const letter = name.charAt(0);
+      if (letter === WAITER) this.#keepWaiter(name, value);
+      if (!READ_ONCE.has(letter) && (!isLarge || this.#rows.has(name))) this.#keep(name, value);
+    }
+  }
+
+  /** Must be called instead of `written` when it is not known whether the store has the rows. */
+  forget(rows: readonly Write[]): void {
+    for (const { key } of rows) {
+      this.#reading.delete(key);
+      this.#rows.delete(key);
+      if (key.startsWith(WAITER)) this.#waiters = undefined;
+    }
+  }
+
+  known(name: Key): Uint8Array | typeof ABSENT | undefined {
+    if (FILTERED.includes(name.charAt(0)) && this.#filter?.mayHave(name) === false) return ABSENT;
+    if (this.#waiters === undefined || !name.startsWith(WAITER)) return this.#rows.get(name);
+    return this.#waiters.get(keys.groupOf(name) ?? name)?.get(name) ?? ABSENT;
+  }
+
+  #keep(name: string, row: Uint8Array | undefined): void {
+    const kept = row === undefined ? ABSENT : alone(row);
+    this.#rows.set(name, kept, { size: ENTRY_BYTES + name.length + (row?.length ?? 0) });
+  }
+
+  #keepWaiter(name: Key, row: Uint8Array | undefined): void {
+    const group = keys.groupOf(name);
+    if (this.#waiters === undefined || group === undefined) return;
+    const known = this.#waiters.get(group) ?? new Map<Key, Uint8Array>();
+    this.#waitersCount -= known.size;
+    if (row === undefined) known.delete(name);
+    else known.set(name, row);
+    this.#waitersCount += known.size;
+    if (known.size > 0) this.#waiters.set(group, known);
+    else this.#waiters.delete(group);
+    // A node that catches up may wait for very many manifests. From then on the store is asked.
+    if (this.#waitersCount > WAITERS_CACHED_MAX) this.#waiters = undefined;
+  }
+}
+
+/** Reports whether the store has no row of the letters `FILTERED`, not even a damaged one. */
+async function isNew(store: Store): Promise<boolean> {
+  try {
+    for (const letter of FILTERED) {
+      if ((await Array.fromAsync(store.rows(keys.allOf(letter), { limit: 1 }))).length > 0) return false;
+    }
+    return true;
+  } catch (cause) {
+    if (cause instanceof DamagedRowError) return false;
+    throw cause;
+  }
+}
+
+/** Returns the row in a buffer of its own: a slice would keep the whole buffer in memory, and Node's pool is 64 KiB. */
+function alone(row: Uint8Array): Buffer {
+  if (row.byteLength === row.buffer.byteLength) return Buffer.from(row.buffer);
+  const own = Buffer.allocUnsafeSlow(row.length);
+  own.set(row);
+  return own;
+}
+
+function rowsOf(known: Iterable<readonly [Key, Uint8Array]>, { from, to }: KeySpan): readonly Row[] {
+  return [...known]
+    .filter(([name]) => from <= name && name < to)
+    .toSorted(([left], [right]) => (left < right ? -1 : 1))
+    .map(([name, value]) => ({ key: keys.bytesOf(name), value }));
+}
+
+async function* each(rows: readonly Row[]): AsyncGenerator<Row> {
+  for (const row of rows) yield await Promise.resolve(row);
+}

@@ -1,0 +1,40 @@
+import type { Clock } from "../../ports/clock.ts";
+import type { Timers } from "../../ports/timers.ts";
+import type { KeySpan } from "../schema/keys.ts";
+import type { Row, Store } from "./view.ts";
+
+const PAGE_ROWS = 32;
+/** Requests wait for a scan about this long at most. */
+const SLICE_MS = 1;
+
+export type TableScanDeps = { readonly store: Store; readonly clock: Clock; readonly timers: Timers };
+
+/** Reads whole tables in small pages, and pauses so that the node keeps answering. */
+export class TableScan {
+  readonly #deps: TableScanDeps;
+  readonly #signal: AbortSignal;
+
+  constructor(deps: TableScanDeps, signal: AbortSignal) {
+    this.#deps = deps;
+    this.#signal = signal;
+  }
+
+  /** @throws when a row is damaged or the signal aborts: a partial scan proves nothing. */
+  async *pages(span: KeySpan): AsyncGenerator<readonly Row[]> {
+    const { store, clock, timers } = this.#deps;
+    for await (const group of store.groups(span)) {
+      this.#signal.throwIfAborted();
+      let sliceEndMs = clock.monotonicMs() + SLICE_MS;
+      for (let at = 0; at < group.length; at += PAGE_ROWS) {
+        yield group.slice(at, at + PAGE_ROWS);
+        if (clock.monotonicMs() < sliceEndMs) continue;
+        await timers.sleep(SLICE_MS, this.#signal);
+        sliceEndMs = clock.monotonicMs() + SLICE_MS;
+      }
+    }
+  }
+
+  async each(span: KeySpan, visit: (row: Row) => void): Promise<void> {
+    for await (const page of this.pages(span)) for (const row of page) visit(row);
+  }
+}

@@ -1,0 +1,255 @@
+import type { EventData, EventType } from "../../../shared/api/events.ts";
+import type { NodeId, NodeIdentity } from "../../../shared/cluster/identity.ts";
+import type { MemberNews } from "../../../shared/cluster/member.ts";
+import { encodeMemberNews } from "../../../shared/cluster/member-news.ts";
+import { encodeChange, opOf, travelling } from "../../../shared/crdt/change.ts";
+import { type Collection, documentKey, documentValue } from "../../../shared/crdt/document.ts";
+import { type Hlc, hlcOf, nextHlc } from "../../../shared/crdt/hlc.ts";
+import { type RegisterKey, type RegisterValue, sameValue, winnerOf } from "../../../shared/crdt/register.ts";
+import type { Dot, VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
+import { type Digest, digestOf, hexOf } from "../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { EventWriter } from "../events/event-rows.ts";
+import { eventsOf } from "../events/register-events.ts";
+import { MetadataReader } from "../reader/metadata-reader.ts";
+import type { MergeChange } from "../registers/merge-change.ts";
+import { isDelete, isPartKey, noteOwnDelete } from "../registers/pending-deletes.ts";
+import type { OpLog } from "../replication/op-log.ts";
+import type { Overlay } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import {
+  decodeHlc,
+  encodeBlob,
+  encodeHlc,
+  encodeNumber,
+  encodeScrub,
+  encodeUpload,
+  registerIn,
+  type ScrubRow,
+  type UploadRow,
+} from "../schema/rows.ts";
+import { WriteDeferredError, type WriteGate } from "./write-gate.ts";
+import type { WriteRate } from "./write-rate.ts";
+
+export type TransactionDeps = {
+  readonly rows: Overlay;
+  readonly merge: MergeChange;
+  readonly log: OpLog;
+  /** Returns the identity at the moment of a write: while a transaction reads, the node may go on under a new origin. */
+  readonly self: () => NodeIdentity;
+  readonly actor: string;
+  readonly versionVector: () => VersionVector;
+  readonly writeGate: Pick<
+    WriteGate,
+    "expectNone" | "expectNoneForDelete" | "makeRoom" | "expectAllowed" | "isDeferring"
+  >;
+  readonly rate: Pick<WriteRate, "expectSpace" | "spend">;
+  readonly wallMs: number;
+  /** Timestamp up to which this node has promised to write nothing more. */
+  readonly clockFloor: Hlc;
+};
+
+/** The op that holds what was to be written, and whether it was made for that. */
+type WrittenOp = { readonly dot: Dot; readonly isNew: boolean };
+
+/**
+ * One caller's turn at the writer: it reads what is there, decides and writes, with nothing in between. It sees its own
+ * writes, but none is durable, or seen by anybody else, before `Metadata.transact` resolves.
+ */
+export class Transaction extends MetadataReader {
+  readonly events: EventWriter;
+  readonly #deps: TransactionDeps;
+  readonly #dots: Dot[] = [];
+  #hasWritten = false;
+  #mayUseReserve = false;
+
+  constructor(deps: TransactionDeps) {
+    super(deps.rows);
+    this.#deps = deps;
+    this.events = new EventWriter(deps.rows, deps.wallMs);
+  }
+
+  /** The dots of what this transaction has written, or found to be written already. */
+  get dots(): readonly Dot[] {
+    return this.#dots;
+  }
+
+  /** Lets the following writes pass on a full disk, as deletes do. For the few that cannot wait for space. */
+  async useReserve(): Promise<void> {
+    await this.#deps.writeGate.makeRoom();
+    this.#mayUseReserve = true;
+  }
+
+  /**
+   * Writes a register: makes an op with the next dot that replaces everything here. Writing what is there already makes
+   * no op, unless `isRenewed`: the new op then also wins over deletes that are not known here yet. `content` are the
+   * bytes of a manifest; they travel inside the op if they are small.
+   * @throws {RegistryError} `UNAVAILABLE` when an op is needed and the node makes none for now; `TOOMANYREQUESTS` when
+   * the transaction's first op would exceed the rate.
+   */
+  async set(key: RegisterKey, value: RegisterValue, content?: Uint8Array, isRenewed = false): Promise<void> {
+    const { rows, rate, writeGate } = this.#deps;
+    if (value.kind === "removed" && !this.#hasWritten) await writeGate.makeRoom();
+    const { dot, isNew } = await rows.decide(() => this.#write(key, value, content, isRenewed));
+    this.#dots.push(dot);
+    if (!isNew) return;
+    this.#hasWritten = true;
+    rate.spend();
+    if (value.kind !== "removed" || !isPartKey(key)) return;
+    const tombstone = (await this.register(key)).versions.find(isDelete);
+    if (tombstone !== undefined) await noteOwnDelete(rows, key, tombstone, this.#deps.versionVector());
+  }
+
+  #write(key: RegisterKey, value: RegisterValue, content: Uint8Array | undefined, isRenewed: boolean): WrittenOp {
+    const { rows, log, merge, actor, writeGate, rate } = this.#deps;
+    const self = this.#deps.self();
+    const rowKey = keys.registerRow(key);
+    const seen = registerIn(key, rows.at(rowKey));
+    const [only, ...siblings] = seen.versions;
+    if (!isRenewed && only !== undefined && siblings.length === 0 && sameValue(only.value, value)) {
+      if (content !== undefined && key.kind === "manifest") merge.storeContent(key.digest, content);
+      merge.finish();
+      return { dot: only.dot, isNew: false };
+    }
+
+    writeGate.expectAllowed(key, actor);
+    if (value.kind === "removed" || this.#mayUseReserve) writeGate.expectNoneForDelete();
+    else writeGate.expectNone();
+    if (writeGate.isDeferring) throw new WriteDeferredError();
+    if (!this.#hasWritten) rate.expectSpace();
+    const hlc = this.#tick();
+    const author = { node: self.node, region: self.region, actor };
+    const dot = log.next(self.origin);
+    const op = opOf(key, { dot, hlc, author, value }, seen.context, travelling(content));
+    log.append(dot, encodeChange(op));
+    const transition = merge.run({ change: { ...op, content }, rowKey });
+    for (const event of eventsOf(transition, self)) this.events.append(event);
+    merge.finish();
+    return { dot, isNew: true };
+  }
+
+  /**
+   * Replaces every version of the document that is known here. A node of protocol 1 holds documents unapplied, and only
+   * so many: check `outdatedMembers` first.
+   * @throws {RegistryError} as `set`, `documentKey` and `documentValue` do.
+   */
+  async putDocument<Value>(collection: Collection<Value>, name: string, value: NoInfer<Value>): Promise<void> {
+    await this.set(documentKey(collection, name), documentValue(collection, value));
+  }
+
+  async deleteDocument(collection: Collection<unknown>, name: string): Promise<void> {
+    await this.set(documentKey(collection, name), { kind: "removed" });
+  }
+
+  /** Records that the blob's bytes are durable on the disk, or will be with this transaction if `inline` holds them all. */
+  storeBlob(digest: Digest, size: number, inline?: Uint8Array): void {
+    const { rows } = this.#deps;
+    rows.put(keys.blobRow(digest), encodeBlob({ size, isInline: inline !== undefined }));
+    if (inline !== undefined) rows.put(keys.blobBytesRow(digest), inline);
+    else if (size <= BLOB_INLINE_BYTES_MAX) rows.delete(keys.blobBytesRow(digest));
+  }
+
+  /** Records that the blob was here, is lost, and has to be fetched again. */
+  loseBlob(digest: Digest): void {
+    this.#deps.rows.delete(keys.blobRow(digest));
+    this.#deps.rows.delete(keys.blobBytesRow(digest));
+    this.#deps.rows.put(keys.lostBlobRow(digest), new Uint8Array());
+  }
+
+  /** Removes a blob from those that are lost, because it is here again or nobody wants it. */
+  forgetLostBlob(digest: Digest): void {
+    this.#deps.rows.delete(keys.lostBlobRow(digest));
+  }
+
+  /** Replaces the rows of a blob by the mark that its bytes have to be removed. For `BlobRemoval` only. */
+  removeBlob(digest: Digest): void {
+    const { rows } = this.#deps;
+    for (const row of [keys.blobRow, keys.blobBytesRow, keys.lostBlobRow]) rows.delete(row(digest));
+    rows.put(keys.removedBlobRow(digest), new Uint8Array());
+  }
+
+  forgetRemovedBlob(digest: Digest): void {
+    this.#deps.rows.delete(keys.removedBlobRow(digest));
+  }
+
+  /** Gives the blob to the repository. If it was deleted there, here or elsewhere, an op brings it back. */
+  async linkBlob(repo: RepositoryName, digest: Digest): Promise<void> {
+    this.#deps.writeGate.expectAllowed({ kind: "blob", repo, digest }, this.#deps.actor);
+    this.#deps.rows.put(keys.blobLinkRow(repo, digest), new Uint8Array());
+    const mark = winnerOf(await this.register({ kind: "blob", repo, digest }));
+    if (mark?.value.kind === "removed") await this.set({ kind: "blob", repo, digest }, { kind: "linked" });
+  }
+
+  /** Records something that this node has observed. Changes of registers make their events by themselves. */
+  async recordEvent(type: EventType, details: Omit<EventData, "node" | "region">): Promise<void> {
+    const { rows, wallMs: timeMs } = this.#deps;
+    const { node, region } = this.#deps.self();
+    const event = { type, timeMs, isLocal: true, data: { node, region, ...details } };
+    const id = hexOf(digestOf(Buffer.from(JSON.stringify(event))));
+    await rows.decide(() => this.events.append({ id, ...event }));
+  }
+
+  /** Records `image.resident`, and marks the image as announced until it is deleted. */
+  async announceResident(repo: RepositoryName, digest: Digest): Promise<void> {
+    if ((await this.manifestLink(repo, digest)) === undefined) return;
+    this.#deps.rows.put(keys.announcedRow(repo, digest), new Uint8Array());
+    await this.recordEvent("image.resident", { repository: repo, digest });
+  }
+
+  /** Writes a row that exists on this node alone. */
+  putLocal(key: keys.Key, value: Uint8Array): void {
+    this.#deps.rows.put(key, value);
+  }
+
+  deleteLocal(key: keys.Key): void {
+    this.#deps.rows.delete(key);
+  }
+
+  putScrub(scrub: ScrubRow): void {
+    this.#deps.rows.put(keys.SCRUB, encodeScrub(scrub));
+  }
+
+  putAccountsPhase(phase: number, domain: string): void {
+    this.#deps.rows.put(keys.TRUST_DOMAIN, Buffer.from(domain));
+    this.#deps.rows.put(keys.ACCOUNTS_PHASE, encodeNumber(phase));
+  }
+
+  putUploadSecret(secret: Uint8Array): void {
+    this.#deps.rows.put(keys.UPLOAD_SECRET, secret);
+  }
+
+  putUpload(upload: UploadRow): void {
+    this.#deps.rows.put(keys.uploadRow(upload.id), encodeUpload(upload));
+  }
+
+  dropUpload(id: string): void {
+    this.#deps.rows.delete(keys.uploadRow(id));
+  }
+
+  /** Reserves the incarnations up to `upto`, so that no other process ever uses them. */
+  reserveIncarnations(upto: number): void {
+    this.#deps.rows.put(keys.INCARNATIONS, encodeNumber(upto));
+  }
+
+  putIsUpgraded(isUpgraded: boolean): void {
+    this.#deps.rows.put(keys.UPGRADE_STATE, encodeNumber(isUpgraded ? 1 : 0));
+  }
+
+  putMember(news: MemberNews): void {
+    this.#deps.rows.put(keys.memberRow(news.node), encodeMemberNews([news]));
+  }
+
+  forgetMember(node: NodeId): void {
+    this.#deps.rows.delete(keys.memberRow(node));
+  }
+
+  #tick(): Hlc {
+    const { rows, clockFloor, wallMs } = this.#deps;
+    const row = rows.at(keys.CLOCK);
+    const last = row === undefined ? hlcOf(0n) : decodeHlc(row);
+    const hlc = nextHlc(last > clockFloor ? last : clockFloor, wallMs);
+    rows.put(keys.CLOCK, encodeHlc(hlc));
+    return hlc;
+  }
+}

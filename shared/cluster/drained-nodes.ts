@@ -1,5 +1,0 @@
-import { Type } from "typebox";
-import { defineCollection } from "../crdt/document.ts";
-
-/** One empty document for each drained node, under its name. */
-export const DRAINED_NODES = defineCollection("drained", Type.Object({}));

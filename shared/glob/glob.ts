@@ -1,0 +1,68 @@
+/**
+ * Globs on repository names and tags: see "Matching" in docs/policy.md. picomatch translates them, so stored ones keep
+ * their meaning, and its version must stay pinned. A new glob has to pass `globProblem` as well as the fields below.
+ */
+import picomatch from "picomatch";
+import type { TString } from "typebox";
+
+import { checkedString } from "../yaml/fields.ts";
+import { BoundedRegex } from "./bounded-regex.ts";
+import { GLOB_CHARACTERS, type GlobKind, globProblem } from "./syntax.ts";
+
+/** `matches` takes time bounded by pattern × name. */
+export type Glob = { readonly pattern: string; readonly matches: (name: string) => boolean };
+
+const OPTIONS = { dot: true, windows: false, strictBrackets: true };
+/** With one wildcard, as most globs have, backtracking keeps the bound too, and is faster. */
+const SIMPLE = /^!?[\w./-]*(?:\*\*?[\w./-]*)?$/;
+const NEGATION = /^\^\(\?!(.*)\)\.\*\$$/;
+/** What picomatch puts between a dot and a star, by which `{v1.*,v2}` would miss the tag `v1.`. */
+const CHECKS_AFTER_DOT = /(?<=\\\.)(?:\(\?!\\\.\{0,1\}\(\?:\\\/\|\$\)\)|\(\?=\.\))+/g;
+
+export function compileGlob(pattern: string): Glob {
+  // Most globs of a draft are never asked.
+  let matcher: Glob["matches"] | undefined;
+  return {
+    pattern,
+    matches: (name) => {
+      matcher ??= matcherOf(pattern);
+      return name === pattern || matcher(name);
+    },
+  };
+}
+
+function matcherOf(pattern: string): Glob["matches"] {
+  const translated = picomatch.makeRe(pattern, OPTIONS).source;
+  const isCorrected = pattern.includes(".*") && globProblem(pattern, "tag") === undefined;
+  const source = isCorrected ? translated.replaceAll(CHECKS_AFTER_DOT, "") : translated;
+  const negated = NEGATION.exec(source)?.[1];
+  const regex = SIMPLE.test(pattern) ? new RegExp(negated ?? source) : new BoundedRegex(negated ?? source);
+  return (name) => regex.test(name) === (negated === undefined);
+}
+
+/** Reports whether any release has accepted the glob, so that it may be stored or in a configuration file. */
+export function isWellFormedGlob(pattern: string, kind: GlobKind): boolean {
+  if (!GLOB_CHARACTERS[kind].test(pattern)) return false;
+  try {
+    picomatch.makeRe(pattern, OPTIONS);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+export function repositoryGlobField(): TString {
+  return checkedString(
+    (pattern) => isWellFormedGlob(pattern, "repository"),
+    'a glob on repository names, such as "prod/**" or "{app,web}" (lower case, without a tag)',
+    { description: "Glob on the repository name." },
+  );
+}
+
+export function tagGlobField(description: string): TString {
+  return checkedString(
+    (pattern) => isWellFormedGlob(pattern, "tag"),
+    'a glob on tags, such as "v*" or "{latest,v[0-9]*}"',
+    { description },
+  );
+}

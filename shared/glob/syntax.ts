@@ -1,0 +1,164 @@
+/**
+ * Which globs are accepted: those that picomatch reads as docs/policy.md says, and of which every alternative can match a
+ * name. The others are refused, not read in a new way, so that a glob means the same to the nodes of all releases.
+ */
+import { isRepositoryName, isTag } from "../oci/reference.ts";
+import { quoted } from "../yaml/problem.ts";
+
+export type GlobKind = "repository" | "tag";
+
+/** `spellings` are what may have been meant. Those that are accepted are offered. */
+type Fault = { readonly why: string; readonly spellings?: readonly string[] };
+
+export const GLOB_CHARACTERS = {
+  repository: /^(?!\/)[a-z0-9._/*?{},[\]!^-]{1,255}(?<!\/)$/,
+  tag: /^[a-zA-Z0-9._*?{},[\]!^-]{1,255}$/,
+};
+
+const ALTERNATIVES_MAX = 256;
+const CORRECTIONS_MAX = 3;
+const CLASS = /\[[^\]]*\]/g;
+const CLASS_MEMBERS = /^\[\^?(?!\])-?(?:[0-9]-[0-9]|[a-z]-[a-z]|[A-Z]-[A-Z]|[\w.])*-?\]$/;
+const ALPHANUMERIC = "0123456789abcdefghijklmnopqrstuvwxyz";
+const NAME_CHARACTERS = { repository: `${ALPHANUMERIC}-_.`, tag: `${ALPHANUMERIC}${ALPHANUMERIC.toUpperCase()}_-.` };
+/** A `**` that picomatch does not let stand for no component: beside a brace or comma, or last and after a star. */
+const NONEMPTY_GLOBSTAR = /(?<=[{,])\*\*|\*\*(?=[{},])|(?<=(?<!\*)\*\/)\*\*(?=(?:\/\*\*)*$)/g;
+/** Marks such a `**` while braces are expanded. */
+const NONEMPTY = "%";
+
+/** Returns why the glob is refused and how to write it, as the rest of a sentence about its key. */
+export function globProblem(pattern: string, kind: GlobKind): string | undefined {
+  const fault = faultOf(pattern, kind);
+  if (fault === undefined) return undefined;
+  const spellings = [...new Set(acceptedSpellings(fault, kind, CORRECTIONS_MAX))].map((one) => `"${one}"`);
+  return `is ${quoted(pattern)}, but ${fault.why}${spellings.length === 0 ? "" : `; write ${spellings.join(" or ")}`}`;
+}
+
+function acceptedSpellings({ spellings = [] }: Fault, kind: GlobKind, correctionsLeft: number): readonly string[] {
+  return spellings.flatMap((spelling) => {
+    const fault = faultOf(spelling, kind);
+    if (fault === undefined) return [spelling];
+    return correctionsLeft > 1 ? acceptedSpellings(fault, kind, correctionsLeft - 1) : [];
+  });
+}
+
+function faultOf(pattern: string, kind: GlobKind): Fault | undefined {
+  if (!GLOB_CHARACTERS[kind].test(pattern)) return { why: `no ${kind} has such a name` };
+  if (!pattern.startsWith("!")) return faultOfPositive(pattern, kind);
+  if (pattern === "!**" || (pattern === "!*" && kind === "tag")) return { why: "that matches nothing" };
+  const fault = faultOfPositive(pattern.slice(1), kind);
+  return fault && { ...fault, spellings: (fault.spellings ?? []).map((spelling) => `!${spelling}`) };
+}
+
+function faultOfPositive(glob: string, kind: GlobKind): Fault | undefined {
+  const fault = classFault(glob, kind) ?? punctuationFault(glob);
+  if (fault !== undefined) return fault;
+  const alternatives = expand(kind === "tag" ? glob : glob.replaceAll(NONEMPTY_GLOBSTAR, NONEMPTY));
+  if (alternatives === undefined) return { why: `its braces make more than ${ALTERNATIVES_MAX} alternatives` };
+  return deadAlternative(glob, alternatives, kind) ?? (kind === "tag" ? undefined : globstarFault(glob, alternatives));
+}
+
+function classFault(glob: string, kind: GlobKind): Fault | undefined {
+  if (glob.includes("[!")) return { why: "a class is negated with ^", spellings: [glob.replaceAll("[!", "[^")] };
+  if ((glob.match(CLASS) ?? []).every((one) => memberOf(one, kind) !== undefined)) return undefined;
+  return {
+    why: "a class lists characters of a name and rising ranges, as in [a-z0-9_]",
+    spellings: [glob.replaceAll(CLASS, (one) => one.replaceAll(",", ""))],
+  };
+}
+
+/** Returns a character that a well-formed class matches, if possible one that may stand anywhere in a name. */
+function memberOf(characterClass: string, kind: GlobKind): string | undefined {
+  const isRising = characterClass.matchAll(/(\w)-(\w)/g).every(([, low = "", high = ""]) => low <= high);
+  if (!isRising || !CLASS_MEMBERS.test(characterClass)) return undefined;
+  return new RegExp(characterClass).exec(NAME_CHARACTERS[kind])?.[0];
+}
+
+function punctuationFault(glob: string): Fault | undefined {
+  const plain = glob.replaceAll(CLASS, "?");
+  if (plain.includes("^")) return regexFault(glob);
+  if (plain.includes("!")) return { why: '! negates only a whole glob, as in "!{a,b}"' };
+  if (plain.includes("***")) return { why: "*** has no meaning", spellings: [glob.replaceAll(/\*{3,}/g, "**")] };
+
+  const commas: number[] = [];
+  for (const [mark] of plain.matchAll(/[{},]|\.\./g)) {
+    if (mark === "{") commas.push(0);
+    else if (commas.length === 0) {
+      if (mark === ",") return { why: "a list needs braces", spellings: [`{${glob}}`] };
+      if (mark === "}") return { why: "a brace is not opened" };
+    } else if (mark === "..") {
+      const spellings = [glob.replaceAll(/\{(\w)\.\.(\w)\}/g, "[$1-$2]")];
+      return { why: "braces take a list such as {9,10}, not a range", spellings };
+    } else if (mark === ",") commas[commas.length - 1] = 1;
+    else if (commas.pop() === 0) {
+      return { why: "braces need two or more alternatives", spellings: [glob.replaceAll(/\{([^{},]*)\}/g, "$1")] };
+    }
+  }
+  return commas.length > 0 || /[[\]]/.test(plain) ? { why: "a brace or bracket has no partner" } : undefined;
+}
+
+function regexFault(glob: string): Fault {
+  return { why: "a glob is not a regular expression", spellings: [glob.replace(/^\^/, "").replaceAll(".*", "*")] };
+}
+
+/** Multiplies out balanced braces; `undefined` when that makes too many. */
+export function expand(glob: string): readonly string[] | undefined {
+  const open: { readonly before: readonly string[]; readonly choices: string[] }[] = [];
+  let current = [""];
+  for (const [part] of glob.matchAll(/[{},]|[^{},]+/g)) {
+    if (part === "{") open.push({ before: current, choices: [] });
+    else if (part === "," || part === "}") open.at(-1)?.choices.push(...current);
+    current = part === "{" || part === "," ? [""] : current.map((start) => start + part);
+    const closed = part === "}" ? open.pop() : undefined;
+    if (closed === undefined) continue;
+    if (closed.before.length * closed.choices.length > ALTERNATIVES_MAX) return undefined;
+    current = closed.before.flatMap((start) => closed.choices.map((choice) => start + choice));
+  }
+  return current;
+}
+
+function deadAlternative(glob: string, alternatives: readonly string[], kind: GlobKind): Fault | undefined {
+  const isName = kind === "tag" ? isTag : isRepositoryName;
+  const samples = new Map(glob.match(CLASS)?.map((one) => [one, memberOf(one, kind)]));
+  const dead = alternatives.find(
+    (one) => !isName(one.replaceAll(/\[[^\]]*\]|[*%]+|\?/g, (wildcard) => samples.get(wildcard) ?? "0")),
+  );
+  if (dead === undefined) return undefined;
+  if (/(?:^|[/_-])\.\*/.test(dead)) return regexFault(glob);
+  return {
+    why: `no ${kind} can match ${quoted(dead.replaceAll(NONEMPTY, "**"))}`,
+    spellings: [glob.replaceAll(/^\.\/|\/(?=\/)|,(?=[,}])|(?<=\{),/g, "")],
+  };
+}
+
+function globstarFault(glob: string, alternatives: readonly string[]): Fault | undefined {
+  const isPartial = (one: string): boolean => /[^/](?:\*\*|%)|(?:\*\*|%)[^/]/.test(one);
+  if (alternatives.some(isPartial) || glob.includes("}**")) {
+    const crossing = glob.replaceAll(/(?<=[^/{,])\*\*/g, "*{,/**}").replaceAll(/\*\*(?=[^/},])/g, "**/*");
+    const within = glob.replaceAll(/(?<=[^/{,])\*\*|\*\*(?=[^/},])/g, "*");
+    return { why: "** must be a whole path component", spellings: [crossing, within] };
+  }
+  // Across a brace, picomatch lets `/**/*` match no component, and two stars do not make `**`.
+  // Here a space marks such a brace, and `+` a single star.
+  const spaced = expand(glob.replaceAll(/\/\*\*\/(?=[{},])/g, "/**/ ").replaceAll(/(?<!\*)\*(?!\*)/g, "+")) ?? [];
+  if (spaced.some((one) => / [+*]+(?:\/\*\*)*(?:$|\/ )|\+\+/.test(one))) {
+    return { why: "an alternative that is only a star cannot follow another star" };
+  }
+  if (coversEmptyGlobstars(alternatives)) return undefined;
+  const factored = /^\{(?:[^{},]+\/\*\*[,}])+$/.test(glob) ? `${glob.replaceAll(/\/\*\*(?=[,}])/g, "")}/**` : undefined;
+  return {
+    why: "in this place ** needs at least one component, unlike in a/**, which matches a too",
+    spellings: [
+      factored ?? glob.replaceAll(/\/\*\*(?=[},])|(?<=\*)\/\*\*$/g, "{,/**}").replaceAll(/(?<=[{,])\*\*\//g, "{,**/}"),
+      glob.replaceAll(/\/\*\*(?=[},])|(?<=\*)\/\*\*$/g, "/**/*").replaceAll(/(?<=[{,])\*\*(?=[/,}])/g, "{*,*/**/*}"),
+    ],
+  };
+}
+
+/** Reports whether other alternatives match what each `NONEMPTY` leaves out, as in `{a,a/**}`. */
+function coversEmptyGlobstars(alternatives: readonly string[]): boolean {
+  const known = new Set(["", ...alternatives]);
+  return alternatives.every((one) =>
+    one.split("/").every((part, at, parts) => part !== NONEMPTY || known.has(parts.toSpliced(at, 1).join("/"))),
+  );
+}

@@ -1,0 +1,60 @@
+/** Tells which repositories an edit of the policy concerns, so that the others need no second look. */
+import { sha256 } from "../encoding/sha256.ts";
+import { compileGlob } from "../glob/glob.ts";
+import type { RepositoryName } from "../oci/reference.ts";
+import type { Rule } from "./rule.ts";
+
+/** A scope of more globs becomes "all". */
+const SCOPE_GLOBS_MAX = 64;
+
+/** Globs of repositories. */
+export type RepositoryScope = "all" | readonly string[];
+
+export type RuleFingerprint = { readonly match: string; readonly hash: string };
+
+/** What conclusions about images rest on. `global` concerns every image, a rule those in the repositories that it matches. */
+export type Fingerprint = { readonly global: string; readonly rules: readonly RuleFingerprint[] };
+
+/** Equal for sections that differ only in comments and layout. `hash` covers all of `rules`. */
+export type SectionFingerprint = { readonly hash: string; readonly rules: readonly RuleFingerprint[] };
+
+/** Takes parsed rules, which must consist of plain values, globs, maps and sets. Each list has its own first match. */
+export function fingerprintOf(...lists: readonly (readonly Rule[])[]): SectionFingerprint {
+  const rules = lists.flatMap((list, index) =>
+    list.map((rule) => ({ match: rule.match.pattern, hash: hashOf({ ...rule, number: index }) })),
+  );
+  return { hash: hashOf(rules), rules };
+}
+
+/** Returns the repositories that may be judged otherwise now; `undefined` if there are none. */
+export function changedScope(before: Fingerprint | undefined, now: Fingerprint): RepositoryScope | undefined {
+  if (before?.global !== now.global) return "all";
+  const [old, rules] = [before.rules, now.rules];
+  // Order matters, so all rules between the first and the last difference count as changed.
+  const shorter = Math.min(old.length, rules.length);
+  let [head, tail] = [0, 0];
+  while (head < shorter && old[head]?.hash === rules[head]?.hash) head += 1;
+  while (head + tail < shorter && old.at(-1 - tail)?.hash === rules.at(-1 - tail)?.hash) tail += 1;
+  const globs = [old, rules].flatMap((list) => list.slice(head, list.length - tail).map(({ match }) => match));
+  return globs.length === 0 ? undefined : mergeScopes([], globs);
+}
+
+export function mergeScopes(left: RepositoryScope, right: RepositoryScope): RepositoryScope {
+  if (left === "all" || right === "all") return "all";
+  const globs = [...new Set([...left, ...right])];
+  return globs.length > SCOPE_GLOBS_MAX || globs.includes("**") ? "all" : globs;
+}
+
+/** Returns `undefined` for "all". */
+export function matcherOf(scope: RepositoryScope): ((repo: RepositoryName) => boolean) | undefined {
+  if (scope === "all") return undefined;
+  const globs = scope.map((pattern) => compileGlob(pattern));
+  return (repo) => globs.some((glob) => glob.matches(repo));
+}
+
+function hashOf(value: unknown): string {
+  const text = JSON.stringify(value, (_, part: unknown): unknown =>
+    part instanceof Map || part instanceof Set ? Array.from<unknown>(part) : part,
+  );
+  return sha256(Buffer.from(text)).toString("base64url", 0, 15);
+}
