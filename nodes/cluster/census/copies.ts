@@ -8,7 +8,10 @@ import { findLastCopies, type LastCopies } from "./last-copies.ts";
 import { type PlacementPlan, type PlanDeps, planPlacement } from "./plan.ts";
 import { findStranded, type StrandedImages } from "./stranded-images.ts";
 
-type CopiesDeps = CensusDeps & PlanDeps & ConstructorParameters<typeof CheckStores>[0];
+type CopiesDeps = CensusDeps &
+  PlanDeps &
+  Parameters<typeof findStranded>[0] &
+  ConstructorParameters<typeof CheckStores>[0];
 
 export class Copies {
   readonly census: Census;

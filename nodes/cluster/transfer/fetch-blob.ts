@@ -84,7 +84,7 @@ export class FetchBlob {
   }
 
   /** Begins a background transfer for which nobody waits. */
-  prefetch(repo: RepositoryName, digest: Digest): void {
+  beginTransfer(repo: RepositoryName, digest: Digest): void {
     if (!this.#transfers.has(digest) && !this.#stopping.signal.aborted) this.#begin(repo, digest);
   }
 

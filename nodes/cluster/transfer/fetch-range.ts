@@ -21,7 +21,7 @@ const RECONNECT_MS = 1_000;
 const TRACKED_BLOBS_MAX = 10_000;
 
 export type FetchRangeDeps = Pick<FetchBlobDeps, "metadata" | "directory" | "clock" | "timers" | "telemetry"> & {
-  readonly fetchBlob: Pick<FetchBlob, "open" | "prefetch" | "receivedBytes">;
+  readonly fetchBlob: Pick<FetchBlob, "open" | "beginTransfer" | "receivedBytes">;
 };
 
 type RemoteBlob = HolderFound & { readonly repo: RepositoryName };
@@ -134,7 +134,7 @@ export class FetchRange {
   #prefetchIfPopular({ repo, blob: { digest, size } }: RemoteBlob, bytes: number): void {
     const total = (this.#bytesRead.get(digest) ?? 0) + bytes;
     this.#bytesRead.set(digest, total % size);
-    if (total >= size) this.#deps.fetchBlob.prefetch(repo, digest);
+    if (total >= size) this.#deps.fetchBlob.beginTransfer(repo, digest);
   }
 }
 

@@ -9,7 +9,7 @@
  * cached.
  */
 import { LRUCache } from "lru-cache";
-import type { Row, RowSource, RowsOptions, Store, View } from "../rows/view.ts";
+import type { Row, RowSource, RowsOptions, View } from "../rows/view.ts";
 import type { Write } from "../rows/writes.ts";
 import { groupOf, type Key, type KeySpan } from "../schema/keys.ts";
 import { MetadataReader } from "./metadata-reader.ts";

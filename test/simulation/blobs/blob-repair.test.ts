@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import type { DiskOperation } from "../../../cluster-sim/ports/sim-staging.ts";
-import { CopyQueue, RETRY_MS_MAX } from "../../../nodes/cluster/placement/copy-queue.ts";
+import { COPY_RETRY, CopyQueue } from "../../../nodes/cluster/placement/copy-queue.ts";
 import { queueRepairs } from "../../../nodes/cluster/placement/repair-jobs.ts";
 import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
 import type { Transaction } from "../../../nodes/storage/writer/transaction.ts";
@@ -89,7 +89,7 @@ describe("a blob whose push is refused after its file was stored", () => {
     const repairing = repairer(node);
 
     await failedPush(node);
-    await node.world.runFor(RETRY_MS_MAX);
+    await node.world.runFor(COPY_RETRY.maxMs);
 
     expect(failures.left).toBeGreaterThan(85);
     expect(node.telemetry.fieldsOf("a blob on disk cannot be read")).toHaveLength(1);
@@ -131,7 +131,7 @@ describe("a blob that has rotted", () => {
     expect([...node.blobs.lost]).toEqual([DIGEST]);
 
     kv.needSpace(() => true);
-    await node.world.runFor(RETRY_MS_MAX);
+    await node.world.runFor(COPY_RETRY.maxMs);
     expect([...(await node.world.run(node.blobs.confirm([DIGEST], "pull")))]).toEqual([DIGEST]);
     await node.world.run(repairing.stop());
   });
@@ -169,10 +169,10 @@ describe("a blob that has rotted", () => {
     const repairing = repairer(node);
     await node.world.run(node.blobs.open(digest));
 
-    await node.world.runFor(10 * RETRY_MS_MAX);
+    await node.world.runFor(10 * COPY_RETRY.maxMs);
     expect([node.blobs.lost.size, node.disk.quarantined(digest)]).toEqual([1, BLOB.length]);
     node.holder("us").put(BLOB);
-    await node.world.runFor(2 * RETRY_MS_MAX);
+    await node.world.runFor(2 * COPY_RETRY.maxMs);
 
     expect([node.blobs.lost.size, node.disk.quarantined(digest)]).toEqual([0, undefined]);
     await node.world.run(repairing.stop());
@@ -189,7 +189,7 @@ describe("a blob that has rotted", () => {
       }),
     );
 
-    await node.world.runFor(2 * RETRY_MS_MAX);
+    await node.world.runFor(2 * COPY_RETRY.maxMs);
 
     expect([node.blobs.lost.size, node.disk.quarantined(digest)]).toEqual([0, undefined]);
     expect(node.telemetry.valueOf("meridian_blobs_lost")).toBe(0);
@@ -203,7 +203,7 @@ describe("a blob that has rotted", () => {
     node.metadata.fence(new Error("the disk is gone"));
     const repairing = repairer(node);
 
-    await node.world.runFor(10 * RETRY_MS_MAX);
+    await node.world.runFor(10 * COPY_RETRY.maxMs);
 
     expect(node.blobs.lost.size).toBe(1);
     await node.world.run(repairing.stop());
@@ -296,11 +296,11 @@ describe("a blob that can't be read, through no fault of the disk,", () => {
     node.holder("eu").drop(digest);
     const repairing = repairer(node);
     await expect(node.pull(digest)).rejects.toThrow("EACCES");
-    await node.world.runFor(RETRY_MS_MAX);
+    await node.world.runFor(COPY_RETRY.maxMs);
     expect(node.telemetry.valueOf("meridian_blobs_lost")).toBe(1);
 
     sector.isBad = false;
-    await node.world.runFor(2 * RETRY_MS_MAX);
+    await node.world.runFor(2 * COPY_RETRY.maxMs);
 
     expect(node.telemetry.valueOf("meridian_blobs_lost")).toBe(0);
     expect((await node.pull(digest)).equals(BLOB)).toBe(true);

@@ -246,7 +246,7 @@ describe("a member", () => {
       const [node, gone] = [cluster.node(0), cluster.name(2)];
       const { membership, timers, telemetry } = node;
       const clock = new SimClock(cluster.world);
-      const watchClock = new WatchClock({ holds: node.metadata.writeGate, membership, clock, timers, telemetry });
+      const watchClock = new WatchClock({ writeGate: node.metadata.writeGate, membership, clock, timers, telemetry });
       const measured = () =>
         (["meridian_clock_offset_seconds", "meridian_peer_round_trip_seconds"] as const).map(
           (metric) => telemetry.valueOf(metric, { peer: gone }) > 0,

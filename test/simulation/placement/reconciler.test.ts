@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { RETRY_MS_MAX } from "../../../nodes/cluster/placement/copy-queue.ts";
+import { COPY_RETRY } from "../../../nodes/cluster/placement/copy-queue.ts";
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
 import { bytesOf, UPGRADE_STATE } from "../../../nodes/storage/schema/keys.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
@@ -127,7 +127,7 @@ test("copies stop before the disk is full, the node says so, and they go on when
   expect((await censusAt(eu)).paused).toEqual([{ node: "us-1", reason: expect.stringContaining("nearly full") }]);
 
   us.storageFaults.takenBytes = 0;
-  await cluster.world.runFor(RETRY_MS_MAX);
+  await cluster.world.runFor(COPY_RETRY.maxMs);
   expect([cluster.holders(LAYER), (await censusAt(eu)).paused]).toEqual([["eu-1", "us-1"], []]);
 });
 
