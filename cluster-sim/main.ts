@@ -8,13 +8,13 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import process from "node:process";
 import { FAULT_SHAPES } from "./faults/faults.ts";
+import { PROBES } from "./model/probes.ts";
 import { type Order, OrderError, type Play, readOrder, USAGE } from "./runner/command-line.ts";
-import { PROBES } from "./runner/probes.ts";
 import { type RunOutcome, runStory } from "./runner/run.ts";
 import { shrink } from "./runner/shrink.ts";
-import type { Story } from "./runner/story.ts";
 import { StoryFileError, storyToText } from "./runner/story-file.ts";
 import { runAll } from "./runner/worker-pool.ts";
+import type { Story } from "./stories/story.ts";
 
 const LINES_TOLD = 60;
 /** Maximum number of runs for making a story smaller. */

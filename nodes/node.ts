@@ -1,6 +1,6 @@
 /**
  * Builds one regional node. Production and the simulator both call `createNode` and differ only in the ports and
- * tunables that they pass. The function creates the layers in order, from storage upwards.
+ * tunables that they pass. One function builds each tier, and returns its parts together with those below it.
  */
 
 import type { NodeConfig } from "../shared/config/config.ts";
@@ -32,7 +32,7 @@ import { announcePolicy, guardPolicy } from "./cluster/policy/guard-policy.ts";
 import { PullRecorder } from "./cluster/pulls/pull-recorder.ts";
 import { FetchContent } from "./cluster/replication/fetch-content.ts";
 import { ProbeMiss } from "./cluster/replication/probe-miss.ts";
-import { Replicate, type ReplicateDeps } from "./cluster/replication/replicate.ts";
+import { Replicate } from "./cluster/replication/replicate.ts";
 import { RollbackCheck } from "./cluster/replication/rollback-check.ts";
 import { Retention } from "./cluster/retention/retention.ts";
 import { Workers } from "./cluster/runtime/worker.ts";
@@ -105,94 +105,45 @@ export async function createNode(
   ports: Ports,
   tunables: Tunables = {},
 ): Promise<Node> {
-  const { clock, timers, telemetry } = ports;
-  const { isRescue = false } = config;
-  const switches = { isRescue, refuseDeletes: config.refuseDeletes, allowSparse: config.allowSparse };
-  const { metadata, blobs, uploads } = await openStorage(config, ports, tunables);
-  const workers = new Workers(ports);
-  const feed = await ImageFeed.open({ ...ports, metadata, workers });
-  const policy = await openPolicyView(metadata, telemetry);
-  const { protocol = PROTOCOL } = tunables;
-  const enforcement = await Enforcement.open(config, metadata);
-  const identity = (): NodeInfo => enforcement.announce({ ...metadata.self, protocol, advertise, version: VERSION });
-  const self = (): NodeInfo => announcePolicy(identity(), policy);
-
-  const replication = await openReplication(config, ports, { metadata, self, enforcement, tunables });
-  const { directory, membership, replicate, audit, verifyState, probeMiss, watchDisk } = replication;
-  policy.onChange(() => directory.introduce(self()));
-  const accounts = await Accounts.open({ ...ports, ...replication, config, self, metadata, enforcement });
-  const transfers = createTransfers({ ...ports, isRescue, metadata, blobs, directory, membership, policy });
-  const { fetchBlob } = transfers;
-  const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal);
-  const placement = new Placement({
-    ...ports,
-    metadata,
-    blobs,
-    policy,
-    directory,
-    membership,
-    fetchBlob,
-    feed,
+  const storage = await openStorage(config, ports, tunables);
+  const replication = await openReplication(storage, advertise, tunables);
+  const cluster = await openCluster(replication);
+  const parts = openRegistry(cluster);
+  const { isRescue, metadata, uploads, workers, policy, directory, membership, accounts, identity, self } = parts;
+  const background = [
+    parts.discovery,
+    parts.replicate,
+    parts.fetchContent,
+    parts.audit,
+    parts.rollbackCheck,
+    parts.watchClock,
+    parts.watchDisk,
+    parts.watchParked,
     workers,
-  });
-  const { images, map } = placement;
-  const copies = new Copies({
-    ...ports,
-    self: metadata.self,
-    metadata,
-    blobs,
-    policy,
-    directory,
-    membership,
-    images,
-    map,
-    reports,
-  });
-  const store = new StoredView(ports.kv);
-  const pulls = await PullRecorder.open({ ...ports, metadata, store, membership });
-  const retention = new Retention({ ...ports, metadata, store, pulls, policy, directory, membership });
-  const quotas = new Quotas({ metadata, store, policy });
-  const scrubBlobs = new ScrubBlobs({ metadata, blobs, clock, timers, telemetry, ...config.storage });
-  const events = await Events.open({ ...ports, metadata, directory, membership }, config.webhooks);
-  const pushBlob = new PushBlob({ uploads: allowedUploads(uploads, transfers.residency) });
-  const security = new Security({ ...ports, config, metadata, pushBlob, transfers, policy, directory, membership });
-  const askPeers = new AskPeers({ ...replication, pins: blobs.pins, self: config, reader: metadata.reader, timers });
-  const overrule = new OverruleDeletes({ ...ports, ...replication, metadata, blobs, askPeers, policy });
-  const held = { gate: security.gate, overrule, metadata, blobs, transfers, placement, policy, pulls };
-  const clusterView = new ClusterView({ self, ...held, directory, membership, replicate, watchDisk, clock, timers });
-
-  const backups = new Backups({ ...ports, ...transfers, metadata, blobs, directory, membership });
-  const gc = new Collector({ ...ports, ...held, config, directory, membership, retention });
-  const served = { ...held, copies, gc, retention, quotas, accounts, uploads, events, backups, scrubBlobs, probeMiss };
-  const told = { config, askPeers, security, clusterView, verifyState, membership, clock, timers, telemetry };
-  const others = [
-    workers,
-    copies.census,
-    security,
-    retention,
-    overrule,
-    pulls,
+    parts.copies.census,
+    parts.security,
+    parts.retention,
+    parts.overrule,
+    parts.pulls,
     accounts,
-    events,
-    fetchBlob,
-    placement,
-    gc,
-    scrubBlobs,
+    parts.events,
+    parts.fetchBlob,
+    parts.placement,
+    parts.gc,
+    parts.scrubBlobs,
   ];
-  const background = [...replication.background, ...others];
-  const peerService = createPeerService({ self, ...held, gc, directory, membership, replicate, audit, clusterView });
   let isStarted = false;
   return {
     get self() {
       // Listeners keep this for good, so it leaves out what the policy asks of peers for now.
       return identity();
     },
-    operations: createOperations({ ...replication, ...served, ...told, ...switches, store }),
+    operations: createOperations({ ...parts, refuseDeletes: config.refuseDeletes, allowSparse: config.allowSparse }),
     health: () => ({
       isStarted,
-      checks: isRescue ? [RESCUE_CHECK] : [...healthChecks({ metadata, policy, ...replication }), ...accounts.checks()],
+      checks: isRescue ? [RESCUE_CHECK] : [...healthChecks(parts), ...accounts.checks()],
     }),
-    peerService: accounts.guard(guardPolicy(peerService, policy, self())),
+    peerService: accounts.guard(guardPolicy(createPeerService(parts), policy, self())),
     writes: metadata,
     isEvicted: (node) => membership.isEvicted(node),
     start: () => {
@@ -203,8 +154,7 @@ export async function createNode(
     },
     stop: async () => {
       isStarted = false;
-      const parts = [...background, membership];
-      await Promise.all(parts.map(async (part) => await part.stop()));
+      await Promise.all([...background, membership].map(async (part) => await part.stop()));
       await directory.stop();
       await uploads.close();
       await metadata.close();
@@ -212,70 +162,10 @@ export async function createNode(
   };
 }
 
-type ReplicationParts = {
-  readonly metadata: Metadata;
-  readonly self: () => NodeInfo;
-  readonly enforcement: Enforcement;
-  readonly tunables: Tunables;
-};
-
-/** Builds what finds the other nodes and keeps the metadata in step with them. */
-async function openReplication(
-  { join, forceSolo, labels, routes, peers: peerConfig, isRescue = false }: RunConfig,
-  ports: Ports,
-  { metadata, self, enforcement, tunables }: ReplicationParts,
-) {
-  const { clock, timers, random, telemetry } = ports;
-  const { writeGate } = metadata;
-  const fence = (cause: Error): void => metadata.fence(cause);
-  const world = { clock, timers, random, telemetry };
-  const peers = ports.peers(self);
-  const strangers = new Strangers({ enforcement, clock, self });
-  const accepts: Strangers["meet"] = (said, address) => strangers.meet(said, address);
-  const directory = new PeerDirectory({ self: self(), join, peers, fence, writeGate, accepts, ...world });
-  const onNewOrigin = (): void => {
-    directory.introduce(self());
-    membership.introduce();
-    replicate.rotateOrigin();
-  };
-  const features = await openUpgradeState(metadata, tunables.isUpgraded);
-  const isAuthenticated = peerConfig?.tls !== undefined;
-  const membership = await Membership.open({
-    self,
-    isAuthenticated,
-    labels,
-    features,
-    routes,
-    metadata,
-    directory,
-    ...world,
-  });
-  const discovery = new SeedDiscovery({ self, join, routes, peers, directory, membership, timers, random });
-  const rollbackCheck = new RollbackCheck({ metadata, directory, membership, clock, timers, telemetry, onNewOrigin });
-  const onContradicted: ReplicateDeps["onContradicted"] = (...evidence) => rollbackCheck.contradicted(...evidence);
-  const isAlone = isRescue || (join.length === 0 && membership.members().length <= 1);
-  // Before anything can be written. A new origin needs no check: no other node can know more of it than this one.
-  if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.hold();
-  const watchParked = new WatchParked({ metadata, ...world });
-  const watchDisk = new WatchDisk({ reserve: ports.disk.reserve, metadata, clock, timers, telemetry });
-  const watchClock = new WatchClock({ writeGate, membership, ...world });
-  const replicate = new Replicate({ metadata, directory, membership, clock, timers, telemetry, onContradicted });
-  const fetchContent = new FetchContent({ metadata, directory, clock, timers, random, telemetry });
-  const audit = new AuditState({ metadata, directory, ...world, periodMs: tunables.auditPeriodMs });
-  const verifyState = new VerifyState({ metadata, directory, membership, audit, clock, timers });
-  const probeMiss = new ProbeMiss({ metadata, directory, timers, telemetry });
-  const drain = await Drain.open({ metadata, directory, membership, timers });
-  const background = [discovery, replicate, fetchContent, audit, rollbackCheck, watchClock, watchDisk, watchParked];
-  const lookups = { probeMiss, fetchContent };
-  return { directory, strangers, membership, drain, replicate, audit, verifyState, ...lookups, watchDisk, background };
-}
-
 /** Opens the storage. When it resolves, the node knows what earlier runs acknowledged, and what of it is missing. */
-async function openStorage(
-  { node, region, cluster, limits, gc, forceSolo, isRescue }: RunConfig,
-  { clock, timers, random, disk, blobStore, kv, telemetry }: Ports,
-  tunables: Tunables,
-): Promise<{ readonly metadata: Metadata; readonly blobs: Blobs; readonly uploads: Uploads }> {
+async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) {
+  const { node, region, cluster, limits, gc, forceSolo, isRescue = false } = config;
+  const { clock, timers, random, disk, blobStore, kv, telemetry } = ports;
   const writeRate = { perSecond: limits.changesPerSecond, burst: limits.changesBurst };
   const store = { kv, clock, random, telemetry, writeRate, ...tunables };
   const metadata = await Metadata.open(store, { cluster, node, region });
@@ -306,5 +196,117 @@ async function openStorage(
   // A client that will send another chunk keeps a connection.
   const bounds = { sessionsPerClientMax: limits.uploadsPerClient, idleFilesMax: limits.connections };
   const uploads = await Uploads.open({ blobs, disk, metadata, clock, timers, random, telemetry, ...bounds }, isRescue);
-  return { metadata, blobs, uploads };
+  return {
+    ...ports,
+    config,
+    isRescue,
+    metadata,
+    blobs,
+    uploads,
+    store: new StoredView(kv),
+    workers: new Workers(ports),
+  };
+}
+
+/** Builds what finds the other nodes and keeps the metadata in step with them. */
+async function openReplication(
+  storage: Awaited<ReturnType<typeof openStorage>>,
+  advertise: Advertised,
+  tunables: Tunables,
+) {
+  const { config, metadata, isRescue } = storage;
+  const { join, forceSolo, labels, routes } = config;
+  const { protocol = PROTOCOL } = tunables;
+  const policy = await openPolicyView(metadata, storage.telemetry);
+  const enforcement = await Enforcement.open(config, metadata);
+  const identity = (): NodeInfo => enforcement.announce({ ...metadata.self, protocol, advertise, version: VERSION });
+  const self = (): NodeInfo => announcePolicy(identity(), policy);
+  const local = { ...storage, policy, enforcement, identity, self, writeGate: metadata.writeGate };
+  const peers = storage.peers(self);
+
+  const strangers = new Strangers(local);
+  const directory = new PeerDirectory({
+    ...local,
+    self: self(),
+    join,
+    peers,
+    fence: (cause) => metadata.fence(cause),
+    accepts: (said, address) => strangers.meet(said, address),
+  });
+  policy.onChange(() => directory.introduce(self()));
+  const features = await openUpgradeState(metadata, tunables.isUpgraded);
+  const isAuthenticated = config.peers?.tls !== undefined;
+  const membership = await Membership.open({ ...local, isAuthenticated, labels, features, routes, directory });
+  const deps = { ...local, strangers, directory, membership };
+
+  const discovery = new SeedDiscovery({ ...deps, join, routes, peers });
+  const onNewOrigin = (): void => {
+    directory.introduce(self());
+    membership.introduce();
+    replicate.rotateOrigin();
+  };
+  const rollbackCheck = new RollbackCheck({ ...deps, onNewOrigin });
+  const isAlone = isRescue || (join.length === 0 && membership.members().length <= 1);
+  // Before anything can be written. A new origin needs no check: no other node can know more of it than this one.
+  if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.hold();
+  const replicate = new Replicate({
+    ...deps,
+    onContradicted: (...evidence) => rollbackCheck.contradicted(...evidence),
+  });
+  const audit = new AuditState({ ...deps, periodMs: tunables.auditPeriodMs });
+  return {
+    ...deps,
+    discovery,
+    rollbackCheck,
+    replicate,
+    audit,
+    watchParked: new WatchParked(deps),
+    watchDisk: new WatchDisk({ ...deps, reserve: storage.disk.reserve }),
+    watchClock: new WatchClock(deps),
+    fetchContent: new FetchContent(deps),
+    verifyState: new VerifyState({ ...deps, audit }),
+    probeMiss: new ProbeMiss(deps),
+    drain: await Drain.open(deps),
+  };
+}
+
+/** Builds the work on images and blobs that the replicated metadata calls for. */
+async function openCluster(replication: Awaited<ReturnType<typeof openReplication>>) {
+  const { config } = replication;
+  const feed = await ImageFeed.open(replication);
+  const accounts = await Accounts.open(replication);
+  const transfers = createTransfers(replication);
+  const deps = { ...replication, ...transfers, transfers, accounts, feed, images: feed.images };
+  const placement = new Placement(deps);
+  const pulls = await PullRecorder.open(deps);
+  return {
+    ...deps,
+    placement,
+    pulls,
+    retention: new Retention({ ...deps, pulls }),
+    scrubBlobs: new ScrubBlobs({ ...deps, ...config.storage }),
+    events: await Events.open(deps, config.webhooks),
+  };
+}
+
+/** Builds the rules that requests must pass, and the parts that report or wait for their outcome. */
+function openRegistry(cluster: Awaited<ReturnType<typeof openCluster>>) {
+  const { metadata, blobs, uploads, residency, placement } = cluster;
+  const quotas = new Quotas(cluster);
+  const security = new Security({
+    ...cluster,
+    pushBlob: new PushBlob({ uploads: allowedUploads(uploads, residency) }),
+  });
+  const askPeers = new AskPeers({ ...cluster, pins: blobs.pins, self: cluster.config, reader: metadata.reader });
+  const overrule = new OverruleDeletes({ ...cluster, askPeers });
+  const deps = { ...cluster, quotas, security, gate: security.gate, askPeers, overrule };
+  const clusterView = new ClusterView(deps);
+  const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal);
+  return {
+    ...deps,
+    clusterView,
+    copies: new Copies({ ...deps, self: metadata.self, map: placement.map, reports }),
+    backups: new Backups(deps),
+    gc: new Collector(deps),
+  };
 }

@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import { DELIBERATE_BUGS } from "./support/bugs/deliberate-bugs.ts";
-import { CHANGES } from "./support/torture/planted-bugs.ts";
+import { CHANGES } from "./support/bugs/torture-bugs.ts";
 
 const ROOT = new URL("..", import.meta.url);
 const BUGS_MIN = 30;

@@ -13,7 +13,7 @@ import {
   breachesOfSecrecy,
   breachesOfTopLevel,
 } from "./support/tidy/conventions.ts";
-import { circlesAmong } from "./support/tidy/cycles.ts";
+import { circlesAmong, circlesAmongFolders } from "./support/tidy/cycles.ts";
 import { breachesOfManifest } from "./support/tidy/manifest.ts";
 import { breachesOfRoutes } from "./support/tidy/routes.ts";
 import { scanSource } from "./support/tidy/scan-source.ts";
@@ -182,6 +182,16 @@ describe("the layers of the architecture", () => {
 
     expect(circlesAmong(circle)).toEqual(["shared/a.ts → shared/b.ts → shared/c.ts → shared/a.ts"]);
     expect(circlesAmong(sources)).toEqual([]);
+  });
+
+  test("are complemented by a check for import cycles between folders", () => {
+    const circle = fixture({
+      "shared/a/deep/one.ts": 'import { two } from "../../b/two.ts";',
+      "shared/b/three.ts": 'import type { Four } from "../a/four.ts";',
+    });
+
+    expect(circlesAmongFolders(circle)).toEqual(["shared/a → shared/b → shared/a"]);
+    expect(circlesAmongFolders(sources)).toEqual([]);
   });
 });
 

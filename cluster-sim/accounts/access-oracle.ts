@@ -4,7 +4,7 @@
  */
 import type { Node } from "../../nodes/node.ts";
 import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
-import type { Findings } from "../checkers/findings.ts";
+import type { Findings } from "../model/findings.ts";
 
 /** One account from its creation to its removal. A later one of the same name is another. */
 export type Holder = { readonly removals: Dot[] };

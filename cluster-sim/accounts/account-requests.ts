@@ -6,10 +6,10 @@ import type { Dot } from "../../shared/crdt/version-vector.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import { parseReference, parseRepositoryName } from "../../shared/oci/reference.ts";
 import { reportOf } from "../host/node-host.ts";
-import { EMPTY_INDEX } from "../workload/images.ts";
+import type { RequestKind } from "../model/account-step.ts";
+import { EMPTY_INDEX } from "../model/images.ts";
 import type { World } from "../world.ts";
 import type { AccessOracle } from "./access-oracle.ts";
-import type { RequestKind } from "./account-step.ts";
 
 /** An account that the cluster gets first and keeps, by which the simulator tells its members from other nodes. */
 export const FOUNDER = "founder";

@@ -5,7 +5,7 @@
  */
 import type { Fault } from "../faults/faults.ts";
 import type { NodeHost } from "../host/node-host.ts";
-import type { Findings } from "./findings.ts";
+import type { Findings } from "../model/findings.ts";
 
 export class AuditSilence {
   readonly #findings: Findings;

@@ -22,11 +22,11 @@ import type { RepositoryName } from "../../shared/oci/reference.ts";
 import { isNever } from "../../shared/policy/evaluate.ts";
 import type { Policy } from "../../shared/policy/policy.ts";
 import { type NodeHost, reportOf } from "../host/node-host.ts";
-import { imageWith, manifestsIn } from "../workload/images.ts";
-import { keyNameOf, nameOf, type Oracle } from "../workload/oracle.ts";
+import type { Findings } from "../model/findings.ts";
+import { imageWith, manifestsIn } from "../model/images.ts";
+import { keyNameOf, nameOf, type Oracle } from "../model/oracle.ts";
 import type { World } from "../world.ts";
 import { isHeldByClock } from "./clocks.ts";
-import type { Findings } from "./findings.ts";
 import { registerAt } from "./honesty.ts";
 import { EVERYTHING } from "./shown-images.ts";
 

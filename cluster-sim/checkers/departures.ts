@@ -5,9 +5,9 @@
  */
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import type { NodeHost } from "../host/node-host.ts";
-import { imageWith } from "../workload/images.ts";
-import type { Oracle } from "../workload/oracle.ts";
-import type { Findings } from "./findings.ts";
+import type { Findings } from "../model/findings.ts";
+import { imageWith } from "../model/images.ts";
+import type { Oracle } from "../model/oracle.ts";
 
 export type DeparturesDeps = {
   readonly hosts: readonly NodeHost[];

@@ -14,8 +14,8 @@ import type { RegisterKey, RegisterValue } from "../../shared/crdt/register.ts";
 import { CLOCK_AHEAD_MS_MAX } from "../../shared/limits.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { NodeHost, Started } from "../host/node-host.ts";
-import { keyNameOf, nameOf, type Oracle, type Written } from "../workload/oracle.ts";
-import type { Findings } from "./findings.ts";
+import type { Findings } from "../model/findings.ts";
+import { keyNameOf, nameOf, type Oracle, type Written } from "../model/oracle.ts";
 
 /** A write that was acknowledged to a client. */
 export type Acknowledged = {

@@ -7,9 +7,9 @@
  * received it. So a correct answer is never reported as wrong.
  */
 import type { RegisterKey, RegisterValue } from "../../shared/crdt/register.ts";
-import type { Oracle, Written } from "../workload/oracle.ts";
+import type { Findings } from "../model/findings.ts";
+import type { Oracle, Written } from "../model/oracle.ts";
 import { Durability } from "./durability.ts";
-import type { Findings } from "./findings.ts";
 import { Sessions } from "./sessions.ts";
 
 type Told = {

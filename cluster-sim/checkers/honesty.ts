@@ -13,8 +13,8 @@ import type { VersionVector } from "../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { Fault } from "../faults/faults.ts";
 import { type NodeHost, reportOf } from "../host/node-host.ts";
-import { keyNameOf, nameOf, type Oracle } from "../workload/oracle.ts";
-import type { Findings } from "./findings.ts";
+import type { Findings } from "../model/findings.ts";
+import { keyNameOf, nameOf, type Oracle } from "../model/oracle.ts";
 import { EVERYTHING, manifestAt } from "./shown-images.ts";
 
 export class Honesty {

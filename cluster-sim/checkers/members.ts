@@ -10,9 +10,9 @@ import type { NodeId } from "../../shared/cluster/identity.ts";
 import { isEvicted, type MemberNews, type MemberStatus } from "../../shared/cluster/member.ts";
 import type { Fault } from "../faults/faults.ts";
 import type { NodeHost } from "../host/node-host.ts";
-import type { Settings } from "../runner/settings.ts";
+import type { Findings } from "../model/findings.ts";
+import type { Settings } from "../model/settings.ts";
 import type { World } from "../world.ts";
-import type { Findings } from "./findings.ts";
 
 /** No node may be declared dead sooner after its first trouble: a suspect has at least four probe periods to refute. */
 const SUSPICION_MS_MIN = 8_000;

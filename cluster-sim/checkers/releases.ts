@@ -10,10 +10,10 @@ import { isRetentionDelete, type RegisterKey, targetOf } from "../../shared/crdt
 import { digestOf } from "../../shared/oci/digest.ts";
 import type { Tag } from "../../shared/oci/reference.ts";
 import type { NodeHost } from "../host/node-host.ts";
-import type { Probes } from "../runner/probes.ts";
-import { type Image, manifestsIn, signatureOf } from "../workload/images.ts";
-import { hasSeen, keyNameOf, type Written } from "../workload/oracle.ts";
-import { KEEP_PULLED_MS, RESTRICTED as repo } from "../workload/policies.ts";
+import { type Image, manifestsIn, signatureOf } from "../model/images.ts";
+import { hasSeen, keyNameOf, type Written } from "../model/oracle.ts";
+import { KEEP_PULLED_MS, RESTRICTED as repo } from "../model/policies.ts";
+import type { Probes } from "../model/probes.ts";
 import type { HealedPlacementDeps } from "./placement/healed-placement.ts";
 
 type Deps = HealedPlacementDeps & { readonly probes: Probes };

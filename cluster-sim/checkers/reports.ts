@@ -13,11 +13,11 @@ import { allowedRegions } from "../../shared/policy/evaluate.ts";
 import type { Policy } from "../../shared/policy/policy.ts";
 import type { Fault } from "../faults/faults.ts";
 import type { NodeHost } from "../host/node-host.ts";
-import { imageWith, manifestsIn } from "../workload/images.ts";
-import { hasSeen, keyNameOf, nameOf, type Oracle, type Written } from "../workload/oracle.ts";
+import type { Findings } from "../model/findings.ts";
+import { imageWith, manifestsIn } from "../model/images.ts";
+import { hasSeen, keyNameOf, nameOf, type Oracle, type Written } from "../model/oracle.ts";
 import type { World } from "../world.ts";
 import { setsApart } from "./audit-silence.ts";
-import type { Findings } from "./findings.ts";
 import { registerAt } from "./honesty.ts";
 import type { Sessions } from "./sessions.ts";
 

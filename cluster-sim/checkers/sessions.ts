@@ -10,8 +10,8 @@ import type { Origin } from "../../shared/cluster/identity.ts";
 import { type CausalToken, encodeCausalToken, parseCausalToken } from "../../shared/crdt/causal-token.ts";
 import type { RegisterKey } from "../../shared/crdt/register.ts";
 import { CAUSAL_TOKEN_DOTS_MAX } from "../../shared/limits.ts";
-import { hasSeen, keyNameOf, nameOf, type Oracle, type Written } from "../workload/oracle.ts";
-import type { Findings } from "./findings.ts";
+import type { Findings } from "../model/findings.ts";
+import { hasSeen, keyNameOf, nameOf, type Oracle, type Written } from "../model/oracle.ts";
 
 export class Sessions {
   readonly #oracle: Oracle;

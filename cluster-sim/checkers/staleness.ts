@@ -6,9 +6,9 @@ import type { NodeId } from "../../shared/cluster/identity.ts";
 import type { RegisterKey } from "../../shared/crdt/register.ts";
 import type { Fault } from "../faults/faults.ts";
 import type { NodeHost } from "../host/node-host.ts";
-import { nameOf, type Oracle, type Written } from "../workload/oracle.ts";
+import type { Findings } from "../model/findings.ts";
+import { nameOf, type Oracle, type Written } from "../model/oracle.ts";
 import type { World } from "../world.ts";
-import type { Findings } from "./findings.ts";
 
 /** Error that is allowed: a node can't know that a line is slower one way, or was slow already when a stream began. */
 const UNSURE_MS = 1_000;

@@ -10,10 +10,10 @@ import type { NodeId } from "../../shared/cluster/identity.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { NodeHost } from "../host/node-host.ts";
+import { type StorageFault, WELL } from "../host/storage-fault.ts";
 import type { Prng } from "../prng.ts";
 import type { World } from "../world.ts";
 import type { Span } from "./lines.ts";
-import { type StorageFault, WELL } from "./storage-fault.ts";
 
 const STORAGE_FAULTS = {
   "slow sync": [{ syncMs: 400 }, { syncMs: 10_000 }],

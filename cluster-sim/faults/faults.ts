@@ -10,11 +10,11 @@ import { unreachable } from "../../shared/invariant.ts";
 import type { Build } from "../host/builds.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import type { Lie } from "../host/service-wrappers.ts";
+import type { Probes } from "../model/probes.ts";
+import { type FaultKind, MEMBER_FAULT_KINDS, PROCESS_FAULT_KINDS, type Settings } from "../model/settings.ts";
 import { PLANES, type Plane } from "../network/sim-link.ts";
 import type { SimNetwork } from "../network/sim-network.ts";
 import type { Prng } from "../prng.ts";
-import type { Probes } from "../runner/probes.ts";
-import { type FaultKind, MEMBER_FAULT_KINDS, PROCESS_FAULT_KINDS, type Settings } from "../runner/settings.ts";
 import type { World } from "../world.ts";
 import { CUT_SHAPES, type Cut, drawCut, tellCut } from "./cuts.ts";
 import {

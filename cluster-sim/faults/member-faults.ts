@@ -10,8 +10,8 @@ import type { NodeId } from "../../shared/cluster/identity.ts";
 import { InvariantError, unreachable } from "../../shared/invariant.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
 import { type NodeHost, ProcessGoneError, reportOf } from "../host/node-host.ts";
+import { MEMBER_FAULT_KINDS, type MemberFaultKind } from "../model/settings.ts";
 import type { Prng } from "../prng.ts";
-import { MEMBER_FAULT_KINDS, type MemberFaultKind } from "../runner/settings.ts";
 import type { World } from "../world.ts";
 import type { Span } from "./lines.ts";
 

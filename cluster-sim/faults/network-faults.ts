@@ -23,7 +23,7 @@ export type NetworkFault =
   /** `isOneSided`: only the caller learns of it, as behind a firewall that has forgotten a connection. */
   | { readonly kind: "reset"; readonly atMs: number; readonly pair: Line; readonly isOneSided: boolean };
 
-export type NetworkFaultKind = NetworkFault["kind"];
+type NetworkFaultKind = NetworkFault["kind"];
 
 /** Each kind changes one property of a line: all at once would be just one kind of bad line. */
 const LINK_CONDITIONS = {

@@ -17,9 +17,9 @@ import { unreachable } from "../../shared/invariant.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
 import { parseRepositoryName } from "../../shared/oci/reference.ts";
 import { type HostImage, type NodeHost, ProcessGoneError, reportOf } from "../host/node-host.ts";
+import { EMPTY_INDEX } from "../model/images.ts";
+import { PROCESS_FAULT_KINDS, type ProcessFaultKind } from "../model/settings.ts";
 import type { Prng } from "../prng.ts";
-import { PROCESS_FAULT_KINDS, type ProcessFaultKind } from "../runner/settings.ts";
-import { EMPTY_INDEX } from "../workload/images.ts";
 import type { World } from "../world.ts";
 import type { Span } from "./lines.ts";
 

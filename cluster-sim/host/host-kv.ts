@@ -7,9 +7,9 @@
  */
 import type { Kv, KvEntries, KvWrite } from "../../nodes/ports/kv.ts";
 import { DiskFullError, DurabilityError } from "../../shared/disk-errors.ts";
-import { type StorageFault, WELL } from "../faults/storage-fault.ts";
 import type { KvImage } from "../ports/sim-kv.ts";
 import type { Prng } from "../prng.ts";
+import { type StorageFault, WELL } from "./storage-fault.ts";
 
 export type HostKvDeps = {
   readonly kv: Kv;

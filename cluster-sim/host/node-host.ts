@@ -15,22 +15,22 @@ import { type NodeConfig, parseNodeConfig } from "../../shared/config/config.ts"
 import type { Dot } from "../../shared/crdt/version-vector.ts";
 import { InvariantError, invariant } from "../../shared/invariant.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
-import type { Bounds } from "../checkers/bounds.ts";
-import type { Footprint, Footprints } from "../checkers/footprint.ts";
-import { diskError, mayFence, type StorageFault } from "../faults/storage-fault.ts";
+import { blobInRow, blobRowOf, digestInRow, inlineRowOf, opsInRow, type Self, selfInRow } from "../model/oracle.ts";
+import type { Probes } from "../model/probes.ts";
+import type { Place, Settings } from "../model/settings.ts";
 import type { SimNetwork } from "../network/sim-network.ts";
 import { SimClock } from "../ports/sim-clock.ts";
 import { type Corruption, type DiskImage, SimDisk } from "../ports/sim-disk.ts";
 import { SimTelemetry } from "../ports/sim-telemetry.ts";
 import { SimTimers } from "../ports/sim-timers.ts";
-import type { Probes } from "../runner/probes.ts";
-import type { Place, Settings } from "../runner/settings.ts";
-import { blobInRow, blobRowOf, digestInRow, inlineRowOf, opsInRow, type Self, selfInRow } from "../workload/oracle.ts";
 import type { World } from "../world.ts";
+import type { Bounds } from "./bounds.ts";
 import { BUILDS, type Build } from "./builds.ts";
+import type { Footprint, Footprints } from "./footprint.ts";
 import { hostKv } from "./host-kv.ts";
 import { EMPTY_STORE, everyRowOf, type HostStore, journaledStore, plainStore, type StoreImage } from "./host-store.ts";
 import { chopped, type Lie, lying, observed } from "./service-wrappers.ts";
+import { diskError, mayFence, type StorageFault } from "./storage-fault.ts";
 import { StoredOps } from "./stored-ops.ts";
 
 /** Error of a call to a node whose process is gone. It is expected, and no finding. */

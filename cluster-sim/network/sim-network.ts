@@ -8,8 +8,8 @@
 import type { NodeInfo, PeerAddress, PeerLink, PeerService, Peers } from "../../nodes/ports/peers.ts";
 import type { Timer } from "../../nodes/ports/timers.ts";
 import type { NodeId } from "../../shared/cluster/identity.ts";
-import type { Message } from "../report/event-log.ts";
 import type { World } from "../world.ts";
+import type { Message } from "./event-log.ts";
 import {
   type Ask,
   cancelled,

@@ -1,6 +1,6 @@
 /** Turns a chronicle into what the diagram draws: lives of processes, requests, and bundles of messages. */
 import { crc32 } from "node:zlib";
-import type { EventLog, Message } from "./event-log.ts";
+import type { EventLog, Message } from "../network/event-log.ts";
 
 /** Time in which one process of a node was alive. `end` is how it ended; `undefined` when it was alive to the last. */
 export type Life = {

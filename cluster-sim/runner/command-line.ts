@@ -2,10 +2,10 @@
 import { parseArgs } from "node:util";
 import { unreachable } from "../../shared/invariant.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
+import { SCENARIOS } from "../model/settings.ts";
 import { CATALOGUE } from "../stories/catalogue.ts";
 import type { Row } from "../stories/row.ts";
-import { SCENARIOS } from "./settings.ts";
-import { type Drawing, drawStory, type Story } from "./story.ts";
+import { type Drawing, drawStory, type Story } from "../stories/story.ts";
 
 /** Step from one seed of a story to its next. Larger than the catalogue, because each story has its own first seed. */
 const SEEDS_BETWEEN_STORIES = 1_000;

@@ -8,10 +8,10 @@
  * cheapest and largest cuts come first: the end of the story, whole nodes, then the rest.
  */
 import type { NodeId } from "../../shared/cluster/identity.ts";
-import type { Finding } from "../checkers/findings.ts";
 import type { Fault } from "../faults/faults.ts";
-import type { Settings } from "./settings.ts";
-import type { Story } from "./story.ts";
+import type { Finding } from "../model/findings.ts";
+import type { Settings } from "../model/settings.ts";
+import type { Story } from "../stories/story.ts";
 
 /** Runs a story. Resolves to its first finding, or to `undefined` when there is none. */
 export type StoryRunner = (story: Story) => Promise<{ readonly finding: Finding; readonly atMs: number } | undefined>;

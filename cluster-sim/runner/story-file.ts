@@ -5,10 +5,10 @@
 import { isNodeId } from "../../shared/cluster/identity.ts";
 import { isJsonArray, isJsonObject, type JsonObject } from "../../shared/encoding/json.ts";
 import { isRepositoryName, isTag } from "../../shared/oci/reference.ts";
-import type { Finding } from "../checkers/findings.ts";
+import type { Finding } from "../model/findings.ts";
+import { STEP_KINDS } from "../model/work-plan.ts";
 import { REGION_NAMES } from "../network/regions.ts";
-import { STEP_KINDS } from "../workload/work-plan.ts";
-import type { Story } from "./story.ts";
+import type { Story } from "../stories/story.ts";
 
 const FORMAT = "meridian story 1";
 

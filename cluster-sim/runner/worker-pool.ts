@@ -7,11 +7,11 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { Worker } from "node:worker_threads";
 import { isJsonObject } from "../../shared/encoding/json.ts";
 import { invariant } from "../../shared/invariant.ts";
+import { EventLog } from "../network/event-log.ts";
 import { diagramOf } from "../report/diagram.ts";
-import { EventLog } from "../report/event-log.ts";
+import type { Story } from "../stories/story.ts";
 import type { Order, Play } from "./command-line.ts";
 import { type RunOutcome, runStory } from "./run.ts";
-import type { Story } from "./story.ts";
 import { parseStory } from "./story-file.ts";
 
 export type Told = { readonly play: Play; readonly outcome: RunOutcome };

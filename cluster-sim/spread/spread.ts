@@ -23,10 +23,10 @@ import { unreachable } from "../../shared/invariant.ts";
 import { OCI_IMAGE_INDEX } from "../../shared/oci/media-types.ts";
 import { parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
 import { type HostDeps, NodeHost } from "../host/node-host.ts";
+import { Probes } from "../model/probes.ts";
+import type { Place } from "../model/settings.ts";
 import { latencyMsBetween, REGION_NAMES, type RegionName } from "../network/regions.ts";
 import { SimNetwork } from "../network/sim-network.ts";
-import { Probes } from "../runner/probes.ts";
-import type { Place } from "../runner/settings.ts";
 import { World } from "../world.ts";
 
 export type SpreadOptions = {

@@ -1,6 +1,6 @@
 /** Rows 76 to 95: blobs, and peers and processes that misbehave. */
 import { bothWays } from "../faults/lines.ts";
-import type { Settings } from "../runner/settings.ts";
+import type { Settings } from "../model/settings.ts";
 import { alsoTested, later, type Row, story, tested } from "./row.ts";
 import { ask, every, N1, N2, N3, push, sees, THREE, told } from "./telling.ts";
 

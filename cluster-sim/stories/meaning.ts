@@ -3,8 +3,8 @@
 import type { Fault } from "../faults/faults.ts";
 import { bothWays, oneWay } from "../faults/lines.ts";
 import { type Build, TAG_IN_DISPUTE } from "../host/builds.ts";
-import type { WorkKind } from "../runner/settings.ts";
-import type { WorkStep } from "../workload/work-plan.ts";
+import type { WorkKind } from "../model/settings.ts";
+import type { WorkStep } from "../model/work-plan.ts";
 import { later, type Row, story, tested } from "./row.ts";
 import { ask, every, FIVE, misses, N1, N2, N3, N4, N5, push, sees, type Telling, THREE, told } from "./telling.ts";
 

@@ -2,7 +2,7 @@
  * A row of the failure catalogue: what is injected, which invariants must hold,
  * and how that is tested.
  */
-import type { Story } from "../runner/story.ts";
+import type { Story } from "./story.ts";
 
 /** Features that a row needs and that are not built. */
 export type MissingFeature = "removal of tombstones" | "strict tags" | "signed ops";

@@ -2,11 +2,11 @@
 import { type NodeId, parseNodeId } from "../../shared/cluster/identity.ts";
 import { parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
 import type { Fault } from "../faults/faults.ts";
+import { type Settings, WORK_KINDS, type WorkKind } from "../model/settings.ts";
+import { planWork, type WorkStep } from "../model/work-plan.ts";
 import type { RegionName } from "../network/regions.ts";
 import { Prng } from "../prng.ts";
-import { type Settings, WORK_KINDS, type WorkKind } from "../runner/settings.ts";
-import type { Story } from "../runner/story.ts";
-import { planWork, type WorkStep } from "../workload/work-plan.ts";
+import type { Story } from "./story.ts";
 
 export const N1 = parseNodeId("n1");
 export const N2 = parseNodeId("n2");

@@ -5,10 +5,10 @@ import { digestOf } from "../../shared/oci/digest.ts";
 import type { Tag } from "../../shared/oci/reference.ts";
 import type { Releases } from "../checkers/releases.ts";
 import type { NodeHost } from "../host/node-host.ts";
-import { EMPTY_INDEX, type Image, imageOf, manifestsIn, signatureOf } from "./images.ts";
-import { RESTRICTED as repo } from "./policies.ts";
-import { buildOf } from "./release-plan.ts";
-import type { BuildKind } from "./work-plan.ts";
+import { EMPTY_INDEX, type Image, imageOf, manifestsIn, signatureOf } from "../model/images.ts";
+import { RESTRICTED as repo } from "../model/policies.ts";
+import { buildOf } from "../model/release-plan.ts";
+import type { BuildKind } from "../model/work-plan.ts";
 
 const actor = "pipeline";
 const precondition = { oneOf: undefined, noneOf: undefined };

@@ -15,7 +15,6 @@ import { parseManifest } from "../../shared/oci/manifest.ts";
 import { parseTag, type Reference, type RepositoryName, type Tag } from "../../shared/oci/reference.ts";
 import { pulledBlob, referrersAt } from "../checkers/convergence.ts";
 import type { Durability } from "../checkers/durability.ts";
-import type { Findings } from "../checkers/findings.ts";
 import type { PolicyRules } from "../checkers/placement/policy-rules.ts";
 import type { Releases } from "../checkers/releases.ts";
 import type { Reports } from "../checkers/reports.ts";
@@ -24,13 +23,14 @@ import { EVERYTHING } from "../checkers/shown-images.ts";
 import type { Staleness } from "../checkers/staleness.ts";
 import type { Fault } from "../faults/faults.ts";
 import { type NodeHost, ProcessGoneError } from "../host/node-host.ts";
-import type { Probes } from "../runner/probes.ts";
-import type { Settings } from "../runner/settings.ts";
+import type { Findings } from "../model/findings.ts";
+import { type Image, imageOf, imageWith, indexOf, nestedIndexOf, referrerOf } from "../model/images.ts";
+import type { Written } from "../model/oracle.ts";
+import type { Probes } from "../model/probes.ts";
+import type { Settings } from "../model/settings.ts";
+import { type BuildKind, isBuildKind, type RequestKind, type WorkStep } from "../model/work-plan.ts";
 import type { World } from "../world.ts";
-import { type Image, imageOf, imageWith, indexOf, nestedIndexOf, referrerOf } from "./images.ts";
-import type { Written } from "./oracle.ts";
 import { performBuildStep } from "./release-requests.ts";
-import { type BuildKind, isBuildKind, type RequestKind, type WorkStep } from "./work-plan.ts";
 
 const NO_CONDITION = { oneOf: undefined, noneOf: undefined };
 /** Time after which a client gives up. `END_MS_MAX` later, everything done for it must have ended. */

@@ -14,12 +14,12 @@ import { REPOSITORY_ROUTES } from "./api/repositories.ts";
 import { SCAN_ROUTES } from "./api/scans.ts";
 import { TAG_ROUTES } from "./api/tags.ts";
 import { VERIFY_ROUTES } from "./api/verify.ts";
-import { TOKEN_ROUTES } from "./auth/token-routes.ts";
 import { OCI_ROUTES } from "./oci/oci-routes.ts";
 import type { Route } from "./request/call.ts";
 import { ASSET_ROUTES } from "./site/console-files.ts";
 import { PROBE_ROUTES } from "./site/health.ts";
 import { OPEN_API_ROUTE } from "./site/open-api.ts";
+import { TOKEN_ROUTES } from "./site/token-routes.ts";
 import { WELCOME_ROUTES } from "./site/welcome.ts";
 
 /** All routes of the registry listener. Each declares the access that it needs, or does not compile. */

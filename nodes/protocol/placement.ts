@@ -6,9 +6,10 @@
  * Nodes of different releases must agree on the mapping. Golden vectors in the tests pin it.
  */
 import HashRing from "hashring";
-import type { NodeId, Region } from "../../shared/cluster/identity.ts";
+import type { NodeId, NodeIdentity, Region } from "../../shared/cluster/identity.ts";
 import { type ClusterMember, isBelievedAlive, isOfCluster } from "../../shared/cluster/member.ts";
-import type { Digest } from "../../shared/oci/digest.ts";
+import { unreachable } from "../../shared/invariant.ts";
+import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";
 
 export type RingMember = Pick<ClusterMember, "node" | "region" | "status" | "labels" | "protocol">;
@@ -101,6 +102,49 @@ export class Ring {
   /** A node without the label is a zone of its own. */
   #zoneOf(node: NodeId): string {
     return this.#zones.get(node) ?? `node ${node}`;
+  }
+}
+
+/** Work that one node does for the others. Each kind keeps the order that released nodes compute for it. */
+export type OwnerKey =
+  /** The first replica in a region, which has the bytes or needs them anyway. */
+  | { readonly kind: "digest"; readonly ring: Ring; readonly region: Region; readonly digest: Digest }
+  | { readonly kind: "repository"; readonly ring: Ring; readonly repo: RepositoryName }
+  /** By rendezvous hashing, with those ahead whose region took the push and so has the layers. */
+  | { readonly kind: "scan"; readonly digest: Digest; readonly pushedIn: string }
+  /** The first by name. */
+  | { readonly kind: "singleton" };
+
+/**
+ * Returns the candidates in the order in which they take on the work, the owner first. The caller decides who is eligible;
+ * a key with a ring also leaves out those that are not live on it. Nothing is claimed or locked, so nodes whose candidates
+ * differ may both do the work.
+ */
+export function ownersOf(
+  key: OwnerKey,
+  candidates: readonly Pick<NodeIdentity, "node" | "region">[],
+): readonly NodeId[] {
+  const nodes = candidates.map(({ node }) => node);
+  switch (key.kind) {
+    case "digest":
+      return key.ring.nodesFor(key.region, key.digest).filter((node) => nodes.includes(node));
+    case "repository": {
+      const { ring, repo } = key;
+      const digest = digestOf(Buffer.from(repo));
+      return ring.regionsFor(repo).flatMap((region) => ownersOf({ kind: "digest", ring, region, digest }, candidates));
+    }
+    case "scan":
+      return candidates
+        .map(({ node, region }) => ({
+          node,
+          rank: `${region === key.pushedIn ? 0 : 1} ${digestOf(Buffer.from(`${node} ${key.digest}`))}`,
+        }))
+        .toSorted((left, right) => (left.rank < right.rank ? -1 : 1))
+        .map(({ node }) => node);
+    case "singleton":
+      return nodes.toSorted();
+    default:
+      return unreachable(key);
   }
 }
 

@@ -3,15 +3,15 @@ import { readFile } from "node:fs/promises";
 import { parseHtpasswd } from "../../shared/auth/htpasswd.ts";
 import type { NodeConfig } from "../../shared/config/sections.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
-import { CliError, EXIT } from "../cli/terminal/cli-error.ts";
 import type { Accounts } from "../cluster/accounts.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
+import { StartError } from "./start-error.ts";
 
 const RELOAD_MS = 2_000;
 
 /**
  * Gives the node the files of its `auth` section, and the htpasswd file again whenever it changes. Returns how to stop.
- * @throws {CliError} when a file is unusable at the start.
+ * @throws {StartError} when a file is unusable at the start.
  */
 export async function loadAuthFiles(
   { auth, cluster, node }: NodeConfig,
@@ -74,7 +74,7 @@ async function readText(key: string, file: string): Promise<string> {
   }
 }
 
-function unusable(key: string, file: string | undefined, problem: string): CliError {
+function unusable(key: string, file: string | undefined, problem: string): StartError {
   const hint = "correct the file or its path, and start the node again";
-  return new CliError({ exitCode: EXIT.usage, what: `cannot use auth.${key}: ${problem}`, where: file, hint });
+  return new StartError({ kind: "usage", what: `cannot use auth.${key}: ${problem}`, where: file, hint });
 }

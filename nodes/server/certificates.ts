@@ -1,12 +1,12 @@
 import type { NodeConfig } from "../../shared/config/config.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
-import { CliError, EXIT } from "../cli/terminal/cli-error.ts";
-import type { MutualTls } from "../http/forward/forwarder.ts";
+import type { MutualTls } from "../http/request/forwarder.ts";
 import type { HttpDeps } from "../http/server/server.ts";
 import { CertificateFiles } from "../platform/tls/certificate-files.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { TlsSource } from "../ports/tls.ts";
 import { PeerTls } from "../rpc/tls/peer-tls.ts";
+import { StartError } from "./start-error.ts";
 
 export type Certificates = {
   readonly registry: TlsSource | undefined;
@@ -14,7 +14,7 @@ export type Certificates = {
   readonly close: () => void;
 };
 
-/** Loads the configured certificates, and follows their files until `close`. @throws {CliError} */
+/** Loads the configured certificates, and follows their files until `close`. @throws {StartError} */
 export async function openCertificates({ node, tls, peers }: NodeConfig, telemetry: Telemetry): Promise<Certificates> {
   let registry: CertificateFiles | undefined;
   let peer: CertificateFiles | undefined;
@@ -30,8 +30,8 @@ export async function openCertificates({ node, tls, peers }: NodeConfig, telemet
   } catch (cause) {
     close();
     const hint = "check the files of `tls` and `peers.tls`; meridian cert --help shows how to create them";
-    throw new CliError({
-      exitCode: EXIT.failed,
+    throw new StartError({
+      kind: "failed",
       what: `cannot set up TLS: ${messageOf(cause)}`,
       where: undefined,
       hint,

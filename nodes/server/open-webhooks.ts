@@ -1,9 +1,9 @@
 import type { NodeConfig } from "../../shared/config/config.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
-import { CliError, EXIT } from "../cli/terminal/cli-error.ts";
 import type { SendWebhook } from "../ports/webhooks.ts";
+import { StartError } from "./start-error.ts";
 
-/** Loads the HTTP client only if there is an endpoint. @throws {CliError} */
+/** Loads the HTTP client only if there is an endpoint. @throws {StartError} */
 export async function openWebhooks({ webhooks }: NodeConfig): Promise<SendWebhook | undefined> {
   if (webhooks.length === 0) return undefined;
   const { openWebhookSender } = await import("../platform/webhooks/webhook-sender.ts");
@@ -11,6 +11,6 @@ export async function openWebhooks({ webhooks }: NodeConfig): Promise<SendWebhoo
     return await openWebhookSender(webhooks);
   } catch (cause) {
     const hint = "write a key to the file that `secretFile` names, such as the output of `openssl rand -hex 32`";
-    throw new CliError({ exitCode: EXIT.usage, what: messageOf(cause), where: "webhooks", hint, cause });
+    throw new StartError({ kind: "usage", what: messageOf(cause), where: "webhooks", hint, cause });
   }
 }

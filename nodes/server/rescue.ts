@@ -5,10 +5,10 @@
  */
 import { resolve } from "node:path";
 import { RegistryError } from "../../shared/oci/errors.ts";
-import { CliError, EXIT } from "../cli/terminal/cli-error.ts";
 import type { Node, RunConfig } from "../node.ts";
-import { namesIn } from "../platform/data-directory/folders.ts";
+import { namesIn } from "../platform/files/folders.ts";
 import type { Ports } from "../ports/ports.ts";
+import { StartError } from "./start-error.ts";
 
 export const NO_PEERS: Ports["peers"] = () => ({
   dial: () => {
@@ -16,11 +16,11 @@ export const NO_PEERS: Ports["peers"] = () => ({
   },
 });
 
-/** Makes a live node's configuration safe to use beside that node. @throws {CliError} without a data directory. */
+/** Makes a live node's configuration safe to use beside that node. @throws {StartError} without a data directory. */
 export async function rescueConfig({ scanner: _unused, ...config }: RunConfig): Promise<RunConfig> {
   if ((await namesIn(config.data))?.includes("journal") !== true) {
-    throw new CliError({
-      exitCode: EXIT.notFound,
+    throw new StartError({
+      kind: "notFound",
       what: "there is no data directory to rescue from",
       where: resolve(config.data),
       hint: "fill one with meridian restore, and name it with MERIDIAN_DATA or `data:`",
@@ -30,11 +30,11 @@ export async function rescueConfig({ scanner: _unused, ...config }: RunConfig): 
   return { ...config, ...alone, webhooks: [], isRescue: true };
 }
 
-/** @throws {CliError} when nobody could ever log in: setting accounts up takes writes, and catching up takes peers. */
+/** @throws {StartError} when nobody could ever log in: setting accounts up takes writes, and catching up takes peers. */
 export function expectUsableAccounts({ operations }: Node, data: string): void {
   if (operations.accounts.phase !== "pending") return;
-  throw new CliError({
-    exitCode: EXIT.conflict,
+  throw new StartError({
+    kind: "conflict",
     what: "accounts are on, but this data has not got them yet, and rescue mode cannot set them up",
     where: data,
     hint: "if the data is from before accounts were turned on, leave out `auth` and listen on loopback",

@@ -13,13 +13,12 @@ import { invariant } from "../../shared/invariant.ts";
 import { PEER_CONNECTIONS_MAX } from "../../shared/limits.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import { VERSION } from "../../shared/version.ts";
-import { CliError, EXIT } from "../cli/terminal/cli-error.ts";
 import { isReady } from "../cluster/health/health-checks.ts";
 import { startHttp } from "../http/server/server.ts";
 import { createNode, type Node, type RunConfig } from "../node.ts";
-import { openBlobStore } from "../platform/blobs/open-blob-store.ts";
 import { type DataDirectory, openDataDirectory } from "../platform/data-directory/data-directory.ts";
-import { DataDirectoryError } from "../platform/data-directory/data-directory-error.ts";
+import { openBlobStore } from "../platform/data-directory/open-blob-store.ts";
+import { DataDirectoryError } from "../platform/files/data-directory-error.ts";
 import { watchMetadata } from "../platform/level/watch-metadata.ts";
 import { type WatchTablesDeps, watchTables } from "../platform/level/watch-tables.ts";
 import {
@@ -45,6 +44,7 @@ import { loadAuthFiles } from "./auth-files.ts";
 import { type Certificates, httpTlsOf, openCertificates } from "./certificates.ts";
 import { openWebhooks } from "./open-webhooks.ts";
 import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
+import { StartError } from "./start-error.ts";
 
 /**
  * How long the event loop may be blocked before the process ends. By then health checks and peers have long given it
@@ -73,7 +73,7 @@ const FREE_PORT_TRIES_MAX = 5;
 
 /**
  * Resolves when the node answers on all its listeners.
- * @throws {CliError} when it cannot start; then nothing of it stays.
+ * @throws {StartError} when it cannot start; then nothing of it stays.
  */
 export async function runNode(written: RunConfig, log: Log): Promise<RunningNode> {
   const { limits, others } = await limitsOnThisMachine(written, log);
@@ -116,10 +116,10 @@ async function tryToRun(config: RunConfig, others: OtherConnections, log: Log): 
   }
 }
 
-function noSpace({ data }: NodeConfig, cause: Error): CliError {
+function noSpace({ data }: NodeConfig, cause: Error): StartError {
   const what = `the disk of the data directory is full: ${cause.message}`;
   const hint = "free some space or some inodes, and start it again; nothing was lost";
-  return new CliError({ exitCode: EXIT.conflict, what, where: data, hint, cause });
+  return new StartError({ kind: "conflict", what, where: data, hint, cause });
 }
 
 function hasLostPort({ listen }: NodeConfig, cause: unknown): boolean {
@@ -284,7 +284,7 @@ async function openOr<Opened>(path: string, opening: Promise<Opened>): Promise<O
   } catch (cause) {
     if (!(cause instanceof DataDirectoryError)) throw cause;
     const [what = cause.message, hint = "choose another folder with `data:`"] = cause.message.split("; ");
-    throw new CliError({ exitCode: EXIT.conflict, what, where: path, hint, cause });
+    throw new StartError({ kind: "conflict", what, where: path, hint, cause });
   }
 }
 
@@ -292,8 +292,8 @@ async function listenOr<Listening>(address: string, listening: Promise<Listening
   try {
     return await listening;
   } catch (cause) {
-    throw new CliError({
-      exitCode: EXIT.conflict,
+    throw new StartError({
+      kind: "conflict",
       what: `cannot listen on ${address}: ${whyNot(cause)}`,
       where: address,
       hint: "stop what listens there, or give this node other addresses with `listen:` (port 0 takes a free one)",

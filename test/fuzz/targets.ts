@@ -3,9 +3,9 @@
  * the input with the error that its documentation names.
  */
 
+import { parsePage } from "../../nodes/http/request/page.ts";
 import { parseTarget } from "../../nodes/http/request/target.ts";
 import { parseEntityTags } from "../../nodes/http/response/entity-tag.ts";
-import { parsePage } from "../../nodes/http/response/page.ts";
 import { decodeMemberNews, encodeMemberNews } from "../../shared/cluster/member-news.ts";
 import { parseNodeConfig, writtenConfig } from "../../shared/config/config.ts";
 import { applyEnvironment } from "../../shared/config/environment.ts";

@@ -5,11 +5,11 @@
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Findings } from "../../cluster-sim/checkers/findings.ts";
 import { type Answered, checkHistory } from "../../cluster-sim/checkers/history.ts";
 import type { Lab, LabNode } from "../../cluster-sim/lab/lab.ts";
+import { Findings } from "../../cluster-sim/model/findings.ts";
+import { keyNameOf, nameOf, Oracle, opsInRow } from "../../cluster-sim/model/oracle.ts";
 import { Prng } from "../../cluster-sim/prng.ts";
-import { keyNameOf, nameOf, Oracle, opsInRow } from "../../cluster-sim/workload/oracle.ts";
 import { openDataDirectory } from "../../nodes/platform/data-directory/data-directory.ts";
 import { parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
 import { RecordingClient, type Target } from "./clients/recording-client.ts";

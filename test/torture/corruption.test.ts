@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { effort } from "../support/runner/effort.ts";
 import { requirements } from "../support/runner/requirements.ts";
-import { inSandbox } from "../support/torture/harness/enter-sandbox.ts";
+import { inSandbox } from "../support/torture/enter-sandbox.ts";
 import { dishonest, isOfMetadata, unreported } from "../support/torture/scenarios/corruption.ts";
 
 const SEED = "rot";

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { effort, SAMPLE, sample } from "../support/runner/effort.ts";
 import { requirements } from "../support/runner/requirements.ts";
-import { inSandbox } from "../support/torture/harness/enter-sandbox.ts";
+import { inSandbox } from "../support/torture/enter-sandbox.ts";
 
 /** The disk is filled before one request in this many. */
 const PARTS = effort(4, 1);

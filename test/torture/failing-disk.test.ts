@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 
 import { requirements } from "../support/runner/requirements.ts";
-import { inSandbox } from "../support/torture/harness/enter-sandbox.ts";
+import { inSandbox } from "../support/torture/enter-sandbox.ts";
 
 const isPossible = requirements.linux().available && requirements.root().available && requirements.mounts().available;
 

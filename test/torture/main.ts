@@ -10,7 +10,7 @@ import { parseArgs } from "node:util";
 
 import { requirements } from "../support/runner/requirements.ts";
 import { Figures } from "../support/torture/harness/figures.ts";
-import { STEPS } from "../support/torture/harness/steps.ts";
+import { STEPS } from "../support/torture/steps.ts";
 
 const LANES = 2;
 const HOUR_MS = 60 * 60 * 1000;

@@ -2,10 +2,10 @@
 import { describe, expect, test } from "vitest";
 import { UPLOAD_SYNC_BYTES } from "../../nodes/platform/staging/file-staging.ts";
 import { UPLOAD_SLOT_BYTES } from "../../shared/limits.ts";
+import { SHORT_JOURNAL } from "../support/bugs/torture-bugs.ts";
 import { effort } from "../support/runner/effort.ts";
 import { requirements } from "../support/runner/requirements.ts";
-import { inSandbox } from "../support/torture/harness/enter-sandbox.ts";
-import { SHORT_JOURNAL } from "../support/torture/planted-bugs.ts";
+import { inSandbox } from "../support/torture/enter-sandbox.ts";
 
 const CYCLES = effort(16, 200);
 const SHORT_CYCLES = effort(4, 40);

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { effort, SAMPLE } from "../support/runner/effort.ts";
 import { requirements } from "../support/runner/requirements.ts";
-import { inSandbox } from "../support/torture/harness/enter-sandbox.ts";
+import { inSandbox } from "../support/torture/enter-sandbox.ts";
 import { SWEEP_FAULTS } from "../support/torture/scenarios/sweep.ts";
 
 /** Calls that every push makes: a recording without them has missed the push. */

@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { encodeBatch, HEAD_BYTES } from "../../nodes/storage/kv/journal-record.ts";
 import { BLOB_INLINE_BYTES_MAX } from "../../shared/limits.ts";
 import { digestOf, hexOf } from "../../shared/oci/digest.ts";
+import { PLANTED_BUGS, SHORT_JOURNAL } from "../support/bugs/torture-bugs.ts";
 import { eventually } from "../support/eventually.ts";
 import { noise } from "../support/fixtures/oci-fixtures.ts";
 import { sample } from "../support/runner/effort.ts";
@@ -14,7 +15,6 @@ import { CanonicalPush } from "../support/torture/harness/canonical-push.ts";
 import { Oracle } from "../support/torture/harness/oracle.ts";
 import { meridian } from "../support/torture/harness/store-process.ts";
 import { recordingTo } from "../support/torture/harness/tracing.ts";
-import { PLANTED_BUGS, SHORT_JOURNAL } from "../support/torture/planted-bugs.ts";
 import { orderFaults } from "../support/torture/scenarios/sync-order.ts";
 
 const LEFT = noise(BLOB_INLINE_BYTES_MAX + 1, "left");

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { effort, sample } from "../support/runner/effort.ts";
 import { requirements } from "../support/runner/requirements.ts";
-import { inSandbox } from "../support/torture/harness/enter-sandbox.ts";
+import { inSandbox } from "../support/torture/enter-sandbox.ts";
 import type { FaultKind } from "../support/torture/harness/oracle.ts";
 import type { ToyFault } from "../support/torture/toy-faults.ts";
 

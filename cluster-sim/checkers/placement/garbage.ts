@@ -8,7 +8,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import type { NodeHost } from "../../host/node-host.ts";
-import { imageWith, manifestsIn } from "../../workload/images.ts";
+import { imageWith, manifestsIn } from "../../model/images.ts";
 import { isHeldByClock } from "../clocks.ts";
 import type { HealedPlacementDeps } from "./healed-placement.ts";
 

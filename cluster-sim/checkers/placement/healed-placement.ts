@@ -11,10 +11,10 @@ import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { placementOf } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import type { NodeHost } from "../../host/node-host.ts";
-import { type Image, imageWith } from "../../workload/images.ts";
-import type { Oracle } from "../../workload/oracle.ts";
+import type { Findings } from "../../model/findings.ts";
+import { type Image, imageWith } from "../../model/images.ts";
+import type { Oracle } from "../../model/oracle.ts";
 import type { World } from "../../world.ts";
-import type { Findings } from "../findings.ts";
 
 /** Twice the longest pause between two attempts at a copy. */
 const PLACED_MS_MAX = 120_000;

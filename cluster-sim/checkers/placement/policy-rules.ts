@@ -8,11 +8,11 @@ import { isNever } from "../../../shared/policy/evaluate.ts";
 import { DEFAULT_POLICY, mergeConflicting, type Policy, parsePolicy } from "../../../shared/policy/policy.ts";
 import { POLICY_NAME } from "../../../shared/policy/stored-policy.ts";
 import type { NodeHost } from "../../host/node-host.ts";
-import type { Story } from "../../runner/story.ts";
-import { imageOf, imageWith, manifestsIn } from "../../workload/images.ts";
-import type { Oracle } from "../../workload/oracle.ts";
-import { policyOf, policyOfBuilds, RESTRICTED, restrictionsOf } from "../../workload/policies.ts";
-import type { Findings } from "../findings.ts";
+import type { Findings } from "../../model/findings.ts";
+import { imageOf, imageWith, manifestsIn } from "../../model/images.ts";
+import type { Oracle } from "../../model/oracle.ts";
+import { policyOf, policyOfBuilds, RESTRICTED, restrictionsOf } from "../../model/policies.ts";
+import type { Story } from "../../stories/story.ts";
 
 export type PolicyRulesDeps = {
   readonly story: Story;

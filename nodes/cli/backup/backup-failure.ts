@@ -1,6 +1,6 @@
 import { BlobStoreUnavailableError, DiskFullError, DurabilityError } from "../../../shared/disk-errors.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
-import { DataDirectoryError } from "../../platform/data-directory/data-directory-error.ts";
+import { DataDirectoryError } from "../../platform/files/data-directory-error.ts";
 import { ContentMismatchError } from "../images/verified.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { fileFailure } from "../terminal/file-failure.ts";

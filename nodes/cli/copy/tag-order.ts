@@ -9,7 +9,7 @@ import { isSupported } from "../../../shared/oci/descriptor.ts";
 import { isImageConfigMediaType } from "../../../shared/oci/media-types.ts";
 import type { ImageReader } from "../images/image.ts";
 import { manifestIn } from "../images/transfer.ts";
-import { jsonIn } from "../remote/http/message.ts";
+import { jsonIn } from "../json-in.ts";
 
 /** Reproducible builds give a fixed date from long before there were images, such as 1970 or 1980. */
 const BUILT_MS_MIN = Date.UTC(2010, 0);

@@ -9,7 +9,7 @@ import { join } from "node:path";
 
 import { readMaterial } from "../../platform/tls/certificate-files.ts";
 import { AUTHORITY_NAME, filesOf, saveCertificate, tlsConfigOf } from "../../platform/tls/certificate-folder.ts";
-import type { HttpClientOptions } from "../remote/http/client.ts";
+import type { HttpClientOptions } from "../remote/client.ts";
 
 const AUTHORITY_DAYS = 3650;
 const NODE_DAYS = 365;

@@ -4,7 +4,7 @@ import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts"
 import type { ImageReader, ImageWriter } from "../images/image.ts";
 import { sampleImage } from "../images/sample-image.ts";
 import { manifestIn, transferImage } from "../images/transfer.ts";
-import { HttpClient } from "../remote/http/client.ts";
+import { HttpClient } from "../remote/client.ts";
 import type { HttpRequest, HttpResponse } from "../remote/http/message.ts";
 import { ManagementClient } from "../remote/management-client.ts";
 import { byTag, RegistryClient } from "../remote/registry-client.ts";

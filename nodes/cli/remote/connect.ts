@@ -12,7 +12,7 @@ import { type Session, variable } from "../terminal/session.ts";
 import { safeText } from "../terminal/table.ts";
 import type { Credentials } from "./auth/credentials.ts";
 import { findCredentials } from "./auth/docker-config.ts";
-import { HttpClient } from "./http/client.ts";
+import { HttpClient } from "./client.ts";
 import { defaultServer, hostnameOf, parseServer } from "./server-address.ts";
 
 export type WireSetting = WireOptions & { readonly quiet?: true };

@@ -1,6 +1,7 @@
 /** Reads lists that come in pages. Source: distribution-spec, "Listing Tags". */
 import { isJsonArray, isJsonObject } from "../../../shared/encoding/json.ts";
-import { type HttpResponse, jsonIn, protocolFailure, resolveLink } from "./http/message.ts";
+import { jsonIn } from "../json-in.ts";
+import { type HttpResponse, protocolFailure, resolveLink } from "./http/message.ts";
 
 /** Some registries send everything at once, whatever the page size. */
 const PAGE_BYTES_MAX = 64 * 1024 * 1024;

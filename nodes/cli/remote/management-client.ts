@@ -24,9 +24,10 @@ import {
 import { type HistoryJson, HistorySchema } from "../../../shared/api/repositories.ts";
 import { type VerifyOutcomeJson, VerifyOutcomeSchema, type VerifyRequestJson } from "../../../shared/api/verify.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import { jsonIn } from "../json-in.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
-import type { HttpClient } from "./http/client.ts";
-import { displayUrl, type HttpRequest, type HttpResponse, jsonIn } from "./http/message.ts";
+import type { HttpClient } from "./client.ts";
+import { displayUrl, type HttpRequest, type HttpResponse } from "./http/message.ts";
 import { failureOf } from "./http/response-failure.ts";
 
 const ANSWER_BYTES_MAX = 16 * 1024 * 1024;

@@ -9,8 +9,8 @@ import { readManifest, referrerDescriptorOf } from "../../../shared/oci/manifest
 import { OCI_IMAGE_INDEX } from "../../../shared/oci/media-types.ts";
 import { parseTag, type Reference, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type { ManifestContent } from "../images/image.ts";
+import { jsonIn } from "../json-in.ts";
 import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
-import { jsonIn } from "./http/message.ts";
 import { byTag, type RegistryClient } from "./registry-client.ts";
 
 export type Repository = { readonly client: RegistryClient; readonly repo: RepositoryName };

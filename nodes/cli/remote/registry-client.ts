@@ -14,16 +14,10 @@ import {
 } from "../../../shared/oci/media-types.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { BlobArrival, BlobOffer, ManifestContent } from "../images/image.ts";
+import { jsonIn } from "../json-in.ts";
 import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
-import type { HttpClient } from "./http/client.ts";
-import {
-  displayUrl,
-  type HttpRequest,
-  type HttpResponse,
-  jsonIn,
-  protocolFailure,
-  resolveLink,
-} from "./http/message.ts";
+import type { HttpClient } from "./client.ts";
+import { displayUrl, type HttpRequest, type HttpResponse, protocolFailure, resolveLink } from "./http/message.ts";
 import { UnreachableError } from "./http/network-failure.ts";
 import { failureOf } from "./http/response-failure.ts";
 import { listNames, readPage } from "./listing.ts";

@@ -3,7 +3,7 @@ import { type Digest, hexOf, isDigest } from "../../../shared/oci/digest.ts";
 import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import { forEachAbortable } from "../concurrently.ts";
 import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
-import type { HttpClient } from "./http/client.ts";
+import type { HttpClient } from "./client.ts";
 import { ManagementClient } from "./management-client.ts";
 import { byTag, RegistryClient } from "./registry-client.ts";
 

@@ -17,6 +17,7 @@ import type { ImageFeed } from "../images/image-feed.ts";
 import type { FeedPage } from "../images/subscriber.ts";
 import type { Subscription } from "../images/subscription.ts";
 import { otherMembers } from "../membership/other-members.ts";
+import { owningPeer } from "../membership/owning-peer.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
@@ -120,9 +121,7 @@ export class ResidentEvents {
 
   #otherOwnerOf({ digest }: Image): ReachablePeer | undefined {
     const { map, self, directory } = this.#deps;
-    const reachable = new Map(directory.reachable().map((peer) => [peer.nodeInfo.node, peer]));
-    const owner = map.ring.nodesFor(self.region, digest).find((node) => node === self.node || reachable.has(node));
-    return owner === undefined ? undefined : reachable.get(owner);
+    return owningPeer({ kind: "digest", ring: map.ring, region: self.region, digest }, self, directory.reachable());
   }
 
   /** Returns whether the owner was told. */

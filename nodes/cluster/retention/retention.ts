@@ -14,13 +14,13 @@ import { RETENTION_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { ACTOR_LENGTH_MAX } from "../../../shared/limits.ts";
-import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Ring } from "../../protocol/placement.ts";
+import { ownersOf } from "../../protocol/placement.ts";
 import { type Expired, namesOf } from "../../protocol/retention.ts";
 import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import { currentRing } from "../membership/current-ring.ts";
@@ -171,11 +171,8 @@ export class Retention {
   }
 
   #isResponsible(repo: RepositoryName): boolean {
-    const ring = this.#ring();
-    const [region] = ring.regionsFor(repo);
-    return (
-      region !== undefined && ring.nodesFor(region, digestOf(Buffer.from(repo)))[0] === this.#deps.metadata.self.node
-    );
+    const { membership, metadata } = this.#deps;
+    return ownersOf({ kind: "repository", ring: this.#ring(), repo }, membership.members())[0] === metadata.self.node;
   }
 
   /** Returns the top level of what has expired, if this node is to delete it. */

@@ -4,10 +4,11 @@
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { type ClusterMember, isOfCluster } from "../../../shared/cluster/member.ts";
-import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
+import { ownersOf } from "../../protocol/placement.ts";
 
 export const SCANNER_FEATURE = "scanner";
 
@@ -24,20 +25,13 @@ export function scannersFor(
   return members.filter((member) => hasScanner(member) && !isNever(policy, repo, member.region));
 }
 
-/**
- * Returns the live scanners, the owner first: by rendezvous hashing, with those ahead whose region took the push and so
- * has the layers. Each failed attempt passes the image on to the next.
- */
+/** Returns the live scanners, the owner first. Each failed attempt passes the image on to the next. */
 export function scanOrder(
   scanners: readonly ClusterMember[],
   image: { readonly digest: Digest; readonly pushedIn: string; readonly failures: number },
 ): readonly NodeId[] {
-  const sortKey = ({ node, region }: ClusterMember): string =>
-    `${region === image.pushedIn ? 0 : 1} ${digestOf(Buffer.from(`${node} ${image.digest}`))}`;
-  const nodes = scanners
-    .filter(({ status }) => status === "alive")
-    .toSorted((left, right) => (sortKey(left) < sortKey(right) ? -1 : 1))
-    .map(({ node }) => node);
+  const alive = scanners.filter(({ status }) => status === "alive");
+  const nodes = ownersOf({ kind: "scan", ...image }, alive);
   const first = image.failures % Math.max(1, nodes.length);
   return [...nodes.slice(first), ...nodes.slice(0, first)];
 }

@@ -5,6 +5,7 @@
 import type { NodeIdentity, Region } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Ring } from "../../protocol/placement.ts";
+import { owningPeer } from "../membership/owning-peer.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 
 export type GatewayDeps = {
@@ -22,9 +23,5 @@ export function neighbours(directory: GatewayDeps["directory"], region: Region):
 export function gatewayFor({ self, directory, ring }: GatewayDeps, digest: Digest): ReachablePeer | undefined {
   const peers = neighbours(directory, self.region);
   if (peers.length === 0) return undefined;
-  for (const node of ring().nodesFor(self.region, digest)) {
-    const peer = peers.find(({ nodeInfo }) => nodeInfo.node === node);
-    if (peer !== undefined || node === self.node) return peer;
-  }
-  return undefined;
+  return owningPeer({ kind: "digest", ring: ring(), region: self.region, digest }, self, peers);
 }

@@ -1,7 +1,7 @@
 import { EventSourceParserStream } from "eventsource-parser/stream";
 import type { EventJson } from "../../../shared/api/events.ts";
-import { refreshQueries, repeatWhileVisible } from "../state/refresh.ts";
 import { send, withQuery } from "./http.ts";
+import { refreshQueries, repeatWhileVisible } from "./refresh.ts";
 
 const KEPT_MAX = 50;
 const RECONNECT_MS = 2_000;

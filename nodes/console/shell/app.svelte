@@ -1,8 +1,8 @@
 <script lang="ts">
+  import { refreshQueries } from "../api/refresh.ts";
   import { session } from "../api/session.svelte.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
-  import { refreshQueries } from "../state/refresh.ts";
   import Loaded from "../ui/loaded.svelte";
   import Header from "./header.svelte";
   import Overlays from "./overlays.svelte";

@@ -1,5 +1,5 @@
 import { apiErrorOf } from "../api/http.ts";
-import { refreshQueries } from "./refresh.ts";
+import { refreshQueries } from "../api/refresh.ts";
 
 const NOTICE_MS = 6_000;
 

@@ -1,5 +1,5 @@
 import { type ApiError, apiErrorOf } from "../api/http.ts";
-import { repeatWhileVisible } from "./refresh.ts";
+import { repeatWhileVisible } from "../api/refresh.ts";
 
 const EVERY_MS = 4_000;
 

@@ -9,8 +9,8 @@ import { PageQuerySchema } from "../../../shared/api/fields.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { Undeleted } from "../../registry/undelete/restore-image.ts";
 import { pathParam, type Route } from "../request/call.ts";
+import { parsePage } from "../request/page.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
-import { parsePage } from "../response/page.ts";
 import { apiRoute } from "./api-route.ts";
 
 /** Each may cost a question to the peers. */

@@ -7,9 +7,9 @@ import {
 } from "../../../shared/api/images.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { type Call, pathParam, type Route } from "../request/call.ts";
+import { type PageRequest, parsePage } from "../request/page.ts";
 import { parseImage } from "../request/parse-image.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
-import { type PageRequest, parsePage } from "../response/page.ts";
 import { apiRoute } from "./api-route.ts";
 import { lastPullJson, pullCoverageJson } from "./last-pulls.ts";
 import { replicationJson } from "./replication.ts";

@@ -5,8 +5,8 @@ import { PAGE_ENTRIES_DEFAULT } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { isTag, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { pathParam, type Route } from "../request/call.ts";
+import { parsePage } from "../request/page.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
-import { parsePage } from "../response/page.ts";
 import { apiRoute } from "./api-route.ts";
 import { lastPullJson, pullCoverageJson } from "./last-pulls.ts";
 

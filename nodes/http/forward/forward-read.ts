@@ -16,12 +16,12 @@ import { isRepositoryName, isTag } from "../../../shared/oci/reference.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { ReadPlace } from "../../registry/consistency/nodes-ahead.ts";
 import type { Read } from "../../registry/consistency/read-behind.ts";
-import { withOwnRealm } from "../auth/challenge.ts";
 import type { MemoryBudget } from "../limits/memory-budget.ts";
 import { type Call, type HandlerDeps, headerOf, type Route } from "../request/call.ts";
+import { withOwnRealm } from "../request/challenge.ts";
+import type { Forwarder } from "../request/forwarder.ts";
 import { MAX_STALENESS, MIN_VERSION } from "../request/meridian-headers.ts";
 import { bytesReply, type Reply } from "../response/reply.ts";
-import type { Forwarder } from "./forwarder.ts";
 import { bytesIn, headersIn } from "./read-answer.ts";
 
 const REQUEST_HEADERS = ["accept", "if-match", "if-none-match", "range", MIN_VERSION, MAX_STALENESS] as const;

@@ -1,10 +1,10 @@
 import { Readable } from "node:stream";
 import { BODY_IDLE_MS_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { withOwnRealm } from "../auth/challenge.ts";
 import type { Call, HandlerDeps } from "../request/call.ts";
+import { withOwnRealm } from "../request/challenge.ts";
+import type { Destination } from "../request/forwarder.ts";
 import { bytesReply, type Reply } from "../response/reply.ts";
-import type { Destination } from "./forwarder.ts";
 import { bytesIn, headersIn } from "./read-answer.ts";
 
 const REQUEST_HEADERS = ["content-type", "content-length", "content-range", "content-encoding"] as const;

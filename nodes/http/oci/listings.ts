@@ -6,7 +6,7 @@ import { parseRepositoryName, type RepositoryName } from "../../../shared/oci/re
 import type { Referrer } from "../../storage/reader/lists.ts";
 import { type Call, type HandlerDeps, pathParam } from "../request/call.ts";
 import { stalenessHeaders } from "../request/meridian-headers.ts";
-import { linkToNext, parsePage } from "../response/page.ts";
+import { linkToNext, parsePage } from "../request/page.ts";
 import { bytesReply, type Headers, jsonReply, type Reply, withHeaders } from "../response/reply.ts";
 import { replyToError } from "../response/reply-error.ts";
 

@@ -3,7 +3,7 @@ import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Caller } from "../../../shared/auth/caller.ts";
 import type { Call, Route } from "../request/call.ts";
 import type { RequestSource } from "../request/request-source.ts";
-import type { Wire } from "../response/send-reply.ts";
+import type { Wire } from "./send-reply.ts";
 
 /** One request and its response. The pipeline fills in what it learns. */
 export class Exchange {

@@ -14,13 +14,13 @@ import { MemoryBudget } from "../limits/memory-budget.ts";
 import { cutOff } from "../limits/stop-parser.ts";
 import type { HandlerDeps, Listener } from "../request/call.ts";
 import { ClientGoneError, RequestBody } from "../request/request-body.ts";
-import { commonHeaders } from "../response/common-headers.ts";
 import { emptyReply, type Reply } from "../response/reply.ts";
 import { isFault, replyToError } from "../response/reply-error.ts";
-import { sendReply, type Wire } from "../response/send-reply.ts";
 import { type AccessLog, CLIENT_GONE, type Outcome } from "./access-log.ts";
+import { commonHeaders } from "./common-headers.ts";
 import type { Exchange } from "./exchange.ts";
 import type { Pipelining } from "./pipelining.ts";
+import { sendReply, type Wire } from "./send-reply.ts";
 
 export type ResponderDeps = {
   readonly listener: Listener;

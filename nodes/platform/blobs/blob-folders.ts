@@ -13,8 +13,8 @@ import { join } from "node:path";
 import { invariant } from "../../../shared/invariant.ts";
 import { algorithmOf, DIGEST_ALGORITHMS, type Digest, hexOf, isDigest } from "../../../shared/oci/digest.ts";
 import type { StagingName } from "../../ports/staging.ts";
-import { DataDirectoryError } from "../data-directory/data-directory-error.ts";
-import { makeFolder, makeFolders, syncFolder } from "../data-directory/folders.ts";
+import { DataDirectoryError } from "../files/data-directory-error.ts";
+import { makeFolder, makeFolders, syncFolder } from "../files/folders.ts";
 import { codeOf } from "../system/system-error.ts";
 
 const STAGING_NAME = /^[a-z0-9-]{1,64}$/;

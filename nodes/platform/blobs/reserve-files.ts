@@ -11,8 +11,8 @@ import { join } from "node:path";
 
 import { FREE_FILES_MIN, RESERVE_BYTES, RESERVE_PARTS } from "../../../shared/limits.ts";
 import type { Reserve } from "../../ports/reserve.ts";
-import { usingDisk } from "../data-directory/disk-failure.ts";
-import { makeFolder, PRIVATE_FILE, syncFolder } from "../data-directory/folders.ts";
+import { usingDisk } from "../files/disk-failure.ts";
+import { makeFolder, PRIVATE_FILE, syncFolder } from "../files/folders.ts";
 
 const PART_BYTES = RESERVE_BYTES / RESERVE_PARTS;
 const WRITE_BYTES = 1024 * 1024;

@@ -12,7 +12,7 @@ import type { FileHandle } from "node:fs/promises";
 import { invariant } from "../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Outlet } from "../../ports/blob-store.ts";
-import { failureOf } from "../data-directory/disk-failure.ts";
+import { failureOf } from "../files/disk-failure.ts";
 import type { FileSender } from "../sendfile/file-sender.ts";
 import type { BufferPool } from "./buffer-pool.ts";
 

@@ -15,10 +15,10 @@ import type { Kv } from "../../ports/kv.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { commitInGroups } from "../../storage/kv/commit-in-groups.ts";
 import { DATA_FORMAT, UPGRADES } from "../../storage/repair/upgrades.ts";
-import { DataDirectoryError } from "./data-directory-error.ts";
-import { usingDisk } from "./disk-failure.ts";
-import { makeFolder, syncFolder, writeWhole } from "./folders.ts";
-import { readJson, writeJson } from "./json-files.ts";
+import { DataDirectoryError } from "../files/data-directory-error.ts";
+import { usingDisk } from "../files/disk-failure.ts";
+import { makeFolder, syncFolder, writeWhole } from "../files/folders.ts";
+import { readJson, writeJson } from "../files/json-files.ts";
 
 const FILE = "format.json";
 const JOURNAL = "journal";

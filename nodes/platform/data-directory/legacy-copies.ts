@@ -12,7 +12,7 @@ import type { Remains } from "../../ports/row-store.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { decodeBatch } from "../../storage/kv/journal-record.ts";
 import { isSealed } from "../../storage/schema/envelope.ts";
-import { namesIn, syncFolder, writeWhole } from "./folders.ts";
+import { namesIn, syncFolder, writeWhole } from "../files/folders.ts";
 
 export const LEGACY_SPARES = join("blobs", "spares");
 const LEGACY_JOURNAL = join("blobs", "journal");

@@ -9,8 +9,8 @@ import { join } from "node:path";
 
 import { DiskFullError, DurabilityError } from "../../../shared/disk-errors.ts";
 import type { JournalFile, JournalFileEntry, JournalFiles } from "../../ports/journal-files.ts";
-import { usingDisk, withoutDescriptor } from "../data-directory/disk-failure.ts";
-import { makeFolder, PRIVATE_FILE, syncFolder } from "../data-directory/folders.ts";
+import { usingDisk, withoutDescriptor } from "../files/disk-failure.ts";
+import { makeFolder, PRIVATE_FILE, syncFolder } from "../files/folders.ts";
 import { codeOf } from "../system/system-error.ts";
 
 const READ_BYTES = 1024 * 1024;

@@ -30,9 +30,9 @@ import { JOURNAL_BULK_FACTOR, JOURNAL_SEGMENT_BYTES } from "../../../shared/limi
 import type { KvEntries, KvEntry, KvRange, KvWrite } from "../../ports/kv.ts";
 import type { Remains, RowStore, RowStorePlace } from "../../ports/row-store.ts";
 import { DamagedRowError } from "../../storage/schema/envelope.ts";
-import { stampAt } from "../blobs/file-stamp.ts";
-import { usingDisk } from "../data-directory/disk-failure.ts";
-import { makeFolder, PRIVATE_FILE, syncFolder } from "../data-directory/folders.ts";
+import { usingDisk } from "../files/disk-failure.ts";
+import { stampAt } from "../files/file-stamp.ts";
+import { makeFolder, PRIVATE_FILE, syncFolder } from "../files/folders.ts";
 import { codeOf } from "../system/system-error.ts";
 import { checkLogs } from "./level-logs.ts";
 import { damagedTables, hasStarted, notedDamaged } from "./level-tables.ts";

@@ -13,7 +13,7 @@
 import { access, type FileHandle, open, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { PRIVATE_FILE, readIfThere } from "../data-directory/folders.ts";
+import { PRIVATE_FILE, readIfThere } from "../files/folders.ts";
 import { codeOf } from "../system/system-error.ts";
 import { crc32c, masked } from "./crc32c.ts";
 import { decompressSnappy } from "./snappy.ts";

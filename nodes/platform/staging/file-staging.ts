@@ -17,8 +17,8 @@ import type { Digest, DigestAlgorithm } from "../../../shared/oci/digest.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
 import type { BlobFolders } from "../blobs/blob-folders.ts";
 import type { Incoming, SharedFile } from "../blobs/shared-file.ts";
-import { usingDisk } from "../data-directory/disk-failure.ts";
-import { syncFolder } from "../data-directory/folders.ts";
+import { usingDisk } from "../files/disk-failure.ts";
+import { syncFolder } from "../files/folders.ts";
 import { ReceivedBytes, type ReceivedBytesDeps } from "./received-bytes.ts";
 
 /**

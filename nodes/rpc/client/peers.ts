@@ -19,8 +19,6 @@ import { RPC_MESSAGE_BYTES_MAX, RPC_WINDOW_BYTES } from "../../../shared/limits.
 import type { NodeInfo, PeerAddress, PeerLink, Peers } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { CHUNK_MESSAGE_BYTES_MAX, chunkData } from "../blob-stream/chunk-message.ts";
-import { Http2Calls } from "../blob-stream/http2-calls.ts";
-import { openHttp2Transport } from "../blob-stream/http2-transport.ts";
 import {
   auditAnswerFromMessage,
   auditLaneRequestToMessage,
@@ -28,6 +26,7 @@ import {
   laneFrameFromMessage,
 } from "../codec/audit.ts";
 import { blobFoundFromMessage, haveRequestToMessage, readRequestToMessage } from "../codec/blobs.ts";
+import { CALLEE_HEADER, NODE_INFO_HEADER } from "../codec/caller.ts";
 import { nodeInfoFromMessage, nodeInfoToMessage, reportFromMessage } from "../codec/control.ts";
 import { bytes, milliseconds } from "../codec/fields.ts";
 import { collectAnswerFromMessage } from "../codec/gc.ts";
@@ -51,13 +50,14 @@ import {
   subscriberFrameToMessage,
 } from "../codec/replication.ts";
 import { storeCheckPageFromMessage } from "../codec/store-check.ts";
-import { CALLEE_HEADER, NODE_INFO_HEADER } from "../server/caller.ts";
 import { LinkTls, type StartTls } from "../tls/link-tls.ts";
 import type { PeerTls } from "../tls/peer-tls.ts";
 import { Calls } from "./calls.ts";
 import { Connection } from "./connection.ts";
 import { openGrpcTransport, SocketOwners } from "./grpc-transport.ts";
 import { HostResolver } from "./host-resolver.ts";
+import { Http2Calls } from "./http2-calls.ts";
+import { openHttp2Transport } from "./http2-transport.ts";
 import { tcpProbe } from "./tcp-probe.ts";
 
 const OPTIONS: ClientOptions = {

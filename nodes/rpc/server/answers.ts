@@ -17,10 +17,10 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { mapped } from "../../../shared/collections/mapped.ts";
 import type { NodeInfo, PeerCalls, PeerService } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import { callerOf } from "../codec/caller.ts";
 import { type MessageSink, type MessageSource, received, send } from "../codec/messages.ts";
 import { type Failure, failureOf, methodName, StatusError } from "../codec/status.ts";
 import { expectCertified, expectOpenToEvicted } from "../tls/authorize-peer.ts";
-import { callerOf } from "./caller.ts";
 
 export type AnswersDeps = {
   readonly self: NodeInfo;

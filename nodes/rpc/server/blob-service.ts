@@ -2,7 +2,6 @@ import type { BlobsHandlers } from "../../../proto/gen/meridian/v1/Blobs.ts";
 import type { Chunk } from "../../../proto/gen/meridian/v1/Chunk.ts";
 import { encodeVersionVector } from "../../../shared/crdt/version-vector.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
-import { chunkSink } from "../blob-stream/chunk-sink.ts";
 import {
   bandwidthRequestFromMessage,
   blobFoundToMessage,
@@ -14,6 +13,7 @@ import { holdRequestFromMessage } from "../codec/hold.ts";
 import { purgeAnswerToMessage, purgeStepFromMessage } from "../codec/purge.ts";
 import { storeCheckRequestFromMessage } from "../codec/store-check.ts";
 import type { Answers } from "./answers.ts";
+import { chunkSink } from "./chunk-sink.ts";
 
 export function blobService(answers: Answers): BlobsHandlers {
   return {

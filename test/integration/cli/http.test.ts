@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type AddressInfo, connect } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
-import { HttpClient } from "../../../nodes/cli/remote/http/client.ts";
+import { HttpClient } from "../../../nodes/cli/remote/client.ts";
 import { type Body, resolveLink } from "../../../nodes/cli/remote/http/message.ts";
 import { ManagementClient } from "../../../nodes/cli/remote/management-client.ts";
 import { RegistryClient } from "../../../nodes/cli/remote/registry-client.ts";

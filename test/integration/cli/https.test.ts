@@ -2,7 +2,7 @@
 import { getCACertificates, setDefaultCACertificates } from "node:tls";
 import { afterEach, describe, expect, test } from "vitest";
 
-import { HttpClient } from "../../../nodes/cli/remote/http/client.ts";
+import { HttpClient } from "../../../nodes/cli/remote/client.ts";
 import { CliError } from "../../../nodes/cli/terminal/cli-error.ts";
 import { CERTIFICATE, serveTls } from "../../support/fixtures/tls-server.ts";
 import { rejectionOf } from "../../support/thrown-by.ts";

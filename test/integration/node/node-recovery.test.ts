@@ -4,11 +4,11 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
+import { UNCAUGHT } from "../../support/bugs/torture-bugs.ts";
 import { eventually } from "../../support/eventually.ts";
 import { config, digestOf, image, layer, noise } from "../../support/fixtures/oci-fixtures.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 import { meridian, type StartStore, type StoreProcess } from "../../support/torture/harness/store-process.ts";
-import { UNCAUGHT } from "../../support/torture/planted-bugs.ts";
 
 /** Generous, because each node is a process, and a busy machine is slow to start one. */
 const TIMEOUT_MS = 300_000;

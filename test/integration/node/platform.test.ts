@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 
 import { openDataDirectory } from "../../../nodes/platform/data-directory/data-directory.ts";
-import { DataDirectoryError } from "../../../nodes/platform/data-directory/data-directory-error.ts";
+import { DataDirectoryError } from "../../../nodes/platform/files/data-directory-error.ts";
 import { SILENT } from "../../support/fixtures/metadata-fixture.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 

@@ -5,8 +5,8 @@ import { createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 
-import { descriptorOf } from "../../../nodes/http/response/body-writer.ts";
-import { FileDisk } from "../../../nodes/platform/blobs/file-disk.ts";
+import { descriptorOf } from "../../../nodes/http/server/body-writer.ts";
+import { FileDisk } from "../../../nodes/platform/data-directory/file-disk.ts";
 import { SENT_BY_SYSTEM_MAX } from "../../../nodes/platform/sendfile/file-sender.ts";
 import type { Outlet, StoredBlob } from "../../../nodes/ports/blob-store.ts";
 import { invariant } from "../../../shared/invariant.ts";

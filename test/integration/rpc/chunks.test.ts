@@ -1,11 +1,11 @@
 import { PassThrough } from "node:stream";
 import { describe, expect, test } from "vitest";
 import { CHUNK_MESSAGE_BYTES_MAX, chunkData, chunkHead } from "../../../nodes/rpc/blob-stream/chunk-message.ts";
-import { chunkSink } from "../../../nodes/rpc/blob-stream/chunk-sink.ts";
 import { MessageAssembler } from "../../../nodes/rpc/blob-stream/message-assembler.ts";
 import { MalformedMessageError } from "../../../nodes/rpc/codec/fields.ts";
 import { loadProto } from "../../../nodes/rpc/codec/load-proto.ts";
 import { send } from "../../../nodes/rpc/codec/messages.ts";
+import { chunkSink } from "../../../nodes/rpc/server/chunk-sink.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
 import { framed } from "../../support/clients/raw-grpc.ts";
 import { calls, collect, LAYER, NEVER, Rpc } from "../../support/fixtures/rpc-fixture.ts";

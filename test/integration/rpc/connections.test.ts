@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { LinkDirection } from "../../../cluster-sim/lab/link-direction.ts";
 import { LinkProxy } from "../../../cluster-sim/lab/link-proxy.ts";
 import type { PeerLink } from "../../../nodes/ports/peers.ts";
-import { openHttp2Transport } from "../../../nodes/rpc/blob-stream/http2-transport.ts";
+import { openHttp2Transport } from "../../../nodes/rpc/client/http2-transport.ts";
 import { parseHostPort } from "../../../shared/host-port.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";

@@ -1,5 +1,5 @@
 import { afterAll, expect, test } from "vitest";
-import { EACH_SHAPE, imageOfShape, pushShaped } from "../../support/fixtures/image-shapes.ts";
+import { EACH_SHAPE, imageOfShape, pushShaped } from "../../support/clients/image-shapes.ts";
 import { applyPolicy } from "../../support/fixtures/lazy-policy.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";

@@ -11,7 +11,6 @@ import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-folders.ts"
 import { SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { type } from "../../support/clients/cli-session.ts";
-import { expectStatus, type RegistryClient } from "../../support/clients/registry-client.ts";
 import {
   EACH_SHAPE,
   imageOfShape,
@@ -19,7 +18,8 @@ import {
   type Shape,
   type ShapedImage,
   shapes,
-} from "../../support/fixtures/image-shapes.ts";
+} from "../../support/clients/image-shapes.ts";
+import { expectStatus, type RegistryClient } from "../../support/clients/registry-client.ts";
 import { applyPolicy } from "../../support/fixtures/lazy-policy.ts";
 import type { Content } from "../../support/fixtures/oci-fixtures.ts";
 import { sample, sampleSeeds } from "../../support/runner/effort.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { runStory } from "../../../cluster-sim/runner/run.ts";
-import { drawStory } from "../../../cluster-sim/runner/story.ts";
+import { drawStory } from "../../../cluster-sim/stories/story.ts";
 import { effort, IS_SOAK, sampleSeeds } from "../../support/runner/effort.ts";
 
 const EXAMINED = ["account", "password", "token", "key", "right"].map((what) => `ended ${what}s examined`);

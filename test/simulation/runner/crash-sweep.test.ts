@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 
 import type { Fault } from "../../../cluster-sim/faults/faults.ts";
 import { runStory } from "../../../cluster-sim/runner/run.ts";
-import type { Story } from "../../../cluster-sim/runner/story.ts";
+import type { Story } from "../../../cluster-sim/stories/story.ts";
 import { ask, every, N1, N2, push, told } from "../../../cluster-sim/stories/telling.ts";
 import { sample } from "../../support/runner/effort.ts";
 

@@ -1,9 +1,9 @@
 /** Whole nodes whose data directory was restored, wiped or copied, or whose process was suspended, in short stories. */
 import { describe, expect, test } from "vitest";
 import type { Fault } from "../../../cluster-sim/faults/faults.ts";
+import type { Place, Settings, WorkKind } from "../../../cluster-sim/model/settings.ts";
+import type { WorkStep } from "../../../cluster-sim/model/work-plan.ts";
 import { type RunOutcome, runStory } from "../../../cluster-sim/runner/run.ts";
-import type { Place, Settings, WorkKind } from "../../../cluster-sim/runner/settings.ts";
-import type { WorkStep } from "../../../cluster-sim/workload/work-plan.ts";
 import { type NodeId, parseNodeId } from "../../../shared/cluster/identity.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 

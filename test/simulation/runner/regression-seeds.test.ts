@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { Scenario } from "../../../cluster-sim/runner/settings.ts";
+import type { Scenario } from "../../../cluster-sim/model/settings.ts";
 import { sample } from "../../support/runner/effort.ts";
 import { findingsOf } from "../../support/simulated/simulate.ts";
 

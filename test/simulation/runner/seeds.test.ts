@@ -1,7 +1,7 @@
 /** Runs the simulator over fixed lists of seeds, as `make sim` does. */
 import { availableParallelism } from "node:os";
 import { describe, expect, test } from "vitest";
-import { RARE_PROBES, RELEASE_PROBES } from "../../../cluster-sim/runner/probes.ts";
+import { RARE_PROBES, RELEASE_PROBES } from "../../../cluster-sim/model/probes.ts";
 import { effort, IS_SOAK, sampleSeeds } from "../../support/runner/effort.ts";
 import { findingsOf, simulate } from "../../support/simulated/simulate.ts";
 

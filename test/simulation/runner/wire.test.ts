@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import { runStory } from "../../../cluster-sim/runner/run.ts";
-import { drawStory } from "../../../cluster-sim/runner/story.ts";
+import { drawStory } from "../../../cluster-sim/stories/story.ts";
 import { sampleSeeds } from "../../support/runner/effort.ts";
 import { grpcWire } from "../../support/simulated/grpc-wire.ts";
 

@@ -4,8 +4,8 @@
  * switch for them.
  */
 
-import type { Invariant } from "../../../cluster-sim/checkers/findings.ts";
-import type { Scenario } from "../../../cluster-sim/runner/settings.ts";
+import type { Invariant } from "../../../cluster-sim/model/findings.ts";
+import type { Scenario } from "../../../cluster-sim/model/settings.ts";
 import { ACCOUNT_BUGS } from "./account-bugs.ts";
 import { PLACEMENT_BUGS } from "./placement-bugs.ts";
 import { RELEASE_BUGS } from "./release-bugs.ts";

@@ -7,8 +7,8 @@ import path from "node:path";
 import process from "node:process";
 import { pathToFileURL } from "node:url";
 import { isMainThread } from "node:worker_threads";
-import { CHANGES } from "../torture/planted-bugs.ts";
 import { DELIBERATE_BUGS, type SourceChange } from "./deliberate-bugs.ts";
+import { CHANGES } from "./torture-bugs.ts";
 
 /** Differs from every exit code of the simulator. */
 const EXIT_DOES_NOT_FIT = 70;

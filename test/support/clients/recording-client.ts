@@ -3,8 +3,9 @@
  * Checkers judge this history afterwards. Two violations it reports at once: a running node that refuses a write (I21),
  * and bytes that don't match their digest (I12).
  */
-import type { Findings } from "../../../cluster-sim/checkers/findings.ts";
+
 import type { Answered } from "../../../cluster-sim/checkers/history.ts";
+import type { Findings } from "../../../cluster-sim/model/findings.ts";
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { encodeCausalToken, parseCausalToken } from "../../../shared/crdt/causal-token.ts";
 import type { RegisterKey } from "../../../shared/crdt/register.ts";

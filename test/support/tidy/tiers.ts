@@ -65,6 +65,7 @@ const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: rea
   { packages: /^(?:vitest|fast-check|testcontainers|playwright-core|axe-core|oidc-provider|ajv)$/, paths: ["test/"] },
   { packages: /^typebox$/, paths: ["test/", "shared/", "nodes/http/", "nodes/cli/", "cluster-sim/lab/"] },
   { packages: /^(?:picomatch|yaml)$/, paths: ["shared/", "test/support/fixtures/"] },
+  { packages: /^(?:p-map|fastest-levenshtein)$/, paths: ["shared/"] },
   { packages: /^lru-cache$/, paths: ["shared/", "nodes/"] },
   { packages: /^undici$/, paths: ["nodes/cli/", "nodes/http/", "nodes/platform/", "test/"] },
   { packages: /^(?:@peculiar\/x509|reflect-metadata)$/, paths: ["nodes/platform/"] },

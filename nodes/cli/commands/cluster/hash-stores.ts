@@ -5,7 +5,7 @@ import { formatSize } from "../../../../shared/units.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError } from "../../terminal/cli-error.ts";
 import { safeText } from "../../terminal/table.ts";
-import { counted } from "./copies-text.ts";
+import { counted } from "../copies-text.ts";
 
 const PROGRESS_EVERY_MS = 5_000;
 

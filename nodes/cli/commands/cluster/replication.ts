@@ -8,7 +8,7 @@ import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
-import { imageCopiesText } from "./copies-text.ts";
+import { imageCopiesText } from "../copies-text.ts";
 
 const COLUMNS: readonly Column[] = [
   { title: "REGION" },

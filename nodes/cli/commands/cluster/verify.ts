@@ -15,7 +15,7 @@ import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
-import { copiesText, counted } from "./copies-text.ts";
+import { copiesText, counted } from "../copies-text.ts";
 import { hashStores } from "./hash-stores.ts";
 
 /** Added to `--timeout`, because the node may have to read its whole state before it answers. */

@@ -8,7 +8,7 @@ import { note, printResult } from "../../terminal/output.ts";
 import { confirm, isInteractive } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
-import { counted } from "../cluster/copies-text.ts";
+import { counted } from "../copies-text.ts";
 import { tagsOfManifest } from "../tags/provenance.ts";
 
 type RmOptions = OutputOptions & WireOptions & { readonly yes?: true; readonly all?: true };

@@ -1,9 +1,9 @@
 import type { Command } from "commander";
 import { isJsonObject, type JsonObject } from "../../../../shared/encoding/json.ts";
+import { jsonIn } from "../../json-in.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findCredentials } from "../../remote/auth/docker-config.ts";
 import { httpClientFor, resolveServer } from "../../remote/connect.ts";
-import { jsonIn } from "../../remote/http/message.ts";
 import { RegistryClient } from "../../remote/registry-client.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";

@@ -7,10 +7,11 @@ import { writeCrashReport } from "../../../platform/process/crash-report.ts";
 import { createLog, type Log } from "../../../platform/telemetry/log.ts";
 import { rescueConfig } from "../../../server/rescue.ts";
 import { type RunningNode, runNode } from "../../../server/run-node.ts";
+import { StartError } from "../../../server/start-error.ts";
 import { loadConfig } from "../../config/load-config.ts";
 import { expectNoDataBeside } from "../../config/misplaced-data.ts";
 import { examples } from "../../options.ts";
-import { EXIT } from "../../terminal/cli-error.ts";
+import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import type { Session } from "../../terminal/session.ts";
 
 type ServeOptions = {
@@ -67,6 +68,8 @@ async function serve(options: ServeOptions, session: Session): Promise<void> {
       if (!isOver) node = await runNode(node.config, log);
     }
     log.log("info", "the node has stopped");
+  } catch (cause) {
+    throw cause instanceof StartError ? new CliError({ ...cause.failure, exitCode: EXIT[cause.failure.kind] }) : cause;
   } finally {
     log.flush();
   }

@@ -7,7 +7,7 @@ import { isSupported } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { Manifest } from "../../../../shared/oci/manifest.ts";
 import { manifestIn } from "../../images/transfer.ts";
-import { jsonIn } from "../../remote/http/message.ts";
+import { jsonIn } from "../../json-in.ts";
 import type { ManagedImage } from "../../remote/managed-image.ts";
 import { byDigest } from "../../remote/registry-client.ts";
 import type { RegistryImage } from "../../remote/registry-image.ts";

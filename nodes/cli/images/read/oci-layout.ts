@@ -14,7 +14,7 @@ import {
 import { digestOf, hasDigest } from "../../../../shared/oci/digest.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
 import { OCI_IMAGE_INDEX } from "../../../../shared/oci/media-types.ts";
-import { jsonIn } from "../../remote/http/message.ts";
+import { jsonIn } from "../../json-in.ts";
 import type { ImageReader, ManifestContent } from "../image.ts";
 import { damaged } from "../image-failure.ts";
 import { verified } from "../verified.ts";

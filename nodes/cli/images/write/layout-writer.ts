@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../../shared/encoding/json.ts";
 import { DIGEST_ALGORITHMS } from "../../../../shared/oci/digest.ts";
 import { OCI_IMAGE_INDEX } from "../../../../shared/oci/media-types.ts";
-import { makeFolders } from "../../../platform/data-directory/folders.ts";
+import { makeFolders } from "../../../platform/files/folders.ts";
 import { replaceFile, withFileLock } from "../../shared-file.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { withFileFailure } from "../../terminal/file-failure.ts";

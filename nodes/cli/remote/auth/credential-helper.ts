@@ -2,9 +2,9 @@
 import { execFile } from "node:child_process";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import { codeOf } from "../../../platform/system/system-error.ts";
+import { jsonIn } from "../../json-in.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import type { Session } from "../../terminal/session.ts";
-import { jsonIn } from "../http/message.ts";
 import type { Credentials } from "./credentials.ts";
 
 /** Long enough for a person to unlock a keychain. */

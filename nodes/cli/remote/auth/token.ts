@@ -1,11 +1,11 @@
 /** Gets a Bearer token. Source: distribution, "Token Authentication Specification" and "OAuth2 Token Authentication". */
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
+import { jsonIn } from "../../json-in.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import {
   basicAuthorization,
   displayUrl,
   type HttpRequest,
-  jsonIn,
   protocolFailure,
   resolveLink,
   type Send,

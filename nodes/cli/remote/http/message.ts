@@ -1,6 +1,4 @@
 /** Requests and responses, as the command line sees them. */
-import { parseJson } from "../../../../shared/encoding/json.ts";
-import { MANIFEST_JSON_DEPTH_MAX } from "../../../../shared/limits.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 
 export type Body =
@@ -41,15 +39,6 @@ export function resolveLink({ url }: Pick<HttpResponse, "url">, link: string): U
   if (target?.protocol === "https:" || (target?.protocol === "http:" && url.protocol === "http:")) return target;
   const problem = target?.protocol === "http:" ? "a URL without encryption" : "something that is not a URL";
   throw protocolFailure(url, `${url.host} redirects to ${problem}`);
-}
-
-/** Parses a body; `undefined` when it is not JSON. */
-export function jsonIn(bytes: Uint8Array): unknown {
-  try {
-    return parseJson(bytes, MANIFEST_JSON_DEPTH_MAX);
-  } catch {
-    return undefined;
-  }
 }
 
 /** Milliseconds that `Retry-After` asks for, given in seconds or as a date (RFC 9110, 10.2.3). */

@@ -12,6 +12,7 @@ import { bandwidthLimitAt } from "../../../../shared/policy/sections/bandwidth.t
 import type { Clock } from "../../../ports/clock.ts";
 import type { Timers } from "../../../ports/timers.ts";
 import { TokenBucket } from "../../../protocol/token-bucket.ts";
+import { owningPeer } from "../../membership/owning-peer.ts";
 import type { PeerDirectory } from "../../membership/peer-directory.ts";
 import { within } from "../../runtime/deadline.ts";
 import { neighbours } from "../gateway.ts";
@@ -71,9 +72,7 @@ export class BandwidthLimiter {
 
   async #reserveAtCoordinator(target: Region, signal: AbortSignal): Promise<number> {
     const { self, directory, timers } = this.#deps;
-    const [coordinator] = neighbours(directory, self.region)
-      .filter(({ nodeInfo }) => nodeInfo.node < self.node)
-      .toSorted((left, right) => (left.nodeInfo.node < right.nodeInfo.node ? -1 : 1));
+    const coordinator = owningPeer({ kind: "singleton" }, self, neighbours(directory, self.region));
     if (coordinator === undefined) return this.reserve(target);
     try {
       const reserve = async (limit: AbortSignal): Promise<number> =>

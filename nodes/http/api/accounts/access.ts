@@ -21,8 +21,8 @@ import { pageOf } from "../../../registry/lists/list-page.ts";
 import { authorize } from "../../auth/authorize.ts";
 import type { Principal } from "../../auth/principal.ts";
 import type { HandlerDeps, Route } from "../../request/call.ts";
+import { parsePage } from "../../request/page.ts";
 import { authorJson, defined } from "../../response/json-fields.ts";
-import { parsePage } from "../../response/page.ts";
 import { apiRoute } from "../api-route.ts";
 
 export const ACCESS_ROUTES: readonly Route[] = [

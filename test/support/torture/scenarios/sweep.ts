@@ -8,7 +8,7 @@
  */
 import { mkdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
-
+import { STEADY_WRITES } from "../../bugs/torture-bugs.ts";
 import { noise } from "../../fixtures/oci-fixtures.ts";
 import { type Answered, CanonicalPush, isClear } from "../harness/canonical-push.ts";
 import { inspect, spotCheck } from "../harness/inspection.ts";
@@ -16,7 +16,6 @@ import { type Fault, Oracle } from "../harness/oracle.ts";
 import type { PowerDisk } from "../harness/power-disk.ts";
 import { meridian, type StoreProcess } from "../harness/store-process.ts";
 import { DISK_CALLS, type DiskCall, filesOpenBelow, type ThreadName, Tracer, threadsOf } from "../harness/tracing.ts";
-import { STEADY_WRITES } from "../planted-bugs.ts";
 
 export const SWEEP_FAULTS = ["kill", "power", "EIO", "ENOSPC"] as const;
 export type SweepFault = (typeof SWEEP_FAULTS)[number];

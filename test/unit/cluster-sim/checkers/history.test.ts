@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { Findings } from "../../../../cluster-sim/checkers/findings.ts";
 import { type Answered, checkHistory } from "../../../../cluster-sim/checkers/history.ts";
-import { Oracle } from "../../../../cluster-sim/workload/oracle.ts";
+import { Findings } from "../../../../cluster-sim/model/findings.ts";
+import { Oracle } from "../../../../cluster-sim/model/oracle.ts";
 import { parseNodeId, parseOrigin, parseRegion } from "../../../../shared/cluster/identity.ts";
 import { encodeCausalToken } from "../../../../shared/crdt/causal-token.ts";
 import { encodeChange, opOf } from "../../../../shared/crdt/change.ts";

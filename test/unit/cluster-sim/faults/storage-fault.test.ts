@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
-
-import { diskError, type StorageFault, WELL } from "../../../../cluster-sim/faults/storage-fault.ts";
 import { hostKv } from "../../../../cluster-sim/host/host-kv.ts";
+import { diskError, type StorageFault, WELL } from "../../../../cluster-sim/host/storage-fault.ts";
 import { SimDisk } from "../../../../cluster-sim/ports/sim-disk.ts";
 import { SimKv } from "../../../../cluster-sim/ports/sim-kv.ts";
 import { Prng } from "../../../../cluster-sim/prng.ts";

@@ -1,9 +1,9 @@
 /** The checkers of I6 and I20 by themselves: what they find, and what they let pass. */
 import { describe, expect, test } from "vitest";
 import { AuditSilence } from "../../../../cluster-sim/checkers/audit-silence.ts";
-import { Bounds } from "../../../../cluster-sim/checkers/bounds.ts";
-import { Findings } from "../../../../cluster-sim/checkers/findings.ts";
 import type { Fault } from "../../../../cluster-sim/faults/faults.ts";
+import { Bounds } from "../../../../cluster-sim/host/bounds.ts";
+import { Findings } from "../../../../cluster-sim/model/findings.ts";
 import { SimTelemetry } from "../../../../cluster-sim/ports/sim-telemetry.ts";
 import type { PublisherFrame, SubscriberFrame } from "../../../../nodes/ports/peers.ts";
 import { parseNodeId } from "../../../../shared/cluster/identity.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { EventLog } from "../../../../cluster-sim/network/event-log.ts";
 import { diagramOf } from "../../../../cluster-sim/report/diagram.ts";
-import { EventLog } from "../../../../cluster-sim/report/event-log.ts";
 import { runStory } from "../../../../cluster-sim/runner/run.ts";
 import { N1, N2, N3, push, sees, told } from "../../../../cluster-sim/stories/telling.ts";
 

@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
-
+import { SCENARIOS } from "../../../../cluster-sim/model/settings.ts";
 import { OrderError, readOrder, USAGE } from "../../../../cluster-sim/runner/command-line.ts";
-import { SCENARIOS } from "../../../../cluster-sim/runner/settings.ts";
 
 describe("the arguments of make sim", () => {
   test("select one seed of the swarm scenario, on one thread, by default", () => {

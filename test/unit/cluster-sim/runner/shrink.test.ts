@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { type StoryRunner, shrink } from "../../../../cluster-sim/runner/shrink.ts";
-import type { Story } from "../../../../cluster-sim/runner/story.ts";
 import { parseStory, StoryFileError, storyToText } from "../../../../cluster-sim/runner/story-file.ts";
+import type { Story } from "../../../../cluster-sim/stories/story.ts";
 import { N1, N2, N3, push, told } from "../../../../cluster-sim/stories/telling.ts";
 
 const FINDING = { invariant: "I1 convergence", what: "n2 shows nothing" } as const;

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { Oracle } from "../../../../cluster-sim/workload/oracle.ts";
+import { Oracle } from "../../../../cluster-sim/model/oracle.ts";
 import { parseNodeId, parseOrigin, parseRegion } from "../../../../shared/cluster/identity.ts";
 import { encodeChange, opOf } from "../../../../shared/crdt/change.ts";
 import { hlcOf } from "../../../../shared/crdt/hlc.ts";

@@ -3,7 +3,7 @@ import { createServer, type IncomingHttpHeaders } from "node:http";
 import { BlockList } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 
-import { Forwarder, linkLocalAddresses } from "../../../../nodes/http/forward/forwarder.ts";
+import { Forwarder, linkLocalAddresses } from "../../../../nodes/http/request/forwarder.ts";
 import { parseNodeId } from "../../../../shared/cluster/identity.ts";
 
 const REQUEST = {

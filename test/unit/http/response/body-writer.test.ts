@@ -13,9 +13,9 @@ import {
 import { LoopBudget } from "../../../../nodes/http/limits/loop-budget.ts";
 import { MemoryBudget } from "../../../../nodes/http/limits/memory-budget.ts";
 import { RequestBody } from "../../../../nodes/http/request/request-body.ts";
-import { descriptorOf } from "../../../../nodes/http/response/body-writer.ts";
 import type { Body } from "../../../../nodes/http/response/reply.ts";
-import { sendReply, type Wire } from "../../../../nodes/http/response/send-reply.ts";
+import { descriptorOf } from "../../../../nodes/http/server/body-writer.ts";
+import { sendReply, type Wire } from "../../../../nodes/http/server/send-reply.ts";
 import { systemClock } from "../../../../nodes/platform/system/system-clock.ts";
 import { codeOf } from "../../../../nodes/platform/system/system-error.ts";
 import { SystemTimers } from "../../../../nodes/platform/system/system-timers.ts";

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { stalenessHeaders } from "../../../../nodes/http/request/meridian-headers.ts";
+import { linkToNext, parsePage } from "../../../../nodes/http/request/page.ts";
 import { Query } from "../../../../nodes/http/request/target.ts";
 import {
   allowsRange,
@@ -8,7 +9,6 @@ import {
   strongDigestsOf,
   weakDigestsOf,
 } from "../../../../nodes/http/response/entity-tag.ts";
-import { linkToNext, parsePage } from "../../../../nodes/http/response/page.ts";
 import { PAGE_ENTRIES_MAX } from "../../../../shared/limits.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
 import { refusalOf, thrownBy } from "../../../support/thrown-by.ts";

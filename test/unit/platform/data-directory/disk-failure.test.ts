@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { usingDisk } from "../../../../nodes/platform/data-directory/disk-failure.ts";
+import { usingDisk } from "../../../../nodes/platform/files/disk-failure.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../../../shared/disk-errors.ts";
 
 function failingWith(code: string): () => Promise<never> {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { copiesText } from "../../../../../nodes/cli/commands/cluster/copies-text.ts";
+import { copiesText } from "../../../../../nodes/cli/commands/copies-text.ts";
 import type { CopiesJson } from "../../../../../shared/api/copies.ts";
 
 const UNCOUNTED: CopiesJson = { awaitingFirstPolicy: false, stale: true, images: [], paused: [], unreachable: [] };

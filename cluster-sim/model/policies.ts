@@ -1,0 +1,90 @@
+/**
+ * The policies of a run. All of them have the same rule for one repository, so that checkers know what must hold there
+ * whichever version a node has. The rules for the other repositories change with every edit.
+ */
+import { parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
+import type { PolicyDocument } from "../../shared/policy/policy.ts";
+import { Prng } from "../prng.ts";
+import type { Settings } from "./settings.ts";
+import type { WorkStep } from "./work-plan.ts";
+
+export const RESTRICTED = parseRepositoryName("restricted/app");
+/** Images from this number on are pushed to the restricted repository only. */
+const RESTRICTED_IMAGES_FROM = 100_000;
+const OPERATOR_KINDS = ["apply-policy", "push-image", "push-index", "pull"] as const;
+
+export const KEEP_PULLED_MS = 4_000;
+/** The policy with which a run of builds ends. It has no retention, which would delete while the checkers compare. */
+export const LAST_POLICY = -1;
+
+type Places = Pick<Settings, "places">;
+
+/** `barred` is the region that must never see the repository; there is none in a cluster of one region. */
+export function restrictionsOf(settings: Places): { readonly barred: string | undefined; readonly concern: number } {
+  const regions = regionsOf(settings);
+  return { barred: regions[1], concern: regions.length > 2 ? 2 : 1 };
+}
+
+/** Returns the same policy for the same number. */
+export function policyOf(number: number, settings: Places): PolicyDocument {
+  const prng = new Prng(number);
+  const regions = regionsOf(settings);
+  const { barred, concern } = restrictionsOf(settings);
+  const drawRule = (modes: readonly ("eager" | "lazy" | "never")[]) => {
+    const allowed = prng.pick(regions);
+    const drawn = regions.map((region) => [region, region === allowed ? "lazy" : prng.pick(modes)] as const);
+    const minRegions = prng.integer(1, drawn.filter(([, mode]) => mode !== "never").length);
+    return { regions: Object.fromEntries(drawn), copies: prng.integer(1, 2), minRegions };
+  };
+  return {
+    replication: [
+      {
+        match: RESTRICTED,
+        regions: { "*": prng.pick(["eager", "lazy"] as const), ...(barred === undefined ? {} : { [barred]: "never" }) },
+        writeConcern: { regions: concern, timeout: "3s", onTimeout: prng.pick(["fail", "degrade"] as const) },
+      },
+      { match: "shop/**", tags: "v1", ...drawRule(["eager", "lazy"]), minRegions: 1 },
+      { match: "shop/app1", ...drawRule(["eager", "lazy", "never"]) },
+    ],
+  };
+}
+
+/** `remaining` are the regions that have not left: a policy may name no other. */
+export function policyOfBuilds(number: number, settings: Places, remaining: readonly string[]): PolicyDocument {
+  const barred = remaining.find((region) => region === restrictionsOf(settings).barred);
+  const concern = number === LAST_POLICY ? 1 : 2;
+  const match = RESTRICTED;
+  const regions = {
+    "*": number % 2 === 0 ? "eager" : "lazy",
+    ...(barred === undefined ? {} : { [barred]: "never" }),
+  } as const;
+  const expiry = { match, keepLast: 1, keepPulledFor: `${KEEP_PULLED_MS / 1_000}s`, untagged: "2s" };
+  return {
+    replication: [{ match, regions, writeConcern: { regions: concern, timeout: "3s", onTimeout: "fail" } }],
+    immutable: [{ match, tags: "v*" }],
+    retention: number === LAST_POLICY ? [] : [expiry],
+  };
+}
+
+/** Plans the requests of two operators, who edit the policy at any node and use the restricted repository. */
+export function planOperators(prng: Prng, { operatorMs, places, safetyMs }: Settings): readonly WorkStep[] {
+  const steps: WorkStep[] = [];
+  if (operatorMs === undefined) return steps;
+  for (let atMs = 0; atMs < safetyMs; atMs += prng.integer(1, 2 * operatorMs)) {
+    steps.push({
+      client: `operator ${prng.integer(1, 2)}`,
+      atMs,
+      kind: prng.pick(OPERATOR_KINDS),
+      node: prng.pick(places).name,
+      repo: RESTRICTED,
+      tag: parseTag(`v${prng.integer(1, 2)}`),
+      number: RESTRICTED_IMAGES_FROM + prng.integer(0, 9_999),
+      skipsKnown: prng.chance(0.5),
+    });
+  }
+  return steps;
+}
+
+function regionsOf({ places }: Places): readonly string[] {
+  return [...new Set(places.map(({ region }) => region))];
+}

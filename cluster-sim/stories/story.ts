@@ -1,0 +1,49 @@
+/**
+ * A story is everything about a run that is decided in advance: the nodes, their faults, and the requests of clients.
+ * It is plain data. It can be drawn from a seed or written by hand, and a failing one can be made smaller and kept.
+ * Running it needs no generator, so it stays the same when the way in which seeds are drawn changes.
+ *
+ * What is left to chance, such as how long each write to a disk takes, follows from `seed`: each part of the world
+ * draws from its own branch. The alternative was to record those draws, but a recording is useless from the first draw
+ * on that a smaller story does not make.
+ */
+
+import { type Fault, planFaults } from "../faults/faults.ts";
+import { planAccounts } from "../model/account-plan.ts";
+import { planOperators } from "../model/policies.ts";
+import { planBuilds } from "../model/release-plan.ts";
+import { drawSettings, type Scenario, type Settings } from "../model/settings.ts";
+import { planWork, type WorkStep } from "../model/work-plan.ts";
+import { Prng } from "../prng.ts";
+
+export type Story = {
+  /** Seed of everything that the story leaves to chance. */
+  readonly seed: number;
+  readonly settings: Settings;
+  /** Ordered by when they begin. */
+  readonly faults: readonly Fault[];
+  /** The steps of each client are in order. */
+  readonly work: readonly WorkStep[];
+};
+
+export type Drawing = { readonly seed: number; readonly scenario: Scenario; readonly safetyMs: number };
+
+/** Draws the story of a seed. */
+export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
+  const prng = new Prng(seed);
+  const settings = drawSettings(prng.branch("settings"), scenario, safetyMs);
+  if (scenario === "accounts") {
+    return { seed, settings: planAccounts(prng.branch("accounts"), settings), faults: [], work: [] };
+  }
+  const faults = planFaults(prng.branch("faults"), settings);
+  return {
+    seed,
+    settings,
+    faults,
+    work: [
+      ...planWork((name) => prng.branch(name), settings),
+      ...planOperators(prng.branch("operators"), settings),
+      ...planBuilds(prng.branch("builds"), settings),
+    ],
+  };
+}

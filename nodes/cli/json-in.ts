@@ -1,0 +1,11 @@
+import { parseJson } from "../../shared/encoding/json.ts";
+import { MANIFEST_JSON_DEPTH_MAX } from "../../shared/limits.ts";
+
+/** Parses a body or a file; `undefined` when it is not JSON. */
+export function jsonIn(bytes: Uint8Array): unknown {
+  try {
+    return parseJson(bytes, MANIFEST_JSON_DEPTH_MAX);
+  } catch {
+    return undefined;
+  }
+}

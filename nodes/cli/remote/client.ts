@@ -1,0 +1,98 @@
+/**
+ * The HTTP client of all commands: it logs in, retries when a server is busy, and follows redirects. undici's
+ * interceptors cannot do these for an upload, whose body has to be opened again for each attempt.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { formatDuration } from "../../../shared/units.ts";
+import { Authenticator, type FindCredentials } from "./auth/authenticator.ts";
+import { type HttpRequest, type HttpResponse, protocolFailure, resolveLink, retryAfterMs } from "./http/message.ts";
+import { Transport, type TransportOptions } from "./http/transport.ts";
+
+export type HttpClientOptions = TransportOptions & {
+  /** Without it, challenges are not answered. */
+  readonly credentials?: FindCredentials;
+  /** Receives lines for the user, such as that a server is busy. */
+  readonly onNotice?: (line: string) => void;
+  /** Receives the `Warning` that came with a successful write, such as an unmet write concern. */
+  readonly onWarning?: (text: string) => void;
+};
+
+const ATTEMPTS_MAX = 5;
+const REDIRECTS_MAX = 5;
+const BACKOFF_MS_FIRST = 500;
+/** When a server asks for a longer wait than this and than `idleMs`, its refusal is reported at once. */
+const WAIT_MS_MAX = 5 * 60_000;
+const RETRIED_STATUSES: ReadonlySet<number> = new Set([429, 503]);
+
+export class HttpClient {
+  readonly #options: HttpClientOptions;
+  readonly #transport: Transport;
+  readonly #authenticator: Authenticator | undefined;
+  readonly #reportedRetries = new Set<string>();
+
+  constructor(options: HttpClientOptions) {
+    const { credentials, onNotice } = options;
+    this.#options = options;
+    this.#transport = new Transport(options);
+    this.#authenticator =
+      credentials === undefined
+        ? undefined
+        : new Authenticator({ send: this.#retry.bind(this), credentials, onNotice });
+  }
+
+  /** Resolves with any status. @throws {CliError} when the server cannot be reached or stops responding. */
+  async send(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
+    const response = await (this.#authenticator?.send(request, signal) ?? this.#retry(request, signal));
+    const warning = /^299 - "(.*)"$/.exec(response.header("warning") ?? "")?.[1];
+    if (response.status === 201 && warning !== undefined) this.#options.onWarning?.(warning);
+    return response;
+  }
+
+  async #retry(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
+    const { attemptsMax = ATTEMPTS_MAX } = request;
+    for (let attempt = 1; ; attempt += 1) {
+      const response = await this.#follow(request, signal);
+      if (!RETRIED_STATUSES.has(response.status) || attempt >= attemptsMax) return response;
+      const waitMs = retryAfterMs(response) ?? BACKOFF_MS_FIRST * 2 ** (attempt - 1);
+      if (waitMs > Math.max(WAIT_MS_MAX, this.#options.idleMs)) return response;
+      response.discard();
+
+      const reason = `${request.url.host} answered ${response.status}`;
+      if (!this.#reportedRetries.has(reason)) {
+        this.#options.onNotice?.(`${reason}; trying again in ${formatDuration(waitMs)}`);
+      }
+      this.#reportedRetries.add(reason);
+      await sleep(waitMs, undefined, { signal });
+    }
+  }
+
+  async #follow(first: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
+    let request = first;
+    for (let redirects = 0; redirects <= REDIRECTS_MAX; redirects += 1) {
+      const response = await this.#transport.send(request, signal);
+      const location = response.header("location");
+      if (location === undefined || !isRedirect(request, response)) return response;
+      response.discard();
+      request = redirected(request, resolveLink(response, location));
+    }
+    throw protocolFailure(first.url, `more than ${REDIRECTS_MAX} redirects`);
+  }
+}
+
+/** Only 307 and 308 ask for a write to be repeated elsewhere (RFC 9110, 15.4). */
+function isRedirect({ method }: HttpRequest, { status }: HttpResponse): boolean {
+  const isRead = method === "GET" || method === "HEAD";
+  return status === 307 || status === 308 || (isRead && status >= 301 && status <= 303);
+}
+
+function redirected(request: HttpRequest, url: URL): HttpRequest {
+  if (url.origin === request.url.origin) return { ...request, url };
+  if (request.hasSecretBody === true) {
+    throw protocolFailure(
+      request.url,
+      `${request.url.host} redirects to ${url.origin}, where credentials are not sent`,
+    );
+  }
+  const { authorization: _dropped, ...headers } = request.headers ?? {};
+  return { ...request, url, headers };
+}

@@ -1,0 +1,62 @@
+/** Tells a client how to get a token. Sources: distribution, "Token Authentication Specification"; RFC 6750, section 3. */
+
+import type { IncomingMessage } from "node:http";
+import type { Right } from "../../../shared/auth/caller.ts";
+import { formatScope, scopeFor } from "../auth/scope.ts";
+import type { UnauthorizedError } from "../auth/unauthorized-error.ts";
+import { defined } from "../response/json-fields.ts";
+import { type Headers, type Reply, withHeaders } from "../response/reply.ts";
+import { type Call, type HandlerDeps, hostOf, type Route } from "./call.ts";
+import type { RequestSource } from "./request-source.ts";
+
+type RefusedRequest = {
+  readonly request: IncomingMessage;
+  readonly source: RequestSource;
+  readonly route: Route | undefined;
+  readonly params: ReadonlyMap<string, string> | undefined;
+};
+
+/** Tools that tag, sign or combine images, and give up at a second challenge to one request. */
+const CHALLENGED_ONCE = /^(?:oras|notation|buildx)\b/;
+
+/** Stricter than RFC 6750, for clients that split a challenge at each comma. */
+const NOT_IN_DESCRIPTION = /[^ -~]|["\\,=]/g;
+const DESCRIPTION_LENGTH_MAX = 400;
+
+/** Bearer only, although Basic is accepted: offered both, docker sends its password in place of the token. */
+export function challengeHeader(
+  { reason, right, message }: UnauthorizedError,
+  exchange: RefusedRequest,
+  deps: HandlerDeps,
+): Headers {
+  const { request, source, route, params } = exchange;
+  const also = right === undefined ? rightsInAdvance(exchange) : [right];
+  const scope = route === undefined ? undefined : scopeFor(route.access, params?.get("name"), also);
+  const fields = defined({
+    realm: realmOf({ headers: request.headers, source }, deps),
+    service: deps.self.cluster,
+    scope: scope === undefined ? undefined : formatScope(scope),
+    error: reason,
+    // docker fetches no other token, and shows this in place of the body.
+    error_description:
+      right === undefined ? undefined : message.replaceAll(NOT_IN_DESCRIPTION, "").slice(0, DESCRIPTION_LENGTH_MAX),
+  });
+  const parameters = Object.entries(fields).map(([name, value]) => `${name}="${value}"`);
+  return { "WWW-Authenticate": `Bearer ${parameters.join(",")}` };
+}
+
+/** For a forwarded request: the other node has named itself, by an address that may be for nodes only. */
+export function withOwnRealm(reply: Reply, call: Call, deps: HandlerDeps): Reply {
+  const challenge = reply.headers["WWW-Authenticate"]?.replace(/realm="[^"]*"/, () => `realm="${realmOf(call, deps)}"`);
+  return challenge === undefined ? reply : withHeaders(reply, { "WWW-Authenticate": challenge });
+}
+
+function realmOf(call: Pick<Call, "headers" | "source">, deps: HandlerDeps): string {
+  return `${call.source.isHttps ? "https" : "http"}://${hostOf(call, deps)}/token`;
+}
+
+/** What reads a manifest if it turns out to be blocked. A token gets only those rights that its account has. */
+function rightsInAdvance({ request, route }: RefusedRequest): readonly Right[] {
+  const isManifestRead = route?.access === "pull" && route.path.endsWith("/manifests/<reference>");
+  return isManifestRead && CHALLENGED_ONCE.test(request.headers["user-agent"] ?? "") ? ["push", "delete"] : [];
+}

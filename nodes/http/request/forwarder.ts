@@ -1,0 +1,127 @@
+/**
+ * Forwards a client's request to another node exactly as it came, so that the two nodes can't read it differently.
+ * Under mutual TLS it goes to that node's peer port; otherwise to its advertised registry URL.
+ *
+ * That URL is unverified, and the client chooses the path. So that the two can't use this node to read from a third
+ * server, only answers of nodes are passed back, and link-local addresses, where clouds hand out credentials, are not
+ * dialled. Source: OWASP, "Server-Side Request Forgery Prevention".
+ */
+import { once } from "node:events";
+import { BlockList } from "node:net";
+import type { Readable } from "node:stream";
+import type { TLSSocket } from "node:tls";
+import type { buildConnector, Dispatcher, Pool } from "undici";
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { isLoopbackHost } from "../../../shared/host-port.ts";
+import { FORWARDED_BY, type RequestSource } from "./request-source.ts";
+
+const CONNECT_TIMEOUT_MS = 3_000;
+
+export type MutualTls = {
+  /** The handshake fails unless `node` answers at `address`. */
+  readonly connect: (node: NodeId, address: string) => TLSSocket;
+  readonly isEvicted: (node: NodeId) => boolean;
+};
+
+/** A node, with the URL of its registry and host:port of its peer listener. */
+export type Destination = { readonly node: NodeId; readonly registry: string; readonly peer: string };
+
+export type ClientRequest = {
+  readonly method: string;
+  readonly target: { readonly raw: string };
+  readonly headers: Readonly<Record<string, string | string[] | undefined>>;
+  readonly source: RequestSource;
+  readonly signal: AbortSignal;
+};
+
+export type ForwardOptions = {
+  /** The client's headers that are passed on, besides its credentials. */
+  readonly headerNames: readonly string[];
+  /** The request fails after this long without a byte. */
+  readonly idleMs: number;
+  readonly body?: Readable | null;
+};
+
+export class Forwarder {
+  readonly #self: NodeId;
+  readonly #tls: MutualTls | undefined;
+  readonly #blockList: BlockList;
+  readonly #pools = new Map<string, Pool>();
+
+  constructor(self: NodeId, tls: MutualTls | undefined, blockList = linkLocalAddresses()) {
+    this.#self = self;
+    this.#tls = tls;
+    this.#blockList = blockList;
+  }
+
+  /** The caller must read or dump the body of the answer. @throws when no node answers. */
+  async send(request: ClientRequest, to: Destination, options: ForwardOptions): Promise<Dispatcher.ResponseData> {
+    const { method, target, headers, source, signal } = request;
+    const { headerNames, idleMs, body = null } = options;
+    if (this.#tls?.isEvicted(to.node) === true) throw new Error(`${to.node} was evicted`);
+    const maySendCredentials = this.#tls !== undefined || isConfidential(to.registry);
+
+    const pool = await this.#poolOf(to);
+    const answer = await pool.request({
+      method,
+      path: target.raw,
+      body,
+      signal,
+      headersTimeout: idleMs,
+      bodyTimeout: idleMs,
+      headers: {
+        ...Object.fromEntries(headerNames.map((name) => [name, headers[name]])),
+        authorization: maySendCredentials ? headers["authorization"] : undefined,
+        "x-forwarded-for": source.address,
+        "x-forwarded-proto": source.isHttps ? "https" : "http",
+        [FORWARDED_BY]: this.#self,
+      },
+    });
+    if (answer.headers["meridian-node"] !== undefined) return answer;
+    answer.body.on("error", () => undefined).destroy();
+    throw new Error("the answer is not that of a node");
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#pools.values()].map(async (pool) => await pool.destroy()));
+  }
+
+  async #poolOf(to: Destination): Promise<Pool> {
+    // Loaded late: many nodes never forward a request.
+    const undici = await import("undici");
+    const [origin, connect] =
+      this.#tls === undefined
+        ? [to.registry, { blockList: this.#blockList, timeout: CONNECT_TIMEOUT_MS }]
+        : [`https://${to.peer}`, connectorOf(this.#tls, to)];
+    return this.#pools.getOrInsertComputed(
+      `${to.node} ${origin}`,
+      () => new undici.Pool(origin, { connect, allowH2: false }),
+    );
+  }
+}
+
+function connectorOf(tls: MutualTls, { node, peer }: Destination): buildConnector.connector {
+  return (_options, onConnected) => {
+    const socket = tls.connect(node, peer);
+    once(socket, "secureConnect", { signal: AbortSignal.timeout(CONNECT_TIMEOUT_MS) }).then(
+      () => onConnected(null, socket),
+      (cause: unknown) => {
+        socket.destroy();
+        onConnected(new Error(`cannot connect to ${node} at ${peer}`, { cause }), null);
+      },
+    );
+  };
+}
+
+/** Whether a request to `url` is encrypted, or stays on this machine. */
+function isConfidential(url: string): boolean {
+  const { protocol, hostname } = new URL(url);
+  return protocol === "https:" || isLoopbackHost(hostname.replaceAll(/[[\]]/g, ""));
+}
+
+export function linkLocalAddresses(): BlockList {
+  const addresses = new BlockList();
+  addresses.addSubnet("169.254.0.0", 16);
+  addresses.addSubnet("fe80::", 10, "ipv6");
+  return addresses;
+}

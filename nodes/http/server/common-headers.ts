@@ -1,0 +1,30 @@
+import type { HandlerDeps } from "../request/call.ts";
+import type { Target } from "../request/target.ts";
+import { type Headers, type Reply, withHeaders } from "../response/reply.ts";
+
+const IS_BELOW_V2 = /^\/v2(?:[/?]|$)/;
+
+/** A host, perhaps with a port. Nothing else is sent back in a header. */
+const NAMESPACE = /^[A-Za-z0-9._:[\]-]{1,255}$/;
+
+/** Headers that every response has, unless its handler sets them. */
+export function commonHeaders({ node, region }: HandlerDeps["self"], rawTarget: string): Headers {
+  return {
+    "Meridian-Node": node,
+    "Meridian-Region": region,
+    "X-Content-Type-Options": "nosniff",
+    "Content-Security-Policy": "default-src 'none'; sandbox",
+    ...(IS_BELOW_V2.test(rawTarget) ? { "Docker-Distribution-API-Version": "registry/2.0" } : {}),
+  };
+}
+
+/**
+ * Sends back `ns`, which names the registry whose mirror a client takes this node for. It is otherwise ignored: the
+ * path alone names a repository, and this node never connects to a host that a client names.
+ * Source: distribution-spec, "Registry Proxying".
+ */
+export function withNamespace(reply: Reply, { path, query }: Target): Reply {
+  const namespace = query.first("ns");
+  if (namespace === undefined || !path.startsWith("/v2") || !NAMESPACE.test(namespace)) return reply;
+  return withHeaders(reply, { "OCI-Namespace": namespace });
+}

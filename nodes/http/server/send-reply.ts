@@ -1,0 +1,88 @@
+/**
+ * Writes every answer that the fast path does not. The length is set here, when the status is final: an error, a 304 or
+ * a HEAD that carried the length of what it did not send would leave client and server out of step on the connection.
+ *
+ *   GET and others     Content-Length if known, 0 when there is nothing; 204 and 304 have none (RFC 9110, 8.6)
+ *   HEAD               the length that GET would carry; none for an error
+ *
+ * A body that fails half-way ends in a destroyed connection, never in a clean end: the client must not take what it has
+ * for the whole. A request whose body nobody read is answered first, then drained for a moment, then closed; closing at
+ * once would reset the connection, and the answer would be lost.
+ */
+import { invariant } from "../../../shared/invariant.ts";
+import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
+import type { Sendfile } from "../../cluster/transfer/sendfile.ts";
+import type { RequestBody } from "../request/request-body.ts";
+import { type Body, lengthOf, type Reply } from "../response/reply.ts";
+import { BodyWriter, type BodyWriterDeps } from "./body-writer.ts";
+
+export type Wire = BodyWriterDeps & {
+  readonly method: string;
+  readonly body: RequestBody;
+  /** Whether no further request is wanted on this connection. */
+  readonly isLast: () => boolean;
+};
+
+/**
+ * Resolves with the number of body bytes that were sent. The head waits for a stream's first chunk, so that a stream
+ * that fails at once can still be answered with an error.
+ * @throws what the body threw. When `response.headersSent`, the connection is destroyed; otherwise nothing was sent.
+ */
+export async function sendReply(reply: Reply, wire: Wire): Promise<number> {
+  const { response, body } = wire;
+  const writer = hasBody(reply, wire) ? new BodyWriter(wire, lengthOf(reply.body)) : undefined;
+  let chunks: AsyncIterator<Uint8Array> | undefined;
+  try {
+    if (writer !== undefined) chunks = chunksOf(reply.body, wire.signal, writer.sendfile);
+    let chunk = await chunks?.next();
+    const isUnread = !body.isComplete;
+    response.writeHead(reply.status, headFields(reply, wire, isUnread || wire.isLast()));
+    for (; chunk !== undefined && chunk.done !== true; chunk = await chunks?.next()) await writer?.send(chunk.value);
+    invariant(reply.body.kind === "chunked" || writer?.isComplete !== false, "a body is as long as it said");
+    if (isUnread) {
+      response.flushHeaders();
+      await body.drain();
+    }
+    response.end();
+    return writer?.sentBytes ?? 0;
+  } catch (cause) {
+    if (response.headersSent) response.destroy();
+    throw cause;
+  } finally {
+    writer?.close();
+    await chunks?.return?.();
+    if (reply.body.kind === "stream") await reply.body.close();
+  }
+}
+
+function headFields(reply: Reply, { method }: Wire, isLast: boolean): Record<string, string> {
+  const length = lengthFor(reply, method);
+  return {
+    ...reply.headers,
+    ...(length === undefined ? {} : { "Content-Length": String(length) }),
+    ...(isLast ? { Connection: "close" } : {}),
+  };
+}
+
+function lengthFor({ status, body }: Reply, method: string): number | undefined {
+  if (status === 204 || status === 304 || body.kind === "chunked") return undefined;
+  if (method === "HEAD" && status >= 400) return undefined;
+  return lengthOf(body);
+}
+
+function hasBody({ status, body }: Reply, { method }: Wire): boolean {
+  return method !== "HEAD" && status !== 204 && status !== 304 && body.kind !== "none";
+}
+
+function chunksOf(body: Body, signal: AbortSignal, sendfile: Sendfile): AsyncIterator<Uint8Array> {
+  if (body.kind === "bytes") return inPieces(body.bytes);
+  invariant(body.kind === "stream" || body.kind === "chunked", "only a HEAD describes a body without sending it");
+  return body.chunks(signal, sendfile)[Symbol.asyncIterator]();
+}
+
+/** Splits bytes into pieces as large as disk reads, because the time limit for a reader applies to each piece. */
+async function* inPieces(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+  for (let at = 0; at < bytes.length; at += BLOB_READ_CHUNK_BYTES) {
+    yield await Promise.resolve(bytes.subarray(at, at + BLOB_READ_CHUNK_BYTES));
+  }
+}

@@ -1,0 +1,71 @@
+/** Docker's token endpoint: GET with Basic credentials, and the OAuth 2 password grant that containerd tries first. */
+
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { parseBasic } from "../auth/authenticator.ts";
+import { signToken } from "../auth/bearer-token.ts";
+import { ANONYMOUS_LOGIN, type Principal } from "../auth/principal.ts";
+import { formatScope, grantScopes } from "../auth/scope.ts";
+import type { Call, HandlerDeps, Route } from "../request/call.ts";
+import { jsonReply, type Reply } from "../response/reply.ts";
+
+/** Long, because a revocation does not wait for it. */
+const LIFETIME_MS = 3_600_000;
+/** docker and skopeo use a token for this long, whatever it says. */
+const LIFETIME_MS_MIN = 60_000;
+const FORM_BYTES_MAX = 32 * 1024;
+
+export const TOKEN_ROUTES: readonly Route[] = [
+  { method: "GET", path: "/token", access: "none", handle: getToken },
+  { method: "POST", path: "/token", access: "none", handle: postToken },
+];
+
+async function getToken({ headers, target, client }: Call, deps: HandlerDeps): Promise<Reply> {
+  expectAccounts(deps);
+  const credentials =
+    headers.authorization === undefined ? { name: "", password: "" } : parseBasic(headers.authorization);
+  const parameters = new URLSearchParams(target.raw.slice(target.path.length));
+  return await issue(await deps.authenticator.logIn(credentials, client), parameters, deps);
+}
+
+async function postToken({ body, client }: Call, deps: HandlerDeps): Promise<Reply> {
+  expectAccounts(deps);
+  const form = new URLSearchParams(new TextDecoder().decode(await body.read(FORM_BYTES_MAX)));
+  if (form.get("grant_type") !== "password") {
+    throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message: "grant_type must be password" });
+  }
+  const credentials = { name: form.get("username") ?? "", password: form.get("password") ?? "" };
+  return await issue(await deps.authenticator.logIn(credentials, client), form, deps);
+}
+
+function expectAccounts({ operations }: HandlerDeps): void {
+  if (operations.accounts.phase !== "off") return;
+  throw new RegistryError("UNSUPPORTED", undefined, {
+    status: 404,
+    message: "accounts are off, so no token is needed",
+  });
+}
+
+async function issue(
+  principal: Principal,
+  parameters: URLSearchParams,
+  { authenticator }: HandlerDeps,
+): Promise<Reply> {
+  const { login = ANONYMOUS_LOGIN } = principal;
+  const context = authenticator.tokenContext();
+  const requested = parameters
+    .getAll("scope")
+    .flatMap((list) => list.split(" "))
+    .filter((scope) => scope !== "");
+  const scopes = requested.length === 0 ? undefined : grantScopes(requested, principal);
+  const lifetimeMs = Math.max(LIFETIME_MS_MIN, Math.min(LIFETIME_MS, login.expiresMs - context.nowMs));
+  const token = await signToken({ ...login, scopes, expiresMs: context.nowMs + lifetimeMs }, context);
+  const issued = {
+    token,
+    access_token: token,
+    token_type: "Bearer",
+    scope: scopes?.map(formatScope).join(" ") ?? "",
+    expires_in: Math.floor(lifetimeMs / 1000),
+    issued_at: new Date(context.nowMs).toISOString(),
+  };
+  return jsonReply(200, issued, { "Cache-Control": "no-store" });
+}

@@ -1,0 +1,103 @@
+/**
+ * Opens the configured blob store. Once a node has used a bucket, `blob-store.json` in its data directory says which,
+ * and a start with another is refused: after a slip in the configuration, every blob would be taken for lost.
+ */
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { NodeConfig } from "../../../shared/config/config.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
+import type { BlobStore } from "../../ports/blob-store.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
+import { readOnlyBlobStore } from "../blobs/read-only-blob-store.ts";
+import { DataDirectoryError } from "../files/data-directory-error.ts";
+import { usingDisk } from "../files/disk-failure.ts";
+import { readJson, writeJson } from "../files/json-files.ts";
+import { MigratingBlobStore } from "../s3/migrating-blob-store.ts";
+import type { S3BlobStore } from "../s3/s3-blob-store.ts";
+
+const FILE = "blob-store.json";
+const RETRY_MS = 10_000;
+const CLEANUP_INTERVAL_MS = 10 * 60 * 1000;
+
+export type BlobStoreConfig = Pick<NodeConfig, "data" | "cluster" | "node" | "storage">;
+export type OpenedBlobStore = { readonly blobStore: BlobStore; readonly close: () => Promise<void> };
+
+/** The caller holds the lock of the data directory, whose own store is `files`. @throws {DataDirectoryError} */
+export async function openBlobStore(
+  config: BlobStoreConfig,
+  files: BlobStore,
+  telemetry: Telemetry,
+  isReadOnly = false,
+): Promise<OpenedBlobStore> {
+  const { s3 } = config.storage;
+  if (s3 === undefined) {
+    await isRecorded(config.data, "the file system");
+    return { blobStore: isReadOnly ? readOnlyBlobStore(files) : files, close: async () => undefined };
+  }
+
+  const prefix = `${[s3.prefix, config.cluster, config.node].filter((part) => part !== "").join("/")}/`;
+  const location = `s3://${s3.bucket}/${prefix}`;
+  // A store that counts as marked only checks its marker, and never writes it.
+  const isMarked = (await isRecorded(config.data, location)) || isReadOnly;
+  const onMarked = async (): Promise<void> =>
+    await usingDisk(FILE, async () => await writeJson(config.data, FILE, { location }));
+  // The SDK takes long to load.
+  const driver = await import("../s3/s3-blob-store.ts");
+  const bucket = new driver.S3BlobStore({ config: s3, prefix, telemetry, isMarked, onMarked });
+  const migrating = (await isEmpty(files)) ? undefined : new MigratingBlobStore(files, bucket);
+  if (isReadOnly) return { blobStore: readOnlyBlobStore(migrating ?? bucket), close: async () => bucket.close() };
+  telemetry.log("info", "blobs are kept in S3", { location, hasFilesToMove: migrating !== undefined });
+
+  const stopping = new AbortController();
+  const maintaining = maintain(bucket, migrating, telemetry, stopping.signal);
+  return {
+    blobStore: migrating ?? bucket,
+    close: async () => {
+      stopping.abort();
+      bucket.close();
+      await maintaining;
+    },
+  };
+}
+
+/** Reports whether the data directory names `location`. @throws {DataDirectoryError} when it names another. */
+async function isRecorded(root: string, location: string): Promise<boolean> {
+  const record = await readJson(root, FILE);
+  if (record === undefined) return false;
+  const recorded = record === "damaged" ? undefined : record["location"];
+  if (recorded === location) return true;
+  throw new DataDirectoryError(
+    `this node's blobs are in ${typeof recorded === "string" ? recorded : "S3"}, but the configuration says ${location}; ` +
+      `correct \`storage\`, \`cluster\` or \`node\`, or copy the blobs there and remove ${join(root, FILE)}`,
+  );
+}
+
+async function isEmpty(store: BlobStore): Promise<boolean> {
+  for await (const _ of store.blobs()) return false;
+  return true;
+}
+
+/** Moves the files that are left, then keeps freeing abandoned parts. Resolves when `signal` has aborted. */
+async function maintain(
+  bucket: S3BlobStore,
+  migrating: MigratingBlobStore | undefined,
+  { log }: Telemetry,
+  signal: AbortSignal,
+): Promise<void> {
+  let unfinished = migrating;
+  for (;;) {
+    try {
+      await bucket.connect();
+      if (unfinished !== undefined) log("info", "moved the blobs on disk to S3", await unfinished.migrate(signal));
+      unfinished = undefined;
+      await sleep(CLEANUP_INTERVAL_MS, undefined, { signal });
+      const uploads = await bucket.abortAbandoned();
+      if (uploads > 0) log("info", "aborted abandoned multipart uploads", { uploads });
+    } catch (cause) {
+      if (cause instanceof InvariantError) throw cause;
+      if (signal.aborted) return;
+      log("warn", "maintenance of the bucket failed, and will be retried", { problem: String(cause) });
+      await sleep(RETRY_MS, undefined, { signal }).catch(() => undefined);
+    }
+  }
+}

@@ -1,0 +1,85 @@
+/**
+ * A connection that Node's own HTTP/2 carries. Its flow-control window is wide enough for long distances, and pings
+ * find out when the connection is dead.
+ */
+import { type ClientHttp2Session, connect as connectHttp2 } from "node:http2";
+import { connect, type Socket } from "node:net";
+import { parseHostPort } from "../../../shared/host-port.ts";
+import { RPC_WINDOW_BYTES } from "../../../shared/limits.ts";
+import type { PeerAddress } from "../../ports/peers.ts";
+import type { StartTls } from "../tls/link-tls.ts";
+import { OPEN_TIMEOUT_MS, type Transport } from "./connection.ts";
+
+const PING_PERIOD_MS = 10_000;
+const PING_TIMEOUT_MS = 5_000;
+
+export type Http2Transport = Transport & { readonly session: ClientHttp2Session };
+
+export function openHttp2Transport(address: PeerAddress, resolved = address, startTls?: StartTls): Http2Transport {
+  const target = parseHostPort(resolved);
+  if (target === undefined) throw new TypeError(`${address} is not a host and a port`);
+  const plain = connect({ host: target.host, port: target.port, noDelay: true });
+  const socket = startTls?.(plain) ?? plain;
+  const session = connectHttp2(`${startTls === undefined ? "http" : "https"}://${address}`, {
+    createConnection: () => socket,
+    settings: { enablePush: false, initialWindowSize: RPC_WINDOW_BYTES },
+    // Node counts what its streams hold in memory against this limit, and closes streams that are read slowly when it
+    // is reached.
+    maxSessionMemory: Number.MAX_SAFE_INTEGER,
+  });
+  let isOpen = false;
+  const opened = settled(session).then(() => {
+    isOpen = true;
+    // The setting above widens only the windows of the streams. The connection has one of its own, for everything that
+    // its streams have not read.
+    session.setLocalWindowSize(RPC_WINDOW_BYTES);
+    keepAlive(session, socket);
+  });
+  return {
+    session,
+    opened,
+    isReady: () => isOpen && !session.closed && !session.destroyed,
+    retire: () => session.close(),
+    abandon: () => abandon(session, socket),
+  };
+}
+
+function abandon(session: ClientHttp2Session, socket: Socket): void {
+  session.destroy();
+  socket.destroy();
+}
+
+/**
+ * Resolves when the other side has answered in HTTP/2.
+ * @throws when the attempt failed or took too long.
+ */
+async function settled(session: ClientHttp2Session): Promise<void> {
+  const { promise, resolve, reject } = Promise.withResolvers<undefined>();
+  // Errors also arrive here later; callers then learn of them by the end of their streams.
+  session.on("error", reject);
+  session.once("close", () => reject(new Error("the connection was closed")));
+  session.once("remoteSettings", () => resolve(undefined));
+  const timer = setTimeout(() => reject(new Error("the attempt took too long")), OPEN_TIMEOUT_MS);
+  try {
+    await promise;
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** Any byte counts as an answer: on a slow link the real one waits behind the chunks of all running reads. */
+function keepAlive(session: ClientHttp2Session, socket: Socket): void {
+  const period = setInterval(() => {
+    // A session throws when it is used after its end, which may be before the event that reports the end. One that is
+    // closing sends no pings.
+    if (session.destroyed || session.closed) return;
+    const { bytesRead } = socket;
+    session.ping(() => undefined);
+    const expectAnswer = (): void => {
+      if (socket.bytesRead === bytesRead) session.destroy(new Error("a ping was not answered"));
+    };
+    setTimeout(expectAnswer, PING_TIMEOUT_MS).unref();
+  }, PING_PERIOD_MS);
+  period.unref();
+  session.once("close", () => clearInterval(period));
+}

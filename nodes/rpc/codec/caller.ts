@@ -1,0 +1,56 @@
+/** Checks who calls, by the greeting that goes with every call. */
+import { type Metadata, status } from "@grpc/grpc-js";
+import type { NodeInfo__Output } from "../../../proto/gen/meridian/v1/NodeInfo.ts";
+import type { NodeInfo } from "../../ports/peers.ts";
+import { nodeInfoFromMessage } from "./control.ts";
+import { MalformedMessageError } from "./fields.ts";
+import { StatusError } from "./status.ts";
+
+/** Metadata entry with the caller's serialised NodeInfo. gRPC requires the suffix `-bin` for binary entries. */
+export const NODE_INFO_HEADER = "meridian-greeting-bin";
+/** Metadata entry with the name of the node that the caller expects. A proxy may send each connection elsewhere. */
+export const CALLEE_HEADER = "meridian-callee";
+
+/**
+ * @throws {StatusError} UNAUTHENTICATED without a greeting, FAILED_PRECONDITION when the caller belongs to another
+ * cluster or has no protocol version in common with this node, UNAVAILABLE when the call is meant for another node.
+ * @throws {MalformedMessageError}
+ */
+export function callerOf(
+  metadata: Metadata,
+  deserialize: (bytes: Buffer) => NodeInfo__Output,
+  self: NodeInfo,
+): NodeInfo {
+  const [said] = metadata.get(NODE_INFO_HEADER);
+  if (!Buffer.isBuffer(said)) throw new StatusError(status.UNAUTHENTICATED, "the caller did not identify itself");
+
+  const caller = nodeInfoFromMessage(parsed(said, deserialize));
+  if (caller.cluster !== self.cluster) {
+    throw new StatusError(
+      status.FAILED_PRECONDITION,
+      `${self.node} belongs to cluster ${self.cluster}, ${caller.node} to ${caller.cluster}`,
+    );
+  }
+  const { protocol: ours } = self;
+  const { protocol: theirs } = caller;
+  if (theirs.max < ours.min || theirs.min > ours.max) {
+    throw new StatusError(
+      status.FAILED_PRECONDITION,
+      `no protocol version in common: ${self.node} speaks ${ours.min} to ${ours.max}, ${caller.node} ${theirs.min} to ${theirs.max}`,
+    );
+  }
+  const [callee = self.node] = metadata.get(CALLEE_HEADER);
+  if (callee !== self.node) {
+    const advice = "`advertise.peer` and `routes` must each lead to one node";
+    throw new StatusError(status.UNAVAILABLE, `a call for ${String(callee)} has reached ${self.node}: ${advice}`);
+  }
+  return caller;
+}
+
+function parsed(said: Buffer, deserialize: (bytes: Buffer) => NodeInfo__Output): NodeInfo__Output {
+  try {
+    return deserialize(said);
+  } catch (cause) {
+    throw new MalformedMessageError("the caller's greeting is no NodeInfo", { cause });
+  }
+}

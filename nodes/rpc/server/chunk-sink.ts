@@ -1,0 +1,37 @@
+/**
+ * Sends chunks of blobs past grpc-js.
+ *
+ * grpc-js would copy each message, a quarter of a MiB, into newly allocated memory. The copy is cheap, but V8 runs the
+ * garbage collector for every 32 MiB of such memory, and each run marks the node's whole heap. Measured, that takes 1.6
+ * s of processor time for each GiB sent, as much as everything else about sending it. So the bytes are written from
+ * where the disk put them straight to the HTTP/2 stream below the call, which grpc-js has opened and will end.
+ *
+ * When that stream can't be found, chunks go the ordinary way. The rejected alternative, a server of our own beside that
+ * of grpc-js, would have to tell the connections of the two apart before either has read a byte.
+ */
+import type { Chunk } from "../../../proto/gen/meridian/v1/Chunk.ts";
+import { chunkHead } from "../blob-stream/chunk-message.ts";
+import { messagePrefix } from "../blob-stream/message-assembler.ts";
+import type { MessageSink } from "../codec/messages.ts";
+import { streamBelow } from "./call-internals.ts";
+
+/**
+ * Returns a sink for the messages of `call`, which sends them in order, or `undefined` when there is no way past
+ * grpc-js.
+ */
+export function chunkSink(call: object): MessageSink<Chunk> | undefined {
+  const stream = streamBelow(call);
+  if (stream === undefined) return undefined;
+  return {
+    isHolding: true,
+    write: ({ data }, taken) => {
+      if (data === undefined || typeof data === "string") throw new TypeError("a chunk has bytes");
+      const head = chunkHead(data.length);
+      stream.cork();
+      stream.write(Buffer.concat([messagePrefix(head.length + data.length), head]));
+      const goesOn = stream.write(data, () => taken());
+      stream.uncork();
+      return goesOn;
+    },
+  };
+}
