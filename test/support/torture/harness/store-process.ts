@@ -71,7 +71,7 @@ export class StoreProcess {
 export type NodeOptions = {
   readonly environment?: Readonly<Record<string, string>>;
   readonly wrapper?: readonly string[];
-  /** Change to the sources while the process loads them: a name in `planted-bugs.ts`. */
+  /** Change to the sources while the process loads them: a name in `bugs/torture-bugs.ts`. */
   readonly bug?: string;
 };
 

@@ -23,7 +23,7 @@ export type Options = {
   readonly place: string;
   readonly seed: string;
   readonly cycles: number;
-  /** Change to the sources of a real node: a name in `planted-bugs.ts`. */
+  /** Change to the sources of a real node: a name in `bugs/torture-bugs.ts`. */
   readonly bug?: string;
   /** For `power-cut` and `kill`: makes blobs larger. */
   readonly moreBytes?: number;
