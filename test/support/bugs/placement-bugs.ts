@@ -6,8 +6,8 @@ export const PLACEMENT_BUGS = [
     name: "leave old images where they are after a policy edit",
     breaks: "placement follows the policy",
     file: `${PLACEMENT}/placement-map.ts`,
-    correct: "this.#deps.policy.revision()",
-    wrong: "0",
+    correct: "rules: this.#section().rules",
+    wrong: "rules: []",
     scenario: "policies",
   },
   {

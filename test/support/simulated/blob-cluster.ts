@@ -18,6 +18,7 @@ import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
+import { RowCounter } from "./counting-kv.ts";
 import { bytesIn } from "./pulling-node.ts";
 
 export const SIGNAL = new AbortController().signal;
@@ -103,6 +104,7 @@ export class Member {
   readonly storageFaults = { takenBytes: 0 };
   readonly disk = new SimDisk({ capacityBytes: 2 ** 40, takenBytes: () => this.storageFaults.takenBytes });
   readonly kv = new SimKv();
+  readonly rowsRead = new RowCounter(this.kv);
   readonly telemetry = new SimTelemetry();
   readonly clock: SimClock;
   readonly #cluster: BlobCluster;
@@ -123,7 +125,8 @@ export class Member {
 
   async start(settings = this.#settings): Promise<void> {
     const { world, network, members } = this.#cluster;
-    const { name, region, clock, disk, kv, telemetry } = this;
+    const { name, region, clock, disk, telemetry } = this;
+    const { kv } = this.rowsRead;
     const parsed = parseNodeConfig({
       node: name,
       region,
