@@ -27,8 +27,14 @@ export type Worker = {
   readonly backlog?: () => number;
   readonly startDelayMs?: number | undefined;
   readonly retry?: Backoff;
+  /** Replaces `retry`, for a pause that does not follow from the number of failures. */
+  readonly retryMs?: () => number;
   /** Runs at a stop, when the last step of every worker has ended. */
   readonly close?: () => Promise<void>;
+};
+
+type PeriodicWorker = Omit<Worker, "work" | "waitForWork"> & {
+  readonly work: (signal: AbortSignal) => Promise<void> | void;
 };
 
 export type WorkerStatus = {
@@ -36,6 +42,8 @@ export type WorkerStatus = {
   /** `failing` lasts until a step succeeds. */
   readonly state: Progress | "failing";
   readonly backlog: number;
+  /** Steps that have failed in a row. */
+  readonly failures: number;
   readonly lastError: { readonly message: string; readonly atMs: number } | undefined;
 };
 
@@ -64,10 +72,31 @@ export class Workers {
     return this.#stopping.signal;
   }
 
+  get isStarted(): boolean {
+    return this.#isStarted;
+  }
+
   add(worker: Worker): void {
     const entry: Entry = { worker, state: "idle", lastError: undefined, failures: 0 };
     this.#entries.push(entry);
     if (this.#isStarted) this.#tasks.begin(async () => await this.#run(entry));
+  }
+
+  /** Adds a worker that pauses for `periodMs` after each step. */
+  every(periodMs: number, worker: PeriodicWorker): void {
+    this.add({
+      ...worker,
+      work: async (signal) => {
+        await worker.work(signal);
+        return "idle";
+      },
+      waitForWork: async (signal) => await pause(this.#deps.timers, periodMs, signal),
+    });
+  }
+
+  /** Runs a task beside the steps of a worker. A stop waits for it, and it must handle its own failures. */
+  begin(task: () => Promise<void>): void {
+    this.#tasks.begin(task);
   }
 
   start(): void {
@@ -87,10 +116,11 @@ export class Workers {
   }
 
   status(): readonly WorkerStatus[] {
-    return this.#entries.map(({ worker, state, lastError }) => ({
+    return this.#entries.map(({ worker, state, failures, lastError }) => ({
       name: worker.name,
       state,
       backlog: worker.backlog?.() ?? 0,
+      failures,
       lastError,
     }));
   }
@@ -107,7 +137,7 @@ export class Workers {
       } catch (cause) {
         if (this.signal.aborted && !(cause instanceof InvariantError)) return;
         this.#recordFailure(entry, cause);
-        await pause(timers, backoffMs(worker.retry ?? RETRY, entry.failures), signal);
+        await pause(timers, worker.retryMs?.() ?? backoffMs(worker.retry ?? RETRY, entry.failures), signal);
       }
     }
   }
