@@ -120,7 +120,6 @@ export async function createNode(
     parts.watchDisk,
     parts.watchParked,
     workers,
-    parts.copies.census,
     parts.security,
     parts.retention,
     parts.overrule,

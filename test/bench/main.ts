@@ -44,6 +44,7 @@ import { atMost, type CellResult, type Judgement, lineOf, linesOf, medianOf, res
 import { startGatePair, startTlsContestants, startTokenPair } from "./harness/secure-contestants.ts";
 import { judgePlacement } from "./placement.ts";
 import { judgeS3Memory } from "./s3-memory.ts";
+import { measureScale } from "./scale.ts";
 import { judgeBandwidth, judgeColdRange, judgeResident } from "./wan.ts";
 
 const ROUNDS = positive("ROUNDS", 5);
@@ -65,6 +66,7 @@ const SOLO_CELLS = {
   "wan-bandwidth": judgeBandwidth,
   "wan-range": judgeColdRange,
   gc: measureGc,
+  scale: measureScale,
   console: measureConsole,
 };
 

@@ -42,7 +42,10 @@ export class Survey {
     this.#scope = scope;
   }
 
-  async *run(pages: AsyncIterable<readonly Image[]>, signal: AbortSignal): AsyncGenerator<ImageFinding, void> {
+  async *run(
+    pages: AsyncIterable<readonly Image[]> | Iterable<readonly Image[]>,
+    signal: AbortSignal,
+  ): AsyncGenerator<ImageFinding, void> {
     const { policy, ring, inventory } = this.#scope;
     for await (const page of pages) {
       const holders = await inventory.holdersOf(blobsIn(page), signal);

@@ -30,6 +30,10 @@ export class Tally {
     return this.#listed.toSorted((left, right) => (left.state + left.image < right.state + right.image ? -1 : 1));
   }
 
+  get isInOrder(): boolean {
+    return this.#listed.length + this.#pendingBytes.size + this.awaitingRemoval.blobs === 0;
+  }
+
   add(finding: ImageFinding): void {
     const { state, image, regions, targets } = finding;
     if (state !== "replicated") {

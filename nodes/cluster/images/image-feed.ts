@@ -9,7 +9,13 @@
  * Cursors, sweeps and pending sets are saved together, every few seconds and at a stop. A restart resumes from there.
  */
 import type { Ports } from "../../ports/ports.ts";
-import { type Checkpoint, readCheckpoint, rowsToTrim, writeCheckpoint } from "../../storage/feed/checkpoint.ts";
+import {
+  type Checkpoint,
+  type KeptValues,
+  readCheckpoint,
+  rowsToTrim,
+  writeCheckpoint,
+} from "../../storage/feed/checkpoint.ts";
 import { PendingSet } from "../../storage/feed/pending-set.ts";
 import { Images } from "../../storage/images/images.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -38,6 +44,7 @@ export class ImageFeed {
   readonly #subscriptions: Subscription[] = [];
   readonly #progressed = new Notifier();
   readonly #filled = new Notifier();
+  readonly #kept = new Map<string, () => KeptValues>();
   #saved: Checkpoint;
 
   private constructor(deps: ImageFeedDeps, saved: Checkpoint) {
@@ -79,10 +86,20 @@ export class ImageFeed {
     return subscription;
   }
 
+  /**
+   * Saves values together with the cursors at a clean stop. Call it before the workers start.
+   * @returns those of the last run; none after a crash, a restore or a run of an older release.
+   */
+  keepAtStop(name: string, values: () => KeptValues): KeptValues {
+    this.#kept.set(name, values);
+    return (this.wasStoppedCleanly ? this.#saved.kept?.[name] : undefined) ?? {};
+  }
+
   /** Also removes the changes that every subscriber has seen. */
   async #save(stoppedBoot: number | undefined): Promise<Progress> {
     const { kv, metadata, telemetry } = this.#deps;
     this.#loader.clear();
+    const kept = stoppedBoot === undefined ? [] : [...this.#kept].map(([name, values]) => [name, values()] as const);
     // All are taken at one moment, because a subscriber may add to the pending set of another.
     const states = await Promise.all(
       this.#subscriptions.map(async ({ name, cursor, pending }) => ({
@@ -98,7 +115,7 @@ export class ImageFeed {
     const cursors = Object.fromEntries(
       states.map(({ name, cursor, flush }) => [name, { ...cursor, pending: flush.size }]),
     );
-    const checkpoint = { stoppedBoot, tail: trimmed.at(-1) ?? seen, cursors };
+    const checkpoint = { stoppedBoot, kept: Object.fromEntries(kept), tail: trimmed.at(-1) ?? seen, cursors };
     await metadata.transact(metadata.self.node, async (transaction) => {
       for (const { flush } of states) flush.write(transaction);
       if (JSON.stringify(checkpoint) !== JSON.stringify(this.#saved)) writeCheckpoint(transaction, checkpoint, trimmed);

@@ -23,6 +23,7 @@ import { Reconciler } from "./reconciler.ts";
 import { fillRegion } from "./region-fill.ts";
 import { queueRepairs } from "./repair-jobs.ts";
 import { ResidentEvents } from "./resident-events.ts";
+import { StoreReport } from "./store-report.ts";
 import { awaitWriteConcern, type CommittedPush, type WriteConcernDeps } from "./write-concern.ts";
 
 export type PlacementDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry"> & {
@@ -46,7 +47,7 @@ export class Placement {
   readonly #deps: PlacementDeps & WriteConcernDeps;
   readonly #queue: CopyQueue;
   readonly #budget: DiskBudget;
-  readonly #counters = { blobChanges: 0, blobLosses: 0 };
+  readonly #storeReport: StoreReport;
 
   constructor(deps: PlacementDeps) {
     const { self } = deps.metadata;
@@ -54,6 +55,7 @@ export class Placement {
     this.upgradeState = new UpgradeState(deps);
     this.map = new PlacementMap({ ...deps, self, images: this.images, upgradeState: this.upgradeState });
     this.#queue = new CopyQueue(deps);
+    this.#storeReport = new StoreReport(deps);
     this.#budget = new DiskBudget({ reserve: deps.disk.reserve, telemetry: deps.telemetry });
 
     const shared = { ...deps, self, images: this.images, map: this.map, queue: this.#queue };
@@ -65,13 +67,10 @@ export class Placement {
   }
 
   start(): void {
-    const { metadata, blobs } = this.#deps;
-    metadata.changeLog.onAppended((changes) => {
-      this.#counters.blobChanges += changes.filter(({ kind }) => kind.startsWith("blob-")).length;
-    });
+    const { blobs } = this.#deps;
     const repair = queueRepairs({ ...this.#deps, queue: this.#queue });
     blobs.onProblem((digest) => {
-      if (blobs.lost.has(digest)) this.#counters.blobLosses += 1;
+      if (blobs.lost.has(digest)) this.#storeReport.countLoss();
       repair(digest);
     });
     this.upgradeState.start();
@@ -83,10 +82,7 @@ export class Placement {
   }
 
   report(): PlacementReport {
-    const { blobChanges, blobLosses } = this.#counters;
-    // An unreadable blob can recover without a write. Every loss that is over counts as a change.
-    const recovered = Math.max(0, blobLosses - this.#deps.blobs.lost.size);
-    return { blobChanges: blobChanges + recovered, blobLosses, pauseReason: this.#budget.pauseReason };
+    return { ...this.#storeReport.current(), pauseReason: this.#budget.pauseReason };
   }
 
   async awaitWriteConcern(push: CommittedPush, signal: AbortSignal): Promise<string | undefined> {

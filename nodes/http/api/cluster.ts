@@ -23,7 +23,7 @@ import type { Parked } from "../../storage/replication/parking.ts";
 import type { Route } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
-import { copiesJson, OVERVIEW_WAIT_MS } from "./copies.ts";
+import { copiesJson } from "./copies.ts";
 
 export const CLUSTER_ROUTES: readonly Route[] = [
   apiRoute({
@@ -35,7 +35,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
     handle: async ({ caller, signal }, { operations, self }) => {
       const [members, copies] = await Promise.all([
         operations.describeCluster.run(signal),
-        copiesJson(operations, { caller, signal }, OVERVIEW_WAIT_MS),
+        copiesJson(operations, { caller, signal }),
       ]);
       const { cluster, node, region } = self;
       const parked = operations.releaseOrigin.list().map(parkedJson);
@@ -78,7 +78,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
     handle: async ({ signal }, { operations }) => {
       const [lag, census] = await Promise.all([
         operations.clusterView.lag(signal),
-        operations.copies.census.current(OVERVIEW_WAIT_MS, signal),
+        operations.copies.census.overview(signal),
       ]);
       const entries = lag.map(({ isReachable, pendingOps, lagMs, roundTripMs, ...pair }) => ({
         ...pair,

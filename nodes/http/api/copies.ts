@@ -6,8 +6,6 @@ import type { Route } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 
-/** How long an overview waits for a fresh count before it shows the last one. */
-export const OVERVIEW_WAIT_MS = 3_000;
 const COUNT_WAIT_MS = 30_000;
 
 export const COPIES_ROUTES: readonly Route[] = [
@@ -39,13 +37,14 @@ export const COPIES_ROUTES: readonly Route[] = [
   }),
 ];
 
+/** Without `waitMs` it is for an overview. */
 export async function copiesJson(
   { copies: { census }, placement: { map, upgradeState } }: Operations,
   { caller, signal }: { readonly caller: Caller; readonly signal: AbortSignal },
-  waitMs: number,
+  waitMs?: number,
 ): Promise<CopiesJson> {
   const awaitingFirstPolicy = !map.isEnforced && upgradeState.current() === "upgraded";
-  const result = await census.current(waitMs, signal);
+  const result = await (waitMs === undefined ? census.overview(signal) : census.current(waitMs, signal));
   if (result === undefined) return { awaitingFirstPolicy, stale: true, images: [], paused: [], unreachable: [] };
 
   const { tally } = result;

@@ -73,7 +73,13 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
     domainReportJson: report.domainReport === undefined ? "" : JSON.stringify(report.domainReport),
     writeRefusal: report.writeRefusal ?? "",
     placement:
-      report.placement === undefined ? null : { ...report.placement, pauseReason: report.placement.pauseReason ?? "" },
+      report.placement === undefined
+        ? null
+        : {
+            ...report.placement,
+            resumedVersion: report.placement.resumedVersion ?? "",
+            pauseReason: report.placement.pauseReason ?? "",
+          },
   };
 }
 
@@ -110,10 +116,16 @@ function parsedDomainReport(json: string): DomainReport {
   throw new MalformedMessageError("a domain report does not fit its schema");
 }
 
-function placementFromMessage({ blobChanges, blobLosses, pauseReason }: PlacementReport__Output): PlacementReport {
+function placementFromMessage({
+  blobChanges,
+  blobLosses,
+  resumedVersion,
+  pauseReason,
+}: PlacementReport__Output): PlacementReport {
   return {
     blobChanges: integer(blobChanges),
     blobLosses: integer(blobLosses),
+    resumedVersion: resumedVersion === "" ? undefined : resumedVersion,
     pauseReason: pauseReason === "" ? undefined : pauseReason,
   };
 }

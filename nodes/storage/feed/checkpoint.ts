@@ -34,9 +34,12 @@ export type Cursor = {
   readonly sweep?: Sweep | undefined;
 };
 
+export type KeptValues = Readonly<Record<string, string>>;
+
 export type Checkpoint = {
   /** The start that wrote this when it stopped, if one did. */
   readonly stoppedBoot?: number | undefined;
+  readonly kept?: Readonly<Record<string, KeptValues>>;
   /** The log has no rows up to this position. */
   readonly tail: number;
   readonly cursors: Readonly<Record<string, Cursor & { readonly pending: number }>>;

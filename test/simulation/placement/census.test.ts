@@ -49,6 +49,78 @@ test("the loss of the only copy on another node is noticed", async () => {
   expect((await censusAt(us)).tally.counts.unavailable).toBe(1);
 });
 
+test("a member that returns with an older copy of its directory is counted again", async () => {
+  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  await cluster.apply({ replication: [LAZY] });
+  await eu.push("app", blob("older"));
+  await censusAt(us);
+  await eu.stop();
+  const [rows, files] = [eu.kv.image(), eu.disk.image()];
+  await eu.start();
+  await cluster.world.runFor(SETTLE_MS);
+  await push(eu, "app:v1", LAYER);
+  await cluster.world.runFor(SETTLE_MS);
+  expect((await censusAt(us)).tally.listed).toEqual([]);
+
+  await eu.stop();
+  eu.kv.restore(rows);
+  eu.disk.restore(files);
+  await eu.start();
+  await cluster.world.runFor(SETTLE_MS);
+
+  expect((await censusAt(us)).tally.listed).toMatchObject([{ image: "app:v1", state: "unavailable" }]);
+});
+
+test("a loss is noticed although it happened while the counting node was down, and is known after a restart", async () => {
+  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  await cluster.apply({ replication: [LAZY] });
+  await eu.push("app", LAYER);
+  const unavailable = [(await censusAt(us)).tally.counts.unavailable];
+
+  for (const isDamaged of [true, false]) {
+    await us.stop();
+    if (isDamaged) eu.disk.damage(digestOf(LAYER), blob("other"));
+    await expect(eu.pull("app", LAYER)).rejects.toMatchObject({ status: 503 });
+    await us.start();
+    await cluster.world.runFor(SETTLE_MS);
+    unavailable.push((await censusAt(us)).tally.counts.unavailable);
+  }
+
+  expect(unavailable).toEqual([0, 1, 1]);
+});
+
+test("the counts hold through an outage so long that the census stops waiting for the member", async () => {
+  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  await eu.push("app", LAYER);
+  await cluster.world.runFor(20_000);
+  const heal = cluster.isolate(eu);
+  await cluster.world.runFor(200_000);
+  await us.push("app", blob("in the cut"));
+
+  expect((await censusAt(us)).tally.counts["under-replicated"]).toBe(2);
+  heal();
+  await cluster.world.runFor(60_000);
+  expect((await censusAt(us)).tally.listed).toEqual([]);
+});
+
+test("an overview does not wait for a sweep, and says that its numbers are older", async () => {
+  const cluster = await BlobCluster.start(["eu-1"]);
+  const eu = cluster.at("eu-1");
+  await eu.upload("app", LAYER);
+  for (let at = 0; at < 1_100; at += 1) await eu.putManifest("app", manifestOf([LAYER], `${at}`));
+  await censusAt(eu);
+  const isStale = async () => (await eu.run(async ({ copies }) => await copies.census.overview(SIGNAL)))?.isStale;
+
+  eu.node.operations.copies.census.invalidate();
+
+  expect(await isStale()).toBe(true);
+  await cluster.world.runFor(SETTLE_MS);
+  expect(await isStale()).toBe(false);
+});
+
 test.for(["child", "layer"])("an index that was counted is unavailable once its %s is deleted", async (part) => {
   const cluster = await BlobCluster.start(THREE);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];

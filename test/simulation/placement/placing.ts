@@ -1,5 +1,5 @@
 /** Requests that the placement tests make of a simulated cluster. */
-import type { CensusResult } from "../../../nodes/cluster/census/census.ts";
+import type { CensusResult } from "../../../nodes/cluster/census/count-images.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";

@@ -6,10 +6,12 @@ export interface PlacementReport {
   'blobChanges'?: (number | string | Long);
   'blobLosses'?: (number | string | Long);
   'pauseReason'?: (string);
+  'resumedVersion'?: (string);
 }
 
 export interface PlacementReport__Output {
   'blobChanges': (string);
   'blobLosses': (string);
   'pauseReason': (string);
+  'resumedVersion': (string);
 }

@@ -1,0 +1,44 @@
+/** The stores that the census relies on when it takes an image to be in order without asking again. */
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { type ClusterMember, isBelievedAlive } from "../../../shared/cluster/member.ts";
+import type { NodeReport } from "../../ports/peers.ts";
+import type { ImageFeed } from "../images/image-feed.ts";
+import { storeVersion } from "../placement/store-report.ts";
+
+export type Reports = readonly { readonly node: NodeId; readonly report: NodeReport | undefined }[];
+
+export class Basis {
+  #versions: ReadonlyMap<string, string>;
+  #absentSinceMs: number | undefined;
+
+  constructor(feed: Pick<ImageFeed, "keepAtStop">) {
+    this.#versions = new Map(Object.entries(feed.keepAtStop("census", () => Object.fromEntries(this.#versions))));
+  }
+
+  /** Returns for how long some member of the basis has been seen to be away; `undefined` if none is. */
+  absenceMs(reports: Reports, members: readonly ClusterMember[], nowMs: number): number | undefined {
+    const away = [
+      ...reports.filter(({ report }) => report === undefined),
+      ...members.filter(({ node, status }) => !isBelievedAlive(status) && reports.some((one) => one.node === node)),
+    ];
+    // Without a basis, as just after a crash, the first one should wait for the members that are being greeted.
+    const isMissed = away.some(({ node }) => this.#versions.size === 0 || this.#versions.has(node));
+    this.#absentSinceMs = isMissed ? (this.#absentSinceMs ?? nowMs) : undefined;
+    return this.#absentSinceMs === undefined ? undefined : nowMs - this.#absentSinceMs;
+  }
+
+  /** Relies on the members that answered from now on. Returns whether they are the same, and have lost nothing. */
+  adopt(reports: Reports): boolean {
+    const before = this.#versions;
+    const stores = reports.flatMap(({ node, report }) => {
+      if (report === undefined) return [];
+      const { blobLosses = 0, resumedVersion } = report.placement ?? {};
+      const version = storeVersion(report.nodeInfo.nonce, blobLosses);
+      const known = before.get(node);
+      const isResumed = known !== undefined && known === resumedVersion && blobLosses === 0;
+      return [{ node, version, isIntact: known === version || isResumed }];
+    });
+    this.#versions = new Map(stores.map(({ node, version }) => [node, version]));
+    return stores.length === before.size && stores.every(({ isIntact }) => isIntact);
+  }
+}

@@ -1,0 +1,177 @@
+/**
+ * One count of the census, in steps of a page. The pending set of the feed holds the images that have changed or were not
+ * in order, and only those are counted. A sweep finds them anew when the placement or the basis has changed.
+ *
+ * A member that is away for a moment leaves the basis and the pending set alone, so that its return costs nothing. A count
+ * in that time reads all images.
+ */
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import type { Fingerprint } from "../../../shared/policy/fingerprint.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { formatManifestName, type Image } from "../../storage/images/images.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { ImageFeed } from "../images/image-feed.ts";
+import type { FeedPage } from "../images/subscriber.ts";
+import type { Subscription } from "../images/subscription.ts";
+import { Inventory, type InventoryDeps } from "../placement/inventory.ts";
+import type { PlacementMap } from "../placement/placement-map.ts";
+import type { Workers } from "../runtime/worker.ts";
+import { Basis, type Reports } from "./basis.ts";
+import { Survey } from "./survey.ts";
+import { Tally } from "./tally.ts";
+
+/** For this long a member's absence is counted only on request. Most restarts are shorter. */
+const RESTART_MS = 10_000;
+/** After this time the basis does without the member. */
+const ABSENCE_MS_MAX = 120_000;
+
+export type CountDeps = InventoryDeps & {
+  readonly metadata: Pick<Metadata, "changeLog" | "counts">;
+  readonly policy: PolicyView;
+  readonly map: PlacementMap;
+  readonly reports: (signal: AbortSignal) => Promise<Reports>;
+  readonly feed: ImageFeed;
+  readonly workers: Workers;
+  readonly clock: Clock;
+};
+
+export type CensusResult = {
+  readonly tally: Tally;
+  /** Members whose copies were not counted. */
+  readonly unreachable: readonly NodeId[];
+  readonly paused: readonly { readonly node: NodeId; readonly reason: string }[];
+  /** Wall-clock time at which the count began. */
+  readonly countedAtMs: number;
+};
+
+/** Adds images to a tally, and returns those that are not in order. */
+type Judge = (images: readonly Image[]) => Promise<readonly Image[]>;
+
+export class CountImages {
+  readonly subscription: Subscription;
+  readonly #deps: CountDeps;
+  readonly #basis: Basis;
+  /** Fixed for a count, like the policy and the ring of its judges. */
+  #fingerprint: Fingerprint | "off" = "off";
+  #judges: { readonly sweep?: Judge; readonly pending?: Judge } = {};
+  /** The last tally, and all that it depends on. */
+  #known: { readonly inputs: string; readonly tally: Tally } | undefined;
+  #isInvalidated = false;
+
+  constructor(deps: CountDeps) {
+    this.#deps = deps;
+    this.#basis = new Basis(deps.feed);
+    this.subscription = deps.feed.subscribe({
+      name: "census",
+      fingerprint: () => this.#fingerprint,
+      handle: async (page) => await this.#handle(page),
+      batchMs: 0,
+    });
+  }
+
+  /** Makes the next count read every image. */
+  invalidate(): void {
+    this.#isInvalidated = true;
+  }
+
+  /** Yields between pages, and may be abandoned there. Returns `undefined` when it waits for a restart instead. */
+  async *run(isRequested: boolean): AsyncGenerator<void, CensusResult | undefined> {
+    const { metadata, membership, map, clock, workers } = this.#deps;
+    const countedAtMs = clock.wallMs();
+    if (metadata.counts().repositories === 0) {
+      this.#fingerprint = "off";
+      yield* this.#drain();
+      return { tally: new Tally(), unreachable: [], paused: [], countedAtMs };
+    }
+
+    const askedMs = clock.monotonicMs();
+    const reports = await this.#deps.reports(workers.signal);
+    workers.signal.throwIfAborted();
+    const absenceMs = this.#basis.absenceMs(reports, membership.members(), askedMs) ?? Number.POSITIVE_INFINITY;
+    if (absenceMs < RESTART_MS && !isRequested) return undefined;
+    const isTemporary = absenceMs < ABSENCE_MS_MAX;
+    if (!(isTemporary || this.#basis.adopt(reports)) || this.#isInvalidated) {
+      this.subscription.requestSweep("all");
+      [this.#known, this.#isInvalidated] = [undefined, false];
+    }
+
+    const silent = reports.filter(({ report }) => report === undefined).map(({ node }) => node);
+    const inventory = new Inventory(this.#deps, silent);
+    // An older node counts no changes. Its uptime stands in, so that it is asked every time.
+    const stores = reports.map(({ report }) => [report?.nodeInfo.nonce, report?.placement ?? report?.uptimeMs]);
+    const inputs = JSON.stringify([metadata.changeLog.head, map.version, isTemporary, stores]);
+    const tally = this.#known?.inputs === inputs ? this.#known.tally : yield* this.#tally(inventory, isTemporary);
+    // Images that a failed call made look short must not wait for the next change.
+    this.#known = inventory.unreachable.length > silent.length ? undefined : { inputs, tally };
+    const paused = reports.flatMap(({ node, report }) => {
+      const reason = report?.placement?.pauseReason;
+      return reason === undefined ? [] : [{ node, reason }];
+    });
+    return { tally, unreachable: inventory.unreachable, paused, countedAtMs };
+  }
+
+  async *#tally(inventory: Inventory, isTemporary: boolean): AsyncGenerator<void, Tally> {
+    const { images, map, workers } = this.#deps;
+    const tally = new Tally();
+    const count = this.#judgeFor(inventory, tally);
+    if (isTemporary) {
+      for await (const page of images.all()) {
+        await count(page);
+        yield;
+      }
+    } else {
+      this.#fingerprint = map.fingerprint;
+      this.#judges = { sweep: this.#judgeFor(inventory, new Tally()) };
+      yield* this.#drain();
+      this.#judges = { ...this.#judges, pending: count };
+      this.subscription.revisit();
+      yield* this.#drain();
+      this.#judges = {};
+    }
+
+    // These are not served because the bytes of a manifest are on no reachable node.
+    const awaited = await images.awaited();
+    const digests = awaited.flatMap(({ unserved }) => unserved.map(({ digest }) => digest));
+    const holders = await inventory.holdersOf(digests, workers.signal);
+    await count(awaited.filter(({ unserved }) => unserved.some(({ digest }) => holders(digest).length === 0)));
+    return tally;
+  }
+
+  async *#drain(): AsyncGenerator<void, void> {
+    while ((await this.subscription.work(this.#deps.workers.signal)) === "busy") yield;
+  }
+
+  async #handle({ source, changes, names, images }: FeedPage): Promise<void> {
+    const { pending } = this.subscription;
+    if (source === "changes") {
+      // No index lists all the images that a deleted blob breaks.
+      for (const { kind, repo } of changes) if (kind === "blob-deleted") this.subscription.requestSweep([repo]);
+      for (const image of await images()) pending.add(image);
+      return;
+    }
+    const judge = this.#judges[source];
+    if (judge === undefined) return;
+    // A manifest that has become a part of another image is counted there.
+    const roots = new Set(names.map(formatManifestName));
+    const unsettled = await judge((await images()).filter((image) => roots.has(formatManifestName(image))));
+    if (source === "pending") for (const name of names) pending.delete(name);
+    for (const image of unsettled) pending.add(image);
+  }
+
+  #judgeFor(inventory: Inventory, tally: Tally): Judge {
+    const { images, policy, map, workers } = this.#deps;
+    const { ring, isEnforced } = map;
+    const survey = new Survey({ policy: policy.current(), ring, inventory, images });
+    return async (page) => {
+      const unsettled: Image[] = [];
+      for await (const finding of survey.run([page], workers.signal)) {
+        const missing = isEnforced ? finding.missing : [];
+        tally.add({ ...finding, missing });
+        if (finding.state !== "replicated" || missing.length > 0 || finding.hasBarredHolder)
+          unsettled.push(finding.image);
+      }
+      return unsettled;
+    };
+  }
+}

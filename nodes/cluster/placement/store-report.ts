@@ -1,0 +1,42 @@
+/** Tells the census of each member whether this node has gained or lost copies since it last asked. */
+import type { PlacementReport } from "../../ports/peers.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { ImageFeed } from "../images/image-feed.ts";
+
+type StoreReportDeps = {
+  readonly metadata: Pick<Metadata, "self" | "changeLog">;
+  readonly blobs: Pick<Blobs, "lost">;
+  readonly feed: Pick<ImageFeed, "keepAtStop">;
+};
+
+/** Each start has a version of its own, so that an older copy of the directory cannot pass for the latest. */
+export function storeVersion(nonce: string, blobLosses: number): string {
+  return `${nonce}.${blobLosses}`;
+}
+
+export class StoreReport {
+  readonly #blobs: StoreReportDeps["blobs"];
+  readonly #resumedVersion: string | undefined;
+  #changes = 0;
+  #losses = 0;
+
+  constructor({ metadata, blobs, feed }: StoreReportDeps) {
+    this.#blobs = blobs;
+    const { version } = feed.keepAtStop("store", () => ({ version: storeVersion(metadata.self.nonce, this.#losses) }));
+    this.#resumedVersion = blobs.lost.size === 0 ? version : undefined;
+    metadata.changeLog.onAppended((changes) => {
+      this.#changes += changes.filter(({ kind }) => kind.startsWith("blob-")).length;
+    });
+  }
+
+  countLoss(): void {
+    this.#losses += 1;
+  }
+
+  current(): Omit<PlacementReport, "pauseReason"> {
+    // An unreadable blob can recover without a write. Every loss that is over counts as a change.
+    const recovered = Math.max(0, this.#losses - this.#blobs.lost.size);
+    return { blobChanges: this.#changes + recovered, blobLosses: this.#losses, resumedVersion: this.#resumedVersion };
+  }
+}
