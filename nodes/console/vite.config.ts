@@ -1,5 +1,6 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { pathToFileURL } from "node:url";
 import { gzipSync } from "node:zlib";
 import { svelte } from "@sveltejs/vite-plugin-svelte";
 import { defineConfig, type Plugin } from "vite";
@@ -14,9 +15,33 @@ const precompress: Plugin = {
   },
 };
 
+/**
+ * Reduces each file of schemas to the methods and paths of its endpoint records, which keeps typebox out of the script.
+ * Importing any other value from such a file fails the build.
+ */
+const withoutSchemas: Plugin = {
+  name: "without-schemas",
+  load: async (file) => {
+    if (!/\/shared\/api\/(?!endpoint\.ts)[\w-]+\.ts$/.test(file)) return undefined;
+    // oxlint-disable-next-line typescript/no-unsafe-assignment -- a computed import has no type
+    const exported: Record<string, object> = await import(pathToFileURL(file).href);
+    return Object.entries(exported)
+      .filter(([name]) => name.endsWith("_API"))
+      .map(
+        ([name, table]) =>
+          `export const ${name} = ${JSON.stringify(table, [...Object.keys(table), "method", "path"])};`,
+      )
+      .join("\n");
+  },
+};
+
 export default defineConfig({
   // With `tree`, Svelte never assigns innerHTML, which the content security policy forbids.
-  plugins: [svelte({ configFile: false, compilerOptions: { runes: true, fragments: "tree" } }), precompress],
+  plugins: [
+    svelte({ configFile: false, compilerOptions: { runes: true, fragments: "tree" } }),
+    withoutSchemas,
+    precompress,
+  ],
   build: {
     assetsInlineLimit: 0,
     modulePreload: false,

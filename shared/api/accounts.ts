@@ -3,7 +3,8 @@ import { ACCOUNT_NAME_RULE, isAccountName } from "../auth/account.ts";
 import { RIGHTS } from "../auth/caller.ts";
 import { repositoryGlobField } from "../glob/glob.ts";
 import { checkedString } from "../yaml/fields.ts";
-import { AUTHOR_FIELDS, CLOSED, NEXT_PAGE } from "./fields.ts";
+import { PATHS } from "./endpoint.ts";
+import { AUTHOR_FIELDS, CLOSED, NEXT_PAGE, PageQuerySchema } from "./fields.ts";
 
 const NAME = Type.String({ description: "Name of the account." });
 const NEW_NAME = checkedString(isAccountName, ACCOUNT_NAME_RULE, { description: "Name of the account." });
@@ -81,6 +82,7 @@ export const WhoAmISchema = Type.Object({
   admin: Type.Boolean({ description: "Whether the caller is a cluster administrator." }),
   grants: Type.Array(GrantSchema),
 });
+export type Identity = Static<typeof WhoAmISchema>;
 
 export const AuditLogSchema = Type.Object({
   entries: Type.Array(
@@ -94,3 +96,20 @@ export const AuditLogSchema = Type.Object({
   ),
   next: NEXT_PAGE,
 });
+
+export const ACCOUNTS_API = {
+  whoami: { method: "GET", path: PATHS.whoami, response: WhoAmISchema },
+  grants: { method: "GET", path: "/access", response: GrantsSchema },
+  grant: { method: "POST", path: "/access/grant", body: ChangeRightsSchema, response: RightsChangedSchema },
+  revoke: { method: "POST", path: "/access/revoke", body: ChangeRightsSchema, response: RightsChangedSchema },
+  testAccess: { method: "GET", path: "/access/test", query: AccessTestQuerySchema, response: AccessTestSchema },
+  rotateKey: { method: "POST", path: "/access/rotate-key", response: RotatedKeySchema },
+  audit: { method: "GET", path: "/audit", query: PageQuerySchema, response: AuditLogSchema },
+  users: { method: "GET", path: "/users", response: UsersSchema },
+  addUser: { method: "POST", path: "/users", body: AddUserSchema, response: AccountSchema },
+  setPassword: { method: "PUT", path: "/users/<account>/password", body: SetPasswordSchema, response: AccountSchema },
+  robots: { method: "GET", path: "/robots", response: RobotsSchema },
+  addRobot: { method: "POST", path: "/robots", body: AddRobotSchema, response: NewRobotSchema },
+  removeUser: { method: "DELETE", path: "/users/<account>", response: AccountSchema },
+  removeRobot: { method: "DELETE", path: "/robots/<account>", response: AccountSchema },
+} as const;

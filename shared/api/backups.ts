@@ -15,3 +15,12 @@ export type BackupJson = Static<typeof BackupSchema>;
 export const CaughtUpSchema = Type.Object({
   behind: Type.Array(Type.String(), { description: "Nodes that may have changes which this one still lacks." }),
 });
+
+export const BACKUPS_API = {
+  begin: { method: "POST", path: "/backups", response: BackupSchema },
+  renew: { method: "PUT", path: "/backups/<id>", response: BackupSchema },
+  end: { method: "DELETE", path: "/backups/<id>", response: Type.Object({}) },
+  catchUp: { method: "POST", path: "/backups/<id>/catch-up", response: CaughtUpSchema },
+  metadata: { method: "GET", path: "/backups/<id>/metadata" },
+  blob: { method: "GET", path: "/backups/<id>/blobs/<digest>" },
+} as const;

@@ -1,7 +1,8 @@
 import { type Static, Type } from "typebox";
 import { MEMBER_STATUSES } from "../cluster/member.ts";
-import { UnadmittedSchema } from "./admission.ts";
+import { AdmissionReviewSchema, UnadmittedSchema } from "./admission.ts";
 import { CopiesSchema } from "./copies.ts";
+import { PATHS } from "./endpoint.ts";
 import { WebhookStatusSchema } from "./events.ts";
 import { CLOSED, count } from "./fields.ts";
 import { GcStateSchema } from "./gc.ts";
@@ -189,3 +190,16 @@ export const LagSchema = Type.Object({
   ),
 });
 export type LagJson = Static<typeof LagSchema>;
+
+export const CLUSTER_API = {
+  status: { method: "GET", path: "/cluster", response: ClusterSchema },
+  lag: { method: "GET", path: "/cluster/lag", response: LagSchema },
+  changeMember: { method: "POST", path: PATHS.members, body: MemberChangeSchema, response: MemberChangedSchema },
+  reviewAdmission: {
+    method: "GET",
+    path: "/members/unadmitted",
+    query: Type.Object({ node: Type.String({ description: "Name of the node." }) }),
+    response: AdmissionReviewSchema,
+  },
+  release: { method: "POST", path: "/release", body: ReleaseRequestSchema, response: ReleasedSchema },
+} as const;

@@ -51,3 +51,8 @@ export const LastCopiesSchema = Type.Object({
   images: Type.Array(Type.String(), { description: "The first few of them." }),
   unreachable: UNREACHABLE,
 });
+
+export const COPIES_API = {
+  count: { method: "GET", path: "/copies", response: CopiesSchema },
+  last: { method: "GET", path: "/copies/last", query: LastCopiesQuerySchema, response: LastCopiesSchema },
+} as const;

@@ -1,5 +1,5 @@
 import { type Static, Type } from "typebox";
-import { AUTHOR_FIELDS, CLOSED, count, NEXT_PAGE } from "./fields.ts";
+import { AUTHOR_FIELDS, CLOSED, count, NEXT_PAGE, PageQuerySchema } from "./fields.ts";
 
 export const DeletedImagesSchema = Type.Object({
   name: Type.String({ description: "Repository." }),
@@ -61,3 +61,19 @@ function skippedTags() {
     description: "Tags that the image had, and does not get back.",
   });
 }
+
+export const DELETED_API = {
+  list: { method: "GET", path: "/repositories/<name>/deleted", query: PageQuerySchema, response: DeletedImagesSchema },
+  undelete: {
+    method: "POST",
+    path: "/repositories/<name>/undelete",
+    body: UndeleteRequestSchema,
+    response: UndeletedSchema,
+  },
+  deleteRepository: {
+    method: "DELETE",
+    path: "/repositories/<name>/images",
+    query: DeleteRepositoryQuerySchema,
+    response: RepositoryDeletedSchema,
+  },
+} as const;

@@ -62,3 +62,7 @@ export const WebhookStatusSchema = Type.Object({
   error: optionalText("Why the last attempt failed."),
 });
 export type WebhookStatusJson = Static<typeof WebhookStatusSchema>;
+
+export const EVENTS_API = {
+  stream: { method: "GET", path: "/events", query: EventsQuerySchema, response: EventSchema },
+} as const;

@@ -1,7 +1,9 @@
 /** Garbage collection in the management API. Nodes exchange their reports in the same form. */
+
 import { type Static, Type } from "typebox";
 import { Check } from "typebox/schema";
 import { count } from "./fields.ts";
+import { PurgeRequestSchema, PurgeResultSchema } from "./purge.ts";
 
 /** What one node can be asked for. `retain` runs retention, and `run` a cycle. */
 export const GC_ACTIONS = ["status", "plan", "retain", "run"] as const;
@@ -83,3 +85,11 @@ export const GcWhySchema = Type.Object({
   collection: GcStateSchema,
 });
 export type GcWhy = Static<typeof GcWhySchema>;
+
+export const GC_API = {
+  status: { method: "GET", path: "/gc", response: GcClusterSchema },
+  plan: { method: "GET", path: "/gc/plan", response: GcClusterSchema },
+  run: { method: "POST", path: "/gc/run", response: GcClusterSchema },
+  why: { method: "GET", path: "/gc/why", query: GcWhyQuerySchema, response: GcWhySchema },
+  purge: { method: "POST", path: "/gc/purge", body: PurgeRequestSchema, response: PurgeResultSchema },
+} as const;

@@ -1,7 +1,7 @@
 /** Repositories and images as a person browses them. */
 
 import { type Static, Type } from "typebox";
-import { AUTHOR_FIELDS, count, NEXT_PAGE, PageQuerySchema } from "./fields.ts";
+import { AUTHOR_FIELDS, count, ImageQuerySchema, NEXT_PAGE, PageQuerySchema } from "./fields.ts";
 import { ReplicationSchema } from "./replication.ts";
 import { LAST_PULLED, PullCoverageSchema } from "./repositories.ts";
 
@@ -76,3 +76,9 @@ export const ImageDetailsSchema = Type.Object({
   mayPush: Type.Boolean({ description: "Whether the caller may move the repository's tags." }),
 });
 export type ImageDetailsJson = Static<typeof ImageDetailsSchema>;
+
+export const IMAGES_API = {
+  search: { method: "GET", path: "/search", query: SearchQuerySchema, response: FoundRepositoriesSchema },
+  list: { method: "GET", path: "/repositories/<name>/images", query: SearchQuerySchema, response: TaggedImagesSchema },
+  details: { method: "GET", path: "/image", query: ImageQuerySchema, response: ImageDetailsSchema },
+} as const;

@@ -21,3 +21,8 @@ export const LabCommandSchema = Type.Object(
 );
 
 export const LabDoneSchema = Type.Object({ done: Type.String({ description: "What was done, as a sentence." }) });
+
+export const LAB_API = {
+  status: { method: "GET", path: "/lab", response: LabSchema },
+  command: { method: "POST", path: "/lab/command", body: LabCommandSchema, response: LabDoneSchema },
+} as const;

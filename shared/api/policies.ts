@@ -146,3 +146,14 @@ export const PolicyTestSchema = Type.Object({
   }),
 });
 export type PolicyTestJson = Static<typeof PolicyTestSchema>;
+
+export const POLICIES_API = {
+  state: { method: "GET", path: "/policies", response: PolicyStateSchema },
+  apply: { method: "PUT", path: "/policies", body: ApplyPolicySchema, response: PolicyAppliedSchema },
+  plan: { method: "POST", path: "/policies/plan", body: PolicyDraftSchema, response: PolicyPlanSchema },
+  planRetention: { method: "POST", path: "/retention/plan", body: PolicyDraftSchema, response: RetentionPlanSchema },
+  test: { method: "POST", path: "/policies/test", body: TestPolicySchema, response: PolicyTestSchema },
+  history: { method: "GET", path: "/policies/history", response: PolicyHistorySchema },
+  version: { method: "GET", path: "/policies/version", query: PolicyVersionQuerySchema, response: PolicyVersionSchema },
+  rollback: { method: "POST", path: "/policies/rollback", body: RollbackPolicySchema, response: PolicyAppliedSchema },
+} as const;

@@ -1,6 +1,6 @@
 import { type Static, Type } from "typebox";
 import { ImageCopiesSchema } from "./copies.ts";
-import { CLOSED, count } from "./fields.ts";
+import { CLOSED, count, ImageQuerySchema } from "./fields.ts";
 
 /** How long one request may wait for an image to be replicated. */
 const WAIT_MS_MAX = 60 * 60 * 1000;
@@ -52,3 +52,8 @@ export const WaitRequestSchema = Type.Object(
   CLOSED,
 );
 export type WaitRequestJson = Static<typeof WaitRequestSchema>;
+
+export const REPLICATION_API = {
+  status: { method: "GET", path: "/replication", query: ImageQuerySchema, response: ReplicationSchema },
+  wait: { method: "POST", path: "/wait", body: WaitRequestSchema, response: WaitOutcomeSchema },
+} as const;

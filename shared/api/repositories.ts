@@ -1,5 +1,5 @@
 import { type Static, Type } from "typebox";
-import { AUTHOR_FIELDS, NEXT_PAGE } from "./fields.ts";
+import { AUTHOR_FIELDS, NEXT_PAGE, PageQuerySchema } from "./fields.ts";
 import { DeletedSchema } from "./overruled-delete.ts";
 
 export const MOVE_OUTCOMES = ["current", "replaced", "conflict-lost"] as const;
@@ -83,3 +83,10 @@ export const ConflictsSchema = Type.Object({
   next: NEXT_PAGE,
 });
 export type ConflictsJson = Static<typeof ConflictsSchema>;
+
+export const REPOSITORIES_API = {
+  list: { method: "GET", path: "/repositories", query: PageQuerySchema, response: RepositoriesSchema },
+  tags: { method: "GET", path: "/repositories/<name>/tags", query: PageQuerySchema, response: TagsSchema },
+  history: { method: "GET", path: "/repositories/<name>/tags/<tag>/history", response: HistorySchema },
+  conflicts: { method: "GET", path: "/conflicts", query: PageQuerySchema, response: ConflictsSchema },
+} as const;

@@ -82,3 +82,7 @@ export const ScanQuerySchema = Type.Object({
   image: Type.String({ description: "NAME:TAG or NAME@DIGEST." }),
   findings: Type.Optional(Type.Enum(["true", "false"], { description: "false leaves the findings out." })),
 });
+
+export const SCANS_API = {
+  result: { method: "GET", path: "/scan", query: ScanQuerySchema, response: ScanSchema },
+} as const;

@@ -15,3 +15,13 @@ export const TagRolledBackSchema = Type.Object({
 });
 
 export const ManifestTagsSchema = Type.Object({ tags: Type.Array(Type.String(), { description: "In byte order." }) });
+
+export const TAGS_API = {
+  rollback: {
+    method: "POST",
+    path: "/repositories/<name>/tags/<tag>/rollback",
+    body: RollbackTagSchema,
+    response: TagRolledBackSchema,
+  },
+  ofManifest: { method: "GET", path: "/repositories/<name>/manifests/<digest>/names", response: ManifestTagsSchema },
+} as const;

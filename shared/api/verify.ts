@@ -1,6 +1,7 @@
 import { type Static, Type } from "typebox";
 import { VERIFY_TIMEOUT_MS_DEFAULT, VERIFY_TIMEOUT_MS_MAX } from "../limits.ts";
 import { CopiesSchema } from "./copies.ts";
+import { PATHS } from "./endpoint.ts";
 import { AUTHOR_FIELDS, CLOSED, count } from "./fields.ts";
 
 export const VERDICTS = ["equal", "different", "pending", "unprepared", "unreachable"] as const;
@@ -79,3 +80,8 @@ export const VerifyOutcomeSchema = Type.Object({
   unheard: Type.Array(Type.String(), { description: "Addresses at which no node has ever answered." }),
 });
 export type VerifyOutcomeJson = Static<typeof VerifyOutcomeSchema>;
+
+export const VERIFY_API = {
+  state: { method: "POST", path: PATHS.verify, body: VerifyRequestSchema, response: VerifyOutcomeSchema },
+  blobs: { method: "POST", path: "/verify/blobs", body: HashRequestSchema, response: HashedPageSchema },
+} as const;

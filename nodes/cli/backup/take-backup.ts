@@ -1,7 +1,7 @@
 /** Adds a snapshot of a running node to a backup folder. `registry/backup/backups.ts` says why it is consistent. */
 import { join } from "node:path";
 import { lock } from "proper-lockfile";
-import { BACKUP_LEASE_MS, type BackupJson, BackupSchema, CaughtUpSchema } from "../../../shared/api/backups.ts";
+import { BACKUP_LEASE_MS, BACKUPS_API, type BackupJson } from "../../../shared/api/backups.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { codeOf } from "../../platform/system/system-error.ts";
 import type { DumpedImages } from "../../storage/backup/dumped-images.ts";
@@ -44,7 +44,7 @@ export type BackupResult = Written & Pruned;
 export async function takeBackup(run: BackupRun): Promise<BackupResult> {
   const { client, folder, keep, signal } = run;
   await using cleanup = new AsyncDisposableStack();
-  const source = await client.request({ method: "POST", path: "backups" }, BackupSchema, signal);
+  const source = await client.request(BACKUPS_API.begin, {}, signal);
   cleanup.use(holdLease(client, source.id, signal));
   folder.expectReadable(source);
   await folder.create();
@@ -60,7 +60,7 @@ async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<Writte
   const { client, folder, all = false, signal } = run;
   const caughtUp = all ? await catchUp(run, source.id) : undefined;
   const name = await folder.nextName(Date.now());
-  const dump = await client.stream({ path: `backups/${source.id}/metadata` }, signal);
+  const dump = await client.stream(BACKUPS_API.metadata, { params: { id: source.id } }, signal);
   const region = dump.header("meridian-region");
   const metadata = await folder.writeMetadata(name, dump.body);
 
@@ -90,7 +90,7 @@ async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<Writte
 
 /** Returns `undefined` for a node of a release without this route. */
 async function catchUp({ client, signal }: BackupRun, id: string): Promise<{ behind: string[] } | undefined> {
-  const call = client.request({ method: "POST", path: `backups/${id}/catch-up` }, CaughtUpSchema, signal);
+  const call = client.request(BACKUPS_API.catchUp, { params: { id } }, signal);
   return await unlessFailing([EXIT.notFound], call);
 }
 
@@ -144,7 +144,7 @@ async function copyBlob(
   digest: Digest,
 ): Promise<number | undefined> {
   try {
-    const response = await client.stream({ path: `backups/${id}/blobs/${digest}` }, signal);
+    const response = await client.stream(BACKUPS_API.blob, { params: { id, digest } }, signal);
     const blob = { digest, size: Number(response.header("content-length")) };
     await folder.writeBlob(digest, tracked(progress, blob, verified(blob, response.body)));
     return blob.size;
@@ -156,14 +156,14 @@ async function copyBlob(
 
 /** Failures are ignored here: a lease that was not renewed fails the next download, and one that was not ended expires. */
 function holdLease(client: ManagementClient, id: string, signal: AbortSignal): AsyncDisposable {
-  const send = async (method: "PUT" | "DELETE", until: AbortSignal): Promise<void> => {
-    await client.request({ method, path: `backups/${id}` }, {}, until).catch(() => undefined);
+  const send = async (action: "renew" | "end", until: AbortSignal): Promise<void> => {
+    await client.request(BACKUPS_API[action], { params: { id } }, until).catch(() => undefined);
   };
-  const renewal = setInterval(() => void send("PUT", signal), RENEW_EVERY_MS);
+  const renewal = setInterval(() => void send("renew", signal), RENEW_EVERY_MS);
   return {
     [Symbol.asyncDispose]: async () => {
       clearInterval(renewal);
-      await send("DELETE", AbortSignal.timeout(END_WITHIN_MS));
+      await send("end", AbortSignal.timeout(END_WITHIN_MS));
     },
   };
 }

@@ -1,5 +1,6 @@
 import { buffer } from "node:stream/consumers";
 import type { LoadClient } from "../../../cluster-sim/lab/load.ts";
+import { REPLICATION_API } from "../../../shared/api/replication.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import type { ImageReader, ImageWriter } from "../images/image.ts";
 import { sampleImage } from "../images/sample-image.ts";
@@ -71,6 +72,7 @@ export function createLoadClient(access?: LabAccess): LabClient {
     digestOf: async (registry, tag, signal) =>
       (await clientOf(registry).find(REPOSITORY, byTag(parseTag(tag)), signal))?.digest,
     isReplicated: async (registry, tag, signal) =>
-      (await management(registry).replication(loadImageName(tag), signal)).copies?.state === "replicated",
+      (await management(registry).request(REPLICATION_API.status, { query: { image: loadImageName(tag) } }, signal))
+        .copies?.state === "replicated",
   };
 }

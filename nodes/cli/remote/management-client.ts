@@ -1,29 +1,21 @@
 /** Client of one node's management API. Checks answers against the schemas that the node publishes. */
 
-import type { Static, TSchema } from "typebox";
 import { Check } from "typebox/schema";
 import {
+  CLUSTER_API,
   type ClusterJson,
-  ClusterSchema,
   type LagJson,
-  LagSchema,
   type MemberChangedJson,
-  MemberChangedSchema,
   type MemberChangeRequestJson,
-  type ReleasedJson,
-  ReleasedSchema,
-  type ReleaseRequestJson,
 } from "../../../shared/api/cluster.ts";
 import {
-  type ReplicationJson,
-  ReplicationSchema,
-  type WaitOutcomeJson,
-  WaitOutcomeSchema,
-  type WaitRequestJson,
-} from "../../../shared/api/replication.ts";
-import { type HistoryJson, HistorySchema } from "../../../shared/api/repositories.ts";
-import { type VerifyOutcomeJson, VerifyOutcomeSchema, type VerifyRequestJson } from "../../../shared/api/verify.ts";
-import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+  type Endpoint,
+  type Input,
+  type InputOf,
+  type JsonEndpoint,
+  pathOf,
+  type ResponseOf,
+} from "../../../shared/api/endpoint.ts";
 import { jsonIn } from "../json-in.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import type { HttpClient } from "./client.ts";
@@ -32,15 +24,7 @@ import { failureOf } from "./http/response-failure.ts";
 
 const ANSWER_BYTES_MAX = 16 * 1024 * 1024;
 
-export type ApiCall = {
-  /** GET when it is left out. */
-  readonly method?: HttpRequest["method"];
-  /** Relative to `/api/v1/`. */
-  readonly path: string;
-  readonly query?: Readonly<Record<string, string | undefined>>;
-  readonly headers?: Readonly<Record<string, string>>;
-  /** The request's body. */
-  readonly json?: unknown;
+type ApiCall<Of extends Endpoint> = InputOf<Of> & {
   /** 1 turns off the retries after 429 and 503. */
   readonly attemptsMax?: number;
 };
@@ -59,69 +43,59 @@ export class ManagementClient {
     return this.#base.host;
   }
 
-  /** Makes a call whose response is JSON that fits `schema`. @throws {CliError} */
-  async request<Body extends TSchema>(call: ApiCall, schema: Body, signal: AbortSignal): Promise<Static<Body>> {
-    const response = await this.stream(call, signal);
+  /** Makes a call whose response is JSON. @throws {CliError} */
+  async request<Of extends JsonEndpoint>(
+    endpoint: Of,
+    call: NoInfer<ApiCall<Of>>,
+    signal: AbortSignal,
+  ): Promise<ResponseOf<Of>> {
+    const schema: Of["response"] = endpoint.response;
+    const response = await this.stream<Of>(endpoint, call, signal);
     const value = jsonIn(await response.bytes(ANSWER_BYTES_MAX));
     if (Check(schema, value)) return value;
     throw notUnderstood(response.url);
   }
 
   /** Makes a call and returns its 2xx response, whose body the caller reads or discards. @throws {CliError} */
-  async stream({ path, query = {}, json, ...call }: ApiCall, signal: AbortSignal): Promise<HttpResponse> {
-    const url = this.#url(path);
+  async stream<Of extends Endpoint>(
+    endpoint: Of,
+    call: NoInfer<ApiCall<Of>>,
+    signal: AbortSignal,
+  ): Promise<HttpResponse> {
+    const { params, query = {}, json, ...retries }: Input = call;
+    const url = new URL(pathOf(endpoint, params), this.#base);
     for (const [name, value] of Object.entries(query)) if (value !== undefined) url.searchParams.set(name, value);
     const content: Partial<HttpRequest> =
       json === undefined
         ? {}
         : {
-            headers: { "content-type": "application/json", ...call.headers },
+            headers: { "content-type": "application/json" },
             body: { kind: "bytes", bytes: Buffer.from(JSON.stringify(json)) },
           };
-    const request: HttpRequest = { method: "GET", ...call, ...content, url, hasSecretBody: json !== undefined };
+    const request: HttpRequest = {
+      method: endpoint.method,
+      ...retries,
+      ...content,
+      url,
+      hasSecretBody: json !== undefined,
+    };
     const response = await this.#http.send(request, signal);
     if (response.status >= 300) throw await failureOf(request, response);
     return response;
   }
 
   async cluster(signal: AbortSignal): Promise<ClusterJson> {
-    return await this.request({ path: "cluster" }, ClusterSchema, signal);
+    return await this.request(CLUSTER_API.status, {}, signal);
   }
 
   async lag(signal: AbortSignal): Promise<LagJson> {
-    return await this.request({ path: "cluster/lag" }, LagSchema, signal);
-  }
-
-  /** `image` without a host. */
-  async replication(image: string, signal: AbortSignal): Promise<ReplicationJson> {
-    return await this.request({ path: "replication", query: { image } }, ReplicationSchema, signal);
-  }
-
-  async wait(asked: WaitRequestJson, signal: AbortSignal): Promise<WaitOutcomeJson> {
-    return await this.request({ method: "POST", path: "wait", json: asked }, WaitOutcomeSchema, signal);
+    return await this.request(CLUSTER_API.lag, {}, signal);
   }
 
   async changeMember(asked: MemberChangeRequestJson, signal: AbortSignal): Promise<MemberChangedJson> {
-    const request: ApiCall = { method: "POST", path: "members", json: asked };
     // A node that answers that it can't leave has already tried for a minute.
     const once = asked.action === "leave" ? { attemptsMax: 1 } : {};
-    return await this.request({ ...request, ...once }, MemberChangedSchema, signal);
-  }
-
-  async verify(asked: VerifyRequestJson, signal: AbortSignal): Promise<VerifyOutcomeJson> {
-    return await this.request({ method: "POST", path: "verify", json: asked }, VerifyOutcomeSchema, signal);
-  }
-
-  async release(asked: ReleaseRequestJson, signal: AbortSignal): Promise<ReleasedJson> {
-    return await this.request({ method: "POST", path: "release", json: asked }, ReleasedSchema, signal);
-  }
-
-  async history(repo: RepositoryName, tag: Tag, signal: AbortSignal): Promise<HistoryJson> {
-    return await this.request({ path: `repositories/${repo}/tags/${tag}/history` }, HistorySchema, signal);
-  }
-
-  #url(rest: string): URL {
-    return new URL(`/api/v1/${rest}`, this.#base);
+    return await this.request(CLUSTER_API.changeMember, { json: asked, ...once }, signal);
   }
 }
 

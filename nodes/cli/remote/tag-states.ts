@@ -1,5 +1,5 @@
 /** What only Meridian tells about tags: when they were pushed and pulled. */
-import { type TagsJson, TagsSchema } from "../../../shared/api/repositories.ts";
+import { REPOSITORIES_API, type TagsJson } from "../../../shared/api/repositories.ts";
 import { ManagementClient } from "./management-client.ts";
 import type { Repository } from "./referrers.ts";
 
@@ -9,11 +9,11 @@ export async function readTagStates(
   signal: AbortSignal,
 ): Promise<Omit<TagsJson, "next">> {
   const api = new ManagementClient(client.base, client.http);
-  const path = `repositories/${repo}/tags`;
-  let page = await api.request({ path }, TagsSchema, signal);
+  const params = { name: repo };
+  let page = await api.request(REPOSITORIES_API.tags, { params, query: {} }, signal);
   let all = page;
   while (page.next !== undefined) {
-    page = await api.request({ path, query: { last: page.next } }, TagsSchema, signal);
+    page = await api.request(REPOSITORIES_API.tags, { params, query: { last: page.next } }, signal);
     all = { ...all, ...page, tags: all.tags.concat(page.tags) };
   }
   return all;

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { Identity } from "../api/endpoints.ts";
+  import type { Identity } from "../../../shared/api/accounts.ts";
   import Card from "../ui/card.svelte";
   import Copy from "../ui/copy.svelte";
   import Heading from "../ui/heading.svelte";

@@ -1,6 +1,6 @@
 <script lang="ts">
-  import type { AccountJson } from "../../../shared/api/accounts.ts";
-  import { api } from "../api/endpoints.ts";
+  import { ACCOUNTS_API, type AccountJson } from "../../../shared/api/accounts.ts";
+  import { call } from "../api/http.ts";
   import { Action } from "../state/action.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
   import Loaded from "../ui/loaded.svelte";
@@ -18,7 +18,11 @@
       text: "Its logins and its grants end in every region.",
       button: "Remove",
     };
-    await action.run(async () => `${(await api.removeAccount(account)).name} was removed`, question);
+    const endpoint = account.kind === "user" ? ACCOUNTS_API.removeUser : ACCOUNTS_API.removeRobot;
+    await action.run(
+      async () => `${(await call(endpoint, { params: { account: account.name } })).name} was removed`,
+      question,
+    );
   }
 </script>
 

@@ -1,7 +1,7 @@
 <script lang="ts">
-  import type { GrantJson } from "../../../shared/api/accounts.ts";
+  import { ACCOUNTS_API, type GrantJson } from "../../../shared/api/accounts.ts";
   import type { Right } from "../../../shared/auth/caller.ts";
-  import { api } from "../api/endpoints.ts";
+  import { call } from "../api/http.ts";
   import { Action } from "../state/action.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
   import Card from "../ui/card.svelte";
@@ -13,7 +13,7 @@
   const BLANK: GrantJson = { who: "", match: "", rights: ["pull"] };
 
   const { mayGrant }: { mayGrant: boolean } = $props();
-  const query = new Query(api.grants);
+  const query = new Query(() => call(ACCOUNTS_API.grants, {}));
   const action = new Action();
   let draft = $state(structuredClone(BLANK));
 
@@ -21,7 +21,7 @@
 
   async function add() {
     const grant = $state.snapshot(draft);
-    await api.changeRights("grant", grant);
+    await call(ACCOUNTS_API.grant, { json: grant });
     draft = structuredClone(BLANK);
     return `${grant.who} has ${describe(grant)}`;
   }
@@ -33,7 +33,8 @@
       button: "Revoke",
     };
     await action.run(
-      async () => ((await api.changeRights("revoke", grant)).changed.length > 0 ? "Revoked" : "Nothing was revoked"),
+      async () =>
+        (await call(ACCOUNTS_API.revoke, { json: grant })).changed.length > 0 ? "Revoked" : "Nothing was revoked",
       question,
     );
   }

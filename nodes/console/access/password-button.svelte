@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { api } from "../api/endpoints.ts";
+  import { ACCOUNTS_API } from "../../../shared/api/accounts.ts";
+  import { call } from "../api/http.ts";
   import Dialog from "../ui/dialog.svelte";
   import Form from "../ui/form.svelte";
 
@@ -13,7 +14,7 @@
   }
 
   async function save() {
-    await api.setPassword(name, password);
+    await call(ACCOUNTS_API.setPassword, { params: { account: name }, json: { password } });
     close();
     return `${name} has a new password`;
   }

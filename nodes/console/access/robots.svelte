@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { api } from "../api/endpoints.ts";
+  import { ACCOUNTS_API } from "../../../shared/api/accounts.ts";
+  import { call } from "../api/http.ts";
   import Card from "../ui/card.svelte";
   import Copy from "../ui/copy.svelte";
   import Dialog from "../ui/dialog.svelte";
@@ -12,14 +13,14 @@
   let added = $state<{ name: string; token: string }>();
 
   async function add() {
-    added = await api.addRobot(name.trim(), days * DAY_MS);
+    added = await call(ACCOUNTS_API.addRobot, { json: { name: name.trim(), expiresInMs: days * DAY_MS } });
     name = "";
     return "";
   }
 </script>
 
 <Card title="Robots" hint="Programs, with a token that expires">
-  <AccountList load={async () => (await api.robots()).robots} />
+  <AccountList load={async () => (await call(ACCOUNTS_API.robots, {})).robots} />
   <div class="footer">
     <Form button="Add robot" submit={add}>
       <label>Name <input bind:value={name} required autocomplete="off" autocapitalize="none"></label>

@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { api } from "../api/endpoints.ts";
+  import { ACCOUNTS_API } from "../../../shared/api/accounts.ts";
+  import { call } from "../api/http.ts";
   import Card from "../ui/card.svelte";
   import Form from "../ui/form.svelte";
   import AccountList from "./account-list.svelte";
@@ -8,14 +9,14 @@
   let password = $state("");
 
   async function add() {
-    const added = await api.addUser(name.trim(), password);
+    const added = await call(ACCOUNTS_API.addUser, { json: { name: name.trim(), password } });
     [name, password] = ["", ""];
     return `${added.name} was added, and has no rights yet`;
   }
 </script>
 
 <Card title="Users" hint="People, with a password">
-  <AccountList load={async () => (await api.users()).users} />
+  <AccountList load={async () => (await call(ACCOUNTS_API.users, {})).users} />
   <div class="footer">
     <Form button="Add user" submit={add}>
       <label>Name <input bind:value={name} required autocomplete="off" autocapitalize="none"></label>

@@ -1,5 +1,6 @@
 import { EventSourceParserStream } from "eventsource-parser/stream";
-import type { EventJson } from "../../../shared/api/events.ts";
+import { pathOf } from "../../../shared/api/endpoint.ts";
+import { EVENTS_API, type EventJson } from "../../../shared/api/events.ts";
 import { send, withQuery } from "./http.ts";
 import { refreshQueries, repeatWhileVisible } from "./refresh.ts";
 
@@ -19,7 +20,7 @@ export class EventFeed {
 
   async #follow(signal: AbortSignal): Promise<void> {
     const from = this.#cursor === undefined ? { since: "10m" } : { after: this.#cursor };
-    const { body } = await send(withQuery("/api/v1/events", from), { signal });
+    const { body } = await send(withQuery(pathOf(EVENTS_API.stream), from), { signal });
     await body
       ?.pipeThrough(new TextDecoderStream())
       .pipeThrough(new EventSourceParserStream())

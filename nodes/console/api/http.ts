@@ -1,5 +1,7 @@
 /** Requests to the node that served the page. The token goes in a header, so no other site can make use of a login. */
+
 import type { Static } from "typebox";
+import { type Input, type InputOf, type JsonEndpoint, pathOf, type ResponseOf } from "../../../shared/api/endpoint.ts";
 import type { ErrorsSchema } from "../../../shared/api/fields.ts";
 
 export const TOKEN_KEY = "meridian.token";
@@ -52,12 +54,13 @@ export async function jsonOf<Value>(response: Response): Promise<Value> {
   return await response.json();
 }
 
-export async function get<Value>(path: string, parameters: Parameters = {}): Promise<Value> {
-  const signal = AbortSignal.timeout(READ_TIMEOUT_MS);
-  return await jsonOf(await send(withQuery(`/api/v1/${path}`, parameters), { signal }));
-}
-
-export async function write<Value>(method: "POST" | "PUT" | "DELETE", path: string, json?: object): Promise<Value> {
-  const content = json && { headers: { "Content-Type": "application/json" }, body: JSON.stringify(json) };
-  return await jsonOf(await send(`/api/v1/${path}`, { method, ...content }));
+export async function call<Of extends JsonEndpoint>(
+  endpoint: Of,
+  input: NoInfer<InputOf<Of>>,
+): Promise<ResponseOf<Of>> {
+  const { method } = endpoint;
+  const { params, query = {}, json }: Input = input;
+  const limit = method === "GET" && { signal: AbortSignal.timeout(READ_TIMEOUT_MS) };
+  const content = json !== undefined && { headers: { "Content-Type": "application/json" }, body: JSON.stringify(json) };
+  return await jsonOf(await send(withQuery(pathOf(endpoint, params), query), { method, ...limit, ...content }));
 }

@@ -1,5 +1,5 @@
-import { api, type Identity } from "./endpoints.ts";
-import { apiErrorOf, jsonOf, send, TOKEN_KEY } from "./http.ts";
+import { ACCOUNTS_API, type Identity } from "../../../shared/api/accounts.ts";
+import { apiErrorOf, call, jsonOf, send, TOKEN_KEY } from "./http.ts";
 
 /** The login. Only its token is stored, never the password. */
 class Session {
@@ -9,13 +9,13 @@ class Session {
   /** Returns who the node takes us for. Without a valid token, that is `anonymous`, who needs a token too. */
   async identify(): Promise<Identity> {
     const sent = localStorage.getItem(TOKEN_KEY);
-    const identity = await api.whoami().catch(async (cause: unknown) => {
+    const identity = await call(ACCOUNTS_API.whoami, {}).catch(async (cause: unknown) => {
       if (apiErrorOf(cause).status !== 401) throw cause;
       const token = await tokenFor("", "");
       // A login may have happened meanwhile, also in another tab.
       if (localStorage.getItem(TOKEN_KEY) === sent) localStorage.setItem(TOKEN_KEY, token);
       this.hasExpired = this.#wasLoggedIn && sent !== null;
-      return await api.whoami();
+      return await call(ACCOUNTS_API.whoami, {});
     });
     this.#wasLoggedIn = !isGuest(identity);
     return identity;

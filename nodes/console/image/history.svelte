@@ -1,5 +1,7 @@
 <script lang="ts">
-  import { api } from "../api/endpoints.ts";
+  import { REPOSITORIES_API } from "../../../shared/api/repositories.ts";
+  import { TAGS_API } from "../../../shared/api/tags.ts";
+  import { call } from "../api/http.ts";
   import { Action } from "../state/action.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
   import { linkTo } from "../state/route.ts";
@@ -11,13 +13,15 @@
 
   type Props = { name: string; tag: string; current: string | undefined; mayPush: boolean };
   const { name, tag, current, mayPush }: Props = $props();
-  const query = new Query(() => api.history(name, tag));
+  const query = new Query(() => call(REPOSITORIES_API.history, { params: { name, tag } }));
   const action = new Action();
 
   async function pointTo(digest: string, button: string) {
     const text = `Every region will serve ${shorten(digest)} under this tag. The history records it as a new move.`;
     await action.run(
-      async () => (await api.rollBackTag(name, tag, digest)).warning ?? `${tag} points to ${shorten(digest)}`,
+      async () =>
+        (await call(TAGS_API.rollback, { params: { name, tag }, json: { to: digest } })).warning ??
+        `${tag} points to ${shorten(digest)}`,
       { title: `${button} ${name}:${tag}?`, text, button },
     );
   }

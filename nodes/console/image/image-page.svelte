@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { api } from "../api/endpoints.ts";
+  import { IMAGES_API } from "../../../shared/api/images.ts";
+  import { call } from "../api/http.ts";
   import { Query } from "../state/query.svelte.ts";
   import { linkTo } from "../state/route.ts";
   import { shorten } from "../ui/format.ts";
@@ -14,7 +15,7 @@
   import Vulnerabilities from "./vulnerabilities.svelte";
 
   const { name, image, tag }: { name: string; image: string; tag: string | undefined } = $props();
-  const query = new Query(() => api.image(image));
+  const query = new Query(() => call(IMAGES_API.details, { query: { image } }));
 </script>
 
 <Heading title={shorten(image)}><a href="#/repositories">Repositories</a> / <a href={linkTo(name)}>{name}</a></Heading>

@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { api } from "../api/endpoints.ts";
+  import { REPLICATION_API } from "../../../shared/api/replication.ts";
+  import { call } from "../api/http.ts";
   import Level, { LEVELS } from "../repositories/level.svelte";
   import { Query } from "../state/query.svelte.ts";
   import Card from "../ui/card.svelte";
@@ -7,7 +8,7 @@
   import Loaded from "../ui/loaded.svelte";
 
   const { image }: { image: string } = $props();
-  const query = new Query(() => api.replication(image), 2_000);
+  const query = new Query(() => call(REPLICATION_API.status, { query: { image } }), 2_000);
 </script>
 
 <Card title="Regions">

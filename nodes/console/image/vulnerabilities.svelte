@@ -1,12 +1,13 @@
 <script lang="ts">
-  import { api } from "../api/endpoints.ts";
+  import { SCANS_API } from "../../../shared/api/scans.ts";
+  import { call } from "../api/http.ts";
   import { Query } from "../state/query.svelte.ts";
   import Card from "../ui/card.svelte";
   import Loaded from "../ui/loaded.svelte";
   import Findings from "./findings.svelte";
 
   const { image }: { image: string } = $props();
-  const query = new Query(() => api.scan(image), 10_000);
+  const query = new Query(() => call(SCANS_API.result, { query: { image } }), 10_000);
   const platforms = $derived(query.value?.platforms.filter(({ status }) => status !== "not-applicable") ?? []);
   let chosen = $state("");
   const shown = $derived(platforms.find(({ digest }) => digest === chosen) ?? platforms[0]);

@@ -1,7 +1,7 @@
 <script lang="ts">
   import type { MemberJson } from "../../../shared/api/cluster.ts";
-  import type { LabJson } from "../../../shared/api/lab.ts";
-  import { api } from "../api/endpoints.ts";
+  import { LAB_API, type LabJson } from "../../../shared/api/lab.ts";
+  import { call } from "../api/http.ts";
   import { Action } from "../state/action.svelte.ts";
   import Card from "../ui/card.svelte";
   import Problem from "../ui/problem.svelte";
@@ -19,7 +19,8 @@
   const member = $derived(members.find((each) => nameOf(each) === selected));
   const others = $derived(lab?.nodes.map(({ name }) => name).filter((name) => name !== selected) ?? []);
 
-  const run = (line: string) => action.run(async () => (await api.labCommand(line.split(" "))).done);
+  const run = (line: string) =>
+    action.run(async () => (await call(LAB_API.command, { json: { words: line.split(" ") } })).done);
 </script>
 
 {#snippet command(label: string, line: string, isHarmful = false)}

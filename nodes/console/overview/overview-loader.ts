@@ -1,8 +1,7 @@
-import type { ClusterJson } from "../../../shared/api/cluster.ts";
-import type { LabJson } from "../../../shared/api/lab.ts";
-import type { ConflictsJson } from "../../../shared/api/repositories.ts";
-import { api } from "../api/endpoints.ts";
-import { apiErrorOf } from "../api/http.ts";
+import { CLUSTER_API, type ClusterJson } from "../../../shared/api/cluster.ts";
+import { LAB_API, type LabJson } from "../../../shared/api/lab.ts";
+import { type ConflictsJson, REPOSITORIES_API } from "../../../shared/api/repositories.ts";
+import { apiErrorOf, call } from "../api/http.ts";
 import type { LagEntry } from "./topology.ts";
 
 type Overview = {
@@ -18,9 +17,9 @@ export class OverviewLoader {
 
   async load(isAdmin: boolean): Promise<Overview> {
     const [cluster, { entries }, conflicts, lab] = await Promise.all([
-      api.cluster(),
-      api.lag(),
-      api.conflicts(),
+      call(CLUSTER_API.status, {}),
+      call(CLUSTER_API.lag, {}),
+      call(REPOSITORIES_API.conflicts, { query: { n: "10" } }),
       isAdmin && this.#mayHaveLab ? this.#lab() : undefined,
     ]);
     return { cluster, lag: entries, conflicts, lab };
@@ -28,7 +27,7 @@ export class OverviewLoader {
 
   async #lab(): Promise<LabJson | undefined> {
     try {
-      return await api.lab();
+      return await call(LAB_API.status, {});
     } catch (cause) {
       this.#mayHaveLab = !apiErrorOf(cause).isRefusal;
       return undefined;

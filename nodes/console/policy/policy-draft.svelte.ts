@@ -1,7 +1,6 @@
-import type { PolicyPlanJson, PolicyStateJson } from "../../../shared/api/policies.ts";
+import { POLICIES_API, type PolicyPlanJson, type PolicyStateJson } from "../../../shared/api/policies.ts";
 import type { Mistake } from "../../../shared/yaml/problem.ts";
-import { api } from "../api/endpoints.ts";
-import { apiErrorOf } from "../api/http.ts";
+import { apiErrorOf, call } from "../api/http.ts";
 
 const TEXT_KEY = "meridian.policy.text";
 const REVISION_KEY = "meridian.policy.revision";
@@ -38,7 +37,7 @@ export class PolicyDraft {
       if (text === undefined) return () => undefined;
       const timer = setTimeout(() => {
         // Testing any one image validates the whole text, and costs less than a plan.
-        api.testPolicy(text, "any").then(
+        call(POLICIES_API.test, { json: { text, image: "any" } }).then(
           () => this.#showMistakes(text, undefined),
           (cause: unknown) => this.#showMistakes(text, cause),
         );
@@ -80,11 +79,11 @@ export class PolicyDraft {
   }
 
   async plan(version?: string): Promise<string> {
-    if (version !== undefined) this.text = (await api.policyVersion(version)).text;
+    if (version !== undefined) this.text = (await call(POLICIES_API.version, { query: { version } })).text;
     const [text, { revision }] = [this.text, this.#inForce()];
     this.mistakes = [];
     try {
-      this.#planned = { text, revision, version, plan: await api.planPolicy(text) };
+      this.#planned = { text, revision, version, plan: await call(POLICIES_API.plan, { json: { text } }) };
     } catch (cause) {
       this.#showMistakes(text, cause);
       if (this.mistakes.length === 0) throw cause;
@@ -94,8 +93,8 @@ export class PolicyDraft {
 
   async apply({ text, revision, version }: Planned): Promise<string> {
     const applied = await (version === undefined
-      ? api.applyPolicy(text, revision)
-      : api.rollBackPolicy(version, revision));
+      ? call(POLICIES_API.apply, { json: { text, ifRevision: revision } })
+      : call(POLICIES_API.rollback, { json: { version, ifRevision: revision } }));
     this.#planned = undefined;
     // The editor keeps the text until it comes back as the one in force, so the old one never flashes up.
     if (text === this.text) sessionStorage.removeItem(TEXT_KEY);

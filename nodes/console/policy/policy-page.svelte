@@ -1,11 +1,12 @@
 <script lang="ts">
-  import { api } from "../api/endpoints.ts";
+  import { POLICIES_API } from "../../../shared/api/policies.ts";
+  import { call } from "../api/http.ts";
   import { Query } from "../state/query.svelte.ts";
   import Heading from "../ui/heading.svelte";
   import Loaded from "../ui/loaded.svelte";
   import PolicyForm from "./policy-form.svelte";
 
-  const query = new Query(api.policy);
+  const query = new Query(() => call(POLICIES_API.state, {}));
 </script>
 
 <Heading title="Policy">Where images are kept, for how long, and which may be pulled</Heading>

@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { api } from "../api/endpoints.ts";
+  import { POLICIES_API } from "../../../shared/api/policies.ts";
+  import { call } from "../api/http.ts";
   import { Query } from "../state/query.svelte.ts";
   import Card from "../ui/card.svelte";
   import { OUTCOMES } from "../ui/format.ts";
@@ -7,7 +8,7 @@
   import Time from "../ui/time.svelte";
 
   const { goBack }: { goBack: (version: string) => Promise<void> } = $props();
-  const query = new Query(api.policyHistory);
+  const query = new Query(() => call(POLICIES_API.history, {}));
 </script>
 
 <Card title="Versions">

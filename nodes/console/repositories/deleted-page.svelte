@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { api } from "../api/endpoints.ts";
+  import { DELETED_API } from "../../../shared/api/deleted.ts";
+  import { call } from "../api/http.ts";
   import { Action } from "../state/action.svelte.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
@@ -13,7 +14,10 @@
 
   const { name }: { name: string } = $props();
   // The node reads the whole repository for each answer.
-  const found = new Query(() => api.deleted(name, { last: address.list.last }), 60_000);
+  const found = new Query(
+    () => call(DELETED_API.list, { params: { name }, query: { last: address.list.last } }),
+    60_000,
+  );
   const action = new Action();
   let warnings = $state.raw<string[]>([]);
 
@@ -23,7 +27,10 @@
     let restored = 0;
     let last: string | undefined;
     do {
-      const { images, failed, next } = await api.undelete(name, { reference, last });
+      const { images, failed, next } = await call(DELETED_API.undelete, {
+        params: { name },
+        json: { reference, last },
+      });
       const skipped = images.flatMap(({ skippedTags }) => skippedTags);
       warnings = warnings.concat(
         skipped.map(({ tag, reason }) => `The tag ${tag} was not restored: ${reason}`),

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { Identity } from "../api/endpoints.ts";
+  import type { Identity } from "../../../shared/api/accounts.ts";
   import { isGuest } from "../api/session.svelte.ts";
   import Copy from "../ui/copy.svelte";
 

@@ -1,5 +1,7 @@
 <script lang="ts">
-  import { api, type Identity } from "../api/endpoints.ts";
+  import type { Identity } from "../../../shared/api/accounts.ts";
+  import { IMAGES_API } from "../../../shared/api/images.ts";
+  import { call } from "../api/http.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
   import { linkTo, linkToDeleted } from "../state/route.ts";
@@ -12,7 +14,10 @@
 
   const { me }: { me: Identity } = $props();
   // Events announce pushes and deletes; the timer is for changed rights.
-  const found = new Query(async () => ({ ...address.list, ...(await api.repositories(address.list)) }), 15_000);
+  const found = new Query(
+    async () => ({ ...address.list, ...(await call(IMAGES_API.search, { query: address.list })) }),
+    15_000,
+  );
 </script>
 
 <div class="row">

@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { api } from "../api/endpoints.ts";
+  import { IMAGES_API } from "../../../shared/api/images.ts";
+  import { call } from "../api/http.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
   import { linkTo, linkToDeleted } from "../state/route.ts";
@@ -13,7 +14,7 @@
   import SearchBox from "./search-box.svelte";
 
   const { name }: { name: string } = $props();
-  const found = new Query(() => api.images(name, address.list));
+  const found = new Query(() => call(IMAGES_API.list, { params: { name }, query: address.list }));
 </script>
 
 <div class="row">

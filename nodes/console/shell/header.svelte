@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { Identity } from "../api/endpoints.ts";
+  import type { Identity } from "../../../shared/api/accounts.ts";
   import { isGuest, session } from "../api/session.svelte.ts";
   import logo from "../logo.svg";
   import { address } from "../state/address.svelte.ts";

@@ -1,6 +1,6 @@
 <script lang="ts">
+  import type { Identity } from "../../../shared/api/accounts.ts";
   import AccessPage from "../access/access-page.svelte";
-  import type { Identity } from "../api/endpoints.ts";
   import { EventFeed } from "../api/event-feed.svelte.ts";
   import { isGuest } from "../api/session.svelte.ts";
   import ImagePage from "../image/image-page.svelte";

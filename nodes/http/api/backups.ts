@@ -1,6 +1,5 @@
 /** A backup holds every repository and all accounts, so each of these routes is for administrators only. */
-import { Type } from "typebox";
-import { BackupSchema, CaughtUpSchema } from "../../../shared/api/backups.ts";
+import { BACKUPS_API } from "../../../shared/api/backups.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
 import { spanBody } from "../oci/blobs.ts";
@@ -11,46 +10,32 @@ import { apiRoute, rawApiRoute } from "./api-route.ts";
 const HEADERS = { "Content-Type": OCTET_STREAM, "Cache-Control": "no-store" };
 
 export const BACKUP_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "POST",
-    path: "/backups",
+  apiRoute(BACKUPS_API.begin, {
     access: "manage",
     summary: "Begin a backup of this node, which removes no blob until the backup ends",
-    response: BackupSchema,
     handle: async (_, { operations }) => await operations.backups.begin(),
   }),
-  apiRoute({
-    method: "PUT",
-    path: "/backups/<id>",
+  apiRoute(BACKUPS_API.renew, {
     access: "manage",
     summary: "Renew a backup, which otherwise ends after five minutes",
-    response: BackupSchema,
     handle: (call, { operations }) => operations.backups.renew(pathParam(call, "id")),
   }),
-  apiRoute({
-    method: "DELETE",
-    path: "/backups/<id>",
+  apiRoute(BACKUPS_API.end, {
     access: "manage",
     summary: "End a backup",
-    response: Type.Object({}),
     handle: (call, { operations }) => {
       operations.backups.end(pathParam(call, "id"));
       return {};
     },
   }),
-  apiRoute({
-    method: "POST",
-    path: "/backups/<id>/catch-up",
+  apiRoute(BACKUPS_API.catchUp, {
     access: "manage",
     summary: "Wait until this node has the changes that the other members have now",
-    response: CaughtUpSchema,
     handle: async (call, { operations }) => ({
       behind: [...(await operations.backups.catchUp(pathParam(call, "id"), call.signal))],
     }),
   }),
-  rawApiRoute({
-    method: "GET",
-    path: "/backups/<id>/metadata",
+  rawApiRoute(BACKUPS_API.metadata, {
     access: "manage",
     summary: "All metadata of this node, as of one moment",
     contentType: OCTET_STREAM,
@@ -59,9 +44,7 @@ export const BACKUP_ROUTES: readonly Route[] = [
       return streamReply(HEADERS, () => dump);
     },
   }),
-  rawApiRoute({
-    method: "GET",
-    path: "/backups/<id>/blobs/<digest>",
+  rawApiRoute(BACKUPS_API.blob, {
     access: "manage",
     summary: "A blob of any repository",
     contentType: OCTET_STREAM,

@@ -1,14 +1,7 @@
-import { Type } from "typebox";
-import { AdmissionReviewSchema } from "../../../shared/api/admission.ts";
 import {
-  ClusterSchema,
-  LagSchema,
-  MemberChangedSchema,
-  MemberChangeSchema,
+  CLUSTER_API,
   type MemberJson,
   type ParkedJson,
-  ReleasedSchema,
-  ReleaseRequestSchema,
   type ScrubJson,
   type UnappliedJson,
 } from "../../../shared/api/cluster.ts";
@@ -26,12 +19,9 @@ import { apiRoute } from "./api-route.ts";
 import { copiesJson } from "./copies.ts";
 
 export const CLUSTER_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "GET",
-    path: "/cluster",
+  apiRoute(CLUSTER_API.status, {
     access: "observe",
     summary: "All nodes",
-    response: ClusterSchema,
     handle: async ({ caller, signal }, { operations, self }) => {
       const [members, copies] = await Promise.all([
         operations.describeCluster.run(signal),
@@ -69,12 +59,9 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       };
     },
   }),
-  apiRoute({
-    method: "GET",
-    path: "/cluster/lag",
+  apiRoute(CLUSTER_API.lag, {
     access: "observe",
     summary: "How far each node is behind every other",
-    response: LagSchema,
     handle: async ({ signal }, { operations }) => {
       const [lag, census] = await Promise.all([
         operations.clusterView.lag(signal),
@@ -90,13 +77,9 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       return { entries };
     },
   }),
-  apiRoute({
-    method: "POST",
-    path: "/members",
+  apiRoute(CLUSTER_API.changeMember, {
     access: "manage",
     summary: "Evict, admit, drain or undrain a member, or let this node leave",
-    body: MemberChangeSchema,
-    response: MemberChangedSchema,
     handle: async ({ json, actor, signal }, { operations }) => {
       const { node, action } = json;
       if (!isNodeId(node)) throw new RegistryError("NAME_UNKNOWN", undefined, { message: "no member has this name" });
@@ -110,22 +93,14 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       return { node, status };
     },
   }),
-  apiRoute({
-    method: "GET",
-    path: "/members/unadmitted",
+  apiRoute(CLUSTER_API.reviewAdmission, {
     access: "manage",
     summary: "What admitting a node would merge",
-    query: Type.Object({ node: Type.String({ description: "Name of the node." }) }),
-    response: AdmissionReviewSchema,
     handle: async ({ query, signal }, { operations }) => await operations.accounts.admission.review(query.node, signal),
   }),
-  apiRoute({
-    method: "POST",
-    path: "/release",
+  apiRoute(CLUSTER_API.release, {
     access: "manage",
     summary: "Merges the changes of an origin that this node holds back",
-    body: ReleaseRequestSchema,
-    response: ReleasedSchema,
     handle: async ({ json }, { operations, self }) => {
       const { origin } = json;
       return { node: self.node, origin: await operations.releaseOrigin.run(origin) };

@@ -1,4 +1,4 @@
-import { type CopiesJson, CopiesSchema, LastCopiesQuerySchema, LastCopiesSchema } from "../../../shared/api/copies.ts";
+import { COPIES_API, type CopiesJson } from "../../../shared/api/copies.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Operations } from "../../registry/operations.ts";
@@ -9,21 +9,14 @@ import { apiRoute } from "./api-route.ts";
 const COUNT_WAIT_MS = 30_000;
 
 export const COPIES_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "GET",
-    path: "/copies",
+  apiRoute(COPIES_API.count, {
     access: "observe",
     summary: "How many images have too few copies, or none",
-    response: CopiesSchema,
     handle: async (call, { operations }) => await copiesJson(operations, call, COUNT_WAIT_MS),
   }),
-  apiRoute({
-    method: "GET",
-    path: "/copies/last",
+  apiRoute(COPIES_API.last, {
     access: "manage",
     summary: "The images that would lose their last copy with these nodes",
-    query: LastCopiesQuerySchema,
-    response: LastCopiesSchema,
     handle: async ({ query, signal }, { operations }) => {
       const members = (await operations.describeCluster.run(signal)).flatMap(({ node }) => node ?? []);
       const nodes = query.nodes.split(",").map((name) => {

@@ -1,11 +1,4 @@
-import {
-  DeletedImagesSchema,
-  DeleteRepositoryQuerySchema,
-  RepositoryDeletedSchema,
-  UndeletedSchema,
-  UndeleteRequestSchema,
-} from "../../../shared/api/deleted.ts";
-import { PageQuerySchema } from "../../../shared/api/fields.ts";
+import { DELETED_API } from "../../../shared/api/deleted.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { Undeleted } from "../../registry/undelete/restore-image.ts";
 import { pathParam, type Route } from "../request/call.ts";
@@ -17,14 +10,10 @@ import { apiRoute } from "./api-route.ts";
 const PAGE_IMAGES_DEFAULT = 50;
 
 export const DELETED_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "GET",
-    path: "/repositories/<name>/deleted",
+  apiRoute(DELETED_API.list, {
     access: "pull",
     summary: "Deleted images that can be restored",
-    query: PageQuerySchema,
     isScan: true,
-    response: DeletedImagesSchema,
     handle: async (call, { operations }) => {
       const name = parseRepositoryName(pathParam(call, "name"));
       const page = parsePage(call.target.query, PAGE_IMAGES_DEFAULT);
@@ -39,13 +28,9 @@ export const DELETED_ROUTES: readonly Route[] = [
       return { name, images, ...defined({ next }) };
     },
   }),
-  apiRoute({
-    method: "POST",
-    path: "/repositories/<name>/undelete",
+  apiRoute(DELETED_API.undelete, {
     access: "push",
     summary: "Restore a deleted image, or a deleted repository",
-    body: UndeleteRequestSchema,
-    response: UndeletedSchema,
     handle: async (call, { operations }) => {
       const { json, actor, signal } = call;
       const repo = parseRepositoryName(pathParam(call, "name"));
@@ -60,13 +45,9 @@ export const DELETED_ROUTES: readonly Route[] = [
       return { name: repo, images: images.map(undeletedJson), failed: [...failed], ...defined({ next }) };
     },
   }),
-  apiRoute({
-    method: "DELETE",
-    path: "/repositories/<name>/images",
+  apiRoute(DELETED_API.deleteRepository, {
     access: "delete",
     summary: "Delete every manifest and tag of a repository",
-    query: DeleteRepositoryQuerySchema,
-    response: RepositoryDeletedSchema,
     handle: async (call, { operations }) => {
       const repo = parseRepositoryName(pathParam(call, "name"));
       const request = { repo, actor: call.actor, isDryRun: call.query.dryRun !== undefined };

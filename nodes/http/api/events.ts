@@ -1,4 +1,4 @@
-import { EVENT_TYPES, EventSchema, EventsQuerySchema } from "../../../shared/api/events.ts";
+import { EVENT_TYPES, EVENTS_API } from "../../../shared/api/events.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
 import { isWellFormedGlob } from "../../../shared/glob/glob.ts";
 import { globProblem } from "../../../shared/glob/syntax.ts";
@@ -15,14 +15,10 @@ const CONTENT_TYPE = "text/event-stream";
 /** The last one keeps nginx from buffering the stream. */
 const HEADERS = { "Content-Type": CONTENT_TYPE, "Cache-Control": "no-store", "X-Accel-Buffering": "no" };
 
-export const EVENTS_ROUTE: Route = rawApiRoute({
-  method: "GET",
-  path: "/events",
+export const EVENTS_ROUTE: Route = rawApiRoute(EVENTS_API.stream, {
   access: "catalog",
   summary: "Server-sent events of the repositories that the caller may pull",
-  query: EventsQuerySchema,
   contentType: CONTENT_TYPE,
-  response: EventSchema,
   handle: ({ query, headers, caller }, { operations }) => {
     const cursor = headers["last-event-id"]?.toString() ?? query.after;
     if (cursor !== undefined && !CURSOR_PATTERN.test(cursor)) {

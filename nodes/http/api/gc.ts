@@ -1,5 +1,5 @@
-import { GcClusterSchema, GcWhyQuerySchema, GcWhySchema } from "../../../shared/api/gc.ts";
-import { type PurgeRequestJson, PurgeRequestSchema, PurgeResultSchema } from "../../../shared/api/purge.ts";
+import { GC_API } from "../../../shared/api/gc.ts";
+import type { PurgeRequestJson } from "../../../shared/api/purge.ts";
 import type { PurgeTarget } from "../../../shared/cluster/purge-step.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -8,46 +8,29 @@ import type { Route } from "../request/call.ts";
 import { apiRoute } from "./api-route.ts";
 
 export const GC_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "GET",
-    path: "/gc",
+  apiRoute(GC_API.status, {
     access: "observe",
     summary: "State and last cycle of garbage collection on every node",
-    response: GcClusterSchema,
     handle: async ({ signal }, { operations }) => await operations.collectEverywhere.perform("status", signal),
   }),
-  apiRoute({
-    method: "GET",
-    path: "/gc/plan",
+  apiRoute(GC_API.plan, {
     access: "manage",
     summary: "What a cycle would remove on every node now",
-    response: GcClusterSchema,
     handle: async ({ signal }, { operations }) => await operations.collectEverywhere.perform("plan", signal),
   }),
-  apiRoute({
-    method: "POST",
-    path: "/gc/run",
+  apiRoute(GC_API.run, {
     access: "manage",
     summary: "Run retention and a collection cycle on every node",
-    response: GcClusterSchema,
     handle: async ({ signal }, { operations }) => await operations.collectEverywhere.run(signal),
   }),
-  apiRoute({
-    method: "GET",
-    path: "/gc/why",
+  apiRoute(GC_API.why, {
     access: "manage",
     summary: "What keeps a blob or manifest on this node, or when it may go",
-    query: GcWhyQuerySchema,
-    response: GcWhySchema,
     handle: async ({ query, signal }, { operations }) => await operations.gc.why(parseDigest(query.digest), signal),
   }),
-  apiRoute({
-    method: "POST",
-    path: "/gc/purge",
+  apiRoute(GC_API.purge, {
     access: "manage",
     summary: "Remove a deleted image, or all garbage, from every node now",
-    body: PurgeRequestSchema,
-    response: PurgeResultSchema,
     handle: async ({ json, actor, signal }, { operations }) =>
       await operations.purge.run({ target: purgeTargetOf(json), actor }, signal),
   }),

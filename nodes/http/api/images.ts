@@ -1,10 +1,4 @@
-import { ImageQuerySchema } from "../../../shared/api/fields.ts";
-import {
-  FoundRepositoriesSchema,
-  ImageDetailsSchema,
-  SearchQuerySchema,
-  TaggedImagesSchema,
-} from "../../../shared/api/images.ts";
+import { IMAGES_API } from "../../../shared/api/images.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { type Call, pathParam, type Route } from "../request/call.ts";
 import { type PageRequest, parsePage } from "../request/page.ts";
@@ -18,14 +12,10 @@ import { replicationJson } from "./replication.ts";
 const PAGE_ENTRIES = 25;
 
 export const IMAGE_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "GET",
-    path: "/search",
+  apiRoute(IMAGES_API.search, {
     access: "catalog",
     summary: "Repositories by parts of their names",
-    query: SearchQuerySchema,
     isScan: true,
-    response: FoundRepositoriesSchema,
     handle: async (call, { operations }) => {
       const { entries, hasMore } = await operations.search.repositories(
         call.query.text ?? "",
@@ -35,13 +25,9 @@ export const IMAGE_ROUTES: readonly Route[] = [
       return { repositories: [...entries], ...defined({ next: hasMore ? entries.at(-1)?.name : undefined }) };
     },
   }),
-  apiRoute({
-    method: "GET",
-    path: "/repositories/<name>/images",
+  apiRoute(IMAGES_API.list, {
     access: "pull",
     summary: "Tags by parts of their names, with size, platforms and the level in each region",
-    query: SearchQuerySchema,
-    response: TaggedImagesSchema,
     handle: async (call, { operations: { search, inspectImage, clusterView, listTagStates }, scans }) => {
       const { query, signal } = call;
       const repo = parseRepositoryName(pathParam(call, "name"));
@@ -70,13 +56,9 @@ export const IMAGE_ROUTES: readonly Route[] = [
       };
     },
   }),
-  apiRoute({
-    method: "GET",
-    path: "/image",
+  apiRoute(IMAGES_API.details, {
     access: "pull",
     summary: "Layers, platforms, labels and attachments of an image",
-    query: ImageQuerySchema,
-    response: ImageDetailsSchema,
     repository: ({ query }) => parseImage(query.image).repo,
     handle: async ({ query, caller, signal }, { operations }) => {
       const { repo, reference } = parseImage(query.image);

@@ -1,7 +1,7 @@
 /** Relays the console's lab controls to the lab's control API, which answers no web page itself. */
 import type { Static, TSchema } from "typebox";
 import { Check } from "typebox/schema";
-import { LabCommandSchema, LabDoneSchema, LabSchema } from "../../../shared/api/lab.ts";
+import { LAB_API, LabDoneSchema, LabSchema } from "../../../shared/api/lab.ts";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { isLoopbackHost, parseHostPort } from "../../../shared/host-port.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -9,12 +9,9 @@ import type { Call, HandlerDeps, Route } from "../request/call.ts";
 import { apiRoute } from "./api-route.ts";
 
 export const LAB_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "GET",
-    path: "/lab",
+  apiRoute(LAB_API.status, {
     access: "manage",
     summary: "The faults that the lab has injected; 404 outside a lab",
-    response: LabSchema,
     handle: async (call, deps) => {
       const { nodes, links } = await askLab(`${controlUrl(call, deps)}/status`, { signal: call.signal }, LabSchema);
       return {
@@ -23,13 +20,9 @@ export const LAB_ROUTES: readonly Route[] = [
       };
     },
   }),
-  apiRoute({
-    method: "POST",
-    path: "/lab/command",
+  apiRoute(LAB_API.command, {
     access: "manage",
     summary: "Runs a command of the lab, such as cut, slow, kill or heal; 404 outside a lab",
-    body: LabCommandSchema,
-    response: LabDoneSchema,
     handle: async (call, deps) => {
       const headers = { "Content-Type": "application/json" };
       const request = { method: "POST", headers, body: JSON.stringify(call.json), signal: call.signal };

@@ -1,17 +1,8 @@
-import type { PolicyAppliedJson, PolicyVersionJson, PolicyWarningJson } from "../../../shared/api/policies.ts";
 import {
-  ApplyPolicySchema,
-  PolicyAppliedSchema,
-  PolicyDraftSchema,
-  PolicyHistorySchema,
-  PolicyPlanSchema,
-  PolicyStateSchema,
-  PolicyTestSchema,
-  PolicyVersionQuerySchema,
-  PolicyVersionSchema,
-  RetentionPlanSchema,
-  RollbackPolicySchema,
-  TestPolicySchema,
+  POLICIES_API,
+  type PolicyAppliedJson,
+  type PolicyVersionJson,
+  type PolicyWarningJson,
 } from "../../../shared/api/policies.ts";
 import { explainPolicy, withAddedCopies } from "../../../shared/policy/explain.ts";
 import type { PolicyVersion } from "../../../shared/policy/stored-policy.ts";
@@ -24,12 +15,9 @@ import { authorJson, defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 
 export const POLICY_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "GET",
-    path: "/policies",
+  apiRoute(POLICIES_API.state, {
     access: "manage",
     summary: "The policy in force, and the edits that conflict with it",
-    response: PolicyStateSchema,
     handle: async (_, { operations }) => {
       const { revision, current, conflicts } = await operations.policyHistory.state();
       return {
@@ -40,22 +28,14 @@ export const POLICY_ROUTES: readonly Route[] = [
       };
     },
   }),
-  apiRoute({
-    method: "PUT",
-    path: "/policies",
+  apiRoute(POLICIES_API.apply, {
     access: "manage",
     summary: "Replace the policy; a 400 lists `mistakes` by line in its detail",
-    body: ApplyPolicySchema,
-    response: PolicyAppliedSchema,
     handle: async ({ json, actor, signal }, { operations }) => await apply(operations, { ...json, actor }, signal),
   }),
-  apiRoute({
-    method: "POST",
-    path: "/policies/plan",
+  apiRoute(POLICIES_API.plan, {
     access: "manage",
     summary: "What a policy would copy and remove; changes nothing",
-    body: PolicyDraftSchema,
-    response: PolicyPlanSchema,
     handle: async ({ json, signal }, { operations }) => {
       const policy = await operations.applyPolicy.draftOrCurrent(json.text);
       const { images, regions, unreachable } = await operations.copies.plan(policy, signal);
@@ -73,26 +53,18 @@ export const POLICY_ROUTES: readonly Route[] = [
       };
     },
   }),
-  apiRoute({
-    method: "POST",
-    path: "/retention/plan",
+  apiRoute(POLICIES_API.planRetention, {
     access: "manage",
     summary: "The tags and manifests that retention would delete now",
-    body: PolicyDraftSchema,
-    response: RetentionPlanSchema,
     handle: async ({ json, signal }, { operations: { retention, applyPolicy } }) => {
       const policy = await applyPolicy.draftOrCurrent(json.text);
       const warnings = applyPolicy.warningsOf(policy).filter(({ section }) => section === "retention");
       return { ...(await retention.plan(policy, signal)), ...warningsJson(warnings) };
     },
   }),
-  apiRoute({
-    method: "POST",
-    path: "/policies/test",
+  apiRoute(POLICIES_API.test, {
     access: "manage",
     summary: "The rules that an image meets",
-    body: TestPolicySchema,
-    response: PolicyTestSchema,
     handle: async ({ json }, { operations: { applyPolicy, placement } }) => {
       const { repo, reference } = parseImage(json.image);
       const tag = reference.kind === "tag" ? reference.tag : undefined;
@@ -106,33 +78,22 @@ export const POLICY_ROUTES: readonly Route[] = [
       return { image, ...withAddedCopies(explainPolicy(policy, repo, tag, applyPolicy.regions()), copies) };
     },
   }),
-  apiRoute({
-    method: "GET",
-    path: "/policies/history",
+  apiRoute(POLICIES_API.history, {
     access: "manage",
     summary: "Who changed the policy, where and when",
-    response: PolicyHistorySchema,
     handle: async (_, { operations }) => {
       const versions = await operations.policyHistory.list();
       return { versions: versions.map((version) => ({ ...summaryJson(version), outcome: version.outcome })) };
     },
   }),
-  apiRoute({
-    method: "GET",
-    path: "/policies/version",
+  apiRoute(POLICIES_API.version, {
     access: "manage",
     summary: "One version of the policy",
-    query: PolicyVersionQuerySchema,
-    response: PolicyVersionSchema,
     handle: async ({ query }, { operations }) => versionJson(await operations.policyHistory.find(query.version)),
   }),
-  apiRoute({
-    method: "POST",
-    path: "/policies/rollback",
+  apiRoute(POLICIES_API.rollback, {
     access: "manage",
     summary: "Apply an earlier version again, by default the previous one",
-    body: RollbackPolicySchema,
-    response: PolicyAppliedSchema,
     handle: async ({ json, actor, signal }, { operations }) => {
       const { text, version } = await operations.policyHistory.find(json.version ?? "previous");
       return await apply(operations, { text, actor, ifRevision: json.ifRevision, rollbackOf: version }, signal);

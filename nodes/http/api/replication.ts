@@ -1,10 +1,4 @@
-import { ImageQuerySchema } from "../../../shared/api/fields.ts";
-import {
-  type ReplicationJson,
-  ReplicationSchema,
-  WaitOutcomeSchema,
-  WaitRequestSchema,
-} from "../../../shared/api/replication.ts";
+import { REPLICATION_API, type ReplicationJson } from "../../../shared/api/replication.ts";
 import { isRegion, type Region } from "../../../shared/cluster/identity.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PlacedReplication } from "../../cluster/status/image-placement.ts";
@@ -14,13 +8,9 @@ import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 
 export const REPLICATION_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "GET",
-    path: "/replication",
+  apiRoute(REPLICATION_API.status, {
     access: "pull",
     summary: "How much of an image each region has",
-    query: ImageQuerySchema,
-    response: ReplicationSchema,
     repository: ({ query }) => parseImage(query.image).repo,
     handle: async ({ query, signal }, { operations }) => {
       const image = query.image ?? "";
@@ -29,13 +19,9 @@ export const REPLICATION_ROUTES: readonly Route[] = [
       return replicationJson(image, state);
     },
   }),
-  apiRoute({
-    method: "POST",
-    path: "/wait",
+  apiRoute(REPLICATION_API.wait, {
     access: "pull",
     summary: "Waits until regions have an image",
-    body: WaitRequestSchema,
-    response: WaitOutcomeSchema,
     repository: ({ json }) => parseImage(json.image).repo,
     handle: async ({ json, signal }, { operations }) => {
       const { image, regions, level, timeoutMs } = json;

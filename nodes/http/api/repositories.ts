@@ -1,5 +1,4 @@
-import { PageQuerySchema } from "../../../shared/api/fields.ts";
-import { ConflictsSchema, HistorySchema, RepositoriesSchema, TagsSchema } from "../../../shared/api/repositories.ts";
+import { REPOSITORIES_API } from "../../../shared/api/repositories.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
 import { PAGE_ENTRIES_DEFAULT } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -11,14 +10,10 @@ import { apiRoute } from "./api-route.ts";
 import { lastPullJson, pullCoverageJson } from "./last-pulls.ts";
 
 export const REPOSITORY_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "GET",
-    path: "/repositories",
+  apiRoute(REPOSITORIES_API.list, {
     access: "catalog",
     summary: "Repositories",
-    query: PageQuerySchema,
     isScan: true,
-    response: RepositoriesSchema,
     handle: async ({ target, caller }, { operations }) => {
       const page = parsePage(target.query, PAGE_ENTRIES_DEFAULT);
       const { entries, hasMore } = await operations.listRepositories.run(page, caller);
@@ -27,13 +22,9 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       return { repositories, ...defined({ next }) };
     },
   }),
-  apiRoute({
-    method: "GET",
-    path: "/repositories/<name>/tags",
+  apiRoute(REPOSITORIES_API.tags, {
     access: "pull",
     summary: "Tags of a repository, and who moved them last, with their last pulls",
-    query: PageQuerySchema,
-    response: TagsSchema,
     handle: async (call, { operations: { listTagStates }, scans }) => {
       const name = parseRepositoryName(pathParam(call, "name"));
       const page = parsePage(call.target.query, PAGE_ENTRIES_DEFAULT);
@@ -53,12 +44,9 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       return { name, tags, ...pullCoverageJson(pulls), ...defined({ next }) };
     },
   }),
-  apiRoute({
-    method: "GET",
-    path: "/repositories/<name>/tags/<tag>/history",
+  apiRoute(REPOSITORIES_API.history, {
     access: "pull",
     summary: "Who moved a tag, where, when, from what to what",
-    response: HistorySchema,
     handle: async (call, { operations }) => {
       const name = parseRepositoryName(pathParam(call, "name"));
       const tag = pathParam(call, "tag");
@@ -72,14 +60,10 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       return { name, tag, moves };
     },
   }),
-  apiRoute({
-    method: "GET",
-    path: "/conflicts",
+  apiRoute(REPOSITORIES_API.conflicts, {
     access: "catalog",
     summary: "Tags with concurrent moves that nobody has resolved, and deletes that tags have overruled",
-    query: PageQuerySchema,
     isScan: true,
-    response: ConflictsSchema,
     handle: async ({ target, caller }, { operations }) => {
       const page = parsePage(target.query, PAGE_ENTRIES_DEFAULT);
       // Overruled deletes follow the last conflict, and only their cursors have an @.

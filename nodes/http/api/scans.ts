@@ -1,16 +1,12 @@
-import { ScanQuerySchema, ScanSchema } from "../../../shared/api/scans.ts";
+import { SCANS_API } from "../../../shared/api/scans.ts";
 import type { Route } from "../request/call.ts";
 import { parseImage } from "../request/parse-image.ts";
 import { apiRoute } from "./api-route.ts";
 
 export const SCAN_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "GET",
-    path: "/scan",
+  apiRoute(SCANS_API.result, {
     access: "pull",
     summary: "The vulnerabilities of an image, and whether the security policy blocks it",
-    query: ScanQuerySchema,
-    response: ScanSchema,
     repository: ({ query }) => parseImage(query.image).repo,
     handle: async ({ query: { image, findings }, signal }, { operations }) => {
       const { repo, reference } = parseImage(image);

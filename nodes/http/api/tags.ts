@@ -1,4 +1,4 @@
-import { ManifestTagsSchema, RollbackTagSchema, TagRolledBackSchema } from "../../../shared/api/tags.ts";
+import { TAGS_API } from "../../../shared/api/tags.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import type { Route } from "../request/call.ts";
@@ -7,13 +7,9 @@ import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 
 export const TAG_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "POST",
-    path: "/repositories/<name>/tags/<tag>/rollback",
+  apiRoute(TAGS_API.rollback, {
     access: "push",
     summary: "Point a tag back at an earlier manifest, or restore a deleted tag",
-    body: RollbackTagSchema,
-    response: TagRolledBackSchema,
     handle: async (call, { operations }) => {
       const { json, actor, signal } = call;
       const repo = parseRepositoryName(pathParam(call, "name"));
@@ -24,12 +20,9 @@ export const TAG_ROUTES: readonly Route[] = [
       return { name: repo, tag, to: digest, ...defined({ from, warning }) };
     },
   }),
-  apiRoute({
-    method: "GET",
-    path: "/repositories/<name>/manifests/<digest>/names",
+  apiRoute(TAGS_API.ofManifest, {
     access: "pull",
     summary: "The tags that point to a manifest",
-    response: ManifestTagsSchema,
     handle: async (call, { operations }) => {
       const repo = parseRepositoryName(pathParam(call, "name"));
       return { tags: [...(await operations.manifestTags.tagsAt(repo, parseDigest(pathParam(call, "digest"))))] };

@@ -1,9 +1,4 @@
-import {
-  HashedPageSchema,
-  HashRequestSchema,
-  VerifyOutcomeSchema,
-  VerifyRequestSchema,
-} from "../../../shared/api/verify.ts";
+import { VERIFY_API } from "../../../shared/api/verify.ts";
 import type { RegisterKey, Version } from "../../../shared/crdt/register.ts";
 import { nameInScope, scopeOf } from "../../../shared/crdt/register-kinds.ts";
 import { VERIFY_TIMEOUT_MS_DEFAULT } from "../../../shared/limits.ts";
@@ -19,13 +14,9 @@ const CHECK_WAIT_MS = 4 * 60 * 1000;
 const COUNT_WAIT_MS = 4 * 60 * 1000;
 
 export const VERIFY_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "POST",
-    path: "/verify",
+  apiRoute(VERIFY_API.state, {
     access: "manage",
     summary: "Whether all nodes hold the same, and what differs",
-    body: VerifyRequestSchema,
-    response: VerifyOutcomeSchema,
     handle: async ({ json, caller, signal }, { operations, self }) => {
       const { timeoutMs = VERIFY_TIMEOUT_MS_DEFAULT } = json;
       const verified = await operations.verifyState.run(timeoutMs, signal);
@@ -43,13 +34,9 @@ export const VERIFY_ROUTES: readonly Route[] = [
       return { node: self.node, nodes, unheard, copies, stores };
     },
   }),
-  apiRoute({
-    method: "POST",
-    path: "/verify/blobs",
+  apiRoute(VERIFY_API.blobs, {
     access: "manage",
     summary: "Hashes the next blobs of one member",
-    body: HashRequestSchema,
-    response: HashedPageSchema,
     handle: async ({ json, signal }, { operations }) => {
       const request = { after: json.after === undefined ? undefined : parseDigest(json.after), isDeep: true };
       const { next, ...sums } = await operations.copies.checkStores.page(json.node, request, signal);

@@ -1,8 +1,10 @@
+import { pathOf } from "../../../shared/api/endpoint.ts";
+import { POLICIES_API } from "../../../shared/api/policies.ts";
 import { HttpError } from "../response/reply-error.ts";
 import type { Route } from "./call.ts";
 
 /** Routes that change nothing although they take a POST. */
-const QUERIES: ReadonlySet<string> = new Set(["/token", "/api/v1/policies/test", "/api/v1/retention/plan"]);
+const QUERIES: ReadonlySet<string> = new Set(["/token", pathOf(POLICIES_API.test), pathOf(POLICIES_API.planRetention)]);
 
 /** The storage would refuse a write too, but with an error after which clients try again. @throws {HttpError} 405 */
 export function expectReadOnly({ method, path }: Route): void {

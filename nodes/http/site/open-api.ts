@@ -1,6 +1,6 @@
 import { fastifySwagger } from "@fastify/swagger";
 import type { FastifyInstance } from "fastify";
-import { API_PREFIX } from "../api/api-route.ts";
+import { API_PREFIX } from "../../../shared/api/endpoint.ts";
 import type { Route } from "../request/call.ts";
 import { jsonReply } from "../response/reply.ts";
 

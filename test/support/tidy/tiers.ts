@@ -15,6 +15,8 @@ type Module = {
   readonly imports?: readonly string[];
   /** Modules from which it may import types but no code. */
   readonly typesOnlyFrom?: readonly string[];
+  /** Path prefixes whose code it may import in spite of `typesOnlyFrom`. */
+  readonly codeFrom?: readonly string[];
 };
 
 export const MODULES: readonly Module[] = [
@@ -27,7 +29,14 @@ export const MODULES: readonly Module[] = [
   { name: "nodes/registry", holds: ["nodes/registry/"], tier: 4 },
   { name: "nodes/node.ts", holds: ["nodes/node.ts"], tier: 5 },
   { name: "nodes/http", holds: ["nodes/http/"], tier: 6 },
-  { name: "nodes/console", holds: ["nodes/console/"], tier: 6, imports: ["shared"], typesOnlyFrom: ["shared"] },
+  {
+    name: "nodes/console",
+    holds: ["nodes/console/"],
+    tier: 6,
+    imports: ["shared"],
+    typesOnlyFrom: ["shared"],
+    codeFrom: ["shared/api/", "shared/format.ts"],
+  },
   { name: "nodes/rpc", holds: ["nodes/rpc/"], tier: 6 },
   { name: "nodes/platform", holds: ["nodes/platform/"], tier: 6 },
   {
@@ -166,8 +175,10 @@ function whyImportIsWrong(
   specifier: string | undefined,
   isType: boolean,
 ): string | undefined {
-  // Tests may import what a fixture names. Anywhere else, a computed import would escape these rules.
-  if (specifier === undefined) return module.name === "test" ? undefined : "imports a module by a computed name";
+  // Tests may import what a fixture names, and the console's build what the console imports. Anywhere else, a computed
+  // import would escape these rules.
+  const mayCompute = module.name === "test" || filePath === "nodes/console/vite.config.ts";
+  if (specifier === undefined) return mayCompute ? undefined : "imports a module by a computed name";
   const target = importedFile(filePath, specifier);
   if (target === undefined) return whyPackageIsForbidden(filePath, module, specifier);
   const targetModule = moduleOf(target);
@@ -175,5 +186,6 @@ function whyImportIsWrong(
   if (target === KEY_SPACE && filePath.startsWith("nodes/") && module !== targetModule) {
     return "only nodes/storage may know the keys of rows";
   }
+  if (module.codeFrom?.some((prefix) => target.startsWith(prefix)) === true) return undefined;
   return whyModuleIsForbidden(module, targetModule, isType);
 }

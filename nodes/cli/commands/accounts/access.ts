@@ -1,11 +1,5 @@
 import { type Command, InvalidArgumentError } from "commander";
-import {
-  AccessTestSchema,
-  type GrantJson,
-  GrantsSchema,
-  RightsChangedSchema,
-  RotatedKeySchema,
-} from "../../../../shared/api/accounts.ts";
+import { ACCOUNTS_API, type GrantJson } from "../../../../shared/api/accounts.ts";
 import { grantName } from "../../../../shared/auth/account.ts";
 import { RIGHTS, type Right } from "../../../../shared/auth/caller.ts";
 import { Rights } from "../../../../shared/auth/rights.ts";
@@ -36,7 +30,7 @@ export function define(program: Command, session: Session): void {
 
   apiCommand(access, "list [who]", "List the grants that you may see.").action(
     async (who: string | undefined, options: ServerOptions) => {
-      const all = await (await findServer(options, session)).request({ path: "access" }, GrantsSchema, session.signal);
+      const all = await (await findServer(options, session)).request(ACCOUNTS_API.grants, {}, session.signal);
       const grants = all.grants.filter((grant) => who === undefined || grant.who === who);
       await printResult(session, options.format, { value: { grants }, text: grantsTable(grants) });
     },
@@ -49,12 +43,7 @@ export function define(program: Command, session: Session): void {
     "rotate-key",
     "Replace the key that signs bearer tokens. Clients get new ones by themselves.",
   ).action(async (options: ServerOptions) => {
-    await printCall(
-      session,
-      options,
-      { method: "POST", path: "access/rotate-key", schema: RotatedKeySchema },
-      () => "replaced the signing key\n",
-    );
+    await printCall(session, options, [ACCOUNTS_API.rotateKey, {}], () => "replaced the signing key\n");
   });
   addExamples(access, [
     ["meridian access grant alice pull,push 'team-a/**'", "quote the glob"],
@@ -72,12 +61,7 @@ function defineChange(access: Command, session: Session, action: "grant" | "revo
     .argument("<rights>", RIGHTS_HELP, parseRights)
     .argument("<glob>", "* stays within one path component, ** crosses them")
     .action(async (who: string, rights: Right[], match: string, options: ServerOptions) => {
-      const call = {
-        method: "POST",
-        path: `access/${action}`,
-        json: { who, rights, match },
-        schema: RightsChangedSchema,
-      } as const;
+      const call = [ACCOUNTS_API[action], { json: { who, rights, match } }] as const;
       const { changed, grants } = await printCall(session, options, call, (outcome) => grantsTable(outcome.grants));
       const now = new Rights(
         grants.flatMap((grant) => grant.rights.map((right) => ({ ...grant, right }))),
@@ -101,7 +85,7 @@ function defineTest(access: Command, session: Session): void {
     .argument("<rights>", `${RIGHTS_HELP}; exits with 4 unless it has them all`, parseRights)
     .argument("<repository>", "without a host")
     .action(async (who: string, wanted: Right[], repository: string, options: ServerOptions) => {
-      const call = { path: "access/test", query: { who, repository }, schema: AccessTestSchema };
+      const call = [ACCOUNTS_API.testAccess, { query: { who, repository } }] as const;
       const outcome = await printCall(session, options, call, ({ rights }) =>
         tableOf(
           ["RIGHT", "ALLOWED", "BY GRANT"],

@@ -1,9 +1,8 @@
 import type { Command } from "commander";
-import type { Static, TSchema } from "typebox";
-import { AccountSchema } from "../../../../shared/api/accounts.ts";
+import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
+import type { InputOf, JsonEndpoint, ResponseOf } from "../../../../shared/api/endpoint.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
-import type { ApiCall } from "../../remote/management-client.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable } from "../../terminal/table.ts";
@@ -14,13 +13,13 @@ export function apiCommand(parent: Command, usage: string, description: string):
 }
 
 /** Makes one call and prints its response, as `textOf` words it unless another format is asked for. */
-export async function printCall<Schema extends TSchema>(
+export async function printCall<Of extends JsonEndpoint>(
   session: Session,
   options: ServerOptions,
-  { schema, ...call }: ApiCall & { readonly schema: Schema },
-  textOf: (value: Static<Schema>) => string,
-): Promise<Static<Schema>> {
-  const value = await (await findServer(options, session)).request(call, schema, session.signal);
+  [endpoint, input]: readonly [Of, NoInfer<InputOf<Of>>],
+  textOf: (value: ResponseOf<Of>) => string,
+): Promise<ResponseOf<Of>> {
+  const value = await (await findServer(options, session)).request<Of>(endpoint, input, session.signal);
   await printResult(session, options.format, { value, text: textOf(value) });
   return value;
 }
@@ -44,8 +43,8 @@ export function defineRemove(parent: Command, session: Session): void {
   const kind = parent.name();
   apiCommand(parent, "rm <name>", `Remove a ${kind}, with its grants and tokens.`).action(
     async (name: string, options: ServerOptions) => {
-      const path = `${kind}s/${encodeURIComponent(name)}`;
-      await printCall(session, options, { method: "DELETE", path, schema: AccountSchema }, () => `removed ${name}\n`);
+      const endpoint = kind === "user" ? ACCOUNTS_API.removeUser : ACCOUNTS_API.removeRobot;
+      await printCall(session, options, [endpoint, { params: { account: name } }], () => `removed ${name}\n`);
     },
   );
 }

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { AuditLogSchema } from "../../../../shared/api/accounts.ts";
+import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
 import { examples, type ServerOptions } from "../../options.ts";
 import { note } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -16,7 +16,7 @@ export function define(program: Command, session: Session): void {
     .option("--after <id>", "continue where an earlier page ended")
     .addHelpText("after", examples([["meridian audit -n 20", "the last 20 changes"]]))
     .action(async (options: ServerOptions & { readonly limit: string; readonly after?: string }) => {
-      const call = { path: "audit", query: { n: options.limit, last: options.after }, schema: AuditLogSchema };
+      const call = [ACCOUNTS_API.audit, { query: { n: options.limit, last: options.after } }] as const;
       const { next } = await printCall(session, options, call, ({ entries }) =>
         tableOf(
           ["WHEN", "NODE", "ACTOR", "ACTION", "SUBJECT", "DETAIL"],

@@ -1,5 +1,5 @@
 import { type Command, Option } from "commander";
-import { NewRobotSchema, ROBOT_LIFETIME_MS_DEFAULT, RobotsSchema } from "../../../../shared/api/accounts.ts";
+import { ACCOUNTS_API, ROBOT_LIFETIME_MS_DEFAULT } from "../../../../shared/api/accounts.ts";
 import { durationOf, type ServerOptions } from "../../options.ts";
 import { note } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -22,14 +22,14 @@ export function define(program: Command, session: Session): void {
       const { expires = "" } = await printCall(
         session,
         options,
-        { method: "POST", path: "robots", json, schema: NewRobotSchema },
+        [ACCOUNTS_API.addRobot, { json }],
         ({ token }) => `${safeText(token)}\n`,
       );
       note(session, options.quiet, `this token of ${name} is not shown again; it expires ${safeText(expires)}`);
     });
 
   apiCommand(robot, "list", "List the robots, and when their tokens expire.").action(async (options: ServerOptions) => {
-    await printCall(session, options, { path: "robots", schema: RobotsSchema }, ({ robots }) =>
+    await printCall(session, options, [ACCOUNTS_API.robots, {}], ({ robots }) =>
       tableOf(
         ["NAME", "EXPIRES", "STATE"],
         robots.map(({ name, expires = "" }) => [

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { AccountSchema, UsersSchema } from "../../../../shared/api/accounts.ts";
+import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
 import type { ServerOptions } from "../../options.ts";
 import { note } from "../../terminal/output.ts";
 import { readPassword } from "../../terminal/prompt.ts";
@@ -19,17 +19,12 @@ export function define(program: Command, session: Session): void {
     .option(...FROM_STDIN)
     .action(async (name: string, options: PasswordOptions) => {
       const json = { name, password: await readPassword(session, options.passwordStdin) };
-      await printCall(
-        session,
-        options,
-        { method: "POST", path: "users", json, schema: AccountSchema },
-        () => `added ${name}\n`,
-      );
+      await printCall(session, options, [ACCOUNTS_API.addUser, { json }], () => `added ${name}\n`);
     });
 
   apiCommand(user, "list", "List the users, including those of htpasswd files and OIDC rules.").action(
     async (options: ServerOptions) => {
-      await printCall(session, options, { path: "users", schema: UsersSchema }, ({ users }) =>
+      await printCall(session, options, [ACCOUNTS_API.users, {}], ({ users }) =>
         tableOf(
           ["NAME", "KIND"],
           users.map(({ name, kind }) => [name, kind]),
@@ -42,11 +37,10 @@ export function define(program: Command, session: Session): void {
     .option(...FROM_STDIN)
     .action(async (name: string, options: PasswordOptions) => {
       const json = { password: await readPassword(session, options.passwordStdin) };
-      const path = `users/${encodeURIComponent(name)}/password`;
       await printCall(
         session,
         options,
-        { method: "PUT", path, json, schema: AccountSchema },
+        [ACCOUNTS_API.setPassword, { params: { account: name }, json }],
         () => `changed the password of ${name}\n`,
       );
       note(session, options.quiet, `${name} has to log in again`);

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { type ConflictsJson, ConflictsSchema } from "../../../../shared/api/repositories.ts";
+import { type ConflictsJson, REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { note, printResult } from "../../terminal/output.ts";
@@ -29,7 +29,7 @@ export function define(program: Command, session: Session): void {
       const overruledDeletes: OverruledDelete[] = [];
       let last: string | undefined;
       do {
-        const page = await client.request({ path: "conflicts", query: { last } }, ConflictsSchema, session.signal);
+        const page = await client.request(REPOSITORIES_API.conflicts, { query: { last } }, session.signal);
         conflicts.push(...page.conflicts);
         overruledDeletes.push(...(page.overruledDeletes ?? []));
         last = page.next;

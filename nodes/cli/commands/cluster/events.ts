@@ -3,7 +3,7 @@ import { type Command, Option } from "commander";
 import { createParser, type EventSourceMessage } from "eventsource-parser";
 import { Check } from "typebox/schema";
 
-import { EVENT_TYPES, type EventJson, EventSchema } from "../../../../shared/api/events.ts";
+import { EVENT_TYPES, EVENTS_API, type EventJson, EventSchema } from "../../../../shared/api/events.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -42,12 +42,12 @@ async function printEvents(options: EventsOptions, session: Session): Promise<vo
   const { follow = false, since = follow ? undefined : "1h", type, match, format, quiet } = options;
   const { signal } = session;
   const client = await findServer(options, session);
-  const query = { since, match, types: type?.join(), follow: `${follow}` };
+  const query = { since, match, types: type?.join(), follow: `${follow}` } as const;
   let after: string | undefined;
   for (;;) {
     let wasConnected = false;
     try {
-      const { body } = await client.stream({ path: "events", query: { ...query, after } }, signal);
+      const { body } = await client.stream(EVENTS_API.stream, { query: { ...query, after } }, signal);
       wasConnected = true;
       for await (const { id, data } of messagesOf(body)) {
         after = id;

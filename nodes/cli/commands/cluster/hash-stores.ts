@@ -1,5 +1,5 @@
 /** `verify --deep`: has every member hash its blobs, all at the same time, and shows how far they have come. */
-import { HashedPageSchema, type StoreCheckJson } from "../../../../shared/api/verify.ts";
+import { type StoreCheckJson, VERIFY_API } from "../../../../shared/api/verify.ts";
 import { parseDigest, positionOf } from "../../../../shared/oci/digest.ts";
 import { formatSize } from "../../../../shared/units.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
@@ -29,11 +29,7 @@ async function hashStore({ client, show, signal }: Hashing, node: string): Promi
   let after: string | undefined;
   try {
     do {
-      const page = await client.request(
-        { method: "POST", path: "verify/blobs", json: { node, after } },
-        HashedPageSchema,
-        signal,
-      );
+      const page = await client.request(VERIFY_API.blobs, { json: { node, after } }, signal);
       for (const key of ["blobs", "bytes", "faults"] as const) sums[key] += page[key];
       after = page.next;
       if (after !== undefined && performance.now() - shownAtMs < PROGRESS_EVERY_MS) continue;

@@ -1,7 +1,7 @@
 import { Argument, type Command } from "commander";
 import type { Static } from "typebox";
 import { MEMBER_ACTIONS, type MemberAction, type MemberJson } from "../../../../shared/api/cluster.ts";
-import { LastCopiesSchema } from "../../../../shared/api/copies.ts";
+import { COPIES_API, LastCopiesSchema } from "../../../../shared/api/copies.ts";
 import { formatDuration } from "../../../../shared/units.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
@@ -126,11 +126,7 @@ async function lastCopiesOn(
   session: Session,
 ): Promise<Static<typeof LastCopiesSchema> | undefined> {
   try {
-    const found = await client.request(
-      { path: "copies/last", query: { nodes: node } },
-      LastCopiesSchema,
-      session.signal,
-    );
+    const found = await client.request(COPIES_API.last, { query: { nodes: node } }, session.signal);
     return found.count === 0 ? undefined : found;
   } catch (cause) {
     if (!(cause instanceof CliError)) throw cause;

@@ -1,4 +1,5 @@
 import type { Command } from "commander";
+import { CLUSTER_API } from "../../../../shared/api/cluster.ts";
 
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
@@ -17,7 +18,7 @@ export function define(program: Command, session: Session): void {
     )
     .action(async (origin: string, options: ServerOptions) => {
       const client = await findServer(options, session);
-      const released = await client.release({ origin }, session.signal);
+      const released = await client.request(CLUSTER_API.release, { json: { origin } }, session.signal);
       await printResult(session, options.format, {
         value: released,
         text: `${released.node} merges the changes of ${released.origin} again\n`,

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import type { ReplicationJson } from "../../../../shared/api/replication.ts";
+import { REPLICATION_API, type ReplicationJson } from "../../../../shared/api/replication.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { formatSize } from "../../../../shared/units.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
@@ -30,7 +30,11 @@ export function define(program: Command, session: Session): void {
     )
     .action(async (text: string, options: OutputOptions & WireOptions) => {
       const { client, image } = await findManagedImage(text, options, session);
-      const state = await client.replication(formatImageName(image.name), session.signal);
+      const state = await client.request(
+        REPLICATION_API.status,
+        { query: { image: formatImageName(image.name) } },
+        session.signal,
+      );
       await printResult(session, options.format, { value: state, text: replicationText(state) });
       if (state.digest !== undefined) return;
       throw new CliError({

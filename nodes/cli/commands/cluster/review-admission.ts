@@ -1,5 +1,5 @@
 /** `members admit NODE --dry-run`. */
-import { AdmissionReviewSchema } from "../../../../shared/api/admission.ts";
+import { CLUSTER_API } from "../../../../shared/api/cluster.ts";
 import type { ServerOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { note, printResult } from "../../terminal/output.ts";
@@ -10,11 +10,7 @@ const COLUMNS = ["TIME", "BY", "ACTION", "SUBJECT", "DETAIL"].map((title) => ({ 
 
 export async function reviewAdmission(node: string, options: ServerOptions, session: Session): Promise<void> {
   const client = await findServer(options, session);
-  const value = await client.request(
-    { path: "members/unadmitted", query: { node } },
-    AdmissionReviewSchema,
-    session.signal,
-  );
+  const value = await client.request(CLUSTER_API.reviewAdmission, { query: { node } }, session.signal);
   const rows = value.changes.map(({ time = "", actor = "", action, subject, detail = "" }) => [
     time,
     actor,

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import type { StoreCheckJson, VerifyOutcomeJson } from "../../../../shared/api/verify.ts";
+import { type StoreCheckJson, VERIFY_API, type VerifyOutcomeJson } from "../../../../shared/api/verify.ts";
 import { VERIFY_TIMEOUT_MS_DEFAULT } from "../../../../shared/limits.ts";
 import { formatDuration } from "../../../../shared/units.ts";
 import {
@@ -60,7 +60,7 @@ async function verify(options: VerifyOptions, session: Session): Promise<void> {
   const client = await findServer({ ...options, timeout: options.timeout + ANSWER_MS_MAX }, session);
   const show = (line: string): void => note(session, options.quiet, line);
   const hashed = options.deep === true ? await hashStores({ client, show, signal: session.signal }) : undefined;
-  const outcome = await client.verify({ timeoutMs: options.timeout }, session.signal);
+  const outcome = await client.request(VERIFY_API.state, { json: { timeoutMs: options.timeout } }, session.signal);
   await printResult(session, options.format, {
     value: hashed === undefined ? outcome : { ...outcome, hashed },
     text: verifyText(outcome),

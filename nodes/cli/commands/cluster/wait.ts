@@ -1,5 +1,6 @@
 import { type Command, Option } from "commander";
 import {
+  REPLICATION_API,
   REPLICATION_LEVELS,
   WAIT_LEVELS,
   type WaitOutcomeJson,
@@ -68,7 +69,7 @@ async function wait(text: string, options: WaitOptions, session: Session): Promi
     level: options.level,
   };
   const startedMs = performance.now();
-  const first = await client.wait({ ...asked, timeoutMs: 0 }, session.signal);
+  const first = await client.request(REPLICATION_API.wait, { json: { ...asked, timeoutMs: 0 } }, session.signal);
   warnOfUnknownRegions(asked.regions, first, session);
   const leftMs = options.timeout - (performance.now() - startedMs);
   const outcome = first.reached || leftMs <= 0 ? first : await askUntil(client, asked, leftMs, session.signal);
@@ -99,7 +100,11 @@ async function askUntil(
   const endMs = performance.now() + timeoutMs;
   while (true) {
     const leftMs = Math.max(0, Math.round(endMs - performance.now()));
-    const outcome = await client.wait({ ...asked, timeoutMs: Math.min(leftMs, QUESTION_MS_MAX) }, signal);
+    const outcome = await client.request(
+      REPLICATION_API.wait,
+      { json: { ...asked, timeoutMs: Math.min(leftMs, QUESTION_MS_MAX) } },
+      signal,
+    );
     if (outcome.reached || performance.now() >= endMs) return outcome;
   }
 }

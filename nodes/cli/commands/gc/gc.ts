@@ -1,9 +1,8 @@
 import { type Command, InvalidArgumentError } from "commander";
-import { GcClusterSchema, GcWhySchema } from "../../../../shared/api/gc.ts";
+import { GC_API } from "../../../../shared/api/gc.ts";
 import { type Digest, isDigest } from "../../../../shared/oci/digest.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
-import type { ApiCall } from "../../remote/management-client.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -15,7 +14,6 @@ const CYCLE_TIMEOUT_MS = 3_600_000;
 
 type Subcommand = {
   readonly action: GcCommand;
-  readonly call: ApiCall;
   readonly description: string;
   readonly example: string;
 };
@@ -23,19 +21,16 @@ type Subcommand = {
 const SUBCOMMANDS: readonly Subcommand[] = [
   {
     action: "status",
-    call: { path: "gc" },
     description: "Show whether each node collects, what it waits for, and what its last cycle found.",
     example: "all nodes",
   },
   {
     action: "plan",
-    call: { path: "gc/plan" },
     description: "Show what a cycle would remove now, and the largest items. Changes nothing.",
     example: "also works while collection is off",
   },
   {
     action: "run",
-    call: { method: "POST", path: "gc/run" },
     description: "Run retention and a collection cycle on every node now. Grace and trash periods still apply.",
     example: "exit code 6 when a node waits, is off or does not answer",
   },
@@ -55,19 +50,19 @@ export function define(program: Command, session: Session): void {
     .addHelpText("after", examples([["meridian gc why $(meridian digest localhost:5001/app:v1)", "a manifest"]]))
     .action(async (digest: Digest, options: ServerOptions) => {
       const client = await findServer(options, session);
-      const why = await client.request({ path: "gc/why", query: { digest } }, GcWhySchema, session.signal);
+      const why = await client.request(GC_API.why, { query: { digest } }, session.signal);
       await printResult(session, options.format, { value: why, text: whyText(why) });
     });
 }
 
-function defineAction(gc: Command, { action, call, description, example }: Subcommand, session: Session): void {
+function defineAction(gc: Command, { action, description, example }: Subcommand, session: Session): void {
   const timeoutMs = action === "status" ? undefined : CYCLE_TIMEOUT_MS;
   withServerOption(withWireOptions(withOutputOptions(gc.command(action)), timeoutMs))
     .description(description)
     .addHelpText("after", examples([[`meridian gc ${action}`, example]]))
     .action(async (options: ServerOptions) => {
       const client = await findServer(options, session);
-      const cluster = await client.request(call, GcClusterSchema, session.signal);
+      const cluster = await client.request(GC_API[action], {}, session.signal);
       await printResult(session, options.format, { value: cluster, text: clusterText(cluster, action) });
 
       const left = [

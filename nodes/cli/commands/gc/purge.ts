@@ -1,10 +1,11 @@
 import type { Command } from "commander";
-import { type PurgeResult, PurgeResultSchema } from "../../../../shared/api/purge.ts";
+import { GC_API } from "../../../../shared/api/gc.ts";
+import type { PurgeRequestJson, PurgeResult } from "../../../../shared/api/purge.ts";
 import { formatSize } from "../../../../shared/units.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
-import type { ApiCall, ManagementClient } from "../../remote/management-client.ts";
+import type { ManagementClient } from "../../remote/management-client.ts";
 import { SHORT_DIGEST } from "../../remote/registry-image.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
@@ -14,7 +15,7 @@ import { type Column, formatTable, safeText } from "../../terminal/table.ts";
 import { wholeDigest } from "../images/undelete.ts";
 
 type PurgeOptions = ServerOptions & { readonly trash?: true; readonly yes?: true };
-type Target = { readonly client: ManagementClient; readonly json: object; readonly description: string };
+type Target = { readonly client: ManagementClient; readonly json: PurgeRequestJson; readonly description: string };
 
 const COLUMNS: readonly Column[] = [
   { title: "NODE" },
@@ -38,8 +39,7 @@ export function definePurge(gc: Command, timeoutMs: number, session: Session): v
     .action(async (text: string | undefined, options: PurgeOptions) => {
       const { client, json, description } = await findTarget(text, options, session);
       await confirm(session, `Purge ${description} from every node? This cannot be undone.`, options.yes);
-      const call: ApiCall = { method: "POST", path: "gc/purge", json, attemptsMax: 1 };
-      const result = await client.request(call, PurgeResultSchema, session.signal);
+      const result = await client.request(GC_API.purge, { json, attemptsMax: 1 }, session.signal);
       await printResult(session, options.format, { value: result, text: resultText(result) });
       if (result.complete) return;
       throw new CliError({

@@ -1,4 +1,5 @@
 import type { Command } from "commander";
+import { REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
 import { parseDigest } from "../../../../shared/oci/digest.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
@@ -35,7 +36,14 @@ export function define(program: Command, session: Session): void {
 async function printPast(text: string, atMs: number, options: DigestOptions, session: Session): Promise<void> {
   const { client, image } = await findManagedImage(text, options, session);
   if (image.reference.kind !== "tag") throw notATag(image.told);
-  const move = moveAt(await client.history(image.repo, image.reference.tag, session.signal), atMs);
+  const move = moveAt(
+    await client.request(
+      REPOSITORIES_API.history,
+      { params: { name: image.repo, tag: image.reference.tag } },
+      session.signal,
+    ),
+    atMs,
+  );
   const digest = parseDigest(move.to);
   if (move.outcome === "conflict-lost") {
     warn(session, `this move, made in ${safeText(move.region)}, lost a conflict; other regions may not have served it`);

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import type { HistoryJson } from "../../../../shared/api/repositories.ts";
+import { type HistoryJson, REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
 
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
@@ -30,7 +30,11 @@ export function define(program: Command, session: Session): void {
       const { client, image } = await findManagedImage(text, options, session);
       const { tag } = image.name;
       if (tag === undefined) throw notATag(image.told);
-      const history = await client.history(image.repo, tag, session.signal);
+      const history = await client.request(
+        REPOSITORIES_API.history,
+        { params: { name: image.repo, tag } },
+        session.signal,
+      );
       await printResult(session, options.format, { value: history, text: historyText(history) });
     });
 }

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { RepositoryDeletedSchema } from "../../../../shared/api/deleted.ts";
+import { DELETED_API } from "../../../../shared/api/deleted.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
 import { removeManifest } from "../../remote/referrers.ts";
@@ -63,9 +63,10 @@ async function removeRepository({ client, image }: ManagedImage, options: RmOpti
     const what = "--all removes a whole repository, and takes no tag or digest";
     throw new CliError({ exitCode: EXIT.usage, what, where: image.told, hint: `leave out --all, or write ${where}` });
   }
-  const call = { method: "DELETE", path: `repositories/${image.repo}/images` } as const;
+  const remove = async (query: { dryRun?: "true" }) =>
+    await client.request(DELETED_API.deleteRepository, { params: { name: image.repo }, query }, session.signal);
   if (options.yes !== true) {
-    const found = await client.request({ ...call, query: { dryRun: "true" } }, RepositoryDeletedSchema, session.signal);
+    const found = await remove({ dryRun: "true" });
     if (!isInteractive(session)) {
       const what = `this would remove ${countsOf(found)}, and there is no terminal to ask on`;
       throw new CliError({ exitCode: EXIT.usage, what, where, hint: "add --yes" });
@@ -73,7 +74,7 @@ async function removeRepository({ client, image }: ManagedImage, options: RmOpti
     await confirm(session, `Remove ${image.repo} with its ${countsOf(found)}, in all regions?`, false);
   }
 
-  const removed = await client.request(call, RepositoryDeletedSchema, session.signal);
+  const removed = await remove({});
   note(session, options.quiet, `${countsOf(removed)} removed; to undo it: meridian undelete ${where}`);
   await printResult(session, options.format, { value: { removed: where, ...removed }, text: `${where}\n` });
   if (removed.kept === 0) return;

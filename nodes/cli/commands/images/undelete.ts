@@ -1,10 +1,5 @@
 import type { Command } from "commander";
-import {
-  type DeletedImagesJson,
-  DeletedImagesSchema,
-  type UndeletedJson,
-  UndeletedSchema,
-} from "../../../../shared/api/deleted.ts";
+import { DELETED_API, type DeletedImagesJson, type UndeletedJson } from "../../../../shared/api/deleted.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
 import { SHORT_DIGEST } from "../../remote/registry-image.ts";
@@ -55,8 +50,8 @@ async function listDeleted({ client, image, tag, digest = "" }: Target, { signal
   const images: Deleted = [];
   let last: string | undefined;
   do {
-    const call = { path: `repositories/${image.repo}/deleted`, query: { n: "1000", last } };
-    const page = await client.request(call, DeletedImagesSchema, signal);
+    const call = { params: { name: image.repo }, query: { n: "1000", last } };
+    const page = await client.request(DELETED_API.list, call, signal);
     images.push(...page.images);
     last = page.next;
   } while (last !== undefined);
@@ -94,10 +89,10 @@ async function undelete(
   { signal }: Session,
 ): Promise<UndeletedJson> {
   const all: UndeletedJson = { name: image.repo, images: [], failed: [] };
-  const path = `repositories/${image.repo}/undelete`;
+  const params = { name: image.repo };
   let last: string | undefined;
   do {
-    const page = await client.request({ method: "POST", path, json: { reference, last } }, UndeletedSchema, signal);
+    const page = await client.request(DELETED_API.undelete, { params, json: { reference, last } }, signal);
     all.images.push(...page.images);
     all.failed.push(...page.failed);
     last = page.next;

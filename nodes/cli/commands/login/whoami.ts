@@ -1,4 +1,5 @@
 import type { Command } from "commander";
+import { API_PREFIX, PATHS } from "../../../../shared/api/endpoint.ts";
 import { isJsonObject, type JsonObject } from "../../../../shared/encoding/json.ts";
 import { jsonIn } from "../../json-in.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
@@ -27,7 +28,7 @@ export function define(program: Command, session: Session): void {
 async function identify(base: URL, options: ServerOptions, session: Session): Promise<JsonObject> {
   const credentials = await findCredentials(base.host, session);
   const http = httpClientFor(options, session, credentials);
-  const response = await http.send({ method: "GET", url: new URL("/api/v1/whoami", base) }, session.signal);
+  const response = await http.send({ method: "GET", url: new URL(API_PREFIX + PATHS.whoami, base) }, session.signal);
   const identity = jsonIn(await response.bytes(RESPONSE_BYTES_MAX));
   if (response.status === 200 && isJsonObject(identity) && typeof identity["name"] === "string") return identity;
   await new RegistryClient(base, http).ping(session.signal);

@@ -1,8 +1,7 @@
 import type { Command } from "commander";
-import { PolicyAppliedSchema } from "../../../../shared/api/policies.ts";
+import { POLICIES_API, type PolicyAppliedJson } from "../../../../shared/api/policies.ts";
 import type { ServerOptions } from "../../options.ts";
 import { examples } from "../../options.ts";
-import type { ApiCall } from "../../remote/management-client.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -12,7 +11,11 @@ import { PolicyClient, selectorOf, serverCommand } from "./policy-client.ts";
 import { warningsText } from "./warnings.ts";
 
 type ApplyOptions = ServerOptions & { readonly yes?: true };
-type PolicyChange = { readonly text: string | undefined; readonly question: string; readonly call: ApiCall };
+type PolicyChange = {
+  readonly text: string | undefined;
+  readonly question: string;
+  readonly send: () => Promise<PolicyAppliedJson>;
+};
 
 export function defineApply(parent: Command, session: Session): void {
   serverCommand(parent, "apply <file>")
@@ -22,8 +25,9 @@ export function defineApply(parent: Command, session: Session): void {
     .action(async (file: string, options: ApplyOptions) => {
       const client = await PolicyClient.open(options, session);
       const text = await client.readDraft(file);
-      const call: ApiCall = { method: "PUT", path: "policies", json: { text, ifRevision: client.state.revision } };
-      await change(client, { text, question: "Apply this policy?", call }, options, session);
+      const json = { text, ifRevision: client.state.revision };
+      const send = async () => await client.api.request(POLICIES_API.apply, { json }, session.signal);
+      await change(client, { text, question: "Apply this policy?", send }, options, session);
     });
 }
 
@@ -42,14 +46,14 @@ export function defineRollback(parent: Command, session: Session): void {
       const client = await PolicyClient.open(options, session);
       const { text, version } = await client.version(selector ?? "previous");
       const json = { version: selector, ifRevision: client.state.revision };
-      const call: ApiCall = { method: "POST", path: "policies/rollback", json };
-      await change(client, { text, question: `Go back to version ${version}?`, call }, options, session);
+      const send = async () => await client.api.request(POLICIES_API.rollback, { json }, session.signal);
+      await change(client, { text, question: `Go back to version ${version}?`, send }, options, session);
     });
 }
 
 async function change(
   client: PolicyClient,
-  { text, question, call }: PolicyChange,
+  { text, question, send }: PolicyChange,
   options: ApplyOptions,
   session: Session,
 ): Promise<void> {
@@ -59,7 +63,7 @@ async function change(
   }
   await confirm(session, question, options.yes);
 
-  const value = await client.api.request(call, PolicyAppliedSchema, session.signal);
+  const value = await send();
   const outcome = value.changed ? "applied" : "is in force already";
   await printResult(session, options.format, { value, text: `policy version ${value.version} ${outcome}\n` });
   if (options.quiet === true) session.err.write([...warningsText(value), ...removedText(value)].join(""));

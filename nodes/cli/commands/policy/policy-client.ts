@@ -2,8 +2,12 @@
 
 import { buffer } from "node:stream/consumers";
 import type { Command } from "commander";
-import type { PolicyPlanJson, PolicyStateJson, PolicyVersionJson } from "../../../../shared/api/policies.ts";
-import { PolicyPlanSchema, PolicyStateSchema, PolicyVersionSchema } from "../../../../shared/api/policies.ts";
+import {
+  POLICIES_API,
+  type PolicyPlanJson,
+  type PolicyStateJson,
+  type PolicyVersionJson,
+} from "../../../../shared/api/policies.ts";
 import { isRegion } from "../../../../shared/cluster/identity.ts";
 import { isJsonArray } from "../../../../shared/encoding/json.ts";
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
@@ -36,7 +40,7 @@ export class PolicyClient {
 
   static async open(options: ServerOptions, session: Session): Promise<PolicyClient> {
     const api = await findServer(options, session);
-    return new PolicyClient(api, await api.request({ path: "policies" }, PolicyStateSchema, session.signal), session);
+    return new PolicyClient(api, await api.request(POLICIES_API.state, {}, session.signal), session);
   }
 
   /**
@@ -66,19 +70,11 @@ export class PolicyClient {
   }
 
   async version(version: string): Promise<PolicyVersionJson> {
-    return await this.api.request(
-      { path: "policies/version", query: { version } },
-      PolicyVersionSchema,
-      this.#session.signal,
-    );
+    return await this.api.request(POLICIES_API.version, { query: { version } }, this.#session.signal);
   }
 
   async plan(text: string | undefined): Promise<PolicyPlanJson> {
-    return await this.api.request(
-      { method: "POST", path: "policies/plan", json: { text } },
-      PolicyPlanSchema,
-      this.#session.signal,
-    );
+    return await this.api.request(POLICIES_API.plan, { json: { text } }, this.#session.signal);
   }
 }
 

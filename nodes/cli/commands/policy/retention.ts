@@ -1,6 +1,5 @@
 import type { Command } from "commander";
-import type { RetentionPlanJson } from "../../../../shared/api/policies.ts";
-import { RetentionPlanSchema } from "../../../../shared/api/policies.ts";
+import { POLICIES_API, type RetentionPlanJson } from "../../../../shared/api/policies.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 import type { ServerOptions } from "../../options.ts";
 import { examples } from "../../options.ts";
@@ -29,11 +28,7 @@ export function define(program: Command, session: Session): void {
     .action(async (file: string | undefined, options: ServerOptions) => {
       const client = await PolicyClient.open(options, session);
       const json = { text: await client.readDraft(file) };
-      const value = await client.api.request(
-        { method: "POST", path: "retention/plan", json },
-        RetentionPlanSchema,
-        session.signal,
-      );
+      const value = await client.api.request(POLICIES_API.planRetention, { json }, session.signal);
       const text =
         value.rules.length === 0
           ? "the policy has no retention rules: nothing is deleted\n"

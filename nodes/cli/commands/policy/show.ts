@@ -1,6 +1,5 @@
 import type { Command } from "commander";
-import type { PolicyVersionJson } from "../../../../shared/api/policies.ts";
-import { PolicyHistorySchema } from "../../../../shared/api/policies.ts";
+import { POLICIES_API, type PolicyVersionJson } from "../../../../shared/api/policies.ts";
 import type { ServerOptions } from "../../options.ts";
 import { examples } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
@@ -51,7 +50,7 @@ export function defineHistory(parent: Command, session: Session): void {
     .addHelpText("after", examples([["meridian policy history", "who changed it, where and when"]]))
     .action(async (options: ServerOptions) => {
       const client = await findServer(options, session);
-      const value = await client.request({ path: "policies/history" }, PolicyHistorySchema, session.signal);
+      const value = await client.request(POLICIES_API.history, {}, session.signal);
       const rows = value.versions.map(({ version, at, region, node, actor, outcome, rollbackOf }) => [
         String(version),
         at,

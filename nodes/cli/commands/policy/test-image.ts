@@ -1,6 +1,5 @@
 import type { Command } from "commander";
-import type { PolicyTestJson } from "../../../../shared/api/policies.ts";
-import { PolicyTestSchema } from "../../../../shared/api/policies.ts";
+import { POLICIES_API, type PolicyTestJson } from "../../../../shared/api/policies.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 import { formatDuration } from "../../../../shared/units.ts";
@@ -28,11 +27,7 @@ export function defineTest(parent: Command, session: Session): void {
       const { name, client: registry } = await findImage(typed, options, session);
       const client = await PolicyClient.open({ server: registry.base.origin, ...options }, session);
       const json = { image: formatImageName(name), text: await client.readDraft(file) };
-      const value = await client.api.request(
-        { method: "POST", path: "policies/test", json },
-        PolicyTestSchema,
-        session.signal,
-      );
+      const value = await client.api.request(POLICIES_API.test, { json }, session.signal);
       await printResult(session, options.format, { value, text: testText(value) });
     });
 }

@@ -2,8 +2,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
 import {
   type PlatformScanJson,
+  SCANS_API,
   type ScanJson,
-  ScanSchema,
   SEVERITIES,
   type Severity,
 } from "../../../../shared/api/scans.ts";
@@ -60,7 +60,7 @@ async function scan(text: string, options: ScanOptions, session: Session): Promi
   const { signal } = session;
   const { client, image } = await findManagedImage(text, { ...options, timeout: IDLE_MS_DEFAULT }, session);
   const ask = async (name: string, findings: boolean): Promise<ScanJson> =>
-    await client.request({ path: "scan", query: { image: name, findings: `${findings}` } }, ScanSchema, signal);
+    await client.request(SCANS_API.result, { query: { image: name, findings: `${findings}` } }, signal);
 
   const endMs = performance.now() + options.timeout;
   let result = await ask(formatImageName(image.name), true);

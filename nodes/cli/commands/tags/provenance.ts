@@ -1,6 +1,6 @@
 /** Where an image came from, and what else it is called. Commands go on without either if it cannot be had. */
 import { buffer } from "node:stream/consumers";
-import { ManifestTagsSchema } from "../../../../shared/api/tags.ts";
+import { TAGS_API } from "../../../../shared/api/tags.ts";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import { MANIFEST_BYTES_MAX } from "../../../../shared/limits.ts";
 import { isSupported } from "../../../../shared/oci/descriptor.ts";
@@ -29,8 +29,8 @@ export async function tagsOfManifest(
   digest: Digest,
   signal: AbortSignal,
 ): Promise<readonly string[] | undefined> {
-  const call = { path: `repositories/${image.repo}/manifests/${digest}/names`, attemptsMax: 1 };
-  return (await unlessFailing(Object.values(EXIT), client.request(call, ManifestTagsSchema, signal)))?.tags;
+  const call = { params: { name: image.repo, digest }, attemptsMax: 1 };
+  return (await unlessFailing(Object.values(EXIT), client.request(TAGS_API.ofManifest, call, signal)))?.tags;
 }
 
 /** Looks at the manifest's annotations, then at the first image of an index, then at the labels of the config. */

@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError } from "commander";
-import { TagRolledBackSchema } from "../../../../shared/api/tags.ts";
+import { TAGS_API } from "../../../../shared/api/tags.ts";
 import { parseDigest } from "../../../../shared/oci/digest.ts";
 import type { OutputOptions, WireOptions } from "../../options.ts";
 import { examples, withOutputOptions, withWireOptions } from "../../options.ts";
@@ -33,13 +33,9 @@ export function define(program: Command, session: Session): void {
       }
       const to =
         options.to === undefined ? undefined : (await findImage(`${text}@${options.to}`, options, session)).name.digest;
-      const path = `repositories/${image.repo}/tags/${image.reference.tag}/rollback`;
+      const params = { name: image.repo, tag: image.reference.tag };
       // After a 503 for the write concern the tag has moved, and another attempt would move it back.
-      const value = await client.request(
-        { method: "POST", path, json: { to }, attemptsMax: 1 },
-        TagRolledBackSchema,
-        session.signal,
-      );
+      const value = await client.request(TAGS_API.rollback, { params, json: { to }, attemptsMax: 1 }, session.signal);
       const name = exactName(image, parseDigest(value.to));
       note(
         session,

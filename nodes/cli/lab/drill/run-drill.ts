@@ -2,7 +2,7 @@ import { recoveryMs, rtoMs, statsOf } from "../../../../cluster-sim/lab/drill/me
 import type { DrillResult } from "../../../../cluster-sim/lab/drill/result.ts";
 import { type DrillTarget, runSteps, type StepResult } from "../../../../cluster-sim/lab/drill/run-steps.ts";
 import type { RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
-import { PolicyAppliedSchema } from "../../../../shared/api/policies.ts";
+import { POLICIES_API } from "../../../../shared/api/policies.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { loadImageName } from "../load-client.ts";
 import { check, type DrillRun, rpoOf } from "./expectations.ts";
@@ -39,9 +39,7 @@ async function applyPolicy(text: string, { lab, client, signal }: DrillDeps): Pr
     const hint = "meridian lab restart NODE starts one";
     throw new CliError({ exitCode: EXIT.unreachable, what: "no node of the lab is running", where: undefined, hint });
   }
-  await client
-    .management(node.registry)
-    .request({ method: "PUT", path: "policies", json: { text } }, PolicyAppliedSchema, signal);
+  await client.management(node.registry).request(POLICIES_API.apply, { json: { text } }, signal);
 }
 
 async function resultOf(

@@ -1,5 +1,6 @@
 /** Turns a server's refusal into an error that the user can act on. */
 
+import { API_PREFIX, PATHS } from "../../../../shared/api/endpoint.ts";
 import { isJsonArray, isJsonObject, type JsonObject, parseJson } from "../../../../shared/encoding/json.ts";
 import { MANIFEST_JSON_DEPTH_MAX } from "../../../../shared/limits.ts";
 import { formatDuration } from "../../../../shared/units.ts";
@@ -102,7 +103,7 @@ export function loginHint(url: URL): string {
 
 function hintForConflict({ url }: HttpRequest, detail: unknown): string {
   if (isJsonObject(detail) && detail["status"] === "left") return "restart its process, and it joins again";
-  if (url.pathname === "/api/v1/members" || url.pathname === "/api/v1/verify") {
+  if (url.pathname === API_PREFIX + PATHS.members || url.pathname === API_PREFIX + PATHS.verify) {
     return "ask another node with --server; meridian members lists them";
   }
   return "somebody else changed it first; check the current state and try again";

@@ -1,15 +1,4 @@
-import {
-  AccessTestQuerySchema,
-  AccessTestSchema,
-  AuditLogSchema,
-  ChangeRightsSchema,
-  type GrantJson,
-  GrantsSchema,
-  RightsChangedSchema,
-  RotatedKeySchema,
-  WhoAmISchema,
-} from "../../../../shared/api/accounts.ts";
-import { PageQuerySchema } from "../../../../shared/api/fields.ts";
+import { ACCOUNTS_API, type GrantJson } from "../../../../shared/api/accounts.ts";
 import type { Grant } from "../../../../shared/auth/account.ts";
 import { ANONYMOUS, RIGHTS } from "../../../../shared/auth/caller.ts";
 import type { Rights } from "../../../../shared/auth/rights.ts";
@@ -26,12 +15,9 @@ import { authorJson, defined } from "../../response/json-fields.ts";
 import { apiRoute } from "../api-route.ts";
 
 export const ACCESS_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "GET",
-    path: "/whoami",
+  apiRoute(ACCOUNTS_API.whoami, {
     access: "login",
     summary: "The caller's name and rights",
-    response: WhoAmISchema,
     handle: ({ caller }, { operations: { accounts } }) => ({
       name: caller.name,
       accounts: accounts.phase !== "off",
@@ -39,12 +25,9 @@ export const ACCESS_ROUTES: readonly Route[] = [
       grants: grantsJson(usableGrants(caller, accounts.directory.current.rights)),
     }),
   }),
-  apiRoute({
-    method: "GET",
-    path: "/access",
+  apiRoute(ACCOUNTS_API.grants, {
     access: "account",
     summary: "The grants that apply to the caller, and those that the caller administers",
-    response: GrantsSchema,
     handle: ({ actor }, deps) => {
       const rights = rightsOf(deps);
       return { grants: grantsJson(rights.grants.filter((grant) => isVisible(grant, actor, rights))) };
@@ -52,13 +35,9 @@ export const ACCESS_ROUTES: readonly Route[] = [
   }),
   changeRoute("grant", "Grants rights on a glob; needs admin on all of it"),
   changeRoute("revoke", "Revokes rights that were granted on exactly this glob; needs admin on all of it"),
-  apiRoute({
-    method: "GET",
-    path: "/access/test",
+  apiRoute(ACCOUNTS_API.testAccess, {
     access: "account",
     summary: "What an account may do in a repository, and why; for another account it needs admin there",
-    query: AccessTestQuerySchema,
-    response: AccessTestSchema,
     handle: ({ query: { who, repository }, caller }, deps) => {
       const repo = parseRepositoryName(repository);
       if (who !== caller.name) authorize(caller, "admin", repo);
@@ -73,22 +52,15 @@ export const ACCESS_ROUTES: readonly Route[] = [
       return { who, repository, rights };
     },
   }),
-  apiRoute({
-    method: "POST",
-    path: "/access/rotate-key",
+  apiRoute(ACCOUNTS_API.rotateKey, {
     access: "manage",
     summary: "Replaces the key that signs bearer tokens, which ends all of them",
-    response: RotatedKeySchema,
     handle: async ({ actor }, { operations }) => ({ keyId: await operations.accounts.rotateKey(actor) }),
   }),
-  apiRoute({
-    method: "GET",
-    path: "/audit",
+  apiRoute(ACCOUNTS_API.audit, {
     access: "manage",
     summary: "Who changed accounts, rights, the policy and members",
-    query: PageQuerySchema,
     isScan: true,
-    response: AuditLogSchema,
     handle: async ({ target }, { operations: { accounts } }) => {
       accounts.expectReady();
       const page = await pageOf(
@@ -107,13 +79,9 @@ export const ACCESS_ROUTES: readonly Route[] = [
 ];
 
 function changeRoute(action: RightsChange["action"], summary: string): Route {
-  return apiRoute({
-    method: "POST",
-    path: `/access/${action}`,
+  return apiRoute(ACCOUNTS_API[action], {
     access: "account",
     summary,
-    body: ChangeRightsSchema,
-    response: RightsChangedSchema,
     handle: async ({ json, actor }, deps) => {
       const changed = await deps.operations.changeRights.run({ ...json, action, actor });
       const rights = rightsOf(deps);

@@ -1,15 +1,5 @@
 import { randomBytes } from "node:crypto";
-import {
-  type AccountJson,
-  AccountSchema,
-  AddRobotSchema,
-  AddUserSchema,
-  NewRobotSchema,
-  ROBOT_LIFETIME_MS_DEFAULT,
-  RobotsSchema,
-  SetPasswordSchema,
-  UsersSchema,
-} from "../../../../shared/api/accounts.ts";
+import { ACCOUNTS_API, type AccountJson, ROBOT_LIFETIME_MS_DEFAULT } from "../../../../shared/api/accounts.ts";
 import type { StoredAccount } from "../../../../shared/auth/account.ts";
 import { hashSecret } from "../../../../shared/auth/secret-hash.ts";
 import type { Credential } from "../../../cluster/accounts/account-directory.ts";
@@ -21,21 +11,14 @@ import { apiRoute } from "../api-route.ts";
 const ROBOT_TOKEN_PREFIX = "mrt_";
 
 export const USER_ROUTES: readonly Route[] = [
-  apiRoute({
-    method: "GET",
-    path: "/users",
+  apiRoute(ACCOUNTS_API.users, {
     access: "manage",
     summary: "Users, including those of htpasswd files and OIDC rules",
-    response: UsersSchema,
     handle: (_call, deps) => ({ users: listAccounts(deps).filter(({ kind }) => kind !== "robot") }),
   }),
-  apiRoute({
-    method: "POST",
-    path: "/users",
+  apiRoute(ACCOUNTS_API.addUser, {
     access: "manage",
     summary: "Adds a user, without rights",
-    body: AddUserSchema,
-    response: AccountSchema,
     handle: async ({ json: { name, password }, actor, caller, client }, { operations, authenticator }) => {
       const hash = await authenticator.hasher.hash(password, client);
       // Hashes wait in a queue, and the caller may have been removed meanwhile.
@@ -44,13 +27,9 @@ export const USER_ROUTES: readonly Route[] = [
       return accountJson({ name, kind: "user" });
     },
   }),
-  apiRoute({
-    method: "PUT",
-    path: "/users/<account>/password",
+  apiRoute(ACCOUNTS_API.setPassword, {
     access: "account",
     summary: "Sets the caller's password, or anybody's for a cluster administrator",
-    body: SetPasswordSchema,
-    response: AccountSchema,
     handle: async (call, { operations, authenticator }) => {
       const name = pathParam(call, "account");
       if (name !== call.actor) authorize(call.caller, "manage", undefined);
@@ -61,21 +40,14 @@ export const USER_ROUTES: readonly Route[] = [
     },
   }),
   removalRoute("user"),
-  apiRoute({
-    method: "GET",
-    path: "/robots",
+  apiRoute(ACCOUNTS_API.robots, {
     access: "manage",
     summary: "Robots, including expired ones",
-    response: RobotsSchema,
     handle: (_call, deps) => ({ robots: listAccounts(deps).filter(({ kind }) => kind === "robot") }),
   }),
-  apiRoute({
-    method: "POST",
-    path: "/robots",
+  apiRoute(ACCOUNTS_API.addRobot, {
     access: "manage",
     summary: "Adds a robot, without rights, and returns its token once",
-    body: AddRobotSchema,
-    response: NewRobotSchema,
     handle: async (
       { json: { name, expiresInMs = ROBOT_LIFETIME_MS_DEFAULT }, actor },
       { operations, authenticator },
@@ -94,12 +66,9 @@ export const USER_ROUTES: readonly Route[] = [
 ];
 
 function removalRoute(kind: StoredAccount["kind"]): Route {
-  return apiRoute({
-    method: "DELETE",
-    path: `/${kind}s/<account>`,
+  return apiRoute(kind === "user" ? ACCOUNTS_API.removeUser : ACCOUNTS_API.removeRobot, {
     access: "manage",
     summary: `Removes a ${kind}, with its grants and tokens`,
-    response: AccountSchema,
     handle: async (call, { operations }) => {
       const name = pathParam(call, "account");
       await operations.manageAccounts.remove(call.actor, name, kind);

@@ -1,0 +1,53 @@
+/**
+ * An endpoint record is the one place that spells a method and a path of the management API. The records lie beside their
+ * schemas, in tables named `…_API`, and server, command line and console take their types from them.
+ * This file loads no typebox.
+ */
+import type { Static, TSchema } from "typebox";
+
+export const API_PREFIX = "/api/v1";
+
+/** Paths that are also needed by commands which start without typebox. */
+export const PATHS = { whoami: "/whoami", members: "/members", verify: "/verify" } as const;
+
+export type Endpoint = {
+  readonly method: "GET" | "POST" | "PUT" | "DELETE";
+  /** Below `API_PREFIX`. `<word>` stands for one segment, and `<name>` for a repository, which has one or more. */
+  readonly path: string;
+  readonly query?: TSchema;
+  readonly body?: TSchema;
+  /** Absent when the answer is plain bytes. */
+  readonly response?: TSchema;
+};
+
+export type JsonEndpoint = Endpoint & { readonly response: TSchema };
+
+export type QueryOf<Of> = Of extends { readonly query: infer Schema extends TSchema } ? Static<Schema> : unknown;
+export type BodyOf<Of> = Of extends { readonly body: infer Schema extends TSchema } ? Static<Schema> : unknown;
+export type ResponseOf<Of extends JsonEndpoint> = Static<Of["response"]>;
+
+/** What a client sends to any endpoint. */
+export type Input = {
+  readonly params?: Readonly<Record<string, string>>;
+  readonly query?: Readonly<Record<string, string | undefined>>;
+  readonly json?: unknown;
+};
+
+/** What a client sends to this endpoint. */
+export type InputOf<Of extends Endpoint> = Input &
+  (Of["path"] extends `${string}<${string}` ? { readonly params: Record<ParamOf<Of["path"]>, string> } : unknown) &
+  (Of extends { readonly query: TSchema } ? { readonly query: Sent<QueryOf<Of>> } : { readonly query?: never }) &
+  (Of extends { readonly body: TSchema } ? { readonly json: Sent<BodyOf<Of>> } : { readonly json?: never });
+
+type ParamOf<Path> = Path extends `${string}<${infer Word}>${infer Rest}` ? Word | ParamOf<Rest> : never;
+
+/** An optional field may also be `undefined`, and is then left out. */
+type Sent<Fields> = { [Key in keyof Fields]: Fields[Key] | (undefined extends Fields[Key] ? undefined : never) };
+
+/** Returns the path of a request, with the prefix. A repository keeps its slashes, and a digest its colon. */
+export function pathOf({ path }: Endpoint, params: Input["params"] = {}): string {
+  return `${API_PREFIX}${path}`.replace(/<(\w+)>/g, (_, word: string) => {
+    const encoded = encodeURIComponent(params[word] ?? "").replaceAll("%3A", ":");
+    return word === "name" ? encoded.replaceAll("%2F", "/") : encoded;
+  });
+}
