@@ -1,5 +1,5 @@
 /**
- * Sizes and durations as people write and read them. As in Kubernetes, `4M` is 4,000,000 bytes and `4Mi` 4,194,304; a
+ * Sizes and durations as people write them. As in Kubernetes, `4M` is 4,000,000 bytes and `4Mi` 4,194,304; a
  * duration may join several units (`1h30m`).
  */
 const KIB = 1024;
@@ -63,41 +63,4 @@ export function parseDuration(text: string): number | undefined {
 function safe(value: number): number | undefined {
   const rounded = Math.round(value);
   return Number.isSafeInteger(rounded) ? rounded : undefined;
-}
-
-const BINARY_UNITS = ["B", "KiB", "MiB", "GiB", "TiB"] as const;
-
-/**
- * Formats a size with at least two significant digits, in the largest unit of which there is a whole one: `0B`,
- * `1023B`, `1.5KiB`, `212GiB`.
- */
-export function formatSize(bytes: number): string {
-  let value = bytes;
-  let index = 0;
-  // What would be shown as 1024 of a unit is shown as 1 of the next.
-  while (value >= 1023.5 && index < BINARY_UNITS.length - 1) {
-    value /= KIB;
-    index += 1;
-  }
-  const shown = index > 0 && value < 9.95 ? String(Number(value.toFixed(1))) : value.toFixed(0);
-  return `${shown}${BINARY_UNITS[index] ?? ""}`;
-}
-
-/** Formats a duration in its two largest units: `0ms`, `850ms`, `1.5s`, `30s`, `5m30s`, `2h`, `12d4h`. */
-export function formatDuration(durationMs: number): string {
-  const ms = Math.round(durationMs);
-  if (ms < 1000) return `${ms}ms`;
-  if (ms < 9_950) return `${Number((ms / 1000).toFixed(1))}s`;
-  const seconds = Math.round(ms / 1000);
-  if (seconds < 60) return `${seconds}s`;
-  if (seconds < 3600) return pair(seconds, 60, "m", "s");
-  const minutes = Math.round(seconds / 60);
-  if (minutes < 24 * 60) return pair(minutes, 60, "h", "m");
-  return pair(Math.round(minutes / 60), 24, "d", "h");
-}
-
-function pair(count: number, perLarger: number, larger: string, smaller: string): string {
-  const rest = count % perLarger;
-  const whole = `${Math.floor(count / perLarger)}${larger}`;
-  return rest === 0 ? whole : `${whole}${rest}${smaller}`;
 }

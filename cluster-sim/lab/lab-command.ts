@@ -4,8 +4,9 @@
  * for the user.
  */
 
+import { formatDuration, formatSize } from "../../shared/format.ts";
 import { unreachable } from "../../shared/invariant.ts";
-import { formatDuration, formatSize, parseDuration, parseSize } from "../../shared/units.ts";
+import { parseDuration, parseSize } from "../../shared/units.ts";
 import type { Lab, LabNode, Slowness } from "./lab.ts";
 import type { Load } from "./load.ts";
 import { type NamedNode, nodesCalled, pairsCalled } from "./topology.ts";

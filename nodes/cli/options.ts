@@ -1,7 +1,9 @@
 /** Options that commands share, so that each has the same name, help and parser everywhere. */
+
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { formatDuration } from "../../shared/format.ts";
 import { invariant } from "../../shared/invariant.ts";
-import { formatDuration, parseDuration } from "../../shared/units.ts";
+import { parseDuration } from "../../shared/units.ts";
 import { FORMATS, type Format } from "./terminal/output.ts";
 
 /** Longest time without a byte, unless `--timeout` says another. */

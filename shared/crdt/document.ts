@@ -2,12 +2,13 @@
  * Cluster-wide JSON documents, each a register named by a collection and a name. Readers get every concurrent version,
  * because the latest is not always the safe one: a restriction must hold even if it lost by the clock.
  */
+
 import type { Static, TSchema } from "typebox";
 import { Check } from "typebox/schema";
+import { formatSize } from "../format.ts";
 import { invariant } from "../invariant.ts";
 import { RegistryError } from "../oci/errors.ts";
 import { isRepositoryName } from "../oci/reference.ts";
-import { formatSize } from "../units.ts";
 import type { Register, RegisterKey, RegisterValue, Version } from "./register.ts";
 import { latestFirst } from "./register.ts";
 import { isDocumentName } from "./register-kinds.ts";

@@ -1,7 +1,7 @@
 /** Reads a policy that somebody wrote, and checks what its schema cannot. */
 
 import type { Region } from "../cluster/identity.ts";
-import { formatSize } from "../units.ts";
+import { formatSize } from "../format.ts";
 import { PROBLEMS_MAX } from "../yaml/check-value.ts";
 import type { KeyPath, Mistake, Problem } from "../yaml/problem.ts";
 import { quoted } from "../yaml/problem.ts";

@@ -2,10 +2,11 @@
  * What a change of the policy takes away: by removing, narrowing or weakening a rule, or by putting a weaker one before it.
  * It is about all possible names, not only today's. Where globs cannot be compared, the protection is listed.
  */
+
 import type { RemovedProtectionJson } from "../api/policies.ts";
 import { SEVERITIES } from "../api/scans.ts";
+import { formatDuration, formatSize } from "../format.ts";
 import { covers, mayOverlap } from "../glob/compare.ts";
-import { formatDuration, formatSize } from "../units.ts";
 import type { Policy } from "./policy.ts";
 import { formatRule, type Rule, ruleJson } from "./rule.ts";
 import type { BandwidthRule } from "./sections/bandwidth.ts";

@@ -2,8 +2,8 @@
 
 import type { Static, TSchema } from "typebox";
 import { type CollectionTag, type Document, isMap, isNode, isScalar, LineCounter, parseDocument } from "yaml";
+import { formatSize } from "../format.ts";
 import { messageOf } from "../oci/errors.ts";
-import { formatSize } from "../units.ts";
 import { checkValue } from "./check-value.ts";
 import { describeProblem, type KeyPath, type Mistake, type Problem } from "./problem.ts";
 import { resolveAliases } from "./resolve-aliases.ts";

@@ -22,6 +22,7 @@ import {
 import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/version-vector.ts";
 import { MalformedBytesError } from "../../shared/encoding/bytes.ts";
 import { parseJson } from "../../shared/encoding/json.ts";
+import { formatDuration, formatSize } from "../../shared/format.ts";
 import { formatHostPort, parseHostPort } from "../../shared/host-port.ts";
 import {
   ERRORS_TOLD_MAX,
@@ -35,7 +36,7 @@ import { RegistryError } from "../../shared/oci/errors.ts";
 import { formatImageName, ImageNameError, parseImageName } from "../../shared/oci/image-name.ts";
 import { parseManifest } from "../../shared/oci/manifest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
-import { formatDuration, formatSize, parseDuration, parseSize } from "../../shared/units.ts";
+import { parseDuration, parseSize } from "../../shared/units.ts";
 import { parseYaml } from "../../shared/yaml/read-yaml.ts";
 import type { FuzzTarget } from "../support/fuzz/fuzzer.ts";
 import { GUARD_TARGETS } from "./guard-targets.ts";

@@ -1,9 +1,11 @@
 /** Parsers are total: they return a value or refuse, whatever the input. What they format parses back. */
+
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { parseNodeConfig, writtenConfig } from "../../shared/config/config.ts";
 import { applyEnvironment } from "../../shared/config/environment.ts";
 import { parseJson } from "../../shared/encoding/json.ts";
+import { formatDuration, formatSize } from "../../shared/format.ts";
 import { formatHostPort, parseHostPort } from "../../shared/host-port.ts";
 import { parseRange, parseUploadRange } from "../../shared/oci/byte-range.ts";
 import { isDigest, parseDigest } from "../../shared/oci/digest.ts";
@@ -17,7 +19,7 @@ import {
   OCI_IMAGE_MANIFEST,
 } from "../../shared/oci/media-types.ts";
 import { isRepositoryName, isTag, parseReference, parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
-import { formatDuration, formatSize, parseDuration, parseSize } from "../../shared/units.ts";
+import { parseDuration, parseSize } from "../../shared/units.ts";
 import { editsBetween } from "../../shared/yaml/nearest.ts";
 import { damaged, digest } from "./arbitraries.ts";
 

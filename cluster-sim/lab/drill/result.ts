@@ -1,5 +1,5 @@
 /** The result of a drill, as `--format json` prints it, and the texts that the terminal and the report share. */
-import { formatDuration } from "../../../shared/units.ts";
+import { formatDuration } from "../../../shared/format.ts";
 import type { RequestRecord } from "../request-log.ts";
 import type { NamedNode } from "../topology.ts";
 import type { Fault, RequestStats } from "./measures.ts";

@@ -1,6 +1,7 @@
 /** What `status`, `verify` and `replication` say about the copies of images. */
+
 import type { CopiesJson, ImageCopiesJson } from "../../../shared/api/copies.ts";
-import { formatSize } from "../../../shared/units.ts";
+import { counted, formatSize } from "../../../shared/format.ts";
 import { safeText } from "../terminal/table.ts";
 
 const UPGRADED =
@@ -52,8 +53,4 @@ function summaryOf({
     ...(unreachable.length === 0 ? [] : [`not counting ${unreachable.join(", ")}`]),
     ...(stale ? [`as of ${countedAt}`] : []),
   ].join("; ");
-}
-
-export function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }

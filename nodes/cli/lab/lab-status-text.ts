@@ -1,5 +1,5 @@
 import type { LabStatus } from "../../../cluster-sim/lab/control.ts";
-import { formatDuration, formatSize } from "../../../shared/units.ts";
+import { formatDuration, formatSize } from "../../../shared/format.ts";
 import { type Column, formatTable } from "../terminal/table.ts";
 
 const NODE_COLUMNS: readonly Column[] = [

@@ -2,8 +2,9 @@
  * The HTTP client of all commands: it logs in, retries when a server is busy, and follows redirects. undici's
  * interceptors cannot do these for an upload, whose body has to be opened again for each attempt.
  */
+
 import { setTimeout as sleep } from "node:timers/promises";
-import { formatDuration } from "../../../shared/units.ts";
+import { formatDuration } from "../../../shared/format.ts";
 import { Authenticator, type FindCredentials } from "./auth/authenticator.ts";
 import { type HttpRequest, type HttpResponse, protocolFailure, resolveLink, retryAfterMs } from "./http/message.ts";
 import { Transport, type TransportOptions } from "./http/transport.ts";

@@ -2,7 +2,7 @@
  * Shows how far a transfer has come: on a terminal a bar that redraws itself, elsewhere one line for each finished
  * item, and nothing with `--quiet`. It goes to standard error, so that standard output has only results.
  */
-import { formatDuration, formatSize } from "../../../shared/units.ts";
+import { formatDuration, formatSize } from "../../../shared/format.ts";
 import type { Session } from "./session.ts";
 import { safeText } from "./table.ts";
 

@@ -1,7 +1,7 @@
 /** Decides when and how much to evict: barred copies at once, lazy ones beyond the cache size or when the disk is short. */
 
+import { formatSize } from "../../../shared/format.ts";
 import { modeInRule } from "../../../shared/policy/sections/replication.ts";
-import { formatSize } from "../../../shared/units.ts";
 import { COPY_FREE_BYTES_MIN } from "../placement/disk-budget.ts";
 import { removalState } from "./barrier.ts";
 import { evictCopies } from "./evict-copies.ts";

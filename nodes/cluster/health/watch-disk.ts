@@ -5,13 +5,13 @@
  */
 
 import { DiskFullError, DurabilityError } from "../../../shared/disk-errors.ts";
+import { formatSize } from "../../../shared/format.ts";
 import {
   COMMIT_SPACE_BYTES,
   RESERVE_BYTES,
   RESERVE_PARTS_FOR_DELETES,
   UPLOAD_FREE_BYTES_MIN,
 } from "../../../shared/limits.ts";
-import { formatSize } from "../../../shared/units.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { DiskSpace } from "../../ports/peers.ts";
 import type { Reserve } from "../../ports/reserve.ts";

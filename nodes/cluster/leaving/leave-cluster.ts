@@ -9,10 +9,10 @@ import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts
 import { type ClusterMember, isBelievedAlive } from "../../../shared/cluster/member.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { counted, formatSize } from "../../../shared/format.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { describeUnsatisfiable, writeConcernLost } from "../../../shared/policy/unsatisfiable-rules.ts";
-import { formatSize } from "../../../shared/units.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
@@ -167,7 +167,7 @@ export class LeaveCluster {
       const { blobs, bytes } = handOver.left;
       const away = this.#away();
       const note = away.length === 0 ? "" : ` (${away.join(", ")} cannot be reached)`;
-      return `not yet verified on any other node: ${blobs} ${blobs === 1 ? "blob" : "blobs"}, ${formatSize(bytes)}${note}`;
+      return `not yet verified on any other node: ${counted(blobs, "blob")}, ${formatSize(bytes)}${note}`;
     }
     // The others do not know of such a delete, and still need a large manifest that it may have hidden.
     const isInDoubt = this.#deps.metadata.failedBatch()?.hasDeletes === true;

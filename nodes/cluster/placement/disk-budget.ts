@@ -1,7 +1,7 @@
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
+import { formatSize } from "../../../shared/format.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { formatSize } from "../../../shared/units.ts";
 import type { Reserve } from "../../ports/reserve.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";

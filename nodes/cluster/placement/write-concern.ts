@@ -5,14 +5,15 @@
  * Only as many regions are asked as are needed, because these transfers bypass bandwidth limits. Those that keep the
  * image anyway come first. Another is asked for each that fails, and one more when half of the time has passed.
  */
+
 import type { Region } from "../../../shared/cluster/identity.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
+import { formatDuration } from "../../../shared/format.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { WriteConcern } from "../../../shared/policy/sections/replication.ts";
-import { formatDuration } from "../../../shared/units.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { rulesOf } from "../../protocol/image-targets.ts";

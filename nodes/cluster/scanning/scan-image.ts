@@ -1,8 +1,8 @@
 /** One attempt at a scan, which ends in a verdict. */
 
+import { formatDuration } from "../../../shared/format.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
-import { formatDuration } from "../../../shared/units.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { formatManifestName } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";

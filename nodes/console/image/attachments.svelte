@@ -1,8 +1,8 @@
 <script lang="ts">
   import type { AttachmentJson } from "../../../shared/api/images.ts";
+  import { spacedSize } from "../../../shared/format.ts";
   import { linkTo } from "../state/route.ts";
   import Card from "../ui/card.svelte";
-  import { formatSize } from "../ui/format.ts";
 
   const KINDS = {
     signature: "Signature",
@@ -21,7 +21,7 @@
       <li>
         <div class="row">
           <a class="grow" href={linkTo(`${name}@${digest}`)}>{KINDS[kind]}{platform ? ` of ${platform}` : ""}</a>
-          <span class="muted small">{formatSize(sizeBytes)}</span>
+          <span class="muted small">{spacedSize(sizeBytes)}</span>
         </div>
         <p class="muted small">{mediaType}</p>
       </li>

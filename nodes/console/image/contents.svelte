@@ -1,9 +1,10 @@
 <script lang="ts">
   import type { ImageDetailsJson } from "../../../shared/api/images.ts";
+  import { spacedSize } from "../../../shared/format.ts";
   import { linkTo } from "../state/route.ts";
   import Bar from "../ui/bar.svelte";
   import Card from "../ui/card.svelte";
-  import { formatSize, shorten } from "../ui/format.ts";
+  import { shorten } from "../ui/format.ts";
 
   const { name, details }: { name: string; details: ImageDetailsJson } = $props();
   const { layers, manifests, configProblem } = $derived(details);
@@ -13,10 +14,10 @@
 
 {#snippet digestAndSize({ digest, sizeBytes }: { digest: string; sizeBytes: number })}
   <code class="muted wide-only nowrap" title={digest}>{shorten(digest)}</code>
-  <div class="size small end">{formatSize(sizeBytes)}<Bar share={sizeBytes / totalBytes} /></div>
+  <div class="size small end">{spacedSize(sizeBytes)}<Bar share={sizeBytes / totalBytes} /></div>
 {/snippet}
 
-<Card title={isIndex ? "Platforms" : "Layers"} hint={isIndex ? "Open one to see its layers" : formatSize(totalBytes)}>
+<Card title={isIndex ? "Platforms" : "Layers"} hint={isIndex ? "Open one to see its layers" : spacedSize(totalBytes)}>
   {#if configProblem}
     <p class="note warn">Commands and labels are missing, because the config could not be read: {configProblem}</p>
   {/if}

@@ -1,10 +1,10 @@
 <script lang="ts">
   import { REPLICATION_API } from "../../../shared/api/replication.ts";
+  import { counted, spacedSize } from "../../../shared/format.ts";
   import { call } from "../api/http.ts";
   import Level, { LEVELS } from "../repositories/level.svelte";
   import { Query } from "../state/query.svelte.ts";
   import Card from "../ui/card.svelte";
-  import { counted, formatSize } from "../ui/format.ts";
   import Loaded from "../ui/loaded.svelte";
 
   const { image }: { image: string } = $props();
@@ -26,7 +26,7 @@
               <strong>{region}</strong><span class="muted small grow">{mode}</span><Level {level} />
             </div>
             {#if level === "pullable" && target}
-              <p class="muted small">{formatSize(bytesMissing)} still to copy</p>
+              <p class="muted small">{spacedSize(bytesMissing)} still to copy</p>
             {:else if level !== "resident"}
               <p class="muted small">{why ?? LEVELS[level].meaning}</p>
             {/if}

@@ -1,7 +1,7 @@
 import type { ClusterJson, MemberJson } from "../../../shared/api/cluster.ts";
 import type { CopiesJson } from "../../../shared/api/copies.ts";
 import type { ConflictsJson } from "../../../shared/api/repositories.ts";
-import { counted, formatDuration } from "../ui/format.ts";
+import { counted, spacedDuration } from "../../../shared/format.ts";
 import { isActive, type LagEntry, nameOf } from "./topology.ts";
 
 export type Alert = {
@@ -40,7 +40,7 @@ function* ofMember(member: MemberJson, self: string, lag: readonly LagEntry[]): 
     .filter(({ source, reachable }) => source === name && reachable === false)
     .map(({ target }) => target);
   if (member.reachability !== "reachable") {
-    yield bad(`${name} is unreachable`, `${self} has not reached it for ${formatDuration(member.forMs)}.`);
+    yield bad(`${name} is unreachable`, `${self} has not reached it for ${spacedDuration(member.forMs)}.`);
   } else if (cutOff.length > 0) yield warn(`${name} is partly cut off`, `${cutOff.join(", ")} cannot reach it.`);
   if (member.writeRefusal !== undefined) yield bad(`${name} refuses writes`, member.writeRefusal);
   if (member.drained === true) yield warn(`${name} is drained`, "Load balancers send it no traffic.");

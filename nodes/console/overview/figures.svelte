@@ -1,6 +1,6 @@
 <script lang="ts">
   import type { ClusterJson } from "../../../shared/api/cluster.ts";
-  import { counted, formatDuration, formatSize } from "../ui/format.ts";
+  import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
   import { isActive, type LagEntry, regionsOf, sum, worstLagMs } from "./topology.ts";
 
   const { cluster, lag }: { cluster: ClusterJson; lag: readonly LagEntry[] } = $props();
@@ -30,10 +30,10 @@
   )}
   {@render figure(
     "Worst metadata lag",
-    formatDuration(worstLagMs(lag)),
+    spacedDuration(worstLagMs(lag)),
     reachable < members.length ? "of reachable nodes" : `${counted(sum(lag, "pendingOps"), "change")} waiting`,
   )}
-  {@render figure("Under way", bytes === undefined ? "–" : formatSize(bytes), "of layers to copy")}
+  {@render figure("Under way", bytes === undefined ? "–" : spacedSize(bytes), "of layers to copy")}
 </dl>
 
 <style>

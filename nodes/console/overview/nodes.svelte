@@ -1,8 +1,8 @@
 <script lang="ts">
   import type { MemberJson } from "../../../shared/api/cluster.ts";
+  import { spacedDuration, spacedSize } from "../../../shared/format.ts";
   import Bar from "../ui/bar.svelte";
   import Card from "../ui/card.svelte";
-  import { formatDuration, formatSize } from "../ui/format.ts";
   import { nameOf, stateOfMember } from "./topology.ts";
 
   const NEARLY_FULL = 0.9;
@@ -29,13 +29,13 @@
             <strong>{nameOf(member)}</strong> <span class="muted small">{member.self ? "this node" : member.zone}</span>
           </td>
           <td data-label="State"><span class="badge dot {tone}">{label}</span></td>
-          <td data-label="Up for">{member.uptimeMs === undefined ? "–" : formatDuration(member.uptimeMs)}</td>
+          <td data-label="Up for">{member.uptimeMs === undefined ? "–" : spacedDuration(member.uptimeMs)}</td>
           <td data-label="Version">{member.version ?? "–"}</td>
           <td data-label="Disk" class="small">
             {#if member.disk}
               {const { freeBytes, totalBytes } = $derived(member.disk)}
               {const share = $derived(1 - freeBytes / totalBytes)}
-              {formatSize(freeBytes)} free <span class="muted">of {formatSize(totalBytes)}</span>
+              {spacedSize(freeBytes)} free <span class="muted">of {spacedSize(totalBytes)}</span>
               <Bar {share} tone={share < NEARLY_FULL ? "info" : "warn"} />
             {:else}
               –

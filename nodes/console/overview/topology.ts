@@ -1,7 +1,9 @@
 /** Turns members and lag into the diagram: regions on an ellipse, and one link for each pair of them. */
+
 import type { LagJson, MemberJson } from "../../../shared/api/cluster.ts";
 import type { LabJson } from "../../../shared/api/lab.ts";
-import { counted, formatDuration, formatSize, type Tone } from "../ui/format.ts";
+import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
+import type { Tone } from "../ui/format.ts";
 
 export type LagEntry = LagJson["entries"][number];
 export type State = { readonly label: string; readonly tone: Tone };
@@ -41,10 +43,10 @@ export function stateOfMember(member: MemberJson): State {
 export function stateOfLag({ reachable, pendingOps, pendingBytes = 0, lagMs = 0 }: LagEntry): State {
   if (pendingOps === undefined) return { label: "unknown", tone: "neutral" };
   if (reachable === false) return { label: "cut off", tone: "bad" };
-  if (pendingOps === 0 && pendingBytes > 0) return { label: formatSize(pendingBytes), tone: "info" };
+  if (pendingOps === 0 && pendingBytes > 0) return { label: spacedSize(pendingBytes), tone: "info" };
   if (pendingOps === 0) return { label: "in sync", tone: "good" };
   return {
-    label: lagMs > 0 ? formatDuration(lagMs) : counted(pendingOps, "change"),
+    label: lagMs > 0 ? spacedDuration(lagMs) : counted(pendingOps, "change"),
     tone: lagMs < LAG_WARNING_MS ? "info" : "warn",
   };
 }
@@ -101,15 +103,15 @@ function stateOfLink(entries: readonly LagEntry[], lab: LabJson | undefined): St
   if (working.length === 0) return { label: "unreachable", tone: "bad" };
   if (working.length < reported.length) return { label: "degraded", tone: "warn" };
   const roundTrips = working.flatMap(({ roundTripMs }) => roundTripMs ?? []);
-  const label = roundTrips.length === 0 ? "connected" : formatDuration(Math.min(...roundTrips));
+  const label = roundTrips.length === 0 ? "connected" : spacedDuration(Math.min(...roundTrips));
   if (worstLagMs(entries) >= LAG_WARNING_MS) return { label, tone: "warn" };
   return { label, tone: backlogOf(entries) === "" ? "good" : "info" };
 }
 
 function backlogOf(entries: readonly LagEntry[]): string {
   const [bytes, changes, lagMs] = [sum(entries, "pendingBytes"), sum(entries, "pendingOps"), worstLagMs(entries)];
-  const behind = lagMs > 0 ? formatDuration(lagMs) : counted(changes, "change");
-  return [...(bytes > 0 ? [`${formatSize(bytes)} to copy`] : []), ...(changes > 0 ? [`${behind} behind`] : [])].join(
+  const behind = lagMs > 0 ? spacedDuration(lagMs) : counted(changes, "change");
+  return [...(bytes > 0 ? [`${spacedSize(bytes)} to copy`] : []), ...(changes > 0 ? [`${behind} behind`] : [])].join(
     "\n",
   );
 }

@@ -1,8 +1,9 @@
 <script lang="ts">
   import type { Snippet } from "svelte";
   import type { PolicyPlanJson } from "../../../shared/api/policies.ts";
+  import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
   import Card from "../ui/card.svelte";
-  import { counted, formatDuration, formatSize, shorten } from "../ui/format.ts";
+  import { shorten } from "../ui/format.ts";
 
   const { plan, children }: { plan: PolicyPlanJson; children: Snippet } = $props();
   const { regions, unreachable, retention, quotas, removedProtections = [], warnings = [] } = $derived(plan);
@@ -26,12 +27,12 @@
       {#each regions as { region, images, bytes, diskBytes, durationMs, blobsToRemove, bytesToRemove } (region)}
         <tr>
           <td><strong>{region}</strong></td>
-          <td data-label="Would fetch">{images > 0 ? `${counted(images, "image")}, ${formatSize(bytes)}` : "–"}</td>
-          <td data-label="Needs on disk">{diskBytes > 0 ? formatSize(diskBytes) : "–"}</td>
-          <td data-label="Takes at least">{durationMs ? formatDuration(durationMs) : "–"}</td>
+          <td data-label="Would fetch">{images > 0 ? `${counted(images, "image")}, ${spacedSize(bytes)}` : "–"}</td>
+          <td data-label="Needs on disk">{diskBytes > 0 ? spacedSize(diskBytes) : "–"}</td>
+          <td data-label="Takes at least">{durationMs ? spacedDuration(durationMs) : "–"}</td>
           <td data-label="Would remove">
             <span class={{ "badge bad": blobsToRemove > 0 }}
-              >{blobsToRemove > 0 ? `${counted(blobsToRemove, "blob")}, ${formatSize(bytesToRemove)}` : "–"}</span
+              >{blobsToRemove > 0 ? `${counted(blobsToRemove, "blob")}, ${spacedSize(bytesToRemove)}` : "–"}</span
             >
           </td>
         </tr>
@@ -46,7 +47,7 @@
   {/each}
   {#each quotas as { rule, usedBytes, limitBytes }}
     <p class={["footer", { "note warn": usedBytes >= limitBytes }]}>
-      <code>{rule.match}</code> uses {formatSize(usedBytes)} of its quota of {formatSize(limitBytes)}.
+      <code>{rule.match}</code> uses {spacedSize(usedBytes)} of its quota of {spacedSize(limitBytes)}.
     </p>
   {/each}
   {#each retention.rules as { rule, tags, manifests, manifestsLater, pausedUntil }}

@@ -1,5 +1,6 @@
 <script lang="ts">
   import { DELETED_API } from "../../../shared/api/deleted.ts";
+  import { counted } from "../../../shared/format.ts";
   import { call } from "../api/http.ts";
   import { Action } from "../state/action.svelte.ts";
   import { address } from "../state/address.svelte.ts";
@@ -40,7 +41,7 @@
       restored += images.length;
       last = next;
     } while (last !== undefined);
-    return `Restored ${restored} ${restored === 1 ? "image" : "images"}`;
+    return `Restored ${counted(restored, "image")}`;
   }
 
   const undelete = (digest: string) =>

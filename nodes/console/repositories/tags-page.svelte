@@ -1,11 +1,12 @@
 <script lang="ts">
   import { IMAGES_API } from "../../../shared/api/images.ts";
+  import { spacedSize } from "../../../shared/format.ts";
   import { call } from "../api/http.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
   import { linkTo, linkToDeleted } from "../state/route.ts";
   import Copy from "../ui/copy.svelte";
-  import { formatSize, shorten } from "../ui/format.ts";
+  import { shorten } from "../ui/format.ts";
   import Heading from "../ui/heading.svelte";
   import Loaded from "../ui/loaded.svelte";
   import Time from "../ui/time.svelte";
@@ -49,7 +50,7 @@
                   <p class="muted"><code>{shorten(image.digest)}</code></p>
                 </td>
                 <td data-label="Platforms">{image.platforms.join(", ") || image.artifactType || "–"}</td>
-                <td data-label="Size" class="nowrap">{formatSize(image.sizeBytes)}</td>
+                <td data-label="Size" class="nowrap">{spacedSize(image.sizeBytes)}</td>
                 <td data-label="Pushed">
                   <Time at={image.at} />
                   <p class="muted small">by {image.actor} in {image.region}</p>

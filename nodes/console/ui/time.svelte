@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { formatRelative } from "./format.ts";
+  import { formatAge } from "../../../shared/format.ts";
 
   const TICK_MS = 10_000;
 
@@ -12,4 +12,4 @@
   });
 </script>
 
-<time class="nowrap" datetime={at} title={new Date(at).toLocaleString()}>{formatRelative(Date.parse(at) - nowMs)}</time>
+<time class="nowrap" datetime={at} title={new Date(at).toLocaleString()}>{formatAge(nowMs - Date.parse(at))}</time>

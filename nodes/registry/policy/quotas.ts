@@ -5,6 +5,7 @@
 
 import type { QuotaUsageJson } from "../../../shared/api/policies.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { formatSize } from "../../../shared/format.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
@@ -13,7 +14,6 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch, ruleJson } from "../../../shared/policy/rule.ts";
 import type { QuotaRule } from "../../../shared/policy/sections/quotas.ts";
-import { formatSize } from "../../../shared/units.ts";
 import { DirtyManifests } from "../../storage/images/image-changes.ts";
 import { formatManifestName } from "../../storage/images/images.ts";
 import { manifestNamesIn } from "../../storage/images/manifest-names.ts";

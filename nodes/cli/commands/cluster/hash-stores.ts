@@ -1,11 +1,11 @@
 /** `verify --deep`: has every member hash its blobs, all at the same time, and shows how far they have come. */
+
 import { type StoreCheckJson, VERIFY_API } from "../../../../shared/api/verify.ts";
+import { counted, formatSize } from "../../../../shared/format.ts";
 import { parseDigest, positionOf } from "../../../../shared/oci/digest.ts";
-import { formatSize } from "../../../../shared/units.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError } from "../../terminal/cli-error.ts";
 import { safeText } from "../../terminal/table.ts";
-import { counted } from "../copies-text.ts";
 
 const PROGRESS_EVERY_MS = 5_000;
 

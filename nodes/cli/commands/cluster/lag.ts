@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import type { LagJson } from "../../../../shared/api/cluster.ts";
+import { formatDuration, formatSize } from "../../../../shared/format.ts";
 
-import { formatDuration, formatSize } from "../../../../shared/units.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { printResult } from "../../terminal/output.ts";

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { REPLICATION_API, type ReplicationJson } from "../../../../shared/api/replication.ts";
+import { formatSize } from "../../../../shared/format.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
-import { formatSize } from "../../../../shared/units.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";

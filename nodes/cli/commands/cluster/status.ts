@@ -9,7 +9,7 @@ import type {
 } from "../../../../shared/api/cluster.ts";
 import type { WebhookStatusJson } from "../../../../shared/api/events.ts";
 import { isOfCluster } from "../../../../shared/cluster/member.ts";
-import { formatDuration, formatSize } from "../../../../shared/units.ts";
+import { formatDuration, formatSize } from "../../../../shared/format.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { printResult } from "../../terminal/output.ts";

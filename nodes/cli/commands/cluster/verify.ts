@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { type StoreCheckJson, VERIFY_API, type VerifyOutcomeJson } from "../../../../shared/api/verify.ts";
+import { counted, formatDuration } from "../../../../shared/format.ts";
 import { VERIFY_TIMEOUT_MS_DEFAULT } from "../../../../shared/limits.ts";
-import { formatDuration } from "../../../../shared/units.ts";
 import {
   examples,
   plainHttpOption,
@@ -15,7 +15,7 @@ import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
-import { copiesText, counted } from "../copies-text.ts";
+import { copiesText } from "../copies-text.ts";
 import { hashStores } from "./hash-stores.ts";
 
 /** Added to `--timeout`, because the node may have to read its whole state before it answers. */

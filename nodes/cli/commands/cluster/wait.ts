@@ -6,8 +6,8 @@ import {
   type WaitOutcomeJson,
   type WaitRequestJson,
 } from "../../../../shared/api/replication.ts";
+import { formatDuration } from "../../../../shared/format.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
-import { formatDuration } from "../../../../shared/units.ts";
 import {
   caFileOption,
   examples,

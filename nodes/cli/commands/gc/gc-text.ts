@@ -1,5 +1,5 @@
 import type { GcCluster, GcCycle, GcReport, GcState, GcWhy } from "../../../../shared/api/gc.ts";
-import { formatDuration, formatSize } from "../../../../shared/units.ts";
+import { formatDuration, formatSize } from "../../../../shared/format.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
 
 export type GcCommand = "status" | "plan" | "run";

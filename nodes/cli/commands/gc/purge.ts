@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { GC_API } from "../../../../shared/api/gc.ts";
 import type { PurgeRequestJson, PurgeResult } from "../../../../shared/api/purge.ts";
-import { formatSize } from "../../../../shared/units.ts";
+import { formatSize } from "../../../../shared/format.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";

@@ -1,9 +1,9 @@
 import type { Command } from "commander";
+import { formatSize } from "../../../../shared/format.ts";
 import { unreachable } from "../../../../shared/invariant.ts";
 import type { Descriptor } from "../../../../shared/oci/descriptor.ts";
 import { formatPlatform } from "../../../../shared/oci/descriptor.ts";
 import type { Manifest } from "../../../../shared/oci/manifest.ts";
-import { formatSize } from "../../../../shared/units.ts";
 import type { ManifestContent } from "../../images/image.ts";
 import { manifestIn } from "../../images/transfer.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";

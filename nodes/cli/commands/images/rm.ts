@@ -1,5 +1,6 @@
 import type { Command } from "commander";
 import { DELETED_API } from "../../../../shared/api/deleted.ts";
+import { counted } from "../../../../shared/format.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
 import { removeManifest } from "../../remote/referrers.ts";
@@ -8,7 +9,6 @@ import { note, printResult } from "../../terminal/output.ts";
 import { confirm, isInteractive } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
-import { counted } from "../copies-text.ts";
 import { tagsOfManifest } from "../tags/provenance.ts";
 
 type RmOptions = OutputOptions & WireOptions & { readonly yes?: true; readonly all?: true };

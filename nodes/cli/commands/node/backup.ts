@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
+import { formatSize } from "../../../../shared/format.ts";
 
-import { formatSize } from "../../../../shared/units.ts";
 import { backupFailure } from "../../backup/backup-failure.ts";
 import { BackupFolder } from "../../backup/backup-folder.ts";
 import { describeGaps, describeImage } from "../../backup/snapshot-gaps.ts";

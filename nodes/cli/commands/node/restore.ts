@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
+import { formatSize } from "../../../../shared/format.ts";
 
-import { formatSize } from "../../../../shared/units.ts";
 import { backupFailure } from "../../backup/backup-failure.ts";
 import { BackupFolder } from "../../backup/backup-folder.ts";
 import { restoreBackup } from "../../backup/restore-backup.ts";

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import type { PolicyPlanJson, QuotaUsageJson } from "../../../../shared/api/policies.ts";
+import { formatDuration, formatSize } from "../../../../shared/format.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
-import { formatDuration, formatSize } from "../../../../shared/units.ts";
 import type { ServerOptions } from "../../options.ts";
 import { examples } from "../../options.ts";
 import { printResult } from "../../terminal/output.ts";

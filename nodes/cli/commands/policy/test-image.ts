@@ -1,8 +1,8 @@
 import type { Command } from "commander";
 import { POLICIES_API, type PolicyTestJson } from "../../../../shared/api/policies.ts";
+import { formatDuration } from "../../../../shared/format.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
-import { formatDuration } from "../../../../shared/units.ts";
 import type { ServerOptions } from "../../options.ts";
 import { examples } from "../../options.ts";
 import { findImage } from "../../remote/registry-image.ts";

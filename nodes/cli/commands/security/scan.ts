@@ -7,9 +7,9 @@ import {
   SEVERITIES,
   type Severity,
 } from "../../../../shared/api/scans.ts";
+import { formatDuration } from "../../../../shared/format.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { severitiesFrom } from "../../../../shared/security/verdict.ts";
-import { formatDuration } from "../../../../shared/units.ts";
 import {
   caFileOption,
   examples,

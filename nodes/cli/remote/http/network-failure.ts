@@ -1,7 +1,8 @@
 /** Turns the errors of sockets, TLS and undici into errors that the user can act on. */
+
 import { errors } from "undici";
+import { formatDuration } from "../../../../shared/format.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
-import { formatDuration } from "../../../../shared/units.ts";
 import { codeOf } from "../../../platform/system/system-error.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { displayUrl, type HttpRequest } from "./message.ts";

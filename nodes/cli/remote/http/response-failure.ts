@@ -2,8 +2,8 @@
 
 import { API_PREFIX, PATHS } from "../../../../shared/api/endpoint.ts";
 import { isJsonArray, isJsonObject, type JsonObject, parseJson } from "../../../../shared/encoding/json.ts";
+import { formatDuration } from "../../../../shared/format.ts";
 import { MANIFEST_JSON_DEPTH_MAX } from "../../../../shared/limits.ts";
-import { formatDuration } from "../../../../shared/units.ts";
 import { CliError, EXIT, type ExitCode } from "../../terminal/cli-error.ts";
 import { safeText } from "../../terminal/table.ts";
 import { addressOf } from "../server-address.ts";

@@ -1,0 +1,66 @@
+/**
+ * Sizes, durations, ages and counts as people read them. The compact forms are one word, for tables and logs, and
+ * `units.ts` parses them; the spaced ones are for the console. It runs in browsers too, so it imports nothing.
+ */
+
+const BINARY_UNITS = ["B", "KiB", "MiB", "GiB", "TiB"] as const;
+const TIME_UNITS = Object.entries({ ms: 1, s: 1_000, min: 60_000, h: 3_600_000, d: 86_400_000 });
+
+/**
+ * Formats a size with at least two significant digits, in the largest unit of which there is a whole one: `0B`,
+ * `1023B`, `1.5KiB`, `212GiB`.
+ */
+export function formatSize(bytes: number): string {
+  let value = bytes;
+  let index = 0;
+  // What would be shown as 1024 of a unit is shown as 1 of the next.
+  while (value >= 1023.5 && index < BINARY_UNITS.length - 1) {
+    value /= 1024;
+    index += 1;
+  }
+  const shown = index > 0 && value < 9.95 ? String(Number(value.toFixed(1))) : value.toFixed(0);
+  return `${shown}${BINARY_UNITS[index] ?? ""}`;
+}
+
+/** Formats a duration in its two largest units: `0ms`, `850ms`, `1.5s`, `30s`, `5m30s`, `2h`, `12d4h`. */
+export function formatDuration(durationMs: number): string {
+  const ms = Math.round(durationMs);
+  if (ms < 1000) return `${ms}ms`;
+  if (ms < 9_950) return `${Number((ms / 1000).toFixed(1))}s`;
+  const seconds = Math.round(ms / 1000);
+  if (seconds < 60) return `${seconds}s`;
+  if (seconds < 3600) return pair(seconds, 60, "m", "s");
+  const minutes = Math.round(seconds / 60);
+  if (minutes < 24 * 60) return pair(minutes, 60, "h", "m");
+  return pair(Math.round(minutes / 60), 24, "d", "h");
+}
+
+function pair(count: number, perLarger: number, larger: string, smaller: string): string {
+  const rest = count % perLarger;
+  const whole = `${Math.floor(count / perLarger)}${larger}`;
+  return rest === 0 ? whole : `${whole}${rest}${smaller}`;
+}
+
+/** `1.5 KiB` */
+export function spacedSize(bytes: number): string {
+  return formatSize(bytes).replace(/[A-Z]/, " $&");
+}
+
+/** Formats a duration in its largest unit, with `decimals` below ten: `80 ms`, `5.5 min`, `12 d`. */
+export function spacedDuration(ms: number, decimals = 1): string {
+  const [name, unitMs] = TIME_UNITS.findLast((unit) => unit[1] <= ms) ?? ["ms", 1];
+  const value = ms / unitMs;
+  return `${Number(value.toFixed(value < 10 ? decimals : 0))} ${name}`;
+}
+
+/** `just now`, `5 min ago`, or for a negative age `in 90 d`. */
+export function formatAge(ageMs: number): string {
+  if (Math.abs(ageMs) < 60_000) return "just now";
+  const distance = spacedDuration(Math.abs(ageMs), 0);
+  return ageMs > 0 ? `${distance} ago` : `in ${distance}`;
+}
+
+/** `1 tag`, `12,000 tags` */
+export function counted(count: number, noun: string): string {
+  return `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
+}
