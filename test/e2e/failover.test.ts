@@ -9,7 +9,7 @@ import { type Lab, startLab } from "../../cluster-sim/lab/lab.ts";
 import { Load } from "../../cluster-sim/lab/load.ts";
 import { writeLabState } from "../../cluster-sim/lab/state-file.ts";
 import { createLoadClient } from "../../nodes/cli/lab/load-client.ts";
-import { PolicyAppliedSchema } from "../../shared/api/policies.ts";
+import { POLICIES_API } from "../../shared/api/policies.ts";
 import { type Typed, type } from "../support/clients/cli-session.ts";
 import { pullWithContainerd, pullWithPodman } from "../support/clients/container-runtimes.ts";
 import { requirements } from "../support/runner/requirements.ts";
@@ -27,9 +27,7 @@ beforeAll(async () => {
   environment = { MERIDIAN_LAB_STATE: join(lab.dataDirectory, "lab.json") };
   await writeLabState(environment, { pid: process.pid, control: control.address, nodes: lab.nodes });
   const json = { text: 'replication: [{ match: single, minRegions: 1 }, { match: "**", regions: { "*": eager } }]' };
-  await client
-    .management(at("eu"))
-    .request({ method: "PUT", path: "policies", json }, PolicyAppliedSchema, AbortSignal.timeout(30_000));
+  await client.management(at("eu")).request(POLICIES_API.apply, { json }, AbortSignal.timeout(30_000));
 });
 
 afterAll(async () => await cleanup.disposeAsync());

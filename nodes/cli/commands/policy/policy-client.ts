@@ -47,6 +47,8 @@ export class PolicyClient {
    * Returns the text of a file, or of standard input for `-`. It is checked here too, so that mistakes name the file.
    * @throws {CliError}
    */
+  async readDraft(file: string): Promise<string>;
+  async readDraft(file: string | undefined): Promise<string | undefined>;
   async readDraft(file: string | undefined): Promise<string | undefined> {
     if (file === undefined) return undefined;
     const text = decodeText(file === "-" ? await buffer(this.#session.input) : await readYamlSource(file));
