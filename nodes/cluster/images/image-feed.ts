@@ -27,7 +27,7 @@ import type { Subscriber } from "./subscriber.ts";
 import { Subscription } from "./subscription.ts";
 
 const CHECKPOINT_PERIOD_MS = 5_000;
-/** More edits of a pending set bring the checkpoint forward. */
+/** More edits of one subscriber bring the checkpoint forward. */
 const UNSAVED_EDITS_MAX = 2_000;
 
 type ImageFeedDeps = Pick<Ports, "kv" | "clock" | "timers" | "telemetry"> & {
@@ -78,7 +78,7 @@ export class ImageFeed {
     const pending = new PendingSet(kv, subscriber.name, stored?.pending);
     const onProgress = (): void => {
       this.#progressed.notify();
-      if (pending.unsavedEdits > UNSAVED_EDITS_MAX) this.#filled.notify();
+      if (pending.unsavedEdits + (subscriber.rows?.unsavedEdits ?? 0) > UNSAVED_EDITS_MAX) this.#filled.notify();
     };
     const parts = { log: metadata.changeLog, boot: metadata.self.boot, images: this.images, loader: this.#loader };
     const subscription = new Subscription({ ...this.#deps, ...parts, pending, onProgress }, subscriber, stored);
@@ -102,11 +102,7 @@ export class ImageFeed {
     const kept = stoppedBoot === undefined ? [] : [...this.#kept].map(([name, values]) => [name, values()] as const);
     // All are taken at one moment, because a subscriber may add to the pending set of another.
     const states = await Promise.all(
-      this.#subscriptions.map(async ({ name, cursor, pending }) => ({
-        name,
-        cursor,
-        flush: await pending.prepareFlush(),
-      })),
+      this.#subscriptions.map(async (one) => ({ name: one.name, cursor: one.cursor, flush: await one.prepareFlush() })),
     );
     if (metadata.fenceReason() !== undefined) return "idle";
 
@@ -124,6 +120,6 @@ export class ImageFeed {
     for (const { flush } of states) flush.confirm();
     for (const one of this.#subscriptions)
       telemetry.set("meridian_worker_backlog", { worker: one.name }, one.backlog());
-    return checkpoint.tail < seen ? "busy" : "idle";
+    return checkpoint.tail < seen || states.some(({ flush }) => flush.hasMore) ? "busy" : "idle";
   }
 }

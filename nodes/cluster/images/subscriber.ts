@@ -1,4 +1,5 @@
 import type { Fingerprint } from "../../../shared/policy/fingerprint.ts";
+import type { SubscriberRows } from "../../storage/feed/checkpoint.ts";
 import type { ImageChange } from "../../storage/feed/image-changes.ts";
 import type { Image } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
@@ -24,6 +25,8 @@ export type Subscriber = {
   readonly fingerprint: () => Fingerprint | "off" | "paused";
   /** Gets one page at a time. Must be idempotent: pages are repeated after a failure or a crash. */
   readonly handle: (page: FeedPage, signal: AbortSignal) => Promise<void>;
+  /** The subscription is woken whenever edits of these have been saved. */
+  readonly rows?: SubscriberRows;
   /** While false, sweeps and passes over the pending set wait. Changes do not. */
   readonly hasRoom?: () => boolean;
   /** Limits sweeps to the manifests pushed since a time, or switches them off. */

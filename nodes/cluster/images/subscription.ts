@@ -3,7 +3,7 @@ import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { changedScope, matcherOf, mergeScopes, type RepositoryScope } from "../../../shared/policy/fingerprint.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { ChangeLog } from "../../storage/feed/change-log.ts";
-import type { Cursor, Sweep } from "../../storage/feed/checkpoint.ts";
+import type { Cursor, RowsFlush, Sweep } from "../../storage/feed/checkpoint.ts";
 import type { PendingSet } from "../../storage/feed/pending-set.ts";
 import { distinct, type Images } from "../../storage/images/images.ts";
 import { PAGE_MANIFESTS } from "../../storage/images/manifest-names.ts";
@@ -63,6 +63,30 @@ export class Subscription implements Worker {
 
   wake(): void {
     this.#woken.notify();
+  }
+
+  /** Has `Subscriber.rows` saved soon, after an edit outside `handle`. */
+  requestCheckpoint(): void {
+    this.#deps.onProgress();
+  }
+
+  /** Takes the pending set and the subscriber's rows as they are at the call. */
+  async prepareFlush(): Promise<RowsFlush & { readonly size: number }> {
+    const hasEdits = (this.#subscriber.rows?.unsavedEdits ?? 0) > 0;
+    const [pending, rows] = await Promise.all([this.pending.prepareFlush(), this.#subscriber.rows?.prepareFlush()]);
+    return {
+      size: pending.size,
+      hasMore: rows?.hasMore ?? false,
+      write: (writer) => {
+        pending.write(writer);
+        rows?.write(writer);
+      },
+      confirm: () => {
+        pending.confirm();
+        rows?.confirm();
+        if (hasEdits) this.wake();
+      },
+    };
   }
 
   /** Shows the subscriber every manifest of the scope once more. */

@@ -18,6 +18,20 @@ export type LocalWriter = {
   readonly deleteLocal: (key: keys.Key) => void;
 };
 
+/** `confirm` is called once `write` is durable. With `hasMore`, the next checkpoint follows at once. */
+export type RowsFlush = {
+  readonly write: (writer: LocalWriter) => void;
+  readonly confirm: () => void;
+  readonly hasMore: boolean;
+};
+
+/** Rows that a subscriber edits in memory, and that become durable together with its cursor. */
+export type SubscriberRows = {
+  readonly unsavedEdits: number;
+  /** Covers the edits that were made before the call. One flush runs at a time, and it may never be written. */
+  readonly prepareFlush: () => Promise<RowsFlush>;
+};
+
 export type Sweep = {
   readonly scope: RepositoryScope;
   readonly after?: ManifestPosition | undefined;
