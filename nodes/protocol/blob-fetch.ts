@@ -14,6 +14,8 @@
  * are permanent, and copies from several senders are allowed only until the first wrong one. A read that this node
  * interrupts itself blames nobody and counts as no round; that happens only when priorities change.
  */
+
+import { backoffMs } from "../../shared/backoff.ts";
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import {
@@ -327,7 +329,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
       if (hasHolder) return [{ kind: "give-up", reason: "unreachable" }];
       return [{ kind: "give-up", reason: this.#holders.size === 0 ? "absent" : "wrong" }];
     }
-    const untilMs = nowMs + BLOB_FETCH_PAUSE_MS * 2 ** (this.#round - 1);
+    const untilMs = nowMs + backoffMs({ firstMs: BLOB_FETCH_PAUSE_MS }, this.#round);
     this.#phase = { kind: "pausing", untilMs };
     return this.#wakeBy(untilMs);
   }

@@ -5,6 +5,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { formatDuration } from "../../../shared/format.ts";
+import { backoffMs } from "../../../shared/backoff.ts";
 import { Authenticator, type FindCredentials } from "./auth/authenticator.ts";
 import { type HttpRequest, type HttpResponse, protocolFailure, resolveLink, retryAfterMs } from "./http/message.ts";
 import { Transport, type TransportOptions } from "./http/transport.ts";
@@ -20,7 +21,7 @@ export type HttpClientOptions = TransportOptions & {
 
 const ATTEMPTS_MAX = 5;
 const REDIRECTS_MAX = 5;
-const BACKOFF_MS_FIRST = 500;
+const RETRY = { firstMs: 500 };
 /** When a server asks for a longer wait than this and than `idleMs`, its refusal is reported at once. */
 const WAIT_MS_MAX = 5 * 60_000;
 const RETRIED_STATUSES: ReadonlySet<number> = new Set([429, 503]);
@@ -54,7 +55,7 @@ export class HttpClient {
     for (let attempt = 1; ; attempt += 1) {
       const response = await this.#follow(request, signal);
       if (!RETRIED_STATUSES.has(response.status) || attempt >= attemptsMax) return response;
-      const waitMs = retryAfterMs(response) ?? BACKOFF_MS_FIRST * 2 ** (attempt - 1);
+      const waitMs = retryAfterMs(response) ?? backoffMs(RETRY, attempt);
       if (waitMs > Math.max(WAIT_MS_MAX, this.#options.idleMs)) return response;
       response.discard();
 

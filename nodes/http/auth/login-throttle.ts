@@ -5,13 +5,13 @@
 
 import { LRUCache } from "lru-cache";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
+import { backoffMs } from "../../../shared/backoff.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Timers } from "../../ports/timers.ts";
 
 const FAILURES_FREE = 3;
-const DELAY_MS_FIRST = 250;
-const DELAY_MS_MAX = 4_000;
+const DELAY = { firstMs: 250, maxMs: 4_000 };
 const WAITING_MAX = { name: 8, client: 64, all: 512 } as const;
 
 type Attempts = { failures: number; readonly queue: OneAtATime };
@@ -50,7 +50,7 @@ export class LoginThrottle {
       attempts.failures = Math.max(attempts.failures, 1);
       throw new RegistryError("TOOMANYREQUESTS", undefined, {
         message: "too many login attempts",
-        retryAfterSeconds: DELAY_MS_MAX / 1000,
+        retryAfterSeconds: DELAY.maxMs / 1000,
       });
     }
 
@@ -58,7 +58,7 @@ export class LoginThrottle {
     try {
       return await attempts.queue.run(async () => {
         const excess = attempts.failures - FAILURES_FREE;
-        if (excess >= 0) await this.#timers.sleep(Math.min(DELAY_MS_FIRST * 2 ** excess, DELAY_MS_MAX));
+        if (excess >= 0) await this.#timers.sleep(backoffMs(DELAY, excess + 1));
         const result = await attempt();
         attempts.failures = result === undefined ? attempts.failures + 1 : 0;
         return result;

@@ -2,6 +2,7 @@
 import { env } from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { S3, S3ServiceException } from "@aws-sdk/client-s3";
+import { backoffMs } from "../../../shared/backoff.ts";
 import type { S3Config } from "../../../shared/config/sections/s3.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -10,7 +11,7 @@ import { codeOf } from "../system/system-error.ts";
 const CONNECT_TIMEOUT_MS = 3_000;
 const IDLE_TIMEOUT_MS = 20_000;
 const ATTEMPTS_MAX = 3;
-const BACKOFF_MS = 100;
+const RETRY = { firstMs: 200 };
 /** A request that has taken this long is not repeated: its client should hear of the outage. */
 const RETRY_WITHIN_MS = 10_000;
 const LOG_INTERVAL_MS = 10_000;
@@ -63,7 +64,7 @@ export class Bucket {
         this.#telemetry.count("meridian_s3_requests_total", { operation, result: "failed" });
         const isFinal = attempt === ATTEMPTS_MAX || !isTransient(cause) || performance.now() > deadlineMs;
         if (isFinal) throw this.unavailable(`S3 ${operation} failed (${reasonOf(cause)})`, cause);
-        await sleep(BACKOFF_MS * 2 ** attempt * Math.random());
+        await sleep(backoffMs(RETRY, attempt) * Math.random());
       }
     }
     throw new BlobStoreUnavailableError("the node is shutting down");

@@ -2,6 +2,8 @@
  * The state of one address: when it is greeted next, how long that may take, when its connections are opened anew, and
  * which trouble was reported. `reachability.ts` decides whether the node that answers there belongs to the cluster.
  */
+
+import { backoffMs } from "../../../shared/backoff.ts";
 import type {
   Address,
   AddressView,
@@ -93,7 +95,8 @@ export function greet<Said extends Introduction>(
  */
 function timeoutOf<Said extends Introduction>({ smoothedMs, failures }: Member<Said>): number {
   if (smoothedMs === undefined) return GREET_TIMEOUT_MS_MAX;
-  return Math.min(GREET_TIMEOUT_MS_MAX, Math.max(GREET_TIMEOUT_MS_MIN, 4 * smoothedMs) * 2 ** failures);
+  const firstMs = Math.max(GREET_TIMEOUT_MS_MIN, 4 * smoothedMs);
+  return backoffMs({ firstMs, maxMs: GREET_TIMEOUT_MS_MAX }, failures + 1);
 }
 
 export function redialWhenDue<Said extends Introduction>(

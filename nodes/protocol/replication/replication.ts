@@ -15,6 +15,8 @@
  *
  * Sources: Corrosion's sync, garage's table sync, chitchat.
  */
+
+import { backoffMs } from "../../../shared/backoff.ts";
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { unreachable } from "../../../shared/invariant.ts";
@@ -360,8 +362,9 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     const peer = this.#peers.get(key);
     if (peer === undefined) return [];
     peer.isFollowed = false;
-    peer.followAtMs = nowMs + backoff(peer.streamFailures, FOLLOW_RETRY_MS_MIN, FOLLOW_RETRY_MS_MAX);
     peer.streamFailures += 1;
+    peer.followAtMs =
+      nowMs + backoffMs({ firstMs: FOLLOW_RETRY_MS_MIN, maxMs: FOLLOW_RETRY_MS_MAX }, peer.streamFailures);
     return [];
   }
 
@@ -376,8 +379,10 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
       outcome === "complete" &&
       promised.values().every((entry) => this.#have.coversEntry(entry) || this.#parked.has(entry.origin));
     const retryMs = outcome === "refused" ? REFUSED_RETRY_MS_MIN : PULL_RETRY_MS_MIN;
-    peer.pullAtMs = isDone ? nowMs : nowMs + backoff(peer.pullFailures, retryMs, PULL_RETRY_MS_MAX);
     peer.pullFailures = isDone ? 0 : peer.pullFailures + 1;
+    peer.pullAtMs = isDone
+      ? nowMs
+      : nowMs + backoffMs({ firstMs: retryMs, maxMs: PULL_RETRY_MS_MAX }, peer.pullFailures);
     // A stream does not vouch for an origin that it has lost, so it is opened anew once the ops have come another way.
     // Clearing the mark would not be enough: a heartbeat under way may have been sent before later ops of that origin.
     return [...this.#sources].flatMap((other) => (this.#hasMadeUp(other) ? retryFollowing(other, nowMs, 0) : []));
@@ -430,9 +435,9 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   }
 
   #stopTrusting(peer: Peer, nowMs: number): readonly ReplicationEffect[] {
-    const effects = retryFollowing(peer, nowMs, backoff(peer.refusals, REFUSED_RETRY_MS_MIN, REFUSED_RETRY_MS_MAX));
     peer.refusals += 1;
-    return effects;
+    const retry = { firstMs: REFUSED_RETRY_MS_MIN, maxMs: REFUSED_RETRY_MS_MAX };
+    return retryFollowing(peer, nowMs, backoffMs(retry, peer.refusals));
   }
 
   /**
@@ -495,7 +500,3 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
 }
 
 type InputOf<Kind extends ReplicationInput["kind"]> = ReplicationInput & { readonly kind: Kind };
-
-function backoff(failures: number, minMs: number, maxMs: number): number {
-  return Math.min(maxMs, minMs * 2 ** Math.min(failures, 16));
-}
