@@ -23,7 +23,7 @@ import { ImageFeed } from "./cluster/images/image-feed.ts";
 import { Drain } from "./cluster/membership/drain.ts";
 import { Membership } from "./cluster/membership/membership.ts";
 import { PeerDirectory } from "./cluster/membership/peer-directory.ts";
-import { SeedDiscovery } from "./cluster/membership/seed-discovery.ts";
+import { discoverSeeds } from "./cluster/membership/seed-discovery.ts";
 import { openUpgradeState } from "./cluster/membership/upgrade-state.ts";
 import { createPeerService } from "./cluster/peer-service.ts";
 import { Placement } from "./cluster/placement/placement.ts";
@@ -111,23 +111,13 @@ export async function createNode(
   const parts = openRegistry(cluster);
   const { isRescue, metadata, uploads, workers, policy, directory, membership, accounts, identity, self } = parts;
   const background = [
-    parts.discovery,
     parts.replicate,
-    parts.fetchContent,
     parts.audit,
     parts.rollbackCheck,
-    parts.watchClock,
-    parts.watchDisk,
-    parts.watchParked,
     workers,
     parts.security,
     parts.retention,
-    parts.overrule,
-    parts.pulls,
-    accounts,
-    parts.events,
     parts.fetchBlob,
-    parts.placement,
     parts.gc,
     parts.scrubBlobs,
   ];
@@ -238,7 +228,7 @@ async function openReplication(
   const membership = await Membership.open({ ...local, isAuthenticated, labels, features, routes, directory });
   const deps = { ...local, strangers, directory, membership };
 
-  const discovery = new SeedDiscovery({ ...deps, join, routes, peers });
+  discoverSeeds({ ...deps, join, routes, peers });
   const onNewOrigin = (): void => {
     directory.introduce(self());
     membership.introduce();
@@ -255,7 +245,6 @@ async function openReplication(
   const audit = new AuditState({ ...deps, periodMs: tunables.auditPeriodMs });
   return {
     ...deps,
-    discovery,
     rollbackCheck,
     replicate,
     audit,

@@ -6,7 +6,6 @@ import { hashSecret } from "../../shared/auth/secret-hash.ts";
 import { DOMAIN_NAME, DOMAINS, isDomainId, NO_DOMAIN } from "../../shared/auth/trust-domain.ts";
 import type { NodeConfig } from "../../shared/config/sections.ts";
 import { hasLiveVersion } from "../../shared/crdt/document.ts";
-import { InvariantError } from "../../shared/invariant.ts";
 import { messageOf, RegistryError } from "../../shared/oci/errors.ts";
 import type { NodeInfo, PeerService } from "../ports/peers.ts";
 import type { Ports } from "../ports/ports.ts";
@@ -25,7 +24,7 @@ import type { Strangers } from "./admission/strangers.ts";
 import type { HealthCheck } from "./health/health-checks.ts";
 import type { Membership } from "./membership/membership.ts";
 import type { PeerDirectory } from "./membership/peer-directory.ts";
-import { Tasks } from "./runtime/tasks.ts";
+import type { Workers } from "./runtime/worker.ts";
 
 const PENDING_POLL_MS = 200;
 const READY_WAIT_MS = 2_000;
@@ -39,6 +38,7 @@ export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetr
   readonly strangers: Strangers;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
+  readonly workers: Workers;
 };
 
 export class Accounts {
@@ -49,8 +49,6 @@ export class Accounts {
   readonly #joinDomain: JoinDomain;
   readonly #deps: AccountsDeps;
   readonly #catchUp: FirstCatchUp;
-  readonly #tasks = new Tasks();
-  readonly #stopping = new AbortController();
   #problem: string | undefined;
 
   private constructor(deps: AccountsDeps, directory: AccountDirectory) {
@@ -67,6 +65,9 @@ export class Accounts {
       deps.directory.introduce(deps.self());
       deps.directory.reconnect();
     });
+    const { turnedOn } = deps.enforcement;
+    if (turnedOn.aborted) this.#addWorker();
+    else turnedOn.addEventListener("abort", () => this.#addWorker());
   }
 
   static async open(deps: AccountsDeps): Promise<Accounts> {
@@ -81,18 +82,6 @@ export class Accounts {
   guard(service: PeerService): PeerService {
     const { config, enforcement } = this.#deps;
     return guardPeers(guardDomain(service, { ...this.#deps, inspector: this.#inspector }), config, enforcement);
-  }
-
-  start(): void {
-    const { turnedOn } = this.#deps.enforcement;
-    const begin = (): void => this.#tasks.begin(async () => await this.#run(this.#stopping.signal));
-    if (turnedOn.aborted) begin();
-    else turnedOn.addEventListener("abort", begin);
-  }
-
-  async stop(): Promise<void> {
-    this.#stopping.abort(new Error("the node is shutting down"));
-    await this.#tasks.ended();
   }
 
   /** @throws {RegistryError} `UNSUPPORTED` (409) while accounts are off, `UNAVAILABLE` before the first catch-up. */
@@ -143,23 +132,27 @@ export class Accounts {
     return `this node does not know the cluster's accounts yet: ${reason}`;
   }
 
-  async #run(signal: AbortSignal): Promise<void> {
-    const { timers, telemetry, directory, strangers, self } = this.#deps;
-    // Not within the directory's or the writer's callback that turned accounts on.
-    await Promise.resolve();
-    directory.introduce(self());
-    while (!signal.aborted) {
-      try {
-        await this.#step(signal);
+  #addWorker(): void {
+    const { workers, timers, directory, strangers, self } = this.#deps;
+    const pollMs = (): number => (this.phase === "ready" ? READY_POLL_MS : PENDING_POLL_MS);
+    let isIntroduced = false;
+    workers.add({
+      name: "accounts",
+      work: async (signal) => {
+        // Not within the directory's or the writer's callback that turned accounts on.
+        await Promise.resolve();
+        if (!isIntroduced) directory.introduce(self());
+        isIntroduced = true;
+        await this.#step(signal).catch((cause: unknown) => {
+          this.#problem = messageOf(cause);
+          throw cause;
+        });
         this.#problem = undefined;
-      } catch (cause) {
-        if (cause instanceof InvariantError) throw cause;
-        const problem = messageOf(cause);
-        if (problem !== this.#problem) telemetry.log("warn", "cannot store account settings yet", { problem });
-        this.#problem = problem;
-      }
-      await strangers.news.nextWithin(timers, this.phase === "ready" ? READY_POLL_MS : PENDING_POLL_MS, signal);
-    }
+        return "idle";
+      },
+      waitForWork: async (signal) => await strangers.news.nextWithin(timers, pollMs(), signal),
+      retryMs: pollMs,
+    });
   }
 
   async #step(signal: AbortSignal): Promise<void> {

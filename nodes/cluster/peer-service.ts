@@ -65,10 +65,10 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
       deps.directory.reportHeard(nodeInfo);
       return await Promise.resolve(deps.self());
     },
-    probe: async (probe) => await membership.answerProbe(caller.node, probe),
-    probeFor: async (request, signal) => await membership.probeFor(request, signal),
+    probe: async (probe) => await membership.driver.answerProbe(caller.node, probe),
+    probeFor: async (request, signal) => await membership.driver.probeFor(request, signal),
     tellMembers: async (news) => await Promise.resolve(membership.hear(caller.node, news)),
-    compareMembers: async (compared) => await Promise.resolve(membership.compare(caller.node, compared)),
+    compareMembers: async (compared) => await Promise.resolve(membership.driver.compare(caller.node, compared)),
     replicate: (acks, signal) => replicate.publish(caller, acks, signal),
     pull: (have, signal) => replicate.missing(have, signal),
     lookup: async (repo, reference) => await metadata.lookup(repo, reference),

@@ -3,6 +3,7 @@
  * so a crash repeats events and loses none. A failed event is retried until it succeeds or expires.
  */
 import type { WebhookStatusJson } from "../../../shared/api/events.ts";
+import { backoffMs } from "../../../shared/backoff.ts";
 import type { WebhookConfig } from "../../../shared/config/sections/webhooks.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
@@ -14,17 +15,19 @@ import type { EventStore } from "../../storage/events/event-store.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { within } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
+import type { Progress, Workers } from "../runtime/worker.ts";
 import { cloudEventOf, type EventFilter, eventFilter } from "./cloud-event.ts";
 
 const TIMEOUT_MS = 10_000;
-const RETRY_MS_MIN = 500;
-const RETRY_MS_MAX = 30_000;
+const RETRY = { firstMs: 500, maxMs: 30_000 };
+export const STORE_RETRY_MS = 30_000;
 
 type WebhookDeliveryDeps = {
   readonly metadata: Pick<Metadata, "self" | "transact">;
   readonly store: EventStore;
   readonly sendWebhook: SendWebhook;
   readonly timers: Timers;
+  readonly workers: Workers;
   readonly telemetry: Telemetry;
 };
 
@@ -34,6 +37,7 @@ export class WebhookDelivery {
   /** Names the stored position by a hash, because a URL may hold a secret. */
   readonly #consumer: string;
   readonly #isWanted: EventFilter;
+  readonly #unread = new Notifier();
   #position: number | undefined;
   #status: WebhookStatusJson;
 
@@ -43,6 +47,14 @@ export class WebhookDelivery {
     this.#consumer = digestOf(Buffer.from(url));
     this.#isWanted = eventFilter(events, match);
     this.#status = { endpoint: `${index + 1} (${new URL(url).origin})`, failures: 0 };
+    deps.store.onAppended(() => this.#unread.notify());
+    deps.workers.add({
+      name: `webhook-${index + 1}`,
+      work: async (signal) => await this.#work(signal),
+      waitForWork: async (signal) => await this.#unread.next(signal),
+      // The back-off is that of the event: a step may deliver many before one fails.
+      retryMs: () => (this.#status.failures === 0 ? STORE_RETRY_MS : backoffMs(RETRY, this.#status.failures)),
+    });
   }
 
   get status(): WebhookStatusJson {
@@ -59,19 +71,15 @@ export class WebhookDelivery {
     return position;
   }
 
-  /** Runs until `signal` aborts. @throws when the store fails; the next call goes on where this one was. */
-  async run(signal: AbortSignal): Promise<void> {
-    const { store, timers } = this.#deps;
-    const notifier = new Notifier();
-    using cleanup = new DisposableStack();
-    cleanup.use(store.onAppended(() => notifier.notify()));
-    while (!signal.aborted) {
-      const page = await store.after(this.#position ?? (await this.open()));
-      if (page.length === 0) await notifier.next(signal);
-      else if (!(await this.#deliverPage(page, signal))) {
-        await timers.sleep(Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** (this.#status.failures - 1)), signal);
-      }
+  async #work(signal: AbortSignal): Promise<Progress> {
+    const page = await this.#deps.store.after(this.#position ?? (await this.open()));
+    if (page.length === 0) return "idle";
+    if (!(await this.#deliverPage(page, signal))) {
+      throw new Error(`a delivery to webhook ${this.#status.endpoint} failed: ${this.#status.error}`);
     }
+    // Not `busy`: the rest after such a step would delay the next event.
+    this.#unread.notify();
+    return "idle";
   }
 
   /** @returns whether it got to the end of the page. */
@@ -100,7 +108,6 @@ export class WebhookDelivery {
       const error = messageOf(cause);
       this.#status = { endpoint, failures: failures + 1, waitingSince: event.time, error };
       telemetry.count("meridian_webhook_deliveries_total", { endpoint, result: "failed" });
-      if (failures === 0) telemetry.log("warn", "a webhook delivery failed and will be retried", { endpoint, error });
       return false;
     }
     this.#status = { endpoint, failures: 0 };

@@ -10,6 +10,7 @@ import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { PeerLink } from "../../ports/peers.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
+import { askHave } from "../membership/ask-have.ts";
 import { within } from "../runtime/deadline.ts";
 import type { GcDeps } from "./gc-deps.ts";
 import { type SurplusCopy, sufficientReplicas } from "./surplus.ts";
@@ -71,7 +72,7 @@ async function confirmAtReplicas(
     const isOpen = (digest: Digest): boolean => unconfirmed.get(digest)?.has(node) === true;
     const asked = [...unconfirmed.keys()].filter(isOpen);
     // `keep` would fetch what is missing, which is the reconciler's job.
-    const held = asked.length === 0 ? [] : await link.have(undefined, asked, limit);
+    const { found: held } = await askHave(timers, link, { digests: asked }, limit);
     for (let open = held.map(({ digest }) => digest); open.length > 0; ) {
       const kept = pinMs === undefined ? held : await link.keep(open, limit, pinMs);
       for (const { digest } of kept) unconfirmed.get(digest)?.delete(node);

@@ -2,20 +2,21 @@ import { isBelievedAlive } from "../../../shared/cluster/member.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timer, Timers } from "../../ports/timers.ts";
 import { ClockWatch, type ClockWatchEffect, type ClockWatchInput } from "../../protocol/clock-watch.ts";
 import type { WriteGate } from "../../storage/writer/write-gate.ts";
-import type { Membership, ProbeSample } from "../membership/membership.ts";
+import type { Membership } from "../membership/membership.ts";
 import { PeerGauge } from "../membership/peer-gauge.ts";
+import type { ProbeSample } from "../membership/swim-driver.ts";
 import { Driver } from "../runtime/driver.ts";
+import type { Workers } from "../runtime/worker.ts";
 
 const ROUND_PERIOD_MS = 1_000;
 
 export type WatchClockDeps = {
   readonly writeGate: WriteGate;
-  readonly membership: Pick<Membership, "onProbed" | "members">;
+  readonly membership: Pick<Membership, "driver" | "members">;
   readonly clock: Clock;
-  readonly timers: Timers;
+  readonly workers: Workers;
   readonly telemetry: Telemetry;
 };
 
@@ -24,8 +25,6 @@ export class WatchClock {
   readonly #deps: WatchClockDeps;
   readonly #driver: Driver<ClockWatchInput, ClockWatchEffect>;
   readonly #offsets: PeerGauge;
-  #timer: Timer | undefined;
-  #stopListening = (): void => undefined;
 
   /** Checks the clock once, so that one that has lost its time is known before anything is written. */
   constructor(deps: WatchClockDeps) {
@@ -33,25 +32,14 @@ export class WatchClock {
     this.#offsets = new PeerGauge(deps.telemetry, "meridian_clock_offset_seconds");
     this.#driver = new Driver(new ClockWatch(), (effect) => this.#perform(effect));
     this.#giveRound();
-  }
-
-  start(): void {
-    this.#stopListening = this.#deps.membership.onProbed((sample) => this.#probed(sample));
-    this.#round();
-  }
-
-  async stop(): Promise<void> {
-    this.#timer?.cancel();
-    this.#stopListening();
-    await Promise.resolve();
+    deps.membership.driver.onProbed((sample) => this.#probed(sample));
+    deps.workers.every(ROUND_PERIOD_MS, { name: "watch-clock", work: () => this.#round() });
   }
 
   #round(): void {
-    const { membership, timers } = this.#deps;
     this.#giveRound();
-    const probed = membership.members().filter(({ status }) => isBelievedAlive(status));
+    const probed = this.#deps.membership.members().filter(({ status }) => isBelievedAlive(status));
     this.#offsets.keepOnly(new Set(probed.map(({ node }) => node)));
-    this.#timer = timers.after(ROUND_PERIOD_MS, () => this.#round());
   }
 
   #giveRound(): void {

@@ -16,9 +16,9 @@ import type { Clock } from "../../ports/clock.ts";
 import type { DiskSpace } from "../../ports/peers.ts";
 import type { Reserve } from "../../ports/reserve.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timer, Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { Tasks } from "../runtime/tasks.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Progress, Workers } from "../runtime/worker.ts";
 
 /** How often a node checks the free space on its disk. */
 export const DISK_WATCH_MS = 1_000;
@@ -30,18 +30,16 @@ export type WatchDiskDeps = {
   readonly reserve: Reserve;
   readonly metadata: Pick<Metadata, "writeGate" | "fence" | "fenceReason">;
   readonly clock: Clock;
-  readonly timers: Timers;
+  readonly workers: Workers;
   readonly telemetry: Telemetry;
 };
 
 export class WatchDisk {
   readonly #deps: WatchDiskDeps;
-  readonly #tasks = new Tasks();
-  #timer: Timer | undefined;
-  #startedMs = 0;
+  readonly #hasRoom = new Notifier();
+  #startedMs: number | undefined;
   /** Size of the reserve at the last look. When it is smaller at the next, a batch needed it. */
   #heldBytes: number;
-  #isTaking = false;
   #space: DiskSpace | undefined;
   #shortage: string | undefined;
 
@@ -49,6 +47,14 @@ export class WatchDisk {
     this.#deps = deps;
     this.#heldBytes = deps.reserve.heldBytes();
     deps.metadata.writeGate.makeRoom = async () => await this.#makeRoom();
+    deps.workers.every(DISK_WATCH_MS, { name: "watch-disk", work: () => this.#look() });
+    // On its own, so that a slow write does not hold up the checks.
+    deps.workers.add({
+      name: "disk-reserve",
+      work: async () => await this.#take(),
+      waitForWork: async (signal) => await this.#hasRoom.next(signal),
+      retryMs: () => DISK_WATCH_MS,
+    });
   }
 
   /** Says why uploads, and pulls of layers that are not here, are refused; `undefined` while there is room for them. */
@@ -61,16 +67,6 @@ export class WatchDisk {
     return this.#space;
   }
 
-  start(): void {
-    this.#startedMs = this.#deps.clock.monotonicMs();
-    this.#look();
-  }
-
-  async stop(): Promise<void> {
-    this.#timer?.cancel();
-    await this.#tasks.ended();
-  }
-
   async #makeRoom(): Promise<void> {
     const { reserve } = this.#deps;
     const isShort = (): boolean => (this.#freeBytes() ?? Number.POSITIVE_INFINITY) < ROOM_FOR_DELETES_BYTES;
@@ -79,8 +75,7 @@ export class WatchDisk {
   }
 
   #look(): void {
-    const { reserve, metadata, telemetry, timers } = this.#deps;
-    this.#timer = timers.after(DISK_WATCH_MS, () => this.#look());
+    const { reserve, metadata, telemetry } = this.#deps;
     const freeBytes = this.#freeBytes();
     if (freeBytes === undefined) return;
     const heldBytes = reserve.heldBytes();
@@ -95,7 +90,7 @@ export class WatchDisk {
       metadata.writeGate.hold("disk", `its disk is full: ${formatSize(freeBytes)} free, and the reserve is in use`);
     }
     this.#heldBytes = heldBytes;
-    if (this.#mayTake(freeBytes)) this.#tasks.begin(async () => await this.#take());
+    if (this.#mayTake(freeBytes)) this.#hasRoom.notify();
   }
 
   /** Returns the free bytes. Fences the node when the disk can't say, as on a lost volume: writes would fail too. */
@@ -127,28 +122,26 @@ export class WatchDisk {
   /** Reports whether the reserve may be filled up: uploads must still have room after that. */
   #mayTake(freeBytes: number): boolean {
     const { reserve, metadata, clock } = this.#deps;
-    if (this.#isTaking || reserve.isWhole() || metadata.fenceReason() !== undefined) return false;
+    this.#startedMs ??= clock.monotonicMs();
+    if (reserve.isWhole() || metadata.fenceReason() !== undefined) return false;
     if (clock.monotonicMs() - this.#startedMs < RESERVE_START_MS) return false;
     return freeBytes - (RESERVE_BYTES - reserve.heldBytes()) >= UPLOAD_FREE_BYTES_MIN;
   }
 
-  async #take(): Promise<void> {
-    const { reserve, metadata } = this.#deps;
-    this.#isTaking = true;
+  async #take(): Promise<Progress> {
+    const { reserve, metadata, telemetry } = this.#deps;
+    if (!this.#mayTake(this.#freeBytes() ?? 0)) return "idle";
     try {
       await reserve.take();
       this.#heldBytes = reserve.heldBytes();
     } catch (cause) {
       if (cause instanceof DurabilityError) metadata.fence(cause);
       // If others have taken the room first, the next look decides anew.
-      else if (!(cause instanceof DiskFullError)) this.#tell(cause);
-    } finally {
-      this.#isTaking = false;
+      else if (!(cause instanceof DiskFullError)) {
+        telemetry.count("meridian_storage_errors_total", { operation: "take-reserve" });
+        throw cause;
+      }
     }
-  }
-
-  #tell(cause: unknown): void {
-    this.#deps.telemetry.count("meridian_storage_errors_total", { operation: "take-reserve" });
-    this.#deps.telemetry.log("warn", "could not reserve space on the disk", { problem: String(cause) });
+    return "idle";
   }
 }

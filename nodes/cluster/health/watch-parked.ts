@@ -1,47 +1,35 @@
-import type { Origin } from "../../../shared/cluster/identity.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timer, Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { nameOfParked, PARKED_REASONS, type Parked } from "../../storage/replication/parking.ts";
-import { Tasks } from "../runtime/tasks.ts";
+import type { Workers } from "../runtime/worker.ts";
 
 const LOOK_PERIOD_MS = 1_000;
 
 export type WatchParkedDeps = {
   readonly metadata: Pick<Metadata, "parked" | "onParked" | "release" | "fenceReason">;
   readonly clock: Clock;
-  readonly timers: Timers;
+  readonly workers: Workers;
   readonly telemetry: Telemetry;
 };
 
 /** Raises the alarm for each origin that is parked, and releases those whose time has come. */
 export class WatchParked {
   readonly #deps: WatchParkedDeps;
-  readonly #tasks = new Tasks();
   readonly #told = new Set<string>();
-  /** Origins whose release has failed, which is logged once. */
-  readonly #stuck = new Set<Origin>();
-  #timer: Timer | undefined;
-  #isReleasing = false;
-  #stopListening = (): void => undefined;
 
   constructor(deps: WatchParkedDeps) {
     this.#deps = deps;
-  }
-
-  start(): void {
-    this.#stopListening = this.#deps.metadata.onParked(() => this.#tell());
+    deps.metadata.onParked(() => this.#tell());
     this.#tell();
-    this.#look();
-  }
-
-  async stop(): Promise<void> {
-    this.#stopListening();
-    this.#timer?.cancel();
-    await this.#tasks.ended();
+    deps.workers.every(LOOK_PERIOD_MS, {
+      name: "release-parked",
+      work: async () => await this.#releaseDue(),
+      retryMs: () => LOOK_PERIOD_MS,
+      backlog: () => deps.metadata.parked().length,
+    });
   }
 
   #tell(): void {
@@ -63,36 +51,23 @@ export class WatchParked {
     this.#deps.telemetry.log("error", event, { origin, reason, at, until, ...seen });
   }
 
-  #look(): void {
-    this.#timer = this.#deps.timers.after(LOOK_PERIOD_MS, () => this.#look());
-    const due = this.#deps.metadata.parked().filter((one) => this.#isDue(one));
-    if (due.length === 0 || this.#isReleasing || this.#deps.metadata.fenceReason() !== undefined) return;
-    this.#isReleasing = true;
-    this.#tasks.begin(async () => await this.#releaseAll(due));
-  }
-
   #isDue({ reason, untilMs }: Parked): boolean {
     return reason === "clock" && untilMs <= this.#deps.clock.wallMs();
   }
 
-  async #releaseAll(due: readonly Parked[]): Promise<void> {
-    for (const { origin } of due) await this.#release(origin);
-    this.#isReleasing = false;
-  }
-
-  /** After a failure the origin stays parked, and the next look tries again. */
-  async #release(origin: Origin): Promise<void> {
-    const { metadata, telemetry } = this.#deps;
-    try {
-      await metadata.release(origin, false);
-      this.#stuck.delete(origin);
-    } catch (cause) {
-      if (cause instanceof InvariantError) throw cause;
-      // A store that is full or can't be written has told so itself.
-      if (cause instanceof RegistryError || this.#stuck.has(origin)) return;
-      this.#stuck.add(origin);
-      telemetry.log("error", "changes that were held back can't be merged", { origin, problem: messageOf(cause) });
+  /** An origin that fails stays parked, and does not hold up the others. */
+  async #releaseDue(): Promise<void> {
+    const { metadata } = this.#deps;
+    if (metadata.fenceReason() !== undefined) return;
+    const problems: string[] = [];
+    for (const { origin } of metadata.parked().filter((one) => this.#isDue(one))) {
+      await metadata.release(origin, false).catch((cause: unknown) => {
+        if (cause instanceof InvariantError) throw cause;
+        // A store that is full or can't be written has told so itself.
+        if (!(cause instanceof RegistryError)) problems.push(`origin ${origin}: ${messageOf(cause)}`);
+      });
     }
+    if (problems.length > 0) throw new Error(`changes that were held back can't be merged: ${problems.join("; ")}`);
   }
 }
 

@@ -17,10 +17,10 @@ import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { DIGESTS_ASKED_MAX, KEPT_WAITING_MAX, MANIFEST_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { PeerLink } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { askHave } from "../membership/ask-have.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
@@ -41,7 +41,6 @@ export type HandOverBlobsDeps = {
 };
 
 type Held = { readonly digest: Digest; readonly size: number; readonly isManifest?: true };
-type Call = (link: PeerLink, limit: AbortSignal) => Promise<readonly Digest[]>;
 
 export class HandOverBlobs {
   readonly #deps: HandOverBlobsDeps;
@@ -126,11 +125,12 @@ export class HandOverBlobs {
     const members = this.#deps.directory.reachable();
     if (members.length === 0) return;
 
-    const digests = digestsOf(batch);
-    const have: Call = async (link, limit) => digestsOf(await link.have(undefined, digests, limit));
-    const looking = members.map(
-      async (member) => [member, new Set(await this.#answered(member, have, signal))] as const,
-    );
+    const question = { digests: digestsOf(batch), timeoutMs: ASK_TIMEOUT_MS };
+    const looking = members.map(async (member) => {
+      const { found, failure } = await askHave(this.#deps.timers, member.link, question, signal);
+      if (failure !== undefined) this.#noteFailure(member, failure);
+      return [member, new Set(digestsOf(found))] as const;
+    });
     const held = new Map(await Promise.all(looking));
 
     const regions = [...new Set(members.map(({ nodeInfo }) => nodeInfo.region))];
@@ -174,8 +174,11 @@ export class HandOverBlobs {
 
   async #askToKeep(replica: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<void> {
     const { node } = replica.nodeInfo;
-    const keep: Call = async (link, limit) => digestsOf(await link.keep(digests, limit));
-    const promised = (await this.#answered(replica, keep, signal)) ?? [];
+    const keep = async (limit: AbortSignal) => digestsOf(await replica.link.keep(digests, limit));
+    const promised = await within(this.#deps.timers, ASK_TIMEOUT_MS, keep, signal).catch((cause: unknown) => {
+      this.#noteFailure(replica, cause);
+      return [];
+    });
     for (const digest of promised) this.drop(digest);
     if (promised.length > 0) this.#deadlines.delete(node);
     else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + KEEPER_PATIENCE_MS);
@@ -190,19 +193,10 @@ export class HandOverBlobs {
     return members.filter(isCandidate).toSorted((left, right) => (left.nodeInfo.node < right.nodeInfo.node ? -1 : 1));
   }
 
-  /** Returns `undefined` when the call fails. A node that refuses it is passed over at once. */
-  async #answered(
-    { link, nodeInfo }: ReachablePeer,
-    call: Call,
-    signal: AbortSignal,
-  ): Promise<readonly Digest[] | undefined> {
-    try {
-      return await within(this.#deps.timers, ASK_TIMEOUT_MS, async (limit) => await call(link, limit), signal);
-    } catch (cause) {
-      if (!(cause instanceof PeerError)) throw cause;
-      if (cause.kind === "refused") this.#deadlines.set(nodeInfo.node, Number.NEGATIVE_INFINITY);
-      return undefined;
-    }
+  /** A node that refuses a call is passed over at once. */
+  #noteFailure({ nodeInfo }: ReachablePeer, cause: unknown): void {
+    if (!(cause instanceof PeerError)) throw cause;
+    if (cause.kind === "refused") this.#deadlines.set(nodeInfo.node, Number.NEGATIVE_INFINITY);
   }
 }
 

@@ -1,127 +1,38 @@
-/**
- * The list of the cluster's members. `Swim` makes the decisions; this file makes the calls, keeps what must survive a
- * restart (`member-rows.ts`), and tells the directory which addresses to dial. Relays, the audit and garbage collection
- * read the list. An eviction is in the store before others are told.
- */
+/** The list of the cluster's members, as the rest of the node reads and changes it. `swim-driver.ts` keeps it current. */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import {
   type ClusterMember,
-  isCredible,
-  isEvicted,
-  isOfCluster,
-  MEMBER_STATUSES,
   type MemberDescription,
   type MemberLabels,
   type MemberNews,
-  type MemberStatus,
 } from "../../../shared/cluster/member.ts";
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
-import { unreachable } from "../../../shared/invariant.ts";
-import { PEERS_MAX } from "../../../shared/limits.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type {
-  MembersCompared,
-  NodeInfo,
-  PeerAddress,
-  PeerLink,
-  Probe,
-  ProbeAnswer,
-  ProbeFor,
-} from "../../ports/peers.ts";
-import type { Random } from "../../ports/random.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { PeerAddress } from "../../ports/peers.ts";
 import type { MemberView } from "../../protocol/membership/member-table.ts";
 import { INCARNATIONS_RESERVED } from "../../protocol/membership/own-status.ts";
 import { Swim } from "../../protocol/membership/swim.ts";
-import type { SwimEffect, SwimInput, SwimTrouble } from "../../protocol/membership/swim-io.ts";
-import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { Alarm } from "../runtime/alarm.ts";
-import { within } from "../runtime/deadline.ts";
-import { Driver } from "../runtime/driver.ts";
-import { Tasks } from "../runtime/tasks.ts";
-import { MemberRows, reserveIncarnations } from "./member-rows.ts";
-import type { Peer, PeerDirectory } from "./peer-directory.ts";
+import { holdWhileEvicted, isolationOf, storeEviction } from "./eviction.ts";
+import { reserveIncarnations } from "./member-rows.ts";
+import { SwimDriver, type SwimDriverDeps } from "./swim-driver.ts";
 
-const TELL_TIMEOUT_MS = 5_000;
-const COMPARE_TIMEOUT_MS = 10_000;
-/** The kernel repeats an unanswered SYN after one second, and again after two more. */
-const TCP_PROBE_TIMEOUT_MS = 5_000;
-/** Minimum time between two log lines about the same problem. */
-const TROUBLE_EVERY_MS = 60_000;
-
-const TROUBLES: Readonly<Record<SwimTrouble, string>> = {
-  "too-many-members": "the cluster has more members than this node can keep; the newest is ignored",
-  "same-name": "another node uses this node's name",
-  "evicted-self": "this node was evicted from the cluster; others ignore it until an operator admits it again",
-};
-
-export type MembershipDeps = {
-  /** What this node says of itself. */
-  readonly self: () => NodeInfo;
-  readonly labels: MemberLabels;
-  readonly features?: readonly string[];
-  /** Addresses at which this node reaches others, where they differ from what those say. */
-  readonly routes: ReadonlyMap<NodeId, PeerAddress>;
-  /** Whether certificates prove who says what. Then an evicted node is not believed: it could admit itself. */
-  readonly isAuthenticated?: boolean;
-  readonly metadata: Metadata;
-  readonly directory: PeerDirectory;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly random: Random;
-  readonly telemetry: Telemetry;
-};
-
-/** The four wall-clock times of one probe, and its round trip by this node's monotonic clock; all in ms. */
-export type ProbeSample = {
-  readonly node: NodeId;
-  readonly sentWallMs: number;
-  readonly receivedWallMs: number;
-  readonly answeredWallMs: number;
-  readonly arrivedWallMs: number;
-  readonly roundTripMs: number;
-};
+type MembershipDeps = SwimDriverDeps & { readonly labels: MemberLabels; readonly features?: readonly string[] };
 
 export class Membership {
+  readonly driver: SwimDriver;
   readonly #deps: MembershipDeps;
   readonly #swim: Swim;
-  readonly #driver: Driver<SwimInput, SwimEffect>;
-  readonly #alarm: Alarm;
-  readonly #tasks = new Tasks();
-  readonly #stopping = new AbortController();
   readonly #listeners = new Set<() => void>();
-  readonly #sampleListeners = new Set<(sample: ProbeSample) => void>();
-  readonly #replies = new Map<number, (news: readonly MemberNews[]) => void>();
-  /** Link by which each node was last reached. */
-  readonly #links = new Map<NodeId, Peer>();
-  readonly #rows: MemberRows;
-  readonly #toldMs = new Map<SwimTrouble, number>();
   #features: readonly string[];
-  #calls = 0;
-  /** Whether any peer has had this node in its list, from which it never drops a living member. */
-  #isListed = false;
-  /** Whether the listeners have yet to hear of a change. */
-  #hasNews = false;
-  #stopListening: () => void = () => undefined;
 
   private constructor(deps: MembershipDeps, swim: Swim) {
     this.#deps = deps;
     this.#swim = swim;
     this.#features = deps.features ?? [];
-    const { metadata, telemetry } = deps;
-    const { node } = deps.self();
-    this.#rows = new MemberRows({
-      node,
-      metadata,
-      telemetry,
-      tasks: this.#tasks,
-      newsOf: (one) => swim.newsOf(one),
+    this.driver = new SwimDriver(deps, swim, () => {
+      holdWhileEvicted(deps.metadata, swim);
+      for (const listener of this.#listeners) listener();
     });
-    this.#driver = new Driver(swim, (effect) => this.#perform(effect));
-    this.#alarm = new Alarm(deps, () => this.#give({ kind: "woke", nowMs: this.#nowMs() }));
+    holdWhileEvicted(deps.metadata, swim);
   }
 
   /** Reads what the store remembers, and reserves incarnations for this run of the process. */
@@ -139,26 +50,15 @@ export class Membership {
     const incarnation = Math.min(last + 1, reservedUpto);
     const self = { node, description: descriptionOf(deps), incarnation, reservedUpto, evictions };
     const seed = Buffer.from(random.bytes(4)).readUInt32LE();
-    const membership = new Membership(deps, new Swim(self, retained, seed, clock.monotonicMs()));
-    membership.#holdWhileEvicted();
-    return membership;
+    return new Membership(deps, new Swim(self, retained, seed, clock.monotonicMs()));
   }
 
   start(): void {
-    const { directory } = this.#deps;
-    this.#stopListening = directory.onChanged((peers) => this.#lookAtLinks(peers));
-    this.#dialMembers();
-    this.#lookAtLinks(directory.peers());
-    this.#give({ kind: "woke", nowMs: this.#nowMs() });
-    this.#tellMetrics();
+    this.driver.start();
   }
 
-  /** Resolves when no call is under way and nothing is left to save. */
   async stop(): Promise<void> {
-    this.#stopListening();
-    this.#stopping.abort(new Error("the node is shutting down"));
-    this.#alarm.cancel();
-    await this.#tasks.ended();
+    await this.driver.stop();
   }
 
   /** Returns each member once, this node first. */
@@ -172,8 +72,7 @@ export class Membership {
 
   /** Why pushes to this node reach no other, although it takes them; `undefined` when they do, or are refused. */
   get isolation(): string | undefined {
-    const reason = this.#eviction();
-    return reason === undefined || this.#hasOtherMembers() ? undefined : `pushes reach nobody else: ${reason}`;
+    return isolationOf(this.#deps.self().node, this.#swim);
   }
 
   /** Returns the other node that lives at each address, as it says itself or as `routes` has it; of two, the first. */
@@ -195,282 +94,34 @@ export class Membership {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Calls `listener` after each probe that was answered. Returns a function that ends this. */
-  onProbed(listener: (sample: ProbeSample) => void): () => void {
-    this.#sampleListeners.add(listener);
-    return () => this.#sampleListeners.delete(listener);
-  }
-
-  /** Evicts a member, or admits it again. Durable here when it resolves, and on its way to the others. */
+  /** Evicts a member, or admits it again. Durable here before the others are told. */
   async decide(node: NodeId, isOut: boolean): Promise<void> {
-    const { metadata } = this.#deps;
-    const self = this.#deps.self();
-    const news = this.#swim.newsOf(node);
-    if (news === undefined) throw new RegistryError("NAME_UNKNOWN", { node }, { message: "no member has this name" });
-    if (node === self.node) {
-      const message = "a node cannot evict or admit itself; ask another node";
-      throw new RegistryError("UNSUPPORTED", { node }, { status: 409, message });
-    }
-    if (isEvicted(news) === isOut) return;
-    await metadata.transact(self.node, async (transaction) =>
-      transaction.putMember({ ...news, evictions: news.evictions + 1 }),
-    );
-    this.#give({ kind: "decided", node, isEvicted: isOut, nowMs: this.#nowMs() });
+    if (!(await storeEviction(this.#deps.metadata, this.#swim, node, isOut))) return;
+    this.driver.give({ kind: "decided", node, isEvicted: isOut, nowMs: this.#deps.clock.monotonicMs() });
   }
 
   /** Tells the others that this node describes itself differently. */
   introduce(): void {
-    this.#give({
+    this.driver.give({
       kind: "renamed",
       description: descriptionOf({ ...this.#deps, features: this.#features }),
-      nowMs: this.#nowMs(),
+      nowMs: this.#deps.clock.monotonicMs(),
     });
   }
 
   addFeature(feature: string): void {
+    if (this.#features.includes(feature)) return;
     this.#features = [...this.#features, feature];
     this.introduce();
   }
 
   /** Tells the others that this node leaves. What it holds must be elsewhere by then. */
   announceLeave(): void {
-    this.#give({ kind: "leave", nowMs: this.#nowMs() });
-  }
-
-  /** @throws {RegistryError} `NAME_UNKNOWN` when another node is meant. */
-  async answerProbe(by: NodeId, { target, news }: Probe): Promise<ProbeAnswer> {
-    const { clock } = this.#deps;
-    const self = this.#deps.self();
-    const receivedWallMs = clock.wallMs();
-    if (target !== self.node) {
-      throw new RegistryError("NAME_UNKNOWN", { node: target }, { message: `this is ${self.node}, not ${target}` });
-    }
-    this.#calls += 1;
-    const callNumber = this.#calls;
-    const reply = Promise.withResolvers<readonly MemberNews[]>();
-    this.#replies.set(callNumber, reply.resolve);
-    this.#give({ kind: "asked", callNumber, by, news, nowMs: this.#nowMs() });
-    if (this.#stopping.signal.aborted) reply.resolve([]);
-    const answer = await reply.promise;
-    return { receivedWallMs, answeredWallMs: clock.wallMs(), news: answer };
-  }
-
-  /** Probes a node for another one. @returns whether it answered within the time given. */
-  async probeFor({ target, address, withinMs }: ProbeFor, signal: AbortSignal): Promise<boolean> {
-    const link = this.#deps.directory.linkTo(target, this.#deps.routes.get(target) ?? address);
-    const sentWallMs = this.#deps.clock.wallMs();
-    const answer = await this.#asked(link, withinMs, async (calls, limit) => {
-      return await calls.probe({ target, sentWallMs, news: [] }, AbortSignal.any([limit, signal]));
-    });
-    return answer !== undefined;
+    this.driver.give({ kind: "leave", nowMs: this.#deps.clock.monotonicMs() });
   }
 
   hear(by: NodeId, news: readonly MemberNews[]): void {
-    this.#give({ kind: "told", by, news, nowMs: this.#nowMs() });
-  }
-
-  /** Returns everything that is known here; `undefined` when the caller knows the same. */
-  compare(by: NodeId, { digest, news }: MembersCompared): readonly MemberNews[] | undefined {
-    this.hear(by, news);
-    return Buffer.from(this.#swim.digest()).equals(digest) ? undefined : this.#swim.everything();
-  }
-
-  #perform(effect: SwimEffect): void {
-    switch (effect.kind) {
-      case "probe":
-        return this.#tasks.begin(async () => await this.#probe(effect));
-      case "help":
-        return this.#tasks.begin(async () => await this.#askForHelp(effect));
-      case "tcpProbe":
-        return this.#tasks.begin(async () => await this.#tcpProbe(effect.target));
-      case "reply":
-        this.#replies.get(effect.callNumber)?.(effect.news);
-        this.#replies.delete(effect.callNumber);
-        return;
-      case "tell":
-        return this.#tasks.begin(async () => {
-          const link = this.#linkTo(effect.target);
-          await this.#asked(link, TELL_TIMEOUT_MS, async (calls, limit) => await calls.tellMembers(effect.news, limit));
-        });
-      case "compare":
-        return this.#tasks.begin(async () => await this.#compare(effect));
-      case "reserve":
-        return this.#tasks.begin(async () => await this.#reserve(effect.upto));
-      case "wake":
-        return this.#alarm.setTo(effect.atMs);
-      case "changed":
-        return this.#changed(effect.node, effect.from);
-      case "rivalled":
-        return this.#deps.directory.reportDuplicate();
-      case "report":
-        return this.#report(effect.trouble, effect.node);
-      default:
-        unreachable(effect);
-    }
-  }
-
-  async #probe({ probeNumber, target, timeoutMs, news }: SwimEffect & { readonly kind: "probe" }): Promise<void> {
-    const { clock } = this.#deps;
-    const [sentMs, sentWallMs] = [this.#nowMs(), clock.wallMs()];
-    const answer = await this.#asked(this.#linkTo(target), timeoutMs, async (calls, limit) => {
-      return await calls.probe({ target, sentWallMs, news }, limit);
-    });
-    const nowMs = this.#nowMs();
-    if (answer === undefined) return this.#give({ kind: "failed", probeNumber, nowMs });
-    const roundTripMs = nowMs - sentMs;
-    this.#give({ kind: "answered", probeNumber, by: target, news: answer.news, roundTripMs, nowMs });
-    const { receivedWallMs, answeredWallMs } = answer;
-    const sample = { node: target, sentWallMs, receivedWallMs, answeredWallMs, arrivedWallMs: clock.wallMs() };
-    for (const listener of this.#sampleListeners) listener({ ...sample, roundTripMs });
-    this.#deps.telemetry.set("meridian_membership_doubt", {}, this.#swim.doubt);
-  }
-
-  async #askForHelp(effect: SwimEffect & { readonly kind: "help" }): Promise<void> {
-    const { probeNumber, helper, target, withinMs } = effect;
-    const address = this.#swim.member(target)?.description.advertise.peer ?? "";
-    const isReached = await this.#asked(this.#linkTo(helper), 2 * withinMs, async (calls, limit) => {
-      return await calls.probeFor({ target, address, withinMs }, limit);
-    });
-    if (isReached !== undefined) this.#give({ kind: "helped", probeNumber, isReached, nowMs: this.#nowMs() });
-  }
-
-  async #tcpProbe(node: NodeId): Promise<void> {
-    const isUp = await this.#asked(
-      this.#linkTo(node),
-      TCP_PROBE_TIMEOUT_MS,
-      async (link, limit) => await link.tcpProbe(limit),
-    );
-    if (isUp === true) this.#give({ kind: "opened", node, nowMs: this.#nowMs() });
-  }
-
-  async #compare({ target, digest, news }: SwimEffect & { readonly kind: "compare" }): Promise<void> {
-    const answer = await this.#asked(this.#linkTo(target), COMPARE_TIMEOUT_MS, async (calls, limit) => {
-      return { news: await calls.compareMembers({ digest, news }, limit) };
-    });
-    if (answer === undefined) return;
-    this.#holdWhileUnlisted(answer.news);
-    this.#give({ kind: "compared", by: target, news: answer.news, nowMs: this.#nowMs() });
-  }
-
-  /**
-   * Holds writes until a peer has this node in its list. A peer whose list is full ignores this node and does not
-   * follow it. One that lists it is enough, since the others get its ops from there. `theirs` is `undefined` when the
-   * peer has the same list as this node.
-   */
-  #holdWhileUnlisted(theirs: readonly MemberNews[] | undefined): void {
-    const { writeGate } = this.#deps.metadata;
-    const own = this.#deps.self().node;
-    this.#isListed ||= theirs === undefined || theirs.some(({ node }) => node === own);
-    if (this.#isListed) return writeGate.lift("peers");
-    writeGate.hold("peers", `the cluster is full: no node can have more than ${PEERS_MAX} living peers`);
-  }
-
-  async #reserve(upto: number): Promise<void> {
-    const { self, metadata, telemetry } = this.#deps;
-    const isReserved = await reserveIncarnations({ node: self().node, metadata, telemetry }, upto);
-    if (isReserved) this.#give({ kind: "reserved", upto, nowMs: this.#nowMs() });
-  }
-
-  /** Makes a call. Returns `undefined` when there is no answer: to the machine all reasons are the same. */
-  async #asked<Answer>(
-    link: PeerLink | undefined,
-    timeoutMs: number,
-    call: (calls: PeerLink, limit: AbortSignal) => Promise<Answer>,
-  ): Promise<Answer | undefined> {
-    if (link === undefined) return undefined;
-    try {
-      const limited = async (limit: AbortSignal): Promise<Answer> => await call(link, limit);
-      return await within(this.#deps.timers, timeoutMs, limited, this.#stopping.signal);
-    } catch (cause) {
-      if (!(cause instanceof PeerError)) throw cause;
-      return undefined;
-    }
-  }
-
-  #linkTo(node: NodeId): PeerLink | undefined {
-    const { directory, routes } = this.#deps;
-    return directory.linkTo(node, routes.get(node) ?? this.#swim.member(node)?.description.advertise.peer ?? "");
-  }
-
-  #changed(node: NodeId, from: MemberStatus | undefined): void {
-    const { self, telemetry } = this.#deps;
-    const status = this.#swim.member(node)?.status;
-    if (node !== self().node && status !== from) {
-      const message =
-        status === undefined ? "forgot a member to make room for a live node" : "a member's status changed";
-      telemetry.log(status === "alive" ? "info" : "warn", message, { peer: node, from, status });
-    }
-    if (status === undefined) this.#links.delete(node);
-    // A suspicion is refuted or confirmed within a minute, so it is not stored for the next start.
-    if (status !== "suspect") this.#rows.save(node);
-    // The first change of a step dials for all of them: the table already holds the others.
-    if (!this.#hasNews) this.#dialMembers();
-    this.#hasNews = true;
-  }
-
-  /**
-   * Holds writes while this node is evicted, because they would reach nobody. But the two halves of a cut may have
-   * evicted each other: a node that knows no other member goes on, or nobody would take a push.
-   */
-  #holdWhileEvicted(): void {
-    const { writeGate } = this.#deps.metadata;
-    const reason = this.#eviction();
-    if (reason !== undefined && this.#hasOtherMembers()) writeGate.hold("membership", reason);
-    else writeGate.lift("membership");
-  }
-
-  /** Returns that this node is evicted, and what to do about it; `undefined` when it is not. */
-  #eviction(): string | undefined {
-    const own = this.#swim.newsOf(this.#deps.self().node);
-    if (own === undefined || !isEvicted(own)) return undefined;
-    return `it was evicted from the cluster; \`meridian members admit ${own.node}\`, asked of another node, takes it back`;
-  }
-
-  /** Reports whether this node knows another that belongs to the cluster. */
-  #hasOtherMembers(): boolean {
-    const [, ...others] = this.#swim.members();
-    return others.some(({ status }) => isOfCluster(status));
-  }
-
-  #dialMembers(): void {
-    const { directory, routes } = this.#deps;
-    const [, ...others] = this.#swim.members();
-    const wanted = others.filter(({ status }) => isOfCluster(status));
-    directory.know(wanted.map(({ node, description }) => routes.get(node) ?? description.advertise.peer));
-  }
-
-  /** Tells the machine what the directory sees of links: a node was met, was met after a restart, or was lost. */
-  #lookAtLinks(peers: readonly Peer[]): void {
-    const nowMs = this.#nowMs();
-    for (const member of peers) {
-      const { nodeInfo, reachability } = member;
-      if (nodeInfo === undefined) continue;
-      const { node, origin, boot } = nodeInfo;
-      const before = this.#links.get(node);
-      const isMeant = reachability === "reachable" || before?.address === member.address;
-      if (!isMeant) continue;
-      this.#links.set(node, member);
-      const isNew = before?.nodeInfo?.origin !== origin || before.nodeInfo.boot !== boot;
-      const wasReachable = before?.reachability === "reachable";
-      const isMet = reachability === "reachable" && (isNew || !wasReachable);
-      if (isMet) this.#give({ kind: "met", node, origin, boot, nowMs });
-      if (reachability === "unreachable" && wasReachable) this.#give({ kind: "lost", node, nowMs });
-    }
-  }
-
-  #tellMetrics(): void {
-    const [, ...others] = this.#swim.members();
-    for (const status of MEMBER_STATUSES) {
-      const count = others.filter((member) => member.status === status).length;
-      this.#deps.telemetry.set("meridian_members", { status }, count);
-    }
-  }
-
-  #report(trouble: SwimTrouble, node: NodeId): void {
-    const toldMs = this.#toldMs.get(trouble) ?? Number.NEGATIVE_INFINITY;
-    if (this.#nowMs() - toldMs < TROUBLE_EVERY_MS) return;
-    this.#toldMs.set(trouble, this.#nowMs());
-    this.#deps.telemetry.log("error", TROUBLES[trouble], { peer: node });
+    this.driver.give({ kind: "told", by, news, nowMs: this.#deps.clock.monotonicMs() });
   }
 
   #memberOf({ node, description, status, incarnation, sinceMs }: MemberView): ClusterMember {
@@ -493,28 +144,6 @@ export class Membership {
       status,
       sinceMs,
     };
-  }
-
-  #give(input: SwimInput): void {
-    if (this.#stopping.signal.aborted) return;
-    this.#driver.give(this.#credibleOf(input));
-    // Once for all changes: a node that joins learns of a thousand others at once.
-    if (!this.#hasNews) return;
-    this.#hasNews = false;
-    this.#holdWhileEvicted();
-    this.#tellMetrics();
-    for (const listener of this.#listeners) listener();
-  }
-
-  #credibleOf(input: SwimInput): SwimInput {
-    if (!("news" in input) || input.news === undefined) return input;
-    if (this.#deps.isAuthenticated === true && this.isEvicted(input.by)) return { ...input, news: [] };
-    const wallMs = this.#deps.clock.wallMs();
-    return { ...input, news: input.news.filter((news) => isCredible(news, wallMs)) };
-  }
-
-  #nowMs(): number {
-    return this.#deps.clock.monotonicMs();
   }
 }
 

@@ -6,10 +6,9 @@
  * mark is durable and travels among the member's features, so it outlives the nodes that were upgraded. It is no
  * replicated register, because older nodes could not apply one.
  */
-import { InvariantError } from "../../../shared/invariant.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { Tasks } from "../runtime/tasks.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Progress, Workers } from "../runtime/worker.ts";
 import type { Membership } from "./membership.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
 
@@ -19,21 +18,27 @@ const UPGRADED_FEATURE = "upgraded";
 export type ClusterUpgradeState = "new" | "upgraded" | "unknown";
 
 export type UpgradeStateDeps = {
-  readonly metadata: Pick<Metadata, "self" | "reader" | "transact">;
+  readonly metadata: Pick<Metadata, "self" | "reader" | "transact" | "fenceReason">;
   readonly membership: Pick<Membership, "members" | "onChanged" | "addFeature">;
   readonly directory: Pick<PeerDirectory, "peers" | "reachable">;
-  readonly telemetry: Pick<Telemetry, "log">;
+  readonly workers: Workers;
 };
 
 export class UpgradeState {
   readonly #deps: UpgradeStateDeps;
-  readonly #tasks = new Tasks();
   #hasJoined = false;
-  #isMarked = false;
-  #stopListening = (): void => {};
 
   constructor(deps: UpgradeStateDeps) {
     this.#deps = deps;
+    const { membership, workers } = deps;
+    if (membership.members().some(({ isSelf, features }) => isSelf && features.includes(UPGRADED_FEATURE))) return;
+    const changed = new Notifier();
+    membership.onChanged(() => changed.notify());
+    workers.add({
+      name: "upgrade-state",
+      work: async () => await this.#markIfUpgraded(),
+      waitForWork: async (signal) => await changed.next(signal),
+    });
   }
 
   current(): ClusterUpgradeState {
@@ -49,32 +54,14 @@ export class UpgradeState {
     return this.#hasJoined || directory.peers().length === 0 ? "new" : "unknown";
   }
 
-  start(): void {
-    const { membership } = this.#deps;
-    this.#isMarked = membership.members().some(({ isSelf, features }) => isSelf && features.includes(UPGRADED_FEATURE));
-    this.#stopListening = membership.onChanged(() => this.#markIfUpgraded());
-    this.#markIfUpgraded();
-  }
-
-  async stop(): Promise<void> {
-    this.#stopListening();
-    await this.#tasks.ended();
-  }
-
-  #markIfUpgraded(): void {
-    if (this.#isMarked || this.current() !== "upgraded") return;
-    const { metadata, membership, telemetry } = this.#deps;
-    this.#isMarked = true;
+  async #markIfUpgraded(): Promise<Progress> {
+    if (this.current() !== "upgraded") return "idle";
+    const { metadata, membership } = this.#deps;
     membership.addFeature(UPGRADED_FEATURE);
-    this.#tasks.begin(async () => {
-      try {
-        await metadata.transact(metadata.self.node, async (transaction) => transaction.putIsUpgraded(true));
-      } catch (cause) {
-        if (cause instanceof InvariantError) throw cause;
-        // The next start learns it again from the other members.
-        telemetry.log("warn", "could not record that the cluster was upgraded", { error: cause });
-      }
-    });
+    // The next start learns it again from the other members.
+    if (metadata.fenceReason() !== undefined) return "done";
+    await metadata.transact(metadata.self.node, async (transaction) => transaction.putIsUpgraded(true));
+    return "done";
   }
 }
 

@@ -11,8 +11,12 @@ import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { pause } from "../runtime/deadline.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Progress, Workers } from "../runtime/worker.ts";
 
 const LANE_CONCURRENCY = 8;
+const REPORT_PERIOD_MS = 1_000;
 export const COPY_RETRY = { firstMs: 250, maxMs: 60_000 };
 
 export type CopyJob = {
@@ -31,6 +35,7 @@ export type CopyJob = {
 export type CopyQueueDeps = {
   readonly directory: Pick<PeerDirectory, "onChanged">;
   readonly timers: Timers;
+  readonly workers: Workers;
   readonly telemetry: Pick<Telemetry, "log">;
   /** Failed jobs that are kept for a retry. */
   readonly retriesMax?: number;
@@ -44,13 +49,21 @@ export class CopyQueue {
   readonly #retries = new Map<Entry, Timer>();
   readonly #lanes = new Map<string, PQueue>();
   readonly #listeners: (() => void)[] = [];
-  readonly #stopping = new AbortController();
-  readonly #stopListening: () => void;
+  readonly #enqueued = new Notifier();
 
   constructor(deps: CopyQueueDeps) {
     this.#deps = deps;
+    deps.workers.add({
+      name: "copy-blobs",
+      work: async (signal) => await this.#watchLanes(signal),
+      waitForWork: async (signal) => await this.#enqueued.next(signal),
+      backlog: () => this.size,
+    });
+    deps.workers.signal.addEventListener("abort", () => {
+      for (const timer of this.#retries.values()) timer.cancel();
+    });
     // A peer that has come back may hold what could not be fetched.
-    this.#stopListening = deps.directory.onChanged(() => {
+    deps.directory.onChanged(() => {
       for (const entry of this.#entries.values()) {
         entry.failures = 0;
         this.#retryNow(entry);
@@ -88,29 +101,30 @@ export class CopyQueue {
     this.#retryNow(known);
   }
 
-  async stop(): Promise<void> {
-    this.#stopping.abort(new Error("the node is shutting down"));
-    this.#stopListening();
-    for (const timer of this.#retries.values()) timer.cancel();
-    await Promise.all(this.#lanes.values().map(async (lane) => await lane.onIdle()));
+  /** The lanes run the jobs side by side. The worker only reports on them. */
+  async #watchLanes(signal: AbortSignal): Promise<Progress> {
+    if (this.#entries.size === this.#retries.size) return "idle";
+    await pause(this.#deps.timers, REPORT_PERIOD_MS, signal);
+    return "busy";
   }
 
   #enqueue(entry: Entry): void {
+    if (this.#deps.workers.signal.aborted) return;
     const { lane, isBackfill = false } = entry.job;
     const queue = this.#lanes.getOrInsertComputed(lane, () => new PQueue({ concurrency: LANE_CONCURRENCY }));
     const run = async (): Promise<void> => {
       await this.#run(entry);
       for (const listener of this.#listeners) listener();
     };
-    // oxlint-disable-next-line typescript/no-floating-promises -- only a broken invariant rejects, and must end the process
-    queue.add(run, { priority: isBackfill ? 0 : 1 });
+    this.#deps.workers.begin(async () => await queue.add(run, { priority: isBackfill ? 0 : 1 }));
+    this.#enqueued.notify();
   }
 
   async #run(entry: Entry): Promise<void> {
     const { timers, retriesMax = 5_000 } = this.#deps;
     const { job } = entry;
     const isDone = await this.#attempt(job);
-    if (this.#stopping.signal.aborted) return;
+    if (this.#deps.workers.signal.aborted) return;
 
     // A job that was replaced while it ran may have decided on what is no longer true.
     if (isDone && entry.job !== job) return this.#enqueue(entry);
@@ -127,7 +141,7 @@ export class CopyQueue {
   }
 
   async #attempt(job: CopyJob): Promise<boolean> {
-    const { signal } = this.#stopping;
+    const { signal } = this.#deps.workers;
     try {
       return !signal.aborted && (await job.run(signal));
     } catch (cause) {

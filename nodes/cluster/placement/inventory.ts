@@ -1,17 +1,13 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
-import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Images } from "../../storage/images/images.ts";
+import { askHave } from "../membership/ask-have.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
 import type { Replica } from "./placement-map.ts";
-
-const ASK_TIMEOUT_MS = 15_000;
 
 export type InventoryDeps = {
   readonly self: Replica;
@@ -60,22 +56,8 @@ export class Inventory {
     digests: readonly Digest[],
     signal: AbortSignal,
   ): Promise<ReadonlySet<Digest>> {
-    const held = new Set<Digest>();
-    try {
-      for (let at = 0; at < digests.length; at += DIGESTS_ASKED_MAX) {
-        const batch = digests.slice(at, at + DIGESTS_ASKED_MAX);
-        const found = await within(
-          this.#deps.timers,
-          ASK_TIMEOUT_MS,
-          async (limit) => await link.have(undefined, batch, limit),
-          signal,
-        );
-        for (const { digest } of found) held.add(digest);
-      }
-    } catch (cause) {
-      if (!(cause instanceof PeerError)) throw cause;
-      this.#peers.delete(nodeInfo.node);
-    }
-    return held;
+    const { found, failure } = await askHave(this.#deps.timers, link, { digests }, signal);
+    if (failure !== undefined) this.#peers.delete(nodeInfo.node);
+    return new Set(found.map(({ digest }) => digest));
   }
 }

@@ -17,6 +17,7 @@ import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { Alarm } from "../runtime/alarm.ts";
+import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { CopyQueue } from "./copy-queue.ts";
 
@@ -33,6 +34,7 @@ export type KeepPromisesDeps = {
   readonly queue: CopyQueue;
   readonly clock: Clock;
   readonly timers: Timers;
+  readonly workers: Workers;
   readonly telemetry: Pick<Telemetry, "log">;
 };
 
@@ -40,12 +42,12 @@ export class KeepPromises {
   readonly #deps: KeepPromisesDeps;
   /** Stamps of the blobs that were found valid. Bounded only by the store: with less, a large hand-over would never end. */
   readonly #hashed = new Map<Digest, string | undefined>();
-  #isStopped = false;
   readonly #forgetting: Alarm;
 
   constructor(deps: KeepPromisesDeps) {
     this.#deps = deps;
     this.#forgetting = new Alarm(deps, () => this.#hashed.clear());
+    deps.workers.signal.addEventListener("abort", () => this.#forgetting.cancel());
   }
 
   /**
@@ -63,7 +65,7 @@ export class KeepPromises {
       caller,
       digests.filter((digest) => !valid.has(digest)),
     );
-    if (!isStaying(this.#deps.metadata) || this.#isStopped) {
+    if (!isStaying(this.#deps.metadata) || this.#deps.workers.signal.aborted) {
       throw new RegistryError("UNAVAILABLE", undefined, { message: "this node cannot promise to keep blobs" });
     }
 
@@ -72,11 +74,6 @@ export class KeepPromises {
     if (refused.size === 0 || valid.size > 0) return [...valid.values()];
     const message = "the replication policy may bar these unreferenced blobs from this region";
     throw new RegistryError("DENIED", undefined, { message });
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    this.#forgetting.cancel();
   }
 
   async #refusedFrom({ region, protocol }: NodeInfo, digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {

@@ -12,7 +12,7 @@ import type { ImageFeed } from "../images/image-feed.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { UpgradeState } from "../membership/upgrade-state.ts";
-import type { Workers } from "../runtime/worker.ts";
+import type { Progress, Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import { CopyQueue } from "./copy-queue.ts";
 import { DiskBudget } from "./disk-budget.ts";
@@ -64,21 +64,17 @@ export class Placement {
     this.keepPromises = new KeepPromises(shared);
     this.reconciler = new Reconciler({ ...shared, budget: this.#budget });
     this.#deps = { ...shared, holdImage: this.holdImage };
+    deps.workers.add({ name: "queue-repairs", work: async () => this.#watchBlobs(), waitForWork: async () => {} });
   }
 
-  start(): void {
+  #watchBlobs(): Progress {
     const { blobs } = this.#deps;
     const repair = queueRepairs({ ...this.#deps, queue: this.#queue });
     blobs.onProblem((digest) => {
       if (blobs.lost.has(digest)) this.#storeReport.countLoss();
       repair(digest);
     });
-    this.upgradeState.start();
-  }
-
-  async stop(): Promise<void> {
-    this.keepPromises.stop();
-    await Promise.all([this.upgradeState, this.#queue].map(async (part) => await part.stop()));
+    return "done";
   }
 
   report(): PlacementReport {

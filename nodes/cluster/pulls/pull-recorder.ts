@@ -9,8 +9,6 @@
  */
 
 import { isOfCluster } from "../../../shared/cluster/member.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
-import { InvariantError } from "../../../shared/invariant.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PullTimes } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -24,17 +22,17 @@ import {
 } from "../../storage/images/pull-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
-import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { Membership } from "../membership/membership.ts";
-import { Alarm } from "../runtime/alarm.ts";
-import { Tasks } from "../runtime/tasks.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Progress, Workers } from "../runtime/worker.ts";
 
 const FLUSH_DELAY_MS = 60_000;
 const FLUSH_AT_PULLS = 10_000;
 export const PENDING_PULLS_MAX = 50_000;
 const PULLS_PER_TRANSACTION = 250;
 
-type PullRecorderDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
+type PullRecorderDeps = Pick<Ports, "clock" | "timers"> & {
+  readonly workers: Workers;
   readonly metadata: Metadata;
   readonly store: Store;
   readonly membership: Pick<Membership, "members" | "onChanged">;
@@ -43,16 +41,21 @@ type PullRecorderDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
 export class PullRecorder {
   readonly #deps: PullRecorderDeps;
   readonly #pending = new Map<string, Pull>();
-  readonly #alarm: Alarm;
-  readonly #flushes = new OneAtATime();
-  readonly #tasks = new Tasks();
+  readonly #recorded = new Notifier();
+  readonly #filled = new Notifier();
   #starts: readonly Start[] = [];
   #completeSinceMs = 0;
-  #isRunning = false;
 
   private constructor(deps: PullRecorderDeps) {
     this.#deps = deps;
-    this.#alarm = new Alarm(deps, () => this.#tasks.begin(async () => await this.#flush()));
+    deps.workers.add({
+      name: "record-pulls",
+      work: async () => await this.#flush(),
+      waitForWork: async (signal) => await this.#waitForPulls(signal),
+      retryMs: () => FLUSH_DELAY_MS,
+      backlog: () => this.#pending.size,
+      close: async () => await this.#close(),
+    });
   }
 
   static async open(deps: PullRecorderDeps): Promise<PullRecorder> {
@@ -67,31 +70,14 @@ export class PullRecorder {
     return recorder;
   }
 
-  start(): void {
-    this.#isRunning = true;
-    this.#flushIn(FLUSH_DELAY_MS);
-  }
-
-  async stop(): Promise<void> {
-    if (!this.#isRunning) return;
-    this.#isRunning = false;
-    this.#alarm.cancel();
-    await this.#flush();
-    if (this.#pending.size > 0) return;
-    const { boot } = this.#deps.metadata.self;
-    await this.#write(async (transaction) =>
-      putCheckpoint(transaction, { boot, completeSinceMs: this.#completeSinceMs, starts: this.#starts }),
-    );
-  }
-
   /** Never waits and never fails. */
   record(repo: RepositoryName, name: Pull["name"]): void {
     const key = keyOf(repo, name);
     const { size } = this.#pending;
     if (size === PENDING_PULLS_MAX && !this.#pending.has(key)) return this.#noteLoss();
     this.#pending.set(key, { repo, name, atMs: this.#nowMs() });
-    if (size === 0) this.#flushIn(FLUSH_DELAY_MS);
-    else if (size < FLUSH_AT_PULLS && this.#pending.size === FLUSH_AT_PULLS) this.#flushIn(0);
+    if (size === 0) this.#recorded.notify();
+    else if (size < FLUSH_AT_PULLS && this.#pending.size === FLUSH_AT_PULLS) this.#filled.notify();
   }
 
   /** Answers `PeerCalls.lastPulls`. */
@@ -127,38 +113,40 @@ export class PullRecorder {
     return Math.floor(this.#deps.clock.wallMs());
   }
 
-  #flushIn(delayMs: number): void {
-    if (this.#isRunning && this.#pending.size > 0) this.#alarm.setTo(this.#deps.clock.monotonicMs() + delayMs);
+  async #waitForPulls(signal: AbortSignal): Promise<void> {
+    while (this.#pending.size === 0 && !signal.aborted) await this.#recorded.next(signal);
+    if (this.#pending.size >= FLUSH_AT_PULLS && this.#mayWrite()) return;
+    await this.#filled.nextWithin(this.#deps.timers, FLUSH_DELAY_MS, signal);
   }
 
-  async #flush(): Promise<void> {
-    await this.#flushes.run(async () => {
-      const pulls = [...this.#pending];
-      for (let at = 0; at < pulls.length; at += PULLS_PER_TRANSACTION) {
-        const batch = pulls.slice(at, at + PULLS_PER_TRANSACTION);
-        const isStored = await this.#write(async (transaction) => {
-          for (const [, pull] of batch) await putPull(transaction, pull);
-        });
-        if (!isStored) return this.#flushIn(FLUSH_DELAY_MS);
-        for (const [key, pull] of batch) if (this.#pending.get(key) === pull) this.#pending.delete(key);
-      }
-      this.#flushIn(this.#pending.size < FLUSH_AT_PULLS ? FLUSH_DELAY_MS : 0);
-    });
-  }
-
-  /** Returns whether it is durable. The last room on a disk is left to the writes that free some. */
-  async #write(change: (transaction: Transaction) => Promise<void>): Promise<boolean> {
-    const { metadata, telemetry } = this.#deps;
-    const isFull = this.#isRunning && metadata.writeGate.reason("disk") !== undefined;
-    if (isFull || metadata.fenceReason() !== undefined) return false;
-    try {
-      await metadata.transact(metadata.self.node, change);
-      return true;
-    } catch (cause) {
-      if (cause instanceof InvariantError) throw cause;
-      telemetry.log("warn", "could not store the last pulls", { error: cause });
-      return false;
+  async #flush(): Promise<Progress> {
+    const { metadata } = this.#deps;
+    const pulls = [...this.#pending];
+    for (let at = 0; at < pulls.length && this.#mayWrite(); at += PULLS_PER_TRANSACTION) {
+      const batch = pulls.slice(at, at + PULLS_PER_TRANSACTION);
+      await metadata.transact(metadata.self.node, async (transaction) => {
+        for (const [, pull] of batch) await putPull(transaction, pull);
+      });
+      for (const [key, pull] of batch) if (this.#pending.get(key) === pull) this.#pending.delete(key);
     }
+    return "idle";
+  }
+
+  async #close(): Promise<void> {
+    const { metadata } = this.#deps;
+    await this.#flush();
+    if (this.#pending.size > 0 || !this.#mayWrite()) return;
+    const { node, boot } = metadata.self;
+    await metadata.transact(node, async (transaction) =>
+      putCheckpoint(transaction, { boot, completeSinceMs: this.#completeSinceMs, starts: this.#starts }),
+    );
+  }
+
+  /** Until the node stops, the last room on a disk is left to the writes that free some. */
+  #mayWrite(): boolean {
+    const { metadata, workers } = this.#deps;
+    const isFull = !workers.signal.aborted && metadata.writeGate.reason("disk") !== undefined;
+    return !isFull && metadata.fenceReason() === undefined;
   }
 }
 

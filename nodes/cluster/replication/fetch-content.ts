@@ -1,3 +1,4 @@
+import { backoffMs } from "../../../shared/backoff.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { MANIFEST_BYTES_MAX, MANIFEST_PIECE_BYTES } from "../../../shared/limits.ts";
 import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
@@ -7,18 +8,20 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { WantedContent } from "../../storage/metadata/replication-source.ts";
+import { askHave } from "../membership/ask-have.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
+import { pause } from "../runtime/deadline.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import { Notifier } from "../runtime/notifier.ts";
-import { Tasks } from "../runtime/tasks.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
+import type { Progress, Workers } from "../runtime/worker.ts";
 
 export type FetchContentDeps = {
   readonly metadata: Metadata;
   readonly directory: PeerDirectory;
   readonly clock: Clock;
   readonly timers: Timers;
+  readonly workers: Workers;
   readonly random: Random;
   readonly telemetry: Telemetry;
 };
@@ -31,8 +34,7 @@ const HAVE_TIMEOUT_MS = 2_000;
  */
 const READ_SILENCE_MS_MAX = 3_000;
 const OTHERS_ASKED_MAX = 8;
-const RETRY_MS_MIN = 250;
-const RETRY_MS_MAX = 15_000;
+const RETRY = { firstMs: 250, maxMs: 15_000 };
 /** Pause between two scans for missing manifests, so that a storm of commits is not a storm of scans. */
 const LOOK_PAUSE_MS = 20;
 
@@ -44,31 +46,24 @@ type Attempt = { readonly failures: number; readonly retryAtMs: number };
  */
 export class FetchContent {
   readonly #deps: FetchContentDeps;
-  readonly #tasks = new Tasks();
   readonly #notifier = new Notifier();
-  readonly #stopping = new AbortController();
   readonly #underWay = new Set<Digest>();
   readonly #attempts = new Map<Digest, Attempt>();
-  #stopListening: readonly (() => void)[] = [];
+  /** Time from the last look until a fetch that was put off is due. */
+  #dueInMs = Number.POSITIVE_INFINITY;
+  #wantedCount = 0;
 
   constructor(deps: FetchContentDeps) {
     this.#deps = deps;
-  }
-
-  start(): void {
-    const { metadata, directory } = this.#deps;
-    this.#stopListening = [
-      metadata.onCommitted(() => this.#notifier.notify()),
-      directory.onChanged(() => this.#peersChanged()),
-    ];
-    this.#tasks.begin(async () => await this.#keepLooking());
-  }
-
-  /** Resolves when no transfer is under way. */
-  async stop(): Promise<void> {
-    this.#stopping.abort(new Error("the node is shutting down"));
-    for (const stopListening of this.#stopListening) stopListening();
-    await this.#tasks.ended();
+    deps.metadata.onCommitted(() => this.#notifier.notify());
+    deps.directory.onChanged(() => this.#peersChanged());
+    deps.workers.add({
+      name: "fetch-manifests",
+      work: async () => await this.#look(),
+      waitForWork: async (signal) => await this.#waitForWork(signal),
+      retry: RETRY,
+      backlog: () => this.#wantedCount,
+    });
   }
 
   /** Reads a manifest from the nearest peer that has it, without storing it. */
@@ -90,50 +85,35 @@ export class FetchContent {
     this.#notifier.notify();
   }
 
-  async #keepLooking(): Promise<void> {
-    const { signal } = this.#stopping;
+  async #waitForWork(signal: AbortSignal): Promise<void> {
     const { timers } = this.#deps;
-    while (!signal.aborted) {
-      const dueInMs = await this.#look();
-      if (dueInMs === undefined) await this.#notifier.next(signal);
-      else await this.#notifier.nextWithin(timers, dueInMs, signal);
-      // Rings within the pause wait for its end.
-      await new Notifier().nextWithin(timers, LOOK_PAUSE_MS, signal);
-    }
+    if (Number.isFinite(this.#dueInMs)) await this.#notifier.nextWithin(timers, this.#dueInMs, signal);
+    else await this.#notifier.next(signal);
+    await pause(timers, LOOK_PAUSE_MS, signal);
   }
 
-  /** Begins the fetches that are due. Returns the ms until another one is; `undefined` when none is put off. */
-  async #look(): Promise<number | undefined> {
-    const wanted = await this.#wanted();
-    if (wanted === undefined) return RETRY_MS_MAX;
+  /** Begins the fetches that are due. */
+  async #look(): Promise<Progress> {
+    const wanted = await this.#deps.metadata.wantedContents();
+    this.#wantedCount = wanted.length;
     const names = new Set(wanted.map(({ digest }) => digest));
     for (const digest of this.#attempts.keys()) if (!names.has(digest)) this.#attempts.delete(digest);
 
     const nowMs = this.#deps.clock.monotonicMs();
-    let nextMs = Number.POSITIVE_INFINITY;
+    this.#dueInMs = Number.POSITIVE_INFINITY;
     for (const content of wanted) {
       if (this.#underWay.has(content.digest)) continue;
       const dueInMs = (this.#attempts.get(content.digest)?.retryAtMs ?? nowMs) - nowMs;
-      if (dueInMs > 0) nextMs = Math.min(nextMs, dueInMs);
+      if (dueInMs > 0) this.#dueInMs = Math.min(this.#dueInMs, dueInMs);
       else if (this.#underWay.size < FETCHES_MAX) this.#begin(content);
     }
-    return Number.isFinite(nextMs) ? nextMs : undefined;
-  }
-
-  async #wanted(): Promise<readonly WantedContent[] | undefined> {
-    try {
-      return await this.#deps.metadata.wantedContents();
-    } catch (cause) {
-      if (cause instanceof InvariantError) throw cause;
-      this.#deps.telemetry.log("error", "could not read which manifests are missing", { problem: String(cause) });
-      return undefined;
-    }
+    return "idle";
   }
 
   #begin(content: WantedContent): void {
     const { digest } = content;
     this.#underWay.add(digest);
-    this.#tasks.begin(async () => {
+    this.#deps.workers.begin(async () => {
       const isFetched = await this.#fetch(content);
       this.#underWay.delete(digest);
       if (isFetched) this.#attempts.delete(digest);
@@ -145,7 +125,7 @@ export class FetchContent {
   #putOff(digest: Digest): Attempt {
     const { clock, random } = this.#deps;
     const failures = this.#attempts.get(digest)?.failures ?? 0;
-    const delayMs = Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** Math.min(failures, 16)) * (0.75 + random.fraction() / 4);
+    const delayMs = backoffMs(RETRY, failures + 1) * (0.75 + random.fraction() / 4);
     return { failures: failures + 1, retryAtMs: clock.monotonicMs() + delayMs };
   }
 
@@ -167,23 +147,16 @@ export class FetchContent {
   }
 
   async #holds({ link }: ReachablePeer, digest: Digest): Promise<boolean> {
-    const ask = async (signal: AbortSignal): Promise<boolean> => {
-      const found = await link.have(undefined, [digest], signal);
-      return found.some((blob) => blob.digest === digest);
-    };
-    try {
-      return await within(this.#deps.timers, HAVE_TIMEOUT_MS, ask, this.#stopping.signal);
-    } catch {
-      // A peer that can't answer does not count as a holder.
-      return false;
-    }
+    const { timers, workers } = this.#deps;
+    const { found } = await askHave(timers, link, { digests: [digest], timeoutMs: HAVE_TIMEOUT_MS }, workers.signal);
+    return found.some((blob) => blob.digest === digest);
   }
 
   async #fetchFrom(member: ReachablePeer, digest: Digest): Promise<boolean> {
-    if (this.#stopping.signal.aborted) return false;
+    if (this.#deps.workers.signal.aborted) return false;
     const { metadata, telemetry } = this.#deps;
     try {
-      const bytes = await this.#read(member, digest, this.#stopping.signal);
+      const bytes = await this.#read(member, digest, this.#deps.workers.signal);
       if (bytes === undefined) return false;
       const source = member.nodeInfo.region;
       countWanBytes(telemetry, { source, target: metadata.self.region, kind: "manifest" }, bytes.length);

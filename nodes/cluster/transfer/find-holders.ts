@@ -3,6 +3,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { BlobFound } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
+import { askHave } from "../membership/ask-have.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
@@ -76,28 +77,15 @@ export async function findHoldersAmongNew(
 
 async function askAll(
   group: readonly ReachablePeer[],
-  question: HolderQuestion,
+  { repo, digest, onFound }: HolderQuestion,
   timers: Timers,
   signal: AbortSignal,
 ): Promise<readonly boolean[]> {
-  const call = async (either: AbortSignal): Promise<readonly boolean[]> =>
-    await Promise.all(group.map(async (member) => await ask(member, question, either)));
-  return await within(timers, HOLDER_SEARCH_TIMEOUT_MS, call, signal);
-}
-
-async function ask(
-  member: ReachablePeer,
-  { repo, digest, onFound }: HolderQuestion,
-  signal: AbortSignal,
-): Promise<boolean> {
-  let answers: readonly BlobFound[];
-  try {
-    answers = await member.link.have(repo, [digest], signal);
-  } catch {
-    // A peer that can't say now is no holder now; the next search asks it again.
-    return false;
-  }
-  const blob = answers.find((answer) => answer.digest === digest);
-  if (blob === undefined || signal.aborted) return false;
-  return onFound({ member, blob });
+  const question = { repo, digests: [digest], timeoutMs: HOLDER_SEARCH_TIMEOUT_MS };
+  const asking = group.map(async (member) => {
+    const { found } = await askHave(timers, member.link, question, signal);
+    const blob = found.find((answer) => answer.digest === digest);
+    return blob !== undefined && !signal.aborted && onFound({ member, blob });
+  });
+  return await Promise.all(asking);
 }

@@ -6,14 +6,10 @@
  */
 
 import type { Region } from "../../../shared/cluster/identity.ts";
-import {
-  DIGESTS_ASKED_MAX,
-  HOLDERS_ASKED_MAX,
-  MISS_PROBE_PEERS,
-  MISS_PROBE_TIMEOUT_MS,
-} from "../../../shared/limits.ts";
+import { HOLDERS_ASKED_MAX, MISS_PROBE_PEERS, MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { askHave, type HaveQuestion } from "../../cluster/membership/ask-have.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import { nearPeers } from "../../cluster/membership/near-peers.ts";
 import { goneMembers } from "../../cluster/membership/other-members.ts";
@@ -42,12 +38,6 @@ export type AskPeersDeps = {
   readonly reader: Pick<MetadataReader, "blobAuthors">;
   readonly pins: Pick<Pins, "remoteMs" | "nowMs">;
   readonly timers: Timers;
-};
-
-type Question = {
-  readonly repo: RepositoryName | undefined;
-  readonly digests: readonly Digest[];
-  readonly pinMs: number | undefined;
 };
 
 export class AskPeers {
@@ -85,7 +75,7 @@ export class AskPeers {
     signal: AbortSignal,
   ): Promise<ReadonlyMap<Digest, HeldElsewhere>> {
     const peers = this.#all();
-    return joined(peers, await this.#answers(peers, { repo, digests, pinMs: undefined }, signal), () => false);
+    return joined(peers, await this.#answers(peers, { repo, digests }, signal), () => false);
   }
 
   async #ask(
@@ -109,15 +99,14 @@ export class AskPeers {
 
   async #answers(
     peers: readonly ReachablePeer[],
-    question: Question,
+    question: HaveQuestion,
     signal: AbortSignal,
   ): Promise<readonly (readonly BlobFound[])[]> {
-    return await within(
-      this.#deps.timers,
-      MISS_PROBE_TIMEOUT_MS,
-      async (limit) => await Promise.all(peers.map(async (peer) => await ask(peer, question, limit))),
-      signal,
-    );
+    const { timers } = this.#deps;
+    const askAll = async (limit: AbortSignal) =>
+      await Promise.all(peers.map(async ({ link }) => (await askHave(timers, link, question, limit)).found));
+    // One deadline for all batches, because a client waits.
+    return await within(timers, MISS_PROBE_TIMEOUT_MS, askAll, signal);
   }
 
   /** Chooses the near peers and, for a single blob, those who pushed what names it: they have held it once. */
@@ -141,22 +130,6 @@ export class AskPeers {
     const gone = goneMembers(this.#deps.membership);
     return this.#deps.directory.reachable().filter(({ nodeInfo }) => !gone.has(nodeInfo.node));
   }
-}
-
-async function ask(
-  { link }: ReachablePeer,
-  { repo, digests, pinMs }: Question,
-  signal: AbortSignal,
-): Promise<readonly BlobFound[]> {
-  const found: BlobFound[] = [];
-  try {
-    for (let at = 0; at < digests.length; at += DIGESTS_ASKED_MAX) {
-      found.push(...(await link.have(repo, digests.slice(at, at + DIGESTS_ASKED_MAX), signal, pinMs)));
-    }
-  } catch {
-    // A peer that cannot answer now has nothing that could be had now.
-  }
-  return found;
 }
 
 function joined(

@@ -11,14 +11,15 @@ import { winnerOf } from "../../../shared/crdt/register.ts";
 import { nameInScope } from "../../../shared/crdt/register-kinds.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import { messageOf } from "../../../shared/oci/errors.ts";
+import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/sync-barrier.ts";
+import { pause } from "../../cluster/runtime/deadline.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
-import { Tasks } from "../../cluster/runtime/tasks.ts";
+import type { Progress, Workers } from "../../cluster/runtime/worker.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { findIncomplete } from "../../storage/gc/references.ts";
 import {
@@ -52,42 +53,36 @@ const MISSES_MAX = 5;
 export type OverruleDeletesDeps = RemainsDeps &
   SyncBarrierDeps &
   MemberSources &
-  Pick<Ports, "telemetry"> & { readonly policy: Pick<PolicyView, "current"> };
+  Pick<Ports, "telemetry"> & { readonly policy: Pick<PolicyView, "current">; readonly workers: Workers };
 
 type Judged = { readonly key: PartKey; readonly isDue: boolean; readonly isNeeded: boolean };
 
 export class OverruleDeletes {
   readonly #deps: OverruleDeletesDeps;
   readonly #runs = new OneAtATime();
-  readonly #tasks = new Tasks();
   readonly #wake = new Notifier();
-  readonly #stopping = new AbortController();
   #nextRun: Promise<string | undefined> | undefined;
   #pendingCount = 0;
+  #isSettled = false;
 
   constructor(deps: OverruleDeletesDeps) {
     this.#deps = deps;
-  }
-
-  start(): void {
-    const { metadata, timers } = this.#deps;
-    const { signal } = this.#stopping;
-    metadata.rowSource().onWritten((rows) => {
+    deps.metadata.rowSource().onWritten((rows) => {
       if (addsPendingDelete(rows)) this.#wake.notify();
     });
-    this.#tasks.begin(async () => {
-      while (!signal.aborted) {
-        if ((await this.settle()) === undefined) await this.#wake.next(signal);
-        const pauseMs = Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN + this.#pendingCount * PAUSE_MS_PER_DELETE);
-        await new Notifier().nextWithin(timers, pauseMs, signal);
-      }
+    const pauseMs = (): number => Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN + this.#pendingCount * PAUSE_MS_PER_DELETE);
+    deps.workers.add({
+      name: "overrule-deletes",
+      work: async () => await this.#work(),
+      waitForWork: async (signal) => {
+        if (this.#isSettled) await this.#wake.next(signal);
+        await pause(deps.timers, pauseMs(), signal);
+      },
+      retryMs: pauseMs,
+      backlog: () => (this.#isSettled ? 0 : this.#pendingCount),
+      // A peer may have asked for a run.
+      close: async () => await this.#runs.run(async () => {}),
     });
-  }
-
-  async stop(): Promise<void> {
-    this.#stopping.abort(new Error("the node is shutting down"));
-    await this.#tasks.ended();
-    await this.#runs.run(async () => {});
   }
 
   async hasPending(): Promise<boolean> {
@@ -96,28 +91,44 @@ export class OverruleDeletes {
 
   /** Judges every delete that is here now. Returns why one of them may still be overruled, if one may. */
   async settle(): Promise<string | undefined> {
-    // All members ask at about the same time, and share one run.
+    return await this.#sharedRun().catch((cause: unknown) => {
+      if (cause instanceof InvariantError) throw cause;
+      return `deletes could not be compared with tags: ${messageOf(cause)}`;
+    });
+  }
+
+  async #work(): Promise<Progress> {
+    this.#isSettled = false;
+    try {
+      this.#isSettled = (await this.#sharedRun()) === undefined;
+    } catch (cause) {
+      // A node that refuses writes has reported that itself.
+      if (!(cause instanceof RegistryError)) throw cause;
+    }
+    return "idle";
+  }
+
+  /** All members ask at about the same time, and share one run. */
+  async #sharedRun(): Promise<string | undefined> {
     this.#nextRun ??= this.#runs.run(async () => {
       await Promise.resolve();
       this.#nextRun = undefined;
-      return await this.#run().catch((cause: unknown) => {
-        if (cause instanceof InvariantError) throw cause;
-        return `deletes could not be compared with tags: ${messageOf(cause)}`;
-      });
+      return await this.#run();
     });
     return await this.#nextRun;
   }
 
   async #run(): Promise<string | undefined> {
     const { metadata, directory, membership } = this.#deps;
-    this.#stopping.signal.throwIfAborted();
+    this.#deps.workers.signal.throwIfAborted();
     if (!(await this.hasPending())) return undefined;
     await this.#repairAll(this.#knowledge(new VersionVector()));
 
     const settled = metadata.versionVector();
     const reachable = new Set(directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
     const away = otherMembers(directory, membership).flatMap(({ node }) => (reachable.has(node) ? [] : node));
-    const behind = away.length > 0 ? away : await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, this.#stopping.signal);
+    const behind =
+      away.length > 0 ? away : await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, this.#deps.workers.signal);
     if (behind.length > 0) return `${behind.join(", ")} may have tagged a deleted image`;
     const incomplete = await findIncomplete(metadata.reader.view);
 
@@ -158,7 +169,7 @@ export class OverruleDeletes {
   /** Reports whether it has written anything. */
   async #repair(pending: PendingDelete, knowledge: Knowledge): Promise<boolean> {
     const { metadata, telemetry } = this.#deps;
-    const { signal } = this.#stopping;
+    const { signal } = this.#deps.workers;
     const { key } = pending;
     signal.throwIfAborted();
     const { kind } = await judgeDelete(metadata.reader, pending, knowledge);
@@ -187,7 +198,7 @@ export class OverruleDeletes {
       everybody: async (_, digests, signal) => await peers.everybody(scope, digests, signal),
       withoutPins: peers.withoutPins.bind(peers),
     };
-    return new Remains({ ...this.#deps, askPeers }, repo, this.#stopping.signal);
+    return new Remains({ ...this.#deps, askPeers }, repo, this.#deps.workers.signal);
   }
 
   /** Judges again: the tag may have been removed while peers were asked. */
@@ -218,7 +229,7 @@ export class OverruleDeletes {
     // What the barrier itself has brought may give the next run work.
     const next = { ...knowledge, settled: metadata.versionVector() };
     for await (const page of pendingDeletes(metadata.reader.view)) {
-      this.#stopping.signal.throwIfAborted();
+      this.#deps.workers.signal.throwIfAborted();
       // Judged outside the transaction, so that pushes do not wait for it.
       const judged: Judged[] = [];
       for (const pending of page) {

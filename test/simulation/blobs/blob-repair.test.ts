@@ -6,6 +6,7 @@ import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import type { DiskOperation } from "../../../cluster-sim/ports/sim-staging.ts";
 import { COPY_RETRY, CopyQueue } from "../../../nodes/cluster/placement/copy-queue.ts";
 import { queueRepairs } from "../../../nodes/cluster/placement/repair-jobs.ts";
+import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
 import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
 import type { Transaction } from "../../../nodes/storage/writer/transaction.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
@@ -15,11 +16,12 @@ import { bytesOf, PullingNode } from "../../support/simulated/pulling-node.ts";
 const BLOB = bytesOf(2 * 1024 * 1024 + 12_345);
 const DIGEST = digestOf(BLOB);
 
-function repairer(node: PullingNode, blobs = node.blobs): CopyQueue {
+function repairer(node: PullingNode, blobs = node.blobs): Workers {
   const { metadata, fetch: fetchBlob, directory, timers, telemetry } = node;
-  const queue = new CopyQueue({ directory, timers, telemetry });
+  const workers = new Workers({ clock: new SimClock(node.world), timers, telemetry });
+  const queue = new CopyQueue({ workers, directory, timers, telemetry });
   blobs.onProblem(queueRepairs({ metadata, blobs, fetchBlob, queue, telemetry }));
-  return queue;
+  return workers;
 }
 
 /** A node that has pulled the blob, and whose copy has rotted since. */

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { Events } from "../../../nodes/cluster/events/events.ts";
+import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
 import { EVENT_RETENTION_MS } from "../../../nodes/storage/events/event-rows.ts";
 import type { EventJson } from "../../../shared/api/events.ts";
 import { imageNamed, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
@@ -19,8 +20,9 @@ async function eventsOf(cluster: ReplicatingCluster, index: number, aheadMs = 0)
     if (event.type !== "image.resident") sent.push(event);
   };
   const deps = { ...node, clock: new SimClock(world, aheadMs), sendWebhook };
-  const events = await world.run(Events.open(deps, [{ url: "http://127.0.0.1/" }]));
-  events.start();
+  const workers = new Workers(deps);
+  const events = await world.run(Events.open({ ...deps, workers }, [{ url: "http://127.0.0.1/" }]));
+  workers.start();
   const read = async (cursor?: string) => {
     const isWanted = ({ type }: { type: string }) => type === "image.pushed" || type === "tag.conflict";
     const request = { cursor, agoMs: 2 * EVENT_RETENTION_MS, isFollowing: false, isWanted };

@@ -244,14 +244,13 @@ describe("a member", () => {
     async (isEvicted) => {
       const cluster = await ReplicatingCluster.start({ nodes: 3 });
       const [node, gone] = [cluster.node(0), cluster.name(2)];
-      const { membership, timers, telemetry } = node;
+      const { membership, workers, telemetry } = node;
       const clock = new SimClock(cluster.world);
-      const watchClock = new WatchClock({ writeGate: node.metadata.writeGate, membership, clock, timers, telemetry });
+      void new WatchClock({ writeGate: node.metadata.writeGate, membership, clock, workers, telemetry });
       const measured = () =>
         (["meridian_clock_offset_seconds", "meridian_peer_round_trip_seconds"] as const).map(
           (metric) => telemetry.valueOf(metric, { peer: gone }) > 0,
         );
-      watchClock.start();
       cluster.shiftClock(gone, 3_000);
       await cluster.world.runFor(10_000);
       const before = measured();
@@ -264,7 +263,6 @@ describe("a member", () => {
         [true, true],
         [false, false],
       ]);
-      await cluster.world.run(watchClock.stop());
       await cluster.stopAll();
     },
   );

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { SeedDiscovery } from "../../../nodes/cluster/membership/seed-discovery.ts";
+import { discoverSeeds } from "../../../nodes/cluster/membership/seed-discovery.ts";
 import { ReplicatingCluster } from "../../support/simulated/replicating-cluster.ts";
 
 test("a name that led only to the node itself is resolved again, and each of its addresses is greeted", async () => {
@@ -7,7 +7,7 @@ test("a name that led only to the node itself is resolved again, and each of its
   const node = cluster.node(0);
   const records = ["n1:7000"];
   const peers = { ...cluster.network.peers(() => node.self), resolve: async () => [...records] };
-  const discovery = new SeedDiscovery({
+  discoverSeeds({
     ...node,
     self: () => node.self,
     join: ["all:7000"],
@@ -16,7 +16,6 @@ test("a name that led only to the node itself is resolved again, and each of its
     peers,
   });
   const reached = (): readonly number[] => cluster.living.map(({ directory }) => directory.reachable().length);
-  discovery.start();
   await cluster.world.runFor(60_000);
   expect(reached()).toEqual([0, 0, 0]);
 
@@ -28,6 +27,5 @@ test("a name that led only to the node itself is resolved again, and each of its
   await cluster.world.runFor(35_000);
   expect(reached()).toEqual([2, 2, 2]);
   expect(node.view.unheard()).toEqual([]);
-  await cluster.world.run(discovery.stop());
   await cluster.stopAll();
 });

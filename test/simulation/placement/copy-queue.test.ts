@@ -1,10 +1,13 @@
 import { expect, test } from "vitest";
+import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { CopyQueue } from "../../../nodes/cluster/placement/copy-queue.ts";
+import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
 import { PullingNode } from "../../support/simulated/pulling-node.ts";
 
 test("a new push goes before the backfill of its lane, and another lane waits for neither", async () => {
   const { world, directory, timers, telemetry } = await PullingNode.start();
-  const queue = new CopyQueue({ directory, timers, telemetry });
+  const workers = new Workers({ clock: new SimClock(world), timers, telemetry });
+  const queue = new CopyQueue({ workers, directory, timers, telemetry });
   const begun: string[] = [];
   const add = (key: string, lane: string, isBackfill: boolean): void => {
     const run = async (): Promise<boolean> => {
@@ -25,7 +28,8 @@ test("a new push goes before the backfill of its lane, and another lane waits fo
 
 test("failed jobs beyond the bound are dropped, and their owner is told", async () => {
   const { world, directory, timers, telemetry } = await PullingNode.start();
-  const queue = new CopyQueue({ directory, timers, telemetry, retriesMax: 2 });
+  const workers = new Workers({ clock: new SimClock(world), timers, telemetry });
+  const queue = new CopyQueue({ workers, directory, timers, telemetry, retriesMax: 2 });
   const dropped: string[] = [];
 
   for (const key of ["a", "b", "c"]) {

@@ -8,6 +8,7 @@ import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { PENDING_PULLS_MAX, PullRecorder } from "../../../nodes/cluster/pulls/pull-recorder.ts";
+import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { StoredView } from "../../../nodes/storage/rows/view.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
@@ -221,7 +222,9 @@ test("a pull that finds no room in memory makes the records incomplete", async (
   const name = { cluster: parseClusterId("test"), node: parseNodeId("eu-1"), region: parseRegion("eu") };
   const membership = { members: () => [], onChanged: () => () => undefined };
   const metadata = await world.run(Metadata.open(ports, name));
-  const pulls = await world.run(PullRecorder.open({ ...ports, metadata, membership, store: new StoredView(kv) }));
+  const pulls = await world.run(
+    PullRecorder.open({ ...ports, metadata, membership, workers: new Workers(ports), store: new StoredView(kv) }),
+  );
   const late = parseTag("late");
   for (let at = 0; at < PENDING_PULLS_MAX; at += 1) pulls.record(repo, parseTag(`v${at}`));
   expect(await world.run(pulls.lastPulls(repo, [late]))).toMatchObject({ completeSinceMs: 0 });

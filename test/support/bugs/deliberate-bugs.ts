@@ -287,8 +287,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     also: [
       {
         file: "nodes/cluster/pulls/pull-recorder.ts",
-        correct: "    await this.#write(async (transaction) =>\n      putCheckpoint",
-        wrong: "    void this.#write(async (transaction) =>\n      putCheckpoint",
+        correct: "    await metadata.transact(node, async (transaction) =>\n      putCheckpoint",
+        wrong: "    void metadata.transact(node, async (transaction) =>\n      putCheckpoint",
       },
     ],
     scenario: "sessions",

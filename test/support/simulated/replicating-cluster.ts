@@ -72,6 +72,7 @@ export type LivingNode = {
   readonly directory: PeerDirectory;
   readonly replicate: Replicate;
   readonly fetchContent: FetchContent;
+  readonly workers: Workers;
   readonly probeMiss: ProbeMiss;
   readonly membership: Membership;
   readonly view: ClusterView;
@@ -284,7 +285,8 @@ async function startNode(
   });
   const rate = receivedRate === undefined ? {} : { receivedRate };
   const replicate = new Replicate({ metadata, directory, membership, onContradicted, ...rate, ...ports });
-  const fetchContent = new FetchContent({ metadata, directory, ...ports });
+  const workers = new Workers(ports);
+  const fetchContent = new FetchContent({ metadata, directory, workers, ...ports });
   const probeMiss = new ProbeMiss({ metadata, directory, ...ports });
   const watchDisk = { shortage: undefined, space: undefined };
   const audit = new AuditState({ metadata, directory, laneRegistersMax, ...ports });
@@ -332,11 +334,11 @@ async function startNode(
   directory.start();
   membership.start();
   replicate.start();
-  fetchContent.start();
+  workers.start();
   audit.start();
   const stop = async (): Promise<void> => {
-    await Promise.all([placement.stop(), fetchBlob.stop()]);
-    await Promise.all([fetchContent.stop(), replicate.stop(), membership.stop(), directory.stop(), audit.stop()]);
+    await Promise.all([idleWorkers.stop(), fetchBlob.stop()]);
+    await Promise.all([workers.stop(), replicate.stop(), membership.stop(), directory.stop(), audit.stop()]);
     stopListening();
   };
   return {
@@ -349,6 +351,7 @@ async function startNode(
     directory,
     replicate,
     fetchContent,
+    workers,
     probeMiss,
     membership,
     view,

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { DISK_WATCH_MS, RESERVE_START_MS, WatchDisk } from "../../../../nodes/cluster/health/watch-disk.ts";
+import { Workers } from "../../../../nodes/cluster/runtime/worker.ts";
 import { RESERVE_BYTES, RESERVE_PARTS, UPLOAD_FREE_BYTES_MIN } from "../../../../shared/limits.ts";
 import { StoredNode } from "../../../support/simulated/stored-node.ts";
 
@@ -16,9 +17,10 @@ async function watched(capacityBytes: number): Promise<Watched> {
   };
   const node = await StoredNode.started({ capacityBytes, takenBytes });
   const { clock, timers, telemetry, metadata, disk } = node;
-  const watch = new WatchDisk({ reserve: disk.reserve, metadata, clock, timers, telemetry });
+  const workers = new Workers({ clock, timers, telemetry });
+  const watch = new WatchDisk({ reserve: disk.reserve, metadata, clock, workers, telemetry });
   const it: Watched = { node, watch, othersTake: 0, isGone: false };
-  watch.start();
+  workers.start();
   return it;
 }
 

@@ -5,6 +5,7 @@ import { SimTelemetry } from "../../../../cluster-sim/ports/sim-telemetry.ts";
 import { SimTimers } from "../../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../../cluster-sim/world.ts";
 import { WatchParked } from "../../../../nodes/cluster/health/watch-parked.ts";
+import { Workers } from "../../../../nodes/cluster/runtime/worker.ts";
 import type { OpBatch } from "../../../../nodes/ports/peers.ts";
 import { chainAfter, genesis } from "../../../../nodes/storage/replication/hash-chain.ts";
 import { type Origin, parseOrigin } from "../../../../shared/cluster/identity.ts";
@@ -23,9 +24,10 @@ test("a parked origin is reported at startup, unless its time has come and it is
   const world = new World(1);
   const startAndStop = async (): Promise<readonly string[]> => {
     const telemetry = new SimTelemetry();
-    const watch = new WatchParked({ metadata: us, clock, timers: new SimTimers(world), telemetry });
-    watch.start();
-    await world.run(watch.stop());
+    const workers = new Workers({ clock, timers: new SimTimers(world), telemetry });
+    void new WatchParked({ metadata: us, clock, workers, telemetry });
+    workers.start();
+    await world.run(workers.stop());
     return telemetry.told.map(({ event }) => event);
   };
 
@@ -53,12 +55,16 @@ test("an origin stays parked, which is logged once, if it has more ops of a late
   await us.applyRemote({ kind: "ops", batch: batchOf(eu.self.origin, [...early, ofLaterKind]) });
   clock.move(HOUR_MS);
   const [world, telemetry] = [new World(1), new SimTelemetry()];
-  const watch = new WatchParked({ metadata: us, clock, timers: new SimTimers(world), telemetry });
+  const workers = new Workers({ clock, timers: new SimTimers(world), telemetry });
+  void new WatchParked({ metadata: us, clock, workers, telemetry });
 
-  watch.start();
+  workers.start();
   await world.runFor(3_000);
-  await world.run(watch.stop());
+  await world.run(workers.stop());
 
-  expect(telemetry.told.map(({ event }) => event)).toEqual(["changes that were held back can't be merged"]);
+  expect(telemetry.told.filter(({ level }) => level !== "debug").map(({ event }) => event)).toEqual([
+    "background work failed",
+  ]);
+  expect(workers.status()[0]?.lastError?.message).toContain(`held back can't be merged: origin ${eu.self.origin}`);
   expect(us.parked()).toHaveLength(1);
 });

@@ -1,0 +1,49 @@
+/** Evicting other members, and what it means for this node to be evicted. */
+
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { isEvicted, isOfCluster } from "../../../shared/cluster/member.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { Swim } from "../../protocol/membership/swim.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+
+/** Stores that a member is evicted, or admitted again. Returns false if it already was. */
+export async function storeEviction(metadata: Metadata, swim: Swim, node: NodeId, isOut: boolean): Promise<boolean> {
+  const news = swim.newsOf(node);
+  if (news === undefined) throw new RegistryError("NAME_UNKNOWN", { node }, { message: "no member has this name" });
+  if (node === metadata.self.node) {
+    const message = "a node cannot evict or admit itself; ask another node";
+    throw new RegistryError("UNSUPPORTED", { node }, { status: 409, message });
+  }
+  if (isEvicted(news) === isOut) return false;
+  await metadata.transact(metadata.self.node, async (transaction) =>
+    transaction.putMember({ ...news, evictions: news.evictions + 1 }),
+  );
+  return true;
+}
+
+/**
+ * Holds writes while this node is evicted, because they would reach nobody. But the two halves of a cut may have
+ * evicted each other: a node that knows no other member goes on, or nobody would take a push.
+ */
+export function holdWhileEvicted({ self, writeGate }: Metadata, swim: Swim): void {
+  const reason = evictionOf(self.node, swim);
+  if (reason !== undefined && hasOtherMembers(swim)) writeGate.hold("membership", reason);
+  else writeGate.lift("membership");
+}
+
+export function isolationOf(self: NodeId, swim: Swim): string | undefined {
+  const reason = evictionOf(self, swim);
+  return reason === undefined || hasOtherMembers(swim) ? undefined : `pushes reach nobody else: ${reason}`;
+}
+
+/** Returns that this node is evicted, and what to do about it; `undefined` when it is not. */
+function evictionOf(self: NodeId, swim: Swim): string | undefined {
+  const own = swim.newsOf(self);
+  if (own === undefined || !isEvicted(own)) return undefined;
+  return `it was evicted from the cluster; \`meridian members admit ${self}\`, asked of another node, takes it back`;
+}
+
+function hasOtherMembers(swim: Swim): boolean {
+  const [, ...others] = swim.members();
+  return others.some(({ status }) => isOfCluster(status));
+}

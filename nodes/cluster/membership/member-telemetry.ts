@@ -1,0 +1,53 @@
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { MEMBER_STATUSES, type MemberStatus } from "../../../shared/cluster/member.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Swim } from "../../protocol/membership/swim.ts";
+import type { SwimTrouble } from "../../protocol/membership/swim-io.ts";
+
+/** Minimum time between two log lines about the same problem. */
+const TROUBLE_EVERY_MS = 60_000;
+
+const TROUBLES: Readonly<Record<SwimTrouble, string>> = {
+  "too-many-members": "the cluster has more members than this node can keep; the newest is ignored",
+  "same-name": "another node uses this node's name",
+  "evicted-self": "this node was evicted from the cluster; others ignore it until an operator admits it again",
+};
+
+type MemberTelemetryDeps = { readonly clock: Clock; readonly telemetry: Telemetry };
+
+/** The metrics and log lines about members. */
+export class MemberTelemetry {
+  readonly #deps: MemberTelemetryDeps;
+  readonly #swim: Swim;
+  readonly #toldMs = new Map<SwimTrouble, number>();
+
+  constructor(deps: MemberTelemetryDeps, swim: Swim) {
+    this.#deps = deps;
+    this.#swim = swim;
+  }
+
+  countMembers(): void {
+    const [, ...others] = this.#swim.members();
+    for (const status of MEMBER_STATUSES) {
+      const count = others.filter((member) => member.status === status).length;
+      this.#deps.telemetry.set("meridian_members", { status }, count);
+    }
+  }
+
+  probed(): void {
+    this.#deps.telemetry.set("meridian_membership_doubt", {}, this.#swim.doubt);
+  }
+
+  statusChanged(peer: NodeId, from: MemberStatus | undefined, status: MemberStatus | undefined): void {
+    const message = status === undefined ? "forgot a member to make room for a live node" : "a member's status changed";
+    this.#deps.telemetry.log(status === "alive" ? "info" : "warn", message, { peer, from, status });
+  }
+
+  trouble(trouble: SwimTrouble, peer: NodeId): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (nowMs - (this.#toldMs.get(trouble) ?? Number.NEGATIVE_INFINITY) < TROUBLE_EVERY_MS) return;
+    this.#toldMs.set(trouble, nowMs);
+    this.#deps.telemetry.log("error", TROUBLES[trouble], { peer });
+  }
+}

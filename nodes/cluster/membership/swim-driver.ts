@@ -1,0 +1,330 @@
+/**
+ * Performs what `Swim` decides: makes and answers the calls, keeps what must survive a restart (`member-rows.ts`), and
+ * tells the directory which addresses to dial.
+ */
+
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { isCredible, isOfCluster, type MemberNews, type MemberStatus } from "../../../shared/cluster/member.ts";
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { unreachable } from "../../../shared/invariant.ts";
+import { PEERS_MAX } from "../../../shared/limits.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type {
+  MembersCompared,
+  NodeInfo,
+  PeerAddress,
+  PeerLink,
+  Probe,
+  ProbeAnswer,
+  ProbeFor,
+} from "../../ports/peers.ts";
+import type { Random } from "../../ports/random.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Timers } from "../../ports/timers.ts";
+import type { Swim } from "../../protocol/membership/swim.ts";
+import type { SwimEffect, SwimInput } from "../../protocol/membership/swim-io.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { Alarm } from "../runtime/alarm.ts";
+import { within } from "../runtime/deadline.ts";
+import { Driver } from "../runtime/driver.ts";
+import { Tasks } from "../runtime/tasks.ts";
+import { MemberRows, reserveIncarnations } from "./member-rows.ts";
+import { MemberTelemetry } from "./member-telemetry.ts";
+import type { Peer, PeerDirectory } from "./peer-directory.ts";
+
+const TELL_TIMEOUT_MS = 5_000;
+const COMPARE_TIMEOUT_MS = 10_000;
+/** The kernel repeats an unanswered SYN after one second, and again after two more. */
+const TCP_PROBE_TIMEOUT_MS = 5_000;
+
+export type SwimDriverDeps = {
+  /** What this node says of itself. */
+  readonly self: () => NodeInfo;
+  /** Addresses at which this node reaches others, where they differ from what those say. */
+  readonly routes: ReadonlyMap<NodeId, PeerAddress>;
+  /** Whether certificates prove who says what. Then an evicted node is not believed: it could admit itself. */
+  readonly isAuthenticated?: boolean;
+  readonly metadata: Metadata;
+  readonly directory: PeerDirectory;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+  readonly telemetry: Telemetry;
+};
+
+/** The four wall-clock times of one probe, and its round trip by this node's monotonic clock; all in ms. */
+export type ProbeSample = {
+  readonly node: NodeId;
+  readonly sentWallMs: number;
+  readonly receivedWallMs: number;
+  readonly answeredWallMs: number;
+  readonly arrivedWallMs: number;
+  readonly roundTripMs: number;
+};
+
+export class SwimDriver {
+  readonly #deps: SwimDriverDeps;
+  readonly #swim: Swim;
+  readonly #onChanged: () => void;
+  readonly #telemetry: MemberTelemetry;
+  readonly #driver: Driver<SwimInput, SwimEffect>;
+  readonly #alarm: Alarm;
+  readonly #tasks = new Tasks();
+  readonly #stopping = new AbortController();
+  readonly #sampleListeners = new Set<(sample: ProbeSample) => void>();
+  readonly #replies = new Map<number, (news: readonly MemberNews[]) => void>();
+  /** Link by which each node was last reached. */
+  readonly #links = new Map<NodeId, Peer>();
+  readonly #rows: MemberRows;
+  #calls = 0;
+  /** Whether any peer has had this node in its list, from which it never drops a living member. */
+  #isListed = false;
+  /** Whether `onChanged` has yet to hear of a change. */
+  #hasNews = false;
+  #stopListening: () => void = () => undefined;
+
+  constructor(deps: SwimDriverDeps, swim: Swim, onChanged: () => void) {
+    this.#deps = deps;
+    this.#swim = swim;
+    this.#onChanged = onChanged;
+    this.#telemetry = new MemberTelemetry(deps, swim);
+    const { node } = deps.self();
+    this.#rows = new MemberRows({ ...deps, node, tasks: this.#tasks, newsOf: (one) => swim.newsOf(one) });
+    this.#driver = new Driver(swim, (effect) => this.#perform(effect));
+    this.#alarm = new Alarm(deps, () => this.give({ kind: "woke", nowMs: this.#nowMs() }));
+  }
+
+  start(): void {
+    const { directory } = this.#deps;
+    this.#stopListening = directory.onChanged((peers) => this.#lookAtLinks(peers));
+    this.#dialMembers();
+    this.#lookAtLinks(directory.peers());
+    this.give({ kind: "woke", nowMs: this.#nowMs() });
+    this.#telemetry.countMembers();
+  }
+
+  /** Resolves when no call is under way and nothing is left to save. */
+  async stop(): Promise<void> {
+    this.#stopListening();
+    this.#stopping.abort(new Error("the node is shutting down"));
+    this.#alarm.cancel();
+    await this.#tasks.ended();
+  }
+
+  /** Calls `listener` after each probe that was answered. Returns a function that ends this. */
+  onProbed(listener: (sample: ProbeSample) => void): () => void {
+    this.#sampleListeners.add(listener);
+    return () => this.#sampleListeners.delete(listener);
+  }
+
+  /** @throws {RegistryError} `NAME_UNKNOWN` when another node is meant. */
+  async answerProbe(by: NodeId, { target, news }: Probe): Promise<ProbeAnswer> {
+    const { clock } = this.#deps;
+    const self = this.#deps.self();
+    const receivedWallMs = clock.wallMs();
+    if (target !== self.node) {
+      throw new RegistryError("NAME_UNKNOWN", { node: target }, { message: `this is ${self.node}, not ${target}` });
+    }
+    this.#calls += 1;
+    const callNumber = this.#calls;
+    const reply = Promise.withResolvers<readonly MemberNews[]>();
+    this.#replies.set(callNumber, reply.resolve);
+    this.give({ kind: "asked", callNumber, by, news, nowMs: this.#nowMs() });
+    if (this.#stopping.signal.aborted) reply.resolve([]);
+    const answer = await reply.promise;
+    return { receivedWallMs, answeredWallMs: clock.wallMs(), news: answer };
+  }
+
+  /** Probes a node for another one. @returns whether it answered within the time given. */
+  async probeFor({ target, address, withinMs }: ProbeFor, signal: AbortSignal): Promise<boolean> {
+    const link = this.#deps.directory.linkTo(target, this.#deps.routes.get(target) ?? address);
+    const sentWallMs = this.#deps.clock.wallMs();
+    const answer = await this.#asked(link, withinMs, async (calls, limit) => {
+      return await calls.probe({ target, sentWallMs, news: [] }, AbortSignal.any([limit, signal]));
+    });
+    return answer !== undefined;
+  }
+
+  /** Returns everything that is known here; `undefined` when the caller knows the same. */
+  compare(by: NodeId, { digest, news }: MembersCompared): readonly MemberNews[] | undefined {
+    this.give({ kind: "told", by, news, nowMs: this.#nowMs() });
+    return Buffer.from(this.#swim.digest()).equals(digest) ? undefined : this.#swim.everything();
+  }
+
+  give(input: SwimInput): void {
+    if (this.#stopping.signal.aborted) return;
+    this.#driver.give(this.#credibleOf(input));
+    // Once for all changes: a node that joins learns of a thousand others at once.
+    if (!this.#hasNews) return;
+    this.#hasNews = false;
+    this.#telemetry.countMembers();
+    this.#onChanged();
+  }
+
+  #perform(effect: SwimEffect): void {
+    switch (effect.kind) {
+      case "probe":
+        return this.#tasks.begin(async () => await this.#probe(effect));
+      case "help":
+        return this.#tasks.begin(async () => await this.#askForHelp(effect));
+      case "tcpProbe":
+        return this.#tasks.begin(async () => await this.#tcpProbe(effect.target));
+      case "reply":
+        this.#replies.get(effect.callNumber)?.(effect.news);
+        this.#replies.delete(effect.callNumber);
+        return;
+      case "tell":
+        return this.#tasks.begin(async () => {
+          const link = this.#linkTo(effect.target);
+          await this.#asked(link, TELL_TIMEOUT_MS, async (calls, limit) => await calls.tellMembers(effect.news, limit));
+        });
+      case "compare":
+        return this.#tasks.begin(async () => await this.#compare(effect));
+      case "reserve":
+        return this.#tasks.begin(async () => await this.#reserve(effect.upto));
+      case "wake":
+        return this.#alarm.setTo(effect.atMs);
+      case "changed":
+        return this.#changed(effect.node, effect.from);
+      case "rivalled":
+        return this.#deps.directory.reportDuplicate();
+      case "report":
+        return this.#telemetry.trouble(effect.trouble, effect.node);
+      default:
+        unreachable(effect);
+    }
+  }
+
+  async #probe({ probeNumber, target, timeoutMs, news }: SwimEffect & { readonly kind: "probe" }): Promise<void> {
+    const { clock } = this.#deps;
+    const [sentMs, sentWallMs] = [this.#nowMs(), clock.wallMs()];
+    const answer = await this.#asked(this.#linkTo(target), timeoutMs, async (calls, limit) => {
+      return await calls.probe({ target, sentWallMs, news }, limit);
+    });
+    const nowMs = this.#nowMs();
+    if (answer === undefined) return this.give({ kind: "failed", probeNumber, nowMs });
+    const roundTripMs = nowMs - sentMs;
+    this.give({ kind: "answered", probeNumber, by: target, news: answer.news, roundTripMs, nowMs });
+    const { receivedWallMs, answeredWallMs } = answer;
+    const sample = { node: target, sentWallMs, receivedWallMs, answeredWallMs, arrivedWallMs: clock.wallMs() };
+    for (const listener of this.#sampleListeners) listener({ ...sample, roundTripMs });
+    this.#telemetry.probed();
+  }
+
+  async #askForHelp(effect: SwimEffect & { readonly kind: "help" }): Promise<void> {
+    const { probeNumber, helper, target, withinMs } = effect;
+    const address = this.#swim.member(target)?.description.advertise.peer ?? "";
+    const isReached = await this.#asked(this.#linkTo(helper), 2 * withinMs, async (calls, limit) => {
+      return await calls.probeFor({ target, address, withinMs }, limit);
+    });
+    if (isReached !== undefined) this.give({ kind: "helped", probeNumber, isReached, nowMs: this.#nowMs() });
+  }
+
+  async #tcpProbe(node: NodeId): Promise<void> {
+    const isUp = await this.#asked(
+      this.#linkTo(node),
+      TCP_PROBE_TIMEOUT_MS,
+      async (link, limit) => await link.tcpProbe(limit),
+    );
+    if (isUp === true) this.give({ kind: "opened", node, nowMs: this.#nowMs() });
+  }
+
+  async #compare({ target, digest, news }: SwimEffect & { readonly kind: "compare" }): Promise<void> {
+    const answer = await this.#asked(this.#linkTo(target), COMPARE_TIMEOUT_MS, async (calls, limit) => {
+      return { news: await calls.compareMembers({ digest, news }, limit) };
+    });
+    if (answer === undefined) return;
+    this.#holdWhileUnlisted(answer.news);
+    this.give({ kind: "compared", by: target, news: answer.news, nowMs: this.#nowMs() });
+  }
+
+  /**
+   * Holds writes until a peer has this node in its list. A peer whose list is full ignores this node and does not
+   * follow it. One that lists it is enough, since the others get its ops from there. `theirs` is `undefined` when the
+   * peer has the same list as this node.
+   */
+  #holdWhileUnlisted(theirs: readonly MemberNews[] | undefined): void {
+    const { writeGate } = this.#deps.metadata;
+    const own = this.#deps.self().node;
+    this.#isListed ||= theirs === undefined || theirs.some(({ node }) => node === own);
+    if (this.#isListed) return writeGate.lift("peers");
+    writeGate.hold("peers", `the cluster is full: no node can have more than ${PEERS_MAX} living peers`);
+  }
+
+  async #reserve(upto: number): Promise<void> {
+    const { self, metadata, telemetry } = this.#deps;
+    const isReserved = await reserveIncarnations({ node: self().node, metadata, telemetry }, upto);
+    if (isReserved) this.give({ kind: "reserved", upto, nowMs: this.#nowMs() });
+  }
+
+  /** Makes a call. Returns `undefined` when there is no answer: to the machine all reasons are the same. */
+  async #asked<Answer>(
+    link: PeerLink | undefined,
+    timeoutMs: number,
+    call: (calls: PeerLink, limit: AbortSignal) => Promise<Answer>,
+  ): Promise<Answer | undefined> {
+    if (link === undefined) return undefined;
+    try {
+      const limited = async (limit: AbortSignal): Promise<Answer> => await call(link, limit);
+      return await within(this.#deps.timers, timeoutMs, limited, this.#stopping.signal);
+    } catch (cause) {
+      if (!(cause instanceof PeerError)) throw cause;
+      return undefined;
+    }
+  }
+
+  #linkTo(node: NodeId): PeerLink | undefined {
+    const { directory, routes } = this.#deps;
+    return directory.linkTo(node, routes.get(node) ?? this.#swim.member(node)?.description.advertise.peer ?? "");
+  }
+
+  #changed(node: NodeId, from: MemberStatus | undefined): void {
+    const status = this.#swim.member(node)?.status;
+    if (node !== this.#deps.self().node && status !== from) this.#telemetry.statusChanged(node, from, status);
+    if (status === undefined) this.#links.delete(node);
+    // A suspicion is refuted or confirmed within a minute, so it is not stored for the next start.
+    if (status !== "suspect") this.#rows.save(node);
+    // The first change of a step dials for all of them: the table already holds the others.
+    if (!this.#hasNews) this.#dialMembers();
+    this.#hasNews = true;
+  }
+
+  #dialMembers(): void {
+    const { directory, routes } = this.#deps;
+    const [, ...others] = this.#swim.members();
+    const wanted = others.filter(({ status }) => isOfCluster(status));
+    directory.know(wanted.map(({ node, description }) => routes.get(node) ?? description.advertise.peer));
+  }
+
+  /** Tells the machine what the directory sees of links: a node was met, was met after a restart, or was lost. */
+  #lookAtLinks(peers: readonly Peer[]): void {
+    const nowMs = this.#nowMs();
+    for (const member of peers) {
+      const { nodeInfo, reachability } = member;
+      if (nodeInfo === undefined) continue;
+      const { node, origin, boot } = nodeInfo;
+      const before = this.#links.get(node);
+      const isMeant = reachability === "reachable" || before?.address === member.address;
+      if (!isMeant) continue;
+      this.#links.set(node, member);
+      const isNew = before?.nodeInfo?.origin !== origin || before.nodeInfo.boot !== boot;
+      const wasReachable = before?.reachability === "reachable";
+      const isMet = reachability === "reachable" && (isNew || !wasReachable);
+      if (isMet) this.give({ kind: "met", node, origin, boot, nowMs });
+      if (reachability === "unreachable" && wasReachable) this.give({ kind: "lost", node, nowMs });
+    }
+  }
+
+  #credibleOf(input: SwimInput): SwimInput {
+    if (!("news" in input) || input.news === undefined) return input;
+    if (this.#deps.isAuthenticated === true && this.#swim.member(input.by)?.status === "evicted")
+      return { ...input, news: [] };
+    const wallMs = this.#deps.clock.wallMs();
+    return { ...input, news: input.news.filter((news) => isCredible(news, wallMs)) };
+  }
+
+  #nowMs(): number {
+    return this.#deps.clock.monotonicMs();
+  }
+}
