@@ -68,6 +68,8 @@ export type Node = {
   readonly health: () => Health;
   /** The right to write, for work that the process does on the same disk beside the node. */
   readonly writes: Pick<Metadata, "fence" | "fenceReason">;
+  /** Runs the periodic part of that work. */
+  readonly workers: Pick<Workers, "every">;
   readonly isEvicted: Membership["isEvicted"];
   /** Starts to look for the other nodes, and the rest of the background work. Requests may come before and after. */
   readonly start: () => void;
@@ -134,6 +136,7 @@ export async function createNode(
     }),
     peerService: accounts.guard(guardPolicy(createPeerService(parts), policy, self())),
     writes: metadata,
+    workers,
     isEvicted: (node) => membership.isEvicted(node),
     start: () => {
       isStarted = true;

@@ -16,6 +16,7 @@ import type { PullRecorder } from "../cluster/pulls/pull-recorder.ts";
 import type { FetchContent } from "../cluster/replication/fetch-content.ts";
 import type { ProbeMiss } from "../cluster/replication/probe-miss.ts";
 import type { Retention } from "../cluster/retention/retention.ts";
+import type { Workers } from "../cluster/runtime/worker.ts";
 import { BlobContent } from "../cluster/scanning/blob-content.ts";
 import type { ClusterView } from "../cluster/status/cluster-view.ts";
 import type { Transfers } from "../cluster/transfer/transfers.ts";
@@ -121,6 +122,7 @@ export type Operations = {
 
   readonly describeCluster: DescribeCluster;
   readonly events: Pick<Events, "stream" | "webhooks">;
+  readonly workers: Pick<Workers, "isStarted" | "status">;
   readonly gc: Collector;
   readonly collectEverywhere: CollectEverywhere;
   readonly purge: Pick<Purge, "run">;
@@ -160,6 +162,7 @@ export type OperationsDeps = {
   readonly backups: Backups;
   readonly transfers: Transfers;
   readonly events: Events;
+  readonly workers: Workers;
   readonly gc: Collector;
   readonly scrubBlobs: ScrubBlobs;
   readonly askPeers: AskPeers;
@@ -230,6 +233,7 @@ export function createOperations(deps: OperationsDeps): Operations {
 
     describeCluster: new DescribeCluster({ view: clusterView }),
     events: deps.events,
+    workers: deps.workers,
     gc: deps.gc,
     collectEverywhere: new CollectEverywhere(deps),
     purge: refuseDeletes ? REFUSE_DELETE : new Purge(deps),

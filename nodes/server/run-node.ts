@@ -163,7 +163,7 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
   const { http, peers } = await openListeners(node, { config, others, certificates, grpc, metrics, world }, undo);
   node.start();
   await data.started();
-  const { needsRestart, stop: stopMaintenance } = startMaintenance(data, world);
+  const { needsRestart, stop: stopMaintenance } = startMaintenance(data, world, node);
   // Last, because its thread takes a processor from the start for as long as the rest of this function needs.
   const watchdog = startWatchdog({ blockedMsMax: EVENT_LOOP_BLOCKED_MS_MAX, log: telemetry.log });
 
@@ -249,17 +249,17 @@ async function openListeners(
 function startMaintenance(
   { disk, kv, tables }: DataDirectory,
   world: Pick<Ports, "clock" | "timers" | "telemetry">,
+  { workers }: Node,
 ): Pick<RunningNode, "needsRestart" | "stop"> {
   const stopping = new AbortController();
   const { signal } = stopping;
-  const watching = watchMetadata({ kv, ...world }, signal);
+  watchMetadata({ kv, workers, ...world });
   const stopTrimming = startTrimming({ ...world, onIdle: () => disk.dropSpareBuffers() });
   return {
     needsRestart: tablesCorrupted({ ...tables, ...world }, signal),
     stop: async () => {
       stopTrimming();
       stopping.abort(new Error("the node is shutting down"));
-      await watching;
     },
   };
 }

@@ -6,6 +6,7 @@ import { PATHS } from "./endpoint.ts";
 import { WebhookStatusSchema } from "./events.ts";
 import { CLOSED, count } from "./fields.ts";
 import { GcStateSchema } from "./gc.ts";
+import { WorkerSchema } from "./workers.ts";
 
 export const REACHABILITIES = ["connecting", "reachable", "unreachable"] as const;
 
@@ -150,6 +151,7 @@ export const ClusterSchema = Type.Object({
   ),
   copies: Type.Optional(CopiesSchema),
   webhooks: Type.Optional(Type.Array(WebhookStatusSchema, { description: "Endpoints of the answering node." })),
+  workers: Type.Optional(Type.Array(WorkerSchema, { description: "Background work of the answering node." })),
   policyUnreadable: Type.Optional(
     Type.Object({
       problem: Type.Optional(

@@ -5,6 +5,7 @@ import {
   type ScrubJson,
   type UnappliedJson,
 } from "../../../shared/api/cluster.ts";
+import type { WorkerJson } from "../../../shared/api/workers.ts";
 import { isNodeId } from "../../../shared/cluster/identity.ts";
 import type { MemberLabels } from "../../../shared/cluster/member.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -54,6 +55,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
         scrub,
         gc: operations.gc.state(),
         copies,
+        workers: workersJson(operations, caller.isClusterAdmin()),
         ...alarms,
         ...(webhooks.length > 0 ? { webhooks } : {}),
       };
@@ -153,6 +155,18 @@ function labelsJson(labels: MemberLabels | undefined) {
     capacityBytes,
     costClass: costClass === "" ? undefined : costClass,
   };
+}
+
+function workersJson({ workers }: Operations, isAdmin: boolean): WorkerJson[] {
+  if (!workers.isStarted) return [];
+  return workers
+    .status()
+    .toSorted((left, right) => (left.name < right.name ? -1 : 1))
+    .map(({ lastError, ...worker }) => {
+      if (lastError === undefined) return worker;
+      const at = new Date(lastError.atMs).toISOString();
+      return { ...worker, lastError: isAdmin ? { at, message: lastError.message } : { at } };
+    });
 }
 
 function scrubJson({ startedMs, isUnderWay, blobs, bytes, corrupt, lost }: ScrubDescribed): ScrubJson {

@@ -1,7 +1,8 @@
 /** Damage that no request meets, in the journal and among the rows of a running node. */
 import { describe, expect, onTestFinished, test } from "vitest";
-
+import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
+import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
 import { watchMetadata } from "../../../nodes/platform/level/watch-metadata.ts";
 import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { bytesOf, registerRow } from "../../../nodes/storage/schema/keys.ts";
@@ -21,12 +22,11 @@ async function watchedStore(): Promise<{ readonly store: JournaledStore; readonl
   const metadata = await world.run(openMetadata(kv, "eu"));
   for (const tag of TAGS) await world.run(push(metadata, imageNamed(tag), [tag]));
   await world.runUntilIdle();
-  const stopping = new AbortController();
-  const watching = watchMetadata({ kv, timers: new SimTimers(world), telemetry }, stopping.signal);
-  onTestFinished(async () => {
-    stopping.abort();
-    await world.run(watching);
-  });
+  const timers = new SimTimers(world);
+  const workers = new Workers({ clock: new SimClock(world), timers, telemetry });
+  watchMetadata({ kv, workers, timers, telemetry });
+  workers.start();
+  onTestFinished(async () => await world.run(workers.stop()));
   return { store, metadata };
 }
 

@@ -28,6 +28,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} fails {{ $value | humanizePercentage }} of its registry requests."
+      - alert: MeridianWorkerFailing
+        expr: max without (state) (meridian_worker_state{state="failing"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The worker {{ $labels.worker }} of {{ $labels.instance }} keeps failing."
       - alert: MeridianCertificateExpiring
         expr: meridian_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 15m

@@ -20,6 +20,7 @@ import { stateLine } from "../gc/gc-text.ts";
 import { memberAlerts } from "./member-alerts.ts";
 import { policyAlerts } from "./policy-alerts.ts";
 import { unheardLine } from "./replication.ts";
+import { workerAlerts, workersTable } from "./workers-text.ts";
 
 const IMAGES_LISTED = 5;
 const HASH_DIGITS = 8;
@@ -38,6 +39,7 @@ const COLUMNS: readonly Column[] = [
 export function define(program: Command, session: Session): void {
   withServerOption(withWireOptions(withOutputOptions(program.command("status"))))
     .description("The cluster at a glance, as one node sees it. Equal CONTENT means equal tags and manifests.")
+    .option("--verbose", "also list the node's background workers: state, backlog and last error")
     .addHelpText(
       "after",
       examples([
@@ -45,11 +47,12 @@ export function define(program: Command, session: Session): void {
         ["meridian status --server http://127.0.0.1:5002", "as us sees it"],
       ]),
     )
-    .action(async (options: ServerOptions) => {
+    .action(async (options: ServerOptions & { readonly verbose?: true }) => {
       const client = await findServer(options, session);
       const [cluster, lag] = await Promise.all([client.cluster(session.signal), client.lag(session.signal)]);
       const value = { ...cluster, converged: isConverged(cluster), lag: lag.entries };
-      await printResult(session, options.format, { value, text: statusText(cluster, lag) });
+      const text = statusText(cluster, lag) + (options.verbose === true ? workersTable(cluster) : "");
+      await printResult(session, options.format, { value, text });
     });
 }
 
@@ -88,7 +91,7 @@ export function statusText(cluster: ClusterJson, lag: LagJson): string {
   const unheard = members.filter(({ node }) => node === undefined).map(({ address }) => `\n${unheardLine(address)}`);
   const evicted = members.filter(({ self, status }) => self && status === "evicted").map(evictedLine);
   const kept = [...(cluster.parked ?? []).map(parkedLine), ...(cluster.unapplied ?? []).map(unappliedLine)];
-  kept.push(...policyAlerts(cluster));
+  kept.push(...policyAlerts(cluster), ...workerAlerts(cluster));
   const webhooks = (cluster.webhooks ?? []).filter(({ failures }) => failures > 0).map(webhookLine);
   const gc = cluster.gc === undefined ? "" : stateLine(cluster.gc);
   const scrub = cluster.scrub === undefined ? "" : scrubLines(cluster.scrub);
