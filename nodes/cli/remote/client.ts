@@ -4,8 +4,8 @@
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { formatDuration } from "../../../shared/format.ts";
 import { backoffMs } from "../../../shared/backoff.ts";
+import { formatDuration } from "../../../shared/format.ts";
 import { Authenticator, type FindCredentials } from "./auth/authenticator.ts";
 import { type HttpRequest, type HttpResponse, protocolFailure, resolveLink, retryAfterMs } from "./http/message.ts";
 import { Transport, type TransportOptions } from "./http/transport.ts";

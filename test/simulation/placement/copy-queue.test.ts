@@ -39,3 +39,23 @@ test("failed jobs beyond the bound are dropped, and their owner is told", async 
 
   expect([dropped, queue.has("a"), queue.has("c")]).toEqual([["c"], true, false]);
 });
+
+test("the worker shows the jobs, and a stop waits for those that run", async () => {
+  const { world, directory, timers, telemetry } = await PullingNode.start();
+  const workers = new Workers({ clock: new SimClock(world), timers, telemetry });
+  const queue = new CopyQueue({ workers, directory, timers, telemetry });
+  let hasEnded = false;
+  const run = async (): Promise<boolean> => {
+    await timers.sleep(5_000);
+    hasEnded = true;
+    return true;
+  };
+  workers.start();
+
+  queue.add({ key: "slow", lane: "", run });
+  await world.runFor(2_000);
+  expect(workers.status()).toEqual([{ name: "copy-blobs", state: "busy", backlog: 1, failures: 0 }]);
+
+  await world.run(workers.stop());
+  expect(hasEnded).toBe(true);
+});

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { statusText } from "../../../../../nodes/cli/commands/cluster/status.ts";
+import { workersTable } from "../../../../../nodes/cli/commands/cluster/workers-text.ts";
 import type { ClusterJson } from "../../../../../shared/api/cluster.ts";
 
 test("ops that a node could not apply raise an alarm that says what to do", () => {
@@ -121,4 +122,35 @@ test("an address that has never answered is listed with what to do if no node li
   expect(text).toContain(
     "127.0.0.1:7081 has never answered, so its region is not known; if there is no node there any more",
   );
+});
+
+const AT = "2026-01-01T00:00:00.000Z";
+const OLD_NODE = { cluster: "meridian", node: "eu-1", region: "eu", members: [] };
+const WITH_WORKERS: ClusterJson = {
+  ...OLD_NODE,
+  webhooks: [{ endpoint: "1 (http://hook)", failures: 5, error: "500", waitingSince: AT }],
+  workers: [
+    { name: "accounts", state: "failing", backlog: 0, failures: 2, lastError: { at: AT } },
+    { name: "copy-blobs", state: "busy", backlog: 12, failures: 0 },
+    { name: "placement", state: "failing", backlog: 1, failures: 3, lastError: { at: AT, message: "EIO\n" } },
+    { name: "webhook-1", state: "failing", backlog: 0, failures: 5, lastError: { at: AT, message: "500" } },
+  ],
+};
+
+test("a worker raises one alarm when it has failed three times in a row", () => {
+  expect(statusText(WITH_WORKERS, { entries: [] }).match(/^!.*/gm)).toEqual([
+    "! worker placement has failed 3 times in a row: EIO\uFFFD",
+    `! webhook 1 (http://hook) fails: 500; events wait since ${AT} (attempts: 5)`,
+  ]);
+});
+
+test("the table of workers says what it cannot show", () => {
+  expect(workersTable(WITH_WORKERS).trim().split("\n")).toEqual([
+    "WORKER      STATE    BACKLOG  FAILED AT                 LAST ERROR",
+    `accounts    failing        0  ${AT}  (shown to administrators)`,
+    "copy-blobs  busy          12  -                         -",
+    `placement   failing        1  ${AT}  EIO\uFFFD`,
+    `webhook-1   failing        0  ${AT}  500`,
+  ]);
+  expect(workersTable(OLD_NODE)).toBe("\neu-1 runs a release that does not report its workers\n");
 });
