@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { OverruleDeletes } from "../../../nodes/registry/overrule/overrule-deletes.ts";
+import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { RESERVE_BYTES } from "../../../shared/limits.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
@@ -182,7 +182,11 @@ test.for([
   const [tagger, deleter] = [new Repository(cluster.at("eu-1")), new Repository(cluster.at("ap-1"))];
   await deleter.member.stop();
   // Older releases repair nothing themselves.
-  using _ = vi.spyOn(OverruleDeletes.prototype, "start").mockReturnValue();
+  // oxlint-disable-next-line typescript/unbound-method -- it is called with its `this` below
+  const { add } = Workers.prototype;
+  using _ = vi.spyOn(Workers.prototype, "add").mockImplementation(function (this: Workers, worker) {
+    if (worker.name !== "overrule-deletes") add.call(this, worker);
+  });
   await deleter.member.start({ tunables: { protocol: { min: 1, max: protocol } } });
   await cluster.world.runFor(5_000);
   const part = named("part");
