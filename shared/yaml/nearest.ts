@@ -1,4 +1,5 @@
 /** Finds the word of a list that somebody probably meant, by edit distance. */
+import { distance } from "fastest-levenshtein";
 
 /**
  * Maximum length of words that are compared: longer ones are not typing errors, and the cost grows with the product of
@@ -22,28 +23,9 @@ export function nearestTo(word: string, candidates: Iterable<string>): string | 
   return nearest;
 }
 
-/** Counts the letters to insert, delete, replace, or swap with their neighbour (optimal string alignment). */
+/** Counts the letters to insert, delete or replace. A mere swap of neighbours, as in `psuh`, is one edit. */
 export function editsBetween(left: string, right: string): number {
-  let older: readonly number[] = [];
-  let previous: readonly number[] = Array.from({ length: right.length + 1 }, (_, column) => column);
-  for (let row = 1; row <= left.length; row += 1) {
-    const current = [row];
-    for (let column = 1; column <= right.length; column += 1) {
-      const isSame = left[row - 1] === right[column - 1];
-      const isSwap = left[row - 1] === right[column - 2] && left[row - 2] === right[column - 1];
-      current[column] = Math.min(
-        at(previous, column) + 1,
-        at(current, column - 1) + 1,
-        at(previous, column - 1) + (isSame ? 0 : 1),
-        row > 1 && column > 1 && isSwap ? at(older, column - 2) + 1 : Infinity,
-      );
-    }
-    older = previous;
-    previous = current;
-  }
-  return at(previous, right.length);
-}
-
-function at(costs: readonly number[], column: number): number {
-  return costs[column] ?? Infinity;
+  const at = left.split("").findIndex((letter, index) => letter !== right[index]);
+  const swapped = left.slice(0, at) + left.charAt(at + 1) + left.charAt(at) + left.slice(at + 2);
+  return at >= 0 && swapped === right ? 1 : distance(left, right);
 }
