@@ -13,15 +13,6 @@ export async function cpuSeconds(pid: number): Promise<number> {
   return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
 }
 
-/**
- * Returns for how long the host has kept processors from this virtual machine since its start, in seconds; `NaN` if the
- * system does not say. A figure by the clock means little when much was stolen meanwhile.
- */
-export async function stolenSeconds(): Promise<number> {
-  const stat = await readFile("/proc/stat", "utf8").catch(() => "");
-  return Number(stat.split(/\s+/)[8]) / TICKS_PER_SECOND;
-}
-
 export async function residentMiB(pid: number, field: "VmRSS" | "RssAnon" = "VmRSS"): Promise<number> {
   const status = await readFile(`/proc/${pid}/status`, "utf8");
   const kib = new RegExp(`^${field}:\\s+(\\d+) kB$`, "m").exec(status)?.[1];

@@ -143,20 +143,6 @@ export function medianOf(values: readonly number[]): number {
   return (lower + upper) / 2;
 }
 
-/** A value and when it was measured, in any unit of time. */
-export type Point = { readonly at: number; readonly value: number };
-
-/** Returns how much the least-squares line rises from the first point to the last; 0 for fewer than two. */
-export function riseOf(points: readonly Point[]): number {
-  const mean = (read: (point: Point) => number): number =>
-    points.reduce((sum, point) => sum + read(point), 0) / points.length;
-  const [at, value] = [mean((point) => point.at), mean((point) => point.value)];
-  const covariance = mean((point) => (point.at - at) * (point.value - value));
-  const variance = mean((point) => (point.at - at) ** 2);
-  const slope = variance > 0 ? covariance / variance : 0;
-  return slope * ((points.at(-1)?.at ?? 0) - (points[0]?.at ?? 0));
-}
-
 /** Returns lines for people: every contestant of a cell, then the judgements. */
 export function linesOf({ cell, entries, against, judgements }: CellResult): readonly string[] {
   const rows = entries.map((entry) => {

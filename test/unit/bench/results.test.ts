@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 
 import { CELLS, chosenCells } from "../../bench/cells.ts";
 import type { Sample } from "../../bench/harness/measure.ts";
-import { medianOf, resultOf, riseOf } from "../../bench/harness/results.ts";
+import { medianOf, resultOf } from "../../bench/harness/results.ts";
 
 function samplesOf(rates: readonly number[], cpu: number): readonly Sample[] {
   return rates.map((rate) => ({ rate, unit: "MiB/s", cpu, cpuUnit: "s/GiB" }));
@@ -51,16 +51,6 @@ test("The median of an even number of values lies between the two in the middle"
   const medians = [[3, 1, 2], [4, 1, 3, 2], [7]].map(medianOf);
 
   expect(medians).toEqual([2, 2.5, 7]);
-});
-
-test("The rise of a series is the slope of a line fitted through all its values, not the difference between its ends", () => {
-  const steady = [5, 7, 5, 7, 5, 7, 5].map((value, at) => ({ at, value }));
-  const rising = [0, 1, 2, 3, 4, 5, 6].map((step) => ({ at: 1000 + step * 10, value: 100 + 2 * step }));
-
-  expect(riseOf(steady)).toBeCloseTo(0);
-  expect(riseOf(rising)).toBeCloseTo(12);
-  expect(riseOf([{ at: 1, value: 1 }])).toBe(0);
-  expect(riseOf([])).toBe(0);
 });
 
 test("A word that matches no cell's name is refused, with the names that exist", () => {

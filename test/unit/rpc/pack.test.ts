@@ -7,8 +7,8 @@ import { pullFrameToMessage } from "../../../nodes/rpc/codec/replication.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { RPC_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";
-import { tagMoves } from "../../bench/tag-moves.ts";
 import { openMetadata } from "../../support/fixtures/metadata-fixture.ts";
+import { tagMoves } from "../../support/fixtures/tag-moves.ts";
 
 const { metadata } = loadProto();
 /** Each tag has a manifest of its own, as in most pushes. */
