@@ -118,6 +118,11 @@ describe("the layers of the architecture", () => {
       "tier 1 (nodes/protocol) must not import tier 1 (nodes/ports)",
     ],
     ["nodes/ports/a.ts", 'import { b } from "../../shared/b.ts";', "nodes/ports may import only types from shared"],
+    [
+      "nodes/console/a.ts",
+      'import { b } from "../../shared/units.ts";',
+      "nodes/console may import only types from shared",
+    ],
     ["nodes/http/a.ts", 'import { B } from "../../proto/gen/b.ts";', "nodes/http must not import proto/gen"],
     ["cluster-sim/a.ts", 'import { b } from "../nodes/storage/b.ts";', "cluster-sim must not import nodes/storage"],
     [

@@ -1,7 +1,7 @@
 /** The nodes of a lab and their names. Wherever a command takes a node, a region stands for all of its nodes. */
 import { isRegion } from "../../shared/cluster/identity.ts";
 
-/** `memorablePorts` moves a lab by steps of ten ports, into which its registries must fit. */
+/** `defaultPorts` moves a lab by steps of ten ports, into which its registries must fit. */
 export const LAB_NODES_MAX = 9;
 
 export type NamedNode = { readonly name: string; readonly region: string };

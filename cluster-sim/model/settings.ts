@@ -102,7 +102,7 @@ export type Settings = {
   readonly releaseMs?: number;
   /** Mean time between two requests of the operators, who edit the policy; there is no policy when left out. */
   readonly operatorMs?: number;
-  /** Time between two builds of `workload/release-plan.ts`; there are none when left out. */
+  /** Time between two builds of `release-plan.ts`; there are none when left out. */
   readonly buildMs?: number;
   /** Makes this a run of `accounts/`, which has these steps in place of faults and work. */
   readonly accountSteps?: readonly AccountStep[];

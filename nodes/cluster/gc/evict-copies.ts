@@ -16,7 +16,7 @@ import type { GcDeps } from "./gc-deps.ts";
 import { type SurplusCopy, sufficientReplicas } from "./surplus.ts";
 
 /** After the pin, a replica's copy is as safe as any: it too can only go by these rules. */
-const KEEPER_PIN_MS_MAX = 60_000;
+const REPLICA_PIN_MS_MAX = 60_000;
 const CONFIRM_TIMEOUT_MS = 5_000;
 const CONFIRM_POLL_MS = 200;
 
@@ -36,7 +36,7 @@ export async function evictCopies(
       replicas.set(digest, await sufficientReplicas(deps, digest));
   }
 
-  const pinMs = Math.min(pins.remoteMs, KEEPER_PIN_MS_MAX);
+  const pinMs = Math.min(pins.remoteMs, REPLICA_PIN_MS_MAX);
   const askedMs = pins.nowMs();
   const pinnedUntilMs = askedMs + pinMs;
   const confirmed = await confirmAtReplicas(deps, replicas, isDryRun ? undefined : pinMs, signal);

@@ -28,7 +28,7 @@ import type { HandOverPolicy } from "./hand-over-policy.ts";
 
 const ASK_TIMEOUT_MS = 2_000;
 /** Time after which a node that has promised nothing is passed over: its disk may be full. */
-const KEEPER_PATIENCE_MS = 20_000;
+const REPLICA_PATIENCE_MS = 20_000;
 
 export type HandOverBlobsDeps = {
   readonly reader: Pick<MetadataReader, "blobs" | "repositoryOfBlob" | "largeManifests">;
@@ -181,7 +181,7 @@ export class HandOverBlobs {
     });
     for (const digest of promised) this.drop(digest);
     if (promised.length > 0) this.#deadlines.delete(node);
-    else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + KEEPER_PATIENCE_MS);
+    else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + REPLICA_PATIENCE_MS);
   }
 
   /** Returns the nodes that are not passed over, by name. When all have been, all get another chance. */

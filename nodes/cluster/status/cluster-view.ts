@@ -143,7 +143,7 @@ export class ClusterView {
       ...said(self),
       address: self.advertise.peer,
       isSelf: true,
-      ...standing(known.get(self.node), nowMs),
+      ...statusFields(known.get(self.node), nowMs),
       reachability: "reachable",
       roundTripMs: 0,
       forMs: nowMs - this.#startedMs,
@@ -155,7 +155,7 @@ export class ClusterView {
         ...said(nodeInfo, member),
         address,
         isSelf: false,
-        ...standing(member, nowMs),
+        ...statusFields(member, nowMs),
         reachability,
         roundTripMs,
         forMs: nowMs - sinceMs,
@@ -264,7 +264,7 @@ export class ClusterView {
   }
 }
 
-function standing(
+function statusFields(
   member: ClusterMember | undefined,
   nowMs: number,
 ): Pick<MemberSeen, "status" | "statusForMs" | "incarnation" | "labels"> {
@@ -277,7 +277,7 @@ function unseenMember(member: ClusterMember, nowMs: number): MemberSeen {
   const { node, region, address } = member;
   const place = { node, region, address, registry: undefined, version: undefined, isSelf: false };
   const forMs = nowMs - member.sinceMs;
-  return { ...place, ...standing(member, nowMs), reachability: "unreachable", roundTripMs: undefined, forMs };
+  return { ...place, ...statusFields(member, nowMs), reachability: "unreachable", roundTripMs: undefined, forMs };
 }
 
 /** Names a node by its greeting, or by the member table when it has not answered since this one started. */

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { formatHostPort, isLoopbackHost, isWildcardHost, parseHostPort } from "../../../../shared/host-port.ts";
+import { formatHostPort, isLoopbackHost, isWildcardHost, parseHostPort } from "../../../shared/host-port.ts";
 
 describe("host and port", () => {
   test.each([

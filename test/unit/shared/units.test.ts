@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { formatDuration, formatSize } from "../../../../shared/format.ts";
+import { formatDuration, formatSize } from "../../../shared/format.ts";
 
-import { parseDuration, parseSize } from "../../../../shared/units.ts";
+import { parseDuration, parseSize } from "../../../shared/units.ts";
 
 describe("a size", () => {
   test.each([
