@@ -55,3 +55,8 @@ function parsePort(text: string): number | undefined {
   const port = Number(text);
   return port <= PORT_MAX ? port : undefined;
 }
+
+/** Without the brackets of an IPv6 address. */
+export function hostnameOf({ hostname }: URL): string {
+  return hostname.replace(/^\[(.*)\]$/, "$1");
+}

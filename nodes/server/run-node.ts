@@ -21,6 +21,7 @@ import { openBlobStore } from "../platform/data-directory/open-blob-store.ts";
 import { DataDirectoryError } from "../platform/files/data-directory-error.ts";
 import { watchMetadata } from "../platform/level/watch-metadata.ts";
 import { type WatchTablesDeps, watchTables } from "../platform/level/watch-tables.ts";
+import { HttpClient } from "../platform/outbound/http-client.ts";
 import {
   type OtherConnections,
   openFilesMax,
@@ -212,6 +213,7 @@ async function openListeners(
   const http = await listenOr(
     `${formatHostPort(listen.registry)} or ${formatHostPort(listen.ops)}`,
     startHttp({
+      httpGet: new HttpClient(process.env).get,
       listen,
       self,
       operations,

@@ -8,11 +8,11 @@
 import { mkdtemp, readdir, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
-
 import { anyPorts } from "../../cluster-sim/lab/free-ports.ts";
 import { type HttpDeps, startHttp } from "../../nodes/http/server/server.ts";
 import { createNode } from "../../nodes/node.ts";
 import { openDataDirectory } from "../../nodes/platform/data-directory/data-directory.ts";
+import { HttpClient } from "../../nodes/platform/outbound/http-client.ts";
 import { systemClock } from "../../nodes/platform/system/system-clock.ts";
 import { systemRandom } from "../../nodes/platform/system/system-random.ts";
 import { SystemTimers } from "../../nodes/platform/system/system-timers.ts";
@@ -209,6 +209,7 @@ async function run(config: NodeConfig, clock: Clock, telemetry: Telemetry, patie
     telemetry,
   });
   const http = await startHttp({
+    httpGet: new HttpClient({}).get,
     listen: config.listen,
     self,
     operations,

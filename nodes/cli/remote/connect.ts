@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { connect } from "node:tls";
-import { isLoopbackHost } from "../../../shared/host-port.ts";
+import { hostnameOf, isLoopbackHost } from "../../../shared/host-port.ts";
 import { codeOf } from "../../platform/system/system-error.ts";
 import type { WireOptions } from "../options.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
@@ -13,7 +13,7 @@ import { safeText } from "../terminal/table.ts";
 import type { Credentials } from "./auth/credentials.ts";
 import { findCredentials } from "./auth/docker-config.ts";
 import { HttpClient } from "./client.ts";
-import { defaultServer, hostnameOf, parseServer } from "./server-address.ts";
+import { defaultServer, parseServer } from "./server-address.ts";
 
 export type WireSetting = WireOptions & { readonly quiet?: true };
 

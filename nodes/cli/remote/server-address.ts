@@ -17,11 +17,6 @@ export function addressOf({ host, origin }: URL): string {
   return baseOf(host, undefined).origin === origin && /[.:]/.test(host) ? host : origin;
 }
 
-/** Without the brackets of an IPv6 address. */
-export function hostnameOf({ hostname }: URL): string {
-  return hostname.replace(/^\[(.*)\]$/, "$1");
-}
-
 export function isDockerHub(host: string): boolean {
   return ["docker.io", "index.docker.io", DOCKER_HUB].includes(host);
 }

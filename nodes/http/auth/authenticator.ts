@@ -6,6 +6,7 @@ import { LRUCache } from "lru-cache";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { clientOf } from "../../../shared/collections/client-connections.ts";
 import type { Credential } from "../../cluster/accounts/account-directory.ts";
+import type { HttpGet } from "../../ports/http-get.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { type TokenContext, verifyToken } from "./bearer-token.ts";
 import { LoginThrottle } from "./login-throttle.ts";
@@ -14,7 +15,8 @@ import { isSameHash, PasswordHasher } from "./password-hasher.ts";
 import { ANONYMOUS_LOGIN, type Login, Principal, type PrincipalDeps } from "./principal.ts";
 import { UnauthorizedError } from "./unauthorized-error.ts";
 
-export type AuthenticatorDeps = PrincipalDeps & Pick<Ports, "timers" | "telemetry"> & { readonly cluster: string };
+export type AuthenticatorDeps = PrincipalDeps &
+  Pick<Ports, "timers" | "telemetry"> & { readonly cluster: string; readonly httpGet: HttpGet };
 
 const JWT = /^eyJ[\w-]+\.[\w-]+\.[\w-]*$/;
 
@@ -109,7 +111,7 @@ export class Authenticator {
   async #checkPassword(name: string, password: string, client: string): Promise<Login | undefined> {
     const { byName, credentials } = this.#deps.accounts.directory.current;
     if (JWT.test(password)) {
-      this.#oidc ??= import("./oidc.ts").then((module) => new module.OidcVerifier());
+      this.#oidc ??= import("./oidc.ts").then((module) => new module.OidcVerifier(this.#deps.httpGet));
       const login = await (await this.#oidc).verify(password, credentials, this.#deps.clock.wallMs());
       if (login !== undefined) return login;
     }

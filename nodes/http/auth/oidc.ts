@@ -1,6 +1,14 @@
 /** Verifies OIDC tokens of CI systems. Only configured issuers are contacted, whatever a token names. */
 
-import { createRemoteJWKSet, decodeJwt, errors, type JWTPayload, type JWTVerifyGetKey, jwtVerify } from "jose";
+import {
+  createRemoteJWKSet,
+  customFetch,
+  decodeJwt,
+  errors,
+  type JWTPayload,
+  type JWTVerifyGetKey,
+  jwtVerify,
+} from "jose";
 import { LRUCache } from "lru-cache";
 import { Type } from "typebox";
 import { Check } from "typebox/schema";
@@ -8,6 +16,7 @@ import type { OidcRule } from "../../../shared/auth/account.ts";
 import { isTrustworthyUrl } from "../../../shared/config/sections/auth.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Credential } from "../../cluster/accounts/account-directory.ts";
+import type { HttpGet } from "../../ports/http-get.ts";
 import type { Login } from "./principal.ts";
 
 const FETCH_TIMEOUT_MS = 5_000;
@@ -21,6 +30,11 @@ const DISCOVERY = Type.Object({ issuer: Type.String(), jwks_uri: Type.String() }
 
 export class OidcVerifier {
   readonly #keySets = new LRUCache<string, Promise<JWTVerifyGetKey>>({ max: 100, ttl: DISCOVERY_TTL_MS });
+  readonly #httpGet: HttpGet;
+
+  constructor(httpGet: HttpGet) {
+    this.#httpGet = httpGet;
+  }
 
   /** Logs in by the first rule that matches. @throws {RegistryError} `UNAVAILABLE` when the issuer's keys cannot be had. */
   async verify(token: string, credentials: readonly Credential[], nowMs: number): Promise<Login | undefined> {
@@ -54,7 +68,7 @@ export class OidcVerifier {
   async #keySet(issuer: string): Promise<JWTVerifyGetKey> {
     let keySet = this.#keySets.get(issuer);
     if (keySet === undefined) {
-      keySet = discover(issuer);
+      keySet = discover(this.#httpGet, issuer);
       this.#keySets.set(issuer, keySet);
       keySet.catch(() => this.#keySets.set(issuer, keySet, { ttl: COOLDOWN_MS }));
     }
@@ -63,17 +77,21 @@ export class OidcVerifier {
 }
 
 /** Source: OpenID Connect Discovery 1.0, section 4. */
-async function discover(issuer: string): Promise<JWTVerifyGetKey> {
+async function discover(httpGet: HttpGet, issuer: string): Promise<JWTVerifyGetKey> {
   const url = `${issuer.replace(/\/$/, "")}/.well-known/openid-configuration`;
-  const response = await fetch(url, { redirect: "error", signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
-  if (!response.ok) throw new Error(`discovery answered ${response.status}`);
-  const document: unknown = await response.json();
+  const response = await httpGet(url, { redirect: "manual", signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
+  if (response.status >= 300) throw new Error(`discovery answered ${response.status}`);
+  const document: unknown = JSON.parse(new TextDecoder().decode(response.body));
   if (!Check(DISCOVERY, document) || document.issuer !== issuer || !isTrustworthyUrl(document.jwks_uri)) {
     throw new Error("its discovery document names another issuer, or no https address for its keys");
   }
   return createRemoteJWKSet(new URL(document.jwks_uri), {
     timeoutDuration: FETCH_TIMEOUT_MS,
     cooldownDuration: COOLDOWN_MS,
+    [customFetch]: async (address, { headers, redirect, signal }) => {
+      const { status, body } = await httpGet(address, { headers: Object.fromEntries(headers), redirect, signal });
+      return new Response(body, { status });
+    },
   });
 }
 

@@ -26,6 +26,7 @@ import {
 } from "../../../shared/limits.ts";
 import type { Health } from "../../node.ts";
 import type { Clock } from "../../ports/clock.ts";
+import type { HttpGet } from "../../ports/http-get.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { TlsSource } from "../../ports/tls.ts";
@@ -56,6 +57,7 @@ export type HttpDeps = {
   /** What Prometheus reads from `/metrics`. */
   readonly renderMetrics: () => Promise<RenderedMetrics>;
   readonly labControlPort?: number | undefined;
+  readonly httpGet: HttpGet;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly telemetry: Telemetry;

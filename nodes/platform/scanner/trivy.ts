@@ -8,7 +8,6 @@ import { mkdir, mkdtempDisposable, readFile, rm, stat, writeFile } from "node:fs
 import { join, resolve } from "node:path";
 import process from "node:process";
 import { promisify } from "node:util";
-
 import type { TrivyConfig } from "../../../shared/config/sections/scanner.ts";
 import { hexOf } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
@@ -22,6 +21,7 @@ import {
 } from "../../../shared/security/trivy-formats.ts";
 import type { ImageScan, SbomScan, ScannedImage, Scanner } from "../../ports/scanner.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import { HttpClient } from "../outbound/http-client.ts";
 import { codeOf } from "../system/system-error.ts";
 import { scanLayers, type TrivyOutput } from "./scan-layers.ts";
 
@@ -43,6 +43,7 @@ const JAVA_RETRY_MS = 60 * 60_000;
 
 export class Trivy implements Scanner {
   readonly #config: TrivyConfig;
+  readonly #http = new HttpClient(process.env);
   readonly #work: string;
   readonly #cache: string;
   readonly #telemetry: Pick<Telemetry, "log">;
@@ -114,7 +115,7 @@ export class Trivy implements Scanner {
 
   async #refreshAdvisories(signal: AbortSignal): Promise<number> {
     const { server, skipDbUpdate } = this.#config;
-    if (server !== undefined) return await serverDatabaseTime(server, signal);
+    if (server !== undefined) return await serverDatabaseTime(this.#http, server, signal);
     try {
       if (skipDbUpdate !== true) await this.#download("--download-db-only", signal);
     } catch (error) {
@@ -207,13 +208,13 @@ export class Trivy implements Scanner {
   }
 }
 
-async function serverDatabaseTime(server: string, signal: AbortSignal): Promise<number> {
-  const response = await fetch(`${server.replace(/\/$/, "")}/version`, { signal }).catch((cause: unknown) => {
+async function serverDatabaseTime(http: HttpClient, server: string, signal: AbortSignal): Promise<number> {
+  const url = `${server.replace(/\/$/, "")}/version`;
+  const { status, body } = await http.get(url, { redirect: "follow", signal }).catch((cause: unknown) => {
     throw new Error(`cannot reach the Trivy server at ${new URL(server).host}`, { cause });
   });
-  const description = await response.bytes();
-  if (!response.ok) throw new Error(`the Trivy server answered ${response.status} for /version`);
-  return databaseTimeIn(description) ?? 0;
+  if (status >= 300) throw new Error(`the Trivy server answered ${status} for /version`);
+  return databaseTimeIn(body) ?? 0;
 }
 
 function describeFailure(command: string, cause: unknown): string {

@@ -1,9 +1,11 @@
 /** Real HTTP listeners on loopback, over a node whose disk and store are in memory. By default, it has no peers. */
+
 import { SimDisk, type SimDiskOptions } from "../../../cluster-sim/ports/sim-disk.ts";
 import { type Pause, SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { type Http, startHttp } from "../../../nodes/http/server/server.ts";
 import { createNode, type Node } from "../../../nodes/node.ts";
+import { HttpClient } from "../../../nodes/platform/outbound/http-client.ts";
 import { systemClock } from "../../../nodes/platform/system/system-clock.ts";
 import { systemRandom } from "../../../nodes/platform/system/system-random.ts";
 import { SystemTimers } from "../../../nodes/platform/system/system-timers.ts";
@@ -76,6 +78,7 @@ export async function listen({
   };
   const node = await createNode(parsed.config, { registry: "http://127.0.0.1:1", peer: "127.0.0.1:1" }, ports);
   const http = await startHttp({
+    httpGet: new HttpClient({}).get,
     listen: { registry: LOOPBACK, ops: LOOPBACK },
     self: node.self,
     operations: node.operations,

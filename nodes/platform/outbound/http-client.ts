@@ -1,0 +1,54 @@
+/**
+ * The node's client for webhooks, OIDC issuers and a Trivy server. It trusts Node's authorities, which include
+ * `NODE_EXTRA_CA_CERTS`. undici is loaded at the first request, because most nodes never make one.
+ */
+import type { Dispatcher } from "undici";
+import { VERSION } from "../../../shared/version.ts";
+import type { HttpGet } from "../../ports/http-get.ts";
+import { chooseProxy, type Environment } from "./choose-proxy.ts";
+
+const USER_AGENT = { "user-agent": `meridian/${VERSION}` };
+
+type Post = { readonly headers: Readonly<Record<string, string | undefined>>; readonly body: string };
+
+export class HttpClient {
+  readonly #environment: Environment;
+  #dispatcher: Promise<Dispatcher> | undefined;
+
+  constructor(environment: Environment) {
+    this.#environment = environment;
+  }
+
+  readonly get: HttpGet = async (url, options) => {
+    const { fetch } = await import("undici");
+    const headers = { ...USER_AGENT, ...options.headers };
+    const response = await fetch(url, { ...options, headers, dispatcher: await this.#open() });
+    return { status: response.status, body: new Uint8Array(await response.arrayBuffer()) };
+  };
+
+  /** Returns the status, and follows no redirect. It does without `fetch`, which refuses ports such as 10080. */
+  async post(url: string, { headers, body }: Post, signal: AbortSignal): Promise<number> {
+    const { request } = await import("undici");
+    const options = { headers: { ...USER_AGENT, ...headers }, body, signal, dispatcher: await this.#open() };
+    const response = await request(url, { ...options, method: "POST" });
+    await response.body.dump();
+    return response.statusCode;
+  }
+
+  async #open(): Promise<Dispatcher> {
+    this.#dispatcher ??= createDispatcher(this.#environment);
+    return await this.#dispatcher;
+  }
+}
+
+/** Chooses for each request, because a redirect may lead to a host with another route. */
+async function createDispatcher(environment: Environment): Promise<Dispatcher> {
+  const { Agent, ProxyAgent } = await import("undici");
+  const proxies = new Map<string, Dispatcher>();
+  return new Agent().compose((direct) => (request, handler) => {
+    const proxy = chooseProxy(new URL(request.origin ?? ""), environment);
+    if (proxy === undefined) return direct(request, handler);
+    if ("invalid" in proxy) throw new Error(`${proxy.invalid} is not the address of a proxy`);
+    return proxies.getOrInsertComputed(proxy.href, (uri) => new ProxyAgent(uri)).dispatch(request, handler);
+  });
+}

@@ -1,0 +1,58 @@
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { expect, onTestFinished, test } from "vitest";
+
+import { HttpClient } from "../../../nodes/platform/outbound/http-client.ts";
+import { openWebhookSender } from "../../../nodes/platform/outbound/webhook-sender.ts";
+import { invariant } from "../../../shared/invariant.ts";
+
+const signal = new AbortController().signal;
+const FOLLOW = { redirect: "follow", signal } as const;
+
+/** Serves as a proxy too, which answers by itself and opens no tunnel. */
+async function startServer(location?: string): Promise<{ readonly url: string; readonly seen: readonly string[] }> {
+  const seen: string[] = [];
+  const server = createServer(({ method = "", url = "" }, response) => {
+    seen.push(`${method} ${url}`);
+    if (location !== undefined) response.writeHead(302, { location });
+    response.end("hello");
+  });
+  server.on("connect", ({ url = "" }, socket) => {
+    seen.push(`CONNECT ${url}`);
+    socket.end("HTTP/1.1 403 Forbidden\r\n\r\n");
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => server.close().closeAllConnections());
+  const address = server.address();
+  invariant(typeof address === "object" && address !== null, "a listening server has a port");
+  return { url: `http://127.0.0.1:${address.port}`, seen };
+}
+
+test("a server is reached through the proxy, but one on loopback directly, also after a redirect", async () => {
+  const local = await startServer();
+  const proxy = await startServer(`${local.url}/moved`);
+  const client = new HttpClient({ HTTP_PROXY: proxy.url });
+
+  expect(await client.get("http://trivy.invalid/version", FOLLOW)).toEqual({
+    status: 200,
+    body: new TextEncoder().encode("hello"),
+  });
+  expect(await client.post(`${local.url}/hook`, { headers: {}, body: "{}" }, signal)).toBe(200);
+  expect([proxy.seen, local.seen]).toEqual([["GET http://trivy.invalid/version"], ["GET /moved", "POST /hook"]]);
+});
+
+test("a variable that names no proxy fails the request, without showing its value", async () => {
+  const client = new HttpClient({ HTTPS_PROXY: "ftp://me:secret@127.0.0.1" });
+
+  await expect(client.get("https://issuer.invalid", FOLLOW)).rejects.toMatchObject({
+    cause: { message: "HTTPS_PROXY is not the address of a proxy" },
+  });
+});
+
+test("webhooks to https use `http_proxy` if there is no other, and prefer it to `HTTP_PROXY`", async () => {
+  const [proxy, other] = [await startServer(), await startServer()];
+  const send = await openWebhookSender([], { http_proxy: proxy.url, HTTP_PROXY: other.url });
+
+  await expect(send({ url: "https://hooks.invalid", id: "1", body: "{}" }, signal)).rejects.toThrow("403");
+  expect([proxy.seen, other.seen]).toEqual([["CONNECT hooks.invalid:443"], []]);
+});
