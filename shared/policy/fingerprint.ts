@@ -1,4 +1,5 @@
 /** Tells which repositories an edit of the policy concerns, so that the others need no second look. */
+import { KeyObject } from "node:crypto";
 import { sha256 } from "../encoding/sha256.ts";
 import { compileGlob } from "../glob/glob.ts";
 import type { RepositoryName } from "../oci/reference.ts";
@@ -18,7 +19,7 @@ export type Fingerprint = { readonly global: string; readonly rules: readonly Ru
 /** Equal for sections that differ only in comments and layout. `hash` covers all of `rules`. */
 export type SectionFingerprint = { readonly hash: string; readonly rules: readonly RuleFingerprint[] };
 
-/** Takes parsed rules, which must consist of plain values, globs, maps and sets. Each list has its own first match. */
+/** Takes parsed rules, which must consist of plain values, globs, maps, sets and keys. Each list has its own first match. */
 export function fingerprintOf(...lists: readonly (readonly Rule[])[]): SectionFingerprint {
   const rules = lists.flatMap((list, index) =>
     list.map((rule) => ({ match: rule.match.pattern, hash: hashOf({ ...rule, number: index }) })),
@@ -53,8 +54,10 @@ export function matcherOf(scope: RepositoryScope): ((repo: RepositoryName) => bo
 }
 
 function hashOf(value: unknown): string {
-  const text = JSON.stringify(value, (_, part: unknown): unknown =>
-    part instanceof Map || part instanceof Set ? Array.from<unknown>(part) : part,
-  );
+  const text = JSON.stringify(value, (_, part: unknown): unknown => {
+    // A key has no fields, so all would look alike.
+    if (part instanceof KeyObject) return part.export({ type: "spki", format: "pem" });
+    return part instanceof Map || part instanceof Set ? Array.from<unknown>(part) : part;
+  });
   return sha256(Buffer.from(text)).toString("base64url", 0, 15);
 }

@@ -24,6 +24,7 @@ export function isListedAttestation({ kind, platform }: Leaf, leaves: readonly L
 /** What scans and gates ask of the metadata of one repository. */
 export class ImageReader {
   readonly repo: RepositoryName;
+  manifestsRead = 0;
   readonly #reader: MetadataReader;
   readonly #graph: RepositoryGraph;
 
@@ -34,16 +35,23 @@ export class ImageReader {
   }
 
   async manifest(digest: Digest): Promise<Manifest | undefined> {
+    this.manifestsRead += 1;
     const record = await this.#reader.manifest(this.repo, digest);
     return record === undefined ? undefined : await this.#reader.presentParts(this.repo, record);
   }
 
   async labelled(digest: Digest): Promise<Labelled | undefined> {
+    this.manifestsRead += 1;
     const record = await this.#reader.manifest(this.repo, digest);
     if (record === undefined) return undefined;
     const manifest = await this.#reader.presentParts(this.repo, record);
     const isUnknown = manifest === undefined || manifest.kind === "opaque";
     return { digest, manifest, kind: isUnknown && hasImageFields(record.bytes) ? "image" : contentKindOf(manifest) };
+  }
+
+  /** Bytes are not read through this reader. This makes a cached answer end when the blob is deleted. */
+  async dependOnBlob(digest: Digest): Promise<void> {
+    await this.#reader.register({ kind: "blob", repo: this.repo, digest });
   }
 
   async ownVerdict(digest: Digest): Promise<Verdict | undefined> {
@@ -57,7 +65,10 @@ export class ImageReader {
     return best === undefined ? own : { ...own, result: best.result };
   }
 
-  /** Returns the manifest itself, or for an index all that is below it and is no index. */
+  /**
+   * Returns the manifest itself, or for an index all that is below it and is no index. It follows what a runtime may
+   * select, not the graph's parts: those omit entries that are hosted elsewhere, and descend into unknown types.
+   */
   async leavesOf(root: Digest): Promise<readonly Leaf[]> {
     const leaves: Labelled[] = [];
     const visited = new Map<Digest, Platform | undefined>([[root, undefined]]);

@@ -4,7 +4,7 @@ import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference } from "../../../shared/oci/reference.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { LAZY, THREE, tag } from "../placement/placing.ts";
 import { addScanner, pushImage, REPO, SCAN_MS, scanAt } from "./scanning-cluster.ts";
 
@@ -80,4 +80,38 @@ test("the pull operations refuse blocked content, also what they have cached", a
   expect(cached()).toEqual([undefined, undefined]);
   for (const read of reads) await expect(read()).rejects.toMatchObject({ code: "DENIED" });
   expect(cached()).toEqual([undefined, undefined]);
+});
+
+async function signedAndPulled() {
+  const [cluster, signer] = [await BlobCluster.start(["eu-1"]), new Signer()];
+  const eu = cluster.at("eu-1");
+  const security = [{ match: "**", signedBy: [signer.publicKey] }];
+  await cluster.apply({ security });
+  const digest = await pushImage(eu);
+  const [signature, parts] = signer.sign(digest);
+  for (const { bytes } of parts) await eu.upload(REPO, bytes);
+  await tag(eu, `${REPO}:${signatureTag(digest)}`, signature.bytes);
+  await eu.run(async ({ pullManifest }) => await pullManifest.run(REPO, parseReference(digest)));
+  return { cluster, eu, security, digest, payload: parseDigest(parts[1].digest) };
+}
+
+test("a cached decision outlasts an edit of another section", async () => {
+  const { cluster, eu, security, digest } = await signedAndPulled();
+  await cluster.apply({ security, immutable: [{ match: "other/**" }] });
+
+  expect(eu.node.operations.pullManifest.getCached(REPO, parseReference(digest))).toMatchObject({ digest });
+});
+
+test("a cached decision ends when the key is replaced", async () => {
+  const { cluster, eu, digest } = await signedAndPulled();
+  await cluster.apply({ security: [{ match: "**", signedBy: [new Signer().publicKey] }] });
+
+  expect((await scanAt(eu, digest)).gate?.reason).toContain("no valid cosign signature");
+});
+
+test("a cached decision ends when the signature's blob is deleted", async () => {
+  const { eu, digest, payload } = await signedAndPulled();
+  await eu.run(async ({ deleteBlob }) => await deleteBlob.run({ repo: REPO, digest: payload, actor: "test" }, SIGNAL));
+
+  expect((await scanAt(eu, digest)).gate?.reason).toContain("the image's signature cannot be read");
 });

@@ -29,6 +29,7 @@ export async function checkSignatures(
   const subjects = new Set([digest]);
   for (const subject of subjects) {
     for await (const layer of signatureLayersOf(images, subject)) {
+      await images.dependOnBlob(layer.digest);
       try {
         const bytes = await content.bytes(images.repo, layer.digest, SIGNATURE_BYTES_MAX, signal);
         if (await signs(layer, bytes, subject, keys)) return undefined;

@@ -1,11 +1,14 @@
 /**
  * Enforces the policy's `security` section on the reads of clients. Each node decides by itself, from replicated
- * metadata. A decision is cached until a row that it was made from changes, or the policy, or the day (exceptions expire).
+ * metadata. A decision is cached until a row that it was made from changes, or the day (exceptions expire), or
+ * that section, or a `never`, which can put a signature out of reach.
  */
+
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../../shared/policy/evaluate.ts";
-import { expectKnown, type PolicyView } from "../../../../shared/policy/policy.ts";
+import { fingerprintOf } from "../../../../shared/policy/fingerprint.ts";
+import { expectKnown, type Policy, type PolicyView } from "../../../../shared/policy/policy.ts";
 import { dayOf } from "../../../../shared/policy/sections/security.ts";
 import { within } from "../../../cluster/runtime/deadline.ts";
 import type { BlobContent } from "../../../cluster/scanning/blob-content.ts";
@@ -18,15 +21,16 @@ import { checkBlob, checkManifest } from "./check-rules.ts";
 import { refusalOf, type Violation } from "./violation.ts";
 
 const CHECKS = { manifest: checkManifest, blob: checkBlob };
-const CACHE = { bytesMax: 32 * 1024 * 1024, bytesOf: () => 1024 };
+/** The cache also holds the keys of the rows that were read, which for a blocked base layer are those of many images. */
+const CACHE = { bytesMax: 32 * 1024 * 1024, bytesOf: ({ manifestsRead }: Decision) => 512 * (1 + manifestsRead) };
 export const SIGNATURE_FETCH_MS_MAX = 10_000;
 
 type Part = keyof typeof CHECKS;
-type Decision = { readonly violation: Violation | undefined };
+type Decision = { readonly violation: Violation | undefined; readonly manifestsRead: number };
 
 type GateDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly rows: RowSource;
-  readonly policy: Pick<PolicyView, "current" | "revision">;
+  readonly policy: Pick<PolicyView, "current">;
   readonly content: BlobContent;
   readonly classifier: Classifier;
 };
@@ -34,6 +38,7 @@ type GateDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
 export class Gate {
   readonly #deps: GateDeps;
   readonly #decisions: QueryCache<Decision>;
+  readonly #fingerprints = new WeakMap<Policy, string>();
 
   constructor(deps: GateDeps) {
     this.#deps = deps;
@@ -63,7 +68,9 @@ export class Gate {
         async (signal) => await CHECKS[part]({ ...context, signal }, digest),
       );
       // No row changes when the holder of a signature comes back.
-      return found?.reason === "unverified" ? undefined : { violation: found };
+      return found?.reason === "unverified"
+        ? undefined
+        : { violation: found, manifestsRead: context.images.manifestsRead };
     });
     return cached?.violation ?? found;
   }
@@ -76,6 +83,10 @@ export class Gate {
   }
 
   #keyOf(part: Part, repo: RepositoryName, digest: Digest): string {
-    return `${this.#deps.policy.revision()} ${dayOf(this.#deps.clock.wallMs())} ${part} ${repo}@${digest}`;
+    const rules = this.#fingerprints.getOrInsertComputed(
+      this.#deps.policy.current(),
+      ({ neverRules, security }) => fingerprintOf(neverRules, ...security).hash,
+    );
+    return `${rules} ${dayOf(this.#deps.clock.wallMs())} ${part} ${repo}@${digest}`;
   }
 }
