@@ -94,6 +94,7 @@ export type Tunables = Pick<MetadataDeps, "opLogOpsMax" | "read"> & {
   readonly protocol?: NodeInfo["protocol"];
   readonly blobInlineBytesMax?: number;
   readonly auditPeriodMs?: number;
+  readonly windowScans?: number;
   /** Makes a new data directory count as one from a release without policies. */
   readonly isUpgraded?: boolean;
 };
@@ -117,7 +118,6 @@ export async function createNode(
     parts.audit,
     parts.rollbackCheck,
     workers,
-    parts.security,
     parts.retention,
     parts.fetchBlob,
     parts.gc,
@@ -195,6 +195,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
     metadata,
     blobs,
     uploads,
+    windowScans: tunables.windowScans,
     store: new StoredView(kv),
     workers: new Workers(ports),
   };

@@ -1,5 +1,6 @@
-/** Derives the outstanding work from the metadata, so that there is no stored queue to lose or to hand over. */
+/** Derives the outstanding work from the metadata, so that no node has to hand a queue over. */
 
+import { type Backoff, backoffMs } from "../../../shared/backoff.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { mayBeImage } from "../../../shared/security/content-kind.ts";
@@ -8,8 +9,7 @@ import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { ImageReader } from "./image-reader.ts";
 import { isSettled } from "./shared-results.ts";
 
-const RETRY_MS_MIN = 10_000;
-const RETRY_MS_MAX = 6 * 60 * 60_000;
+const RETRY: Backoff = { firstMs: 10_000, maxMs: 6 * 60 * 60_000 };
 
 export type ScanJob = ManifestName & {
   /** `forget`: the image was deleted, and its verdict and reports follow it. */
@@ -17,8 +17,9 @@ export type ScanJob = ManifestName & {
   readonly pushedIn: string;
   readonly failures: number;
   readonly notBeforeMs: number;
-  /** Higher goes first. First scans go before repeated ones, and the latest push first: somebody is waiting for it. */
-  readonly priority: number;
+  readonly pushedMs: number;
+  /** `undefined` before the first scan. */
+  readonly lastTriedMs: number | undefined;
 };
 
 /** `databaseMs` is when this node's database was built. An older database never replaces the result of a newer one. */
@@ -38,7 +39,8 @@ export async function jobFor(
     pushedIn: written.author.region,
     failures: 0,
     notBeforeMs: 0,
-    priority: 0,
+    pushedMs: wallMsOf(written.hlc),
+    lastTriedMs: 0,
   };
   if (written.value.kind !== "manifest") return verdict === undefined ? undefined : { ...job, kind: "forget" };
 
@@ -46,14 +48,12 @@ export async function jobFor(
   if (await isSettled(reader, job, databaseMs)) return undefined;
   const labelled = await images.labelled(digest);
   if (labelled?.kind !== "image" && !mayBeImage(labelled?.manifest)) return undefined;
-  const pushedMs = wallMsOf(written.hlc);
   const isFirst = result === undefined || result.isInherited === true;
-  if (failure === undefined) return isFirst ? { ...job, priority: pushedMs } : job;
-
-  const backoffMs = Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** (failure.attempts - 1));
+  if (failure === undefined) return { ...job, lastTriedMs: isFirst ? undefined : result.atMs };
   return {
     ...job,
     failures: failure.attempts,
-    notBeforeMs: failure.databaseMs < databaseMs ? 0 : failure.atMs + backoffMs,
+    notBeforeMs: failure.databaseMs < databaseMs ? 0 : failure.atMs + backoffMs(RETRY, failure.attempts),
+    lastTriedMs: failure.atMs,
   };
 }

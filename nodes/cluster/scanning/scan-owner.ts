@@ -31,7 +31,7 @@ export function scanOrder(
   image: { readonly digest: Digest; readonly pushedIn: string; readonly failures: number },
 ): readonly NodeId[] {
   const alive = scanners.filter(({ status }) => status === "alive");
-  const nodes = ownersOf({ kind: "scan", ...image }, alive);
+  const nodes = ownersOf({ ...image, kind: "scan" }, alive);
   const first = image.failures % Math.max(1, nodes.length);
   return [...nodes.slice(first), ...nodes.slice(0, first)];
 }

@@ -1,133 +1,189 @@
-/** Holds each outstanding scan until it is due on this node, and runs a few at a time. */
-import PQueue from "p-queue";
+/**
+ * Runs the scans that are due on this node, a few at a time. It holds a window of the outstanding ones: the most urgent
+ * of those that are due, and the next to become due. When the turn of one outside it comes, it has all offered again.
+ */
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
+import type { ClusterMember } from "../../../shared/cluster/member.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import type { PolicyView } from "../../../shared/policy/policy.ts";
-import type { Timer } from "../../ports/timers.ts";
+import { fingerprintOf } from "../../../shared/policy/fingerprint.ts";
+import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { formatManifestName } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
+import type { Subscription } from "../images/subscription.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
 import { isStaying } from "../placement/keep-promises.ts";
+import { Notifier } from "../runtime/notifier.ts";
 import { Tasks } from "../runtime/tasks.ts";
+import type { Progress, Worker } from "../runtime/worker.ts";
 import { type Database, PROTOCOL_WITH_GAPS, type ScanImageDeps, scanImage } from "./scan-image.ts";
 import { jobFor, type ScanJob } from "./scan-job.ts";
-import { scannersFor, scanOrder } from "./scan-owner.ts";
+import { hasScanner, scannersFor, scanOrder } from "./scan-owner.ts";
+import { Shortlist } from "./shortlist.ts";
 
 /** An owner may be alive and yet not scan, as with a full disk. The next in order waits for this many timeouts. */
 const TAKEOVER_TIMEOUTS = 3;
 const RETRY_MS = 30_000;
-const COPY_WAIT_MS = 250;
-const TIMER_MS_MAX = 24 * 60 * 60_000;
+export const POLL_PERIOD_MS = 1_000;
+/** This many scans pay for one pass over the pending set. */
+const WINDOW_SCANS = 4_096;
 
-export type ScanQueueDeps = ScanImageDeps & { readonly policy: PolicyView; readonly concurrency: number };
+export type ScanQueueDeps = ScanImageDeps & {
+  readonly policy: PolicyView;
+  readonly concurrency: number;
+  readonly windowScans: number | undefined;
+};
 
-type Waiting = { readonly sinceMs: number; readonly timer: Timer };
-type DueScan = { readonly job: ScanJob; readonly delayMs: number };
+/** `rank` is this node's place among the scanners; `sinceMs` is when the job entered the window. */
+type PlannedScan = { readonly job: ScanJob; readonly rank: number; readonly sinceMs: number; readonly dueMs: number };
 
-export class ScanQueue {
-  database: Database = { builtMs: 0 };
+export class ScanQueue implements Worker {
+  readonly name = "scanner";
+  /** Lets the verdicts arrive that others have made while this node was down. */
+  readonly startDelayMs = 1_000;
   readonly #deps: ScanQueueDeps;
-  readonly #signal: AbortSignal;
-  readonly #queue: PQueue;
+  readonly #source: Subscription;
+  readonly #due: Shortlist<PlannedScan>;
+  readonly #waiting: Shortlist<PlannedScan>;
+  /** Names by digest. A copy in another repository waits, and then takes over the result. */
+  readonly #running = new Map<string, string>();
   readonly #tasks = new Tasks();
-  readonly #waiting = new Map<string, Waiting>();
-  /** Includes those that run. */
-  readonly #queued = new Set<string>();
-  /** Digests. A copy in another repository waits, and then takes over the result. */
-  readonly #scanning = new Set<string>();
+  readonly #changed = new Notifier();
+  readonly #neverHashes = new WeakMap<Policy, string>();
+  #database: Database = { builtMs: 0 };
+  #isPaused = true;
+  #plannedFor = "";
 
-  constructor(deps: ScanQueueDeps, signal: AbortSignal) {
+  constructor(deps: ScanQueueDeps, source: Subscription) {
     this.#deps = deps;
-    this.#signal = signal;
-    this.#queue = new PQueue({ concurrency: deps.concurrency });
+    this.#source = source;
+    this.#due = new Shortlist(deps.windowScans ?? WINDOW_SCANS);
+    this.#waiting = new Shortlist(deps.windowScans ?? WINDOW_SCANS);
   }
 
-  /** Schedules the manifest if it needs work, and drops it if it no longer does. */
-  async consider(name: ManifestName): Promise<void> {
+  get database(): Database {
+    return this.#database;
+  }
+
+  /** Replaces what was planned for the manifest. */
+  offer(name: ManifestName, job: ScanJob | undefined): void {
     const key = formatManifestName(name);
-    const sinceMs = this.#waiting.get(key)?.sinceMs ?? this.#deps.clock.wallMs();
-    const due = await this.#dueScanOf(name, sinceMs);
-    if (!this.#queued.has(key)) this.#schedule(key, due, sinceMs);
+    const planned = job && this.#plan(job, this.#find(key)?.sinceMs ?? this.#deps.clock.wallMs());
+    this.#due.delete(key);
+    this.#waiting.delete(key);
+    if (planned !== undefined) this.#keep(planned);
   }
 
-  /** Runs `work` while no scan does. */
-  async exclusively<Result>(work: () => Promise<Result>): Promise<Result> {
-    this.#queue.pause();
-    try {
-      await this.#queue.onPendingZero();
-      return await work();
-    } finally {
-      this.#queue.start();
+  wake(): void {
+    this.#changed.notify();
+  }
+
+  /** No scan runs meanwhile, because a download replaces the files that scans read. */
+  async replaceDatabase(download: () => Promise<Database>): Promise<Database> {
+    this.#isPaused = true;
+    await this.#tasks.ended();
+    this.#database = await download();
+    this.#isPaused = false;
+    this.wake();
+    return this.#database;
+  }
+
+  /** Beyond the window this includes scans that other nodes are first in line for. */
+  backlog(): number {
+    const due = this.#due.size - [...this.#running.values()].filter((key) => this.#due.get(key) !== undefined).length;
+    const stored = this.#source.pending.storedSize - this.#waiting.size - this.#running.size;
+    return this.#due.hasDropped() ? Math.max(due, stored) : due;
+  }
+
+  async work(signal: AbortSignal): Promise<Progress> {
+    const { metadata, clock, telemetry, concurrency } = this.#deps;
+    this.#refreshScanners();
+    for (const planned of this.#waiting.upTo(clock.wallMs())) this.#keep(planned);
+    while (this.#running.size < concurrency && !this.#isPaused && isStaying(metadata)) {
+      const next = this.#due.first(({ job }) => !this.#running.has(job.digest));
+      if (next === undefined) break;
+      this.#tasks.begin(async () => await this.#run(next.item, signal));
     }
+    telemetry.set("meridian_scans_queued", NO_LABELS, this.backlog());
+    if (this.#due.hasDropped(this.#due.first()?.order) || this.#waiting.hasDropped(clock.wallMs())) this.#refill();
+    return "idle";
   }
 
-  /** The signal must have aborted. */
-  async stop(): Promise<void> {
-    for (const { timer } of this.#waiting.values()) timer.cancel();
+  async waitForWork(signal: AbortSignal): Promise<void> {
+    await this.#changed.nextWithin(this.#deps.timers, POLL_PERIOD_MS, signal);
+  }
+
+  async close(): Promise<void> {
     await this.#tasks.ended();
   }
 
-  async #dueScanOf(name: ManifestName, sinceMs: number): Promise<DueScan | undefined> {
-    const { metadata, membership, policy, clock, timeoutMs } = this.#deps;
-    const job = await jobFor(metadata.reader, name, this.database.builtMs);
-    if (job === undefined || outdatedMembers(this.#deps).length > 0) return undefined;
-    // What an older release scans has to be scanned again, so its turn is not waited for.
-    const older = outdatedMembers(this.#deps, PROTOCOL_WITH_GAPS).map((member) => member.name);
-    const scanners = scannersFor(membership.members(), policy.current(), name.repo);
-    const rank = scanOrder(
-      scanners.filter(({ node }) => !older.includes(node)),
-      job,
-    ).indexOf(metadata.self.node);
-    if (rank < 0) return undefined;
-    const dueMs = Math.max(sinceMs, job.notBeforeMs) + rank * TAKEOVER_TIMEOUTS * timeoutMs;
-    return { job, delayMs: Math.max(isStaying(metadata) ? 0 : RETRY_MS, Math.ceil(dueMs - clock.wallMs())) };
-  }
-
-  #schedule(key: string, due: DueScan | undefined, sinceMs: number): void {
-    this.#waiting.get(key)?.timer.cancel();
-    this.#waiting.delete(key);
-    if (due === undefined || this.#signal.aborted) return;
-    const timer = this.#deps.timers.after(Math.min(TIMER_MS_MAX, due.delayMs), () => {
-      this.#queued.add(key);
-      const run = async (): Promise<void> => await this.#run(key, due.job, sinceMs);
-      this.#tasks.begin(async () => await this.#queue.add(run, { priority: due.job.priority }));
-      this.#reportSize();
-    });
-    this.#waiting.set(key, { sinceMs, timer });
-  }
-
-  async #run(key: string, job: ScanJob, sinceMs: number): Promise<void> {
-    this.#reportSize();
-    let due: DueScan | undefined;
+  /** A scan that ends changes the verdict, for which the feed offers the manifest again. */
+  async #run(taken: PlannedScan, signal: AbortSignal): Promise<void> {
+    const { metadata, verdicts, clock, telemetry } = this.#deps;
+    const key = formatManifestName(taken.job);
+    this.#due.delete(key);
+    this.#running.set(taken.job.digest, key);
+    let later: PlannedScan | undefined;
     try {
-      this.#signal.throwIfAborted();
       // Another node may have done it while it was queued.
-      due = await this.#dueScanOf(job, sinceMs);
-      if (due?.delayMs === 0 && this.#scanning.has(job.digest)) due = { job, delayMs: COPY_WAIT_MS };
-      if (due?.delayMs === 0) {
-        if (due.job.kind === "forget") await this.#deps.verdicts.forget(job);
-        else await this.#scan(job);
-        due = await this.#dueScanOf(job, sinceMs);
-      }
+      const job = await jobFor(metadata.reader, taken.job, this.#database.builtMs);
+      const planned = job && this.#plan(job, taken.sinceMs);
+      if (planned === undefined || planned.dueMs > clock.wallMs()) later = planned;
+      else if (planned.job.kind === "forget") await verdicts.forget(planned.job);
+      else await scanImage(this.#deps, planned.job, this.#database, signal);
     } catch (error) {
       if (error instanceof InvariantError) throw error;
-      if (!this.#signal.aborted) this.#deps.telemetry.log("warn", "a scan is put off", { image: key, error });
-      due = { job, delayMs: RETRY_MS };
+      if (!signal.aborted) telemetry.log("warn", "a scan is put off", { image: key, error });
+      later = { ...taken, dueMs: clock.wallMs() + RETRY_MS };
     }
-    this.#queued.delete(key);
-    this.#schedule(key, due, sinceMs);
+    if (later !== undefined && this.#find(key) === undefined) this.#keep(later);
+    this.#running.delete(taken.job.digest);
+    this.wake();
   }
 
-  async #scan(job: ScanJob): Promise<void> {
-    this.#scanning.add(job.digest);
-    try {
-      await scanImage(this.#deps, job, this.database, this.#signal);
-    } finally {
-      this.#scanning.delete(job.digest);
-    }
+  #plan(job: ScanJob, sinceMs: number): PlannedScan | undefined {
+    const { metadata, policy, timeoutMs } = this.#deps;
+    const scanners = scannersFor(this.#refreshScanners(), policy.current(), job.repo);
+    const rank = scanOrder(scanners, job).indexOf(metadata.self.node);
+    const takeoverMs = Math.max(sinceMs, job.notBeforeMs) + rank * TAKEOVER_TIMEOUTS * timeoutMs;
+    return rank < 0 ? undefined : { job, rank, sinceMs, dueMs: rank === 0 ? job.notBeforeMs : takeoverMs };
   }
 
-  #reportSize(): void {
-    this.#deps.telemetry.set("meridian_scans_queued", NO_LABELS, this.#queue.size);
+  /** Returns the members that take turns. Has all scans planned again if anything that plans rest on has changed. */
+  #refreshScanners(): readonly ClusterMember[] {
+    const { membership, policy } = this.#deps;
+    const members = outdatedMembers(this.#deps).length > 0 ? [] : membership.members();
+    // What an older release scans has to be scanned again, so its turn is not waited for.
+    const older = new Set(outdatedMembers(this.#deps, PROTOCOL_WITH_GAPS).map(({ name }) => name));
+    const scanners = members.filter((one) => hasScanner(one) && one.status === "alive" && !older.has(one.node));
+    const never = this.#neverHashes.getOrInsertComputed(policy.current(), (one) => fingerprintOf(one.neverRules).hash);
+    const inputs = [this.#database.builtMs, never, ...scanners.map(({ node }) => node)].join();
+    if (inputs !== this.#plannedFor) this.#refill();
+    this.#plannedFor = inputs;
+    return scanners;
   }
+
+  #refill(): void {
+    this.#due.forgetDropped();
+    this.#waiting.forgetDropped();
+    this.#source.revisit();
+  }
+
+  #find(key: string): PlannedScan | undefined {
+    return this.#due.get(key) ?? this.#waiting.get(key);
+  }
+
+  #keep(planned: PlannedScan): void {
+    const key = formatManifestName(planned.job);
+    this.#waiting.delete(key);
+    if (planned.dueMs > this.#deps.clock.wallMs()) this.#waiting.set(key, planned, planned.dueMs);
+    else this.#due.set(key, planned, orderOf(planned));
+  }
+}
+
+/**
+ * First scans lead, the latest push first: somebody is waiting for it. Then come this node's own repeated scans, and
+ * then those that it takes over. The longest untried goes first, so that frequent databases starve no image.
+ */
+function orderOf({ job: { pushedMs, lastTriedMs }, rank }: PlannedScan): number {
+  return lastTriedMs === undefined ? -pushedMs : lastTriedMs * (rank + 1);
 }

@@ -1,135 +1,134 @@
 /**
- * Feeds the scan queue of a node that has a scanner. It follows the manifests and verdicts that change, and passes over
- * all manifests at start and whenever the database, the policy or the set of scanners has changed.
+ * Follows the image feed on a node that has a scanner, and keeps its database fresh. A manifest is pending until its
+ * verdict is settled, whichever node is to scan it. So only a new database or a changed `never` calls for a sweep.
  */
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
-import { decodeKey } from "../../../shared/crdt/change.ts";
-import { InvariantError } from "../../../shared/invariant.ts";
+import { isSupported } from "../../../shared/oci/descriptor.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
-import { imageOfVerdict, VERDICTS } from "../../../shared/security/verdict.ts";
-import { DirtyManifests } from "../../storage/images/image-changes.ts";
-import { manifestNames } from "../../storage/images/manifest-names.ts";
+import { isNever } from "../../../shared/policy/evaluate.ts";
+import { type Fingerprint, fingerprintOf } from "../../../shared/policy/fingerprint.ts";
+import { TRIVY_REPORT } from "../../../shared/security/content-kind.ts";
+import { distinct } from "../../storage/images/images.ts";
+import type { ManifestName } from "../../storage/images/repository-graph.ts";
+import type { ImageFeed } from "../images/image-feed.ts";
+import type { FeedPage } from "../images/subscriber.ts";
+import type { Subscription } from "../images/subscription.ts";
 import type { Membership } from "../membership/membership.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
-import { within } from "../runtime/deadline.ts";
-import { Notifier } from "../runtime/notifier.ts";
-import { Tasks } from "../runtime/tasks.ts";
+import { pause, within } from "../runtime/deadline.ts";
+import type { Progress, Workers } from "../runtime/worker.ts";
+import { ImageReader } from "./image-reader.ts";
 import type { Database } from "./scan-image.ts";
-import { hasScanner, SCANNER_FEATURE } from "./scan-owner.ts";
-import { ScanQueue, type ScanQueueDeps } from "./scan-queue.ts";
+import { jobFor } from "./scan-job.ts";
+import { SCANNER_FEATURE } from "./scan-owner.ts";
+import { POLL_PERIOD_MS, ScanQueue, type ScanQueueDeps } from "./scan-queue.ts";
 
-const POLL_PERIOD_MS = 1_000;
+const BATCH_MS = 20;
 const RETRY_MS = 30_000;
 const DOWNLOAD_MS_MAX = 15 * 60_000;
 
 type ScanWatcherDeps = ScanQueueDeps & {
+  readonly feed: ImageFeed;
   readonly membership: Pick<Membership, "addFeature">;
   readonly refreshMs: number;
 };
 
 export class ScanWatcher {
   readonly #deps: ScanWatcherDeps;
+  readonly #subscription: Subscription;
   readonly #queue: ScanQueue;
-  readonly #dirty = new DirtyManifests();
-  readonly #changed = new Notifier();
-  readonly #refreshNeeded = new Notifier();
-  readonly #tasks = new Tasks();
-  readonly #stopping = new AbortController();
-  #sweptFor: string | undefined;
+  /** When the last usable database was built. It outlasts a restart and an outage, so that neither causes a sweep. */
+  #lastBuiltMs: number | undefined;
+  #isAnnounced = false;
 
   constructor(deps: ScanWatcherDeps) {
     this.#deps = deps;
-    this.#queue = new ScanQueue(deps, this.#stopping.signal);
-  }
-
-  start(): void {
-    const { metadata, membership } = this.#deps;
-    membership.addFeature(SCANNER_FEATURE);
-    metadata.rowSource().onWritten((rows) => this.#dirty.addWritten(rows));
-    metadata.onReplaced(({ scope, key }) => {
-      const image = scope === VERDICTS.name ? imageOfVerdict(decodeKey(key)) : undefined;
-      if (image !== undefined) this.#dirty.add(image);
+    this.#subscription = deps.feed.subscribe({
+      name: "scans",
+      batchMs: BATCH_MS,
+      fingerprint: () => this.#fingerprint(),
+      hasRoom: () => outdatedMembers(deps).length === 0,
+      handle: async (page) => await this.#handle(page),
     });
-    metadata.onCommitted(() => {
-      if (!this.#dirty.isEmpty) this.#changed.notify();
+    this.#queue = new ScanQueue(deps, this.#subscription);
+    const { fingerprint } = this.#subscription.cursor;
+    this.#lastBuiltMs = fingerprint && Number(fingerprint.global);
+  }
+
+  addTo(workers: Pick<Workers, "add">): void {
+    const { scanner, timers, refreshMs } = this.#deps;
+    workers.add({
+      name: "scanner-database",
+      retry: { firstMs: Math.min(refreshMs, RETRY_MS), maxMs: Math.min(refreshMs, RETRY_MS) },
+      work: async (signal) => await this.#refreshDatabase(signal),
+      waitForWork: async (signal) => {
+        for (let leftMs = refreshMs; leftMs > 0 && !signal.aborted; leftMs -= POLL_PERIOD_MS) {
+          await pause(timers, Math.min(leftMs, POLL_PERIOD_MS), signal);
+          if (scanner.needsRefresh()) return;
+        }
+      },
     });
-    this.#tasks.begin(async () => await this.#keepDatabaseFresh());
-    this.#tasks.begin(async () => await this.#watch());
+    workers.add(this.#queue);
+    workers.add(this.#subscription);
   }
 
-  async stop(): Promise<void> {
-    this.#stopping.abort(new Error("the node is shutting down"));
-    await Promise.all([this.#queue.stop(), this.#tasks.ended()]);
+  #fingerprint(): Fingerprint | "paused" {
+    if (this.#lastBuiltMs === undefined) return "paused";
+    return { global: `${this.#lastBuiltMs}`, rules: fingerprintOf(this.#deps.policy.current().neverRules).rules };
   }
 
-  async #keepDatabaseFresh(): Promise<void> {
-    const { timers, refreshMs } = this.#deps;
-    const { signal } = this.#stopping;
-    while (!signal.aborted) {
-      // A download replaces the files that scans read.
-      await this.#queue.exclusively(async () => {
-        this.#queue.database = await this.#refreshDatabase();
-      });
-      this.#changed.notify();
-      const pauseMs = this.#queue.database.problem === undefined ? refreshMs : Math.min(refreshMs, RETRY_MS);
-      await this.#refreshNeeded.nextWithin(timers, pauseMs, signal);
+  async #handle({ source, names, changes }: FeedPage): Promise<void> {
+    const judged = changes.flatMap(({ kind, repo, digest }) => (kind === "verdict" ? [{ repo, digest }] : []));
+    for (const name of distinct([...names, ...judged])) {
+      await this.#consider(name);
+      if (source === "sweep") await this.#considerDeletedSubject(name);
+    }
+    this.#queue.wake();
+  }
+
+  async #consider(name: ManifestName): Promise<void> {
+    const { metadata, policy } = this.#deps;
+    const isBarred = isNever(policy.current(), name.repo, metadata.self.region);
+    const job = isBarred ? undefined : await jobFor(metadata.reader, name, this.#lastBuiltMs ?? 0);
+    if (job === undefined) this.#subscription.pending.delete(name);
+    else this.#subscription.pending.add(name);
+    // Without a database a first scan fails, which tells its user why, and a repeated one waits.
+    const isOutage = job !== undefined && this.#queue.database.problem !== undefined;
+    this.#queue.offer(name, isOutage ? await jobFor(metadata.reader, name, 0) : job);
+  }
+
+  /** Sweeps leave out deleted images. One that was deleted while no scanner watched is found by its report. */
+  async #considerDeletedSubject({ repo, digest }: ManifestName): Promise<void> {
+    const { reader } = this.#deps.metadata;
+    const manifest = await new ImageReader(reader, repo).manifest(digest);
+    const subject = manifest?.artifactType === TRIVY_REPORT ? manifest.subject : undefined;
+    if (subject === undefined || !isSupported(subject)) return;
+    if ((await reader.manifestLink(repo, subject.digest)) === undefined) {
+      await this.#consider({ repo, digest: subject.digest });
     }
   }
 
-  async #refreshDatabase(): Promise<Database> {
+  async #refreshDatabase(signal: AbortSignal): Promise<Progress> {
+    if (!this.#isAnnounced) this.#deps.membership.addFeature(SCANNER_FEATURE);
+    this.#isAnnounced = true;
+    const { builtMs, problem } = await this.#queue.replaceDatabase(async () => await this.#download(signal));
+    if (problem === undefined || this.#lastBuiltMs === undefined) this.#lastBuiltMs = builtMs;
+    this.#subscription.wake();
+    if (problem !== undefined) throw new Error(problem);
+    return "idle";
+  }
+
+  async #download(signal: AbortSignal): Promise<Database> {
     const { scanner, timers, telemetry } = this.#deps;
-    const { signal } = this.#stopping;
     try {
-      const builtMs = await within(
-        timers,
-        DOWNLOAD_MS_MAX,
-        async (limit) => await scanner.refreshDatabase(limit),
-        signal,
-      );
+      const refresh = async (limit: AbortSignal): Promise<number> => await scanner.refreshDatabase(limit);
+      const builtMs = await within(timers, DOWNLOAD_MS_MAX, refresh, signal);
       telemetry.set("meridian_scanner_database_timestamp_seconds", NO_LABELS, builtMs / 1000);
       return { builtMs };
     } catch (cause) {
       const problem = messageOf(cause);
       if (!signal.aborted) telemetry.log("error", "the scanner has no vulnerability database", { problem });
       return { builtMs: 0, problem };
-    }
-  }
-
-  async #watch(): Promise<void> {
-    const { timers, telemetry } = this.#deps;
-    const { signal } = this.#stopping;
-    while (!signal.aborted) {
-      try {
-        if (this.#deps.scanner.needsRefresh()) this.#refreshNeeded.notify();
-        await this.#considerChanges();
-        await this.#changed.nextWithin(timers, POLL_PERIOD_MS, signal);
-      } catch (error) {
-        if (error instanceof InvariantError) throw error;
-        telemetry.log("warn", "cannot look for images to scan", { error });
-        this.#dirty.addAll();
-        await new Notifier().nextWithin(timers, RETRY_MS, signal);
-      }
-    }
-  }
-
-  async #considerChanges(): Promise<void> {
-    const { metadata, membership, policy } = this.#deps;
-    const scanners = membership.members().filter((member) => hasScanner(member) && member.status === "alive");
-    const inputs = [
-      this.#queue.database.builtMs,
-      policy.revision(),
-      outdatedMembers(this.#deps).length,
-      ...scanners.map(({ node }) => node),
-    ].join();
-    const changed = this.#dirty.take();
-    if (changed !== "all" && inputs === this.#sweptFor) {
-      for (const name of changed) await this.#queue.consider(name);
-      return;
-    }
-    this.#sweptFor = inputs;
-    for await (const name of manifestNames(metadata.reader.view)) {
-      if (this.#stopping.signal.aborted) return;
-      await this.#queue.consider(name);
     }
   }
 }

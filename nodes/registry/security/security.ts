@@ -1,10 +1,13 @@
 /** Wires the gate, which every node has, and the scanning of those that have a scanner. See docs/scanning.md. */
+
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { millisecondsOf } from "../../../shared/yaml/fields.ts";
+import type { ImageFeed } from "../../cluster/images/image-feed.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import type { PeerDirectory } from "../../cluster/membership/peer-directory.ts";
+import type { Workers } from "../../cluster/runtime/worker.ts";
 import { BlobContent } from "../../cluster/scanning/blob-content.ts";
 import { Classifier } from "../../cluster/scanning/classifier.ts";
 import { ScanWatcher } from "../../cluster/scanning/scan-watcher.ts";
@@ -23,12 +26,14 @@ type SecurityDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "scanner"> & 
   readonly policy: PolicyView;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
+  readonly feed: ImageFeed;
+  readonly workers: Workers;
+  readonly windowScans: number | undefined;
 };
 
 export class Security {
   readonly gate: Gate;
   readonly describeScan: DescribeScan;
-  readonly #watcher: ScanWatcher | undefined;
 
   constructor(deps: SecurityDeps) {
     const { config, metadata, pushBlob, transfers, scanner } = deps;
@@ -41,21 +46,13 @@ export class Security {
     invariant(scanner !== undefined, "a node that is configured to scan has a scanner");
     const { concurrency, timeout, refresh } = config.scanner;
     const limits = { concurrency, timeoutMs: millisecondsOf(timeout), refreshMs: millisecondsOf(refresh) };
-    this.#watcher = new ScanWatcher({
+    new ScanWatcher({
       ...deps,
       ...limits,
       scanner,
       content,
       classifier,
       verdicts: new VerdictStore({ metadata, pushBlob }),
-    });
-  }
-
-  start(): void {
-    this.#watcher?.start();
-  }
-
-  async stop(): Promise<void> {
-    await this.#watcher?.stop();
+    }).addTo(deps.workers);
   }
 }

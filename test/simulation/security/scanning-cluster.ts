@@ -1,5 +1,7 @@
 /** Simulated nodes whose scanner takes simulated time, reads every layer, and finds what its database lists. */
+
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
+import type { Tunables } from "../../../nodes/node.ts";
 import type { ImageScan, SbomScan, ScannedImage, Scanner } from "../../../nodes/ports/scanner.ts";
 import type { ScanGap, ScanJson } from "../../../shared/api/scans.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -18,6 +20,8 @@ export class SimScanner implements Scanner {
   readonly gaps: ScanGap[] = [];
   severity = "HIGH";
   refreshMs = 0;
+  rescanMs = 0;
+  hasDatabase = true;
   isBroken = false;
   readonly #timers: SimTimers;
 
@@ -27,6 +31,7 @@ export class SimScanner implements Scanner {
 
   async refreshDatabase(signal: AbortSignal): Promise<number> {
     await this.#timers.sleep(this.refreshMs, signal);
+    if (!this.hasDatabase) throw new Error("the server is down");
     return this.advisories.length;
   }
 
@@ -40,10 +45,15 @@ export class SimScanner implements Scanner {
     this.read.push(manifest.digest);
     // As with Trivy, no two SBOMs are alike.
     const sbom = Buffer.from(`${manifest.digest} ${this.read.length}`);
-    return { ...(await this.scanSbom()), sbom, sbomSuffices: absentLayers.length === 0 };
+    return { ...this.#report(), sbom, sbomSuffices: absentLayers.length === 0 };
   }
 
-  async scanSbom(): Promise<SbomScan> {
+  async scanSbom(_sbom: Uint8Array, signal: AbortSignal): Promise<SbomScan> {
+    if (this.rescanMs > 0) await this.#timers.sleep(this.rescanMs, signal);
+    return this.#report();
+  }
+
+  #report(): SbomScan {
     if (this.isBroken) throw new Error("out of memory");
     const found = this.advisories.map((id) => ({ VulnerabilityID: id, Severity: this.severity }));
     const report = Buffer.from(JSON.stringify({ SchemaVersion: 2, Results: [{ Vulnerabilities: found }] }));
@@ -51,10 +61,12 @@ export class SimScanner implements Scanner {
   }
 }
 
-export async function addScanner(cluster: BlobCluster, name: string): Promise<SimScanner> {
+export async function addScanner(cluster: BlobCluster, name: string, tunables: Tunables = {}): Promise<SimScanner> {
   const scanner = new SimScanner(new SimTimers(cluster.world));
   await cluster.at(name).stop();
-  await cluster.at(name).start({ scanner, config: { scanner: { trivy: {}, timeout: "20s", refresh: "5s" } } });
+  await cluster
+    .at(name)
+    .start({ scanner, tunables, config: { scanner: { trivy: {}, timeout: "20s", refresh: "5s" } } });
   await cluster.world.runFor(5_000);
   return scanner;
 }

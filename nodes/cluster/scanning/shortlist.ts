@@ -1,0 +1,53 @@
+type Entry<Item> = { readonly item: Item; readonly order: number };
+
+/** Keeps the items that come first, at least `length` and at most twice as many. Of the others it knows where they begin. */
+export class Shortlist<Item> {
+  readonly #length: number;
+  readonly #entries = new Map<string, Entry<Item>>();
+  #firstDropped = Number.POSITIVE_INFINITY;
+
+  constructor(length: number) {
+    this.#length = length;
+  }
+
+  get size(): number {
+    return this.#entries.size;
+  }
+
+  get(key: string): Item | undefined {
+    return this.#entries.get(key)?.item;
+  }
+
+  set(key: string, item: Item, order: number): void {
+    if (this.#entries.set(key, { item, order }).size <= 2 * this.#length) return;
+    for (const [last, entry] of [...this.#entries].toSorted(([, a], [, b]) => a.order - b.order).slice(this.#length)) {
+      this.#firstDropped = Math.min(this.#firstDropped, entry.order);
+      this.#entries.delete(last);
+    }
+  }
+
+  delete(key: string): void {
+    this.#entries.delete(key);
+  }
+
+  first(isWanted: (item: Item) => boolean = () => true): Entry<Item> | undefined {
+    let first: Entry<Item> | undefined;
+    for (const entry of this.#entries.values()) {
+      if ((first === undefined || entry.order < first.order) && isWanted(entry.item)) first = entry;
+    }
+    return first;
+  }
+
+  upTo(order: number): readonly Item[] {
+    return [...this.#entries.values()].filter((entry) => entry.order <= order).map(({ item }) => item);
+  }
+
+  hasDropped(before = Number.POSITIVE_INFINITY): boolean {
+    return this.#firstDropped < before;
+  }
+
+  /** Call it when all items are about to be offered again. */
+  forgetDropped(): void {
+    this.#firstDropped = Number.POSITIVE_INFINITY;
+  }
+}
