@@ -131,7 +131,7 @@ export class AccountRequests {
     const name = { repo: parseRepositoryName("app"), reference: parseReference(this.#unique("v")), tags: [] };
     const precondition = { oneOf: undefined, noneOf: undefined };
     const request = { ...name, bytes: EMPTY_INDEX.bytes, contentType: undefined, precondition, actor };
-    await node.operations.pushManifest.run(request, new AbortController().signal);
+    await node.operations.pushManifest.commit(request, new AbortController().signal);
   }
 
   #unique(prefix: string): string {

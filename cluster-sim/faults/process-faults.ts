@@ -294,7 +294,9 @@ async function takesPush(host: NodeHost): Promise<boolean> {
   const where = { repo: COPIED, reference: { kind: "digest", digest }, tags: [] } as const;
   const request = { ...where, contentType: undefined, bytes, precondition, actor: "client" };
   try {
-    await host.ask(async ({ operations }) => await operations.pushManifest.run(request, new AbortController().signal));
+    await host.ask(
+      async ({ operations }) => await operations.pushManifest.commit(request, new AbortController().signal),
+    );
     return true;
   } catch (cause) {
     const isRefusal = cause instanceof RegistryError && cause.code === "UNAVAILABLE";

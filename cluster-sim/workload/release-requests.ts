@@ -72,7 +72,7 @@ export async function performBuildStep(kind: BuildKind, job: Job): Promise<void>
 async function push({ node, signal }: Job, { digest, bytes }: Image, tags: readonly Tag[]) {
   const reference = { kind: "digest", digest } as const;
   const request = { repo, reference, tags, contentType: undefined, bytes, precondition, actor };
-  return await node.operations.pushManifest.run(request, signal);
+  return await node.operations.pushManifest.commit(request, signal);
 }
 
 async function promote(job: Job, image: Image): Promise<void> {

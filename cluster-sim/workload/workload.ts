@@ -316,7 +316,8 @@ export class Workload {
     const reference = tag === undefined ? ({ kind: "digest", digest } as const) : ({ kind: "tag", tag } as const);
     const request = { repo, reference, tags: [], contentType: undefined, bytes, precondition: NO_CONDITION };
     const before = tag === undefined ? [] : this.#deps.sessions.before(host.name, { kind: "tag", repo, tag });
-    const { token } = await node.operations.pushManifest.run({ ...request, actor: "client" }, signal);
+    // The two halves of a push, because the checkers must hear of the write even if its write concern fails.
+    const { token } = await node.operations.pushManifest.commit({ ...request, actor: "client" }, signal);
     const size = bytes.length;
     const { mediaType } = imageWith(digest);
     const told = { client, host, token };

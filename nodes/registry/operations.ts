@@ -140,7 +140,7 @@ export type Operations = {
   readonly changeRights: ChangeRights;
   readonly drain: Drain;
   readonly backups: Backups;
-  /** Where the copies of images are. `awaitWriteConcern` must follow each `pushManifest` before it is acknowledged. */
+  /** Where the copies of images are. */
   readonly placement: Pick<Placement, "awaitWriteConcern" | "map" | "upgradeState">;
   readonly copies: Copies;
 

@@ -82,7 +82,7 @@ export class PolicyRules {
     this.#deps.findings.expect(!isLeaked, "never is obeyed", () => `${host.name} has ${how} ${blob} of ${RESTRICTED}`);
   }
 
-  /** Waits as the HTTP layer does after a push. An answer without a warning must be backed by the disks. */
+  /** Waits as `PushManifest` does after its commit. An answer without a warning must be backed by the disks. */
   async awaitWriteConcern(host: NodeHost, node: Node, push: Push, signal: AbortSignal): Promise<void> {
     const { story, hosts, oracle, findings } = this.#deps;
     const isBound = push.repo === RESTRICTED && this.#hasPolicy(node);

@@ -15,9 +15,8 @@ export const TAG_ROUTES: readonly Route[] = [
       const repo = parseRepositoryName(pathParam(call, "name"));
       const tag = parseTag(pathParam(call, "tag"));
       const to = json.to === undefined ? undefined : parseDigest(json.to);
-      const { from, digest, token } = await operations.rollbackTag.run({ repo, tag, to, actor }, signal);
-      const warning = await operations.placement.awaitWriteConcern({ repo, digest, tags: [tag], token }, signal);
-      return { name: repo, tag, to: digest, ...defined({ from, warning }) };
+      const { from, digest, degraded } = await operations.rollbackTag.run({ repo, tag, to, actor }, signal);
+      return { name: repo, tag, to: digest, ...defined({ from, warning: degraded }) };
     },
   }),
   apiRoute(TAGS_API.ofManifest, {

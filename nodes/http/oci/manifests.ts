@@ -12,7 +12,7 @@ import {
 } from "../../../shared/oci/reference.ts";
 import type { Precondition } from "../../registry/manifests/precondition.ts";
 import type { PulledManifest } from "../../registry/manifests/pull-manifest.ts";
-import type { PushedManifest } from "../../registry/manifests/push-manifest.ts";
+import type { QueuedPush } from "../../registry/manifests/push-manifest.ts";
 import { authorize } from "../auth/authorize.ts";
 import { type CacheableRead, type Call, type HandlerDeps, headerOf, pathParam } from "../request/call.ts";
 import { expectNoEncoding } from "../request/content-encoding.ts";
@@ -109,17 +109,18 @@ export async function putManifest(call: Call, { operations, largePushes }: Handl
 
   const body = await call.body.gather(MANIFEST_BYTES_MAX);
   const request = { repo, reference, tags, contentType: call.headers["content-type"], precondition, actor: call.actor };
-  const push = async (): Promise<PushedManifest> => {
+  const push: QueuedPush = async (commit) => {
     const bytes = await body.take();
     // A client can hold its body back until its rights have ended.
     authorize(call.caller, "push", repo);
-    return await operations.pushManifest.run({ ...request, bytes }, call.signal);
+    return await commit({ ...request, bytes });
   };
   // Parsed manifests cannot be evicted from memory, so only a few large ones are parsed at a time.
   const isLarge = call.body.receivedBytes > HELD_SMALL_BYTES;
-  const { digest, subject, token, warnings } = await (isLarge ? largePushes.run(repo, push) : push());
-  const allTags = request.reference.kind === "tag" ? [request.reference.tag, ...tags] : tags;
-  const degraded = await operations.placement.awaitWriteConcern({ repo, digest, tags: allTags, token }, call.signal);
+  const queued: QueuedPush = isLarge
+    ? async (commit) => await largePushes.run(repo, async () => await push(commit))
+    : push;
+  const { digest, subject, token, warnings, degraded } = await operations.pushManifest.runQueued(queued, call.signal);
   const warning = warnings.concat(degraded ?? []).map((text) => `299 - "${text}"`);
   return emptyReply(201, {
     Location: manifestLocation(repo, digest),

@@ -5,7 +5,6 @@
  * that no delete can come in between. `allowSparse` lifts the rule for parts that the repository does not have.
  */
 
-import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { hlcOf, wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { linkValue } from "../../../shared/crdt/sparse.ts";
 import { INDEX_CHILDREN_BYTES_MAX } from "../../../shared/limits.ts";
@@ -19,6 +18,8 @@ import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { mayDeleteManifests } from "../../../shared/policy/sections/retention.ts";
 import { expectNoOutdatedMembers, type MemberSources } from "../../cluster/membership/outdated-members.ts";
+import type { Placement } from "../../cluster/placement/placement.ts";
+import type { CommittedPush } from "../../cluster/placement/write-concern.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import { inheritResult } from "../../cluster/scanning/shared-results.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
@@ -48,14 +49,22 @@ export type PushManifestRequest = {
   readonly actor: string;
 };
 
-export type PushedManifest = {
-  readonly digest: Digest;
+type CommittedManifest = CommittedPush & {
   /** As the manifest spells it; it need not exist. */
   readonly subject: string | undefined;
-  readonly token: CausalToken | undefined;
   /** Why a pull of the manifest may fail. */
   readonly warnings: readonly string[];
 };
+
+export type PushedManifest = CommittedManifest & {
+  /** Says that the write concern was not met, where its rule allows that. */
+  readonly degraded: string | undefined;
+};
+
+/** Calls `commit` with the request when its turn has come. */
+export type QueuedPush = (
+  commit: (request: PushManifestRequest) => Promise<CommittedManifest>,
+) => Promise<CommittedManifest>;
 
 export type PushManifestDeps = {
   readonly metadata: Metadata;
@@ -63,6 +72,7 @@ export type PushManifestDeps = {
   readonly signatures: Pick<SignatureGuard, "prepare">;
   readonly policy: Pick<PolicyView, "current">;
   readonly quotas: Pick<Quotas, "reserve">;
+  readonly placement: Pick<Placement, "awaitWriteConcern">;
   readonly residency: Pick<Residency, "expectAllowed">;
   readonly askPeers: Pick<AskPeers, "near" | "everybody">;
   readonly probeMiss: Pick<ProbeMiss, "manifest">;
@@ -82,12 +92,26 @@ export class PushManifest {
   }
 
   /**
-   * Durable when it resolves.
+   * Resolves when the push may be acknowledged.
+   * @throws {RegistryError} as `commit` does; `UNAVAILABLE` when the write concern is not met, which undoes nothing.
+   */
+  async run(request: PushManifestRequest, signal: AbortSignal): Promise<PushedManifest> {
+    return await this.runQueued(async (commit) => await commit(request), signal);
+  }
+
+  /** Like `run`. Neither the place in the queue nor the manifest's bytes are held while other regions are awaited. */
+  async runQueued(push: QueuedPush, signal: AbortSignal): Promise<PushedManifest> {
+    const committed = await push(async (request) => await this.commit(request, signal));
+    return { ...committed, degraded: await this.#deps.placement.awaitWriteConcern(committed, signal) };
+  }
+
+  /**
+   * The first half of `run`: durable on this node when it resolves, whatever the write concern.
    * @throws {RegistryError} `MANIFEST_INVALID`; `DIGEST_INVALID` when the bytes are not what the reference says;
    *   `MANIFEST_BLOB_UNKNOWN` for each part that nobody holds; `UNAVAILABLE` when a child is known but its bytes can't
    *   be had now; `DENIED` (412) when the precondition fails, and (403) for an immutable tag or a full quota.
    */
-  async run(request: PushManifestRequest, signal: AbortSignal): Promise<PushedManifest> {
+  async commit(request: PushManifestRequest, signal: AbortSignal): Promise<CommittedManifest> {
     const { repo, reference, bytes, actor } = request;
     this.#deps.residency.expectAllowed(repo);
     const manifest = parseManifest(bytes, request.contentType);
@@ -119,7 +143,7 @@ export class PushManifest {
     if (absent.length > 0) {
       warnings.push(`sparse manifest: the repository lacks ${absent.length} of its parts, such as ${absent[0]}`);
     }
-    return { digest, subject: manifest.subject?.digest, token, warnings };
+    return { repo, digest, tags, subject: manifest.subject?.digest, token, warnings };
   }
 
   /** Checks and writes a manifest and its tags. Returns the absent parts. */

@@ -3,7 +3,7 @@ import type { CensusResult } from "../../../nodes/cluster/census/count-images.ts
 import { invariant } from "../../../shared/invariant.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
-import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 
 export const THREE = ["eu-1", "us-1", "ap-1"];
@@ -21,15 +21,14 @@ export function descriptorOf(manifest: Buffer): object {
   return { mediaType: OCI_IMAGE_MANIFEST, digest: digestOf(manifest), size: manifest.length };
 }
 
-/** Puts a manifest under `NAME:TAG` and waits for the write concern, as the HTTP layer does. Returns its warning. */
+/** Puts a manifest under `NAME:TAG` and waits for the write concern. Returns its warning. */
 export async function tag(member: Member, image: string, bytes: Buffer): Promise<string | undefined> {
   const [name = "", text = ""] = image.split(":");
   const [repo, reference] = [parseRepositoryName(name), parseReference(text)];
   const precondition = { oneOf: undefined, noneOf: undefined };
-  return await member.run(async ({ pushManifest, placement }) => {
+  return await member.run(async ({ pushManifest }) => {
     const request = { repo, reference, tags: [], bytes, contentType: undefined, precondition, actor: "test" };
-    const { digest, token } = await pushManifest.run(request, SIGNAL);
-    return await placement.awaitWriteConcern({ repo, digest, tags: [parseTag(text)], token }, SIGNAL);
+    return (await pushManifest.run(request, SIGNAL)).degraded;
   });
 }
 

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { BlobCluster, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { blob, LAZY, push, THREE } from "./placing.ts";
 
 const LAYER = blob("layer", 1_000_000);
@@ -20,6 +21,25 @@ test.for([2, 3])("a push is acknowledged when %i regions hold it, whatever the b
   const warning = await push(cluster.at("eu-1"), "app:v1", LAYER);
 
   expect([warning, cluster.holders(LAYER).length]).toEqual([undefined, regions]);
+});
+
+test("a queued push leaves its queue before it waits for other regions", async () => {
+  const cluster = await clusterWith(2);
+  const member = cluster.at("eu-1");
+  const name = { repo: parseRepositoryName("app"), reference: parseReference("v1"), tags: [] };
+  const precondition = { oneOf: undefined, noneOf: undefined };
+  const request = { ...name, bytes: manifestOf([LAYER]), contentType: undefined, precondition, actor: "test" };
+  const copies: number[] = [];
+  const countCopies = (): void => void copies.push(cluster.holders(LAYER).length);
+  await member.upload("app", LAYER);
+
+  await member.run(
+    async ({ pushManifest }) =>
+      await pushManifest.runQueued(async (commit) => await commit(request).finally(countCopies), SIGNAL),
+  );
+  countCopies();
+
+  expect(copies).toEqual([1, 2]);
 });
 
 test("a tag that the rule does not match waits for nobody", async () => {

@@ -27,6 +27,7 @@ import { imageOf, indexOf, REPO } from "./regions.ts";
 const residency = { allows: () => true, expectAllowed: () => undefined, isBarred: async () => false };
 const signatures = { prepare: async () => async () => {} };
 const policy = { current: () => DEFAULT_POLICY };
+const placement = { awaitWriteConcern: async () => await Promise.resolve(undefined) };
 const quotas = { reserve: async () => undefined };
 const NEVER = new AbortController().signal;
 const digest = digestOf(Buffer.from("hello"));
@@ -108,6 +109,7 @@ test("a manifest cannot name a deleted blob before it is pushed again", async ()
     blobs: NO_FILES,
     policy,
     quotas,
+    placement,
     residency,
     metadata,
     askPeers,
@@ -144,6 +146,7 @@ test("a child that only a peer has is fetched before its index is validated", as
     blobs: NO_FILES,
     policy,
     quotas,
+    placement,
     residency,
     metadata,
     askPeers,
@@ -169,6 +172,7 @@ test("an index is refused while an index below it lacks a child, even if a peer 
     blobs: NO_FILES,
     policy,
     quotas,
+    placement,
     residency,
     metadata,
     askPeers: { near: say, everybody: say },
