@@ -111,7 +111,7 @@ export async function createNode(
   const storage = await openStorage(config, ports, tunables);
   const replication = await openReplication(storage, advertise, tunables);
   const cluster = await openCluster(replication);
-  const parts = openRegistry(cluster);
+  const parts = await openRegistry(cluster);
   const { isRescue, metadata, uploads, workers, policy, directory, membership, accounts, identity, self } = parts;
   const background = [
     parts.replicate,
@@ -149,12 +149,13 @@ export async function createNode(
       await Promise.all([...background, membership].map(async (part) => await part.stop()));
       await directory.stop();
       await uploads.close();
+      await parts.blobs.close();
       await metadata.close();
     },
   };
 }
 
-/** Opens the storage. When it resolves, the node knows what earlier runs acknowledged, and what of it is missing. */
+/** Opens the storage. When it resolves, the node knows what earlier runs acknowledged. */
 async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) {
   const { node, region, cluster, limits, gc, forceSolo, isRescue = false } = config;
   const { clock, timers, random, disk, blobStore, kv, telemetry } = ports;
@@ -168,7 +169,6 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
       origin,
     });
   }
-  const openedMs = clock.monotonicMs();
   const blobs = await Blobs.open({
     disk,
     blobStore,
@@ -179,11 +179,15 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
     graceMs: gc.graceMs,
     ...tunables,
   });
-  const tookMs = Math.round(clock.monotonicMs() - openedMs);
-  telemetry.log("info", "compared the blobs on disk with the metadata", {
-    tookMs,
-    lost: blobs.lost.size,
-    unnamed: blobs.orphaned.size,
+  const workers = new Workers(ports);
+  if (isRescue) await blobs.compare();
+  workers.add({
+    name: "blob-comparison",
+    work: async (signal) => {
+      await blobs.compare(signal);
+      return "done";
+    },
+    waitForWork: async () => {},
   });
   // A client that will send another chunk keeps a connection.
   const bounds = { sessionsPerClientMax: limits.uploadsPerClient, idleFilesMax: limits.connections };
@@ -197,7 +201,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
     uploads,
     windowScans: tunables.windowScans,
     store: new StoredView(kv),
-    workers: new Workers(ports),
+    workers,
   };
 }
 
@@ -282,9 +286,9 @@ async function openCluster(replication: Awaited<ReturnType<typeof openReplicatio
 }
 
 /** Builds the rules that requests must pass, and the parts that report or wait for their outcome. */
-function openRegistry(cluster: Awaited<ReturnType<typeof openCluster>>) {
+async function openRegistry(cluster: Awaited<ReturnType<typeof openCluster>>) {
   const { metadata, blobs, uploads, residency, placement } = cluster;
-  const quotas = new Quotas(cluster);
+  const quotas = await Quotas.open(cluster);
   const security = new Security({
     ...cluster,
     pushBlob: new PushBlob({ uploads: allowedUploads(uploads, residency) }),

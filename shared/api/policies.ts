@@ -95,6 +95,9 @@ const QUOTA_USAGE = Type.Object({
   rule: RULE,
   usedBytes: count("As this node knows."),
   limitBytes: count("The quota."),
+  isCounting: Type.Optional(
+    Type.Boolean({ description: "Present while `usedBytes` is only what was counted so far." }),
+  ),
 });
 export type QuotaUsageJson = Static<typeof QUOTA_USAGE>;
 

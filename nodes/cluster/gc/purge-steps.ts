@@ -131,6 +131,7 @@ export class PurgeSteps {
 
   async #hasBlob(digest: Digest): Promise<boolean> {
     const { blobs, transfers } = this.#deps;
+    await blobs.compare();
     // The transfer comes first: by the time that it has ended, its row is there.
     if (transfers.fetchBlob.hasPartOf(digest) || blobs.lost.has(digest) || blobs.orphaned.has(digest)) return true;
     return (await blobs.size(digest)) !== undefined;

@@ -32,7 +32,7 @@ const REPLICA_PATIENCE_MS = 20_000;
 
 export type HandOverBlobsDeps = {
   readonly reader: Pick<MetadataReader, "blobs" | "repositoryOfBlob" | "largeManifests">;
-  readonly blobs: Pick<Blobs, "orphaned" | "readableSize">;
+  readonly blobs: Pick<Blobs, "compare" | "orphaned" | "readableSize">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly membership: Pick<Membership, "members">;
   readonly rules: HandOverPolicy;
@@ -215,6 +215,7 @@ function digestsOf(all: readonly { readonly digest: Digest }[]): readonly Digest
 }
 
 async function* everything({ reader, blobs }: HandOverBlobsDeps): AsyncGenerator<Held, void> {
+  await blobs.compare();
   // Files without a row come first, because they get one meanwhile. Their size is not known before that.
   yield* [...blobs.orphaned].map((digest) => ({ digest, size: 0 }));
   yield* reader.blobs();

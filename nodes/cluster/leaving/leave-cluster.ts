@@ -36,7 +36,7 @@ const LEAVE_NOTICE_MS = 1_000;
 
 export type LeaveClusterDeps = Pick<HandOverPolicyDeps, "policy" | "store"> & {
   readonly metadata: Metadata;
-  readonly blobs: Pick<Blobs, "orphaned" | "readableSize">;
+  readonly blobs: Pick<Blobs, "compare" | "orphaned" | "readableSize">;
   readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
   readonly membership: Pick<Membership, "members" | "announceLeave">;
   readonly clock: Clock;

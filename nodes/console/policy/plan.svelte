@@ -45,9 +45,12 @@
   {#each removedProtections as { message }}
     <p class="footer note bad">Takes away a protection: {message}.</p>
   {/each}
-  {#each quotas as { rule, usedBytes, limitBytes }}
+  {#each quotas as { rule, usedBytes, limitBytes, isCounting }}
     <p class={["footer", { "note warn": usedBytes >= limitBytes }]}>
       <code>{rule.match}</code> uses {spacedSize(usedBytes)} of its quota of {spacedSize(limitBytes)}.
+      {#if isCounting}
+        This is not final: the node is still counting.
+      {/if}
     </p>
   {/each}
   {#each retention.rules as { rule, tags, manifests, manifestsLater, pausedUntil }}

@@ -40,7 +40,7 @@ export const POLICY_ROUTES: readonly Route[] = [
       const policy = await operations.applyPolicy.draftOrCurrent(json.text);
       const { images, regions, unreachable } = await operations.copies.plan(policy, signal);
       const retention = await operations.retention.plan(policy, signal);
-      const quotas = await operations.quotas.usage(policy);
+      const quotas = await operations.quotas.usage(policy, signal);
       const removedProtections = operations.applyPolicy.removedBy(policy);
       return {
         images,

@@ -1,189 +1,163 @@
 /**
- * Enforces quotas on manifests and uploads. The usage of a rule is counted at its first push and then follows the
- * changes, in memory. A push reserves its bytes until it has ended, so concurrent ones at this node cannot overshoot.
+ * Enforces quotas on manifests and uploads. A push reserves its bytes until its ledger shows them, so concurrent ones at
+ * this node cannot overshoot. While a ledger is being built, its total so far is what refuses.
  */
 
 import type { QuotaUsageJson } from "../../../shared/api/policies.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { formatSize } from "../../../shared/format.ts";
+import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Manifest } from "../../../shared/oci/manifest.ts";
-import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
+import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch, ruleJson } from "../../../shared/policy/rule.ts";
-import type { QuotaRule } from "../../../shared/policy/sections/quotas.ts";
-import { DirtyManifests } from "../../storage/images/image-changes.ts";
-import { formatManifestName } from "../../storage/images/images.ts";
-import { manifestNamesIn } from "../../storage/images/manifest-names.ts";
-import type { ManifestName, SizedBlob } from "../../storage/images/repository-graph.ts";
-import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import type { View } from "../../storage/rows/view.ts";
-import { QuotaLedger } from "./quota-ledger.ts";
+import type { Kv } from "../../ports/kv.ts";
+import type { SizedBlob } from "../../storage/images/repository-graph.ts";
+import { LedgerStore } from "../../storage/quotas/ledger-store.ts";
+import { countBytes, partsOf, type SizedManifest } from "../../storage/quotas/quota-parts.ts";
+import type { Store } from "../../storage/rows/view.ts";
+import { type Quota, QuotaTotals, type QuotaTotalsDeps } from "./quota-totals.ts";
 
-export type QuotasDeps = {
-  readonly metadata: Pick<Metadata, "rowSource">;
-  readonly store: View;
-  readonly policy: PolicyView;
+export type QuotasDeps = QuotaTotalsDeps & { readonly kv: Kv; readonly store: Store };
+
+type Reservation = {
+  readonly repo: RepositoryName;
+  readonly parts: readonly SizedBlob[];
+  readonly bytes: number;
+  /** The head of the change log when the push ended. A ledger that has reached it shows the outcome. */
+  endPosition: number;
 };
 
-type NewManifest = ManifestName & { readonly size: number; readonly manifest: Manifest | undefined };
-type Reservation = { readonly repo: RepositoryName; readonly parts: readonly SizedBlob[]; hasEnded: boolean };
+/** Includes reservations. `sizes` has those of the digests asked for that count already. */
+type Usage = { readonly usedBytes: number; readonly isBuilt: boolean; readonly sizes: Map<Digest, number> };
 
 export class QuotaExceededError extends RegistryError {}
 
 export class Quotas {
-  readonly #policy: PolicyView;
-  readonly #reader: MetadataReader;
-  readonly #updates = new OneAtATime();
-  readonly #dirty = new DirtyManifests();
-  readonly #reservations = new Map<symbol, Reservation>();
-  readonly #ledgers = new Map<QuotaRule | undefined, QuotaLedger>();
-  /** The rules that the ledgers belong to. */
-  #rules: readonly QuotaRule[] = [];
+  readonly #deps: QuotasDeps;
+  readonly #totals: QuotaTotals;
+  readonly #reservations = new Set<Reservation>();
 
-  constructor({ metadata, store, policy }: QuotasDeps) {
-    this.#policy = policy;
-    this.#reader = new MetadataReader(store);
-    metadata.rowSource().onWritten((rows) => {
-      if (this.#rules.length > 0) this.#dirty.addWritten(rows);
-    });
+  private constructor(deps: QuotasDeps, totals: QuotaTotals) {
+    this.#deps = deps;
+    this.#totals = totals;
+  }
+
+  static async open(deps: QuotasDeps): Promise<Quotas> {
+    return new Quotas(deps, new QuotaTotals(deps, await LedgerStore.open(deps.kv, deps.metadata.self.nonce)));
   }
 
   /**
    * Reserves room for a manifest and its blobs; dispose of the result when the push has ended.
    * @throws {RegistryError} `DENIED` when that would exceed the quota. A push that adds nothing always fits.
    */
-  async reserve(pushed: NewManifest): Promise<Disposable | undefined> {
-    const { repo } = pushed;
-    const { quotas } = this.#policy.current();
-    const rule = firstMatch(quotas, repo);
-    if (rule === undefined) return undefined;
-    const reservation = { repo, parts: await this.#partsOf(pushed), hasEnded: false };
-    await this.#updates.run(async () => {
-      const ledger = await this.#currentLedger(quotas, rule);
-      const addedBytes = ledger.bytesAddedBy(reservation.parts);
-      if (addedBytes > 0 && ledger.usedBytes + addedBytes > rule.limitBytes) {
-        throw exceeded(rule, ledger.usedBytes, addedBytes);
+  async reserve(pushed: SizedManifest): Promise<Disposable | undefined> {
+    const { repo, digest } = pushed;
+    if (!this.appliesTo(repo)) return undefined;
+    const parts = await partsOf(this.#deps.store, pushed);
+    const reservation = { repo, parts, bytes: addParts(new Map(), parts), endPosition: Number.POSITIVE_INFINITY };
+    const admit = async (quota: Quota, isBehind: boolean): Promise<void> => {
+      const { ledger, limitBytes } = quota;
+      this.#reservations.delete(reservation);
+      // Far from the limit, no row needs to say which parts count already.
+      const reservedMax = this.#reservationsOf(quota).reduce((sum, { bytes }) => sum + bytes, reservation.bytes);
+      if (ledger.usedBytes + reservedMax > limitBytes) {
+        // This may be a new tag for an image that the ledger has yet to see.
+        if (isBehind || !ledger.isBuilt) await ledger.count([{ repo, digest }]);
+        const usage = await this.#usageOf(
+          quota,
+          parts.map((part) => part.digest),
+        );
+        const addedBytes = addParts(usage.sizes, parts);
+        if (addedBytes > 0 && usage.usedBytes + addedBytes > limitBytes) {
+          throw isBehind ? undecided(quota) : exceeded(quota, usage, addedBytes);
+        }
       }
-      const owner = Symbol(repo);
-      ledger.set(owner, reservation.parts);
-      this.#reservations.set(owner, reservation);
-    });
-    return {
-      [Symbol.dispose]: () => {
-        reservation.hasEnded = true;
-      },
+      this.#reservations.add(reservation);
     };
+    using held = new DisposableStack();
+    held.defer(() => {
+      reservation.endPosition = this.#deps.metadata.changeLog.head;
+    });
+    await this.#totals.withQuota(() => this.#totals.quotaOf(repo), admit);
+    return held.move();
   }
 
   appliesTo(repo: RepositoryName): boolean {
-    return firstMatch(this.#policy.current().quotas, repo) !== undefined;
+    return firstMatch(this.#deps.policy.current().quotas, repo) !== undefined;
   }
 
   /**
    * Returns a check of an upload's size so far, which throws `QuotaExceededError` once no manifest with the blob could
    * fit. A blob that counts already needs no room; until the `digest` is known, any upload up to the usage may be one.
    */
-  async uploadCheck(repo: RepositoryName, digest: Digest | undefined): Promise<(size: number) => void> {
-    const { quotas } = this.#policy.current();
-    const rule = firstMatch(quotas, repo);
-    if (rule === undefined) return () => {};
-    const ledger = await this.#updates.run(async () => await this.#currentLedger(quotas, rule));
-    const { usedBytes } = ledger;
-    const sizeMax = Math.max(rule.limitBytes - usedBytes, digest === undefined ? usedBytes : ledger.sizeOf(digest));
-    return (size) => {
-      if (size > sizeMax) throw exceeded(rule, usedBytes, size);
-    };
+  async uploadCheck(repo: RepositoryName, digest: Digest | undefined): Promise<((size: number) => void) | undefined> {
+    return await this.#totals.withQuota(
+      () => this.#totals.quotaOf(repo),
+      async (quota, isBehind) => {
+        const usage = await this.#usageOf(quota, digest === undefined ? [] : [digest]);
+        const countedMax = digest === undefined ? usage.usedBytes : (usage.sizes.get(digest) ?? 0);
+        const sizeMax = Math.max(quota.limitBytes - usage.usedBytes, countedMax);
+        return (size: number): void => {
+          if (size > sizeMax) throw isBehind ? undecided(quota) : exceeded(quota, usage, size);
+        };
+      },
+    );
   }
 
-  /** Returns how much of each quota of `policy`, which may be a draft, is used. */
-  async usage({ quotas }: Policy): Promise<QuotaUsageJson[]> {
+  /** Returns how much of each quota of `policy` is used. A rule that only a draft has is counted now. */
+  async usage({ quotas }: Policy, signal: AbortSignal): Promise<QuotaUsageJson[]> {
     const usage: QuotaUsageJson[] = [];
     for (const rule of quotas) {
-      const { usedBytes } =
-        quotas === this.#policy.current().quotas
-          ? await this.#updates.run(async () => await this.#currentLedger(quotas, rule))
-          : await this.#count(quotas, rule);
-      usage.push({ rule: ruleJson(rule), usedBytes, limitBytes: rule.limitBytes });
+      const kept = await this.#totals.withQuota(
+        () => this.#totals.quotaLike(quotas, rule),
+        async (quota, isBehind) => {
+          const { usedBytes, isBuilt } = await this.#usageOf(quota, []);
+          return isBuilt && !isBehind ? { usedBytes } : { usedBytes, isCounting: true };
+        },
+      );
+      const isCovered = (repo: RepositoryName): boolean => firstMatch(quotas, repo) === rule;
+      const used = kept ?? { usedBytes: await countBytes(this.#deps.store, isCovered, signal) };
+      usage.push({ rule: ruleJson(rule), ...used, limitBytes: rule.limitBytes });
     }
     return usage;
   }
 
-  async #currentLedger(rules: readonly QuotaRule[], rule: QuotaRule): Promise<QuotaLedger> {
-    try {
-      await this.#applyChanges(rules);
-    } catch (cause) {
-      this.#dirty.addAll();
-      throw cause;
-    }
-    const known = this.#ledgers.get(rule);
-    if (known !== undefined) return known;
-    const ledger = await this.#count(rules, rule);
-    for (const [owner, { repo, parts }] of this.#reservations) {
-      if (firstMatch(rules, repo) === rule) ledger.set(owner, parts);
-    }
-    this.#ledgers.set(rule, ledger);
-    return ledger;
+  async #usageOf(quota: Quota, digests: readonly Digest[]): Promise<Usage> {
+    const { ledger } = quota;
+    const reserved = this.#reservationsOf(quota).flatMap(({ parts }) => parts);
+    const sizes = await ledger.sizesOf([...digests, ...reserved.map(({ digest }) => digest)]);
+    return { usedBytes: ledger.usedBytes + addParts(sizes, reserved), isBuilt: ledger.isBuilt, sizes };
   }
 
-  /** A reservation is dropped only together with taking the changes, which then include its manifest. */
-  async #applyChanges(rules: readonly QuotaRule[]): Promise<void> {
-    const changed = this.#dirty.take();
-    if (changed === "all" || rules !== this.#rules) this.#ledgers.clear();
-    this.#rules = rules;
-    for (const [owner, { repo, hasEnded }] of this.#reservations) {
-      if (!hasEnded) continue;
-      this.#reservations.delete(owner);
-      this.#ledgers.get(firstMatch(rules, repo))?.set(owner, []);
-    }
-    for (const name of changed === "all" ? [] : changed) {
-      const ledger = this.#ledgers.get(firstMatch(rules, name.repo));
-      if (ledger !== undefined) await this.#record(ledger, name);
-    }
-  }
-
-  async #count(rules: readonly QuotaRule[], rule: QuotaRule): Promise<QuotaLedger> {
-    const ledger = new QuotaLedger();
-    for await (const name of manifestNamesIn(this.#reader.view, (repo) => firstMatch(rules, repo) === rule)) {
-      await this.#record(ledger, name);
-    }
-    return ledger;
-  }
-
-  async #record(ledger: QuotaLedger, name: ManifestName): Promise<void> {
-    const stored = await this.#reader.manifest(name.repo, name.digest);
-    const parts =
-      stored &&
-      (await this.#partsOf({
-        ...name,
-        size: stored.bytes.length,
-        manifest: readManifest(stored.bytes, stored.mediaType),
-      }));
-    ledger.set(formatManifestName(name), parts ?? []);
-  }
-
-  /** Goes by a blob's real size where it is stored, since a manifest may understate it, but reveals none of another repository. */
-  async #partsOf({ repo, digest, size, manifest }: NewManifest): Promise<readonly SizedBlob[]> {
-    const named = manifest === undefined ? [] : [...manifest.blobs, ...manifest.others];
-    const blobs = named.map(async (blob) => {
-      const real = (await this.#reader.blobSize(blob.digest)) ?? blob.size;
-      const isVisible = real === blob.size || (await this.#reader.linksBlob(repo, blob.digest));
-      return { digest: blob.digest, size: isVisible ? real : blob.size };
-    });
-    return [{ digest, size }, ...(await Promise.all(blobs))];
+  #reservationsOf({ ledger }: Quota): readonly Reservation[] {
+    for (const one of this.#reservations) if (one.endPosition <= this.#totals.position) this.#reservations.delete(one);
+    return [...this.#reservations].filter(
+      ({ repo, endPosition }) => endPosition > ledger.position && this.#totals.quotaOf(repo)?.ledger === ledger,
+    );
   }
 }
 
-function exceeded(rule: QuotaRule, usedBytes: number, addedBytes: number): RegistryError {
-  const { limitBytes, match } = rule;
-  const message = `quota exceeded for ${match.pattern}: ${formatSize(usedBytes)} of ${formatSize(limitBytes)} used, and this push adds ${formatSize(addedBytes)}`;
+/** Adds the parts that `sizes` lacks, and returns their bytes. */
+function addParts(sizes: Map<Digest, number>, parts: readonly SizedBlob[]): number {
+  return parts.reduce((sum, { digest, size }) => (sizes.has(digest) ? sum : sum + sizes.getOrInsert(digest, size)), 0);
+}
+
+function exceeded(quota: Quota, { usedBytes, isBuilt }: Usage, addedBytes: number): RegistryError {
+  const { limitBytes, match } = quota;
+  const message = `quota exceeded for ${match.pattern}: ${isBuilt ? "" : "at least "}${formatSize(usedBytes)} of ${formatSize(limitBytes)} used, and this push adds ${formatSize(addedBytes)}`;
   const hint = "delete images by digest (meridian rm NAME@DIGEST), or ask for a larger quota";
   return new QuotaExceededError(
     "DENIED",
-    { rule: ruleJson(rule), usedBytes, addedBytes, limitBytes, hint },
+    { rule: ruleJson(quota), usedBytes, addedBytes, limitBytes, hint },
     { message },
   );
+}
+
+/** Deletes among the changes that are not counted yet may have made room. */
+function undecided({ match }: Quota): RegistryError {
+  return new RegistryError("UNAVAILABLE", undefined, {
+    message: `the quota for ${match.pattern} may be exceeded, and this node is still counting recent changes; try again`,
+    retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
+  });
 }

@@ -22,6 +22,7 @@ import type { StoredBlob } from "../../ports/blob-store.ts";
 import { DamagedRowError } from "../schema/envelope.ts";
 import type { BlobRemoval } from "./blob-removal.ts";
 import type { BlobState } from "./blob-state.ts";
+import type { Tally } from "./file-sum.ts";
 import { watchReads } from "./watch-reads.ts";
 
 /** Where wrong bytes were found: in a row, or in the store under this stamp, which is `undefined` if there were none. */
@@ -38,20 +39,30 @@ export class BlobIntegrity {
     this.#removal = removal;
   }
 
-  /** Walks the rows and the store, both in the order of their digests, to find orphaned blobs, and missing ones, which it counts. */
-  async compareWithStore(signal?: AbortSignal): Promise<number> {
+  /**
+   * Walks the rows and the store, both in the order of their digests, to find orphaned blobs, and missing ones, which it
+   * counts. With a `tally` it sums up the rows, and passes over touched blobs: the two lists show them at different times.
+   */
+  async compareWithStore(signal?: AbortSignal, tally?: Tally): Promise<number> {
     const { store, metadata } = this.#state;
+    const addOrphaned = (digest: Digest): void => {
+      if (tally?.touched.has(digest) !== true) this.#state.addOrphaned(digest);
+    };
     const stored = store.blobs()[Symbol.asyncIterator]();
     let next = await stored.next();
     const missing: Digest[] = [];
     for await (const { digest, isInline } of metadata.reader.blobs()) {
       signal?.throwIfAborted();
-      for (; next.done !== true && next.value < digest; next = await stored.next()) this.#state.addOrphaned(next.value);
+      if (!isInline) tally?.add(digest);
+      for (; next.done !== true && next.value < digest; next = await stored.next()) addOrphaned(next.value);
       if (next.done !== true && next.value === digest) next = await stored.next();
       else if (!isInline) missing.push(digest);
     }
-    for (; next.done !== true; next = await stored.next()) this.#state.addOrphaned(next.value);
-    for (const digest of missing) await this.lose(digest, { stamp: undefined }, { found: "nothing" });
+    for (; next.done !== true; next = await stored.next()) addOrphaned(next.value);
+    for (const digest of missing) {
+      signal?.throwIfAborted();
+      if (tally?.touched.has(digest) !== true) await this.lose(digest, { stamp: undefined }, { found: "nothing" });
+    }
     return missing.filter((digest) => this.#state.lost.has(digest)).length;
   }
 

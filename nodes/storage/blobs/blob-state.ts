@@ -9,6 +9,7 @@ import { diskFull, tooManyFiles } from "../writer/disk-full.ts";
 import { writesEnded } from "../writer/group-commit.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import { BlobCache } from "./blob-cache.ts";
+import { FileSum } from "./file-sum.ts";
 import { VerifiedBlobs } from "./verified-blobs.ts";
 
 type BlobStateDeps = { readonly metadata: Metadata; readonly clock: Clock; readonly telemetry: Telemetry };
@@ -20,6 +21,8 @@ export class BlobState {
   readonly telemetry: Telemetry;
   readonly cache = new BlobCache();
   readonly verified: VerifiedBlobs;
+  /** A remote store has none, because a start does not list it. */
+  readonly fileSum: FileSum | undefined;
   readonly lost = new Set<Digest>();
   /**
    * Those lost blobs that only failed to be read, or were found on a fenced or full node, with the monotonic time from
@@ -35,6 +38,7 @@ export class BlobState {
     this.metadata = metadata;
     this.telemetry = telemetry;
     this.verified = new VerifiedBlobs(clock);
+    this.fileSum = store.isRemote ? undefined : new FileSum(metadata);
   }
 
   /** Runs `task` while nobody else changes what is stored under `digest`. */
@@ -42,7 +46,7 @@ export class BlobState {
     const lock = this.#locks.get(digest) ?? new OneAtATime();
     this.#locks.set(digest, lock);
     try {
-      return await lock.run(task);
+      return await lock.run(async () => await (this.fileSum?.track(digest, task) ?? task()));
     } finally {
       if (lock.pending === 0) this.#locks.delete(digest);
     }

@@ -8,6 +8,7 @@
  */
 
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { invariant } from "../../../shared/invariant.ts";
@@ -73,6 +74,7 @@ export class Blobs {
   readonly #removal: BlobRemoval;
   readonly #integrity: BlobIntegrity;
   readonly #reader: BlobReader;
+  readonly #comparisons = new OneAtATime();
   readonly #inlineBytesMax: number;
 
   constructor(deps: BlobsDeps) {
@@ -88,14 +90,54 @@ export class Blobs {
     invariant(this.#inlineBytesMax <= BLOB_INLINE_BYTES_MAX, "no row is larger than the limit");
   }
 
-  /** Resolves when it is known which blobs are lost or orphaned. A remote store is not asked: see `auditRemote`. */
+  /** Also runs `compare`, unless the last run ended with `close`. Then that is left to the caller. */
   static async open(deps: BlobsDeps): Promise<Blobs> {
     const blobs = new Blobs(deps);
     for (const digest of await deps.metadata.reader.lostBlobs()) blobs.#state.lost.add(digest);
     await blobs.pins.recover();
     await blobs.#removal.recover();
-    if (!blobs.#state.store.isRemote) await blobs.#integrity.compareWithStore();
+    await blobs.#state.fileSum?.load();
+    if (blobs.#state.fileSum?.atStart === undefined) await blobs.compare();
     return blobs;
+  }
+
+  /** Records a clean stop. Orphaned blobs are known in memory only, so with any the next `open` has to compare. */
+  async close(): Promise<void> {
+    if (this.orphaned.size === 0) await this.#state.fileSum?.save();
+  }
+
+  /** False while blobs that vanished or appeared before this start may be missing from `lost` and `orphaned`. */
+  get isCompared(): boolean {
+    return this.#state.fileSum?.tally === undefined;
+  }
+
+  /** Resolves when `isCompared`. A remote store is not asked: see `auditRemote`. */
+  async compare(signal?: AbortSignal): Promise<void> {
+    await this.#comparisons.run(async () => {
+      const { fileSum, store } = this.#state;
+      const { clock, telemetry } = this.#deps;
+      if (fileSum?.tally === undefined) return;
+      const { tally } = fileSum;
+      const startedMs = clock.monotonicMs();
+      tally.restart();
+      for await (const digest of fileSum.atStart === undefined ? [] : store.blobs()) {
+        signal?.throwIfAborted();
+        tally.add(digest);
+      }
+      if (tally.sum !== fileSum.atStart) {
+        tally.restart();
+        await this.#integrity.compareWithStore(signal, tally);
+        fileSum.atStart = tally.sum;
+      }
+      // The listings say nothing about these.
+      for (const [digest, hadFile] of tally.touched) if (hadFile) await this.#reader.confirm(digest, "size");
+      fileSum.tally = undefined;
+      telemetry.log("info", "compared the blobs on disk with the metadata", {
+        tookMs: Math.round(clock.monotonicMs() - startedMs),
+        lost: this.lost.size,
+        unnamed: this.orphaned.size,
+      });
+    });
   }
 
   /** Blobs that were lost here and have to be fetched again. */
@@ -181,7 +223,7 @@ export class Blobs {
     return await checkPage({ state: this.#state, reader: this.#reader, integrity: this.#integrity }, request, signal);
   }
 
-  /** Lists a remote store to find missing and orphaned blobs, as `open` does with a local one. */
+  /** Lists a remote store to find missing and orphaned blobs, as `compare` does with a local one. */
   async auditRemote(signal: AbortSignal): Promise<void> {
     if (this.#state.store.isRemote) await this.#integrity.compareWithStore(signal);
   }

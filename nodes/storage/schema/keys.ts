@@ -39,11 +39,16 @@
  *   i repo digest tag     a former tag that no history shows        O moves   histories may lack moves before this time
  *   i repo digest         first push of a manifest that was written again
  *   j pending register    a delete that a tag may overrule                j own register  what this node knew at its delete
+ *   O blobs               the sum of the blob files at the last clean stop
  *   Z                     where the scrubber is                           U  secret that signs the names of uploads
  *
  *   the image feed, on this node alone
  *   # position            the changes up to a position                    ? subscriber repo digest   a pending manifest
  *   @ head, @ cursors     where the log and its subscribers are           @ boot   the last start that kept the log
+ *
+ *   quotas, on this node alone
+ *   $ ledger digest       size and number of references                   $ ledger repo digest   what a manifest counts with
+ *   O quotas              the ledgers and their totals
  */
 
 import { isOrigin, type NodeId, type Origin } from "../../../shared/cluster/identity.ts";
@@ -180,6 +185,8 @@ export const RUNNING_TIME: Key = text("K");
 export const LAST_READABLE_POLICY: Key = text("L", "policy");
 export const PULL_CHECKPOINT: Key = text("O", "pulls");
 export const MOVES_COMPLETE_SINCE: Key = text("O", "moves");
+export const BLOB_FILE_SUM: Key = text("O", "blobs");
+export const QUOTA_LEDGERS: Key = text("O", "quotas");
 export const SCRUB: Key = text("Z");
 export const EVENTS_HEAD: Key = text("W", "head");
 export const UNREACHABLE_REGIONS: Key = text("W", "regions");
@@ -578,6 +585,19 @@ export function blobLinksAfter(repo: RepositoryName | undefined): KeySpan {
   return repo === undefined ? all : { from: under(text("l", repo)).to, to: all.to };
 }
 
+export function quotaPartRow(ledger: string, digest: Digest): Key {
+  return text("$", ledger, digest);
+}
+
+export function quotaManifestRow(ledger: string, repo: RepositoryName, digest: Digest): Key {
+  return text("$", ledger, repo, digest);
+}
+
+/** Spans the rows of one ledger, or of all. */
+export function quotaRows(ledger?: string): KeySpan {
+  return under(text("$", ledger));
+}
+
 export function uploadRow(id: string): Key {
   return foreign("u", id);
 }
@@ -629,7 +649,7 @@ export function justAfter(key: Key): Key {
 }
 
 /** Letters of the live index and the logs. Their rows are many, and no cached answer depends on a scan of them. */
-const UNGROUPED = ["o", "q", "V", "#", "?", "@"];
+const UNGROUPED = ["o", "q", "V", "#", "$", "?", "@"];
 
 /** Returns the letter and the first part of a key. */
 export function groupOf(name: Key): string | undefined {

@@ -62,7 +62,8 @@ export function removedText({
   return lines.length === 0 ? [] : [`! this change takes away protections:\n${lines.join("")}`];
 }
 
-function quotaLine({ rule, usedBytes, limitBytes }: QuotaUsageJson): string {
+function quotaLine({ rule, usedBytes, limitBytes, isCounting }: QuotaUsageJson): string {
   const line = `quota ${safeText(formatRule(rule))}: ${formatSize(usedBytes)} of ${formatSize(limitBytes)} used`;
+  if (isCounting === true) return `${line} so far; still counting\n`;
   return usedBytes < limitBytes ? `${line}\n` : `! ${line}; new images are refused\n`;
 }

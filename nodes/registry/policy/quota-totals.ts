@@ -1,0 +1,186 @@
+/**
+ * Keeps a ledger for each quota, from the image feed. A ledger belongs to a set of repositories: when an edit changes
+ * that set, or the feed has skipped changes, an empty ledger replaces it and a sweep fills that. Correcting the old one
+ * would be less work, but its total could be too high meanwhile, and refuse pushes that fit.
+ */
+import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { sha256 } from "../../../shared/encoding/sha256.ts";
+import { mayOverlap } from "../../../shared/glob/compare.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { firstMatch } from "../../../shared/policy/rule.ts";
+import type { QuotaRule } from "../../../shared/policy/sections/quotas.ts";
+import type { ImageFeed } from "../../cluster/images/image-feed.ts";
+import type { FeedPage } from "../../cluster/images/subscriber.ts";
+import type { Subscription } from "../../cluster/images/subscription.ts";
+import type { Workers } from "../../cluster/runtime/worker.ts";
+import { distinct } from "../../storage/images/images.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { LedgerStore } from "../../storage/quotas/ledger-store.ts";
+import type { QuotaLedger } from "../../storage/quotas/quota-ledger.ts";
+import { batchesOf } from "../../storage/quotas/quota-parts.ts";
+
+/** Pages of a sweep that all requests together wait for, so that a small registry never meets a partial total. */
+const HELPED_PAGES_MAX = 4;
+/** A request leaves a longer backlog of changes to the worker. */
+const CATCH_UP_CHANGES_MAX = 4_096;
+/** Sweeps wait for the next checkpoint beyond this. */
+const UNSAVED_ROWS_MAX = 50_000;
+const BATCH_MS = 250;
+
+export type QuotaTotalsDeps = {
+  readonly metadata: Pick<Metadata, "changeLog" | "reader" | "self">;
+  readonly policy: Pick<PolicyView, "current" | "onChange">;
+  readonly feed: Pick<ImageFeed, "subscribe">;
+  readonly workers: Pick<Workers, "add" | "signal">;
+};
+
+export type Quota = QuotaRule & { readonly ledger: QuotaLedger };
+
+export class QuotaTotals {
+  readonly #deps: QuotaTotalsDeps;
+  readonly #store: LedgerStore;
+  readonly #subscription: Subscription;
+  readonly #helpers = new OneAtATime();
+  #helpedPages = 0;
+  #known:
+    | { readonly rules: readonly QuotaRule[]; readonly epoch: string; readonly quotas: readonly Quota[] }
+    | undefined;
+
+  constructor(deps: QuotaTotalsDeps, store: LedgerStore) {
+    this.#deps = deps;
+    this.#store = store;
+    this.#subscription = deps.feed.subscribe({
+      name: "quotas",
+      // Each new ledger asks for its own sweep.
+      fingerprint: () => (deps.policy.current().quotas.length === 0 ? "off" : { global: "", rules: [] }),
+      handle: async (page) => await this.#handle(page),
+      rows: store,
+      hasRoom: () => store.unsavedEdits < UNSAVED_ROWS_MAX,
+      batchMs: BATCH_MS,
+    });
+    deps.workers.add(this.#subscription);
+    deps.policy.onChange(() => void this.#quotas());
+    this.#quotas();
+  }
+
+  /** The position in the change log that every ledger has reached. */
+  get position(): number {
+    return this.#subscription.cursor.position;
+  }
+
+  quotaOf(repo: RepositoryName): Quota | undefined {
+    return firstMatch(this.#quotas(), repo);
+  }
+
+  /** Returns the quota in force that covers the same repositories as a rule of `rules`, which may be a draft. */
+  quotaLike(rules: readonly QuotaRule[], rule: QuotaRule): Quota | undefined {
+    const scope = this.#scopeOf(rules, rule);
+    return this.#quotas().find(({ ledger }) => ledger.scope === scope);
+  }
+
+  /**
+   * Brings the quota that `find` returns up to date, and calls `read` while nothing changes its ledger. `isBehind` says
+   * that there were too many changes for that. Begins again if the ledger is replaced meanwhile.
+   */
+  async withQuota<Result>(
+    find: () => Quota | undefined,
+    read: (quota: Quota, isBehind: boolean) => Promise<Result>,
+  ): Promise<Result | undefined> {
+    const quota = find();
+    if (quota === undefined) return undefined;
+    const { ledger } = quota;
+    if (!ledger.isBuilt) await this.#helpers.run(async () => await this.#helpToBuild(ledger));
+    try {
+      const result = await ledger.queue.run(async () => await read(quota, !(await this.#catchUp(ledger))));
+      if (find()?.ledger === ledger) return result;
+    } catch (cause) {
+      if (find()?.ledger === ledger) throw cause;
+    }
+    return await this.withQuota(find, read);
+  }
+
+  async #helpToBuild(ledger: QuotaLedger): Promise<void> {
+    while (!ledger.isBuilt && this.#helpedPages < HELPED_PAGES_MAX) {
+      this.#helpedPages += 1;
+      await this.#subscription.work(this.#deps.workers.signal);
+      this.#quotas();
+    }
+  }
+
+  /** Reads ahead of the feed, which may be busy with the sweep for another rule. Reports whether it reached the head. */
+  async #catchUp(ledger: QuotaLedger): Promise<boolean> {
+    const { changeLog } = this.#deps.metadata;
+    const { head } = changeLog;
+    while (true) {
+      ledger.position = Math.max(ledger.position, this.position);
+      if (ledger.position >= head) return true;
+      if (head - ledger.position > CATCH_UP_CHANGES_MAX) return false;
+      const page = await changeLog.read(ledger.position);
+      // The feed removes the changes that it has passed, and deals with a gap.
+      if (this.position > ledger.position) continue;
+      if (page === undefined) return false;
+      const quotas = this.#quotas();
+      const names = page.changes.flatMap(({ kind, repo, digest }) =>
+        kind === "manifest" && firstMatch(quotas, repo)?.ledger === ledger ? [{ repo, digest }] : [],
+      );
+      for (const batch of batchesOf(distinct(names))) await ledger.count(batch);
+      ledger.position = page.end;
+    }
+  }
+
+  async #handle({ source, names, changes }: FeedPage): Promise<void> {
+    const quotas = this.#quotas();
+    for (const [ledger, own] of Map.groupBy(names, ({ repo }) => firstMatch(quotas, repo)?.ledger)) {
+      if (ledger === undefined || (source === "sweep" && ledger.isBuilt)) continue;
+      for (const batch of batchesOf(own)) await ledger.queue.run(async () => await ledger.count(batch));
+    }
+    for (const { kind, digest } of changes) if (kind === "blob-stored") await this.#measure(digest);
+  }
+
+  /** A manifest from another node arrives before its blobs, and may have misstated their sizes. */
+  async #measure(digest: Digest): Promise<void> {
+    const { reader } = this.#deps.metadata;
+    const size = await reader.blobSize(digest);
+    if (size === undefined) return;
+    for await (const repo of reader.repositoriesOfBlob(digest)) {
+      const ledger = this.quotaOf(repo)?.ledger;
+      await ledger?.queue.run(async () => await ledger.resize(digest, size));
+    }
+  }
+
+  /** Brings the ledgers in line with the policy and the cursor. */
+  #quotas(): readonly Quota[] {
+    const { quotas: rules } = this.#deps.policy.current();
+    const { epoch, sweep } = this.#subscription.cursor;
+    const { ledgers } = this.#store;
+    // Ledgers are saved together with the cursor, so the sweep that each has asked for cannot have been forgotten.
+    if (sweep === undefined) for (const ledger of ledgers) ledger.isBuilt = true;
+    if (this.#known?.rules === rules && this.#known.epoch === epoch && !ledgers.some(({ isDamaged }) => isDamaged)) {
+      return this.#known.quotas;
+    }
+    const usable = new Map(ledgers.filter(({ isDamaged }) => !isDamaged).map((ledger) => [ledger.scope, ledger]));
+    const quotas = rules.map((rule) => {
+      const scope = this.#scopeOf(rules, rule);
+      return { ...rule, ledger: usable.get(scope) ?? this.#beginLedger(rule, scope) };
+    });
+    this.#store.keepOnly(quotas.map(({ ledger }) => ledger));
+    if (ledgers.length > 0) this.#subscription.requestCheckpoint();
+    this.#known = { rules, epoch, quotas };
+    return quotas;
+  }
+
+  #beginLedger({ match }: QuotaRule, scope: string): QuotaLedger {
+    this.#helpedPages = 0;
+    this.#subscription.requestSweep([match.pattern]);
+    return this.#store.create(scope);
+  }
+
+  /** A rule has the repositories that it matches and no earlier one does. */
+  #scopeOf(rules: readonly QuotaRule[], { number, match }: QuotaRule): string {
+    const earlier = rules.slice(0, number - 1).filter((other) => mayOverlap(other.match, match));
+    const globs = [match.pattern, ...earlier.map((other) => other.match.pattern).toSorted()];
+    return `${this.#subscription.cursor.epoch} ${sha256(Buffer.from(JSON.stringify(globs))).toString("base64url")}`;
+  }
+}

@@ -1,0 +1,92 @@
+/**
+ * The XOR of the digests whose rows name a file. A clean stop saves it, so that the next start can check the blob folder
+ * by listing it, without reading a row.
+ *
+ * Blobs come and go during that listing. So it is compared as of the start: a blob that is touched before the listing
+ * reaches it counts as its row said then.
+ */
+import { bufferOf } from "../../../shared/encoding/bytes.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { unlessDamaged } from "../feed/change-log.ts";
+import type { Metadata } from "../metadata/metadata.ts";
+import * as keys from "../schema/keys.ts";
+
+/** Sums up a listing in the order of digests. */
+export class Tally {
+  /** Blobs that may have changed since the start, and whether their rows named a file then. */
+  readonly touched = new Map<Digest, boolean>();
+  sum = 0n;
+  #last = "";
+
+  /** Begins another listing. */
+  restart(): void {
+    this.#last = "";
+    this.sum = 0n;
+    for (const [digest, hadFile] of this.touched) if (hadFile) this.sum ^= termOf(digest);
+  }
+
+  add(digest: Digest): void {
+    this.#last = digest;
+    if (!this.touched.has(digest)) this.sum ^= termOf(digest);
+  }
+
+  touch(digest: Digest, hadFile: boolean): void {
+    if (this.touched.has(digest)) return;
+    this.touched.set(digest, hadFile);
+    if (hadFile && digest > this.#last) this.sum ^= termOf(digest);
+  }
+}
+
+export class FileSum {
+  /** `undefined` while it is not known. */
+  atStart: bigint | undefined;
+  /** Dropped when files and rows have been compared. */
+  tally: Tally | undefined = new Tally();
+  readonly #metadata: Metadata;
+  #sinceStart = 0n;
+
+  constructor(metadata: Metadata) {
+    this.#metadata = metadata;
+  }
+
+  /** Takes only the sum of the run just before. A store that has lost rows has a new origin. */
+  async load(): Promise<void> {
+    const { reader, self } = this.#metadata;
+    const row = await unlessDamaged(reader.view.get(keys.BLOB_FILE_SUM));
+    const [origin, boot, sum = ""] = row === undefined ? [] : bufferOf(row).toString().split(" ");
+    if (origin === self.origin && Number(boot) === self.boot - 1) this.atStart = BigInt(sum);
+  }
+
+  async save(): Promise<void> {
+    if (this.atStart === undefined) return;
+    const { node, origin, boot } = this.#metadata.self;
+    const row = Buffer.from(`${origin} ${boot} ${this.atStart ^ this.#sinceStart}`);
+    try {
+      await this.#metadata.transact(node, async (transaction) => transaction.putLocal(keys.BLOB_FILE_SUM, row));
+    } catch (cause) {
+      // The node is fenced or full, and will start as after a crash.
+      if (!(cause instanceof RegistryError)) throw cause;
+    }
+  }
+
+  /** Runs a task that may change the blob's file and row. The caller holds the digest's lock. */
+  async track<Result>(digest: Digest, task: () => Promise<Result>): Promise<Result> {
+    const hadFile = await this.#namesFile(digest);
+    this.tally?.touch(digest, hadFile);
+    try {
+      return await task();
+    } finally {
+      if ((await this.#namesFile(digest)) !== hadFile) this.#sinceStart ^= termOf(digest);
+    }
+  }
+
+  /** A wrong guess for a damaged row only makes the next start read the rows. */
+  async #namesFile(digest: Digest): Promise<boolean> {
+    return (await unlessDamaged(this.#metadata.reader.blob(digest)))?.isInline === false;
+  }
+}
+
+function termOf(digest: Digest): bigint {
+  return BigInt(`0x${digest.slice(-32)}`);
+}

@@ -1,0 +1,108 @@
+/** Loads and saves the ledgers of quotas, and removes the rows of those that were dropped. */
+import { bufferOf } from "../../../shared/encoding/bytes.ts";
+import { invariant } from "../../../shared/invariant.ts";
+import type { Kv } from "../../ports/kv.ts";
+import { unlessDamaged } from "../feed/change-log.ts";
+import type { RowsFlush, SubscriberRows } from "../feed/checkpoint.ts";
+import { StoredView } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import { type LedgerSummary, QuotaLedger } from "./quota-ledger.ts";
+
+const STALE_ROWS_AT_ONCE = 2_000;
+const NO_LEDGERS = "[]";
+
+export class LedgerStore implements SubscriberRows {
+  readonly #kv: Kv;
+  readonly #nonce: string;
+  #ledgers: readonly QuotaLedger[];
+  #saved: string;
+  #created = 0;
+  /** Where the search for rows without a ledger goes on. */
+  #cleanup: { readonly from: keys.Key } | undefined = keys.quotaRows();
+
+  private constructor(kv: Kv, nonce: string, saved: string) {
+    const summaries: unknown = JSON.parse(saved);
+    invariant(isSummaryList(summaries), "the row of the quotas lists ledgers");
+    this.#kv = kv;
+    this.#nonce = nonce;
+    this.#saved = saved;
+    this.#ledgers = summaries.map((summary) => new QuotaLedger(new StoredView(kv), summary));
+  }
+
+  /** `nonce` is that of this start. */
+  static async open(kv: Kv, nonce: string): Promise<LedgerStore> {
+    const row = await unlessDamaged(new StoredView(kv).get(keys.QUOTA_LEDGERS));
+    return new LedgerStore(kv, nonce, row === undefined ? NO_LEDGERS : bufferOf(row).toString());
+  }
+
+  get ledgers(): readonly QuotaLedger[] {
+    return this.#ledgers;
+  }
+
+  get unsavedEdits(): number {
+    return this.#ledgers.reduce((sum, { edits }) => sum + edits.size, 0);
+  }
+
+  /** Adds an empty ledger. */
+  create(scope: string): QuotaLedger {
+    this.#created += 1;
+    const id = `${this.#nonce}${this.#created}`;
+    const ledger = new QuotaLedger(new StoredView(this.#kv), { id, scope, usedBytes: 0, isBuilt: false });
+    this.#ledgers = [...this.#ledgers, ledger];
+    return ledger;
+  }
+
+  keepOnly(ledgers: readonly QuotaLedger[]): void {
+    if (ledgers.length < this.#ledgers.length) this.#cleanup = keys.quotaRows();
+    this.#ledgers = ledgers;
+  }
+
+  async prepareFlush(): Promise<RowsFlush> {
+    const [ledgers, cleanup] = [this.#ledgers, this.#cleanup];
+    const summaries = JSON.stringify(ledgers, ["id", "scope", "usedBytes", "isBuilt"]);
+    const rows = ledgers.flatMap(({ edits }) => Array.from(edits, ([key, text]) => ({ edits, key, text })));
+    const stale = cleanup === undefined ? [] : await this.#rowsOutside(ledgers, cleanup.from);
+    const last = stale[STALE_ROWS_AT_ONCE - 1];
+    return {
+      hasMore: last !== undefined,
+      write: (writer) => {
+        if (summaries !== this.#saved) writer.putLocal(keys.QUOTA_LEDGERS, Buffer.from(summaries));
+        for (const key of stale) writer.deleteLocal(key);
+        for (const { key, text } of rows) {
+          if (text === "") writer.deleteLocal(key);
+          else writer.putLocal(key, Buffer.from(text));
+        }
+      },
+      confirm: () => {
+        this.#saved = summaries;
+        if (this.#cleanup === cleanup) this.#cleanup = last === undefined ? undefined : { from: last };
+        for (const { edits, key, text } of rows) if (edits.get(key) === text) edits.delete(key);
+      },
+    };
+  }
+
+  /** Reads only the gaps between the ledgers, and no checksums: a ledger may have been dropped for a damaged row. */
+  async #rowsOutside(ledgers: readonly QuotaLedger[], start: keys.Key): Promise<readonly keys.Key[]> {
+    const spans = ledgers
+      .map(({ id }) => id)
+      .toSorted()
+      .map((id) => keys.quotaRows(id));
+    const { to: end } = keys.quotaRows();
+    const found: keys.Key[] = [];
+    let from = start;
+    for (const kept of [...spans, { from: end, to: end }]) {
+      const limit = STALE_ROWS_AT_ONCE - found.length;
+      if (limit === 0 || kept.from < from) continue;
+      for await (const group of this.#kv.entries({ from: keys.bytesOf(from), to: keys.bytesOf(kept.from), limit })) {
+        for (const { key } of group) found.push(keys.keyOf(key));
+      }
+      from = kept.to;
+    }
+    return found;
+  }
+}
+
+/** The checksum of the row vouches for the items. */
+function isSummaryList(value: unknown): value is readonly LedgerSummary[] {
+  return Array.isArray(value);
+}

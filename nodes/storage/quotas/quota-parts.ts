@@ -1,0 +1,73 @@
+/**
+ * What a manifest adds to a quota: itself and the blobs that it names. Unlike the parts of an image, these include absent
+ * and deleted blobs, which an upload can supply without a push of the manifest. Children count by themselves.
+ */
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { FingerprintSet } from "../gc/fingerprint-set.ts";
+import { manifestsAfter } from "../images/manifest-names.ts";
+import { type Linked, type ManifestName, RepositoryGraph, type SizedBlob } from "../images/repository-graph.ts";
+import { MetadataReader } from "../reader/metadata-reader.ts";
+import type { Store } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeBlob } from "../schema/rows.ts";
+
+/** Manifests may be mebibytes each. */
+const MANIFESTS_AT_ONCE = 16;
+
+/** `isMeasured`: the size is that of stored bytes, not what a manifest says. */
+export type QuotaPart = SizedBlob & { readonly isMeasured: boolean };
+export type SizedManifest = ManifestName & Pick<Linked, "size" | "manifest">;
+
+/** Goes by a blob's real size where it is stored, since a manifest may understate it, but reveals none of another repository. */
+export async function partsOf(
+  store: Store,
+  { repo, digest, size, manifest }: SizedManifest,
+): Promise<readonly QuotaPart[]> {
+  const named = manifest === undefined ? [] : [...manifest.blobs, ...manifest.others];
+  const rows = await store.getMany(named.map((blob) => keys.blobRow(blob.digest)));
+  const blobs = named.map(async (blob, index) => {
+    const row = rows[index];
+    const real = row === undefined ? undefined : decodeBlob(row).size;
+    const isMeasured =
+      real !== undefined && (real === blob.size || (await new MetadataReader(store).linksBlob(repo, blob.digest)));
+    return { digest: blob.digest, size: isMeasured ? real : blob.size, isMeasured };
+  });
+  return [{ digest, size, isMeasured: true }, ...(await Promise.all(blobs))];
+}
+
+/** Returns the parts of each manifest of a batch; none for one that is not served. */
+export async function storedParts(store: Store, names: readonly ManifestName[]): Promise<(readonly QuotaPart[])[]> {
+  return await Promise.all(
+    names.map(async (name) => {
+      const linked = await new RepositoryGraph(store, name.repo).linked(name.digest);
+      return linked === undefined ? [] : await partsOf(store, { ...name, ...linked });
+    }),
+  );
+}
+
+export function* batchesOf(names: readonly ManifestName[]): Generator<readonly ManifestName[], void> {
+  for (let at = 0; at < names.length; at += MANIFESTS_AT_ONCE) yield names.slice(at, at + MANIFESTS_AT_ONCE);
+}
+
+/** Adds up repositories that have no ledger, by reading all of their manifests. */
+export async function countBytes(
+  store: Store,
+  isWanted: (repo: RepositoryName) => boolean,
+  signal: AbortSignal,
+): Promise<number> {
+  const counted = new FingerprintSet();
+  let bytes = 0;
+  let after: ManifestName | undefined;
+  do {
+    signal.throwIfAborted();
+    const { names, next } = await manifestsAfter(store, after, { isWanted });
+    for (const batch of batchesOf(names)) {
+      for (const { digest, size } of (await storedParts(store, batch)).flat()) {
+        if (!counted.has(digest)) bytes += size;
+        counted.add(digest);
+      }
+    }
+    after = next;
+  } while (after !== undefined);
+  return bytes;
+}
