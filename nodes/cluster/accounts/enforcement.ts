@@ -46,8 +46,8 @@ export class Enforcement {
 
   static async open({ auth }: Pick<NodeConfig, "auth">, metadata: Metadata): Promise<Enforcement> {
     const keys = await DocumentView.open(metadata, SIGNING_KEYS);
-    const stored = PHASES[await metadata.reader.accountsPhase()] ?? "pending";
-    const row = (stored === "off" ? undefined : await metadata.reader.trustDomain()) ?? NO_DOMAIN;
+    const stored = PHASES[await metadata.reader.nodeState.accountsPhase()] ?? "pending";
+    const row = (stored === "off" ? undefined : await metadata.reader.nodeState.trustDomain()) ?? NO_DOMAIN;
     const domain = stored === "ready" && !isDomainId(row) ? await domainOfData(metadata) : row;
     const enforcement = new Enforcement(metadata, keys, { phase: stored, domain });
     enforcement.#stored = { phase: stored, domain: row };

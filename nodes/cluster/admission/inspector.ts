@@ -90,7 +90,7 @@ export class Inspector {
 
   async domainReport(): Promise<DomainReport> {
     const { metadata, accounts } = this.#deps;
-    const members = await Array.fromAsync(metadata.reader.members(() => undefined));
+    const members = await Array.fromAsync(metadata.reader.nodeState.members(() => undefined));
     const evictions = Object.fromEntries(members.map((member) => [member.node, member.evictions]));
     const report = { evictions, admissions: [...accounts.admissions()] };
     for await (const { name } of metadata.reader.documents(AUDIT_LOG)) return { ...report, since: name };

@@ -107,7 +107,7 @@ export class ScrubBlobs {
   /** Loads the progress. If it can't be read, the round begins anew. */
   async #load(): Promise<void> {
     try {
-      this.#row = await this.#deps.metadata.reader.scrub();
+      this.#row = await this.#deps.metadata.reader.nodeState.scrub();
     } catch (cause) {
       this.#tell(cause);
     }

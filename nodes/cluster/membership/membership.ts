@@ -41,8 +41,8 @@ export class Membership {
     const { node } = deps.self();
     const { reader } = metadata;
     const onDamaged = (error: Error): void => telemetry.log("warn", "a remembered member is damaged", { error });
-    const last = await reader.incarnationsReserved(onDamaged);
-    const retained = await Array.fromAsync(reader.members(onDamaged));
+    const last = await reader.nodeState.incarnationsReserved(onDamaged);
+    const retained = await Array.fromAsync(reader.nodeState.members(onDamaged));
     const wantedUpto = last + INCARNATIONS_RESERVED;
     const reservedUpto = (await reserveIncarnations({ node, metadata, telemetry }, wantedUpto)) ? wantedUpto : last;
 

@@ -73,8 +73,8 @@ export async function openUpgradeState(
   metadata: UpgradeStateDeps["metadata"],
   isNewUpgraded = false,
 ): Promise<readonly string[]> {
-  const stored = await metadata.reader.isUpgraded();
-  const isUpgraded = stored ?? (isNewUpgraded || (await metadata.reader.incarnationsReserved(() => {})) > 0);
+  const stored = await metadata.reader.nodeState.isUpgraded();
+  const isUpgraded = stored ?? (isNewUpgraded || (await metadata.reader.nodeState.incarnationsReserved(() => {})) > 0);
   if (stored === undefined) {
     await metadata.transact(metadata.self.node, async (transaction) => transaction.putIsUpgraded(isUpgraded));
   }

@@ -101,12 +101,12 @@ export class UploadRecovery {
       telemetry.count("meridian_storage_errors_total", { operation: "read-upload" });
       telemetry.log("error", "an upload's record is damaged: the upload is lost", { error });
     };
-    for await (const row of metadata.reader.uploads(onDamaged)) {
+    for await (const row of metadata.reader.nodeState.uploads(onDamaged)) {
       const offset = sizes.get(nameOf(row.id)) ?? 0;
       const session = this.#sessions.add(row, { offset, idleSinceMs: nowMs - Math.max(0, wallMs - row.touchedMs) });
       session.isRecorded = session.mayHaveFile = true;
     }
-    const secret = await metadata.reader.uploadSecret();
+    const secret = await metadata.reader.nodeState.uploadSecret();
     if (secret !== undefined) this.#ids = new UploadIds(secret, metadata.self.node);
   }
 
@@ -115,7 +115,7 @@ export class UploadRecovery {
     const { metadata, random } = this.#deps;
     const fresh = random.bytes(UPLOAD_SECRET_BYTES);
     const { result } = await metadata.transact(actor, async (transaction) => {
-      const known = await transaction.uploadSecret();
+      const known = await transaction.nodeState.uploadSecret();
       if (known === undefined) transaction.putUploadSecret(fresh);
       return known ?? fresh;
     });

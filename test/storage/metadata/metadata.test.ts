@@ -957,7 +957,7 @@ test.each(["uploads", "members"] as const)(
     const reader = new MetadataReader(new StoredView(new UnreadableKv()));
     const told: Error[] = [];
 
-    const rows: AsyncIterable<unknown> = reader[kind]((error) => told.push(error));
+    const rows: AsyncIterable<unknown> = reader.nodeState[kind]((error) => told.push(error));
 
     expect(await Array.fromAsync(rows)).toEqual([]);
     expect(told).toHaveLength(1);

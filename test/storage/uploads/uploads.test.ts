@@ -70,7 +70,7 @@ async function started(node: StoredNode): Promise<string> {
 /** Returns the sessions that would survive a crash. */
 async function recorded(node: StoredNode): Promise<readonly string[]> {
   const ids: string[] = [];
-  for await (const { id } of node.metadata.reader.uploads(() => undefined)) ids.push(id);
+  for await (const { id } of node.metadata.reader.nodeState.uploads(() => undefined)) ids.push(id);
   return ids;
 }
 

@@ -718,7 +718,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "list referrers for a token before a large one has arrived",
     breaks: "I8 causality",
-    file: "nodes/storage/reader/metadata-reader.ts",
+    file: "nodes/storage/reader/image-queries.ts",
     correct: 'if (isWrittenBy(await this.register({ kind: "manifest", repo, digest }))) return true;',
     wrong: "",
     scenario: "releases",

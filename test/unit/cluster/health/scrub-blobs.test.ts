@@ -137,7 +137,7 @@ describe("the scrubber", () => {
 
     expect(scrubber.progress).toEqual({ startedMs, after: undefined, blobs: 3, bytes: 3 * BLOB_BYTES, corrupt: 0 });
     expect(node.telemetry.read("meridian_scrubbed_blobs_total", { result: "sound" })).toBe(1);
-    expect(await node.metadata.reader.scrub()).toEqual(scrubber.progress);
+    expect(await node.metadata.reader.nodeState.scrub()).toEqual(scrubber.progress);
     await scrubber.stop();
   });
 
@@ -157,7 +157,7 @@ describe("the scrubber", () => {
     await node.world.runFor(SCRUB_ROUND_MS);
 
     expect(node.telemetry.read("meridian_scrubbed_blobs_total", { result: "sound" })).toBe(4);
-    expect(await reader.scrub()).toEqual(scrubber.progress);
+    expect(await reader.nodeState.scrub()).toEqual(scrubber.progress);
     await scrubber.stop();
   });
 
@@ -169,7 +169,7 @@ describe("the scrubber", () => {
     await node.world.runFor(SCRUB_START_MS + 10_000);
 
     expect(scrubber.progress).toMatchObject({ after: undefined, blobs: 2 });
-    expect(await node.metadata.reader.scrub()).toEqual(scrubber.progress);
+    expect(await node.metadata.reader.nodeState.scrub()).toEqual(scrubber.progress);
     await scrubber.stop();
   });
 

@@ -1,0 +1,130 @@
+/** Reads which blobs this node holds, and which repositories have them. The latter follows from their manifests. */
+
+import { type Author, isLater, type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { RowsOptions } from "../rows/view.ts";
+import { DamagedRowError } from "../schema/envelope.ts";
+import * as keys from "../schema/keys.ts";
+import { type BlobRow, decodeBlob } from "../schema/rows.ts";
+import { ImageQueries } from "./image-queries.ts";
+
+/** Manifests that are read to learn who has pushed a blob that they name. */
+const AUTHORS_SAMPLED_MAX = 32;
+
+export class BlobQueries extends ImageQueries {
+  /** Returns the size in bytes, if the blob is durable on this node. */
+  async blobSize(digest: Digest): Promise<number | undefined> {
+    return (await this.blob(digest))?.size;
+  }
+
+  /** What is known of a blob that is durable on this node. */
+  async blob(digest: Digest): Promise<BlobRow | undefined> {
+    const row = await this.view.get(keys.blobRow(digest));
+    return row === undefined ? undefined : decodeBlob(row);
+  }
+
+  /** Returns the bytes of an inline blob as they were stored. A caller that serves them has to hash them. */
+  async blobBytes(digest: Digest): Promise<Uint8Array | undefined> {
+    return await this.view.get(keys.blobBytesRow(digest));
+  }
+
+  /** Every blob that is durable here, in the order of their digests. */
+  async *blobs(): AsyncIterable<BlobRow & { readonly digest: Digest }> {
+    for await (const { key, value } of this.view.rows(keys.blobs(undefined))) {
+      yield { digest: keys.digestPart(key, 0), ...decodeBlob(value) };
+    }
+  }
+
+  /** Returns the first blob after `digest`, or the first of all. Skips damaged rows and passes them to `onDamaged`. */
+  async blobAfter(
+    digest: Digest | undefined,
+    onDamaged: (error: DamagedRowError) => void,
+  ): Promise<{ readonly digest: Digest; readonly size: number } | undefined> {
+    const span = keys.blobs(digest);
+    try {
+      for await (const { key, value } of this.view.rows(span, { limit: 1 })) {
+        return { digest: keys.digestPart(key, 0), size: decodeBlob(value).size };
+      }
+      return undefined;
+    } catch (cause) {
+      // An error at the start of the range means a damaged table, not a damaged row: the next key is unknown.
+      if (!(cause instanceof DamagedRowError) || keys.keyOf(cause.key) === span.from) throw cause;
+      onDamaged(cause);
+      return await this.blobAfter(keys.digestPart(cause.key, 0), onDamaged);
+    }
+  }
+
+  /** Lists the blobs that were lost here and have to be fetched again. */
+  async lostBlobs(): Promise<readonly Digest[]> {
+    const lost: Digest[] = [];
+    for await (const { key } of this.view.rows(keys.lostBlobs())) lost.push(keys.digestPart(key, 0));
+    return lost;
+  }
+
+  /** Lists the blobs whose removal has begun and not ended. */
+  async removedBlobs(): Promise<readonly Digest[]> {
+    return await Array.fromAsync(this.view.rows(keys.removedBlobs()), ({ key }) => keys.digestPart(key, 0));
+  }
+
+  /** Returns a repository that names the blob or was given it, and has not deleted it since. */
+  async repositoryOfBlob(digest: Digest): Promise<RepositoryName | undefined> {
+    for await (const repo of this.repositoriesOfBlob(digest)) return repo;
+    return undefined;
+  }
+
+  /** Yields every such repository. Reads one row for each, however many of its manifests name the blob. */
+  async *repositoriesOfBlob(digest: Digest): AsyncGenerator<RepositoryName, void> {
+    for (let span = keys.manifestsNaming(digest); ; ) {
+      const [row] = await Array.fromAsync(this.view.rows(span, { limit: 1 }));
+      if (row === undefined) return;
+      const repo = keys.repositoryPart(row.key, 1);
+      if (await this.linksBlob(repo, digest)) yield repo;
+      span = { from: keys.namedBy(digest, repo).to, to: span.to };
+    }
+  }
+
+  /** Reports whether `repo` has the blob: uploaded or mounted here, or named by a manifest, and not deleted since. */
+  async linksBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
+    const mark = winnerOf(await this.register({ kind: "blob", repo, digest }));
+    if (mark?.value.kind === "removed") return await this.#isNamedAfter(mark, repo, digest);
+    if ((await this.view.get(keys.blobLinkRow(repo, digest))) !== undefined) return true;
+    for await (const _ of this.view.rows(keys.namedBy(digest, repo), { limit: 1 })) return true;
+    return false;
+  }
+
+  /** Reports whether the repository has the blob and its bytes are here. */
+  async holdsBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
+    return (await this.blobSize(digest)) !== undefined && (await this.linksBlob(repo, digest));
+  }
+
+  /** Like `holdsBlob`, for a digest that may be that of a blob or of a manifest. */
+  async holdsPart(repo: RepositoryName, digest: Digest): Promise<boolean> {
+    return (await this.holdsBlob(repo, digest)) || (await this.manifest(repo, digest)) !== undefined;
+  }
+
+  /** Reports whether someone who did not know of the delete has since pushed the blob and a manifest that names it. */
+  async #isNamedAfter(removal: Version, repo: RepositoryName, digest: Digest): Promise<boolean> {
+    for await (const version of this.#namings(repo, digest)) if (isLater(version, removal)) return true;
+    return false;
+  }
+
+  /**
+   * Returns who pushed what names the blob in `repo`, one entry per node: these nodes are likely to hold it. Only a
+   * sample of the manifests is read, because a base layer is named by all of them, and a client is waiting.
+   */
+  async blobAuthors(repo: RepositoryName, digest: Digest): Promise<readonly Author[]> {
+    const authors = new Map<string, Author>();
+    const sample = { limit: AUTHORS_SAMPLED_MAX };
+    for await (const { author } of this.#namings(repo, digest, sample)) authors.set(author.node, author);
+    return [...authors.values()];
+  }
+
+  /** Yields the writes of the manifests of `repo` that name the blob, and the one that links the blob by itself. */
+  async *#namings(repo: RepositoryName, digest: Digest, options?: RowsOptions): AsyncGenerator<Version, void, void> {
+    for await (const { key } of this.view.rows(keys.namedBy(digest, repo), options)) {
+      const by = keys.digestPart(key, 2);
+      yield* (await this.register({ kind: by === digest ? "blob" : "manifest", repo, digest: by })).versions;
+    }
+  }
+}

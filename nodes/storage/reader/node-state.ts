@@ -1,0 +1,100 @@
+/** Reads what a node remembers for itself between starts. */
+
+import type { MemberNews } from "../../../shared/cluster/member.ts";
+import { decodeMemberNews } from "../../../shared/cluster/member-news.ts";
+import type { Row, View } from "../rows/view.ts";
+import { DamagedRowError } from "../schema/envelope.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeNumber, decodeScrub, decodeUpload, NO_SCRUB, type ScrubRow, type UploadRow } from "../schema/rows.ts";
+
+export class NodeState {
+  readonly #view: View;
+
+  constructor(view: View) {
+    this.#view = view;
+  }
+
+  /** Returns 0 if the row is absent or damaged: the signing key and the peers tell as well that accounts are on. */
+  async accountsPhase(): Promise<number> {
+    try {
+      const row = await this.#view.get(keys.ACCOUNTS_PHASE);
+      return row === undefined ? 0 : decodeNumber(row);
+    } catch (cause) {
+      if (cause instanceof DamagedRowError) return 0;
+      throw cause;
+    }
+  }
+
+  /** Returns `undefined` if the row is absent or damaged. */
+  async trustDomain(): Promise<string | undefined> {
+    try {
+      const row = await this.#view.get(keys.TRUST_DOMAIN);
+      return row === undefined ? undefined : Buffer.from(row).toString();
+    } catch (cause) {
+      if (cause instanceof DamagedRowError) return undefined;
+      throw cause;
+    }
+  }
+
+  async scrub(): Promise<ScrubRow> {
+    const row = await this.#view.get(keys.SCRUB);
+    return row === undefined ? NO_SCRUB : decodeScrub(row);
+  }
+
+  /** Returns the secret that signs the names of uploads; `undefined` before the first upload. */
+  async uploadSecret(): Promise<Uint8Array | undefined> {
+    return await this.#view.get(keys.UPLOAD_SECRET);
+  }
+
+  /** Yields every session. Skips damaged rows, and reports them to `onDamaged`. */
+  async *uploads(onDamaged: (error: DamagedRowError) => void): AsyncIterable<UploadRow> {
+    for await (const { value } of this.#validRows(keys.allUploads(), onDamaged)) yield decodeUpload(value);
+  }
+
+  /** Returns the highest incarnation in use; 0 in a store that never had one, or whose row is damaged. */
+  async incarnationsReserved(onDamaged: (error: DamagedRowError) => void): Promise<number> {
+    try {
+      const row = await this.#view.get(keys.INCARNATIONS);
+      return row === undefined ? 0 : decodeNumber(row);
+    } catch (cause) {
+      if (!(cause instanceof DamagedRowError)) throw cause;
+      onDamaged(cause);
+      return 0;
+    }
+  }
+
+  /** See `cluster/membership/upgrade-state.ts`. `undefined` until it is recorded; false if the row is damaged. */
+  async isUpgraded(): Promise<boolean | undefined> {
+    try {
+      const row = await this.#view.get(keys.UPGRADE_STATE);
+      return row === undefined ? undefined : decodeNumber(row) === 1;
+    } catch (cause) {
+      if (!(cause instanceof DamagedRowError)) throw cause;
+      // The other members restore a true mark, whereas a false one would spread to them.
+      return false;
+    }
+  }
+
+  /** Yields what was last heard of each member. Damaged news, which comes again, is reported to `onDamaged`. */
+  async *members(onDamaged: (error: DamagedRowError) => void): AsyncIterable<MemberNews> {
+    for await (const { value } of this.#validRows(keys.allMembers(), onDamaged)) yield* decodeMemberNews(value);
+  }
+
+  /** Yields the rows of `all`, except for damaged ones, which are reported to `onDamaged`. */
+  async *#validRows(all: keys.KeySpan, onDamaged: (error: DamagedRowError) => void): AsyncIterable<Row> {
+    let { from } = all;
+    for (let isAtEnd = false; !isAtEnd; ) {
+      try {
+        yield* this.#view.rows({ ...all, from });
+        isAtEnd = true;
+      } catch (cause) {
+        if (!(cause instanceof DamagedRowError)) throw cause;
+        onDamaged(cause);
+        const damaged = keys.keyOf(cause.key);
+        // An error at the very start means that the table is damaged, not one row: reading on would fail there again.
+        isAtEnd = damaged === from;
+        from = keys.justAfter(damaged);
+      }
+    }
+  }
+}
