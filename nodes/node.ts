@@ -169,6 +169,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
       origin,
     });
   }
+  const openedMs = clock.monotonicMs();
   const blobs = await Blobs.open({
     disk,
     blobStore,
@@ -180,15 +181,17 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
     ...tunables,
   });
   const workers = new Workers(ports);
-  if (isRescue) await blobs.compare();
-  workers.add({
-    name: "blob-comparison",
-    work: async (signal) => {
-      await blobs.compare(signal);
-      return "done";
-    },
-    waitForWork: async () => {},
-  });
+  const compareBlobs = async (signal?: AbortSignal): Promise<"done"> => {
+    await blobs.compare(signal);
+    telemetry.log("info", "compared the blobs on disk with the metadata", {
+      tookMs: Math.round(clock.monotonicMs() - openedMs),
+      lost: blobs.lost.size,
+      unnamed: blobs.orphaned.size,
+    });
+    return "done";
+  };
+  if (blobs.isCompared || isRescue) await compareBlobs();
+  else workers.add({ name: "blob-comparison", work: compareBlobs, waitForWork: async () => {} });
   // A client that will send another chunk keeps a connection.
   const bounds = { sessionsPerClientMax: limits.uploadsPerClient, idleFilesMax: limits.connections };
   const uploads = await Uploads.open({ blobs, disk, metadata, clock, timers, random, telemetry, ...bounds }, isRescue);

@@ -41,12 +41,13 @@ export class BlobState {
     this.fileSum = store.isRemote ? undefined : new FileSum(metadata);
   }
 
-  /** Runs `task` while nobody else changes what is stored under `digest`. */
-  async exclusively<Result>(digest: Digest, task: () => Promise<Result>): Promise<Result> {
+  /** Runs `task` while nobody else changes what is stored under `digest`. `isInline` spares a read if it makes no file. */
+  async exclusively<Result>(digest: Digest, task: () => Promise<Result>, { isInline = false } = {}): Promise<Result> {
+    const fileSum = isInline ? undefined : this.fileSum;
     const lock = this.#locks.get(digest) ?? new OneAtATime();
     this.#locks.set(digest, lock);
     try {
-      return await lock.run(async () => await (this.fileSum?.track(digest, task) ?? task()));
+      return await lock.run(async () => await (fileSum?.track(digest, task) ?? task()));
     } finally {
       if (lock.pending === 0) this.#locks.delete(digest);
     }

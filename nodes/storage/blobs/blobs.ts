@@ -115,10 +115,8 @@ export class Blobs {
   async compare(signal?: AbortSignal): Promise<void> {
     await this.#comparisons.run(async () => {
       const { fileSum, store } = this.#state;
-      const { clock, telemetry } = this.#deps;
       if (fileSum?.tally === undefined) return;
       const { tally } = fileSum;
-      const startedMs = clock.monotonicMs();
       tally.restart();
       for await (const digest of fileSum.atStart === undefined ? [] : store.blobs()) {
         signal?.throwIfAborted();
@@ -132,11 +130,6 @@ export class Blobs {
       // The listings say nothing about these.
       for (const [digest, hadFile] of tally.touched) if (hadFile) await this.#reader.confirm(digest, "size");
       fileSum.tally = undefined;
-      telemetry.log("info", "compared the blobs on disk with the metadata", {
-        tookMs: Math.round(clock.monotonicMs() - startedMs),
-        lost: this.lost.size,
-        unnamed: this.orphaned.size,
-      });
     });
   }
 
@@ -288,7 +281,7 @@ export class Blobs {
 
   /** Like `commit`. Returns the token of the op that has brought a deleted blob back; no other commit makes one. */
   async commitWith(staging: IncomingBytes, digest: Digest, options: CommitOptions): Promise<CausalToken | undefined> {
-    return await this.#state.exclusively(digest, async () => {
+    const commit = async (): Promise<CausalToken | undefined> => {
       const few = staging.few();
       // The last check before the bytes get their name, even if the caller has checked them.
       invariant((await staging.digest(algorithmOf(digest))) === digest, "only bytes of the digest are stored under it");
@@ -309,7 +302,8 @@ export class Blobs {
       await this.#integrity.recovered(digest);
       await this.#discard(staging);
       return token;
-    });
+    };
+    return await this.#state.exclusively(digest, commit, { isInline: staging.few() !== undefined });
   }
 
   /** Returns the error for the client after a failed call to the disk. A failing disk also fences the node. */
