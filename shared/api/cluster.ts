@@ -87,13 +87,11 @@ export const ReleaseRequestSchema = Type.Object(
   { origin: Type.String({ description: "An origin that is held back." }) },
   CLOSED,
 );
-export type ReleaseRequestJson = Static<typeof ReleaseRequestSchema>;
 
 export const ReleasedSchema = Type.Object({
   node: Type.String({ description: "The node that merges its changes again." }),
   origin: Type.String({ description: "The origin." }),
 });
-export type ReleasedJson = Static<typeof ReleasedSchema>;
 
 export const MEMBER_ACTIONS = ["evict", "admit", "leave", "drain", "undrain"] as const;
 export type MemberAction = (typeof MEMBER_ACTIONS)[number];

@@ -44,7 +44,6 @@ export const TaggedImagesSchema = Type.Object({
   ...PullCoverageSchema.properties,
   next: NEXT_PAGE,
 });
-export type TaggedImagesJson = Static<typeof TaggedImagesSchema>;
 
 const PART_FIELDS = { digest: Type.String(), mediaType: Type.String(), sizeBytes: count("As stored.") };
 const TEXTS = Type.Record(Type.String(), Type.String());

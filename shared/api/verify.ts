@@ -49,7 +49,6 @@ export const VerifyRequestSchema = Type.Object(
   },
   CLOSED,
 );
-export type VerifyRequestJson = Static<typeof VerifyRequestSchema>;
 
 export const VerifyOutcomeSchema = Type.Object({
   node: Type.String({ description: "The node that was asked: the others are compared with it." }),

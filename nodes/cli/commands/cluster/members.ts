@@ -1,7 +1,7 @@
 import { Argument, type Command } from "commander";
 import type { Static } from "typebox";
 import { MEMBER_ACTIONS, type MemberAction, type MemberJson } from "../../../../shared/api/cluster.ts";
-import { COPIES_API, LastCopiesSchema } from "../../../../shared/api/copies.ts";
+import { COPIES_API, type LastCopiesSchema } from "../../../../shared/api/copies.ts";
 import { formatDuration } from "../../../../shared/format.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
