@@ -19,7 +19,7 @@
  * nothing about who is alive; nobody is ever declared dead here.
  *
  * A node may find itself in its list, because operators give every node the same one. If an answer shows this node's
- * own origin and start, the address is left to `SeedDiscovery`. If it shows another start of the own origin, the data
+ * own origin and start, the address is left to `seed-discovery.ts`. If it shows another start of the own origin, the data
  * directory was copied. Both copies would give different ops the same numbers, which nothing later can repair, so this
  * node must stop writing. Two copies whose addresses are no seeds would never greet each other, so a peer that refuses
  * one says where it knows the other. That may be the address from before a move, so only an answer from there counts.
