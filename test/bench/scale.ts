@@ -71,7 +71,7 @@ class GrowingRegistry {
     yield { name: "CPU in a minute with 30 pushes, s", value: await this.#cpuOfMinute(PUSHES_PER_MINUTE) };
     yield { name: "status, s", value: await secondsOf(this.#ask("cluster")), target: 1 };
     yield { name: "policy plan, s", value: await secondsOf(this.#ask("policies/plan", { text: POLICY })) };
-    yield { name: "gc plan, s", value: await secondsOf(this.#ask("gc/plan", {})) };
+    yield { name: "gc plan, s", value: await secondsOf(this.#ask("gc/plan")) };
   }
 
   async *#fill(images: number): AsyncGenerator<Figure, void> {
