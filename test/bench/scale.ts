@@ -39,8 +39,9 @@ export async function measureScale(): Promise<readonly Judgement[]> {
     for await (const { name, value, target } of registry.measureAt(images)) {
       console.log(`${images} images: ${name}: ${value.toFixed(2)}`);
       table[name] = { ...table[name], [`${images} images`]: Number(value.toPrecision(3)) };
-      if (target !== undefined && images === IMAGES)
+      if (target !== undefined && images === IMAGES) {
         judgements.push(atMost(`${images} images: ${name}`, value, target));
+      }
     }
   }
   console.table(table);

@@ -5,6 +5,7 @@ import { randomBytes } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import process from "node:process";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { type Lab, startLab } from "../../cluster-sim/lab/lab.ts";
@@ -21,6 +22,14 @@ const run = promisify(execFile);
 const CYCLES = effort(3, 20);
 const LARGE_MIB = effort(32, 256);
 const MIB = 1024 * 1024;
+/** For a process of its own. In this one it would stall the lab's links until the nodes drop their connections. */
+const SIXTEEN_PULLS = `
+  import { createHash } from "node:crypto";
+  await Promise.all(Array.from({ length: 16 }, async () => {
+    const hash = createHash("sha256");
+    for await (const chunk of (await fetch(process.argv[1])).body) hash.update(chunk);
+    console.log("sha256:" + hash.digest("hex"));
+  }));`;
 
 let lab: Lab;
 let eu: RegionClient;
@@ -70,12 +79,14 @@ describe("a push in one region", () => {
     const digest = await eu.pushImage("shop/large", ["1"], [layer]);
     await eventually(async () => (await us.digestOf("shop/large", "1")) === digest);
     const before = await us.metric("meridian_wan_bytes_total", { kind: "blob" });
-    // Hashed once, because the links run in this process: hashing sixteen times would block them for seconds.
-    const blob = sha256(layer);
+    const url = `http://${us.registry}/v2/shop/large/blobs/${sha256(layer)}`;
 
-    const pulls = await Promise.all(Array.from({ length: 16 }, async () => await us.pullBlob("shop/large", blob)));
+    const { stdout } = await run(process.execPath, ["--input-type=module", "--eval", SIXTEEN_PULLS, url]);
 
-    expect(pulls.every(({ isIntact }) => isIntact)).toBe(true);
+    expect(stdout).toBe(
+      `${sha256(layer)}
+`.repeat(16),
+    );
     expect((await us.metric("meridian_wan_bytes_total", { kind: "blob" })) - before).toBe(layer.length);
   });
 
