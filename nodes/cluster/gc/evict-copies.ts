@@ -32,8 +32,9 @@ export async function evictCopies(
   const { version } = placement.map;
   const replicas = new Map<Digest, readonly NodeId[]>();
   for (const { digest } of copies) {
-    if ((await pins.expiry(digest, "peer")) <= pins.nowMs())
+    if ((await pins.expiry(digest, "peer")) <= pins.nowMs()) {
       replicas.set(digest, await sufficientReplicas(deps, digest));
+    }
   }
 
   const pinMs = Math.min(pins.remoteMs, REPLICA_PIN_MS_MAX);

@@ -1,12 +1,7 @@
 /** The list of the cluster's members, as the rest of the node reads and changes it. `swim-driver.ts` keeps it current. */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import {
-  type ClusterMember,
-  type MemberDescription,
-  type MemberLabels,
-  type MemberNews,
-} from "../../../shared/cluster/member.ts";
+import type { ClusterMember, MemberDescription, MemberLabels, MemberNews } from "../../../shared/cluster/member.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 import type { MemberView } from "../../protocol/membership/member-table.ts";
 import { INCARNATIONS_RESERVED } from "../../protocol/membership/own-status.ts";

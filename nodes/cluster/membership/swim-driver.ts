@@ -318,8 +318,9 @@ export class SwimDriver {
 
   #credibleOf(input: SwimInput): SwimInput {
     if (!("news" in input) || input.news === undefined) return input;
-    if (this.#deps.isAuthenticated === true && this.#swim.member(input.by)?.status === "evicted")
+    if (this.#deps.isAuthenticated === true && this.#swim.member(input.by)?.status === "evicted") {
       return { ...input, news: [] };
+    }
     const wallMs = this.#deps.clock.wallMs();
     return { ...input, news: input.news.filter((news) => isCredible(news, wallMs)) };
   }

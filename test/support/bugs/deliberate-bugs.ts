@@ -283,12 +283,12 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: METADATA,
     correct: "    await this.#parts.writer.drained();\n    await this.#deps.kv.close();",
     wrong: "    await this.#deps.kv.close();",
-    // Waiting for this last write waits for all earlier ones, too.
+    // Waiting for the last writes of the workers waits for all earlier ones, too.
     also: [
       {
-        file: "nodes/cluster/pulls/pull-recorder.ts",
-        correct: "    await metadata.transact(node, async (transaction) =>\n      putCheckpoint",
-        wrong: "    void metadata.transact(node, async (transaction) =>\n      putCheckpoint",
+        file: "nodes/cluster/runtime/worker.ts",
+        correct: "await entry.worker.close?.()",
+        wrong: "void entry.worker.close?.()",
       },
     ],
     scenario: "sessions",
