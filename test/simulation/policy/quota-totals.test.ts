@@ -67,8 +67,9 @@ async function restart(member: Member, how: "clean" | "crash" | "older release" 
   await member.stop();
   if (how === "crash" || how === "older release") member.kv.restore(running);
   if (how === "older release") member.kv.apply([{ kind: "delete", key: keys.bytesOf(keys.FEED_BOOT) }]);
-  if (how === "damage")
+  if (how === "damage") {
     member.kv.apply(quotaRows(member).map(({ key }) => ({ kind: "put", key, value: Buffer.from("?") })));
+  }
   await member.start();
 }
 
