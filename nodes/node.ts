@@ -12,6 +12,7 @@ import { Strangers } from "./cluster/admission/strangers.ts";
 import { AuditState } from "./cluster/audit/audit-state.ts";
 import { VerifyState } from "./cluster/audit/verify-state.ts";
 import { Copies } from "./cluster/census/copies.ts";
+import { addChurnWorkers } from "./cluster/churn/churn-workers.ts";
 import { Events } from "./cluster/events/events.ts";
 import { Collector } from "./cluster/gc/collector.ts";
 import { type Health, healthChecks, RESCUE_CHECK } from "./cluster/health/health-checks.ts";
@@ -272,6 +273,7 @@ async function openReplication(
 /** Builds the work on images and blobs that the replicated metadata calls for. */
 async function openCluster(replication: Awaited<ReturnType<typeof openReplication>>) {
   const { config } = replication;
+  await addChurnWorkers(replication);
   const feed = await ImageFeed.open(replication);
   const accounts = await Accounts.open(replication);
   const transfers = createTransfers(replication);

@@ -73,3 +73,5 @@ const AUDIT_ENTRY = Type.Object({
 });
 export type AuditEntry = Static<typeof AUDIT_ENTRY>;
 export const AUDIT_LOG = defineCollection("auth/audit", AUDIT_ENTRY);
+/** A node that has ever been a member holds one of the first entries. */
+export const AUDIT_ENTRIES_COMPARED = 100;

@@ -3,6 +3,7 @@
 import { closedObject } from "../yaml/fields.ts";
 import { AUTH } from "./sections/auth.ts";
 import { GC } from "./sections/gc.ts";
+import { HISTORY } from "./sections/history.ts";
 import { IDENTITY } from "./sections/identity.ts";
 import { JOIN } from "./sections/join.ts";
 import { LAB } from "./sections/lab.ts";
@@ -22,6 +23,7 @@ export const SECTIONS = IDENTITY.and(LISTEN)
   .and(LABELS)
   .and(STORAGE)
   .and(GC)
+  .and(HISTORY)
   .and(WEBHOOKS)
   .and(SCANNER)
   .and(LOG)

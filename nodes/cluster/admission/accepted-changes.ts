@@ -73,7 +73,7 @@ function describe(key: RegisterKey, version: Version): AcceptedChange | undefine
     };
   }
   if (BOOKKEEPING.has(key.collection)) return undefined;
-  if (key.collection !== AUDIT_LOG.name) {
+  if (key.collection !== AUDIT_LOG.name || isDelete) {
     return { action: `${key.collection}.${isDelete ? "delete" : "set"}`, subject: key.name };
   }
   const entry = documentOf(AUDIT_LOG, key.name, registerOf(version)).value ?? UNREADABLE;

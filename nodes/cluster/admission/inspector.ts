@@ -1,7 +1,7 @@
 /** Compares this node with a stranger, over a link of its own from which nothing is ever applied. */
 
 import type { AcceptedChange } from "../../../shared/api/admission.ts";
-import { AUDIT_LOG } from "../../../shared/auth/account.ts";
+import { AUDIT_ENTRIES_COMPARED, AUDIT_LOG } from "../../../shared/auth/account.ts";
 import { type Admitted, admittedOps, type DomainReport, INSPECTING } from "../../../shared/auth/trust-domain.ts";
 import type { MemberNews } from "../../../shared/cluster/member.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
@@ -14,9 +14,6 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { AccountDirectory } from "../accounts/account-directory.ts";
 import { changesIn, evictionsBeyond } from "./accepted-changes.ts";
 import type { Stranger } from "./strangers.ts";
-
-/** A node that has ever been a member holds one of the first entries. */
-const AUDIT_ENTRIES_COMPARED = 100;
 
 export type InspectorDeps = Pick<Ports, "peers"> & {
   readonly config: Pick<NodeConfig, "routes" | "join">;

@@ -20,7 +20,7 @@ export async function findLastCopies(
   const inventory = new Inventory(deps);
   const images: string[] = [];
   let count = 0;
-  for await (const page of deps.images.all()) {
+  for await (const page of deps.images.all({ isFromRegisters: true })) {
     const holders = await inventory.holdersOf(blobsIn(page), signal);
     // A blob that nobody reports may be on one of `nodes` that does not answer.
     const isAnyDown = inventory.unreachable.some((node) => nodes.includes(node));

@@ -11,7 +11,7 @@ import { withExemptions } from "../../storage/images/retention-exemptions.ts";
 import type { StoredFacts } from "../../storage/images/retention-facts.ts";
 import { putMark, readRetentionFacts } from "../../storage/images/retention-facts.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { View } from "../../storage/rows/view.ts";
+import type { Store } from "../../storage/rows/view.ts";
 import { askLastPulls, type LastPulls, type LastPullsDeps } from "../pulls/last-pulls.ts";
 
 const PAGE_REPOSITORIES = 500;
@@ -22,7 +22,7 @@ const DATE_MS_MAX = 8.64e15;
 export type RetentionScanDeps = LastPullsDeps & {
   readonly metadata: Metadata;
   /** The rows past their cache, which a scan would flush. */
-  readonly store: View;
+  readonly store: Store;
 };
 
 export type ScannedRepository = RetentionDecision &
@@ -54,7 +54,8 @@ export async function scanRepository(
   { signal, isMarkingOnly = false }: { readonly signal: AbortSignal; readonly isMarkingOnly?: boolean },
 ): Promise<ScannedRepository> {
   const { store, clock, metadata } = deps;
-  const stored = await readRetentionFacts({ view: store, origin: metadata.self.origin }, repo, policy, signal);
+  const source = { view: store, origin: metadata.self.origin, nowMs: clock.wallMs() };
+  const stored = await readRetentionFacts(source, repo, policy, signal);
   const atMs = clock.wallMs();
   if (stored === undefined) return { repo, atMs, expired: [], unreachable: new Map(), marks: new Map() };
   const facts = await withExemptions(store, policy, stored, atMs);

@@ -71,12 +71,15 @@ export class ChangeLog {
 /**
  * Records that this start keeps the log. The cursors are dropped unless `lastBoot` did too: an older release may have run
  * in between. It is `undefined` for a store that was restored, copied or has lost rows.
+ * @returns whether the rows that older releases do not keep are up to date.
  */
-export async function resumeChangeLog(rows: Overlay, lastBoot: number | undefined, boot: number): Promise<void> {
+export async function resumeChangeLog(rows: Overlay, lastBoot: number | undefined, boot: number): Promise<boolean> {
   const [logged, head] = [await readNumber(rows, keys.FEED_BOOT), await readNumber(rows, keys.FEED_HEAD)];
-  if (lastBoot === undefined || logged !== lastBoot || head === undefined) rows.delete(keys.FEED_CURSORS);
+  const isResumed = lastBoot !== undefined && logged === lastBoot && head !== undefined;
+  if (!isResumed) rows.delete(keys.FEED_CURSORS);
   rows.put(keys.FEED_BOOT, encodeNumber(boot));
   rows.put(keys.FEED_HEAD, encodeNumber(head ?? 0));
+  return isResumed;
 }
 
 /** For rows of the feed, which a sweep makes up for. */

@@ -1,9 +1,12 @@
 /** The last check before garbage is removed, and the rows that go with it. */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { readMark } from "../blobs/garbage-mark.ts";
 import type { Pins } from "../blobs/pins.ts";
+import { movesCompleteSinceMs } from "../registers/former-tags.ts";
 import * as keys from "../schema/keys.ts";
+import { decodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
 export async function isStillGarbage({ view }: Transaction, digest: Digest): Promise<boolean> {
@@ -30,4 +33,16 @@ export async function dropGarbageRows(transaction: Transaction, pins: Pins, dige
   }
   transaction.deleteLocal(keys.garbageRow(digest));
   pins.forget(transaction, digest);
+}
+
+/** Drops what an undelete would have needed, once the manifest's bytes are gone. A node that has them has these rows too. */
+export async function dropLastLink(transaction: Transaction, repo: RepositoryName, digest: Digest): Promise<void> {
+  const { view } = transaction;
+  if ((await transaction.contentRow(digest)) !== undefined) return;
+  transaction.deleteLocal(keys.lastLinkRow(repo, digest));
+  const firstPush = await view.get(keys.firstPushRow(repo, digest));
+  // Should the manifest be pushed again, retention only asks whether it is from before a gap in the histories.
+  if (firstPush !== undefined && decodeNumber(firstPush) > (await movesCompleteSinceMs(view))) {
+    transaction.deleteLocal(keys.firstPushRow(repo, digest));
+  }
 }

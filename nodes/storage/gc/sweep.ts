@@ -16,7 +16,7 @@ import * as keys from "../schema/keys.ts";
 import { decodeBlob, decodeContent } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import { findBarredDeletes, type IsBarred, isBarredDelete } from "./barred-deletes.ts";
-import { dropContent, dropGarbageRows, isStillGarbage } from "./garbage-rows.ts";
+import { dropContent, dropGarbageRows, dropLastLink, isStillGarbage } from "./garbage-rows.ts";
 import { dropExpiredNotice } from "./purge-notice.ts";
 import { ANY_REPOSITORY, findReferences, type References } from "./references.ts";
 
@@ -54,6 +54,7 @@ export class Sweep {
     await this.#unmarkReferenced(references);
     await this.#dropStaleLinks(references);
     await this.#dropExpiredNotices();
+    await this.#dropLastLinks();
   }
 
   /** Links to blobs on other nodes age like the blobs, so that this node stops promising them. */
@@ -150,6 +151,20 @@ export class Sweep {
         await this.#transact(async (transaction) => {
           if (await isStale(digest, transaction)) transaction.deleteLocal(keys.keyOf(key));
         });
+      },
+    );
+  }
+
+  async #dropLastLinks(): Promise<void> {
+    const { metadata, stableAtMs } = this.#deps;
+    if (stableAtMs === 0) return;
+    await this.#forRows(
+      keys.allLastLinks(),
+      () => true,
+      async ({ key }) => {
+        const [repo, digest] = [keys.repositoryPart(key, 0), keys.digestPart(key, 1)];
+        if ((await metadata.reader.contentRow(digest)) !== undefined) return;
+        await this.#transact(async (transaction) => await dropLastLink(transaction, repo, digest));
       },
     );
   }

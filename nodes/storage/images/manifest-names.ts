@@ -2,76 +2,90 @@ import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Row, View } from "../rows/view.ts";
+import { fromIndex } from "../registers/undeleted-index.ts";
+import type { Row, Store, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import type { ManifestName } from "./repository-graph.ts";
+import { rowsAt } from "./undeleted-rows.ts";
 
 export const PAGE_MANIFESTS = 256;
 
 export type ManifestFilter = {
   readonly isWanted?: ((repo: RepositoryName) => boolean) | undefined;
   readonly pushedSinceMs?: number | undefined;
+  /** For an answer on which data is given up, and which must therefore not rest on an index. Reads tombstones. */
+  readonly isFromRegisters?: boolean;
 };
 
 /** A page may be empty. Only the last has no `next`. */
 export type ManifestPage = { readonly names: readonly ManifestName[]; readonly next: ManifestName | undefined };
 
+type Table = {
+  readonly all: keys.KeySpan;
+  readonly spanOf: (repo: RepositoryName) => keys.KeySpan;
+  readonly rowOf: (name: ManifestName) => keys.Key;
+};
+
+const REGISTERS: Table = {
+  all: keys.manifestRegisters(),
+  spanOf: keys.manifestRegistersIn,
+  rowOf: (name) => keys.registerRow({ kind: "manifest", ...name }),
+};
+const INDEX: Table = {
+  all: keys.allUndeletedManifests(),
+  spanOf: keys.undeletedManifestsIn,
+  rowOf: ({ repo, digest }) => keys.undeletedManifestRow(repo, digest),
+};
+
 /** Lists the manifests that are not deleted, in the order of their keys. Reads none of an unwanted repository. */
 export async function manifestsAfter(
-  view: View,
+  store: Store,
   after: ManifestName | undefined,
-  { isWanted, pushedSinceMs = 0 }: ManifestFilter,
+  { isWanted, pushedSinceMs = 0, isFromRegisters = false }: ManifestFilter,
 ): Promise<ManifestPage> {
-  const start = after === undefined ? "" : keys.justAfter(keys.registerRow({ kind: "manifest", ...after }));
-  const rows: Row[] = [];
-  for await (const { from, to } of spansFrom(view, after?.repo, isWanted)) {
-    const span = { from: from < start ? start : from, to };
-    rows.push(...(await Array.fromAsync(view.rows(span, { limit: PAGE_MANIFESTS - rows.length }))));
-    if (rows.length === PAGE_MANIFESTS) break;
-  }
+  const read = async (table: Table): Promise<readonly Row[]> => {
+    const start = after === undefined ? "" : keys.justAfter(table.rowOf(after));
+    const page: Row[] = [];
+    for await (const { from, to } of spansFrom(store, table, after?.repo, isWanted)) {
+      const span = { from: from < start ? start : from, to };
+      page.push(...(await Array.fromAsync(store.rows(span, { limit: PAGE_MANIFESTS - page.length }))));
+      if (page.length === PAGE_MANIFESTS) break;
+    }
+    return page;
+  };
+  const indexed = isFromRegisters ? undefined : await fromIndex(store, async () => await read(INDEX));
+  const rows = indexed ?? (await read(REGISTERS));
+  const names = rows.map(nameOf);
+  const next = names[PAGE_MANIFESTS - 1];
+  if (indexed !== undefined && pushedSinceMs === 0) return { names, next };
+
+  const registers = indexed === undefined ? rows : await Array.fromAsync(rowsAt(store, names.map(REGISTERS.rowOf)));
   const isListed = ({ value }: Row): boolean => {
     const register = decodeRegister(value);
     const isRecent = register.versions.some(({ hlc }) => wallMsOf(hlc) >= pushedSinceMs);
     return isRecent && winnerOf(register)?.value.kind === "manifest";
   };
-  const nameOf = ({ key }: Row): ManifestName => ({
-    repo: keys.repositoryPart(key, 0),
-    digest: keys.digestPart(key, 1),
-  });
-  const last = rows[PAGE_MANIFESTS - 1];
-  return { names: rows.filter(isListed).map(nameOf), next: last === undefined ? undefined : nameOf(last) };
+  return { names: registers.filter(isListed).map(nameOf), next };
+}
+
+function nameOf({ key }: Row): ManifestName {
+  return { repo: keys.repositoryPart(key, 0), digest: keys.digestPart(key, 1) };
 }
 
 async function* spansFrom(
   view: View,
+  table: Table,
   first: RepositoryName | undefined,
   isWanted: ManifestFilter["isWanted"],
 ): AsyncGenerator<keys.KeySpan, void> {
   if (isWanted === undefined) {
-    yield keys.manifestRegisters();
+    yield table.all;
     return;
   }
-  if (first !== undefined) yield keys.manifestRegistersIn(first);
+  if (first !== undefined) yield table.spanOf(first);
   for await (const { key } of view.rows(keys.repositories(first))) {
     const repo = keys.repositoryPart(key, 0);
-    if (isWanted(repo)) yield keys.manifestRegistersIn(repo);
+    if (isWanted(repo)) yield table.spanOf(repo);
   }
 }
 
-/** Yields every manifest that any repository has or had. */
-export async function* manifestNames(view: View, span = keys.manifestRegisters()): AsyncGenerator<ManifestName, void> {
-  for await (const { key } of view.rows(span)) {
-    yield { repo: keys.repositoryPart(key, 0), digest: keys.digestPart(key, 1) };
-  }
-}
-
-/** Like `manifestNames`, for those repositories that are wanted and not empty. */
-export async function* manifestNamesIn(
-  view: View,
-  isWanted: (repo: RepositoryName) => boolean,
-): AsyncGenerator<ManifestName, void> {
-  for await (const { key } of view.rows(keys.repositories(undefined))) {
-    const repo = keys.repositoryPart(key, 0);
-    if (isWanted(repo)) yield* manifestNames(view, keys.manifestRegistersIn(repo));
-  }
-}

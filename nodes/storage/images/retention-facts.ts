@@ -17,16 +17,18 @@ import { isDigest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
-import type { RepositoryFacts, TagFacts } from "../../protocol/retention.ts";
+import { decideRetention, NO_PULLS, type RepositoryFacts, type TagFacts } from "../../protocol/retention.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
 import { movesCompleteSinceMs, readPasts, targetsOfMoves } from "../registers/former-tags.ts";
 import type { Move } from "../registers/history.ts";
 import { readHistory } from "../registers/history.ts";
-import type { View } from "../rows/view.ts";
+import type { Store, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, decodeTagRow, encodeNumber, type TagRow } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import { RepositoryGraph, subjectOfTag } from "./repository-graph.ts";
+import { withExemptions } from "./retention-exemptions.ts";
+import { type UndeletedRows, undeletedRows } from "./undeleted-rows.ts";
 
 export type StoredFacts = RepositoryFacts & { readonly marks: ReadonlyMap<Digest, number> };
 
@@ -42,19 +44,44 @@ type Entry = {
   isInHistory: boolean;
 };
 
-/** Returns `undefined` while a manifest has not arrived completely: what it keeps alive is unknown. */
+type Source = { readonly view: Store; readonly origin: Origin; readonly nowMs: number };
+
+/**
+ * Reads no tombstones, unless the fate of a manifest depends on removed tags that the index does not name.
+ * Returns `undefined` while a manifest has not arrived completely: what it keeps alive is unknown.
+ */
 export async function readRetentionFacts(
-  { view, origin }: { readonly view: View; readonly origin: Origin },
+  { view, origin, nowMs }: Source,
   repo: RepositoryName,
   policy: Policy,
   signal: AbortSignal,
 ): Promise<StoredFacts | undefined> {
-  const scan = new RepositoryScan(view, repo, signal);
-  if (!(await scan.readManifests())) return undefined;
-  const tags = await scan.readTags(policy, origin);
-  await scan.readPasts();
-  const { manifests, gaps } = scan;
-  return { repo, tags, manifests, gaps, marks: await scan.applyMarks() };
+  const read = async (rows?: UndeletedRows) => {
+    const scan = new RepositoryScan(view, repo, signal, rows);
+    if (!(await scan.readManifests())) return undefined;
+    const tags = await scan.readTags(policy, origin);
+    await scan.readPasts();
+    const { manifests, gaps } = scan;
+    return { repo, tags, manifests, gaps, marks: await scan.applyMarks() };
+  };
+  const undeleted = await undeletedRows(view, repo);
+  const facts = await read(undeleted);
+  if (undeleted === undefined || facts === undefined) return facts;
+
+  const { withUnknownTags } = undeleted;
+  const doubtful = [...facts.manifests].filter(
+    ([digest, { firstPushMs }]) => firstPushMs <= facts.gaps.untilMs || withUnknownTags.has(digest),
+  );
+  if (doubtful.length === 0) return facts;
+  const { unreachable } = decideRetention(policy, await withExemptions(view, policy, facts, nowMs), NO_PULLS, nowMs);
+  for (const [digest, entry] of doubtful) {
+    // More tags only lengthen the terms, except for a manifest that seems never to have had one.
+    const seemsNeverTagged = withUnknownTags.has(digest) && entry.formerTags.length + entry.parents.length === 0;
+    if (unreachable.has(digest) || seemsNeverTagged) return await read();
+    // Its tag may expire before the caller decides.
+    entry.isProtected = true;
+  }
+  return facts;
 }
 
 /** `undefined` drops the mark. */
@@ -78,21 +105,24 @@ class RepositoryScan {
   readonly #reader: MetadataReader;
   readonly #repo: RepositoryName;
   readonly #signal: AbortSignal;
+  readonly #undeleted: UndeletedRows | undefined;
   /** The last change that may have left a manifest unreachable. */
-  #changedMs = 0;
+  #changedMs: number;
   /** Moves before this time may be missing from the histories. */
   #trimmedMs = 0;
 
-  constructor(view: View, repo: RepositoryName, signal: AbortSignal) {
+  constructor(view: View, repo: RepositoryName, signal: AbortSignal, undeleted: UndeletedRows | undefined) {
     this.#reader = new MetadataReader(view);
     this.#repo = repo;
     this.#signal = signal;
+    this.#undeleted = undeleted;
+    this.#changedMs = undeleted?.lastDeleteMs ?? 0;
   }
 
   async readManifests(): Promise<boolean> {
     const edges: (readonly [parent: string, child: Digest])[] = [];
     const graph = new RepositoryGraph(this.#reader.view, this.#repo);
-    for await (const { digest, register } of graph.links()) {
+    for await (const { digest, register } of this.#undeleted?.links ?? graph.links()) {
       this.#signal.throwIfAborted();
       const link = winnerOf(register);
       if (link?.value.kind !== "manifest") {
@@ -125,7 +155,7 @@ class RepositoryScan {
     const repo = this.#repo;
     const tags: TagFacts[] = [];
     this.gaps.untilMs = await movesCompleteSinceMs(this.#reader.view);
-    for await (const { key, value } of this.#reader.view.rows(keys.tagsOf(repo, undefined))) {
+    for await (const { key, value } of this.#undeleted?.tags ?? this.#reader.view.rows(keys.tagsOf(repo, undefined))) {
       this.#signal.throwIfAborted();
       const tag = keys.tagPart(key, 1);
       const row = decodeTagRow(value);
@@ -148,7 +178,7 @@ class RepositoryScan {
   }
 
   async readPasts(): Promise<void> {
-    for await (const past of readPasts(this.#reader.view, this.#repo)) {
+    for await (const past of readPasts(this.#reader.view, this.#repo, [...this.manifests.keys()])) {
       const entry = this.manifests.get(past.digest);
       if (entry === undefined) continue;
       if ("firstPushMs" in past) entry.firstPushMs = Math.min(entry.firstPushMs, past.firstPushMs);

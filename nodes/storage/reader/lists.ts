@@ -4,6 +4,7 @@
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import { fromIndex, isShownTag } from "../registers/undeleted-index.ts";
 import type { StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeReferrer, type ReferrerRow, showsTag } from "../schema/rows.ts";
@@ -22,10 +23,16 @@ export class Lists {
 
   /** Tags that show a manifest, in byte order. */
   async tags(repo: RepositoryName, { after, limit }: Page): Promise<readonly Tag[]> {
+    if (limit <= 0) return [];
+    const undeleted = keys.undeletedTagsOf(repo, after);
+    const indexed = await fromIndex(this.#view, async () => await this.#tagsIn(undeleted, isShownTag, limit));
+    return indexed ?? (await this.#tagsIn(keys.tagsOf(repo, after), showsTag, limit));
+  }
+
+  async #tagsIn(span: keys.KeySpan, isShown: (row: Uint8Array) => boolean, limit: number): Promise<readonly Tag[]> {
     const tags: Tag[] = [];
-    if (limit <= 0) return tags;
-    for await (const rows of this.#view.groups(keys.tagsOf(repo, after))) {
-      for (const { key, value } of rows) if (showsTag(value)) tags.push(keys.tagPart(key, 1));
+    for await (const rows of this.#view.groups(span)) {
+      for (const { key, value } of rows) if (isShown(value)) tags.push(keys.tagPart(key, 1));
       if (tags.length >= limit) break;
     }
     return tags.slice(0, limit);

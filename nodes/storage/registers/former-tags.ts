@@ -10,7 +10,7 @@ import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { type Register, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import type { Overlay, View } from "../rows/view.ts";
+import type { Overlay, Row, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeHlc, decodeMove, decodeNumber, encodeNumber } from "../schema/rows.ts";
 
@@ -50,9 +50,20 @@ export async function* targetsOfMoves(view: View, repo: RepositoryName, tag: Tag
   }
 }
 
-export async function* readPasts(view: View, repo: RepositoryName): AsyncGenerator<Past, void> {
-  for await (const { key, value } of view.rows(keys.manifestPastsIn(repo))) {
-    const digest = keys.digestPart(key, 1);
-    yield value.length === 0 ? { digest, tag: keys.tagPart(key, 2) } : { digest, firstPushMs: decodeNumber(value) };
-  }
+/** Yields at least the pasts of `digests`: in one scan, unless the repository has many more, of deleted manifests. */
+export async function* readPasts(
+  view: View,
+  repo: RepositoryName,
+  digests: readonly Digest[],
+): AsyncGenerator<Past, void> {
+  const limit = digests.length + 1;
+  const first = await Array.fromAsync(view.rows(keys.manifestPastsIn(repo), { limit }), pastIn);
+  if (first.length < limit) yield* first;
+  else
+    for (const digest of digests) yield* await Array.fromAsync(view.rows(keys.manifestPastsIn(repo, digest)), pastIn);
+}
+
+function pastIn({ key, value }: Row): Past {
+  const digest = keys.digestPart(key, 1);
+  return value.length === 0 ? { digest, tag: keys.tagPart(key, 2) } : { digest, firstPushMs: decodeNumber(value) };
 }

@@ -40,6 +40,7 @@ import { Counters } from "./counters.ts";
 import { recordFirstPush } from "./former-tags.ts";
 import { recordMoves } from "./history.ts";
 import { isPartKey, notePending } from "./pending-deletes.ts";
+import { indexLink, indexTag, indexUnlink } from "./undeleted-index.ts";
 
 /** A change with the key of its register's row, which is passed on: V8 would hash and look up every copy anew. */
 export type KeyedChange = { readonly change: Change; readonly rowKey: keys.Key };
@@ -206,6 +207,8 @@ export class MergeChange {
     // The manifest was deleted before it was linked here. A tag that waits for it stops showing what was there before.
     if (!isLinked && before.versions.length === 0) this.#showTagsWaiting(repo, digest);
     recordFirstPush(this.#rows, { repo, digest }, before, after);
+    if (!isLinked) indexUnlink(this.#rows, repo, digest, winnerOf(after)?.hlc);
+    else if (!wasLinked) indexLink(this.#rows, repo, digest, before.versions.length === 0);
     if (wasLinked === isLinked) return;
     if (!isLinked) this.#rows.delete(keys.untaggedMarkRow(repo, digest));
     if (!isLinked) this.#rows.delete(keys.lastPullRow(repo, digest));
@@ -312,6 +315,7 @@ export class MergeChange {
     const row = { register: after.register, visible, moves: after.moves };
     this.#indexTag(repo, tag, before, row);
     this.#rows.put(rowKey, encodeTagRow(row));
+    if (visible === undefined || before.visible === undefined) indexTag(this.#rows, { repo, tag }, row);
     const more = (visible === undefined ? 0 : 1) - (before.visible === undefined ? 0 : 1);
     if (more < 0) this.#rows.delete(keys.lastPullRow(repo, tag));
     if (more !== 0) this.#counters.add({ repo, manifests: 0, tags: more });

@@ -42,6 +42,11 @@
  *   O blobs               the sum of the blob files at the last clean stop
  *   Z                     where the scrubber is                           U  secret that signs the names of uploads
  *
+ *   what is not deleted, on this node alone
+ *   + repo tag            a tag                                           = repo digest   a manifest, and its removed tags
+ *   O undeleted           how far these rows are built                    O deleted repo  time of the last delete
+ *   O expiry name         the last pass over histories or the audit log
+ *
  *   the image feed, on this node alone
  *   # position            the changes up to a position                    ? subscriber repo digest   a pending manifest
  *   @ head, @ cursors     where the log and its subscribers are           @ boot   the last start that kept the log
@@ -122,7 +127,7 @@ function under(prefix: Key): KeySpan {
 }
 
 /** Letters of rows that are scanned by the thousand, and whose keys have no numbers. */
-const TEXT_LETTERS: ReadonlySet<string> = new Set(["t", "m", "x", "R", "f"]);
+const TEXT_LETTERS: ReadonlySet<string> = new Set(["t", "m", "x", "R", "f", "+", "="]);
 
 /** Like `KvRange.hasTextKeys`, for a span that this file made. */
 export function hasTextKeys({ from }: KeySpan): boolean {
@@ -187,6 +192,7 @@ export const PULL_CHECKPOINT: Key = text("O", "pulls");
 export const MOVES_COMPLETE_SINCE: Key = text("O", "moves");
 export const BLOB_FILE_SUM: Key = text("O", "blobs");
 export const QUOTA_LEDGERS: Key = text("O", "quotas");
+export const UNDELETED_STATE: Key = text("O", "undeleted");
 export const SCRUB: Key = text("Z");
 export const EVENTS_HEAD: Key = text("W", "head");
 export const UNREACHABLE_REGIONS: Key = text("W", "regions");
@@ -262,6 +268,44 @@ export function manifestRegistersIn(repo: RepositoryName): KeySpan {
   return under(text("m", repo));
 }
 
+export function tagRegisters(): KeySpan {
+  return allOf("t");
+}
+
+export function undeletedTagRow(repo: RepositoryName, tag: Tag): Key {
+  return text("+", repo, tag);
+}
+
+/** Like `tagsOf`. */
+export function undeletedTagsOf(repo: RepositoryName, after: string | undefined): KeySpan {
+  const all = under(text("+", repo));
+  return after === undefined ? all : { from: justAfter(foreign("+", repo, after)), to: all.to };
+}
+
+export function allUndeletedTags(): KeySpan {
+  return allOf("+");
+}
+
+export function undeletedManifestRow(repo: RepositoryName, digest: Digest): Key {
+  return text("=", repo, digest);
+}
+
+export function undeletedManifestsIn(repo: RepositoryName): KeySpan {
+  return under(text("=", repo));
+}
+
+export function allUndeletedManifests(): KeySpan {
+  return allOf("=");
+}
+
+export function lastDeleteRow(repo: RepositoryName): Key {
+  return text("O", "deleted", repo);
+}
+
+export function expiryRow(name: string): Key {
+  return text("O", "expiry", name);
+}
+
 export function pendingDeleteRow(key: RegisterKey): Key {
   return text("j", "pending") + registerRow(key);
 }
@@ -276,6 +320,10 @@ export function ownDeleteRow(key: RegisterKey): Key {
 
 export function lastLinkRow(repo: RepositoryName, digest: Digest): Key {
   return text("h", repo, digest);
+}
+
+export function allLastLinks(): KeySpan {
+  return allOf("h");
 }
 
 export function untaggedMarkRow(repo: RepositoryName, digest: Digest): Key {
@@ -299,8 +347,8 @@ export function firstPushRow(repo: RepositoryName, digest: Digest): Key {
 }
 
 /** Spans the former tags and the first pushes. */
-export function manifestPastsIn(repo: RepositoryName): KeySpan {
-  return under(text("i", repo));
+export function manifestPastsIn(repo: RepositoryName, digest?: Digest): KeySpan {
+  return under(text("i", repo, digest));
 }
 
 export function blobRegisters(): KeySpan {
@@ -369,6 +417,10 @@ export function moveRow(repo: RepositoryName, tag: Tag, at: Hlc, dot: Dot): Key 
 
 export function movesOf(repo: RepositoryName, tag: Tag): KeySpan {
   return under(text("c", repo, tag));
+}
+
+export function allMoves(): KeySpan {
+  return allOf("c");
 }
 
 export function conflictRow(repo: RepositoryName, tag: Tag): Key {

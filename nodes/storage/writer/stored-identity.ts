@@ -6,6 +6,7 @@ import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Random } from "../../ports/random.ts";
 import { resumeChangeLog } from "../feed/change-log.ts";
+import { INDEX_COMPLETE } from "../registers/undeleted-index.ts";
 import { ceilingAt } from "../replication/closed-timestamp.ts";
 import { readOrigin } from "../replication/origins.ts";
 import { Overlay, StoredView } from "../rows/view.ts";
@@ -44,7 +45,9 @@ export async function recordStart(
 
   const rows = new Overlay(stored);
   rows.put(keys.SELF, encodeSelf(self));
-  await resumeChangeLog(rows, isOwn ? last.boot : undefined, self.boot);
+  const isResumed = await resumeChangeLog(rows, isOwn ? last.boot : undefined, self.boot);
+  if (last === undefined && !isSuspect) rows.put(keys.UNDELETED_STATE, keys.bytesOf(INDEX_COMPLETE));
+  else if (!isResumed) rows.delete(keys.UNDELETED_STATE);
   if (isSuspect) {
     rows.delete(keys.SUSPICION);
     await recount(stored, rows);

@@ -15,6 +15,7 @@ import { eventsOf } from "../events/register-events.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
 import type { MergeChange } from "../registers/merge-change.ts";
 import { isDelete, isPartKey, noteOwnDelete } from "../registers/pending-deletes.ts";
+import { indexRegister } from "../registers/undeleted-index.ts";
 import type { OpLog } from "../replication/op-log.ts";
 import type { Overlay } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
@@ -204,6 +205,13 @@ export class Transaction extends MetadataReader {
 
   deleteLocal(key: keys.Key): void {
     this.#deps.rows.delete(key);
+  }
+
+  /** Enters the registers in these rows into the index of what is not deleted. */
+  async indexRegisters(rowKeys: readonly keys.Key[]): Promise<void> {
+    const { rows } = this.#deps;
+    await rows.fetch(rowKeys);
+    for (const rowKey of rowKeys) await rows.decide(() => indexRegister(rows, rowKey));
   }
 
   putScrub(scrub: ScrubRow): void {

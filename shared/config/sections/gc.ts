@@ -55,6 +55,6 @@ export const GC = section({
   }),
 });
 
-function exactly(durationMs: number): string {
+export function exactly(durationMs: number): string {
   return durationMs % HOUR_MS === 0 ? `${durationMs / HOUR_MS}h` : `${durationMs}ms`;
 }

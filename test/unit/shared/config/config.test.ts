@@ -25,6 +25,7 @@ const DEFAULTS = {
   routes: new Map(),
   labels: { zone: "", role: "full", capacityBytes: undefined, costClass: "" },
   storage: { driver: "filesystem", scrubBytesPerSecond: 16 * 1024 * 1024 },
+  history: { deletedTagsMs: undefined, auditLogMs: undefined },
   gc: { enabled: undefined, graceMs: 86_400_000, trashMs: 172_800_000, intervalMs: 3_600_000 },
   log: { level: "info" },
   limits: {

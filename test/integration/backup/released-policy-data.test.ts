@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { jsonOf, type Reply } from "../../support/clients/registry-client.ts";
 import { type Content, content, digestOf, index } from "../../support/fixtures/oci-fixtures.ts";
 import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
-import { restore, scratchPaths } from "../backup/commands.ts";
+import { restore, scratchPaths } from "./commands.ts";
 
 type Recorded = {
   readonly writtenMs: number;

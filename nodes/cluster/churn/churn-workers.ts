@@ -1,0 +1,23 @@
+import type { NodeConfig } from "../../../shared/config/config.ts";
+import type { Ports } from "../../ports/ports.ts";
+import { buildIndexPage } from "../../storage/churn/build-index.ts";
+import { expireAuditLog } from "../../storage/churn/expire-audit-log.ts";
+import { expireHistories } from "../../storage/churn/expire-histories.ts";
+import { Expiry, type ExpiryDeps } from "./expiry.ts";
+
+type ChurnDeps = ExpiryDeps & Pick<Ports, "kv"> & { readonly config: Pick<NodeConfig, "history"> };
+
+/** Adds the workers that keep what was deleted from weighing on the node. */
+export async function addChurnWorkers(deps: ChurnDeps): Promise<void> {
+  const { metadata, kv, workers, config } = deps;
+  workers.add({
+    name: "undeleted-index",
+    work: async () => ((await buildIndexPage(metadata, kv)) ? "busy" : "done"),
+    waitForWork: async () => {},
+  });
+  const tables = [
+    { name: "history-expiry", ageMs: config.history.deletedTagsMs, expirePage: expireHistories },
+    { name: "audit-log-expiry", ageMs: config.history.auditLogMs, expirePage: expireAuditLog },
+  ];
+  for (const { ageMs, ...table } of tables) if (ageMs !== undefined) await Expiry.add(deps, { ...table, ageMs });
+}

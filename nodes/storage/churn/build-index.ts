@@ -1,0 +1,36 @@
+/** Builds the index of `registers/undeleted-index.ts` while writes go on: drops what is there, then passes the registers. */
+import type { Kv } from "../../ports/kv.ts";
+import type { Metadata } from "../metadata/metadata.ts";
+import { INDEX_COMPLETE, readIndexState } from "../registers/undeleted-index.ts";
+import * as keys from "../schema/keys.ts";
+
+/** Clients' writes wait for a page. */
+const PAGE_ROWS = 128;
+/** In the order of their keys, so one key says how far a build has got. */
+const STAGES = [
+  { span: keys.allUndeletedTags(), isStale: true },
+  { span: keys.allUndeletedManifests(), isStale: true },
+  { span: keys.manifestRegisters(), isStale: false },
+  { span: keys.tagRegisters(), isStale: false },
+];
+
+/** Does one page. Returns false if there was nothing left to do. */
+export async function buildIndexPage(metadata: Metadata, kv: Pick<Kv, "entries">): Promise<boolean> {
+  const state = await readIndexState(metadata.reader.view);
+  const stage = STAGES.find(({ span }) => state < span.to);
+  if (stage === undefined) return false;
+  const { from, to } = stage.span;
+  // Below the views, so that a damaged row of the old index is dropped like any other.
+  const range = { from: keys.bytesOf(state < from ? from : state), to: keys.bytesOf(to), limit: PAGE_ROWS };
+  const page = (await Array.fromAsync(kv.entries(range))).flat().map(({ key }) => keys.keyOf(key));
+  const last = page[PAGE_ROWS - 1];
+  const end = stage === STAGES.at(-1) ? INDEX_COMPLETE : to;
+
+  metadata.writeGate.expectNone("disk");
+  await metadata.transact(metadata.self.node, async (transaction) => {
+    if (stage.isStale) for (const key of page) transaction.deleteLocal(key);
+    else await transaction.indexRegisters(page);
+    transaction.putLocal(keys.UNDELETED_STATE, keys.bytesOf(last === undefined ? end : keys.justAfter(last)));
+  });
+  return true;
+}

@@ -1,0 +1,33 @@
+/** Deletes old entries of the audit log. They are registers: rows that were only dropped would come back from peers. */
+import { AUDIT_ENTRIES_COMPARED, AUDIT_LOG } from "../../../shared/auth/account.ts";
+import { decodeRegister } from "../../../shared/crdt/change.ts";
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { winnerOf } from "../../../shared/crdt/register.ts";
+import type { Metadata } from "../metadata/metadata.ts";
+import * as keys from "../schema/keys.ts";
+
+/** Does one page. Returns where the next begins, if there is one. */
+export async function expireAuditLog(
+  metadata: Metadata,
+  beforeMs: number,
+  from?: keys.Key,
+): Promise<keys.Key | undefined> {
+  const all = keys.documentsOf(AUDIT_LOG.name, {});
+  const span = { ...all, from: from ?? all.from };
+  const page = await Array.fromAsync(metadata.reader.view.rows(span, { limit: AUDIT_ENTRIES_COMPARED }));
+  const origins = new Set<string>();
+  const expired = page.filter(({ value }) => {
+    const entry = winnerOf(decodeRegister(value));
+    if (entry?.value.kind !== "document") return false;
+    // By these, admission tells how old a cluster is and who has been a member.
+    const isFounding = from === undefined && origins.size < origins.add(entry.dot.origin).size;
+    return !isFounding && wallMsOf(entry.hlc) < beforeMs;
+  });
+  if (expired.length > 0) {
+    await metadata.transact(metadata.self.node, async (transaction) => {
+      for (const { key } of expired) await transaction.set(keys.registerOfRow(key), { kind: "removed" });
+    });
+  }
+  const last = page[AUDIT_ENTRIES_COMPARED - 1];
+  return last === undefined ? undefined : keys.justAfter(keys.keyOf(last.key));
+}

@@ -1,0 +1,97 @@
+/**
+ * The tags and manifests that are not deleted, so that lists and sweeps need not read tombstones. Older releases do not
+ * keep this index, so it counts only while its state says that it is complete; otherwise readers use the registers.
+ *
+ * Retention also needs the removed tags that a manifest had. They are in the manifest's row, so they go with it, and none
+ * can be missing unless the whole row is, which the repository's counters show.
+ */
+import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
+import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { isTag, type RepositoryName, type Tag, type TagName } from "../../../shared/oci/reference.ts";
+import { unlessDamaged } from "../feed/change-log.ts";
+import type { Overlay, View } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeMove, decodeNumber, decodeTagRow, encodeNumber, registerIn, type TagRow } from "../schema/rows.ts";
+
+const REMOVED_TAGS_MAX = 16;
+/** In the row of a manifest that came back, or has lost too many tags. No tag has this name. */
+const UNKNOWN_TAGS = "?";
+/** In the row of a tag that lists leave out and retention has to read. */
+const NOT_SHOWN = Uint8Array.of(0);
+
+/** The state is the key at which a build goes on, or this. */
+export const INDEX_COMPLETE = "~";
+
+export async function readIndexState(view: View): Promise<keys.Key> {
+  return keys.keyOf((await unlessDamaged(view.get(keys.UNDELETED_STATE))) ?? NO_BYTES);
+}
+
+/** Returns `undefined` if the caller has to read the registers. */
+export async function fromIndex<Result>(view: View, read: () => Promise<Result>): Promise<Result | undefined> {
+  return (await readIndexState(view)) === INDEX_COMPLETE ? await unlessDamaged(read()) : undefined;
+}
+
+export function isShownTag(indexRow: Uint8Array): boolean {
+  return indexRow.length === 0;
+}
+
+/** Returns `undefined` if only the histories of all tags can tell. */
+export function removedTagsIn(indexRow: Uint8Array): readonly Tag[] | undefined {
+  const text = keys.keyOf(indexRow);
+  return text === UNKNOWN_TAGS ? undefined : text.split(" ").filter(isTag);
+}
+
+/** Inside `Overlay.decide`, like all that follows. */
+export function indexLink(rows: Overlay, repo: RepositoryName, digest: Digest, isFirst: boolean): void {
+  rows.put(keys.undeletedManifestRow(repo, digest), isFirst ? NO_BYTES : keys.bytesOf(UNKNOWN_TAGS));
+}
+
+export function indexUnlink(rows: Overlay, repo: RepositoryName, digest: Digest, at: Hlc | undefined): void {
+  rows.delete(keys.undeletedManifestRow(repo, digest));
+  noteDelete(rows, repo, at);
+}
+
+/** Follows the writes to the tag's history. */
+export function indexTag(rows: Overlay, { repo, tag }: TagName, { register, visible, moves }: TagRow): void {
+  const key = keys.undeletedTagRow(repo, tag);
+  if (visible !== undefined) return rows.put(key, NO_BYTES);
+  if (register.versions.some((version) => targetOf(version) !== undefined)) return rows.put(key, NOT_SHOWN);
+
+  const history = moves === 0 ? [] : rows.in(keys.movesOf(repo, tag));
+  const targets = [...new Set(history.flatMap(({ value }) => decodeMove(value).to ?? []))];
+  const links = targets.map((digest) => keys.registerRow({ kind: "manifest", repo, digest }));
+  const entries = targets.map((digest) => keys.undeletedManifestRow(repo, digest));
+  rows.expect([...links, ...entries, keys.lastDeleteRow(repo)]);
+  for (const entry of entries) noteRemovedTag(rows, entry, tag);
+  noteDelete(rows, repo, winnerOf(register)?.hlc);
+  // A trimmed history bears on every manifest, and one that has yet to arrive has no row to note the tag in.
+  if (moves >= TAG_HISTORY_MOVES_MAX || links.some((link) => rows.at(link) === undefined)) rows.put(key, NOT_SHOWN);
+  else rows.delete(key);
+}
+
+/** For a build, which has to pass all manifests before any tag. */
+export function indexRegister(rows: Overlay, rowKey: keys.Key): void {
+  const key = keys.registerOfRow(keys.bytesOf(rowKey));
+  const row = rows.at(rowKey);
+  if (key.kind === "tag" && row !== undefined) indexTag(rows, key, decodeTagRow(row));
+  if (key.kind !== "manifest") return;
+  const winner = winnerOf(registerIn(key, row));
+  if (winner?.value.kind === "manifest") indexLink(rows, key.repo, key.digest, true);
+  else noteDelete(rows, key.repo, winner?.hlc);
+}
+
+function noteRemovedTag(rows: Overlay, entry: keys.Key, tag: Tag): void {
+  const row = rows.at(entry);
+  const tags = row === undefined ? undefined : removedTagsIn(row);
+  if (tags === undefined || tags.includes(tag)) return;
+  rows.put(entry, keys.bytesOf(tags.length < REMOVED_TAGS_MAX ? [...tags, tag].join(" ") : UNKNOWN_TAGS));
+}
+
+function noteDelete(rows: Overlay, repo: RepositoryName, at: Hlc | undefined): void {
+  const last = rows.at(keys.lastDeleteRow(repo));
+  if (at === undefined || (last !== undefined && decodeNumber(last) >= wallMsOf(at))) return;
+  rows.put(keys.lastDeleteRow(repo), encodeNumber(wallMsOf(at)));
+}
