@@ -88,4 +88,3 @@ async function* spansFrom(
     if (isWanted(repo)) yield table.spanOf(repo);
   }
 }
-
