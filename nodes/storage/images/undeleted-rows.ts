@@ -23,6 +23,7 @@ export type UndeletedRows = {
 
 /** Returns `undefined` if the repository has no tombstones, or the index is incomplete or differs from the counters. */
 export async function undeletedRows(store: Store, repo: RepositoryName): Promise<UndeletedRows | undefined> {
+  if ((await store.get(keys.lastDeleteRow(repo))) === undefined) return undefined;
   return await fromIndex(store, async () => {
     const counted = await new MetadataReader(store).repositoryRow(repo);
     // Tags first: one that is removed in between is then found with its manifest.

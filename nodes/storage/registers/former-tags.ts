@@ -58,9 +58,8 @@ export async function* readPasts(
 ): AsyncGenerator<Past, void> {
   const limit = digests.length + 1;
   const first = await Array.fromAsync(view.rows(keys.manifestPastsIn(repo), { limit }), pastIn);
-  if (first.length < limit) yield* first;
-  else
-    for (const digest of digests) yield* await Array.fromAsync(view.rows(keys.manifestPastsIn(repo, digest)), pastIn);
+  if (first.length < limit) return yield* first;
+  for (const digest of digests) yield* await Array.fromAsync(view.rows(keys.manifestPastsIn(repo, digest)), pastIn);
 }
 
 function pastIn({ key, value }: Row): Past {

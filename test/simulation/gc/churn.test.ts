@@ -134,8 +134,9 @@ describe("tombstones", () => {
     "retention knows the removed tags of an image %s",
     async (how) => {
       const { cluster, member, pass, eu } = await start();
-      for (let number = 0; number < (how === "with many tags" ? 20 : 1); number += 1)
+      for (let number = 0; number < (how === "with many tags" ? 20 : 1); number += 1) {
         await tagBriefly(eu, `pr-${number}`);
+      }
       await tagBriefly(eu, "stable");
       if (how === "pushed again") await eu.remove(app.digest);
       for (const image of [app, other]) await eu.push(image, "pr-last");
