@@ -95,6 +95,7 @@ export type Tunables = Pick<MetadataDeps, "opLogOpsMax" | "read"> & {
   readonly protocol?: NodeInfo["protocol"];
   readonly blobInlineBytesMax?: number;
   readonly auditPeriodMs?: number;
+  readonly evictionWindow?: number;
   readonly windowScans?: number;
   /** Makes a new data directory count as one from a release without policies. */
   readonly isUpgraded?: boolean;
@@ -114,16 +115,7 @@ export async function createNode(
   const cluster = await openCluster(replication);
   const parts = await openRegistry(cluster);
   const { isRescue, metadata, uploads, workers, policy, directory, membership, accounts, identity, self } = parts;
-  const background = [
-    parts.replicate,
-    parts.audit,
-    parts.rollbackCheck,
-    workers,
-    parts.retention,
-    parts.fetchBlob,
-    parts.gc,
-    parts.scrubBlobs,
-  ];
+  const background = [parts.replicate, parts.rollbackCheck, workers, parts.fetchBlob];
   let isStarted = false;
   return {
     get self() {
@@ -200,6 +192,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
     ...ports,
     config,
     isRescue,
+    evictionWindow: tunables.evictionWindow,
     metadata,
     blobs,
     uploads,
@@ -254,7 +247,7 @@ async function openReplication(
     ...deps,
     onContradicted: (...evidence) => rollbackCheck.contradicted(...evidence),
   });
-  const audit = new AuditState({ ...deps, periodMs: tunables.auditPeriodMs });
+  const audit = await AuditState.open({ ...deps, periodMs: tunables.auditPeriodMs });
   return {
     ...deps,
     rollbackCheck,

@@ -257,8 +257,8 @@ export type LagFrom = {
 
 /** Asks for sums over the registers, by which two nodes compare what they hold: see `nodes/storage/repair/audit-lanes.ts`. */
 export type AuditQuestion =
-  /** The sums of all groups of lanes, unless the callee's total is `root`. */
-  | { readonly kind: "groups"; readonly root: bigint }
+  /** The sums of all groups of lanes, unless the callee's total is `root`. With `isRoutine`, those from before a restart will do. */
+  | { readonly kind: "groups"; readonly root: bigint; readonly isRoutine?: true }
   /** The sums of all lanes of these groups, in their order. */
   | { readonly kind: "lanes"; readonly groups: readonly number[] };
 

@@ -106,6 +106,24 @@ export function decideRetention(
   return { expired, unreachable };
 }
 
+/** Returns the first time after `nowMs` at which the same facts may let more expire; infinite if there is none. */
+export function nextExpiryMs(
+  { retention }: Policy,
+  { repo, tags, unreachable }: RepositoryFacts & RetentionDecision,
+  pulls: PullFacts,
+  nowMs: number,
+): number {
+  const rules = retention.filter(({ match }) => match.matches(repo));
+  const pulledMs = [pulls.completeSinceMs, ...pulls.pulledMs.values()];
+  return [
+    ...tags.map(({ tag, hlc }) => wallMsOf(hlc) + (firstMatch(rules, repo, tag)?.keep?.forMs ?? 0)),
+    ...unreachable.values().map(({ sinceMs, rule }) => sinceMs + (rule.untaggedMs ?? 0)),
+    ...rules.flatMap(({ pulledForMs }) =>
+      pulledForMs === undefined ? [] : pulledMs.map((atMs) => atMs + pulledForMs),
+    ),
+  ].reduce((first, atMs) => (atMs > nowMs ? Math.min(first, atMs) : first), Number.POSITIVE_INFINITY);
+}
+
 /** Returns the names by which a client can pull it. */
 export function namesOf(expired: Expired): readonly (Tag | Digest)[] {
   return expired.kind === "tag" ? [expired.tag, expired.digest] : [expired.digest];

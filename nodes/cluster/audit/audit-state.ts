@@ -1,32 +1,34 @@
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { decodeChange } from "../../../shared/crdt/change.ts";
-import { InvariantError, unreachable } from "../../../shared/invariant.ts";
+import { unreachable } from "../../../shared/invariant.ts";
 import { AUDIT_PERIOD_MS, AUDIT_SCAN_PAUSE_MS, AUDIT_TIMEOUT_MS } from "../../../shared/limits.ts";
-import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { AuditAnswer, AuditQuestion, LaneFrame } from "../../ports/peers.ts";
 import type { Random } from "../../ports/random.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timers } from "../../ports/timers.ts";
-import { Audit, type AuditEffect, type AuditInput } from "../../protocol/audit.ts";
+import { Audit, type AuditEffect, type AuditInput, type Observation } from "../../protocol/audit.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { RegisterRow } from "../../storage/metadata/replication-source.ts";
 import { StateSums } from "../../storage/repair/state-sums.ts";
-import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { commitReceived } from "../replication/commit-received.ts";
-import { Alarm } from "../runtime/alarm.ts";
 import { within } from "../runtime/deadline.ts";
-import { Driver } from "../runtime/driver.ts";
-import { Tasks } from "../runtime/tasks.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import { untilDueMs } from "../runtime/schedule.ts";
 import { whileRead } from "../runtime/while-read.ts";
+import type { Workers } from "../runtime/worker.ts";
 import { compareState } from "./compare-state.ts";
 
 /** How often the sums are computed anew from the store, whose contents may have changed without a write. */
 const AUDIT_REBUILD_MS = 6 * 60 * 60 * 1000;
+const RETRY_FIRST_MS = 5_000;
 
 export type AuditStateDeps = {
   readonly metadata: Metadata;
   readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly workers: Pick<Workers, "add" | "signal">;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -43,22 +45,47 @@ export type AuditStateDeps = {
  */
 export class AuditState {
   readonly #deps: AuditStateDeps;
-  readonly #periodMs: number;
   readonly #state: StateSums;
-  readonly #driver: Driver<AuditInput, AuditEffect>;
-  readonly #alarm: Alarm;
-  readonly #tasks = new Tasks();
-  readonly #stopping = new AbortController();
+  readonly #audit: Audit;
+  readonly #asked = new Notifier();
+  #nextAuditAtMs: number;
   #summing: Promise<void> | undefined;
-  #summedAtMs: number | undefined;
+  /** `atMs` is a Unix time, `dueAtMs` monotonic. Resumed sums miss what the disk lost while the node was down. */
+  #summed: { readonly atMs: number; readonly dueAtMs: number; readonly isResumed: boolean } | undefined;
+  #areSumsWanted = false;
   #isLaneBeingRead = false;
 
-  constructor(deps: AuditStateDeps) {
+  private constructor(deps: AuditStateDeps) {
+    const { periodMs = AUDIT_PERIOD_MS } = deps;
     this.#deps = deps;
     this.#state = new StateSums(deps.metadata, deps.laneRegistersMax);
-    this.#periodMs = deps.periodMs ?? AUDIT_PERIOD_MS;
-    this.#driver = new Driver(new Audit(this.#periodMs), (effect) => this.#perform(effect));
-    this.#alarm = new Alarm(deps, () => this.#tasks.begin(async () => await this.#wake()));
+    this.#audit = new Audit(periodMs);
+    // At a random time, so that not all nodes audit at once.
+    this.#nextAuditAtMs = this.#nowMs() + periodMs * (0.5 + deps.random.fraction());
+    deps.workers.add({
+      name: "audit",
+      retry: { firstMs: Math.min(periodMs, RETRY_FIRST_MS), maxMs: periodMs },
+      work: async () => await this.#work(),
+      waitForWork: async (signal) =>
+        await this.#asked.nextWithin(deps.timers, Math.max(1, this.#nextAuditAtMs - this.#nowMs()), signal),
+      close: async () => {
+        if (this.#summed !== undefined) await this.#state.save(this.#summed.atMs);
+      },
+    });
+  }
+
+  /** Call it before any register is written, or the sums of the last process are of no use. */
+  static async open(deps: AuditStateDeps): Promise<AuditState> {
+    const audit = new AuditState(deps);
+    const atMs = await audit.#state.resume();
+    if (atMs !== undefined) {
+      audit.#summed = {
+        atMs,
+        dueAtMs: audit.#nowMs() + untilDueMs(deps.clock, atMs, AUDIT_REBUILD_MS),
+        isResumed: true,
+      };
+    }
+    return audit;
   }
 
   /** The sums that are compared; `VerifyState` uses them as well. */
@@ -66,21 +93,9 @@ export class AuditState {
     return this.#state;
   }
 
-  /** Schedules the first audit for a random time after the start, so that not all nodes audit at once. */
-  start(): void {
-    this.#alarm.setTo(this.#nowMs() + this.#periodMs * (0.5 + this.#deps.random.fraction()));
-  }
-
-  async stop(): Promise<void> {
-    this.#stopping.abort(new Error("the node is shutting down"));
-    this.#alarm.cancel();
-    await this.#tasks.ended();
-  }
-
-  /** Computes the sums, unless recent ones are there. Callers that come meanwhile wait for the same computation. */
+  /** Computes the sums, unless this process has done so recently. Callers that come meanwhile wait for the same computation. */
   async prepare(): Promise<void> {
-    const isFresh = this.#summedAtMs !== undefined && this.#nowMs() < this.#summedAtMs + AUDIT_REBUILD_MS;
-    if (isFresh) return;
+    if (this.#summed?.isResumed === false && this.#nowMs() < this.#summed.dueAtMs) return;
     this.#summing ??= this.#sum().finally(() => {
       this.#summing = undefined;
     });
@@ -89,14 +104,16 @@ export class AuditState {
 
   /** Gives way to other work between two steps of a long scan. @throws when the node stops. */
   readonly pause = async (): Promise<void> => {
-    await this.#deps.timers.sleep(AUDIT_SCAN_PAUSE_MS, this.#stopping.signal);
+    await this.#deps.timers.sleep(AUDIT_SCAN_PAUSE_MS, this.#deps.workers.signal);
   };
 
   /** Answers `PeerCalls.audit`. A question that comes before there are sums makes this node compute them. */
   answer(question: AuditQuestion): AuditAnswer {
     const sums = this.#state.sums();
-    if (sums === undefined) {
-      this.#tasks.begin(async () => void (await this.#isPrepared()));
+    const needsOwn = question.kind === "groups" && question.isRoutine !== true;
+    if (sums === undefined || (needsOwn && this.#summed?.isResumed === true)) {
+      this.#areSumsWanted = true;
+      this.#asked.notify();
       return { isReady: false, held: this.#deps.metadata.versionVector(), sums: [] };
     }
     const { lanes, held } = sums;
@@ -125,7 +142,7 @@ export class AuditState {
       this.#isLaneBeingRead = false;
     };
     const frames = this.#state.beside(lane, known, this.pause);
-    yield* whileRead(this.#deps, frames, release, { signal, stopping: this.#stopping.signal });
+    yield* whileRead(this.#deps, frames, release, { signal, stopping: this.#deps.workers.signal });
   }
 
   #nowMs(): number {
@@ -134,45 +151,32 @@ export class AuditState {
 
   async #sum(): Promise<void> {
     await this.#state.sum(this.pause);
-    this.#summedAtMs = this.#nowMs();
+    this.#summed = { atMs: this.#deps.clock.wallMs(), dueAtMs: this.#nowMs() + AUDIT_REBUILD_MS, isResumed: false };
   }
 
-  async #isPrepared(): Promise<boolean> {
-    try {
-      await this.prepare();
-      return true;
-    } catch (cause) {
-      if (this.#stopping.signal.aborted) return false;
-      // A `RegistryError` means a full disk: the scan's turn may share a batch with writes for which there is no room.
-      if (!(cause instanceof DamagedRowError || cause instanceof RegistryError)) throw cause;
-      this.#deps.telemetry.log("error", "cannot audit: the stored metadata cannot be read", { problem: cause.message });
-      return false;
-    }
+  async #work(): Promise<"idle"> {
+    const { directory, random } = this.#deps;
+    if (this.#areSumsWanted) await this.prepare();
+    this.#areSumsWanted = false;
+    if (this.#nowMs() < this.#nextAuditAtMs) return "idle";
+    if (this.#summed === undefined || this.#nowMs() >= this.#summed.dueAtMs) await this.prepare();
+    const peers = directory.reachable().map(({ address }) => address);
+    await this.#give({ kind: "woke", peers, chance: random.fraction(), nowMs: this.#nowMs() });
+    return "idle";
   }
 
-  async #wake(): Promise<void> {
-    if (!(await this.#isPrepared())) {
-      if (!this.#stopping.signal.aborted) this.#alarm.setTo(this.#nowMs() + this.#periodMs);
-      return;
-    }
-    const peers = this.#deps.directory.reachable().map(({ address }) => address);
-    this.#give({ kind: "woke", peers, chance: this.#deps.random.fraction(), nowMs: this.#nowMs() });
+  async #give(input: AuditInput): Promise<void> {
+    await Promise.all(this.#audit.step(input).map(async (effect) => await this.#perform(effect)));
   }
 
-  #give(input: AuditInput): void {
-    if (!this.#stopping.signal.aborted) this.#driver.give(input);
-  }
-
-  #perform(effect: AuditEffect): void {
+  async #perform(effect: AuditEffect): Promise<void> {
     switch (effect.kind) {
       case "compare":
-        this.#tasks.begin(async () => await this.#compare(effect.peer));
-        return;
+        return await this.#compare(effect.peer);
       case "repair":
-        this.#tasks.begin(async () => await this.#repair(effect.peer, effect.lanes));
-        return;
+        return await this.#repair(effect.peer, effect.lanes);
       case "wake":
-        this.#alarm.setTo(effect.atMs);
+        this.#nextAuditAtMs = effect.atMs;
         return;
       default:
         unreachable(effect);
@@ -186,20 +190,27 @@ export class AuditState {
   async #compare(peer: string): Promise<void> {
     const { timers, telemetry } = this.#deps;
     const member = this.#member(peer);
-    try {
-      const compare = async (signal: AbortSignal) =>
-        member === undefined ? undefined : await compareState(this.#state, member.link, signal);
-      const observation = await within(timers, AUDIT_TIMEOUT_MS, compare, this.#stopping.signal);
-      if (observation !== undefined) {
-        telemetry.count("meridian_audits_total", { result: observation.lanes.size === 0 ? "equal" : "different" });
-        return this.#give({ kind: "compared", peer, observation, nowMs: this.#nowMs() });
+    const compare = async (limit: AbortSignal): Promise<Observation | undefined> => {
+      try {
+        return member && (await compareState(this.#state, member.link, limit, { isRoutine: true }));
+      } catch (cause) {
+        // A peer that does not answer is asked again some other time.
+        if (cause instanceof PeerError || limit.aborted) return undefined;
+        throw cause;
       }
-    } catch (cause) {
-      // A peer that does not answer is asked again some other time.
-      if (cause instanceof InvariantError) throw cause;
+    };
+    let observation: Observation | undefined;
+    try {
+      observation = await within(timers, AUDIT_TIMEOUT_MS, compare, this.#deps.workers.signal);
+    } finally {
+      if (observation === undefined) {
+        telemetry.count("meridian_audits_total", { result: "failed" });
+        await this.#give({ kind: "failed", peer, nowMs: this.#nowMs() });
+      }
     }
-    telemetry.count("meridian_audits_total", { result: "failed" });
-    this.#give({ kind: "failed", peer, nowMs: this.#nowMs() });
+    if (observation === undefined) return;
+    telemetry.count("meridian_audits_total", { result: observation.lanes.size === 0 ? "equal" : "different" });
+    await this.#give({ kind: "compared", peer, observation, nowMs: this.#nowMs() });
   }
 
   /** Merges what the peer has in `lanes`. The peer fetches what only this node has in its own audit. */
@@ -211,19 +222,12 @@ export class AuditState {
       peer: member.nodeInfo.node,
       lanes,
     });
-    try {
-      for (const lane of lanes) await this.#repairLane(member, lane);
-    } catch (cause) {
-      if (this.#stopping.signal.aborted) return;
-      if (cause instanceof InvariantError) throw cause;
-      const problem = messageOf(cause);
-      telemetry.log("error", "could not repair diverged metadata", { peer: member.nodeInfo.node, problem });
-    }
+    for (const lane of lanes) await this.#repairLane(member, lane);
   }
 
   async #repairLane(member: ReachablePeer, lane: number): Promise<void> {
     const { keys: own } = await this.#state.registersIn(lane, this.pause);
-    for await (const frame of member.link.auditLane(lane, [...own.keys()], this.#stopping.signal)) {
+    for await (const frame of member.link.auditLane(lane, [...own.keys()], this.#deps.workers.signal)) {
       if (frame.kind === "changes") await this.#merge(member, frame.changes);
     }
   }

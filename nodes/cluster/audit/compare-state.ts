@@ -16,10 +16,11 @@ export async function compareState(
   state: StateSums,
   peer: Pick<PeerCalls, "audit">,
   signal: AbortSignal,
+  options: { readonly isRoutine?: true } = {},
 ): Promise<Observation | undefined> {
   const root = state.sums()?.lanes.root();
   if (root === undefined) return undefined;
-  const totals = await peer.audit({ kind: "groups", root }, signal);
+  const totals = await peer.audit({ kind: "groups", root, ...options }, signal);
   const own = state.sums();
   if (!totals.isReady || own === undefined) return undefined;
   const equal: Observation = { ownHeld: own.held, peerHeld: totals.held, lanes: new Map() };

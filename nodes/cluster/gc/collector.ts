@@ -10,58 +10,55 @@ import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
-import { Sweep, type SweepDeps } from "../../storage/gc/sweep.ts";
-import { Notifier } from "../runtime/notifier.ts";
-import { Tasks } from "../runtime/tasks.ts";
-import { collectionState, passBarrier, removalState, waiting } from "./barrier.ts";
-import { CycleTally } from "./cycle-tally.ts";
+import { readState, saveState } from "../../storage/metadata/saved-state.ts";
+import { pause } from "../runtime/deadline.ts";
+import { untilDueMs } from "../runtime/schedule.ts";
+import { collectionState, removalState, waiting } from "./barrier.ts";
+import { type CycleOutcome, runCycle } from "./cycle.ts";
 import { Evictor } from "./evictor.ts";
 import { explain } from "./explain.ts";
-import { type GcDeps, tableScanOf } from "./gc-deps.ts";
+import { type GcDeps, type PassDeps, tableScanOf } from "./gc-deps.ts";
 import { PurgeSteps } from "./purge-steps.ts";
-import type { SurplusCopy } from "./surplus.ts";
 
-/** A node that is restarted often must still collect. */
+/** For a node that has crashed or never collected. A crash loses the running time since the last cycle. */
 const FIRST_CYCLE_MS_MAX = 5 * 60_000;
-const EVICTION_CHECK_MS = 2_000;
-/** Evictions between cycles rest this many times as long as they took. */
-const EVICTION_REST_FACTOR = 4;
+/** Time to meet the other members before a cycle that is overdue. */
+const FIRST_CYCLE_MS_MIN = 30_000;
+/** Somebody waits for a plan, so it pauses less often than a cycle. */
+const PLAN_SLICE_MS = 8;
 
 type Outcome = GcState & Pick<GcReport, "cycle" | "retention">;
 
 export class Collector {
-  readonly #deps: GcDeps;
-  readonly #evictor: Evictor;
+  readonly #deps: PassDeps & { readonly evictor: Evictor };
   readonly #purgeSteps: PurgeSteps;
-  readonly #passes = new OneAtATime();
-  readonly #tasks = new Tasks();
-  readonly #stopping = new AbortController();
   #lastState: GcState | undefined;
   #lastCycle: GcCycle | undefined;
   #stalledSinceMs: number | undefined;
   #freedBytes = 0;
 
   constructor(deps: GcDeps) {
-    this.#deps = deps;
-    this.#evictor = new Evictor(deps);
-    const onFreed = (digest: Digest, bytes: number): void => this.#countFreed(digest, bytes, "garbage");
-    this.#purgeSteps = new PurgeSteps({ ...deps, passes: this.#passes, onFreed });
-  }
+    const passes = new OneAtATime();
+    const shared: PassDeps = { ...deps, passes, onFreed: (...freed) => this.#countFreed(...freed) };
+    this.#deps = { ...shared, evictor: new Evictor(shared) };
+    this.#purgeSteps = new PurgeSteps(shared);
 
-  start(): void {
-    const { intervalMs } = this.#deps.config.gc;
-    this.#showState(removalState(this.#deps));
-    this.#repeat(Math.min(intervalMs, FIRST_CYCLE_MS_MAX), async () => {
-      await this.#collect();
-      return intervalMs;
+    const { intervalMs } = deps.config.gc;
+    let pauseMs: number | undefined;
+    deps.workers.add({
+      name: "collection",
+      retry: { firstMs: intervalMs, maxMs: intervalMs },
+      work: async () => {
+        if (pauseMs !== undefined) await this.#collect();
+        pauseMs = pauseMs === undefined ? Math.min(intervalMs, await this.#resume()) : intervalMs;
+        return "idle";
+      },
+      waitForWork: async (signal) => await pause(deps.timers, pauseMs ?? intervalMs, signal),
+      close: async () =>
+        await passes.run(async () => {
+          if (deps.metadata.fenceReason() === undefined) await deps.blobs.pins.save();
+        }),
     });
-    this.#repeat(EVICTION_CHECK_MS, async () => await this.#evictIfDue());
-  }
-
-  async stop(): Promise<void> {
-    this.#stopping.abort(new Error("the node is shutting down"));
-    await this.#tasks.ended();
-    await this.#passes.run(async () => {});
   }
 
   state(): GcState {
@@ -80,107 +77,92 @@ export class Collector {
     const outcome = await this.#outcomeOf(action);
     const { node, region } = metadata.self;
     const { graceMs, trashMs } = config.gc;
-    const { waitReason } = this.#evictor;
+    const { waitReason } = this.#deps.evictor;
     const eviction = waitReason === undefined ? {} : { evictionWaits: waitReason };
     return { node, region, ...outcome, graceMs, trashMs, freedBytes: this.#freedBytes, ...eviction };
   }
 
   /** Does this node's part in a purge. */
   async purgeStep(step: PurgeStep, signal: AbortSignal): Promise<PurgeAnswer> {
-    return await this.#purgeSteps.run(step, AbortSignal.any([signal, this.#stopping.signal]));
+    return await this.#purgeSteps.run(step, AbortSignal.any([signal, this.#deps.workers.signal]));
   }
 
   async #outcomeOf(action: GcAction): Promise<Outcome> {
     if (action === "retain") {
       await this.#deps.metadata.writeGate.makeRoom();
-      const { waitingFor, ...deleted } = await this.#deps.retention.run(this.#stopping.signal);
+      const { waitingFor, ...deleted } = await this.#deps.retention.run(this.#deps.workers.signal);
       return { ...this.state(), retention: waitingFor === undefined ? deleted : { ...deleted, waits: waitingFor } };
     }
-    if (action !== "status") {
-      return await this.#passes.run(async () => await (action === "run" ? this.#collect() : this.#cycle(true)));
+    if (action === "plan") {
+      const tableScan = tableScanOf(this.#deps, this.#deps.workers.signal, { sliceMs: PLAN_SLICE_MS });
+      return await this.#deps.passes.run(async () => await runCycle(this.#deps, { isDryRun: true, tableScan }));
+    }
+    if (action === "run") {
+      return await this.#collect().catch((cause: unknown) => {
+        if (cause instanceof InvariantError) throw cause;
+        return failed(cause);
+      });
     }
     return { ...this.state(), ...(this.#lastCycle === undefined ? {} : { cycle: this.#lastCycle }) };
   }
 
-  /** `pass` returns the pause before the next. */
-  #repeat(firstPauseMs: number, pass: () => Promise<number>): void {
-    const { signal } = this.#stopping;
-    this.#tasks.begin(async () => {
-      for (let pauseMs = firstPauseMs; ; pauseMs = await this.#passes.run(pass)) {
-        await new Notifier().nextWithin(this.#deps.timers, pauseMs, signal);
-        if (signal.aborted) return;
+  /** Takes up the schedule of earlier processes. Returns the pause before the first cycle. */
+  async #resume(): Promise<number> {
+    const { metadata, clock, config, feed } = this.#deps;
+    this.#showState(removalState(this.#deps));
+    const saved = await readState(metadata, "collection");
+    if (saved === undefined) {
+      // A node that never runs for that long must still collect.
+      if (!metadata.isNew) await saveState(metadata, "collection", { atMs: clock.wallMs() });
+      return FIRST_CYCLE_MS_MAX;
+    }
+    if (saved.cycle !== undefined) this.#showCycle(saved.cycle);
+    const pauseMs = Math.max(FIRST_CYCLE_MS_MIN, untilDueMs(clock, saved.atMs, config.gc.intervalMs));
+    return feed.wasStoppedCleanly && saved.cycle !== undefined ? pauseMs : Math.min(pauseMs, FIRST_CYCLE_MS_MAX);
+  }
+
+  async #collect(): Promise<CycleOutcome> {
+    const { telemetry, passes, workers } = this.#deps;
+    const tableScan = tableScanOf(this.#deps, workers.signal);
+    return await passes.run(async () => {
+      try {
+        const outcome = await runCycle(this.#deps, { isDryRun: false, tableScan });
+        await this.#record(outcome);
+        return outcome;
+      } catch (cause) {
+        if (workers.signal.aborted) throw cause;
+        telemetry.count("meridian_gc_cycles_total", { result: "failed" });
+        await this.#record(failed(cause));
+        throw cause;
       }
     });
   }
 
-  async #collect(): Promise<Outcome> {
-    const { telemetry } = this.#deps;
-    const outcome = await this.#cycle(false).catch((cause: unknown): Outcome => this.#failed(cause));
-    const { cycle, ...state } = outcome;
+  async #record({ cycle, ...state }: CycleOutcome): Promise<void> {
+    const { telemetry, metadata, clock } = this.#deps;
     if (state.state === "waiting" && state.reason !== this.#lastState?.reason) {
       telemetry.log("info", "garbage collection waits", { reason: state.reason });
     }
     this.#lastState = state;
     this.#showState(state);
-    if (cycle === undefined) return outcome;
+    if (cycle === undefined) return;
 
     // Any account may read the status, and digests belong to repositories.
-    this.#lastCycle = { ...cycle, items: [] };
+    const sums = { ...cycle, items: [] };
+    this.#showCycle(sums);
     telemetry.count("meridian_gc_cycles_total", { result: state.state === "on" ? "complete" : "waiting" });
-    for (const stage of ["grace", "trash"] as const) {
-      telemetry.set("meridian_gc_garbage_bytes", { stage }, cycle[stage].bytes);
-    }
     if (cycle.removed.count > 0) telemetry.log("info", "removed garbage", cycle.removed);
-    return outcome;
+    if (state.state === "on") await saveState(metadata, "collection", { atMs: clock.wallMs(), cycle: sums });
   }
 
-  async #cycle(isDryRun: boolean): Promise<Outcome> {
-    const { blobs, config, clock, metadata, policy, transfers } = this.#deps;
-    const { signal } = this.#stopping;
-    const startedMs = blobs.pins.nowMs();
-    const state = await passBarrier(this.#deps, signal);
-    if (!isDryRun && (state.state === "off" || metadata.fenceReason() !== undefined)) return state;
-
-    const tally = new CycleTally();
-    const onGarbage: SweepDeps["onGarbage"] = (digest, bytes, stage) => {
-      tally.add(digest, bytes, stage);
-      if (stage === "removed" && !isDryRun) this.#countFreed(digest, bytes, "garbage");
-    };
-    const onEvicted = ({ digest, size, reason }: SurplusCopy): void => {
-      tally.add(digest, size, "evicted");
-      if (!isDryRun) this.#countFreed(digest, size, reason);
-    };
-    const stableAtMs = state.state === "on" ? startedMs : 0;
-    const tableScan = tableScanOf(this.#deps, signal);
-    const isBarred: SweepDeps["isBarred"] = (repo) => !policy.current().isUnknown && !transfers.residency.allows(repo);
-    await new Sweep({ ...this.#deps, periods: config.gc, tableScan, stableAtMs, isBarred, isDryRun, onGarbage }).run();
-    await this.#evictor.run(isDryRun, onEvicted, signal);
-    if (!isDryRun) await blobs.pins.save();
-    return { ...state, cycle: tally.finish(clock.wallMs()) };
-  }
-
-  async #evictIfDue(): Promise<number> {
-    const { clock } = this.#deps;
-    const startedMs = clock.monotonicMs();
-    try {
-      const onEvicted = ({ digest, size, reason }: SurplusCopy): void => this.#countFreed(digest, size, reason);
-      if (this.#evictor.isDue) await this.#evictor.run(false, onEvicted, this.#stopping.signal);
-    } catch (cause) {
-      this.#failed(cause);
+  #showCycle(cycle: GcCycle): void {
+    this.#lastCycle = cycle;
+    for (const stage of ["grace", "trash"] as const) {
+      this.#deps.telemetry.set("meridian_gc_garbage_bytes", { stage }, cycle[stage].bytes);
     }
-    return Math.max(EVICTION_CHECK_MS, EVICTION_REST_FACTOR * (clock.monotonicMs() - startedMs));
   }
 
-  #failed(cause: unknown): GcState {
-    if (cause instanceof InvariantError) throw cause;
-    if (!this.#stopping.signal.aborted) {
-      this.#deps.telemetry.count("meridian_gc_cycles_total", { result: "failed" });
-      this.#deps.telemetry.log("warn", "garbage collection failed, and will be tried again", { error: cause });
-    }
-    return waiting(`collection failed: ${messageOf(cause)}`);
-  }
-
-  #countFreed(digest: Digest, bytes: number, reason: SurplusCopy["reason"] | "garbage"): void {
+  #countFreed(...[digest, bytes, reason]: Parameters<PassDeps["onFreed"]>): void {
     this.#freedBytes += bytes;
     this.#deps.telemetry.count("meridian_gc_freed_bytes_total", { reason }, bytes);
     this.#deps.telemetry.log("debug", "removed a blob or manifest", { digest, bytes, reason });
@@ -193,4 +175,8 @@ export class Collector {
     telemetry.set("meridian_gc_enabled", NO_LABELS, state === "off" ? 0 : 1);
     telemetry.set("meridian_gc_stalled_seconds", NO_LABELS, (nowMs - (this.#stalledSinceMs ?? nowMs)) / 1000);
   }
+}
+
+function failed(cause: unknown): GcState {
+  return waiting(`collection failed: ${messageOf(cause)}`);
 }

@@ -2,56 +2,111 @@
 
 import { formatSize } from "../../../shared/format.ts";
 import { modeInRule } from "../../../shared/policy/sections/replication.ts";
+import { readState, saveState } from "../../storage/metadata/saved-state.ts";
+import type { TableScan } from "../../storage/rows/table-scan.ts";
 import { COPY_FREE_BYTES_MIN } from "../placement/disk-budget.ts";
+import { pause } from "../runtime/deadline.ts";
 import { removalState } from "./barrier.ts";
 import { evictCopies } from "./evict-copies.ts";
-import type { GcDeps } from "./gc-deps.ts";
-import { findSurplus, type SurplusCopy } from "./surplus.ts";
+import { type PassDeps, tableScanOf } from "./gc-deps.ts";
+import { findSurplus, type SurplusCopy, type SurplusWindow } from "./surplus.ts";
 
 /** Lazy copies make room before the reconciler has to pause. */
 export const EVICTION_FREE_BYTES_MIN = 2 * COPY_FREE_BYTES_MIN;
 const BACKOFF_STEP_MS = 2_000;
 const BACKOFF_MS_MAX = 5 * 60_000;
+const CHECK_MS = 2_000;
+/** Evictions between cycles rest this many times as long as they took. */
+const REST_FACTOR = 4;
 const BATCH_COPIES = 128;
 
 export class Evictor {
   /** Why the last pass left copies that should go. */
   waitReason: string | undefined;
-  readonly #deps: GcDeps;
+  readonly #deps: PassDeps;
   /** The placement that the last pass saw, and the count of stored bytes at which the cache may be full. */
   #last: { readonly version: string; readonly fullAtBytes: number; readonly retryAtMs: number } | undefined;
   #backoffMs = 0;
+  #tookMs = 0;
 
-  constructor(deps: GcDeps) {
+  constructor(deps: PassDeps) {
     this.#deps = deps;
+    deps.workers.add({
+      name: "eviction",
+      startDelayMs: CHECK_MS,
+      work: async (signal) => await deps.passes.run(async () => await this.#runIfDue(signal)),
+      waitForWork: async (signal) => await pause(deps.timers, Math.max(CHECK_MS, REST_FACTOR * this.#tookMs), signal),
+      close: async () => await this.#save(),
+    });
+  }
+
+  async #runIfDue(signal: AbortSignal): Promise<"idle"> {
+    const { clock, metadata, telemetry } = this.#deps;
+    const startedMs = clock.monotonicMs();
+    const saved = this.#last === undefined ? await readState(metadata, "eviction") : undefined;
+    if (saved?.isOfLastProcess === true)
+      this.#last = { version: saved.version, fullAtBytes: saved.roomBytes, retryAtMs: 0 };
+    try {
+      if (this.#isDue()) await this.run(false, tableScanOf(this.#deps, signal));
+    } catch (cause) {
+      if (!signal.aborted) telemetry.count("meridian_gc_cycles_total", { result: "failed" });
+      throw cause;
+    }
+    this.#tookMs = clock.monotonicMs() - startedMs;
+    return "idle";
+  }
+
+  /** Spares the next process a pass, if none is outstanding. */
+  async #save(): Promise<void> {
+    const { metadata, blobs } = this.#deps;
+    if (this.#last === undefined || this.waitReason !== undefined) return;
+    const roomBytes = Math.min(Number.MAX_SAFE_INTEGER, this.#last.fullAtBytes - blobs.committedBytes);
+    await saveState(metadata, "eviction", { version: this.#last.version, roomBytes });
+  }
+
+  #version(): string {
+    const { placement, config } = this.#deps;
+    return `${config.storage.cacheBytes ?? ""} ${placement.map.version}`;
   }
 
   /** Whether a pass may find something to do. Cheap. */
-  get isDue(): boolean {
-    const { placement, blobs } = this.#deps;
-    if (this.#last?.version !== placement.map.version) return true;
+  #isDue(): boolean {
+    const { blobs } = this.#deps;
+    if (this.#last?.version !== this.#version()) return true;
     if (blobs.pins.nowMs() < this.#last.retryAtMs) return false;
     return this.waitReason !== undefined || blobs.committedBytes > this.#last.fullAtBytes || this.#diskShortfall() > 0;
   }
 
-  async run(isDryRun: boolean, onEvicted: (copy: SurplusCopy) => void, signal: AbortSignal): Promise<void> {
-    const { config, placement, blobs, policy } = this.#deps;
+  /** The caller holds `passes`. */
+  async run(isDryRun: boolean, tableScan: TableScan, onEvicted?: (copy: SurplusCopy) => void): Promise<void> {
+    const { config, blobs, policy, workers, onFreed } = this.#deps;
     if (removalState(this.#deps).state !== "on") return;
-    const { version } = placement.map;
+    const version = this.#version();
     const { committedBytes } = blobs;
-    const surplus = await this.#findSurplus(signal);
-    const { never = [], cache = [] } = Object.groupBy(surplus, ({ reason }) => reason);
     const evict = async (copies: readonly SurplusCopy[]): Promise<number> => {
       const evicted =
-        policy.whyUnsettled() === undefined ? await evictCopies(this.#deps, copies, isDryRun, signal) : [];
-      for (const copy of evicted) onEvicted(copy);
+        policy.whyUnsettled() === undefined ? await evictCopies(this.#deps, copies, isDryRun, workers.signal) : [];
+      for (const copy of evicted) {
+        onEvicted?.(copy);
+        if (!isDryRun) onFreed(copy.digest, copy.size, copy.reason);
+      }
       return bytesOf(evicted);
     };
 
-    const barredLeft = bytesOf(never) - (await evictInBatches(never, Number.POSITIVE_INFINITY, evict));
-    const overflow = bytesOf(cache) - (config.storage.cacheBytes ?? Number.POSITIVE_INFINITY);
-    const wanted = Math.min(bytesOf(cache), Math.max(overflow, this.#diskShortfall()));
-    const freed = await evictInBatches(cache, wanted, evict);
+    let [barredLeft, wanted, freed] = [0, 0, 0];
+    let overflow = -(config.storage.cacheBytes ?? Number.POSITIVE_INFINITY);
+    for await (const { copies, cacheBytes } of this.#findSurplus(tableScan)) {
+      const { never = [], cache = [] } = Object.groupBy(copies, ({ reason }) => reason);
+      barredLeft += bytesOf(never) - (await evictInBatches(never, Number.POSITIVE_INFINITY, evict));
+      if (cache.length === 0) continue;
+      // Decided once, when the barred copies have made their room.
+      if (wanted === 0) {
+        overflow += cacheBytes;
+        wanted = Math.min(cacheBytes, Math.max(overflow, this.#diskShortfall()));
+      }
+      freed += await evictInBatches(cache, wanted - freed, evict);
+      if (freed >= wanted) break;
+    }
     if (isDryRun) return;
 
     const left = barredLeft + Math.max(0, wanted - freed);
@@ -67,13 +122,11 @@ export class Evictor {
     };
   }
 
-  async #findSurplus(signal: AbortSignal): Promise<readonly SurplusCopy[]> {
+  async *#findSurplus(tableScan: TableScan): AsyncGenerator<SurplusWindow> {
     const { config, policy, metadata, directory } = this.#deps;
     const withCache = config.storage.cacheBytes !== undefined || this.#diskShortfall() > 0;
     const hasBars = policy.current().neverRules.some((rule) => modeInRule(rule, metadata.self.region) === "never");
-    return directory.peers().length > 0 && (withCache || hasBars)
-      ? await findSurplus(this.#deps, withCache, signal)
-      : [];
+    if (directory.peers().length > 0 && (withCache || hasBars)) yield* findSurplus(this.#deps, withCache, tableScan);
   }
 
   #diskShortfall(): number {

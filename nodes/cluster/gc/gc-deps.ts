@@ -1,14 +1,18 @@
+import type { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { TableScan } from "../../storage/rows/table-scan.ts";
+import { TableScan, type TableScanOptions } from "../../storage/rows/table-scan.ts";
 import { StoredView } from "../../storage/rows/view.ts";
+import type { ImageFeed } from "../images/image-feed.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Placement } from "../placement/placement.ts";
 import type { Retention } from "../retention/retention.ts";
+import type { Workers } from "../runtime/worker.ts";
 import type { Transfers } from "../transfer/transfers.ts";
 
 export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry"> & {
@@ -23,9 +27,20 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
   readonly overrule: { readonly settle: () => Promise<string | undefined> };
   readonly retention: Pick<Retention, "run">;
   readonly transfers: Pick<Transfers, "residency" | "fetchBlob">;
+  /** How many surplus copies one scan selects, if a simulation chooses that. */
+  readonly evictionWindow?: number | undefined;
+  readonly feed: Pick<ImageFeed, "wasStoppedCleanly">;
+  readonly workers: Pick<Workers, "add" | "signal">;
+};
+
+/** What cycles, evictions and purges share. */
+export type PassDeps = GcDeps & {
+  /** They must not overlap. */
+  readonly passes: OneAtATime;
+  readonly onFreed: (digest: Digest, bytes: number, reason: "garbage" | "cache" | "never") => void;
 };
 
 /** Scans go past the row cache, which is for what clients read. */
-export function tableScanOf(deps: GcDeps, signal: AbortSignal): TableScan {
-  return new TableScan({ ...deps, store: new StoredView(deps.kv) }, signal);
+export function tableScanOf(deps: GcDeps, signal: AbortSignal, options: TableScanOptions = {}): TableScan {
+  return new TableScan({ ...deps, ...options, store: new StoredView(deps.kv) }, signal);
 }

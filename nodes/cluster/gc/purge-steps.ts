@@ -7,7 +7,6 @@
  * after it, and its pin has erased the mark.
  */
 import type { PurgeAnswer, PurgeItem, PurgeStep, PurgeTarget } from "../../../shared/cluster/purge-step.ts";
-import type { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { InvariantError, unreachable } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
@@ -20,20 +19,14 @@ import { StoredView } from "../../storage/rows/view.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { askMembers } from "./ask-members.ts";
 import { passBarrier } from "./barrier.ts";
-import { type GcDeps, tableScanOf } from "./gc-deps.ts";
+import { type PassDeps, tableScanOf } from "./gc-deps.ts";
 
 const NOTICE_TIMEOUT_MS = 10_000;
 
-type PurgeStepsDeps = GcDeps & {
-  /** Shared with cycles and evictions. */
-  readonly passes: OneAtATime;
-  readonly onFreed: (digest: Digest, bytes: number) => void;
-};
-
 export class PurgeSteps {
-  readonly #deps: PurgeStepsDeps;
+  readonly #deps: PassDeps;
 
-  constructor(deps: PurgeStepsDeps) {
+  constructor(deps: PassDeps) {
     this.#deps = deps;
   }
 
@@ -94,7 +87,7 @@ export class PurgeSteps {
     const items: PurgeItem[] = [];
     const onRemoved = (digest: Digest, bytes: number): void => {
       items.push({ digest, bytes, keptBy: [] });
-      onFreed(digest, bytes);
+      onFreed(digest, bytes, "garbage");
     };
     const sweep = new PurgeSweep({ ...this.#deps, tableScan: tableScanOf(this.#deps, signal), onRemoved }, digests);
 

@@ -3,7 +3,8 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { hasEnoughIn, replicasOf } from "../../protocol/image-targets.ts";
 import { storedBlobs, uploadLinks } from "../../storage/gc/tables.ts";
-import { type GcDeps, tableScanOf } from "./gc-deps.ts";
+import type { TableScan } from "../../storage/rows/table-scan.ts";
+import type { GcDeps } from "./gc-deps.ts";
 
 export type SurplusCopy = {
   readonly digest: Digest;
@@ -12,32 +13,63 @@ export type SurplusCopy = {
   readonly usedMs: number;
 };
 
-/** Returns them least recently used first; lazy copies only `withCache`. */
-export async function findSurplus(
+/** Copies that one scan selects. It holds twice as many at most. */
+const WINDOW_COPIES = 20_000;
+
+/** `cacheBytes` counts all lazy copies, also those outside the window. */
+export type SurplusWindow = { readonly copies: readonly SurplusCopy[]; readonly cacheBytes: number };
+
+/** Yields them in the order of eviction, with one scan for each window; lazy copies only `withCache`. */
+export async function* findSurplus(
   deps: GcDeps,
   withCache: boolean,
-  signal: AbortSignal,
-): Promise<readonly SurplusCopy[]> {
-  const { metadata, blobs, placement } = deps;
-  const { residency } = deps.transfers;
-  const tableScan = tableScanOf(deps, signal);
+  tableScan: TableScan,
+): AsyncGenerator<SurplusWindow> {
+  const { metadata, transfers, evictionWindow = WINDOW_COPIES } = deps;
+  const firstOf = (copies: readonly SurplusCopy[]): SurplusCopy[] =>
+    copies.toSorted(evictionOrder).slice(0, evictionWindow);
+  let after: SurplusCopy | undefined;
+  do {
+    let window: SurplusCopy[] = [];
+    let cacheBytes = 0;
+    for await (const copy of surplusCopies(deps, withCache, tableScan)) {
+      if (copy.reason === "cache") cacheBytes += copy.size;
+      if (after === undefined || evictionOrder(after, copy) < 0) window.push(copy);
+      if (window.length === 2 * evictionWindow) window = firstOf(window);
+    }
+    window = firstOf(window);
+    after = window[evictionWindow - 1];
+
+    // A barred blob may just have been uploaded to an allowed repository, whose manifest is still to come.
+    const barred = new Set(window.flatMap(({ digest, reason }) => (reason === "never" ? digest : [])));
+    for await (const { repo, digest } of barred.size === 0 ? [] : uploadLinks(tableScan)) {
+      if (!barred.has(digest) || !transfers.residency.allows(repo)) continue;
+      // The row of an upload outlives a delete of the blob.
+      if (await metadata.reader.linksBlob(repo, digest)) barred.delete(digest);
+    }
+    yield { copies: window.filter(({ digest, reason }) => reason === "cache" || barred.has(digest)), cacheBytes };
+  } while (after !== undefined);
+}
+
+async function* surplusCopies(
+  { metadata, blobs, placement, transfers: { residency } }: GcDeps,
+  withCache: boolean,
+  tableScan: TableScan,
+): AsyncGenerator<SurplusCopy> {
   const isCached = async (digest: Digest): Promise<boolean> =>
     (await metadata.reader.repositoryOfBlob(digest)) !== undefined && !(await placement.map.isWantedHere(digest));
-
-  const surplus = new Map<Digest, SurplusCopy>();
   for await (const { digest, size } of storedBlobs(tableScan)) {
     const reason = (await residency.isBarred(digest, metadata.self.region)) ? "never" : "cache";
     if (reason === "cache" && !(withCache && (await isCached(digest)))) continue;
-    surplus.set(digest, { digest, size, reason, usedMs: await blobs.pins.lastUse(digest) });
+    yield { digest, size, reason, usedMs: await blobs.pins.lastUse(digest) };
   }
+}
 
-  // A barred blob may just have been uploaded to an allowed repository, whose manifest is still to come.
-  for await (const { repo, digest } of uploadLinks(tableScan)) {
-    if (surplus.get(digest)?.reason !== "never" || !residency.allows(repo)) continue;
-    // The row of an upload outlives a delete of the blob.
-    if (await metadata.reader.linksBlob(repo, digest)) surplus.delete(digest);
-  }
-  return [...surplus.values()].toSorted((left, right) => left.usedMs - right.usedMs);
+/** Barred copies first, then the least recently used. */
+function evictionOrder(left: SurplusCopy, right: SurplusCopy): number {
+  if (left.reason !== right.reason) return left.reason === "never" ? -1 : 1;
+  if (left.usedMs !== right.usedMs) return left.usedMs - right.usedMs;
+  return Number(left.digest > right.digest) - Number(left.digest < right.digest);
 }
 
 /** Returns the other nodes whose copies together satisfy the policy; none if that takes this node, or a dead one. */

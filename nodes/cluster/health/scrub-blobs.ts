@@ -14,7 +14,6 @@
  * write for each. The order would differ only for blobs that have just been written, and hashed anyhow.
  */
 
-import { InvariantError } from "../../../shared/invariant.ts";
 import {
   BLOB_READ_CHUNK_BYTES,
   BLOB_VERIFIED_MS_MAX,
@@ -23,15 +22,17 @@ import {
   SCRUB_ROUND_MS,
 } from "../../../shared/limits.ts";
 import { type Digest, positionOf } from "../../../shared/oci/digest.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { BlobCheck } from "../../storage/blobs/verified-blobs.ts";
+import { unlessDamaged } from "../../storage/feed/change-log.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { writeIfPossible } from "../../storage/metadata/saved-state.ts";
 import { NO_SCRUB, type ScrubRow } from "../../storage/schema/rows.ts";
-import { Tasks } from "../runtime/tasks.ts";
+import { untilDueMs } from "../runtime/schedule.ts";
+import type { Workers } from "../runtime/worker.ts";
 
 /** How long after a start the scrubber begins, and how long it waits when the disk refuses. */
 export const SCRUB_START_MS = 60 * 1000;
@@ -58,13 +59,13 @@ export type ScrubBlobsDeps = {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly telemetry: Telemetry;
+  readonly workers: Pick<Workers, "add">;
   readonly scrubBytesPerSecond: number;
 };
 
 export class ScrubBlobs {
   readonly #deps: ScrubBlobsDeps;
-  readonly #tasks = new Tasks();
-  readonly #stopping = new AbortController();
+  #isLoaded = false;
   #row: ScrubRow = NO_SCRUB;
   /** Bytes read since the last pause. */
   #owedBytes = 0;
@@ -72,6 +73,19 @@ export class ScrubBlobs {
 
   constructor(deps: ScrubBlobsDeps) {
     this.#deps = deps;
+    deps.workers.add({
+      name: "scrub",
+      retry: { firstMs: SCRUB_START_MS, maxMs: SCRUB_START_MS },
+      work: async (signal) => {
+        await (this.#isLoaded ? this.#round(signal) : this.#load());
+        return "idle";
+      },
+      waitForWork: async (signal) =>
+        await deps.timers.sleep(Math.max(SCRUB_START_MS, this.#untilNextRoundMs()), signal),
+      close: async () => {
+        if (this.#unsavedBytes > 0) await this.#save();
+      },
+    });
   }
 
   /** Progress of the current round, or the result of the last one. */
@@ -79,70 +93,36 @@ export class ScrubBlobs {
     return this.#row;
   }
 
-  start(): void {
-    this.#tasks.begin(async () => await this.#keepScrubbing());
-  }
-
-  async stop(): Promise<void> {
-    this.#stopping.abort(new Error("the node is shutting down"));
-    await this.#tasks.ended();
-  }
-
-  async #keepScrubbing(): Promise<void> {
-    const { timers } = this.#deps;
-    const { signal } = this.#stopping;
-    try {
-      await this.#load();
-      this.#show();
-      await timers.sleep(SCRUB_START_MS, signal);
-      for (;;) {
-        await timers.sleep(this.#untilNextRoundMs(), signal);
-        await this.#round(signal);
-      }
-    } catch (cause) {
-      if (cause instanceof InvariantError || !signal.aborted) throw cause;
-    }
-  }
-
-  /** Loads the progress. If it can't be read, the round begins anew. */
+  /** If the progress is damaged, the round begins anew. */
   async #load(): Promise<void> {
-    try {
-      this.#row = await this.#deps.metadata.reader.nodeState.scrub();
-    } catch (cause) {
-      this.#tell(cause);
-    }
+    this.#row = (await unlessDamaged(this.#deps.metadata.reader.nodeState.scrub())) ?? NO_SCRUB;
+    this.#isLoaded = true;
+    this.#show();
   }
 
   /** Returns the ms until the next round begins; 0 when one is unfinished. */
   #untilNextRoundMs(): number {
     const { startedMs, after } = this.#row;
-    if (after !== undefined || startedMs === 0) return 0;
-    // A clock that was set back must not put the next round off for ever.
-    return Math.min(SCRUB_ROUND_MS, Math.max(0, startedMs + SCRUB_ROUND_MS - this.#deps.clock.wallMs()));
+    return after !== undefined || startedMs === 0 ? 0 : untilDueMs(this.#deps.clock, startedMs, SCRUB_ROUND_MS);
   }
 
+  /** After a failure, it goes on with the same blob. */
   async #round(signal: AbortSignal): Promise<void> {
-    const { blobs, clock, metadata, timers } = this.#deps;
+    const { blobs, clock, metadata, telemetry } = this.#deps;
     if (this.#row.after === undefined) this.#row = { ...NO_SCRUB, startedMs: Math.max(1, clock.wallMs()) };
+    const onDamaged = (error: Error): void =>
+      telemetry.log("warn", "scrubbing was interrupted", { problem: String(error) });
     for (;;) {
       signal.throwIfAborted();
-      try {
-        const next = await metadata.reader.blobAfter(this.#row.after, (error) => this.#tell(error));
-        if (next === undefined) {
-          await blobs.auditRemote(signal);
-          break;
-        }
-        const check = await blobs.scrub(next.digest, async (bytes) => await this.#pay(bytes, signal), "routine");
-        await this.#passed(next.digest, next.size, check);
-      } catch (cause) {
-        // The same blob is tried again.
-        this.#tell(cause);
-        await timers.sleep(SCRUB_START_MS, signal);
-      }
+      const next = await metadata.reader.blobAfter(this.#row.after, onDamaged);
+      if (next === undefined) break;
+      const check = await blobs.scrub(next.digest, async (bytes) => await this.#pay(bytes, signal), "routine");
+      await this.#passed(next.digest, next.size, check);
     }
+    await blobs.auditRemote(signal);
     this.#row = { ...this.#row, after: undefined };
     await this.#save();
-    this.#deps.telemetry.log("info", "every blob was checked", { blobs: this.#row.blobs, rotten: this.#row.corrupt });
+    telemetry.log("info", "every blob was checked", { blobs: this.#row.blobs, rotten: this.#row.corrupt });
   }
 
   /** Records a check; `undefined` for a blob that was deleted meanwhile. */
@@ -200,24 +180,10 @@ export class ScrubBlobs {
     this.#show();
     if (metadata.fenceReason() !== undefined) return;
     const row = this.#row;
-    try {
-      await metadata.transact(
-        metadata.self.node,
-        async (transaction) => await Promise.resolve(transaction.putScrub(row)),
-      );
-    } catch (cause) {
-      this.#tell(cause);
-    }
+    await writeIfPossible(metadata, async (transaction) => transaction.putScrub(row));
   }
 
   #show(): void {
     this.#deps.telemetry.set("meridian_scrub_round_start_seconds", {}, this.#row.startedMs / 1000);
-  }
-
-  /** Logs that the disk or the store refuses. @throws `cause` when it is our own mistake, or the node stops. */
-  #tell(cause: unknown): void {
-    if (cause instanceof InvariantError || this.#stopping.signal.aborted) throw cause;
-    const problem = cause instanceof RegistryError ? cause.code : String(cause);
-    this.#deps.telemetry.log("warn", "scrubbing was interrupted", { problem });
   }
 }

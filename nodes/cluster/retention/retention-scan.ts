@@ -5,8 +5,8 @@ import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { ruleJson } from "../../../shared/policy/rule.ts";
-import type { RetentionDecision } from "../../protocol/retention.ts";
-import { decideRetention, NO_PULLS } from "../../protocol/retention.ts";
+import type { PullFacts, RetentionDecision } from "../../protocol/retention.ts";
+import { decideRetention, NO_PULLS, nextExpiryMs } from "../../protocol/retention.ts";
 import { withExemptions } from "../../storage/images/retention-exemptions.ts";
 import type { StoredFacts } from "../../storage/images/retention-facts.ts";
 import { putMark, readRetentionFacts } from "../../storage/images/retention-facts.ts";
@@ -28,20 +28,23 @@ export type RetentionScanDeps = LastPullsDeps & {
 export type ScannedRepository = RetentionDecision &
   Pick<StoredFacts, "repo" | "marks"> & {
     readonly atMs: number;
+    /** When more may expire without a change; `undefined` for an empty repository. */
+    readonly nextMs: number | undefined;
     /** Only if they matter. Nothing may be deleted while a member has not answered. */
     readonly pulls?: LastPulls;
   };
 
+export function hasRetention({ retention }: Policy, repo: RepositoryName): boolean {
+  return retention.some(({ match }) => match.matches(repo));
+}
+
 /** Yields the repositories that some retention rule matches. */
-export async function* repositoriesWithRetention(
-  { lists }: Metadata,
-  { retention }: Policy,
-): AsyncGenerator<RepositoryName> {
-  if (retention.length === 0) return;
+export async function* repositoriesWithRetention({ lists }: Metadata, policy: Policy): AsyncGenerator<RepositoryName> {
+  if (policy.retention.length === 0) return;
   let after: RepositoryName | undefined;
   do {
     const page: readonly RepositoryName[] = await lists.repositories({ after, limit: PAGE_REPOSITORIES });
-    yield* page.filter((repo) => retention.some(({ match }) => match.matches(repo)));
+    yield* page.filter((repo) => hasRetention(policy, repo));
     after = page.at(-1);
   } while (after !== undefined);
 }
@@ -57,14 +60,20 @@ export async function scanRepository(
   const source = { view: store, origin: metadata.self.origin, nowMs: clock.wallMs() };
   const stored = await readRetentionFacts(source, repo, policy, signal);
   const atMs = clock.wallMs();
-  if (stored === undefined) return { repo, atMs, expired: [], unreachable: new Map(), marks: new Map() };
+  if (stored === undefined)
+    return { repo, atMs, nextMs: Number.POSITIVE_INFINITY, expired: [], unreachable: new Map(), marks: new Map() };
   const facts = await withExemptions(store, policy, stored, atMs);
-  const scanned = { repo, atMs, marks: stored.marks, ...decideRetention(policy, facts, NO_PULLS, atMs) };
+  const decide = (known: PullFacts): ScannedRepository => {
+    const decision = decideRetention(policy, facts, known, atMs);
+    const nextMs = Math.min(facts.exemptUntilMs, nextExpiryMs(policy, { ...facts, ...decision }, known, atMs));
+    return { repo, atMs, nextMs: facts.manifests.size === 0 ? undefined : nextMs, marks: stored.marks, ...decision };
+  };
+  const scanned = decide(NO_PULLS);
   if (isMarkingOnly || scanned.expired.every(({ pulledForMs }) => pulledForMs === 0)) return scanned;
 
   const names = [...facts.manifests.keys(), ...scanned.expired.flatMap((one) => (one.kind === "tag" ? one.tag : []))];
   const pulls = await askLastPulls(deps, repo, names, signal);
-  return { ...scanned, pulls, ...decideRetention(policy, facts, pulls, atMs) };
+  return { ...decide(pulls), pulls };
 }
 
 /** Stores since when manifests are unreachable, and drops the marks of those that are reachable again, or gone. */

@@ -12,7 +12,6 @@ import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { RETENTION_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
-import { InvariantError } from "../../../shared/invariant.ts";
 import { ACTOR_LENGTH_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -29,11 +28,12 @@ import { outdatedMembers } from "../membership/outdated-members.ts";
 import { askLastPulls, type LastPulls } from "../pulls/last-pulls.ts";
 import type { SyncBarrierDeps } from "../replication/sync-barrier.ts";
 import { syncBarrier } from "../replication/sync-barrier.ts";
-import { Alarm } from "../runtime/alarm.ts";
-import { Tasks } from "../runtime/tasks.ts";
+import { pause } from "../runtime/deadline.ts";
 import { deleteExpired } from "./delete-expired.ts";
+import { DueRepositories, type DueRepositoriesDeps } from "./due-repositories.ts";
 import type { RetentionScanDeps } from "./retention-scan.ts";
 import {
+  hasRetention,
   planRetention,
   repositoriesWithRetention,
   scanRepository,
@@ -45,6 +45,8 @@ const PERIOD_MS_MIN = 30_000;
 const PERIOD_MS_MAX = 3_600_000;
 /** The pause between two scans, in multiples of the time that a scan takes. */
 const PAUSE_FACTOR = 100;
+/** After each repository, a scan in the background leaves clients as much time as it took, up to this. */
+const REST_MS_MAX = 250;
 const BARRIER_TIMEOUT_MS = 5_000;
 const BARRIER_VALID_MS = 10_000;
 /** Levels that one run deletes. The next run goes on with deeper ones. */
@@ -54,6 +56,7 @@ const BATCH_DELETES = 50;
 const DELETE_PAUSE_MS = 2;
 
 export type RetentionDeps = RetentionScanDeps &
+  DueRepositoriesDeps &
   MemberSources &
   SyncBarrierDeps & { readonly policy: PolicyView; readonly telemetry: Telemetry };
 
@@ -77,28 +80,24 @@ type Progress = {
 export class Retention {
   readonly #deps: RetentionDeps;
   readonly #ring: () => Ring;
-  readonly #alarm: Alarm;
+  readonly #due: DueRepositories;
   readonly #runs = new OneAtATime();
-  readonly #tasks = new Tasks();
-  readonly #stopping = new AbortController();
   #scanMs = 0;
   #waitingFor: string | undefined;
 
   constructor(deps: RetentionDeps) {
     this.#deps = deps;
     this.#ring = currentRing(deps.membership);
-    this.#alarm = new Alarm(deps, () => this.#tasks.begin(async () => await this.#runInBackground()));
-  }
-
-  start(): void {
-    this.#deps.policy.onChange(() => this.#schedule());
-    this.#schedule();
-  }
-
-  async stop(): Promise<void> {
-    this.#stopping.abort(new Error("the node is shutting down"));
-    this.#alarm.cancel();
-    await this.#tasks.ended();
+    this.#due = new DueRepositories(deps);
+    deps.workers.add({
+      name: "retention",
+      startDelayMs: PERIOD_MS_MIN,
+      retry: { firstMs: PERIOD_MS_MIN, maxMs: PERIOD_MS_MAX },
+      work: async (signal) => await this.#runs.run(async () => await this.#runDue(signal)),
+      waitForWork: async (signal) =>
+        await pause(deps.timers, Math.min(PERIOD_MS_MAX, Math.max(PERIOD_MS_MIN, PAUSE_FACTOR * this.#scanMs)), signal),
+      backlog: () => this.#due.size,
+    });
   }
 
   /** Lists what `policy` would delete now, and what retention would have to wait for. */
@@ -110,64 +109,59 @@ export class Retention {
 
   /** Deletes what has expired in the repositories that this node is responsible for. */
   async run(signal: AbortSignal): Promise<RetentionRun> {
-    return await this.#runs.run(async () => {
-      const { policy, telemetry } = this.#deps;
-      const progress: Progress = {
-        policy: policy.current(),
-        signal,
-        tags: 0,
-        manifests: 0,
-        barrierAtMs: 0,
-        settled: new VersionVector(),
-      };
-      let waitingFor: string | undefined;
-      try {
-        await this.#deleteInRounds(await this.#scanAll(progress), progress);
-      } catch (cause) {
-        if (!(cause instanceof RegistryError || cause instanceof DamagedRowError)) throw cause;
-        waitingFor = cause.message;
-      }
-      const { tags, manifests } = progress;
-      if (tags + manifests > 0) telemetry.log("info", "retention deleted expired images", { tags, manifests });
-      if (waitingFor !== undefined && waitingFor !== this.#waitingFor) {
-        telemetry.log("warn", "retention waits", { reason: waitingFor });
-      }
-      this.#waitingFor = waitingFor;
-      return { tags, manifests, waitingFor };
-    });
+    return await this.#runs.run(async () => await this.#run(undefined, signal));
   }
 
-  #schedule(): void {
-    const { policy, clock } = this.#deps;
-    if (this.#stopping.signal.aborted || policy.current().retention.length === 0) return;
-    this.#alarm.setTo(
-      clock.monotonicMs() + Math.min(PERIOD_MS_MAX, Math.max(PERIOD_MS_MIN, PAUSE_FACTOR * this.#scanMs)),
-    );
+  async #runDue(signal: AbortSignal): Promise<"idle"> {
+    this.#scanMs = 0;
+    const due = this.#deps.policy.current().retention.length === 0 ? [] : await this.#due.list();
+    if (due.length > 0) await this.#run(due, signal);
+    return "idle";
   }
 
-  async #runInBackground(): Promise<void> {
+  /** Without `due`, somebody has asked for it: it scans all repositories, and does not rest. */
+  async #run(due: readonly RepositoryName[] | undefined, signal: AbortSignal): Promise<RetentionRun> {
+    const { policy, telemetry } = this.#deps;
+    const progress: Progress = {
+      policy: policy.current(),
+      signal,
+      tags: 0,
+      manifests: 0,
+      barrierAtMs: 0,
+      settled: new VersionVector(),
+    };
+    let waitingFor: string | undefined;
     try {
-      await this.run(this.#stopping.signal);
+      await this.#deleteInRounds(await this.#scan(due, progress), progress);
     } catch (cause) {
-      if (cause instanceof InvariantError) throw cause;
-      if (!this.#stopping.signal.aborted) this.#deps.telemetry.log("error", "retention failed", { error: cause });
+      if (!(cause instanceof RegistryError || cause instanceof DamagedRowError)) throw cause;
+      waitingFor = cause.message;
     }
-    this.#schedule();
+    const { tags, manifests } = progress;
+    if (tags + manifests > 0) telemetry.log("info", "retention deleted expired images", { tags, manifests });
+    if (waitingFor !== undefined && waitingFor !== this.#waitingFor) {
+      telemetry.log("warn", "retention waits", { reason: waitingFor });
+    }
+    this.#waitingFor = waitingFor;
+    return { tags, manifests, waitingFor };
   }
 
   /** Returns the repositories from which this node has something to delete. */
-  async #scanAll(progress: Progress): Promise<readonly RepositoryName[]> {
-    const { metadata, clock } = this.#deps;
+  async #scan(due: readonly RepositoryName[] | undefined, progress: Progress): Promise<readonly RepositoryName[]> {
+    const { metadata, clock, timers } = this.#deps;
     if (progress.policy.retention.length === 0) return [];
     // A node that is behind would mark manifests as untagged whose tags have yet to arrive.
     await this.#passBarrier(progress);
-    const startedMs = clock.monotonicMs();
-    const due: RepositoryName[] = [];
-    for await (const repo of repositoriesWithRetention(metadata, progress.policy)) {
-      if ((await this.#expiredIn(repo, progress)).length > 0) due.push(repo);
+    const expiring: RepositoryName[] = [];
+    for await (const repo of due ?? repositoriesWithRetention(metadata, progress.policy)) {
+      const startedMs = clock.monotonicMs();
+      if ((await this.#expiredIn(repo, progress)).length > 0) expiring.push(repo);
+      const tookMs = clock.monotonicMs() - startedMs;
+      if (due === undefined || tookMs === 0) continue;
+      this.#scanMs += tookMs;
+      await timers.sleep(Math.min(tookMs, REST_MS_MAX), progress.signal);
     }
-    this.#scanMs = clock.monotonicMs() - startedMs;
-    return due;
+    return expiring;
   }
 
   #isResponsible(repo: RepositoryName): boolean {
@@ -177,12 +171,17 @@ export class Retention {
 
   /** Returns the top level of what has expired, if this node is to delete it. */
   async #expiredIn(repo: RepositoryName, { policy, signal }: Progress): Promise<readonly Expired[]> {
+    if (!hasRetention(policy, repo)) {
+      await this.#due.postpone(repo, policy, undefined);
+      return [];
+    }
     const isMarkingOnly = !this.#isResponsible(repo);
     const scanned = await scanRepository(this.#deps, policy, repo, { signal, isMarkingOnly });
     await storeMarks(this.#deps.metadata, scanned);
-    if (isMarkingOnly) return [];
     expectComplete(scanned.pulls);
-    return scanned.expired.filter((one) => one.kind === "tag" || one.parents.length === 0);
+    const top = isMarkingOnly ? [] : scanned.expired.filter((one) => one.kind === "tag" || one.parents.length === 0);
+    if (top.length === 0) await this.#due.postpone(repo, policy, scanned.nextMs);
+    return top;
   }
 
   async #deleteInRounds(repositories: readonly RepositoryName[], progress: Progress): Promise<void> {

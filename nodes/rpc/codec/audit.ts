@@ -19,14 +19,16 @@ import { pack, unpack } from "./pack.ts";
 const SUM_BYTES = 16;
 
 export function auditRequestToMessage(question: AuditQuestion): AuditRequest {
-  return question.kind === "groups" ? { root: sumsToBytes([question.root]) } : { groups: [...question.groups] };
+  if (question.kind === "lanes") return { groups: [...question.groups] };
+  const { root, isRoutine } = question;
+  return { root: sumsToBytes([root]), ...(isRoutine === true ? { isRoutine } : {}) };
 }
 
-export function auditRequestFromMessage({ root, groups }: AuditRequest__Output): AuditQuestion {
+export function auditRequestFromMessage({ root, groups, isRoutine }: AuditRequest__Output): AuditQuestion {
   if (root !== undefined) {
     const [sum, ...others] = sumsFromBytes(root);
     if (sum === undefined || others.length > 0) throw new MalformedMessageError("an audit compares one total");
-    return { kind: "groups", root: sum };
+    return { kind: "groups", root: sum, ...(isRoutine ? { isRoutine } : {}) };
   }
   const areKnown = groups.length <= AUDIT_GROUPS && groups.every((group) => group < AUDIT_GROUPS);
   if (!areKnown) throw new MalformedMessageError("an audit asks for groups of lanes that there are, each once");

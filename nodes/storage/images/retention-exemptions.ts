@@ -13,31 +13,37 @@ import { hasRestores, originalPush } from "./restore-marks.ts";
 /** Time to change the rule, or to give the image a tag that stays. */
 const RESTORED_KEPT_MS = 7 * 24 * 60 * 60 * 1000;
 
-/** A restored tag does not count at first, and afterwards counts from its original push. */
+/** A restored tag does not count at first, and afterwards counts from its original push. `exemptUntilMs` is the next such change. */
 export async function withExemptions(
   view: View,
   policy: Policy,
   facts: RepositoryFacts,
   nowMs: number,
-): Promise<RepositoryFacts> {
+): Promise<RepositoryFacts & { readonly exemptUntilMs: number }> {
   const { repo } = facts;
   const reader = new MetadataReader(view);
   const exempt = await signedIndexes(view, policy, facts);
-  if (exempt.size === 0 && !(await hasRestores(reader, repo))) return facts;
+  let exemptUntilMs = Number.POSITIVE_INFINITY;
+  if (exempt.size === 0 && !(await hasRestores(reader, repo))) return { ...facts, exemptUntilMs };
 
   const isRecent = (written: Hlc): boolean => nowMs - wallMsOf(written) < RESTORED_KEPT_MS;
+  const spare = ({ hlc }: { readonly hlc: Hlc }, digest: Digest): void => {
+    exempt.add(digest);
+    exemptUntilMs = Math.min(exemptUntilMs, wallMsOf(hlc) + RESTORED_KEPT_MS);
+  };
   const tags: TagFacts[] = [];
   for (const one of facts.tags) {
     const pushed = await originalPush(reader, { repo, tag: one.tag }, one.hlc);
-    if (pushed !== undefined && isRecent(one.hlc)) exempt.add(one.digest);
+    if (pushed !== undefined && isRecent(one.hlc)) spare(one, one.digest);
     else tags.push({ ...one, hlc: pushed ?? one.hlc });
   }
   const manifests = new Map(facts.manifests);
   for (const [digest, one] of facts.manifests) {
     const isRestored = isRecent(one.hlc) && (await originalPush(reader, { repo, digest }, one.hlc)) !== undefined;
-    if (isRestored || exempt.has(digest)) manifests.set(digest, { ...one, isProtected: true });
+    if (isRestored) spare(one, digest);
+    if (exempt.has(digest)) manifests.set(digest, { ...one, isProtected: true });
   }
-  return { ...facts, tags, manifests };
+  return { ...facts, tags, manifests, exemptUntilMs };
 }
 
 /** Returns the indexes whose signature may be all that lets an immutable child pass the gate. Verifies none. */

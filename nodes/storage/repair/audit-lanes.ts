@@ -5,8 +5,8 @@
  * registers that do.
  *
  * The sums are kept in memory: durable ones would cost a second row for every write, and would repeat what damage had
- * done to the first. They are computed from the store after each start and again from time to time, and follow every
- * durable batch in between. So rows that the disk has lost show when the sums are next computed.
+ * done to the first. They are computed from the store from time to time, follow every durable batch in between, and
+ * are saved at a clean stop. So rows that the disk has lost show when the sums are next computed.
  *
  * The key is derived from the cluster's name, so that collisions which were precomputed for another cluster do not fit.
  * It is no secret: nodes share none yet. Merkle trees were the alternative: they cost several rows for each write.
@@ -31,8 +31,14 @@ export class AuditLanes {
 
   #last: { readonly scope: string; readonly lane: number } | undefined;
 
-  constructor(cluster: ClusterId) {
+  constructor(cluster: ClusterId, saved: readonly string[] = []) {
     this.#secret = sha256(Buffer.from(`meridian audit of ${cluster}`));
+    for (const [lane, sum] of saved.entries()) this.#change(lane, BigInt(sum));
+  }
+
+  /** Returns what the constructor takes. */
+  toSaved(): readonly string[] {
+    return this.#sums.map(String);
   }
 
   laneOf(scope: string): number {

@@ -3,6 +3,7 @@
  * single lane. Every method that reads the whole store calls `pause` now and then, so that an audit of a million
  * registers is a background task and not an outage.
  */
+
 import { encodeRegister } from "../../../shared/crdt/change.ts";
 import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { scopeOf } from "../../../shared/crdt/register-kinds.ts";
@@ -11,6 +12,7 @@ import { AUDIT_LANE_REGISTERS_MAX, AUDIT_SCAN_STEP, OP_BATCH_BYTES_MAX } from ".
 import type { LaneFrame } from "../../ports/peers.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { RegisterRow } from "../metadata/replication-source.ts";
+import { readState, saveState } from "../metadata/saved-state.ts";
 import { AuditLanes } from "./audit-lanes.ts";
 
 type Pause = () => Promise<void>;
@@ -37,6 +39,26 @@ export class StateSums {
     return this.#lanes === undefined || this.#metadata.unapplied.size > 0
       ? undefined
       : { lanes: this.#lanes, held: this.#metadata.versionVector() };
+  }
+
+  /** Leaves the sums to the next process. `atMs` is when they were computed. */
+  async save(atMs: number): Promise<void> {
+    if (this.#lanes === undefined) return;
+    await saveState(this.#metadata, "audit", {
+      atMs,
+      stateHash: this.#metadata.stateHash(),
+      sums: this.#lanes.toSaved(),
+    });
+  }
+
+  /** Takes over what the last process saved, unless a register has changed since. Returns its `atMs`. */
+  async resume(): Promise<number | undefined> {
+    const saved = await readState(this.#metadata, "audit");
+    if (saved?.isOfLastProcess !== true || saved.stateHash !== this.#metadata.stateHash()) return undefined;
+    const lanes = new AuditLanes(this.#metadata.self.cluster, saved.sums);
+    this.#stopFollowing = this.#metadata.onReplaced((replacement) => lanes.replace(replacement));
+    this.#lanes = lanes;
+    return saved.atMs;
   }
 
   /**

@@ -7,7 +7,16 @@ const PAGE_ROWS = 32;
 /** Requests wait for a scan about this long at most. */
 const SLICE_MS = 1;
 
-export type TableScanDeps = { readonly store: Store; readonly clock: Clock; readonly timers: Timers };
+export type TableScanDeps = {
+  readonly store: Store;
+  readonly clock: Clock;
+  readonly timers: Timers;
+} & TableScanOptions;
+export type TableScanOptions = {
+  /** How long it works between two pauses. */
+  readonly sliceMs?: number;
+  readonly onRows?: ((count: number) => void) | undefined;
+};
 
 /** Reads whole tables in small pages, and pauses so that the node keeps answering. */
 export class TableScan {
@@ -21,15 +30,16 @@ export class TableScan {
 
   /** @throws when a row is damaged or the signal aborts: a partial scan proves nothing. */
   async *pages(span: KeySpan): AsyncGenerator<readonly Row[]> {
-    const { store, clock, timers } = this.#deps;
+    const { store, clock, timers, sliceMs = SLICE_MS, onRows } = this.#deps;
     for await (const group of store.groups(span)) {
       this.#signal.throwIfAborted();
-      let sliceEndMs = clock.monotonicMs() + SLICE_MS;
+      onRows?.(group.length);
+      let sliceEndMs = clock.monotonicMs() + sliceMs;
       for (let at = 0; at < group.length; at += PAGE_ROWS) {
         yield group.slice(at, at + PAGE_ROWS);
         if (clock.monotonicMs() < sliceEndMs) continue;
         await timers.sleep(SLICE_MS, this.#signal);
-        sliceEndMs = clock.monotonicMs() + SLICE_MS;
+        sliceEndMs = clock.monotonicMs() + sliceMs;
       }
     }
   }

@@ -41,6 +41,8 @@
  *   j pending register    a delete that a tag may overrule                j own register  what this node knew at its delete
  *   O blobs               the sum of the blob files at the last clean stop
  *   Z                     where the scrubber is                           U  secret that signs the names of uploads
+ *   & pass                what a periodic pass leaves for the next start
+ *   * time repo           the queue of retention                          & retention repo   its time in that queue
  *
  *   what is not deleted, on this node alone
  *   + repo tag            a tag                                           = repo digest   a manifest, and its removed tags
@@ -332,6 +334,22 @@ export function untaggedMarkRow(repo: RepositoryName, digest: Digest): Key {
 
 export function untaggedMarksIn(repo: RepositoryName): KeySpan {
   return under(text("a", repo));
+}
+
+export function savedStateRow(pass: string): Key {
+  return text("&", pass);
+}
+
+export function retentionDueRow(repo: RepositoryName): Key {
+  return text("&", "retention", repo);
+}
+
+export function retentionQueueRow(dueMs: number, repo?: RepositoryName): Key {
+  return text("*", String(dueMs).padStart(16, "0"), repo);
+}
+
+export function retentionQueue(fromMs: number, toMs: number): KeySpan {
+  return { from: retentionQueueRow(fromMs), to: retentionQueueRow(toMs) };
 }
 
 export function lastPullRow(repo: RepositoryName, name: Tag | Digest): Key {

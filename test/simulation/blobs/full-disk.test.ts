@@ -1,4 +1,5 @@
 /** Background tasks on a disk that is full for a while. */
+
 import { expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
@@ -6,6 +7,7 @@ import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { AuditState } from "../../../nodes/cluster/audit/audit-state.ts";
 import { RollbackCheck } from "../../../nodes/cluster/replication/rollback-check.ts";
+import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
 import type { Kv, KvWrite } from "../../../nodes/ports/kv.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { countingRandom, imageNamed, openMetadata, push, SILENT } from "../../support/fixtures/metadata-fixture.ts";
@@ -137,7 +139,9 @@ test("a node that has no room to raise its closed timestamp still tells that not
 
 test("an audit whose batch is refused by a full disk is repeated later, and stops nothing else", async () => {
   const { world, kv, metadata, deps } = await startNode();
-  const audit = new AuditState({ ...deps, random: countingRandom(1) });
+  const workers = new Workers(deps);
+  const audit = await world.run(AuditState.open({ ...deps, workers, random: countingRandom(1) }));
+  workers.start();
 
   // Some of these writes always wait for the batch before theirs, and the audit's read waits with them.
   const pushes = ["two", "three", "four"].map(async (name) => {
@@ -150,5 +154,5 @@ test("an audit whose batch is refused by a full disk is repeated later, and stop
   await world.run(audit.prepare());
 
   expect([asked.isReady, audit.answer({ kind: "groups", root: 0n }).isReady]).toEqual([false, true]);
-  await world.run(audit.stop());
+  await world.run(workers.stop());
 });

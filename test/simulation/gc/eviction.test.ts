@@ -13,8 +13,8 @@ function neverIn(region: string): PolicyDocument {
 }
 
 /** eu keeps three blobs, and us has cached two of them. */
-async function cached(config: object = {}) {
-  const cluster = await BlobCluster.start(BOTH, { config });
+async function cached(config: object = {}, tunables = {}) {
+  const cluster = await BlobCluster.start(BOTH, { config, tunables });
   await cluster.apply({ replication: [LAZY] });
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await eu.push("app", A, B, C);
@@ -47,6 +47,27 @@ describe("lazy copies", () => {
       await us.pull("app", B);
     },
   );
+
+  test("go in the same order when they outnumber what one scan selects, also behind one that is pinned", async () => {
+    const { cluster, eu, us, holdersLater } = await cached({ storage: { cacheSize: 2_500 } }, { evictionWindow: 1 });
+    const keep = async () => await us.node.peerService(eu.node.self).keep([digestOf(B)], SIGNAL, 60_000);
+    await us.run(keep);
+    await cluster.world.runFor(200);
+    expect(await us.run(keep)).toHaveLength(1);
+
+    await us.pull("app", C);
+
+    expect(await holdersLater()).toEqual(["eu-1", "eu-1,us-1", "eu-1,us-1"]);
+  });
+
+  test("go when the node is restarted with a smaller cache", async () => {
+    const { us, holdersLater } = await cached();
+
+    await us.stop();
+    await us.start({ config: { storage: { cacheSize: 1_500 } } });
+
+    expect(await holdersLater()).toEqual(["eu-1,us-1", "eu-1", "eu-1"]);
+  });
 
   test("go when the disk is short, and wanted ones stay", async () => {
     const { cluster, holdersLater } = await cached();

@@ -155,6 +155,21 @@ describe("verifying the state", () => {
     await cluster.stopAll();
   });
 
+  test.for([0, 1])(
+    "does not trust the sums that a node has kept over a restart, when node %i is asked",
+    async (asked) => {
+      const cluster = await ReplicatingCluster.start({ nodes: 2 });
+      await cluster.world.run(push(cluster.node(0).metadata, imageNamed("one"), [LOST_TAG]));
+      await cluster.world.run(cluster.node(1).verifyState.run(10 * SECONDS, NEVER));
+      await loseTags(cluster, [REPO]);
+
+      const verified = await cluster.world.run(cluster.node(asked).verifyState.run(10 * SECONDS, NEVER));
+
+      expect(verified.map(({ verdict }) => verdict)).toEqual(["different"]);
+      await cluster.stopAll();
+    },
+  );
+
   test("names no further lanes when its time is over, and says that there may be more", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
     const repos = Array.from({ length: 20 }, (_, index) => parseRepositoryName(`shop/r${index}`));

@@ -726,7 +726,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "collect garbage before every member has seen the delete",
     breaks: "I13 blob liveness",
-    file: "nodes/cluster/gc/collector.ts",
+    file: "nodes/cluster/gc/cycle.ts",
     correct: 'state.state === "on" ? startedMs : 0;',
     wrong: "startedMs;",
     scenario: "story-79",

@@ -47,8 +47,8 @@ export const PLACEMENT_BUGS = [
     name: "never evict a blob that the policy bars",
     breaks: "I15 collection progress",
     file: "nodes/cluster/gc/surplus.ts",
-    correct: "return [...surplus.values()].toSorted(",
-    wrong: 'return [...surplus.values()].filter(({ reason }) => reason !== "never").toSorted(',
+    correct: 'reason === "cache" || barred.has(digest))',
+    wrong: 'reason === "cache")',
     scenario: "lifecycle",
   },
 ] as const;

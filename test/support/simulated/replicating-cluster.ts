@@ -289,7 +289,7 @@ async function startNode(
   const fetchContent = new FetchContent({ metadata, directory, workers, ...ports });
   const probeMiss = new ProbeMiss({ metadata, directory, ...ports });
   const watchDisk = { shortage: undefined, space: undefined };
-  const audit = new AuditState({ metadata, directory, laneRegistersMax, ...ports });
+  const audit = await AuditState.open({ workers, metadata, directory, laneRegistersMax, ...ports });
   const verifyState = new VerifyState({ metadata, directory, membership, audit, clock, timers });
   const policy = await openPolicyView(metadata, telemetry);
   const transfers = createTransfers({ metadata, blobs, directory, membership, policy, disk, ...ports });
@@ -335,10 +335,9 @@ async function startNode(
   membership.start();
   replicate.start();
   workers.start();
-  audit.start();
   const stop = async (): Promise<void> => {
     await Promise.all([idleWorkers.stop(), fetchBlob.stop()]);
-    await Promise.all([workers.stop(), replicate.stop(), membership.stop(), directory.stop(), audit.stop()]);
+    await Promise.all([workers.stop(), replicate.stop(), membership.stop(), directory.stop()]);
     stopListening();
   };
   return {

@@ -4,11 +4,13 @@
 export interface AuditRequest {
   'root'?: (Buffer | Uint8Array | string);
   'groups'?: (number)[];
+  'isRoutine'?: (boolean);
   '_root'?: "root";
 }
 
 export interface AuditRequest__Output {
   'root'?: (Buffer);
   'groups': (number)[];
+  'isRoutine': (boolean);
   '_root'?: "root";
 }

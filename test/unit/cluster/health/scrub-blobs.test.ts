@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { SCRUB_START_MS, ScrubBlobs, type ScrubBlobsDeps } from "../../../../nodes/cluster/health/scrub-blobs.ts";
+import { Workers } from "../../../../nodes/cluster/runtime/worker.ts";
 import { blobRow, bytesOf, SCRUB } from "../../../../nodes/storage/schema/keys.ts";
 import { DiskFullError } from "../../../../shared/disk-errors.ts";
 import { BLOB_VERIFIED_MS_MAX, SCRUB_ROUND_MS } from "../../../../shared/limits.ts";
@@ -18,12 +19,13 @@ async function storeOn(node: StoredNode, name: string): Promise<Digest> {
   return digestOf(bytes);
 }
 
-function scrubberOf(node: StoredNode, change: Partial<ScrubBlobsDeps> = {}): ScrubBlobs {
+function scrubberOf(node: StoredNode, change: Partial<ScrubBlobsDeps> = {}): ScrubBlobs & Pick<Workers, "stop"> {
   const { metadata, blobs, clock, timers, telemetry } = node;
   const deps = { metadata, blobs, clock, timers, telemetry, scrubBytesPerSecond: BYTES_PER_SECOND, ...change };
-  const scrubber = new ScrubBlobs(deps);
-  scrubber.start();
-  return scrubber;
+  const workers = new Workers(deps);
+  const scrubber = new ScrubBlobs({ ...deps, workers });
+  workers.start();
+  return Object.assign(scrubber, { stop: async () => await workers.stop() });
 }
 
 async function nodeWith(...names: readonly string[]): Promise<{ node: StoredNode; digests: readonly Digest[] }> {
@@ -83,7 +85,7 @@ describe("the scrubber", () => {
       const busy = { after: timers.after.bind(timers), sleep: late };
       const scrubber = scrubberOf(node, { timers: busy });
 
-      await node.world.runFor(SCRUB_START_MS + 10_000);
+      await node.world.runFor(SCRUB_START_MS + 9_900);
 
       blobs.push(scrubber.progress.blobs);
       await scrubber.stop();
@@ -139,6 +141,22 @@ describe("the scrubber", () => {
     expect(node.telemetry.read("meridian_scrubbed_blobs_total", { result: "sound" })).toBe(1);
     expect(await node.metadata.reader.nodeState.scrub()).toEqual(scrubber.progress);
     await scrubber.stop();
+  });
+
+  test("finishes a round on a node that never runs for long, and whose clock was set back", async () => {
+    const { node } = await nodeWith("a", "b", "c", "d");
+    const startedMs = node.clock.wallMs() + SCRUB_ROUND_MS;
+    await node.metadata.transact("tester", async (transaction) =>
+      transaction.putScrub({ startedMs, after: undefined, blobs: 0, bytes: 0, corrupt: 0 }),
+    );
+
+    for (let starts = 0; starts < 2; starts += 1) {
+      const scrubber = scrubberOf(node);
+      await node.world.runFor(SCRUB_START_MS + 2_500);
+      await node.world.run(scrubber.stop());
+    }
+
+    expect(await node.metadata.reader.nodeState.scrub()).toMatchObject({ after: undefined, blobs: 4 });
   });
 
   test("starts the next round even if the disk was full at the end of the last one", async () => {

@@ -1,0 +1,33 @@
+/** One cycle over this node's disk: the barrier, the sweep for garbage, and evictions. */
+import type { GcCycle, GcState } from "../../../shared/api/gc.ts";
+import { Sweep, type SweepDeps } from "../../storage/gc/sweep.ts";
+import type { TableScan } from "../../storage/rows/table-scan.ts";
+import { passBarrier } from "./barrier.ts";
+import { CycleTally } from "./cycle-tally.ts";
+import type { Evictor } from "./evictor.ts";
+import type { PassDeps } from "./gc-deps.ts";
+
+export type CycleOutcome = GcState & { readonly cycle?: GcCycle };
+
+/** The caller holds `deps.passes`. */
+export async function runCycle(
+  deps: PassDeps & { readonly evictor: Evictor },
+  { isDryRun, tableScan }: { readonly isDryRun: boolean; readonly tableScan: TableScan },
+): Promise<CycleOutcome> {
+  const { blobs, config, clock, metadata, policy, transfers, evictor, workers, onFreed } = deps;
+  const startedMs = blobs.pins.nowMs();
+  const state = await passBarrier(deps, workers.signal);
+  if (!isDryRun && (state.state === "off" || metadata.fenceReason() !== undefined)) return state;
+
+  const tally = new CycleTally();
+  const onGarbage: SweepDeps["onGarbage"] = (digest, bytes, stage) => {
+    tally.add(digest, bytes, stage);
+    if (stage === "removed" && !isDryRun) onFreed(digest, bytes, "garbage");
+  };
+  const stableAtMs = state.state === "on" ? startedMs : 0;
+  const isBarred: SweepDeps["isBarred"] = (repo) => !policy.current().isUnknown && !transfers.residency.allows(repo);
+  await new Sweep({ ...deps, periods: config.gc, tableScan, stableAtMs, isBarred, isDryRun, onGarbage }).run();
+  await evictor.run(isDryRun, tableScan, ({ digest, size }) => tally.add(digest, size, "evicted"));
+  if (!isDryRun) await blobs.pins.save();
+  return { ...state, cycle: tally.finish(clock.wallMs()) };
+}

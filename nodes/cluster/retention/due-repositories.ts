@@ -1,0 +1,111 @@
+/** Knows which repositories retention has to look at. It decides only when a scan happens, never what is deleted. */
+import { isOfCluster } from "../../../shared/cluster/member.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { type Fingerprint, fingerprintOf, type SectionFingerprint } from "../../../shared/policy/fingerprint.ts";
+import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
+import type { Ports } from "../../ports/ports.ts";
+import { Ring } from "../../protocol/placement.ts";
+import { dequeue, enqueue, type QueueEntry, readQueue } from "../../storage/gc/retention-queue.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { writeIfPossible } from "../../storage/metadata/saved-state.ts";
+import type { ImageFeed } from "../images/image-feed.ts";
+import type { FeedPage } from "../images/subscriber.ts";
+import type { Membership } from "../membership/membership.ts";
+import type { Workers } from "../runtime/worker.ts";
+import { hasRetention } from "./retention-scan.ts";
+
+/** For what the feed does not show, such as a member that has lost its record of pulls. */
+const RECHECK_MS = 24 * 60 * 60 * 1000;
+const BATCH_MS = 500;
+
+export type DueRepositoriesDeps = Pick<Ports, "kv" | "clock"> & {
+  readonly metadata: Metadata;
+  readonly policy: PolicyView;
+  readonly membership: Pick<Membership, "members" | "onChanged">;
+  readonly feed: Pick<ImageFeed, "subscribe">;
+  readonly workers: Pick<Workers, "add">;
+};
+
+export class DueRepositories {
+  readonly #deps: DueRepositoriesDeps;
+  readonly #sections = new WeakMap<Policy, SectionFingerprint>();
+  /** Those of the last list that have neither changed nor been postponed since. */
+  #listed = new Map<RepositoryName, readonly QueueEntry[]>();
+
+  constructor(deps: DueRepositoriesDeps) {
+    this.#deps = deps;
+    const subscription = deps.feed.subscribe({
+      name: "retention-changes",
+      fingerprint: () => this.#fingerprint(),
+      handle: async (page) => await this.#enqueueChanged(page),
+      batchMs: BATCH_MS,
+    });
+    deps.workers.add(subscription);
+    deps.policy.onChange(() => subscription.wake());
+    deps.membership.onChanged(() => subscription.wake());
+  }
+
+  get size(): number {
+    return this.#listed.size;
+  }
+
+  async list(): Promise<readonly RepositoryName[]> {
+    const { kv, clock } = this.#deps;
+    const nowMs = Math.floor(clock.wallMs());
+    const ofWrongClock = await readQueue(kv, nowMs + 2 * RECHECK_MS, Number.MAX_SAFE_INTEGER);
+    this.#listed = Map.groupBy([...(await readQueue(kv, 0, nowMs + 1)), ...ofWrongClock], ({ repo }) => repo);
+    return [...this.#listed.keys()];
+  }
+
+  /** Notes that a scan by `policy`, begun after `list`, found nothing to do before `untilMs`; without it, before a change. */
+  async postpone(repo: RepositoryName, policy: Policy, untilMs: number | undefined): Promise<void> {
+    const { metadata, clock } = this.#deps;
+    if (!this.#listed.has(repo)) return;
+    await writeIfPossible(metadata, async (transaction) => {
+      const entries = this.#listed.get(repo);
+      if (entries === undefined || this.#sectionOf(policy).hash !== this.#sectionOf(this.#deps.policy.current()).hash)
+        return;
+      this.#listed.delete(repo);
+      for (const entry of entries) await dequeue(transaction, entry);
+      if (untilMs === undefined) return;
+      await enqueue(transaction, { repo, dueMs: Math.ceil(Math.min(untilMs, clock.wallMs() + RECHECK_MS)) });
+    });
+  }
+
+  async #enqueueChanged({ names }: FeedPage): Promise<void> {
+    const { metadata, policy } = this.#deps;
+    const changed = [...new Set(names.map(({ repo }) => repo))].filter((repo) => hasRetention(policy.current(), repo));
+    if (changed.length === 0) return;
+    await metadata.transact(metadata.self.node, async (transaction) => {
+      for (const repo of changed) {
+        this.#listed.delete(repo);
+        await enqueue(transaction, { repo, dueMs: 0 });
+      }
+    });
+  }
+
+  #fingerprint(): Fingerprint | "off" {
+    const policy = this.#deps.policy.current();
+    if (policy.retention.length === 0) return "off";
+    // Nothing is deleted while a member is away, so its restart gives no repository another owner.
+    const members = this.#deps.membership.members().filter(({ status }) => isOfCluster(status));
+    const ring = new Ring(
+      members.map(({ node, region, labels, protocol }) => ({ node, region, labels, protocol, status: "alive" })),
+    );
+    return { global: ring.fingerprint, rules: this.#sectionOf(policy).rules };
+  }
+
+  #sectionOf(policy: Policy): SectionFingerprint {
+    return this.#sections.getOrInsertComputed(policy, ({ retention, immutable, security }) => {
+      // A required signature keeps the index above an immutable image.
+      const signing = immutable.length === 0 ? [] : security.flat();
+      const signed = signing.map(({ number, match, tags, keys }) => ({
+        number,
+        match,
+        tags,
+        hasKeys: keys.length > 0,
+      }));
+      return fingerprintOf(retention, immutable, signed);
+    });
+  }
+}

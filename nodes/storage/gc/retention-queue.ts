@@ -1,0 +1,37 @@
+/** When retention has to look at each repository again. The rows are ordered by time, so only those that are due are read. */
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Kv } from "../../ports/kv.ts";
+import { unlessDamaged } from "../feed/change-log.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeNumber, encodeNumber } from "../schema/rows.ts";
+import type { Transaction } from "../writer/transaction.ts";
+
+/** `dueMs` is a Unix time, or 0 for a repository that has changed. */
+export type QueueEntry = { readonly repo: RepositoryName; readonly dueMs: number };
+
+/** `toMs` is exclusive. Only the keys matter, so the rows are read without their checksums. */
+export async function readQueue(kv: Kv, fromMs: number, toMs: number): Promise<readonly QueueEntry[]> {
+  const { from, to } = keys.retentionQueue(fromMs, toMs);
+  const groups = kv.entries({ from: keys.bytesOf(from), to: keys.bytesOf(to) });
+  const entryOf = (key: Uint8Array): QueueEntry => ({
+    repo: keys.repositoryPart(key, 1),
+    dueMs: Number(keys.partsOf(key)[0]),
+  });
+  return (await Array.fromAsync(groups, (group) => group.map(({ key }) => entryOf(key)))).flat();
+}
+
+/** Replaces the entry that the repository has. */
+export async function enqueue(transaction: Transaction, { repo, dueMs }: QueueEntry): Promise<void> {
+  if ((await unlessDamaged(transaction.view.get(keys.retentionQueueRow(dueMs, repo)))) !== undefined) return;
+  await dequeue(transaction, { repo, dueMs });
+  transaction.putLocal(keys.retentionQueueRow(dueMs, repo), new Uint8Array());
+  transaction.putLocal(keys.retentionDueRow(repo), encodeNumber(dueMs));
+}
+
+/** Also removes the entry that has replaced this one, if one has. */
+export async function dequeue(transaction: Transaction, { repo, dueMs }: QueueEntry): Promise<void> {
+  const row = await unlessDamaged(transaction.view.get(keys.retentionDueRow(repo)));
+  if (row !== undefined) transaction.deleteLocal(keys.retentionQueueRow(decodeNumber(row), repo));
+  transaction.deleteLocal(keys.retentionQueueRow(dueMs, repo));
+  transaction.deleteLocal(keys.retentionDueRow(repo));
+}
