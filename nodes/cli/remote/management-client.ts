@@ -16,15 +16,22 @@ import {
   pathOf,
   type ResponseOf,
 } from "../../../shared/api/endpoint.ts";
+import { PROGRESS_TYPE } from "../../../shared/api/progress.ts";
 import { jsonIn } from "../json-in.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
+import type { CountLine } from "../terminal/progress.ts";
 import type { HttpClient } from "./client.ts";
+import { followProgress } from "./follow-progress.ts";
 import { displayUrl, type HttpRequest, type HttpResponse } from "./http/message.ts";
 import { failureOf } from "./http/response-failure.ts";
 
 const ANSWER_BYTES_MAX = 16 * 1024 * 1024;
 
-type ApiCall<Of extends Endpoint> = InputOf<Of> & {
+type ApiCall<Of extends Endpoint> = InputOf<Of> & CallOptions;
+
+type CallOptions = {
+  /** Asks the node to report on a long call. */
+  readonly progress?: CountLine;
   /** 1 turns off the retries after 429 and 503. */
   readonly attemptsMax?: number;
 };
@@ -62,7 +69,7 @@ export class ManagementClient {
     call: NoInfer<ApiCall<Of>>,
     signal: AbortSignal,
   ): Promise<HttpResponse> {
-    const { params, query = {}, json, ...retries }: Input = call;
+    const { params, query = {}, json, progress, ...retries }: Input & CallOptions = call;
     const url = new URL(pathOf(endpoint, params), this.#base);
     for (const [name, value] of Object.entries(query)) if (value !== undefined) url.searchParams.set(name, value);
     const content: Partial<HttpRequest> =
@@ -76,10 +83,15 @@ export class ManagementClient {
       method: endpoint.method,
       ...retries,
       ...content,
+      ...(progress === undefined
+        ? {}
+        : { headers: { ...content.headers, accept: `${PROGRESS_TYPE}, application/json` } }),
       url,
       hasSecretBody: json !== undefined,
     };
-    const response = await this.#http.send(request, signal);
+    const sent = await this.#http.send(request, signal);
+    const response =
+      progress === undefined ? sent : await followProgress(sent, ANSWER_BYTES_MAX, progress.show).finally(progress.end);
     if (response.status >= 300) throw await failureOf(request, response);
     return response;
   }

@@ -36,6 +36,20 @@ export const SILENT_PROGRESS: Progress = {
   end: () => undefined,
 };
 
+/** One line with what a node has counted so far, for a call whose end is unknown. */
+export type CountLine = { readonly show: (counts: readonly string[]) => void; readonly end: () => void };
+
+export function createCountLine({ err }: Session, isQuiet: boolean | undefined): CountLine {
+  const startedMs = performance.now();
+  const draw = (line: string): void => {
+    if (err.isTerminal && isQuiet !== true) err.write(`${ERASE_LINE}${line.slice(0, Math.max(20, err.columns - 1))}`);
+  };
+  return {
+    show: (counts) => draw([`working for ${formatDuration(performance.now() - startedMs)}`, ...counts].join("  ")),
+    end: () => draw(""),
+  };
+}
+
 function finishedLine(label: string, totalBytes: number, how: string, startedMs: number): string {
   const took = formatDuration(performance.now() - startedMs);
   return `${safeText(label)}  ${formatSize(totalBytes)}  ${how}  ${took}\n`;

@@ -1,4 +1,5 @@
 /** Wires the parts that tell where the copies of images are. */
+import type { OnRead } from "../../../shared/api/progress.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
@@ -24,8 +25,8 @@ export class Copies {
     this.checkStores = new CheckStores(deps);
   }
 
-  async plan(policy: Policy, signal: AbortSignal): Promise<PlacementPlan> {
-    return await planPlacement(this.#deps, policy, signal);
+  async plan(policy: Policy, signal: AbortSignal, onRead?: OnRead): Promise<PlacementPlan> {
+    return await planPlacement(this.#deps, policy, signal, onRead);
   }
 
   async lastCopiesOn(nodes: readonly NodeId[], signal: AbortSignal): Promise<LastCopies> {

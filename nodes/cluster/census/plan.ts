@@ -1,3 +1,4 @@
+import type { OnRead } from "../../../shared/api/progress.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { bandwidthLimitAt } from "../../../shared/policy/sections/bandwidth.ts";
@@ -34,7 +35,12 @@ export type PlacementPlan = {
 };
 
 /** Works out what would move if `policy` were applied now. Reads every image and changes nothing. */
-export async function planPlacement(deps: PlanDeps, policy: Policy, signal: AbortSignal): Promise<PlacementPlan> {
+export async function planPlacement(
+  deps: PlanDeps,
+  policy: Policy,
+  signal: AbortSignal,
+  onRead?: OnRead,
+): Promise<PlacementPlan> {
   const { ring } = deps.map;
   const inventory = new Inventory(deps);
   const survey = new Survey({ policy, ring, inventory, images: deps.images });
@@ -42,6 +48,7 @@ export async function planPlacement(deps: PlanDeps, policy: Policy, signal: Abor
   let images = 0;
   for await (const finding of survey.run(deps.images.all(), signal)) {
     images += 1;
+    onRead?.("images", 1);
     for (const total of totals) total.add(finding, survey);
   }
   const regions = totals.map((total) => total.toPlan(policy, deps.clock.wallMs()));

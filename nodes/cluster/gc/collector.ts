@@ -5,6 +5,7 @@
 
 import type { GcAction, GcCycle, GcReport, GcState, GcWhy } from "../../../shared/api/gc.ts";
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
+import type { OnRead } from "../../../shared/api/progress.ts";
 import type { PurgeAnswer, PurgeStep } from "../../../shared/cluster/purge-step.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -72,9 +73,9 @@ export class Collector {
   }
 
   /** Does `action` on this node. */
-  async perform(action: GcAction): Promise<GcReport> {
+  async perform(action: GcAction, onRead?: OnRead): Promise<GcReport> {
     const { metadata, config } = this.#deps;
-    const outcome = await this.#outcomeOf(action);
+    const outcome = await this.#outcomeOf(action, onRead);
     const { node, region } = metadata.self;
     const { graceMs, trashMs } = config.gc;
     const { waitReason } = this.#deps.evictor;
@@ -87,18 +88,18 @@ export class Collector {
     return await this.#purgeSteps.run(step, AbortSignal.any([signal, this.#deps.workers.signal]));
   }
 
-  async #outcomeOf(action: GcAction): Promise<Outcome> {
+  async #outcomeOf(action: GcAction, onRead?: OnRead): Promise<Outcome> {
     if (action === "retain") {
       await this.#deps.metadata.writeGate.makeRoom();
-      const { waitingFor, ...deleted } = await this.#deps.retention.run(this.#deps.workers.signal);
+      const { waitingFor, ...deleted } = await this.#deps.retention.run(this.#deps.workers.signal, onRead);
       return { ...this.state(), retention: waitingFor === undefined ? deleted : { ...deleted, waits: waitingFor } };
     }
     if (action === "plan") {
-      const tableScan = tableScanOf(this.#deps, this.#deps.workers.signal, { sliceMs: PLAN_SLICE_MS });
+      const tableScan = tableScanOf(this.#deps, this.#deps.workers.signal, { sliceMs: PLAN_SLICE_MS, onRead });
       return await this.#deps.passes.run(async () => await runCycle(this.#deps, { isDryRun: true, tableScan }));
     }
     if (action === "run") {
-      return await this.#collect().catch((cause: unknown) => {
+      return await this.#collect(onRead).catch((cause: unknown) => {
         if (cause instanceof InvariantError) throw cause;
         return failed(cause);
       });
@@ -121,9 +122,9 @@ export class Collector {
     return feed.wasStoppedCleanly && saved.cycle !== undefined ? pauseMs : Math.min(pauseMs, FIRST_CYCLE_MS_MAX);
   }
 
-  async #collect(): Promise<CycleOutcome> {
+  async #collect(onRead?: OnRead): Promise<CycleOutcome> {
     const { telemetry, passes, workers } = this.#deps;
-    const tableScan = tableScanOf(this.#deps, workers.signal);
+    const tableScan = tableScanOf(this.#deps, workers.signal, { onRead });
     return await passes.run(async () => {
       try {
         const outcome = await runCycle(this.#deps, { isDryRun: false, tableScan });

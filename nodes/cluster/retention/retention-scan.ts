@@ -1,6 +1,7 @@
 /** Applies the retention rules to what this node knows, without deleting anything. */
 
 import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
+import type { OnRead } from "../../../shared/api/progress.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
@@ -102,6 +103,7 @@ export async function planRetention(
   deps: RetentionScanDeps,
   policy: Policy,
   signal: AbortSignal,
+  onRead?: OnRead,
 ): Promise<RetentionPlanJson> {
   let waitingFor: string | undefined;
   const rules: RetentionPlanJson["rules"] = policy.retention.map((rule) => ({
@@ -113,6 +115,7 @@ export async function planRetention(
   const deletes: RetentionPlanJson["deletes"] = [];
   for await (const repo of repositoriesWithRetention(deps.metadata, policy)) {
     const { expired, unreachable, pulls, atMs } = await scanRepository(deps, policy, repo, { signal });
+    onRead?.("repositories", 1);
     waitingFor ??= whyIncomplete(pulls);
     for (const { number, match, pulledForMs = 0 } of policy.retention) {
       const totals = rules[number - 1];

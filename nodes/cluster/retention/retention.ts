@@ -9,6 +9,7 @@
  */
 
 import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
+import type { OnRead } from "../../../shared/api/progress.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { RETENTION_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
@@ -70,6 +71,7 @@ export type RetentionRun = {
 type Progress = {
   readonly policy: Policy;
   readonly signal: AbortSignal;
+  readonly onRead: OnRead | undefined;
   tags: number;
   manifests: number;
   barrierAtMs: number;
@@ -101,15 +103,15 @@ export class Retention {
   }
 
   /** Lists what `policy` would delete now, and what retention would have to wait for. */
-  async plan(policy: Policy, signal: AbortSignal): Promise<RetentionPlanJson> {
-    const plan = await planRetention(this.#deps, policy, signal);
+  async plan(policy: Policy, signal: AbortSignal, onRead?: OnRead): Promise<RetentionPlanJson> {
+    const plan = await planRetention(this.#deps, policy, signal, onRead);
     const waitingFor = plan.deletes.length === 0 ? undefined : await this.#obstacle(signal);
     return waitingFor === undefined ? plan : { ...plan, waitingFor };
   }
 
   /** Deletes what has expired in the repositories that this node is responsible for. */
-  async run(signal: AbortSignal): Promise<RetentionRun> {
-    return await this.#runs.run(async () => await this.#run(undefined, signal));
+  async run(signal: AbortSignal, onRead?: OnRead): Promise<RetentionRun> {
+    return await this.#runs.run(async () => await this.#run(undefined, signal, onRead));
   }
 
   async #runDue(signal: AbortSignal): Promise<"idle"> {
@@ -120,11 +122,12 @@ export class Retention {
   }
 
   /** Without `due`, somebody has asked for it: it scans all repositories, and does not rest. */
-  async #run(due: readonly RepositoryName[] | undefined, signal: AbortSignal): Promise<RetentionRun> {
+  async #run(due: readonly RepositoryName[] | undefined, signal: AbortSignal, onRead?: OnRead): Promise<RetentionRun> {
     const { policy, telemetry } = this.#deps;
     const progress: Progress = {
       policy: policy.current(),
       signal,
+      onRead,
       tags: 0,
       manifests: 0,
       barrierAtMs: 0,
@@ -156,6 +159,7 @@ export class Retention {
     for await (const repo of due ?? repositoriesWithRetention(metadata, progress.policy)) {
       const startedMs = clock.monotonicMs();
       if ((await this.#expiredIn(repo, progress)).length > 0) expiring.push(repo);
+      progress.onRead?.("repositories", 1);
       const tookMs = clock.monotonicMs() - startedMs;
       if (due === undefined || tookMs === 0) continue;
       this.#scanMs += tookMs;

@@ -10,9 +10,11 @@ import {
   type ResponseOf,
 } from "../../../shared/api/endpoint.ts";
 import { ErrorsSchema } from "../../../shared/api/fields.ts";
+import { type OnRead, PROGRESS_TYPE } from "../../../shared/api/progress.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Call, HandlerDeps, Route } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
+import { progressReply } from "../response/progress-reply.ts";
 import { jsonReply, type Reply } from "../response/reply.ts";
 
 type ApiCall<Of> = Call & { readonly query: QueryOf<Of>; readonly json: BodyOf<Of> };
@@ -30,6 +32,22 @@ export function apiRoute<Of extends JsonEndpoint>(endpoint: Of, route: ApiRoute<
   return rawApiRoute<Of>(endpoint, {
     ...route,
     handle: async (call, deps) => jsonReply(200, await route.handle(call, deps)),
+  });
+}
+
+/** Like `apiRoute`, for a call that reads the whole registry. A client may ask for its progress. */
+export function longApiRoute<Of extends JsonEndpoint>(
+  endpoint: Of,
+  route: Pick<ApiRoute<Of, never>, "access" | "summary"> & {
+    readonly handle: (call: ApiCall<Of>, deps: HandlerDeps, onRead?: OnRead) => Promise<NoInfer<ResponseOf<Of>>>;
+  },
+): Route {
+  return rawApiRoute<Of>(endpoint, {
+    ...route,
+    handle: async (call, deps) =>
+      call.headers.accept?.includes(PROGRESS_TYPE) === true
+        ? progressReply(async (onRead) => await route.handle(call, deps, onRead))
+        : jsonReply(200, await route.handle(call, deps)),
   });
 }
 

@@ -5,7 +5,7 @@ import { parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { Route } from "../request/call.ts";
-import { apiRoute } from "./api-route.ts";
+import { apiRoute, longApiRoute } from "./api-route.ts";
 
 export const GC_ROUTES: readonly Route[] = [
   apiRoute(GC_API.status, {
@@ -13,15 +13,16 @@ export const GC_ROUTES: readonly Route[] = [
     summary: "State and last cycle of garbage collection on every node",
     handle: async ({ signal }, { operations }) => await operations.collectEverywhere.perform("status", signal),
   }),
-  apiRoute(GC_API.plan, {
+  longApiRoute(GC_API.plan, {
     access: "manage",
     summary: "What a cycle would remove on every node now",
-    handle: async ({ signal }, { operations }) => await operations.collectEverywhere.perform("plan", signal),
+    handle: async ({ signal }, { operations }, onRead) =>
+      await operations.collectEverywhere.perform("plan", signal, onRead),
   }),
-  apiRoute(GC_API.run, {
+  longApiRoute(GC_API.run, {
     access: "manage",
     summary: "Run retention and a collection cycle on every node",
-    handle: async ({ signal }, { operations }) => await operations.collectEverywhere.run(signal),
+    handle: async ({ signal }, { operations }, onRead) => await operations.collectEverywhere.run(signal, onRead),
   }),
   apiRoute(GC_API.why, {
     access: "manage",

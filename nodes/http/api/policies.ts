@@ -12,7 +12,7 @@ import type { ApplyPolicyRequest } from "../../registry/policy/apply-policy.ts";
 import type { Route } from "../request/call.ts";
 import { parseImage } from "../request/parse-image.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
-import { apiRoute } from "./api-route.ts";
+import { apiRoute, longApiRoute } from "./api-route.ts";
 
 export const POLICY_ROUTES: readonly Route[] = [
   apiRoute(POLICIES_API.state, {
@@ -33,13 +33,13 @@ export const POLICY_ROUTES: readonly Route[] = [
     summary: "Replace the policy; a 400 lists `mistakes` by line in its detail",
     handle: async ({ json, actor, signal }, { operations }) => await apply(operations, { ...json, actor }, signal),
   }),
-  apiRoute(POLICIES_API.plan, {
+  longApiRoute(POLICIES_API.plan, {
     access: "manage",
     summary: "What a policy would copy and remove; changes nothing",
-    handle: async ({ json, signal }, { operations }) => {
+    handle: async ({ json, signal }, { operations }, onRead) => {
       const policy = await operations.applyPolicy.draftOrCurrent(json.text);
-      const { images, regions, unreachable } = await operations.copies.plan(policy, signal);
-      const retention = await operations.retention.plan(policy, signal);
+      const { images, regions, unreachable } = await operations.copies.plan(policy, signal, onRead);
+      const retention = await operations.retention.plan(policy, signal, onRead);
       const quotas = await operations.quotas.usage(policy, signal);
       const removedProtections = operations.applyPolicy.removedBy(policy);
       return {
@@ -53,13 +53,13 @@ export const POLICY_ROUTES: readonly Route[] = [
       };
     },
   }),
-  apiRoute(POLICIES_API.planRetention, {
+  longApiRoute(POLICIES_API.planRetention, {
     access: "manage",
     summary: "The tags and manifests that retention would delete now",
-    handle: async ({ json, signal }, { operations: { retention, applyPolicy } }) => {
+    handle: async ({ json, signal }, { operations: { retention, applyPolicy } }, onRead) => {
       const policy = await applyPolicy.draftOrCurrent(json.text);
       const warnings = applyPolicy.warningsOf(policy).filter(({ section }) => section === "retention");
-      return { ...(await retention.plan(policy, signal)), ...warningsJson(warnings) };
+      return { ...(await retention.plan(policy, signal, onRead)), ...warningsJson(warnings) };
     },
   }),
   apiRoute(POLICIES_API.test, {

@@ -1,4 +1,5 @@
 import type { GcAction, GcCluster, GcReport } from "../../../shared/api/gc.ts";
+import type { OnRead } from "../../../shared/api/progress.ts";
 import { type AskMembersDeps, askMembers, CYCLE_TIMEOUT_MS } from "../../cluster/gc/ask-members.ts";
 import type { Collector } from "../../cluster/gc/collector.ts";
 
@@ -14,11 +15,11 @@ export class CollectEverywhere {
     this.#deps = deps;
   }
 
-  async perform(action: GcAction, signal: AbortSignal): Promise<GcCluster> {
+  async perform(action: GcAction, signal: AbortSignal, onRead?: OnRead): Promise<GcCluster> {
     const timeoutMs = action === "status" ? STATUS_TIMEOUT_MS : CYCLE_TIMEOUT_MS;
     const [others, own] = await Promise.all([
       askMembers(this.#deps, timeoutMs, async (link, limit) => await link.collect(action, limit), signal),
-      this.#deps.gc.perform(action),
+      this.#deps.gc.perform(action, onRead),
     ]);
     return {
       nodes: [own, ...others.flatMap(({ answer }) => answer ?? [])],
@@ -27,9 +28,9 @@ export class CollectEverywhere {
   }
 
   /** Runs retention everywhere before any cycle, so that all cycles see its deletes. */
-  async run(signal: AbortSignal): Promise<GcCluster> {
-    const retained = await this.perform("retain", signal);
-    const { nodes, unreachable } = await this.perform("run", signal);
+  async run(signal: AbortSignal, onRead?: OnRead): Promise<GcCluster> {
+    const retained = await this.perform("retain", signal, onRead);
+    const { nodes, unreachable } = await this.perform("run", signal, onRead);
     const withRetention = (report: GcReport): GcReport => {
       const retention = retained.nodes.find(({ node }) => node === report.node)?.retention;
       return retention === undefined ? report : { ...report, retention };

@@ -1,3 +1,4 @@
+import type { OnRead } from "../../../shared/api/progress.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { KeySpan } from "../schema/keys.ts";
@@ -15,7 +16,7 @@ export type TableScanDeps = {
 export type TableScanOptions = {
   /** How long it works between two pauses. */
   readonly sliceMs?: number;
-  readonly onRows?: ((count: number) => void) | undefined;
+  readonly onRead?: OnRead | undefined;
 };
 
 /** Reads whole tables in small pages, and pauses so that the node keeps answering. */
@@ -30,10 +31,10 @@ export class TableScan {
 
   /** @throws when a row is damaged or the signal aborts: a partial scan proves nothing. */
   async *pages(span: KeySpan): AsyncGenerator<readonly Row[]> {
-    const { store, clock, timers, sliceMs = SLICE_MS, onRows } = this.#deps;
+    const { store, clock, timers, sliceMs = SLICE_MS, onRead } = this.#deps;
     for await (const group of store.groups(span)) {
       this.#signal.throwIfAborted();
-      onRows?.(group.length);
+      onRead?.("rows", group.length);
       let sliceEndMs = clock.monotonicMs() + sliceMs;
       for (let at = 0; at < group.length; at += PAGE_ROWS) {
         yield group.slice(at, at + PAGE_ROWS);

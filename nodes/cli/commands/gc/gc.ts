@@ -5,11 +5,12 @@ import { examples, type ServerOptions, withOutputOptions, withServerOption, with
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
+import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { clusterText, type GcCommand, whyText } from "./gc-text.ts";
 import { definePurge } from "./purge.ts";
 
-/** The server sends nothing until every node has finished. */
+/** For a purge, and from an older server, nothing comes until every node has finished. */
 const CYCLE_TIMEOUT_MS = 3_600_000;
 
 type Subcommand = {
@@ -62,7 +63,8 @@ function defineAction(gc: Command, { action, description, example }: Subcommand,
     .addHelpText("after", examples([[`meridian gc ${action}`, example]]))
     .action(async (options: ServerOptions) => {
       const client = await findServer(options, session);
-      const cluster = await client.request(GC_API[action], {}, session.signal);
+      const call = action === "status" ? {} : { progress: createCountLine(session, options.quiet) };
+      const cluster = await client.request(GC_API[action], call, session.signal);
       await printResult(session, options.format, { value: cluster, text: clusterText(cluster, action) });
 
       const left = [

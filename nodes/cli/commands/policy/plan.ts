@@ -30,7 +30,7 @@ export function definePlan(parent: Command, session: Session): void {
     )
     .action(async (file: string | undefined, options: ServerOptions) => {
       const client = await PolicyClient.open(options, session);
-      const value = await client.plan(await client.readDraft(file));
+      const value = await client.plan(await client.readDraft(file), options.quiet);
       await printResult(session, options.format, { value, text: policyPlanText(value) });
     });
 }

@@ -20,6 +20,7 @@ import { withOutputOptions, withServerOption, withWireOptions } from "../../opti
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 
 export function serverCommand(parent: Command, usage: string): Command {
@@ -75,8 +76,9 @@ export class PolicyClient {
     return await this.api.request(POLICIES_API.version, { query: { version } }, this.#session.signal);
   }
 
-  async plan(text: string | undefined): Promise<PolicyPlanJson> {
-    return await this.api.request(POLICIES_API.plan, { json: { text } }, this.#session.signal);
+  async plan(text: string | undefined, isQuiet = false): Promise<PolicyPlanJson> {
+    const progress = createCountLine(this.#session, isQuiet);
+    return await this.api.request(POLICIES_API.plan, { json: { text }, progress }, this.#session.signal);
   }
 }
 

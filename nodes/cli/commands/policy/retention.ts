@@ -4,6 +4,7 @@ import { formatRule } from "../../../../shared/policy/rule.ts";
 import type { ServerOptions } from "../../options.ts";
 import { examples } from "../../options.ts";
 import { printResult } from "../../terminal/output.ts";
+import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
 import { PolicyClient, serverCommand } from "./policy-client.ts";
@@ -28,7 +29,8 @@ export function define(program: Command, session: Session): void {
     .action(async (file: string | undefined, options: ServerOptions) => {
       const client = await PolicyClient.open(options, session);
       const json = { text: await client.readDraft(file) };
-      const value = await client.api.request(POLICIES_API.planRetention, { json }, session.signal);
+      const progress = createCountLine(session, options.quiet);
+      const value = await client.api.request(POLICIES_API.planRetention, { json, progress }, session.signal);
       const text =
         value.rules.length === 0
           ? "the policy has no retention rules: nothing is deleted\n"

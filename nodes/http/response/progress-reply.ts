@@ -1,0 +1,40 @@
+/** The answer to a long call. Its events also keep the client and proxies from taking the connection for idle. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type OnRead, PROGRESS_TYPE, type ProgressUnit } from "../../../shared/api/progress.ts";
+import { type Reply, streamReply } from "./reply.ts";
+import { isFault, replyToError } from "./reply-error.ts";
+
+const PERIOD_MS = 250;
+
+/** A call that is refused at once gets the status of its error, as without progress. */
+export function progressReply(work: (onRead: OnRead) => Promise<unknown>): Reply {
+  const headers = { "Content-Type": PROGRESS_TYPE, "Cache-Control": "no-store", "X-Accel-Buffering": "no" };
+  return streamReply(headers, async function* events() {
+    const read: Partial<Record<ProgressUnit, number>> = {};
+    const ended = Promise.allSettled([
+      work((unit, count) => {
+        read[unit] = (read[unit] ?? 0) + count;
+      }),
+    ]);
+    for (let isFirst = true; ; isFirst = false) {
+      const [outcome] = (await Promise.race([ended, sleep(PERIOD_MS, undefined, { ref: false })])) ?? [];
+      if (outcome?.status === "rejected" && isFirst) throw outcome.reason;
+      yield event("progress", read);
+      if (outcome === undefined) continue;
+      yield outcome.status === "fulfilled" ? event("result", outcome.value) : errorEvent(outcome.reason);
+      // The edge logs it.
+      if (outcome.status === "rejected" && isFault(outcome.reason)) throw outcome.reason;
+      return;
+    }
+  });
+}
+
+function errorEvent(cause: unknown): Uint8Array {
+  const { status, body } = replyToError(cause);
+  const document: unknown = body.kind === "bytes" ? JSON.parse(Buffer.from(body.bytes).toString()) : undefined;
+  return event("error", { status, body: document });
+}
+
+function event(name: string, data: unknown): Uint8Array {
+  return Buffer.from(`event: ${name}\ndata: ${JSON.stringify(data)}\n\n`);
+}

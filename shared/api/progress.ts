@@ -1,0 +1,11 @@
+/**
+ * A call that reads the whole registry reports its progress to a client that accepts `PROGRESS_TYPE`: `progress` events,
+ * then one `result` or `error`. See docs/api.md.
+ */
+export const PROGRESS_TYPE = "text/event-stream";
+
+export const PROGRESS_UNITS = ["images", "repositories", "rows"] as const;
+export type ProgressUnit = (typeof PROGRESS_UNITS)[number];
+
+/** Reports that `count` more were read. */
+export type OnRead = (unit: ProgressUnit, count: number) => void;
