@@ -44,8 +44,9 @@ export class Evictor {
     const { clock, metadata, telemetry } = this.#deps;
     const startedMs = clock.monotonicMs();
     const saved = this.#last === undefined ? await readState(metadata, "eviction") : undefined;
-    if (saved?.isOfLastProcess === true)
+    if (saved?.isOfLastProcess === true) {
       this.#last = { version: saved.version, fullAtBytes: saved.roomBytes, retryAtMs: 0 };
+    }
     try {
       if (this.#isDue()) await this.run(false, tableScanOf(this.#deps, signal));
     } catch (cause) {

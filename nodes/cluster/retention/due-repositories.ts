@@ -63,8 +63,9 @@ export class DueRepositories {
     if (!this.#listed.has(repo)) return;
     await writeIfPossible(metadata, async (transaction) => {
       const entries = this.#listed.get(repo);
-      if (entries === undefined || this.#sectionOf(policy).hash !== this.#sectionOf(this.#deps.policy.current()).hash)
+      if (entries === undefined || this.#sectionOf(policy).hash !== this.#sectionOf(this.#deps.policy.current()).hash) {
         return;
+      }
       this.#listed.delete(repo);
       for (const entry of entries) await dequeue(transaction, entry);
       if (untilMs === undefined) return;

@@ -61,8 +61,9 @@ export async function scanRepository(
   const source = { view: store, origin: metadata.self.origin, nowMs: clock.wallMs() };
   const stored = await readRetentionFacts(source, repo, policy, signal);
   const atMs = clock.wallMs();
-  if (stored === undefined)
+  if (stored === undefined) {
     return { repo, atMs, nextMs: Number.POSITIVE_INFINITY, expired: [], unreachable: new Map(), marks: new Map() };
+  }
   const facts = await withExemptions(store, policy, stored, atMs);
   const decide = (known: PullFacts): ScannedRepository => {
     const decision = decideRetention(policy, facts, known, atMs);
