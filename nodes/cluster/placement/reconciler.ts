@@ -39,7 +39,7 @@ export type ReconcilerDeps = {
   readonly map: PlacementMap;
   readonly policy: Pick<PolicyView, "onChange">;
   readonly membership: Pick<Membership, "onChanged" | "members">;
-  readonly directory: Pick<PeerDirectory, "onChanged" | "peers" | "reachable">;
+  readonly directory: Pick<PeerDirectory, "onChanged" | "reachable">;
   readonly queue: CopyQueue;
   readonly budget: DiskBudget;
   readonly fetchBlob: Pick<FetchBlob, "prefetch">;
@@ -87,7 +87,7 @@ export class Reconciler {
   #fingerprint(): ReturnType<Subscriber["fingerprint"]> {
     const { map, directory, membership } = this.#deps;
     const others = membership.members().filter(({ isSelf, status }) => !isSelf && isOfCluster(status));
-    if (!map.isEnforced || others.length + directory.peers().length === 0) return "off";
+    if (!map.isEnforced || others.length + directory.reachable().length === 0) return "off";
     // There is nobody to copy from, and the ring will be the same again when they are back.
     return others.length > 0 && !others.some(({ status }) => isBelievedAlive(status)) ? "paused" : map.fingerprint;
   }
