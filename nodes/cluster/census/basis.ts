@@ -1,9 +1,13 @@
 /** The stores that the census relies on when it takes an image to be in order without asking again. */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { type ClusterMember, isBelievedAlive } from "../../../shared/cluster/member.ts";
+import type { Clock } from "../../ports/clock.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
 import { storeVersion } from "../placement/store-report.ts";
+
+/** After this time the basis does without a member. */
+export const ABSENCE_MS_MAX = 120_000;
 
 export type Reports = readonly { readonly node: NodeId; readonly report: NodeReport | undefined }[];
 
@@ -11,8 +15,12 @@ export class Basis {
   #versions: ReadonlyMap<string, string>;
   #absentSinceMs: number | undefined;
 
-  constructor(feed: Pick<ImageFeed, "keepAtStop">) {
-    this.#versions = new Map(Object.entries(feed.keepAtStop("census", () => Object.fromEntries(this.#versions))));
+  constructor(feed: Pick<ImageFeed, "keepAtStop">, clock: Clock) {
+    const versions = feed.keepAtStop("census", () => Object.fromEntries(this.#versions));
+    const { atMs } = feed.keepAtStop("census stop", () => ({ atMs: `${clock.wallMs()}` }));
+    // During a long stop, members may have evicted copies under a policy that this node never gets to see.
+    const isRecent = Math.abs(clock.wallMs() - Number(atMs)) < ABSENCE_MS_MAX;
+    this.#versions = new Map(isRecent ? Object.entries(versions) : []);
   }
 
   /** Returns for how long some member of the basis has been seen to be away; `undefined` if none is. */

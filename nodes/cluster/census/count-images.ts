@@ -17,14 +17,12 @@ import type { Subscription } from "../images/subscription.ts";
 import { Inventory, type InventoryDeps } from "../placement/inventory.ts";
 import type { PlacementMap } from "../placement/placement-map.ts";
 import type { Workers } from "../runtime/worker.ts";
-import { Basis, type Reports } from "./basis.ts";
+import { ABSENCE_MS_MAX, Basis, type Reports } from "./basis.ts";
 import { Survey } from "./survey.ts";
 import { Tally } from "./tally.ts";
 
 /** For this long a member's absence is counted only on request. Most restarts are shorter. */
 const RESTART_MS = 10_000;
-/** After this time the basis does without the member. */
-const ABSENCE_MS_MAX = 120_000;
 
 export type CountDeps = InventoryDeps & {
   readonly metadata: Pick<Metadata, "changeLog" | "counts">;
@@ -61,11 +59,13 @@ export class CountImages {
 
   constructor(deps: CountDeps) {
     this.#deps = deps;
-    this.#basis = new Basis(deps.feed);
+    this.#basis = new Basis(deps.feed, deps.clock);
     this.subscription = deps.feed.subscribe({
       name: "census",
       fingerprint: () => this.#fingerprint,
       handle: async (page) => await this.#handle(page),
+      sweepsDaily: true,
+      needsEveryImage: true,
       batchMs: 0,
     });
   }
@@ -100,7 +100,13 @@ export class CountImages {
     const inventory = new Inventory(this.#deps, silent);
     // An older node counts no changes. Its uptime stands in, so that it is asked every time.
     const stores = reports.map(({ report }) => [report?.nodeInfo.nonce, report?.placement ?? report?.uptimeMs]);
-    const inputs = JSON.stringify([metadata.changeLog.head, map.version, isTemporary, stores]);
+    const inputs = JSON.stringify([
+      metadata.changeLog.head,
+      map.version,
+      isTemporary,
+      this.subscription.isDailySweepDue,
+      stores,
+    ]);
     const tally = this.#known?.inputs === inputs ? this.#known.tally : yield* this.#tally(inventory, isTemporary);
     // Images that a failed call made look short must not wait for the next change.
     this.#known = inventory.unreachable.length > silent.length ? undefined : { inputs, tally };

@@ -118,8 +118,9 @@ export class ImageFeed {
     });
     this.#saved = checkpoint;
     for (const { flush } of states) flush.confirm();
-    for (const one of this.#subscriptions)
+    for (const one of this.#subscriptions) {
       telemetry.set("meridian_worker_backlog", { worker: one.name }, one.backlog());
+    }
     return checkpoint.tail < seen || states.some(({ flush }) => flush.hasMore) ? "busy" : "idle";
   }
 }

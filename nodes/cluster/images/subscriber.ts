@@ -35,5 +35,9 @@ export type Subscriber = {
   readonly revisitMs?: number;
   /** The pause after it has caught up, in which a flood of changes gathers into pages. */
   readonly batchMs: number;
+  /** Sweeps all images once a day, for the changes that name no image, such as the late child of a sparse index. */
+  readonly sweepsDaily?: boolean;
+  /** Makes `images` fail at a damaged row. Otherwise that manifest is left out, and stays pending. */
+  readonly needsEveryImage?: boolean;
   readonly startDelayMs?: number;
 };

@@ -8,11 +8,17 @@ import type { PendingSet } from "../../storage/feed/pending-set.ts";
 import { distinct, type Images } from "../../storage/images/images.ts";
 import { PAGE_MANIFESTS } from "../../storage/images/manifest-names.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
+import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Worker } from "../runtime/worker.ts";
 import type { ImageLoader } from "./image-loader.ts";
 import type { FeedPage, Subscriber } from "./subscriber.ts";
+
+/** A subscriber that is further behind gets a sweep instead, so that the log can be trimmed. */
+const LAG_MAX = 1_000_000;
+const IDLE_MS_MAX = 60 * 60 * 1000;
+const DAY_MS = 24 * 60 * 60 * 1000;
 
 type SubscriptionDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly log: ChangeLog;
@@ -55,6 +61,11 @@ export class Subscription implements Worker {
   /** Changes that it has yet to see. */
   get lag(): number {
     return this.#deps.log.head - this.#cursor.position;
+  }
+
+  get isDailySweepDue(): boolean {
+    const { sweptAtMs = Number.NEGATIVE_INFINITY } = this.#cursor;
+    return this.#subscriber.sweepsDaily === true && Math.abs(this.#deps.clock.wallMs() - sweptAtMs) >= DAY_MS;
   }
 
   backlog(): number {
@@ -136,9 +147,7 @@ export class Subscription implements Worker {
     await pause(timers, this.#subscriber.batchMs, signal);
     const delayMs = this.#nextPassAtMs - clock.monotonicMs();
     const canPass = !this.pending.isKnownEmpty && this.#hasRoom() && typeof this.#subscriber.fingerprint() !== "string";
-    if (canPass && delayMs < Number.POSITIVE_INFINITY)
-      await this.#woken.nextWithin(timers, Math.max(1, delayMs), signal);
-    else await this.#woken.next(signal);
+    await this.#woken.nextWithin(timers, canPass ? Math.min(IDLE_MS_MAX, Math.max(1, delayMs)) : IDLE_MS_MAX, signal);
   }
 
   #hasRoom(): boolean {
@@ -148,8 +157,12 @@ export class Subscription implements Worker {
   /** Returns whether the subscriber takes pages. */
   #applyFingerprint(): boolean {
     const fingerprint = this.#subscriber.fingerprint();
-    if (fingerprint === "off" && this.lag > 0) this.#update(this.#cursorAtHead());
+    if (this.lag > (fingerprint === "off" ? 0 : LAG_MAX)) this.#update(this.#cursorAtHead());
     if (typeof fingerprint === "string") return false;
+    if (this.isDailySweepDue) {
+      this.#update({ sweptAtMs: this.#deps.clock.wallMs() });
+      this.requestSweep("all");
+    }
     const scope = changedScope(this.#cursor.fingerprint, fingerprint);
     if (scope === undefined) return true;
     this.#update({ fingerprint });
@@ -204,9 +217,8 @@ export class Subscription implements Worker {
   async #handle(page: Omit<FeedPage, "images">, position: number, signal: AbortSignal): Promise<void> {
     const { source, names, changes } = page;
     if (names.length + changes.length === 0) return;
-    const { loader, telemetry, onProgress } = this.#deps;
-    const images: FeedPage["images"] = async () =>
-      await loader.load(names, source === "sweep" ? "root" : "affected", position);
+    const { telemetry, onProgress } = this.#deps;
+    const images: FeedPage["images"] = async () => await this.#load(page, position);
     this.#addedDuringPage = [];
     try {
       await this.#subscriber.handle({ ...page, images }, signal);
@@ -220,6 +232,29 @@ export class Subscription implements Worker {
     signal.throwIfAborted();
     telemetry.count("meridian_feed_manifests_total", { worker: this.name, source }, names.length);
     onProgress();
+  }
+
+  async #load({ source, names }: Pick<FeedPage, "source" | "names">, position: number): ReturnType<FeedPage["images"]> {
+    const { loader, telemetry } = this.#deps;
+    try {
+      return await loader.load(names, source === "sweep" ? "root" : "affected", position);
+    } catch (cause) {
+      if (!(cause instanceof DamagedRowError) || this.#subscriber.needsEveryImage === true) throw cause;
+      if (names.length > 1) {
+        const each = await Array.fromAsync(
+          names,
+          async (name) => await this.#load({ source, names: [name] }, position),
+        );
+        return distinct(each.flat());
+      }
+      telemetry.log("warn", "an image cannot be read, and stays pending", {
+        worker: this.name,
+        ...names[0],
+        error: cause,
+      });
+      this.#addedDuringPage?.push(...names);
+      return [];
+    }
   }
 
   #cursorAtHead(): Cursor {

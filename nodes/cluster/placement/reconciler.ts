@@ -51,6 +51,7 @@ export type ReconcilerDeps = {
 export class Reconciler {
   readonly #deps: ReconcilerDeps;
   readonly #subscription: Subscription;
+  readonly #blobChanges: Subscription;
 
   constructor(deps: ReconcilerDeps) {
     const { feed, workers, queue, policy, membership, directory } = deps;
@@ -61,17 +62,19 @@ export class Reconciler {
       handle: async (page) => await this.#enqueueMissing(page),
       hasRoom: () => queue.longestBacklog < BACKLOG_MAX,
       revisitMs: COPY_RETRY.maxMs,
+      sweepsDaily: true,
       batchMs: BATCH_MS,
     });
     // On its own, because a base layer belongs to very many images, and new pushes must not wait for that search.
-    const blobChanges = feed.subscribe({
+    this.#blobChanges = feed.subscribe({
       name: "placement-blobs",
       fingerprint: () => this.#fingerprint(),
       handle: async (page, signal) => await this.#recheckBlobs(page, signal),
       sweeps: "never",
+      revisitMs: COPY_RETRY.maxMs,
       batchMs: BLOB_BATCH_MS,
     });
-    for (const subscription of [this.#subscription, blobChanges]) {
+    for (const subscription of [this.#subscription, this.#blobChanges]) {
       workers.add(subscription);
       const wake = (): void => subscription.wake();
       policy.onChange(wake);
@@ -92,19 +95,24 @@ export class Reconciler {
     return others.length > 0 && !others.some(({ status }) => isBelievedAlive(status)) ? "paused" : map.fingerprint;
   }
 
-  /** For each blob that has changed and is missing, marks one image that wants it here. */
-  async #recheckBlobs({ changes }: FeedPage, signal: AbortSignal): Promise<void> {
+  /** For each blob that has changed and is missing, marks one image that wants it here. The blob stays pending, as that may go. */
+  async #recheckBlobs({ source, changes, names }: FeedPage, signal: AbortSignal): Promise<void> {
     const { blobs, images, map } = this.#deps;
     const changed = changes.filter(({ kind }) => kind === "blob-removed" || kind === "blob-linked");
-    for (const digest of new Set(changed.map((change) => change.digest))) {
+    const revisited = source === "pending" ? names : [];
+    const missing: ManifestName[] = [];
+    for (const digest of new Set([...changed, ...revisited].map((blob) => blob.digest))) {
       if ((await blobs.size(digest)) !== undefined) continue;
       for await (const image of images.containing(digest)) {
         signal.throwIfAborted();
         if (!map.isReplica(map.targetsOf(image), digest)) continue;
         this.#subscription.addPending(image);
+        missing.push({ repo: image.repo, digest });
         break;
       }
     }
+    for (const blob of revisited) this.#blobChanges.pending.delete(blob);
+    for (const blob of missing) this.#blobChanges.pending.add(blob);
   }
 
   async #enqueueMissing(page: FeedPage): Promise<void> {

@@ -46,6 +46,8 @@ export type Cursor = {
   /** Absent while no image counts as seen. */
   readonly fingerprint?: Fingerprint | undefined;
   readonly sweep?: Sweep | undefined;
+  /** Wall-clock time at which the last daily sweep began. */
+  readonly sweptAtMs?: number;
 };
 
 export type KeptValues = Readonly<Record<string, string>>;
