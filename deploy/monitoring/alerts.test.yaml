@@ -60,6 +60,20 @@ tests:
           - exp_labels: { instance: eu-1, severity: critical }
             exp_annotations: { summary: "eu-1 fails 10% of its registry requests." }
 
+  - name: a worker keeps failing, and another recovers
+    interval: 1m
+    input_series:
+      - { series: 'meridian_worker_state{instance="eu-1",worker="webhook-1",state="failing"}', values: "1x20" }
+      - { series: 'meridian_worker_state{instance="eu-1",worker="accounts",state="failing"}', values: "1x5 0x14" }
+      - { series: 'meridian_worker_state{instance="eu-1",worker="placement",state="busy"}', values: "1x20" }
+    alert_rule_test:
+      - { alertname: MeridianWorkerFailing, eval_time: 14m, exp_alerts: [] }
+      - alertname: MeridianWorkerFailing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { instance: eu-1, worker: webhook-1, severity: warning }
+            exp_annotations: { summary: "The worker webhook-1 of eu-1 keeps failing." }
+
   - name: a certificate has 13 days left, another 15
     interval: 1m
     input_series:
@@ -220,17 +234,3 @@ tests:
         exp_alerts:
           - exp_labels: { instance: eu-1, severity: warning }
             exp_annotations: { summary: "Garbage collection on eu-1 has been stalled for over 6 hours." }
-
-  - name: a worker keeps failing, and another recovers
-    interval: 1m
-    input_series:
-      - { series: 'meridian_worker_state{instance="eu-1",worker="webhook-1",state="failing"}', values: "1x20" }
-      - { series: 'meridian_worker_state{instance="eu-1",worker="accounts",state="failing"}', values: "1x5 0x14" }
-      - { series: 'meridian_worker_state{instance="eu-1",worker="placement",state="busy"}', values: "1x20" }
-    alert_rule_test:
-      - { alertname: MeridianWorkerFailing, eval_time: 14m, exp_alerts: [] }
-      - alertname: MeridianWorkerFailing
-        eval_time: 15m
-        exp_alerts:
-          - exp_labels: { instance: eu-1, worker: webhook-1, severity: warning }
-            exp_annotations: { summary: "The worker webhook-1 of eu-1 keeps failing." }

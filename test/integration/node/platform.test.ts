@@ -124,7 +124,7 @@ test.each([
   // The limit lies within the last write. The system cuts that one short, and refuses only the next.
   const child = runScript(
     `
-    import { FileDisk } from ${moduleOf("blobs/file-disk.ts")};
+    import { FileDisk } from ${moduleOf("data-directory/file-disk.ts")};
     import { FileJournal } from ${moduleOf("journal/file-journal.ts")};
     process.chdir(${JSON.stringify(folder.path)});
     const staging = await (await FileDisk.open(".")).stage("a");
