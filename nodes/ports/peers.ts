@@ -164,6 +164,8 @@ export type PlacementReport = {
   readonly blobChanges: number;
   /** Blobs found missing or corrupt. */
   readonly blobLosses: number;
+  /** The node has yet to find out which files vanished while it was down, so it may claim blobs that it lacks. */
+  readonly isComparing: boolean;
   /** `NONCE.BLOB_LOSSES` of the last process, if that stopped cleanly and this one began with all its blobs. */
   readonly resumedVersion: string | undefined;
   /** Why the node holds back copies that the policy asks for. */

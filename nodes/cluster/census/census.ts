@@ -22,6 +22,8 @@ const REST_FACTOR = 10;
 /** An overview shows the last result rather than wait for a count that takes more time, or more pages. */
 const OVERVIEW_WAIT_MS = 3_000;
 const OVERVIEW_PAGES_MAX = 4;
+/** The pause before a request begins another count, after one that was put off. */
+const ASK_AGAIN_MS = 250;
 
 export type CensusDeps = CountDeps & {
   readonly directory: Pick<PeerDirectory, "onChanged">;
@@ -84,7 +86,11 @@ export class Census {
     const count = async (limit: AbortSignal): Promise<void> => {
       const isWanted = (): boolean => !limit.aborted && isStale() && (this.#resumable()?.pages ?? 0) < pagesMax;
       const step = async (): Promise<void> => (isWanted() ? await this.#step(true) : undefined);
-      while (isWanted()) await unlessAborted(this.#turns.run(step), limit);
+      while (isWanted()) {
+        await unlessAborted(this.#turns.run(step), limit);
+        const isPutOff = this.#begun > before && this.#running === undefined && isStale();
+        if (isPutOff) await pause(this.#deps.timers, ASK_AGAIN_MS, limit);
+      }
     };
     await within(this.#deps.timers, waitMs, count, signal).catch((cause: unknown) => {
       if (cause instanceof InvariantError) throw cause;

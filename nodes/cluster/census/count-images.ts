@@ -75,7 +75,7 @@ export class CountImages {
     this.#isInvalidated = true;
   }
 
-  /** Yields between pages, and may be abandoned there. Returns `undefined` when it waits for a restart instead. */
+  /** Yields between pages, and may be abandoned there. Returns `undefined` while a member restarts or lists its files. */
   async *run(isRequested: boolean): AsyncGenerator<void, CensusResult | undefined> {
     const { metadata, membership, map, clock, workers } = this.#deps;
     const countedAtMs = clock.wallMs();
@@ -90,6 +90,7 @@ export class CountImages {
     workers.signal.throwIfAborted();
     const absenceMs = this.#basis.absenceMs(reports, membership.members(), askedMs) ?? Number.POSITIVE_INFINITY;
     if (absenceMs < RESTART_MS && !isRequested) return undefined;
+    if (reports.some(({ report }) => report?.placement?.isComparing === true)) return undefined;
     const isTemporary = absenceMs < ABSENCE_MS_MAX;
     if (!(isTemporary || this.#basis.adopt(reports)) || this.#isInvalidated) {
       this.subscription.requestSweep("all");

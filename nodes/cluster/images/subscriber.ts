@@ -29,8 +29,8 @@ export type Subscriber = {
   readonly rows?: SubscriberRows;
   /** While false, sweeps and passes over the pending set wait. Changes do not. */
   readonly hasRoom?: () => boolean;
-  /** Limits sweeps to the manifests pushed since a time, or switches them off. */
-  readonly sweeps?: "never" | { readonly sinceMs: () => number };
+  /** Limits sweeps to the manifests pushed since a time or to calls of `requestSweep`, or switches them off. */
+  readonly sweeps?: "never" | "on-request" | { readonly sinceMs: () => number };
   /** The pause between two passes over the pending set. Without it there is one at the start, and one at each `revisit`. */
   readonly revisitMs?: number;
   /** The pause after it has caught up, in which a flood of changes gathers into pages. */

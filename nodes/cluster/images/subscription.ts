@@ -166,7 +166,7 @@ export class Subscription implements Worker {
     const scope = changedScope(this.#cursor.fingerprint, fingerprint);
     if (scope === undefined) return true;
     this.#update({ fingerprint });
-    this.requestSweep(scope);
+    if (this.#subscriber.sweeps !== "on-request") this.requestSweep(scope);
     return true;
   }
 

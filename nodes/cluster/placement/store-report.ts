@@ -6,7 +6,7 @@ import type { ImageFeed } from "../images/image-feed.ts";
 
 type StoreReportDeps = {
   readonly metadata: Pick<Metadata, "self" | "changeLog">;
-  readonly blobs: Pick<Blobs, "lost">;
+  readonly blobs: Pick<Blobs, "lost" | "isCompared">;
   readonly feed: Pick<ImageFeed, "keepAtStop">;
 };
 
@@ -37,6 +37,11 @@ export class StoreReport {
   current(): Omit<PlacementReport, "pauseReason"> {
     // An unreadable blob can recover without a write. Every loss that is over counts as a change.
     const recovered = Math.max(0, this.#losses - this.#blobs.lost.size);
-    return { blobChanges: this.#changes + recovered, blobLosses: this.#losses, resumedVersion: this.#resumedVersion };
+    return {
+      blobChanges: this.#changes + recovered,
+      blobLosses: this.#losses,
+      isComparing: !this.#blobs.isCompared,
+      resumedVersion: this.#resumedVersion,
+    };
   }
 }

@@ -15,6 +15,7 @@ import type { ImageFeed } from "../../cluster/images/image-feed.ts";
 import type { FeedPage } from "../../cluster/images/subscriber.ts";
 import type { Subscription } from "../../cluster/images/subscription.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
+import type { ImageChange } from "../../storage/feed/image-changes.ts";
 import { distinct } from "../../storage/images/images.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { LedgerStore } from "../../storage/quotas/ledger-store.ts";
@@ -54,7 +55,8 @@ export class QuotaTotals {
     this.#subscription = deps.feed.subscribe({
       name: "quotas",
       // Each new ledger asks for its own sweep.
-      fingerprint: () => (deps.policy.current().quotas.length === 0 ? "off" : { global: "", rules: [] }),
+      sweeps: "on-request",
+      fingerprint: () => (this.#quotas().length === 0 ? "off" : { global: "", rules: [] }),
       handle: async (page) => await this.#handle(page),
       rows: store,
       hasRoom: () => store.unsavedEdits < UNSAVED_ROWS_MAX,
@@ -126,6 +128,7 @@ export class QuotaTotals {
         kind === "manifest" && firstMatch(quotas, repo)?.ledger === ledger ? [{ repo, digest }] : [],
       );
       for (const batch of batchesOf(distinct(names))) await ledger.count(batch);
+      await ledger.measure(linkedBlobs(quotas, page.changes).get(ledger) ?? []);
       ledger.position = page.end;
     }
   }
@@ -136,18 +139,15 @@ export class QuotaTotals {
       if (ledger === undefined || (source === "sweep" && ledger.isBuilt)) continue;
       for (const batch of batchesOf(own)) await ledger.queue.run(async () => await ledger.count(batch));
     }
-    for (const { kind, digest } of changes) if (kind === "blob-stored") await this.#measure(digest);
-  }
-
-  /** A manifest from another node arrives before its blobs, and may have misstated their sizes. */
-  async #measure(digest: Digest): Promise<void> {
-    const { reader } = this.#deps.metadata;
-    const size = await reader.blobSize(digest);
-    if (size === undefined) return;
-    for await (const repo of reader.repositoriesOfBlob(digest)) {
-      const ledger = this.quotaOf(repo)?.ledger;
-      await ledger?.queue.run(async () => await ledger.resize(digest, size));
+    // A manifest that is sparse or from another node arrives before its blobs, and may have misstated their sizes.
+    const arrived = linkedBlobs(quotas, changes);
+    for (const { digest } of changes.filter(({ kind }) => kind === "blob-stored")) {
+      for await (const repo of this.#deps.metadata.reader.repositoriesOfBlob(digest)) {
+        const ledger = firstMatch(quotas, repo)?.ledger;
+        if (ledger !== undefined) arrived.getOrInsert(ledger, []).push(digest);
+      }
     }
+    for (const [ledger, digests] of arrived) await ledger.queue.run(async () => await ledger.measure(digests));
   }
 
   /** Brings the ledgers in line with the policy and the cursor. */
@@ -183,4 +183,14 @@ export class QuotaTotals {
     const globs = [match.pattern, ...earlier.map((other) => other.match.pattern).toSorted()];
     return `${this.#subscription.cursor.epoch} ${sha256(Buffer.from(JSON.stringify(globs))).toString("base64url")}`;
   }
+}
+
+/** Returns the blobs that the repositories of each ledger have gained. */
+function linkedBlobs(quotas: readonly Quota[], changes: readonly ImageChange[]): Map<QuotaLedger, Digest[]> {
+  const linked = new Map<QuotaLedger, Digest[]>();
+  for (const { kind, repo, digest } of changes) {
+    const ledger = kind === "upload-linked" || kind === "blob-linked" ? firstMatch(quotas, repo)?.ledger : undefined;
+    if (ledger !== undefined) linked.getOrInsert(ledger, []).push(digest);
+  }
+  return linked;
 }

@@ -119,12 +119,14 @@ function parsedDomainReport(json: string): DomainReport {
 function placementFromMessage({
   blobChanges,
   blobLosses,
+  isComparing,
   resumedVersion,
   pauseReason,
 }: PlacementReport__Output): PlacementReport {
   return {
     blobChanges: integer(blobChanges),
     blobLosses: integer(blobLosses),
+    isComparing,
     resumedVersion: resumedVersion === "" ? undefined : resumedVersion,
     pauseReason: pauseReason === "" ? undefined : pauseReason,
   };

@@ -30,6 +30,9 @@ type Place = "row" | { readonly stamp: string | undefined };
 
 type Finding = { readonly size?: number; readonly found: number | string };
 
+/** In `unreadable`, marks a missing file whose loss is about to be written. No peer should wait for a try to open it. */
+const NO_RETRY = Number.POSITIVE_INFINITY;
+
 export class BlobIntegrity {
   readonly #state: BlobState;
   readonly #removal: BlobRemoval;
@@ -39,11 +42,19 @@ export class BlobIntegrity {
     this.#removal = removal;
   }
 
+  /** Finds orphaned blobs, and missing ones, which it counts. */
+  async compareWithStore(signal?: AbortSignal): Promise<number> {
+    const missing = await this.findMissing(signal);
+    await this.loseMissing(missing, signal);
+    return missing.filter((digest) => this.#state.lost.has(digest)).length;
+  }
+
   /**
-   * Walks the rows and the store, both in the order of their digests, to find orphaned blobs, and missing ones, which it
-   * counts. With a `tally` it sums up the rows, and passes over touched blobs: the two lists show them at different times.
+   * Walks the rows and the store, both in the order of their digests, and notes orphaned blobs on the way. With a `tally`
+   * it sums up the rows, and passes over touched blobs: the two lists show them at different times. The others are then
+   * certainly missing, and stop counting as copies at once.
    */
-  async compareWithStore(signal?: AbortSignal, tally?: Tally): Promise<number> {
+  async findMissing(signal?: AbortSignal, tally?: Tally): Promise<readonly Digest[]> {
     const { store, metadata } = this.#state;
     const addOrphaned = (digest: Digest): void => {
       if (tally?.touched.has(digest) !== true) this.#state.addOrphaned(digest);
@@ -59,11 +70,20 @@ export class BlobIntegrity {
       else if (!isInline) missing.push(digest);
     }
     for (; next.done !== true; next = await stored.next()) addOrphaned(next.value);
+    if (tally === undefined) return missing;
+    const vanished = missing.filter((digest) => !tally.touched.has(digest));
+    for (const digest of vanished) this.#state.addUnreadable(digest, NO_RETRY);
+    return vanished;
+  }
+
+  /** Writes the loss of those blobs that are still missing. */
+  async loseMissing(missing: readonly Digest[], signal?: AbortSignal): Promise<void> {
+    const { unreadable } = this.#state;
     for (const digest of missing) {
       signal?.throwIfAborted();
-      if (tally?.touched.has(digest) !== true) await this.lose(digest, { stamp: undefined }, { found: "nothing" });
+      await this.lose(digest, { stamp: undefined }, { found: "nothing" });
+      if (unreadable.get(digest) === NO_RETRY) unreadable.set(digest, Number.NEGATIVE_INFINITY);
     }
-    return missing.filter((digest) => this.#state.lost.has(digest)).length;
   }
 
   /** Gives an orphaned blob its row if its bytes match the digest, and quarantines it if they do not. */
@@ -96,7 +116,9 @@ export class BlobIntegrity {
 
   /** Gives up a lost blob that no repository has, and frees its quarantined bytes. */
   async forgetLost(digest: Digest): Promise<void> {
-    const { metadata, lost, orphaned } = this.#state;
+    const { metadata, lost, orphaned, unreadable } = this.#state;
+    // Its row would count as a copy again.
+    if (unreadable.get(digest) === NO_RETRY) await this.loseMissing([digest]);
     await this.#state.exclusively(digest, async () => {
       // Its file cannot be opened. The next try to adopt it would only lose it again.
       if (orphaned.has(digest)) return;
@@ -174,8 +196,9 @@ export class BlobIntegrity {
         // It must stop counting as a copy all the same.
         return this.#state.addUnreadable(digest);
       }
+      const isAnnounced = unreadable.get(digest) === NO_RETRY;
       unreadable.delete(digest);
-      this.#state.addLost(digest);
+      if (!isAnnounced) this.#state.addLost(digest);
     });
   }
 

@@ -25,7 +25,7 @@ export class BlobState {
   readonly fileSum: FileSum | undefined;
   readonly lost = new Set<Digest>();
   /**
-   * Those lost blobs that only failed to be read, or were found on a fenced or full node, with the monotonic time from
+   * Those lost blobs that only failed to be read, or whose loss has not been written, with the monotonic time from
    * which they are tried again. They are in no durable queue.
    */
   readonly unreadable = new Map<Digest, number>();
@@ -81,9 +81,9 @@ export class BlobState {
   }
 
   /** Marks the blob as lost in memory only, until it is opened and found valid. */
-  addUnreadable(digest: Digest): void {
+  addUnreadable(digest: Digest, retryAtMs = Number.NEGATIVE_INFINITY): void {
     if (this.lost.has(digest)) return;
-    this.unreadable.set(digest, Number.NEGATIVE_INFINITY);
+    this.unreadable.set(digest, retryAtMs);
     this.addLost(digest);
   }
 

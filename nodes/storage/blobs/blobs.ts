@@ -111,7 +111,7 @@ export class Blobs {
     return this.#state.fileSum?.tally === undefined;
   }
 
-  /** Resolves when `isCompared`. A remote store is not asked: see `auditRemote`. */
+  /** Resolves when `isCompared` and the losses are written. A remote store is not asked: see `auditRemote`. */
   async compare(signal?: AbortSignal): Promise<void> {
     await this.#comparisons.run(async () => {
       const { fileSum, store } = this.#state;
@@ -122,14 +122,16 @@ export class Blobs {
         signal?.throwIfAborted();
         tally.add(digest);
       }
+      let missing: readonly Digest[] = [];
       if (tally.sum !== fileSum.atStart) {
         tally.restart();
-        await this.#integrity.compareWithStore(signal, tally);
+        missing = await this.#integrity.findMissing(signal, tally);
         fileSum.atStart = tally.sum;
       }
-      // The listings say nothing about these.
-      for (const [digest, hadFile] of tally.touched) if (hadFile) await this.#reader.confirm(digest, "size");
+      // The listings say nothing about these. The map is copied, because repairs go on adding to it.
+      for (const [digest, hadFile] of new Map(tally.touched)) if (hadFile) await this.#reader.confirm(digest, "size");
       fileSum.tally = undefined;
+      await this.#integrity.loseMissing(missing, signal);
     });
   }
 

@@ -12,11 +12,12 @@ import { decodeTagRow } from "../schema/rows.ts";
 /**
  * `manifest`: it was pushed, deleted, completed, tagged, untagged, or has lost a parent.
  * `blob-linked`, `blob-deleted`: a repository has gained or lost the blob without a change to any manifest.
+ * `upload-linked`: the blob was uploaded or mounted to the repository at this node.
  * `blob-stored`, `blob-removed`: this node has gained or lost its bytes.
  */
 export type ImageChange =
   | {
-      readonly kind: "manifest" | "verdict" | "blob-linked" | "blob-deleted";
+      readonly kind: "manifest" | "verdict" | "blob-linked" | "blob-deleted" | "upload-linked";
       readonly repo: RepositoryName;
       readonly digest: Digest;
     }
@@ -40,12 +41,15 @@ function changesOf({ key, value }: Write): readonly ImageChange[] {
     return image === undefined ? [] : [{ kind: "verdict", ...image }];
   }
   const letter = key.charAt(0);
-  if (!"bxmTtr".includes(letter)) return [];
+  if (!"blxmTtr".includes(letter)) return [];
   const bytes = keys.bytesOf(key);
   if (letter === "b") {
     return [{ kind: value === undefined ? "blob-removed" : "blob-stored", digest: keys.digestPart(bytes, 0) }];
   }
   const repo = keys.repositoryPart(bytes, letter === "r" ? 1 : 0);
+  if (letter === "l") {
+    return value === undefined ? [] : [{ kind: "upload-linked", repo, digest: keys.digestPart(bytes, 1) }];
+  }
   if (letter !== "x") return manifestsOf(letter, bytes, value).map((digest) => ({ kind: "manifest", repo, digest }));
   const isDeleted = value !== undefined && winnerOf(decodeRegister(value))?.value.kind === "removed";
   return [{ kind: isDeleted ? "blob-deleted" : "blob-linked", repo, digest: keys.digestPart(bytes, 1) }];

@@ -7,10 +7,11 @@
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
-import type { ManifestName } from "../images/repository-graph.ts";
+import type { ManifestName, SizedBlob } from "../images/repository-graph.ts";
 import type { Store } from "../rows/view.ts";
 import { DamagedRowError } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
+import { decodeBlob } from "../schema/rows.ts";
 import { storedParts } from "./quota-parts.ts";
 
 export type LedgerSummary = {
@@ -23,7 +24,12 @@ export type LedgerSummary = {
   readonly isBuilt: boolean;
 };
 
-type Count = { size: number; references: number };
+type Count = {
+  /** The size of the stored bytes, once it is known. */
+  measured: number | undefined;
+  /** By the size that they state, oldest first. Manifests may disagree, and a wrong size must go with the last of them. */
+  readonly references: Map<number, number>;
+};
 
 export class QuotaLedger {
   readonly id: string;
@@ -50,53 +56,54 @@ export class QuotaLedger {
 
   /** Returns the sizes of those digests that are counted. */
   async sizesOf(digests: readonly Digest[]): Promise<Map<Digest, number>> {
-    const counts = [...(await this.#countsOf(digests))].filter(([, { references }]) => references > 0);
-    return new Map(counts.map(([digest, { size }]) => [digest, size]));
+    const counts = [...(await this.#countsOf(digests))].filter(([, { references }]) => references.size > 0);
+    return new Map(counts.map(([digest, count]) => [digest, sizeOf(count)]));
   }
 
   /** Counts a few distinct manifests as they are stored now. */
   async count(names: readonly ManifestName[]): Promise<void> {
     const rows = names.map(({ repo, digest }) => keys.quotaManifestRow(this.id, repo, digest));
     const [before, now] = await Promise.all([this.#read(rows), storedParts(this.#store, names)]);
-    const released = before.flatMap((text) => text.split(" ").filter(isDigest));
-    const counts = await this.#countsOf([...released, ...now.flat().map(({ digest }) => digest)]);
+    const released = before.flatMap((text) => partsIn(text));
+    const counts = await this.#countsOf([...released, ...now.flat()].map(({ digest }) => digest));
 
     // Nothing is awaited from here on, so a checkpoint has all of these edits or none.
     const changed = new Map<Digest, Count>();
     const countOf = (digest: Digest): Count =>
-      changed.getOrInsert(digest, { size: 0, references: 0, ...counts.get(digest) });
-    for (const digest of released) countOf(digest).references -= 1;
+      changed.getOrInsertComputed(digest, () => {
+        const count = counts.get(digest);
+        return { measured: count?.measured, references: new Map(count?.references) };
+      });
+    for (const { digest, size } of released) addReferences(countOf(digest), size, -1);
     for (const { digest, size, isMeasured } of now.flat()) {
-      const count = countOf(digest);
-      if (count.references === 0 || isMeasured) count.size = size;
-      count.references += 1;
+      addReferences(countOf(digest), size, 1);
+      if (isMeasured) countOf(digest).measured = size;
     }
     for (const [digest, count] of counts) this.#replace(digest, count, countOf(digest));
     for (const [index, key] of rows.entries()) {
-      const text = (now[index] ?? []).map(({ digest }) => digest).join(" ");
+      const text = (now[index] ?? []).map(({ digest, size }) => `${digest}=${size}`).join(" ");
       if (text !== before[index]) this.edits.set(key, text);
     }
   }
 
-  /** Corrects the size of a blob that was counted before its bytes were here. */
-  async resize(digest: Digest, size: number): Promise<void> {
-    for (const count of (await this.#countsOf([digest])).values()) this.#replace(digest, count, { ...count, size });
+  /** Corrects the sizes of blobs that were counted before their bytes were here. One of its repositories must have each. */
+  async measure(digests: readonly Digest[]): Promise<void> {
+    for (const [digest, count] of await this.#countsOf(digests)) {
+      if (count.references.size === 0 || count.measured !== undefined) continue;
+      const row = await this.#store.get(keys.blobRow(digest));
+      if (row !== undefined) this.#replace(digest, count, { ...count, measured: decodeBlob(row).size });
+    }
   }
 
   #replace(digest: Digest, before: Count, now: Count): void {
-    this.usedBytes += (now.references > 0 ? now.size : 0) - before.size;
+    this.usedBytes += sizeOf(now) - sizeOf(before);
     if (textOf(now) !== textOf(before)) this.edits.set(keys.quotaPartRow(this.id, digest), textOf(now));
   }
 
   async #countsOf(digests: readonly Digest[]): Promise<ReadonlyMap<Digest, Count>> {
     const distinct = [...new Set(digests)];
     const texts = await this.#read(distinct.map((digest) => keys.quotaPartRow(this.id, digest)));
-    return new Map(
-      distinct.map((digest, index) => {
-        const [size = 0, references = 0] = texts[index]?.split(" ").map(Number) ?? [];
-        return [digest, { size, references }];
-      }),
-    );
+    return new Map(distinct.map((digest, index) => [digest, countIn(texts[index] ?? "")]));
   }
 
   async #read(wanted: readonly keys.Key[]): Promise<readonly string[]> {
@@ -113,6 +120,31 @@ export class QuotaLedger {
   }
 }
 
-function textOf({ size, references }: Count): string {
-  return references > 0 ? `${size} ${references}` : "";
+function addReferences({ references }: Count, size: number, added: number): void {
+  references.set(size, (references.get(size) ?? 0) + added);
+}
+
+function sizeOf({ measured, references }: Count): number {
+  const stated = references.entries().find(([, number]) => number > 0)?.[0];
+  return stated === undefined ? 0 : (measured ?? stated);
+}
+
+/** `MEASURED SIZE=REFERENCES …`, where the first may be empty. */
+function textOf({ measured, references }: Count): string {
+  const stated = [...references].filter(([, number]) => number > 0).map((pair) => pair.join("="));
+  return stated.length === 0 ? "" : [measured ?? "", ...stated].join(" ");
+}
+
+function countIn(text: string): Count {
+  const [measured = "", ...stated] = text.split(" ");
+  const pairs = stated.map((pair) => pair.split("="));
+  return {
+    measured: measured === "" ? undefined : Number(measured),
+    references: new Map(pairs.map(([size, number]) => [Number(size), Number(number)])),
+  };
+}
+
+function partsIn(text: string): readonly SizedBlob[] {
+  const pairs = text.split(" ").map((pair) => pair.split("="));
+  return pairs.flatMap(([digest = "", size]) => (isDigest(digest) ? [{ digest, size: Number(size) }] : []));
 }

@@ -1,9 +1,10 @@
 /** After a clean stop, the blob folder is compared with the rows in the background. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { Prng } from "../../../cluster-sim/prng.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { StoredNode } from "../../support/simulated/stored-node.ts";
+import { censusAt, LAZY } from "../placement/placing.ts";
 
 const blobOf = (number: number): Buffer => Buffer.from(`blob ${number}`);
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, at) => from + at);
@@ -43,6 +44,55 @@ test.for([1, 3])("%i of 3 files that vanish while the node is down are fetched a
   await cluster.world.runFor(10_000);
 
   expect(blobs.map((blob) => cluster.holders(blob))).toEqual(blobs.map(() => ["eu-1", "us-1"]));
+});
+
+test("all vanished files stop counting before the first loss is written", async () => {
+  const node = await StoredNode.started({ pauseMs: () => 1 });
+  const { world, disk } = node;
+  const digests = range(0, 20).map((number) => digestOf(blobOf(number)));
+  for (const number of range(0, 20)) await world.run(store(node, number));
+  await world.run(node.blobs.close());
+  for (const digest of digests) await world.run(disk.remove(digest));
+  await world.run(node.restart());
+  const { blobs } = node;
+  const found = new Promise((resolve) => {
+    blobs.onProblem(resolve);
+  });
+  const comparing = blobs.compare();
+
+  expect(await world.run(found.then(() => blobs.lost.size))).toBe(digests.length);
+
+  await world.run(Promise.all([store(node, 0), blobs.forgetLost(digestOf(blobOf(1)))]));
+  expect(await world.run(blobs.readableSize(digestOf(blobOf(1))))).toBeUndefined();
+  await world.run(comparing);
+  expect(blobs.lost).toEqual(new Set(digests.slice(2)));
+});
+
+test.for([0, 1])("no count is fresh while a member lists its files, of which %i vanished", async (vanished) => {
+  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  const swept = (): number => us.telemetry.read("meridian_feed_manifests_total", { worker: "census", source: "sweep" });
+  await cluster.apply({ replication: [LAZY] });
+  await eu.push("app", blobOf(0));
+  await cluster.world.runFor(20_000);
+  const sweptBefore = swept();
+  await eu.stop();
+  if (vanished > 0) await eu.disk.remove(digestOf(blobOf(0)));
+  const files = await Array.fromAsync(eu.disk.blobs());
+  vi.spyOn(eu.disk, "blobs").mockImplementationOnce(async function* slowly() {
+    await cluster.world.delay(20_000);
+    yield* files;
+  });
+
+  await eu.start();
+  await cluster.world.runFor(5_000);
+
+  for (const member of [eu, us]) {
+    const answer = await member.run(async ({ copies }) => await copies.census.overview(SIGNAL));
+    expect(answer?.isStale).not.toBe(false);
+  }
+  expect((await censusAt(us)).tally.counts.unavailable).toBe(vanished);
+  expect(swept() - sweptBefore).toBe(vanished);
 });
 
 test("only the start right after a clean stop leaves the comparison for later", async () => {

@@ -19,6 +19,10 @@ function numbered(number: number): Buffer {
   return manifestOf([LAYER], String(number).padStart(6, "0"));
 }
 
+function stating(size: number): Buffer {
+  return Buffer.from(numbered(0).toString().replace('"size":1000', `"size":${size}`));
+}
+
 function rule(match: string, bytes = 1e9): Rules[number] {
   return { match, size: `${bytes}B` };
 }
@@ -164,7 +168,7 @@ test("a damaged row makes the node count again", async () => {
 test("a blob whose size a manifest understates counts in full once it has arrived", async () => {
   const cluster = await BlobCluster.start(["eu-1", "us-1"]);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
-  const manifest = Buffer.from(numbered(0).toString().replace('"size":1000', '"size":1'));
+  const manifest = stating(1);
   await cluster.apply({ quotas: [rule("app")], replication: [{ match: "**", minRegions: 1 }] });
   await eu.upload("app", LAYER);
   await eu.putManifest("app", manifest);
@@ -175,6 +179,57 @@ test("a blob whose size a manifest understates counts in full once it has arrive
   await cluster.world.runFor(1_000);
 
   expect(await usage(us, [rule("app")])).toEqual([manifest.length + LAYER.length]);
+});
+
+test.for([
+  ["upload", 0],
+  ["upload", 1_000],
+  ["mount", 0],
+  ["mount", 1_000],
+] as const)("a blob that a sparse manifest understates counts in full after its %s and %i ms", async ([how, ms]) => {
+  const cluster = await BlobCluster.start(["eu-1"], { config: { allowSparse: true } });
+  const member = cluster.at("eu-1");
+  await apply(member, [rule("app")]);
+  await member.putManifest("app", stating(1));
+  if (how === "mount") await member.upload("other", LAYER);
+  await cluster.world.runFor(1_000);
+  expect(await usage(member, [rule("app")])).toEqual([stating(1).length + 1]);
+  // The worker pauses after this change, so that a request can come first.
+  await member.upload("other", Buffer.from("unrelated"));
+  await cluster.world.runFor(10);
+
+  await (how === "mount" ? member.mount("app", "other", LAYER) : member.upload("app", LAYER));
+  await cluster.world.runFor(ms);
+
+  expect(await usage(member, [rule("app")])).toEqual([stating(1).length + LAYER.length]);
+});
+
+test.for([1, 90_000])("a misstated size of %i goes with its manifest, also where the blob is not", async (size) => {
+  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  await cluster.apply({ quotas: [rule("app")], replication: [{ match: "**", minRegions: 1 }] });
+  await eu.upload("app", LAYER);
+  for (const manifest of [stating(size), numbered(0)]) {
+    await eu.putManifest("app", manifest);
+    await cluster.world.runFor(1_000);
+  }
+
+  await eu.deleteManifest("app", digestOf(stating(size)));
+  await cluster.world.runFor(1_000);
+
+  expect(await usage(us, [rule("app")])).toEqual([MANIFEST_BYTES + LAYER.length]);
+});
+
+test("the first rule sweeps only its own repositories", async () => {
+  const { world, member } = await alone();
+  await fill(member, "app", 2);
+  await fill(member, "other", 5);
+  await world.runFor(SETTLED_MS);
+
+  await apply(member, [rule("app")]);
+  await world.runFor(SETTLED_MS);
+
+  expect(member.telemetry.read("meridian_feed_manifests_total", { worker: "quotas", source: "sweep" })).toBe(2);
 });
 
 test("a restart, a push, a comment, another size and another rule read no more with ten times the images", async () => {

@@ -7,6 +7,7 @@ export interface PlacementReport {
   'blobLosses'?: (number | string | Long);
   'pauseReason'?: (string);
   'resumedVersion'?: (string);
+  'isComparing'?: (boolean);
 }
 
 export interface PlacementReport__Output {
@@ -14,4 +15,5 @@ export interface PlacementReport__Output {
   'blobLosses': (string);
   'pauseReason': (string);
   'resumedVersion': (string);
+  'isComparing': (boolean);
 }
