@@ -42,9 +42,13 @@ export function evictionsBeyond(evictions: Evictions, known: readonly Evictions[
     .map(([subject, count]) => ({ action: count % 2 === 1 ? "member.evict" : "member.admit", subject }));
 }
 
-/** Whether an audit entry says the same in the administrator's terms. */
+/** Whether an audit entry says the same in the administrator's terms, unless it has expired. */
 export function isAudited({ action }: AcceptedChange): boolean {
   return AUDITED.has(action);
+}
+
+export function isExpiredAuditEntry({ action }: AcceptedChange): boolean {
+  return action === `${AUDIT_LOG.name}.delete`;
 }
 
 function changesOf(bytes: Uint8Array, known: VersionVector): readonly AcceptedChange[] {

@@ -10,7 +10,7 @@ import { encodeVersionVector } from "../../../shared/crdt/version-vector.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { AuditLog } from "../accounts/audit-log.ts";
 import { within } from "../runtime/deadline.ts";
-import { isAudited } from "./accepted-changes.ts";
+import { isAudited, isExpiredAuditEntry } from "./accepted-changes.ts";
 import { changesBeyond, isOlder, opsOf, type Sides } from "./inspector.ts";
 import type { Inspection, JoinDomain, JoinDomainDeps } from "./join-domain.ts";
 
@@ -76,13 +76,21 @@ export class Admission {
       }
       const byAction = new Map<string, AcceptedChange[]>();
       let count = 0;
+      let audited = 0;
+      let hasExpiredEntries = false;
       for await (const change of changesBeyond(theirs, own)) {
-        if (isAudited(change)) continue;
+        if (isExpiredAuditEntry(change)) {
+          hasExpiredEntries = true;
+          continue;
+        }
+        if (isAudited(change)) audited += 1;
         count += 1;
         const listed = byAction.getOrInsert(change.action, []);
         if (listed.length < LISTED_MAX) listed.push(change);
       }
-      return { node, count, changes: [...byAction.values()].flat() };
+      const changes = [...byAction.values()].flat();
+      if (hasExpiredEntries) return { node, count, changes };
+      return { node, count: count - audited, changes: changes.filter((change) => !isAudited(change)) };
     });
   }
 

@@ -2,7 +2,8 @@
  * A worker that passes over one table now and then, and removes what has reached an age.
  *
  * A wall clock that jumps ahead would make everything look old. So the time that counts here starts at the last stored
- * change, and follows the wall clock only a little faster than the node runs, which also makes up for downtime.
+ * change, and follows the wall clock only a little faster than the node runs. It catches up with a reading of the wall
+ * clock once the node has run for the age since, because all that was there at the reading has the age by then.
  */
 import { CLOCK_EARLIEST_MS } from "../../../shared/limits.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -17,6 +18,7 @@ const CLOCK_RATE_MAX = 9 / 8;
 const PASSES_PER_AGE = 8;
 const PERIOD_MS_MAX = 24 * 60 * 60 * 1000;
 const BARRIER_TIMEOUT_MS = 10_000;
+const BARRIER_RETRY_MS = 30_000;
 /** Time to find the other members. */
 const START_DELAY_MS = 10_000;
 
@@ -38,6 +40,7 @@ export class Expiry {
   readonly #table: Table;
   #pass: ExpiryPass;
   #isStored: boolean;
+  #membersBehind = 0;
 
   private constructor(deps: ExpiryDeps, table: Table, pass: ExpiryPass, isStored: boolean) {
     this.#deps = deps;
@@ -48,16 +51,19 @@ export class Expiry {
 
   /** Must precede the writes of this process, whose clock may be wrong. */
   static async add(deps: ExpiryDeps, table: Table): Promise<void> {
-    const { metadata, blobs, clock, timers, workers } = deps;
+    const { metadata, timers, workers } = deps;
     const stored = await readPass(metadata.reader.view, table.name);
-    const reachedMs = (await lastChangeMs(metadata.reader.view)) ?? Math.max(CLOCK_EARLIEST_MS, clock.wallMs());
-    const first = { runningMs: blobs.pins.nowMs(), reachedMs, next: undefined };
+    const seen = readClocks(deps);
+    const reachedMs = (await lastChangeMs(metadata.reader.view)) ?? seen.wallMs;
+    const first = { runningMs: seen.runningMs, reachedMs, seen, next: undefined };
     const expiry = new Expiry(deps, table, stored ?? first, stored !== undefined);
     workers.add({
       name: table.name,
       startDelayMs: START_DELAY_MS,
       work: async (signal) => await expiry.#work(signal),
-      waitForWork: async (signal) => await pause(timers, expiry.#dueInMs(), signal),
+      waitForWork: async (signal) =>
+        await pause(timers, expiry.#membersBehind > 0 ? BARRIER_RETRY_MS : expiry.#dueInMs(), signal),
+      backlog: () => expiry.#membersBehind,
     });
   }
 
@@ -74,6 +80,7 @@ export class Expiry {
     if (this.#pass.next === undefined && this.#dueInMs() > 0) return "idle";
     metadata.writeGate.expectNone();
     const pass = this.#pass.next === undefined ? await this.#begin(signal) : this.#pass;
+    if (pass === undefined) return "idle";
 
     const beforeMs = Math.min(pass.reachedMs, clock.wallMs()) - ageMs;
     // A new node has only its own clock to go by, and must not erase what it has just been sent.
@@ -87,14 +94,24 @@ export class Expiry {
     return next === undefined ? "idle" : "busy";
   }
 
-  /** @throws while a member may still send an old move, which would land in a history that lacks the later ones. */
-  async #begin(signal: AbortSignal): Promise<ExpiryPass> {
-    const { blobs, clock } = this.#deps;
-    const behind = await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal);
-    if (behind.length > 0) throw new Error(`waiting to catch up with ${behind.join(", ")}`);
-    const last = this.#pass;
-    const runningMs = blobs.pins.nowMs();
-    const stepMs = Math.min(clock.wallMs() - last.reachedMs, (runningMs - last.runningMs) * CLOCK_RATE_MAX);
-    return { runningMs, reachedMs: Math.floor(last.reachedMs + Math.max(0, stepMs)), next: undefined };
+  /** Begins none while a member may still send an old move, which would land in a history that lacks the later ones. */
+  async #begin(signal: AbortSignal): Promise<ExpiryPass | undefined> {
+    this.#membersBehind = (await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal)).length;
+    return this.#membersBehind > 0 ? undefined : passAfter(this.#pass, readClocks(this.#deps), this.#table.ageMs);
   }
+}
+
+function readClocks({ blobs, clock }: ExpiryDeps): ExpiryPass["seen"] {
+  return { runningMs: blobs.pins.nowMs(), wallMs: Math.max(CLOCK_EARLIEST_MS, Math.floor(clock.wallMs())) };
+}
+
+function passAfter(last: ExpiryPass, now: ExpiryPass["seen"], ageMs: number): ExpiryPass {
+  const { runningMs, wallMs } = now;
+  const stepMs = Math.min(wallMs - last.reachedMs, (runningMs - last.runningMs) * CLOCK_RATE_MAX);
+  const reachedMs = Math.floor(last.reachedMs + Math.max(0, stepMs));
+  const seen = wallMs < last.seen.wallMs || runningMs < last.seen.runningMs ? now : last.seen;
+  const sinceSeenMs = runningMs - seen.runningMs;
+  if (sinceSeenMs < ageMs) return { runningMs, reachedMs, seen, next: undefined };
+  const believedMs = Math.min(wallMs, Math.max(reachedMs, seen.wallMs + sinceSeenMs));
+  return { runningMs, reachedMs: believedMs, seen: now, next: undefined };
 }

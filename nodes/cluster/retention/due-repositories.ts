@@ -78,6 +78,8 @@ export class DueRepositories {
     const changed = [...new Set(names.map(({ repo }) => repo))].filter((repo) => hasRetention(policy.current(), repo));
     if (changed.length === 0) return;
     await metadata.transact(metadata.self.node, async (transaction) => {
+      // Retention is what frees a full disk.
+      await transaction.useReserve();
       for (const repo of changed) {
         this.#listed.delete(repo);
         await enqueue(transaction, { repo, dueMs: 0 });

@@ -12,6 +12,8 @@ export type ExpiryPass = {
   readonly runningMs: number;
   /** A Unix time that had been reached by then, whatever the wall clock says now. */
   readonly reachedMs: number;
+  /** A reading of the wall clock that is not believed yet. */
+  readonly seen: { readonly runningMs: number; readonly wallMs: number };
   /** `undefined` when the pass has ended. */
   readonly next: keys.Key | undefined;
 };
@@ -21,11 +23,17 @@ export async function readPass(view: View, name: string): Promise<ExpiryPass | u
   if (row === undefined) return undefined;
   const reader = new ByteReader(row);
   const times = { runningMs: reader.readVarint(), reachedMs: reader.readVarint() };
-  return { ...times, next: reader.isAtEnd ? undefined : keys.keyOf(reader.readBytes()) };
+  const seen = { runningMs: reader.readVarint(), wallMs: reader.readVarint() };
+  return { ...times, seen, next: reader.isAtEnd ? undefined : keys.keyOf(reader.readBytes()) };
 }
 
-export function putPass(transaction: Transaction, name: string, { runningMs, reachedMs, next }: ExpiryPass): void {
+export function putPass(
+  transaction: Transaction,
+  name: string,
+  { runningMs, reachedMs, seen, next }: ExpiryPass,
+): void {
   const row = new ByteWriter().writeVarint(runningMs).writeVarint(reachedMs);
+  row.writeVarint(seen.runningMs).writeVarint(seen.wallMs);
   if (next !== undefined) row.writeBytes(keys.bytesOf(next));
   transaction.putLocal(keys.expiryRow(name), row.finish());
 }

@@ -315,7 +315,7 @@ export class MergeChange {
     const row = { register: after.register, visible, moves: after.moves };
     this.#indexTag(repo, tag, before, row);
     this.#rows.put(rowKey, encodeTagRow(row));
-    if (visible === undefined || before.visible === undefined) indexTag(this.#rows, { repo, tag }, row);
+    if (visible === undefined || before.visible === undefined) indexTag(this.#rows, { repo, tag }, row, before);
     const more = (visible === undefined ? 0 : 1) - (before.visible === undefined ? 0 : 1);
     if (more < 0) this.#rows.delete(keys.lastPullRow(repo, tag));
     if (more !== 0) this.#counters.add({ repo, manifests: 0, tags: more });

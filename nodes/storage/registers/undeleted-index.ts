@@ -6,7 +6,7 @@
  * can be missing unless the whole row is, which the repository's counters show.
  */
 import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
-import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { hasDot, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -44,6 +44,20 @@ export function removedTagsIn(indexRow: Uint8Array): readonly Tag[] | undefined 
   return text === UNKNOWN_TAGS ? undefined : text.split(" ").filter(isTag);
 }
 
+/** Reads what `indexTag` usually needs when these tags are removed, so that no merge has to be repeated for it. */
+export async function fetchForRemovals(rows: Overlay, tags: readonly TagName[]): Promise<void> {
+  const wanted: keys.Key[] = [];
+  for (const { repo, tag } of tags) {
+    const key = { kind: "tag", repo, tag } as const;
+    const { versions } = registerIn(key, await rows.get(keys.registerRow(key)));
+    wanted.push(keys.lastDeleteRow(repo));
+    for (const digest of versions.flatMap((version) => targetOf(version) ?? [])) {
+      wanted.push(keys.registerRow({ kind: "manifest", repo, digest }), keys.undeletedManifestRow(repo, digest));
+    }
+  }
+  await rows.fetch(wanted);
+}
+
 /** Inside `Overlay.decide`, like all that follows. */
 export function indexLink(rows: Overlay, repo: RepositoryName, digest: Digest, isFirst: boolean): void {
   rows.put(keys.undeletedManifestRow(repo, digest), isFirst ? NO_BYTES : keys.bytesOf(UNKNOWN_TAGS));
@@ -54,14 +68,14 @@ export function indexUnlink(rows: Overlay, repo: RepositoryName, digest: Digest,
   noteDelete(rows, repo, at);
 }
 
-/** Follows the writes to the tag's history. */
-export function indexTag(rows: Overlay, { repo, tag }: TagName, { register, visible, moves }: TagRow): void {
+/** Follows the writes to the tag's history. `before` saves reading it, if the tag had never moved. */
+export function indexTag(rows: Overlay, { repo, tag }: TagName, row: TagRow, before?: TagRow): void {
+  const { register, visible, moves } = row;
   const key = keys.undeletedTagRow(repo, tag);
   if (visible !== undefined) return rows.put(key, NO_BYTES);
   if (register.versions.some((version) => targetOf(version) !== undefined)) return rows.put(key, NOT_SHOWN);
 
-  const history = moves === 0 ? [] : rows.in(keys.movesOf(repo, tag));
-  const targets = [...new Set(history.flatMap(({ value }) => decodeMove(value).to ?? []))];
+  const targets = [...new Set(formerTargets(rows, { repo, tag }, row, before))];
   const links = targets.map((digest) => keys.registerRow({ kind: "manifest", repo, digest }));
   const entries = targets.map((digest) => keys.undeletedManifestRow(repo, digest));
   rows.expect([...links, ...entries, keys.lastDeleteRow(repo)]);
@@ -81,6 +95,19 @@ export function indexRegister(rows: Overlay, rowKey: keys.Key): void {
   const winner = winnerOf(registerIn(key, row));
   if (winner?.value.kind === "manifest") indexLink(rows, key.repo, key.digest, true);
   else noteDelete(rows, key.repo, winner?.hlc);
+}
+
+function formerTargets(rows: Overlay, { repo, tag }: TagName, removed: TagRow, before?: TagRow): readonly Digest[] {
+  if (removed.moves === 0) return [];
+  if (before?.moves === 0) {
+    const { versions } = before.register;
+    const removals = removed.register.versions.filter(({ dot }) => !hasDot(before.register, dot));
+    // Any further move is a write that was replaced before it arrived, which neither register has.
+    if (removed.moves === versions.length + removals.length) {
+      return versions.flatMap((version) => targetOf(version) ?? []);
+    }
+  }
+  return rows.in(keys.movesOf(repo, tag)).flatMap(({ value }) => decodeMove(value).to ?? []);
 }
 
 function noteRemovedTag(rows: Overlay, entry: keys.Key, tag: Tag): void {

@@ -18,6 +18,7 @@ import { EventWriter } from "../events/event-rows.ts";
 import { eventsOf } from "../events/register-events.ts";
 import { recordSkippedOps } from "../registers/former-tags.ts";
 import { type KeyedChange, keyed, MergeChange, rowsReadFor } from "../registers/merge-change.ts";
+import { fetchForRemovals } from "../registers/undeleted-index.ts";
 import type { Overlay } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeHlc, encodeHlc } from "../schema/rows.ts";
@@ -321,7 +322,11 @@ export class MergeRemote {
       for (const one of readable) await this.#applyAlone(one);
       return;
     }
+    const removed = changes.flatMap(({ change: { key, register } }) =>
+      key.kind === "tag" && register.versions.some(({ value }) => value.kind === "removed") ? [key] : [],
+    );
     try {
+      if (removed.length > 0) await fetchForRemovals(this.#deps.rows, removed);
       await this.#applyAll(changes);
     } catch (cause) {
       throw unappliedReason(cause) === undefined ? cause : new ApplyError(cause);

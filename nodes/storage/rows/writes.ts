@@ -4,7 +4,7 @@
  * its own, and keeps it until the next full collection, which is costly for every row. So the writes are lists,
  * one for each letter of the key space, and a list gets its index when somebody first reads from it.
  */
-import { groupOf, type Key, type KeySpan } from "../schema/keys.ts";
+import { type Key, type KeySpan, writeGroupOf } from "../schema/keys.ts";
 
 export type Write = {
   readonly key: Key;
@@ -74,7 +74,7 @@ class Section {
   /** For each write that is in the index so far, the one that it has replaced there. */
   readonly #replaced: (Write | undefined)[] = [];
   #index: Map<Key, Write> | undefined;
-  /** The indexed keys by `groupOf`, from the first scan on: a scan of one repository skips the others. */
+  /** The indexed keys by `writeGroupOf`, from the first scan on: a scan of one repository skips the others. */
   #groups: Map<string | undefined, Set<Key>> | undefined;
 
   get isEmpty(): boolean {
@@ -87,8 +87,8 @@ class Section {
 
   in({ from, to }: KeySpan): readonly Write[] {
     const index = this.#indexed();
-    const group = groupOf(from);
-    const keys = group !== undefined && groupOf(to) === group ? this.#keysOf(group) : index.keys();
+    const group = writeGroupOf(from);
+    const keys = group !== undefined && writeGroupOf(to) === group ? this.#keysOf(group) : index.keys();
     // The key of a write that was taken back may still be in its group.
     return [...keys].flatMap((key) => (from <= key && key < to ? (index.get(key) ?? []) : []));
   }
@@ -130,6 +130,6 @@ class Section {
   }
 
   #group(key: Key): void {
-    this.#groups?.getOrInsertComputed(groupOf(key), () => new Set()).add(key);
+    this.#groups?.getOrInsertComputed(writeGroupOf(key), () => new Set()).add(key);
   }
 }

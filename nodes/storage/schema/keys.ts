@@ -724,8 +724,17 @@ const UNGROUPED = ["o", "q", "V", "#", "$", "?", "@"];
 /** Returns the letter and the first part of a key. */
 export function groupOf(name: Key): string | undefined {
   if (UNGROUPED.includes(name.charAt(0))) return undefined;
+  return throughPartAt(name, 0);
+}
+
+/** Like `groupOf`, but each history is a group: one transaction may write and scan thousands in a repository. */
+export function writeGroupOf(name: Key): string | undefined {
+  return name.startsWith("c") ? throughPartAt(name, name.indexOf("\0") + 1) : groupOf(name);
+}
+
+function throughPartAt(name: Key, start: number): string | undefined {
   // A span over a whole group ends in a 1 where its keys have the zero.
-  const zero = name.indexOf("\0");
+  const zero = name.indexOf("\0", start);
   if (zero >= 0) return name.slice(0, zero);
   return name.endsWith("\u0001") ? name.slice(0, -1) : undefined;
 }

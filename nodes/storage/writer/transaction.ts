@@ -15,7 +15,7 @@ import { eventsOf } from "../events/register-events.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
 import type { MergeChange } from "../registers/merge-change.ts";
 import { isDelete, isPartKey, noteOwnDelete } from "../registers/pending-deletes.ts";
-import { indexRegister } from "../registers/undeleted-index.ts";
+import { fetchForRemovals, indexRegister } from "../registers/undeleted-index.ts";
 import type { OpLog } from "../replication/op-log.ts";
 import type { Overlay } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
@@ -92,6 +92,7 @@ export class Transaction extends MetadataReader {
   async set(key: RegisterKey, value: RegisterValue, content?: Uint8Array, isRenewed = false): Promise<void> {
     const { rows, rate, writeGate } = this.#deps;
     if (value.kind === "removed" && !this.#hasWritten) await writeGate.makeRoom();
+    if (value.kind === "removed" && key.kind === "tag") await fetchForRemovals(rows, [key]);
     const { dot, isNew } = await rows.decide(() => this.#write(key, value, content, isRenewed));
     this.#dots.push(dot);
     if (!isNew) return;

@@ -2,13 +2,24 @@ import { expect, test, vi } from "vitest";
 import { Inspector } from "../../../nodes/cluster/admission/inspector.ts";
 import { Principal } from "../../../nodes/http/auth/principal.ts";
 import { bytesOf, registerRow, TRUST_DOMAIN } from "../../../nodes/storage/schema/keys.ts";
+import { ACCOUNTS, GRANTS } from "../../../shared/auth/account.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import { DOMAIN_NAME, DOMAINS } from "../../../shared/auth/trust-domain.ts";
 import { documentKey } from "../../../shared/crdt/document.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
-import { AUTH, accountsOf, credentialsOf, hashesOf, phaseOf, reposOf, setPassword } from "./secure-cluster.ts";
+import {
+  AUTH,
+  accountsOf,
+  addAlice,
+  change,
+  credentialsOf,
+  hashesOf,
+  phaseOf,
+  reposOf,
+  setPassword,
+} from "./secure-cluster.ts";
 
 const ALONE = { config: { ...AUTH, join: [] } };
 const joining = (...names: string[]) => ({ config: { join: names.map((name) => `${name}.test:7000`) } });
@@ -79,6 +90,23 @@ test("what an open node accepted stays out, across restarts, until it is admitte
       [],
     ]);
   }
+});
+
+test("the review lists accounts and grants whose audit entries have expired", async () => {
+  const { cluster, eu, startApart } = await start();
+  const config = { ...AUTH, history: { auditLog: "20s" } };
+  const { node, meet } = await startApart("sa-1", { config: { ...config, join: [] }, tunables: { opLogOpsMax: 5 } });
+  await addAlice(node, "hash");
+  await change(node, "grant");
+  await cluster.world.runFor(30_000);
+  for (let number = 0; number < 300; number += 1) await push(node, `trims-the-log-${number}`);
+  await node.stop();
+  await node.start({ config });
+
+  await meet();
+
+  const actions = new Set((await review(eu, node)).map(({ action }) => action));
+  expect(actions).toEqual(new Set([`${ACCOUNTS.name}.set`, `${GRANTS.name}.set`, "manifest.push"]));
 });
 
 test("a third new node does not carry it in, and admitting that node covers nothing later", async () => {

@@ -1,10 +1,11 @@
 /** What deleted images leave behind, who reads it, and how it expires. */
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { Images } from "../../../nodes/storage/images/images.ts";
 import { Overlay, StoredView } from "../../../nodes/storage/rows/view.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { encodeNumber } from "../../../nodes/storage/schema/rows.ts";
 import { parseNodeConfig } from "../../../shared/config/config.ts";
+import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
@@ -164,6 +165,36 @@ describe("tombstones", () => {
   });
 });
 
+test("removing a tag that never moved scans no history and repeats no merge for the index, on any node", async () => {
+  const { pass, eu } = await start({}, ["eu-1", "us-1"]);
+  await eu.push(app, "v1");
+  await pass(5_000);
+  using scans = vi.spyOn(Overlay.prototype, "in");
+  using reads = vi.spyOn(Overlay.prototype, "expect");
+
+  await eu.remove("v1");
+  await pass(5_000);
+
+  expect(scans).not.toHaveBeenCalledWith(keys.movesOf(repo, parseTag("v1")));
+  expect(new Set(reads.mock.results.map(({ type }) => type))).toEqual(new Set(["return"]));
+});
+
+test("background retention learns of a push although the disk is full right after it", async () => {
+  const { cluster, member, pass, eu } = await start();
+  await cluster.apply({ retention: [{ match, keepLast: 1 }] });
+  await eu.push(app, "v1");
+  await pass(310_000);
+  await member.upload("other", Buffer.from("makes the feed pause for a batch"));
+  await pass(50);
+  await eu.push(other, "v2");
+  const full = vi.spyOn(member.rowsRead.kv, "commit").mockRejectedValue(new DiskFullError("no space left"));
+  member.node.writes.writeGate.makeRoom = async () => full.mockRestore();
+
+  await pass(310_000);
+
+  expect(await eu.tags()).toEqual(["v2"]);
+});
+
 describe("the history of a deleted tag", () => {
   test("shrinks to the removal at its age, on that node alone, and begins again with a push", async () => {
     const { cluster, member, pass, eu } = await start({ gc }, ["eu-1", "us-1"]);
@@ -230,6 +261,8 @@ describe("the history of a deleted tag", () => {
 
     await pass(2 * EXPIRED_MS);
     expect(await eu.history("stable")).toEqual(WHOLE);
+    const worker = member.node.workers.status().find(({ name }) => name === "history-expiry");
+    expect(worker).toMatchObject({ backlog: 1, failures: 0 });
     heal();
     await pass(2 * EXPIRED_MS);
     expect(await eu.history("stable")).toEqual(REMOVAL);
@@ -247,6 +280,34 @@ describe("the history of a deleted tag", () => {
     await pass(14_000);
 
     expect(await eu.history("stable")).toEqual(WHOLE);
+  });
+
+  test("expires at its age in a registry that was quiet before the age was set", async () => {
+    const { member, pass, eu } = await start();
+    await eu.push(app, "v1");
+    await member.stop();
+    member.clock.shift(YEAR_MS);
+    await member.start({ config: { history } });
+    await tagBriefly(eu, "stable");
+
+    await pass(EXPIRED_MS);
+
+    expect(await eu.history("stable")).toEqual(REMOVAL);
+  });
+
+  test("expires within two ages after the clock was put forward, even across restarts", async () => {
+    const { member, pass, eu } = await start({ history });
+    await pass(11_000);
+    member.clock.shift(YEAR_MS);
+    await eu.push(app, "v1");
+    await tagBriefly(eu, "stable");
+
+    for (let run = 0; run < 4; run += 1) {
+      await restartWith(member, () => {});
+      await pass(11_000);
+    }
+
+    expect(await eu.history("stable")).toEqual(REMOVAL);
   });
 
   test("is not read again because of a restart", async () => {
