@@ -175,8 +175,9 @@ export class CountImages {
       for await (const finding of survey.run([page], workers.signal)) {
         const missing = isEnforced ? finding.missing : [];
         tally.add({ ...finding, missing });
-        if (finding.state !== "replicated" || missing.length > 0 || finding.hasBarredHolder)
+        if (finding.state !== "replicated" || missing.length > 0 || finding.hasBarredHolder) {
           unsettled.push(finding.image);
+        }
       }
       return unsettled;
     };

@@ -13,6 +13,8 @@ import { STORE_RETRY_MS, WebhookDelivery } from "./webhook-delivery.ts";
 
 const REGION_CHECK_PERIOD_MS = 1_000;
 const EXPIRY_PERIOD_MS = 10 * 60_000;
+/** Mostly nothing has expired, which the oldest few events show. */
+const FIRST_PAGE_EVENTS = 16;
 
 type EventsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "sendWebhook"> &
   Pick<RegionWatchDeps, "directory" | "membership"> & { readonly metadata: Metadata; readonly workers: Workers };
@@ -58,7 +60,8 @@ export class Events {
     const { metadata, clock } = this.#deps;
     const limitMs = clock.wallMs() - EVENT_RETENTION_MS;
     for (let position = 0; !signal.aborted; ) {
-      const expired = (await this.store.after(position)).filter(({ recordedMs }) => recordedMs < limitMs);
+      const page = await this.store.after(position, position === 0 ? FIRST_PAGE_EVENTS : undefined);
+      const expired = page.filter(({ recordedMs }) => recordedMs < limitMs);
       const last = expired.at(-1);
       if (last === undefined) return;
       await metadata.transact(metadata.self.node, async ({ events }) => {

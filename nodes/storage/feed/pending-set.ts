@@ -102,7 +102,7 @@ export class PendingSet {
 
   async #countRows(): Promise<number> {
     let count = 0;
-    for await (const _key of this.#storedKeys(keys.pendingImages(this.#subscriber))) count += 1;
+    for await (const _ of this.#storedKeys(keys.pendingImages(this.#subscriber))) count += 1;
     return count;
   }
 

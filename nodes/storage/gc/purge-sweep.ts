@@ -48,8 +48,9 @@ export class PurgeSweep {
   async removeBlobs(): Promise<void> {
     const { blobs, tableScan, onRemoved } = this.#deps;
     const links = new Map((await this.#unreferenced()).map((digest): [Digest, keys.Key[]] => [digest, []]));
-    for await (const { repo, digest } of uploadLinks(tableScan))
+    for await (const { repo, digest } of uploadLinks(tableScan)) {
       links.get(digest)?.push(keys.blobLinkRow(repo, digest));
+    }
 
     await forEachConcurrently([...links], REMOVALS_AT_ONCE, async ([digest, linkRows]) => {
       let bytes: number | undefined;
