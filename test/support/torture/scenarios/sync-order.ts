@@ -27,7 +27,7 @@ const FLUSH = /, 22$/;
 /** The key of a durable blob, as it stands in the journal. */
 const MENTION = /bsha(?<bits>\d+):(?<hex>[0-9a-f]+)/g;
 /** Rows that a node writes unasked: events, its clocks and state, the use of blobs, background work. See `schema/keys.ts`. */
-const OWN_ROW = /^[AVWEIKLNQGZO#?@$&*]/;
+const OWN_ROW = /^[AVWEIKLNQGZOjs#?@$&*]/;
 const BACKUP = /\.backup$/;
 const SUCCESS = /"HTTP\/1\.1 2\d\d/;
 /** Unlike the answers about an upload, that to a delete names no location. */
