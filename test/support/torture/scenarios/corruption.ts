@@ -9,6 +9,7 @@ import { cp, mkdir, readdir, readFile, rm } from "node:fs/promises";
 import { basename, join, relative } from "node:path";
 
 import { Prng } from "../../../../cluster-sim/prng.ts";
+import { LevelStore } from "../../../../nodes/platform/level/level-store.ts";
 import { eventually } from "../../eventually.ts";
 import { digestOf, noise } from "../../fixtures/oci-fixtures.ts";
 import { DAMAGES, damageFile } from "../harness/damage.ts";
@@ -100,7 +101,8 @@ class Corruption {
     const { seed, metadataInjections, blobInjections } = this.#options;
     await this.#prepare();
     const files = await filesBelow(this.#prepared);
-    const metadata = files.filter((file) => METADATA.test(file));
+    const obsolete = await this.#obsoleteTables();
+    const metadata = files.filter((file) => METADATA.test(file) && !obsolete.includes(basename(file)));
     for (let done = 0; done < metadataInjections; done += 1) await this.#injectMetadata(metadata, done);
     const blobs = files.filter((file) =>
       this.#registersOf(file).some((name) => this.#oracle.certain(name) === PRESENT),
@@ -124,6 +126,19 @@ class Corruption {
       if (faults.length > 0) throw new Error(`the undamaged node is at fault: ${JSON.stringify(faults)}`);
       await store.kill();
     }
+  }
+
+  /**
+   * A killed node may leave tables that a compaction has replaced or half written. Their damage is no loss, and goes
+   * unreported. LevelDB logs their removal when it opens a copy, before it compacts any others.
+   */
+  async #obsoleteTables(): Promise<readonly string[]> {
+    const folder = await this.#copy();
+    const place = join(folder, "data", "meta");
+    await (await LevelStore.open(place)).close();
+    const [opening = ""] = (await readFile(join(place, "LOG"), "utf8")).split("Compacting");
+    await rm(folder, { recursive: true });
+    return [...opening.matchAll(/Delete type=2 #(\d+)/g)].map(([, number = ""]) => `${number.padStart(6, "0")}.ldb`);
   }
 
   /** Pushes blobs that are too large for any cache, so that every read of them comes from the disk. */
