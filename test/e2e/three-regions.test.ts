@@ -178,18 +178,20 @@ describe("SIGKILL", () => {
 
   test("in the middle of a fetch leaves no partial blob, and the next pull succeeds", async () => {
     const layer = randomBytes(64 * MIB);
+    // Hashed once: at every poll it would stall the lab's links, which run in this process.
+    const blob = sha256(layer);
     const digest = await eu.pushImage("shop/half", ["1"], [layer]);
     await eventually(async () => (await ap.digestOf("shop/half", "1")) === digest);
 
-    const broken = ap.pullBlob("shop/half", sha256(layer)).catch(() => undefined);
+    const broken = ap.pullBlob("shop/half", blob).catch(() => undefined);
     await eventually(async () => (await ap.metric("meridian_blob_fetches_in_progress", {})) > 0);
     await lab.node("ap").kill();
     await broken;
     await lab.node("ap").restart();
 
     await eventually(async () => (await ap.digestOf("shop/half", "1")) === digest);
-    await eventually(async () => (await ap.refusalOfBlob("shop/half", sha256(layer))) === undefined);
-    expect((await ap.pullBlob("shop/half", sha256(layer))).isIntact).toBe(true);
+    await eventually(async () => (await ap.refusalOfBlob("shop/half", blob)) === undefined);
+    expect((await ap.pullBlob("shop/half", blob)).isIntact).toBe(true);
   });
 });
 
