@@ -136,15 +136,18 @@ export class QuotaTotals {
   async #handle({ source, names, changes }: FeedPage): Promise<void> {
     const quotas = this.#quotas();
     for (const [ledger, own] of Map.groupBy(names, ({ repo }) => firstMatch(quotas, repo)?.ledger)) {
-      if (ledger === undefined || (source === "sweep" && ledger.isBuilt)) continue;
+      if (ledger === undefined) continue;
+      if (source === "sweep" ? ledger.isBuilt : ledger.position >= this.position + changes.length) continue;
       for (const batch of batchesOf(own)) await ledger.queue.run(async () => await ledger.count(batch));
     }
     // A manifest that is sparse or from another node arrives before its blobs, and may have misstated their sizes.
     const arrived = linkedBlobs(quotas, changes);
-    for (const { digest } of changes.filter(({ kind }) => kind === "blob-stored")) {
-      for await (const repo of this.#deps.metadata.reader.repositoriesOfBlob(digest)) {
-        const ledger = firstMatch(quotas, repo)?.ledger;
-        if (ledger !== undefined) arrived.getOrInsert(ledger, []).push(digest);
+    const stored = changes.filter(({ kind }) => kind === "blob-stored").map(({ digest }) => digest);
+    for (const { ledger } of stored.length === 0 ? [] : quotas) {
+      for (const digest of await ledger.queue.run(async () => await ledger.confirmSizes(stored))) {
+        const repos = await Array.fromAsync(this.#deps.metadata.reader.repositoriesOfBlob(digest));
+        if (repos.some((repo) => firstMatch(quotas, repo)?.ledger === ledger))
+          arrived.getOrInsert(ledger, []).push(digest);
       }
     }
     for (const [ledger, digests] of arrived) await ledger.queue.run(async () => await ledger.measure(digests));

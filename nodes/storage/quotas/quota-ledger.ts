@@ -88,11 +88,30 @@ export class QuotaLedger {
 
   /** Corrects the sizes of blobs that were counted before their bytes were here. One of its repositories must have each. */
   async measure(digests: readonly Digest[]): Promise<void> {
-    for (const [digest, count] of await this.#countsOf(digests)) {
-      if (count.references.size === 0 || count.measured !== undefined) continue;
-      const row = await this.#store.get(keys.blobRow(digest));
-      if (row !== undefined) this.#replace(digest, count, { ...count, measured: decodeBlob(row).size });
+    for (const { digest, count, measured } of await this.#measurable(digests))
+      this.#replace(digest, count, { ...count, measured });
+  }
+
+  /** Like `measure` for the blobs whose stated size is right, whichever repository has them. Returns the others. */
+  async confirmSizes(digests: readonly Digest[]): Promise<readonly Digest[]> {
+    const misstated: Digest[] = [];
+    for (const { digest, count, measured } of await this.#measurable(digests)) {
+      if (measured === sizeOf(count)) this.#replace(digest, count, { ...count, measured });
+      else misstated.push(digest);
     }
+    return misstated;
+  }
+
+  async #measurable(
+    digests: readonly Digest[],
+  ): Promise<readonly { digest: Digest; count: Count; measured: number }[]> {
+    const counts = [...(await this.#countsOf(digests))];
+    const open = counts.filter(([, { references, measured }]) => references.size > 0 && measured === undefined);
+    const rows = open.length === 0 ? [] : await this.#store.getMany(open.map(([digest]) => keys.blobRow(digest)));
+    return open.flatMap(([digest, count], index) => {
+      const row = rows[index];
+      return row === undefined ? [] : [{ digest, count, measured: decodeBlob(row).size }];
+    });
   }
 
   #replace(digest: Digest, before: Count, now: Count): void {

@@ -5,7 +5,7 @@ import { manifestOf } from "../../support/simulated/blob-cluster.ts";
 import { type Address, Exchange, expectStatus, requestHead } from "./exchange.ts";
 
 export const REPOSITORIES = 100;
-const CLIENTS = 16;
+const CLIENTS = 64;
 const SHARED = Array.from({ length: 5 }, (_, index) => Buffer.alloc(1_000, `shared ${index} `));
 
 /** `to` is exclusive. The first `REPOSITORIES` images bring the shared blobs, and must be complete before any other. */

@@ -16,6 +16,7 @@ export const PLACEMENT_BUGS = [
     file: `${PLACEMENT}/copy-queue.ts`,
     correct: "const isDone = await this.#attempt(job);",
     wrong: "const isDone = (await this.#attempt(job)) || true;",
+    also: [{ file: `${PLACEMENT}/reconciler.ts`, correct: "pending.add(image);", wrong: "" }],
     seed: 12,
     scenario: "policies",
   },

@@ -1,0 +1,20 @@
+import { expect, test } from "vitest";
+import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { blob } from "../placement/placing.ts";
+
+/** Returns the references to blobs that are read when a layer of so many repositories is uploaded once more. */
+async function referencesRead(repositories: number, quotas: { match: string; size: string }[]) {
+  const cluster = await BlobCluster.start(["eu-1"], { tunables: { blobInlineBytesMax: 10_000 } });
+  const eu = cluster.at("eu-1");
+  await cluster.apply({ quotas });
+  for (let at = 0; at < repositories; at += 1) await eu.push(`app${at}`, blob("base"));
+  await cluster.world.runFor(10_000);
+  eu.rowsRead.take();
+  await eu.upload("new", blob("base"));
+  await cluster.world.runFor(10_000);
+  return eu.rowsRead.take().byLetter["r"] ?? 0;
+}
+
+test("a quota does not visit the repositories of a base layer that is uploaded again", async () => {
+  expect(await referencesRead(30, [{ match: "**", size: "1GiB" }])).toBe(await referencesRead(30, []));
+});
