@@ -21,6 +21,7 @@ const NODE_OPTIONS = [
   "--disable-warning=ExperimentalWarning",
   "--max-semi-space-size=8",
   "--initial-old-space-size=64",
+  "--heap-growing-percent=100",
 ];
 const POLL_MS = 25;
 const STARTED_WITHIN_MS = 30_000;

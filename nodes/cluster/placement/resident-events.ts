@@ -78,7 +78,8 @@ export class ResidentEvents {
   /** Returns the manifests that a stored blob may have completed, other than those of the page. */
   async #namersOfStored({ changes, names }: FeedPage): Promise<readonly ManifestName[]> {
     const namers: ManifestName[] = [];
-    for (const { digest } of changes.filter(({ kind }) => kind === "blob-stored")) {
+    const stored = changes.filter(({ kind }) => kind === "blob-stored").map(({ digest }) => digest);
+    for (const digest of new Set(stored)) {
       const before = namers.length;
       for await (const name of this.#deps.images.manifestsNaming(digest)) {
         if (namers.push(name) <= NAMERS_MAX) continue;
@@ -87,7 +88,8 @@ export class ResidentEvents {
         break;
       }
     }
-    return distinct(namers, new Set(names.map(formatManifestName)));
+    // A base layer that is uploaded again must not load all of its images.
+    return await this.#deps.images.unannounced(distinct(namers, new Set(names.map(formatManifestName))));
   }
 
   async #announce(images: readonly Image[], mayPassOn: boolean): Promise<void> {

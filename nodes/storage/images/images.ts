@@ -103,7 +103,7 @@ export class Images {
   }
 
   /** Leaves out the images for which this node has recorded `image.resident`. */
-  async unannounced(images: readonly Image[]): Promise<readonly Image[]> {
+  async unannounced<Named extends ManifestName>(images: readonly Named[]): Promise<readonly Named[]> {
     const rows = await this.#store.getMany(images.map(({ repo, digest }) => keys.announcedRow(repo, digest)));
     return images.filter((_, index) => rows[index] === undefined);
   }

@@ -2,8 +2,8 @@ import { expect, test } from "vitest";
 import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
 import { blob } from "../placement/placing.ts";
 
-/** Returns the references to blobs that are read when a layer of so many repositories is uploaded once more. */
-async function referencesRead(repositories: number, quotas: { match: string; size: string }[]) {
+/** Returns the rows, by their letter, that are read when a layer of so many repositories is uploaded once more. */
+async function rowsRead(repositories: number, quotas: { match: string; size: string }[]) {
   const cluster = await BlobCluster.start(["eu-1"], { tunables: { blobInlineBytesMax: 10_000 } });
   const eu = cluster.at("eu-1");
   await cluster.apply({ quotas });
@@ -12,9 +12,13 @@ async function referencesRead(repositories: number, quotas: { match: string; siz
   eu.rowsRead.take();
   await eu.upload("new", blob("base"));
   await cluster.world.runFor(10_000);
-  return eu.rowsRead.take().byLetter["r"] ?? 0;
+  return eu.rowsRead.take().byLetter;
 }
 
 test("a quota does not visit the repositories of a base layer that is uploaded again", async () => {
-  expect(await referencesRead(30, [{ match: "**", size: "1GiB" }])).toBe(await referencesRead(30, []));
+  expect((await rowsRead(30, [{ match: "**", size: "1GiB" }]))["r"]).toBe((await rowsRead(30, []))["r"]);
+});
+
+test("nor are its images loaded", async () => {
+  expect(await rowsRead(30, [])).not.toHaveProperty("M");
 });
