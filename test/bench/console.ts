@@ -28,7 +28,7 @@ export async function measureConsole(): Promise<readonly Judgement[]> {
   const { launchBrowser } = await import("../support/clients/browser.ts");
   return await withServerPool(async (pool) => {
     const data = join(pool.folder, "data");
-    await fillWithImages(data, REPOSITORIES, REPOSITORIES);
+    await fillWithImages(data, REPOSITORIES, { repositories: REPOSITORIES });
     const { address } = await pool.startNode("us-1", [], { cluster: "lab", region: "us", data });
     const origin = `http://${address.host}:${address.port}`;
     // Waits for the count of copies with which a node starts.

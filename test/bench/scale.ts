@@ -1,8 +1,10 @@
 /**
  * What everyday events cost as a registry grows: two regions with a retention rule and a quota, at a tenth of IMAGES and
  * at all of them. Times and CPU are those of the node that takes the pushes; memory is that of the larger node.
+ *
+ * The images are written straight into the stores, so the first start has all of them to read, as after an upgrade.
  */
-import { mkdtemp, rm } from "node:fs/promises";
+import { cp, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -11,8 +13,9 @@ import type { CopiesJson } from "../../shared/api/copies.ts";
 import { RegionClient } from "../support/clients/region-client.ts";
 import { applyPolicy } from "../support/fixtures/lazy-policy.ts";
 import { pause } from "./harness/contestants.ts";
+import { fillWithImages, REPOSITORIES } from "./harness/fill-with-images.ts";
 import { cpuSeconds, residentMiB } from "./harness/processes.ts";
-import { pushImages, REPOSITORIES } from "./harness/push-images.ts";
+import { fiveBlobs, pushImages } from "./harness/push-images.ts";
 import { atMost, type Judgement } from "./harness/results.ts";
 
 const IMAGES = Number(process.env["IMAGES"] ?? 100_000);
@@ -20,23 +23,20 @@ const POLICY = 'retention: [{ match: "**", keepLast: 100000 }]\nquotas: [{ match
 const MINUTE_MS = 60_000;
 const PUSHES_PER_MINUTE = 30;
 const AFTER_RESTART_MS = 20_000;
+const FLOOD_IMAGES = 2_000;
+/** Retention and the state audit begin within this time of a start. */
+const FIRST_PASSES_MS = 65_000;
+const IDLE = { periodMs: 5_000, cpuSecondsMax: 0.5 };
 const SETTLE_MS_MAX = 30 * MINUTE_MS;
 
 type Figure = { readonly name: string; readonly value: number; readonly target?: number };
 
 export async function measureScale(): Promise<readonly Judgement[]> {
   if (!(IMAGES >= 10 * REPOSITORIES)) throw new Error(`IMAGES: the scale cell needs at least ${10 * REPOSITORIES}`);
-  const dataDirectory = await mkdtemp(join(process.env["BENCH_FOLDER"] ?? tmpdir(), "meridian-scale-"));
-  await using cleanUp = new AsyncDisposableStack();
-  cleanUp.defer(async () => await rm(dataDirectory, { recursive: true, force: true }));
-  const lab = await startLab({ regions: ["us", "eu"], latencies: "none", dataDirectory });
-  cleanUp.defer(async () => await lab.stop());
-  const registry = new GrowingRegistry(lab);
-
   const table: Record<string, Record<string, number>> = {};
   const judgements: Judgement[] = [];
   for (const images of [Math.ceil(IMAGES / 10), IMAGES]) {
-    for await (const { name, value, target } of registry.measureAt(images)) {
+    for await (const { name, value, target } of measureAt(images)) {
       console.log(`${images} images: ${name}: ${value.toFixed(2)}`);
       table[name] = { ...table[name], [`${images} images`]: Number(value.toPrecision(3)) };
       if (target !== undefined && images === IMAGES) {
@@ -48,48 +48,76 @@ export async function measureScale(): Promise<readonly Judgement[]> {
   return judgements;
 }
 
-class GrowingRegistry {
+async function* measureAt(images: number): AsyncGenerator<Figure, void> {
+  const dataDirectory = await mkdtemp(join(process.env["BENCH_FOLDER"] ?? tmpdir(), "meridian-scale-"));
+  await using cleanUp = new AsyncDisposableStack();
+  cleanUp.defer(async () => await rm(dataDirectory, { recursive: true, force: true }));
+  await fillWithImages(join(dataDirectory, "us-1"), images, { blobsOf: fiveBlobs, ageMs: 120 * MINUTE_MS });
+  await cp(join(dataDirectory, "us-1"), join(dataDirectory, "eu-1"), { recursive: true });
+  const lab = await startLab({ regions: ["us", "eu"], latencies: "none", dataDirectory });
+  cleanUp.defer(async () => await lab.stop());
+  yield* new FilledRegistry(lab, images).measure();
+}
+
+class FilledRegistry {
   readonly #lab: Lab;
   readonly #node: LabNode;
-  #images = 0;
+  #images: number;
 
-  constructor(lab: Lab) {
+  constructor(lab: Lab, images: number) {
+    this.#images = images;
     this.#lab = lab;
     this.#node = lab.node("us");
   }
 
-  async *measureAt(images: number): AsyncGenerator<Figure, void> {
-    yield* this.#fill(images);
+  async *measure(): AsyncGenerator<Figure, void> {
+    await applyPolicy(this.#node.registry, POLICY);
+    yield { name: "first push under a new quota, s", value: await secondsOf(this.#push(1)), target: 1 };
+    yield* this.#timeAndMemory("first reading of all images", this.#untilIdle());
     await this.#node.stop();
     yield { name: "start until ready, s", value: await secondsOf(this.#node.restart()) };
     yield { name: "first push after a restart, s", value: await secondsOf(this.#push(1)), target: 1 };
     await pause(AFTER_RESTART_MS);
     yield { name: "CPU of that start and the 20 s after it, s", value: await this.#cpuSeconds() };
 
-    await applyPolicy(this.#node.registry, `${POLICY}# ${images} images`);
+    await applyPolicy(this.#node.registry, `${POLICY}# a comment`);
     yield { name: "first push after a comment in the policy, s", value: await secondsOf(this.#push(1)), target: 1 };
     yield { name: "CPU in a quiet minute, s", value: await this.#cpuOfMinute(0), target: 1 };
     yield { name: "CPU in a minute with 30 pushes, s", value: await this.#cpuOfMinute(PUSHES_PER_MINUTE) };
     yield { name: "status, s", value: await secondsOf(this.#ask("cluster")), target: 1 };
     yield { name: "policy plan, s", value: await secondsOf(this.#ask("policies/plan", { text: POLICY })) };
     yield { name: "gc plan, s", value: await secondsOf(this.#ask("gc/plan")) };
+    const flood = this.#push(FLOOD_IMAGES).then(async () => await this.#untilReplicated());
+    yield* this.#timeAndMemory(`pushing and replicating ${FLOOD_IMAGES} more`, flood);
   }
 
-  async *#fill(images: number): AsyncGenerator<Figure, void> {
-    await applyPolicy(this.#node.registry, POLICY);
-    if (this.#images === 0) await this.#push(REPOSITORIES);
-    const added = images - this.#images;
-    const filling = secondsOf(this.#push(added).then(async () => await this.#untilReplicated()));
+  async *#timeAndMemory(what: string, work: Promise<void>): AsyncGenerator<Figure, void> {
+    const seconds = secondsOf(work);
     const peaks = { VmRSS: 0, RssAnon: 0 };
-    while ((await Promise.race([filling, pause(250)])) === undefined) {
+    while ((await Promise.race([seconds, pause(250)])) === undefined) {
       for (const field of ["VmRSS", "RssAnon"] as const) {
         const sizes = this.#lab.nodes.map(async (node) => await residentMiB(node.pid() ?? 0, field));
         peaks[field] = Math.max(peaks[field], ...(await Promise.all(sizes)));
       }
     }
-    yield { name: "images pushed and replicated per second", value: added / (await filling) };
-    yield { name: "peak memory while filling, MiB", value: peaks.VmRSS, target: 400 };
-    yield { name: "the same without mapped files, MiB", value: peaks.RssAnon };
+    yield { name: `${what}, s`, value: await seconds };
+    yield { name: `${what}, peak MiB`, value: peaks.VmRSS, target: 400 };
+    yield { name: `${what}, peak MiB without mapped files`, value: peaks.RssAnon };
+  }
+
+  async #untilIdle(): Promise<void> {
+    const deadlineMs = performance.now() + SETTLE_MS_MAX;
+    await pause(FIRST_PASSES_MS);
+    for (let isIdle = false; !isIdle; ) {
+      if (performance.now() > deadlineMs) throw new Error("the nodes do not become idle");
+      const spent = this.#lab.nodes.map(async (node) => {
+        const before = await cpuSeconds(node.pid() ?? 0);
+        await pause(IDLE.periodMs);
+        return (await cpuSeconds(node.pid() ?? 0)) - before;
+      });
+      isIdle = Math.max(...(await Promise.all(spent))) < IDLE.cpuSecondsMax;
+    }
+    await this.#untilReplicated();
   }
 
   async #untilReplicated(): Promise<void> {

@@ -10,12 +10,29 @@ import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts"
 import { manifestOf } from "../../support/simulated/blob-cluster.ts";
 import { Recorded } from "../../support/simulated/pulling-node.ts";
 
-const REPOSITORIES = 100;
+export const REPOSITORIES = 100;
 
-/** Stores images for us-1, each with a blob of its own and one that its repository shares. Returns the size of all blobs. */
-export async function fillWithImages(folder: string, images: number, repositories = REPOSITORIES): Promise<number> {
+type Shape = {
+  readonly repositories?: number;
+  /** The first is the image's own, and the others are the same in its repository. */
+  readonly blobsOf?: (index: number, repo: string) => readonly Buffer[];
+  /** How long ago the images were pushed. */
+  readonly ageMs?: number;
+};
+
+function twoBlobs(index: number, repo: string): readonly Buffer[] {
+  return [Buffer.alloc(200, `config ${index} `), Buffer.alloc(2_000, `base of ${repo} `)];
+}
+
+/** Stores images for us-1. Returns the size of the blobs of all repositories. */
+export async function fillWithImages(
+  folder: string,
+  images: number,
+  { repositories = REPOSITORIES, blobsOf = twoBlobs, ageMs = 0 }: Shape = {},
+): Promise<number> {
+  const clock = { ...systemClock, wallMs: () => systemClock.wallMs() - ageMs };
   const { kv, close } = await openDataDirectory(folder, new Recorded());
-  const deps = { kv, clock: systemClock, random: systemRandom, telemetry: new Recorded() };
+  const deps = { kv, clock, random: systemRandom, telemetry: new Recorded() };
   const metadata = await Metadata.open(deps, {
     cluster: parseClusterId("lab"),
     node: parseNodeId("us-1"),
@@ -26,7 +43,7 @@ export async function fillWithImages(folder: string, images: number, repositorie
   let storedBytes = 0;
   await forEachConcurrently(Array.from({ length: images }).keys(), 256, async (index) => {
     const repo = parseRepositoryName(`bench/app${index % repositories}`);
-    const blobs = [Buffer.alloc(200, `config ${index} `), Buffer.alloc(2_000, `base of ${repo} `)];
+    const blobs = blobsOf(index, repo);
     const bytes = manifestOf(blobs);
     const digest = digestOf(bytes);
     await metadata.transact("bench", async (transaction) => {

@@ -1,14 +1,18 @@
-/** Pushes numbered images of five small layers. Four of them, and the configuration, are the same in all. */
+/** Numbered images of five small blobs, four of which all of them share. */
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { manifestOf } from "../../support/simulated/blob-cluster.ts";
 import { type Address, Exchange, expectStatus, requestHead } from "./exchange.ts";
+import { REPOSITORIES } from "./fill-with-images.ts";
 
-export const REPOSITORIES = 100;
 const CLIENTS = 64;
-const SHARED = Array.from({ length: 5 }, (_, index) => Buffer.alloc(1_000, `shared ${index} `));
+const SHARED = Array.from({ length: 4 }, (_, index) => Buffer.alloc(1_000, `shared ${index} `));
 
-/** `to` is exclusive. The first `REPOSITORIES` images bring the shared blobs, and must be complete before any other. */
+export function fiveBlobs(index: number): readonly [Buffer, ...Buffer[]] {
+  return [Buffer.alloc(1_000, `own ${index} `), ...SHARED];
+}
+
+/** `to` is exclusive. The repositories must have the shared blobs. */
 export async function pushImages(address: Address, from: number, to: number): Promise<void> {
   let next = from;
   const client = async (): Promise<void> => {
@@ -31,9 +35,7 @@ async function pushImage(exchange: Exchange, index: number): Promise<void> {
     const head = requestHead(method, `/v2/bench/app${index % REPOSITORIES}/${path}`, headers);
     expectStatus(await exchange.ask([head, body]), 201);
   };
-  const blobs = [...SHARED, Buffer.alloc(1_000, `layer ${index} `)];
-  for (const blob of index < REPOSITORIES ? blobs : blobs.slice(-1)) {
-    await send("POST", `blobs/uploads/?digest=${digestOf(blob)}`, "application/octet-stream", blob);
-  }
+  const blobs = fiveBlobs(index);
+  await send("POST", `blobs/uploads/?digest=${digestOf(blobs[0])}`, "application/octet-stream", blobs[0]);
   await send("PUT", `manifests/v${index}`, OCI_IMAGE_MANIFEST, manifestOf(blobs));
 }
