@@ -19,7 +19,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import { rulesOf } from "../../protocol/image-targets.ts";
 import { describeUnserved, type Part } from "../../storage/images/direct-parts.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
-import { Notifier } from "../runtime/notifier.ts";
+import { pause } from "../runtime/deadline.ts";
 import type { PlacementMap } from "./placement-map.ts";
 import { fillRegion, type RegionFillDeps } from "./region-fill.ts";
 
@@ -83,7 +83,7 @@ async function replicate(
   const finished = new AbortController();
   const over = AbortSignal.any([signal, finished.signal]);
   const secureOneRegion = async (request: HoldRequest, delayMs: number): Promise<void> => {
-    if (delayMs > 0) await new Notifier().nextWithin(timers, delayMs, over);
+    if (delayMs > 0) await pause(timers, delayMs, over);
     while (!over.aborted) {
       const region = candidates.shift();
       if (region === undefined) return;
@@ -92,7 +92,7 @@ async function replicate(
         return;
       }
       candidates.push(region);
-      await new Notifier().nextWithin(timers, RETRY_PAUSE_MS, over);
+      await pause(timers, RETRY_PAUSE_MS, over);
     }
   };
 
@@ -123,7 +123,7 @@ async function arrivedParts(
   while (true) {
     const parts = await Array.fromAsync(images.graphOf(repo).partsOf(digest));
     if (signal.aborted || (parts.length > 0 && parts.every(({ state }) => state !== "awaited"))) return parts;
-    await new Notifier().nextWithin(timers, RETRY_PAUSE_MS, signal);
+    await pause(timers, RETRY_PAUSE_MS, signal);
   }
 }
 

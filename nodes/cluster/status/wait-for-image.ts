@@ -4,7 +4,7 @@ import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts
 import type { Clock } from "../../ports/clock.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Placement } from "../placement/placement.ts";
-import { Notifier } from "../runtime/notifier.ts";
+import { pause } from "../runtime/deadline.ts";
 import type { PlacedRegion, PlacedReplication } from "./image-placement.ts";
 import { hasReached, type WaitedLevel } from "./image-replication.ts";
 
@@ -58,7 +58,7 @@ export async function waitForImage(
           (cause: unknown) => finished.abort(cause),
         );
       }
-      await new Notifier().nextWithin(timers, Math.min(POLL_PERIOD_MS, leftMs), signal);
+      await pause(timers, Math.min(POLL_PERIOD_MS, leftMs), signal);
       finished.signal.throwIfAborted();
     }
   } finally {
