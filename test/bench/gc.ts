@@ -63,7 +63,7 @@ async function measure(pool: ServerPool, images: number) {
   return { seconds, grownMiB: Math.max(...sizesMiB) - beforeMiB, p99Ratio: medianOf(busy) / medianOf(quiet) };
 }
 
-/** A node reads all its metadata after a start. */
+/** A node reads all its metadata after its first start. */
 async function untilIdle(pid: number): Promise<void> {
   for (let before = -1; (await cpuSeconds(pid)) - before > 0.05; await pause(1_000)) before = await cpuSeconds(pid);
 }
