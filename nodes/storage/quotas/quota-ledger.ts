@@ -88,8 +88,9 @@ export class QuotaLedger {
 
   /** Corrects the sizes of blobs that were counted before their bytes were here. One of its repositories must have each. */
   async measure(digests: readonly Digest[]): Promise<void> {
-    for (const { digest, count, measured } of await this.#measurable(digests))
+    for (const { digest, count, measured } of await this.#measurable(digests)) {
       this.#replace(digest, count, { ...count, measured });
+    }
   }
 
   /** Like `measure` for the blobs whose stated size is right, whichever repository has them. Returns the others. */

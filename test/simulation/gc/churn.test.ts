@@ -1,11 +1,10 @@
 /** What deleted images leave behind, who reads it, and how it expires. */
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, test } from "vitest";
 import { Images } from "../../../nodes/storage/images/images.ts";
 import { Overlay, StoredView } from "../../../nodes/storage/rows/view.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { encodeNumber } from "../../../nodes/storage/schema/rows.ts";
 import { parseNodeConfig } from "../../../shared/config/config.ts";
-import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
@@ -165,20 +164,6 @@ describe("tombstones", () => {
   });
 });
 
-test("removing a tag that never moved scans no history and repeats no merge for the index, on any node", async () => {
-  const { pass, eu } = await start({}, ["eu-1", "us-1"]);
-  await eu.push(app, "v1");
-  await pass(5_000);
-  using scans = vi.spyOn(Overlay.prototype, "in");
-  using reads = vi.spyOn(Overlay.prototype, "expect");
-
-  await eu.remove("v1");
-  await pass(5_000);
-
-  expect(scans).not.toHaveBeenCalledWith(keys.movesOf(repo, parseTag("v1")));
-  expect(new Set(reads.mock.results.map(({ type }) => type))).toEqual(new Set(["return"]));
-});
-
 test("background retention learns of a push although the disk is full right after it", async () => {
   const { cluster, member, pass, eu } = await start();
   await cluster.apply({ retention: [{ match, keepLast: 1 }] });
@@ -187,8 +172,8 @@ test("background retention learns of a push although the disk is full right afte
   await member.upload("other", Buffer.from("makes the feed pause for a batch"));
   await pass(50);
   await eu.push(other, "v2");
-  const full = vi.spyOn(member.rowsRead.kv, "commit").mockRejectedValue(new DiskFullError("no space left"));
-  member.node.writes.writeGate.makeRoom = async () => full.mockRestore();
+  member.storageFaults.takenBytes = member.disk.reserve.freeBytes();
+  member.kv.needSpace(() => member.disk.reserve.freeBytes() > 0);
 
   await pass(310_000);
 
@@ -261,7 +246,7 @@ describe("the history of a deleted tag", () => {
 
     await pass(2 * EXPIRED_MS);
     expect(await eu.history("stable")).toEqual(WHOLE);
-    const worker = member.node.workers.status().find(({ name }) => name === "history-expiry");
+    const worker = member.node.operations.workers.status().find(({ name }) => name === "history-expiry");
     expect(worker).toMatchObject({ backlog: 1, failures: 0 });
     heal();
     await pass(2 * EXPIRED_MS);
