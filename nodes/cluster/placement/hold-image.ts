@@ -22,7 +22,7 @@ const FETCH_CONCURRENCY = 16;
 
 export type HoldImageDeps = {
   readonly metadata: Pick<Metadata, "self" | "reader" | "versionVector" | "onCommitted" | "fenceReason" | "writeGate">;
-  readonly blobs: Pick<Blobs, "confirm">;
+  readonly blobs: Pick<Blobs, "confirm" | "lost">;
   readonly policy: Pick<PolicyView, "current">;
   readonly fetchBlob: Pick<FetchBlob, "prefetch">;
   readonly residentEvents: Pick<ResidentEvents, "prompt">;
@@ -47,7 +47,8 @@ export class HoldImage {
         this.#expectReplica(request);
         await this.#fetchMissing(request, limit);
         this.#expectReplica(request);
-        return true;
+        // A blob may have been found damaged while the others were fetched. The caller asks again.
+        return !request.blobs.some((digest) => this.#deps.blobs.lost.has(digest));
       } catch (cause) {
         if (cause instanceof InvariantError || !limit.aborted) throw cause;
         return false;

@@ -56,6 +56,7 @@ const ONCE_FAILED: readonly {
   { seed: 134, what: "a row cannot be read while a node takes a new origin" },
   { seed: 194, scenario: "lifecycle", what: "a barred blob is deleted just before a large manifest is pushed" },
   { seed: 308, ticks: 20, scenario: "garbage", what: "collection waits for a node whose clock is wrong" },
+  { seed: 198, what: "a blob is found damaged while a write concern waits for the others" },
 ];
 
 test.for(sample(ONCE_FAILED, 2))(
