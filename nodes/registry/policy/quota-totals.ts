@@ -146,8 +146,9 @@ export class QuotaTotals {
     for (const { ledger } of stored.length === 0 ? [] : quotas) {
       for (const digest of await ledger.queue.run(async () => await ledger.confirmSizes(stored))) {
         const repos = await Array.fromAsync(this.#deps.metadata.reader.repositoriesOfBlob(digest));
-        if (repos.some((repo) => firstMatch(quotas, repo)?.ledger === ledger))
+        if (repos.some((repo) => firstMatch(quotas, repo)?.ledger === ledger)) {
           arrived.getOrInsert(ledger, []).push(digest);
+        }
       }
     }
     for (const [ledger, digests] of arrived) await ledger.queue.run(async () => await ledger.measure(digests));
