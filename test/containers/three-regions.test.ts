@@ -1,6 +1,8 @@
 /**
  * Regions as containers of the image, which is built once: on a network for each pair of nodes, where a test cuts a
  * pair by taking one of the two off it; from the Compose file; and as the Helm chart describes them.
+ *
+ * Containers are stopped one at a time: Docker 20.10 can deadlock when several leave a network at once.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -77,9 +79,7 @@ class Regions {
   }
 
   async stop(): Promise<void> {
-    await Promise.all(
-      [...this.#containers.values()].map(async (container) => await container.stop({ removeVolumes: true })),
-    );
+    for (const container of this.#containers.values()) await container.stop({ removeVolumes: true });
     for (const [one, other] of pairs()) await docker("network", "rm", networkOf(one, other));
   }
 
@@ -220,6 +220,7 @@ describe.skipIf(!hasDocker || !requirements.compose().available)("the Compose fi
   test("runs three regions that replicate a docker push and serve the console", async () => {
     await using cleanUp = new AsyncDisposableStack();
     cleanUp.defer(async () => void (await compose("down --volumes --timeout=0")));
+    for (const region of REGIONS) cleanUp.defer(async () => void (await compose(`stop --timeout=0 ${region}`)));
     await compose("up --wait --no-build --pull=never");
     const [eu = "", ...others] = await Promise.all(REGIONS.map(async (region) => await compose(`port ${region} 5000`)));
 
