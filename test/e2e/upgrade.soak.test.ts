@@ -1,7 +1,7 @@
 /** Upgrades real processes of the last release. It takes them from the git history, which a shallow clone lacks. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, readFile, symlink, writeFile } from "node:fs/promises";
+import { cp, mkdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { LabAccess } from "../../nodes/cli/lab/lab-access.ts";
@@ -20,6 +20,8 @@ const POLICY = {
   ],
   immutable: [{ match: "team/**", tags: "v*" }],
 };
+/** Images that no peer can restore. A small layer is kept in the database, a large one as a file. */
+const EU_ONLY = { "eu-only/app:small": "sample:secret", "eu-only/app:large": "sample:secret:256KiB" };
 const PATIENCE_MS = 120_000;
 
 const { path: root, remove } = await temporaryFolder();
@@ -29,9 +31,15 @@ const [eu, us, ap] = [await newRegion("eu"), await newRegion("us"), await newReg
 const regions = [eu, us, ap];
 const processes = new Map<Region, ChildProcess>();
 type Region = typeof eu;
+/** The digest of each image, by name. */
+type Images = Map<string, string>;
+const pushed: Images = new Map();
+const pushedToEuOnly: Images = new Map();
+/** A copy of each data folder as the last release left it, with the images that it had served. */
+const copies = new Map<Region, Images>();
 
 afterAll(async () => {
-  await Promise.all(regions.map(stop));
+  await Promise.all([...processes.keys()].map(stop));
   await remove();
 });
 
@@ -43,7 +51,7 @@ async function newRegion(region: string) {
 
 async function start(region: Region, project: string): Promise<void> {
   const file = `${region.data}.json`;
-  const others = regions.filter((other) => other !== region);
+  const others = regions.filter(({ node }) => node !== region.node);
   await writeFile(file, JSON.stringify({ ...region, join: others.map(({ listen }) => listen.peer) }));
   const words = ["serve", "--config", file, "--stop-with-input"];
   const env = { ...process.env, MERIDIAN_NO_DOWNLOAD: "1" };
@@ -72,6 +80,12 @@ async function meridian(who: string, { listen }: Region, line: string, input = "
   return out.trim();
 }
 
+function digestIn(output: string): string {
+  const digest = /@(sha256:[0-9a-f]{64})$/.exec(output)?.[1];
+  if (digest === undefined) throw new Error(`no digest in: ${output}`);
+  return digest;
+}
+
 async function applyPolicy(policy: object): Promise<string> {
   await writeFile(join(root, "policy.yaml"), JSON.stringify(policy));
   return await meridian("admin", eu, `policy apply ${root}/policy.yaml`);
@@ -93,7 +107,9 @@ async function startReleasedCluster(): Promise<void> {
   await meridian("admin", eu, "access grant reader pull team/**");
   await meridian("admin", eu, "access grant ci pull,push team/**");
   await applyPolicy(POLICY);
-  await meridian("admin", eu, "push sample:secret HOST/eu-only/app:v1");
+  for (const [image, sample] of Object.entries(EU_ONLY)) {
+    pushedToEuOnly.set(image, digestIn(await meridian("admin", eu, `push ${sample} HOST/${image}`)));
+  }
   await meridian("admin", eu, "verify");
   await logIn("reader", "a long password");
   await logIn("ci", token);
@@ -101,12 +117,23 @@ async function startReleasedCluster(): Promise<void> {
 
 let pulls = 0;
 /** Pulls into a new folder, so that every layer is read. */
-async function pull(region: Region, image: string, who = "reader"): Promise<string | undefined> {
+async function pull(region: Region, image: string, who = "reader"): Promise<string> {
   pulls += 1;
-  return (await meridian(who, region, `pull HOST/${image} oci:${root}/pulled-${pulls}`)).split("@")[1];
+  return digestIn(await meridian(who, region, `pull HOST/${image} oci:${root}/pulled-${pulls}`));
 }
 
-const pushed = new Map<string, string | undefined>();
+async function expectToServe(region: Region, images: Images, grants: string): Promise<void> {
+  for (const [image, digest] of images) expect(await pull(region, image)).toBe(digest);
+  for (const [image, digest] of pushedToEuOnly) {
+    const answer = await pull(region, image, "admin").catch(String);
+    expect(answer).toEqual(region.node === eu.node ? digest : expect.stringContaining("does not allow"));
+  }
+  expect(await meridian("admin", region, "access list")).toBe(grants);
+  await expect(pull(region, "team/app:v0", "stranger")).rejects.toThrow("UNAUTHORIZED");
+  // Not a push: without peers, its first manifest would wait for the write concern.
+  await expect(meridian("ci", region, "tag HOST/team/app:v1 v0")).rejects.toThrow("immutable");
+}
+
 /** Pushes to each of `serving` and pulls from all of them, again and again until `work` is done. */
 async function underLoad(serving: readonly Region[], work = async () => {}): Promise<void> {
   const done = new AbortController();
@@ -114,7 +141,7 @@ async function underLoad(serving: readonly Region[], work = async () => {}): Pro
     do {
       for (const region of serving) {
         const image = `team/app:v${pushed.size}`;
-        const digest = (await meridian("ci", region, `push sample:n${pushed.size}:256KiB HOST/${image}`)).split("@")[1];
+        const digest = digestIn(await meridian("ci", region, `push sample:n${pushed.size}:256KiB HOST/${image}`));
         pushed.set(image, digest);
         for (const other of serving) expect(await pull(other, image)).toBe(digest);
       }
@@ -125,8 +152,12 @@ async function underLoad(serving: readonly Region[], work = async () => {}): Pro
 
 async function upgrade(region: Region): Promise<void> {
   const others = regions.filter((other) => other !== region);
+  for (const [image, digest] of pushed) expect(await pull(region, image)).toBe(digest);
+  const copy = { ...region, data: `${region.data}-copy` };
+  copies.set(copy, new Map(pushed));
   await underLoad(others, async () => {
     await stop(region);
+    await cp(region.data, copy.data, { recursive: true });
     await start(region, PROJECT);
     const status = async () => await meridian("admin", region, "status").catch(String);
     await expect.poll(status, { timeout: PATIENCE_MS }).toContain("3 of 3 nodes reachable");
@@ -158,14 +189,18 @@ test("a cluster of the last release is upgraded node by node under pushes and pu
   await expect.poll(versions).toEqual([VERSION, VERSION, VERSION]);
   expect(new Set(pushed.values()).size).toBeGreaterThanOrEqual(18);
   for (const region of regions) {
-    for (const [image, digest] of pushed) expect(await pull(region, image)).toBe(digest);
-    expect(await meridian("admin", region, "access list")).toBe(grants);
-    await expect(pull(region, "team/app:v0", "stranger")).rejects.toThrow("UNAUTHORIZED");
+    await expectToServe(region, pushed, grants);
     await expect(meridian("ci", region, "push sample:other HOST/team/app:v0")).rejects.toThrow("immutable");
   }
-  expect(await pull(eu, "eu-only/app:v1", "admin")).toMatch(/^sha256:/);
-  await expect(pull(us, "eu-only/app:v1", "admin")).rejects.toThrow("does not allow");
   expect(await meridian("admin", ap, "verify --deep")).toMatch(/eu-1 .* equal.*\nus-1 .* equal/);
   await applyPolicy(withNewKey);
   expect(await meridian("admin", eu, "policy show")).toContain("upstreams");
+
+  // In a cluster, peers would repair what an upgrade lost. So each copy is upgraded with no peer running.
+  await Promise.all(regions.map(stop));
+  for (const [copy, images] of copies) {
+    await start(copy, PROJECT);
+    await expectToServe(copy, images, grants);
+    await stop(copy);
+  }
 });
