@@ -56,7 +56,7 @@ else ifeq ($(SCENARIO),membership)
 	@node cluster-sim/membership/main.ts --seed $(or $(SEED),1) --count $(or $(COUNT),100) --hours $(or $(HOURS),100) \
 		$(if $(NODES),--nodes $(NODES))
 else ifeq ($(SCENARIO),spread)
-	@node cluster-sim/spread/main.ts
+	@node --max-old-space-size=8192 cluster-sim/spread/main.ts
 else
 	@node cluster-sim/main.ts --seed $(or $(SEED),1) --count $(or $(COUNT),1) --ticks $(or $(TICKS),60) \
 		--scenario $(or $(SCENARIO),swarm) $(if $(REPLAY),--replay $(REPLAY)) $(if $(SVG),--svg $(SVG)) \
