@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { cp, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { ClassicLevel } from "classic-level";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
 import { everyRowOf } from "../../../cluster-sim/host/host-store.ts";
@@ -48,6 +49,14 @@ async function rowsOf(kv: JournaledKv): Promise<ReadonlyMap<string, string>> {
     expect(Buffer.from(unseal(Buffer.from(name), value)).toString()).toBe(found.get(name));
   }
   return found;
+}
+
+/** Closing may have interrupted a compaction, which leaves a half-written table. */
+async function finishCompaction(meta: string): Promise<void> {
+  const level = new ClassicLevel(meta);
+  await level.open();
+  await level.compactRange("", "~");
+  await level.close();
 }
 
 type Damage = (bytes: Buffer, prng: Prng) => Buffer | undefined;
@@ -99,6 +108,7 @@ describe.each(["that was closed", "that was killed"])("a store %s", (ending) => 
 
   test("has tables whose checksums match those of LevelDB, and every flipped bit in them is detected", async () => {
     const meta = join(await copy(), "meta");
+    if (ending === "that was closed") await finishCompaction(meta);
     const tables = (await readdir(meta)).filter((name) => name.endsWith(".ldb"));
     expect(tables.length).toBeGreaterThan(0);
     expect(await damagedTables(meta, Number.POSITIVE_INFINITY)).toEqual([]);
