@@ -15,6 +15,7 @@ import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { codeOf } from "../system/system-error.ts";
 import { crc32c, masked } from "./crc32c.ts";
+import { listedTables } from "./level-manifest.ts";
 import { Numbers } from "./level-tables.ts";
 
 const BLOCK_BYTES = 32 * 1024;
@@ -31,6 +32,8 @@ export type LogsChecked = {
   readonly torn: readonly string[];
   /** Whether the list of tables has lost a record that was synced. */
   readonly isListBehind: boolean;
+  /** Names of the tables in the list. LevelDB removes the others unread, such as a half-written one. */
+  readonly tables: ReadonlySet<string>;
 };
 
 /** Checks the store in the folder `place`. The answer means nothing while the store is open. */
@@ -39,15 +42,17 @@ export async function checkLogs(place: string): Promise<LogsChecked> {
   const logs = names.filter((name) => LOG.test(name));
   const current = (await bytesAt(join(place, "CURRENT")))?.toString();
   const list = names.find((name) => `${name}\n` === current);
-  if (list === undefined) return { torn: [], isListBehind: true };
+  if (list === undefined) return { torn: [], isListBehind: true, tables: new Set() };
 
   const { records, isWhole } = await readLog(join(place, list));
   const torn = isWhole ? [] : [list];
   for (const name of logs) if (!(await readLog(join(place, name))).isWhole) torn.push(name);
 
-  const last = records.map((pieces) => Buffer.concat(pieces)).findLast(([tag]) => tag === LOG_NUMBER);
+  const edits = records.map((pieces) => Buffer.concat(pieces));
+  const last = edits.findLast(([tag]) => tag === LOG_NUMBER);
   const needed = last === undefined ? undefined : new Numbers(last.subarray(1)).next();
-  return { torn, isListBehind: !logs.some((name) => Number.parseInt(name, 10) === needed) };
+  const isListBehind = !logs.some((name) => Number.parseInt(name, 10) === needed);
+  return { torn, isListBehind, tables: listedTables(edits) };
 }
 
 /** Returns the pieces of each record, up to the first that is not valid. */

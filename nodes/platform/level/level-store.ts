@@ -31,7 +31,6 @@ import type { KvEntries, KvEntry, KvRange, KvWrite } from "../../ports/kv.ts";
 import type { Remains, RowStore, RowStorePlace } from "../../ports/row-store.ts";
 import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import { usingDisk } from "../files/disk-failure.ts";
-import { stampAt } from "../files/file-stamp.ts";
 import { makeFolder, PRIVATE_FILE, syncFolder } from "../files/folders.ts";
 import { codeOf } from "../system/system-error.ts";
 import { checkLogs } from "./level-logs.ts";
@@ -224,21 +223,18 @@ export class LevelStore implements RowStore {
   /** Returns `undefined` if the store is damaged, as far as a limited check shows. @throws {StoreInUseError} */
   static async openIfWhole(place: string, onUnreadable = NOBODY, onTorn?: OnTorn): Promise<LevelStore | undefined> {
     try {
-      const { torn, isListBehind } = (await exists(place)) ? await checkLogs(place) : { torn: [], isListBehind: false };
+      if (!(await exists(place))) return await LevelStore.open(place, onUnreadable);
+      const { torn, isListBehind, tables } = await checkLogs(place);
       // To open it would delete the tables that are not listed, and every sign that there were any.
       if (isListBehind) return await expectUnused(place);
+      // A table that was noted was in use then. If it is gone, its rows are in another table, with their damage.
       const noted = await notedDamaged(place);
       const damaged = await damagedTablesAt(place);
-      const found = await stampsAt(place, damaged);
+      // Opening may start a compaction, which gives corrupt rows valid checksums, or aborts the process.
+      if (noted.length > 0 || damaged.some((name) => tables.has(name))) return await expectUnused(place);
       const opened = await LevelStore.open(place, onUnreadable);
       if (torn.length > 0) onTorn?.(torn);
-      // LevelDB removes what an earlier process has left half written, and may give the name to a new table at once.
-      const left = await stampsAt(place, damaged);
-      const isKept = found.some((stamp, index) => stamp !== undefined && stamp === left[index]);
-      // A table that was noted was in use then. If it is gone, its rows are in another table, with their damage.
-      if (noted.length === 0 && !isKept) return opened;
-      await opened.close();
-      return undefined;
+      return opened;
     } catch (cause) {
       if (cause instanceof StoreDamagedError) return undefined;
       throw cause;
@@ -455,10 +451,6 @@ async function sweepUnfinished(place: string): Promise<void> {
     if (!name.startsWith(`${basename(place)}.`) || !name.endsWith(NEW_SUFFIX)) continue;
     await rm(join(parent, name), { recursive: true, force: true });
   }
-}
-
-async function stampsAt(place: string, names: readonly string[]): Promise<readonly (string | undefined)[]> {
-  return await Promise.all(names.map(async (name) => await stampAt(join(place, name))));
 }
 
 async function exists(path: string): Promise<boolean> {
