@@ -1,23 +1,31 @@
 /** LevelDB may compact as soon as it opens, and gives what it reads from a corrupt table new, valid checksums. */
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { ClassicLevel } from "classic-level";
 import { expect, onTestFinished, test } from "vitest";
 import { checkLogs } from "../../../nodes/platform/level/level-logs.ts";
 import { LevelStore, StoreInUseError } from "../../../nodes/platform/level/level-store.ts";
 import { noteDamaged } from "../../../nodes/platform/level/level-tables.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
-/** Each opening turns the log into a table, and the fourth table starts a compaction. */
-async function storeThatCompactsOnOpening(): Promise<string> {
+async function newPlace(): Promise<string> {
   const { path, remove } = await temporaryFolder();
   onTestFinished(remove);
-  const place = join(path, "meta");
-  for (let round = 0; round < 4; round += 1) {
-    const level = new ClassicLevel(place, { compression: false });
-    await level.batch(["a", `row ${round}`, "z"].map((key) => ({ type: "put", key, value: "value" })));
-    await level.close();
+  return join(path, "meta");
+}
+
+async function write(store: LevelStore, keys: readonly string[]): Promise<void> {
+  await store.write(keys.map((key) => ({ kind: "put", key: Buffer.from(key), value: Buffer.from("value") })));
+}
+
+/** Each opening turns the log into a table, and the fourth table starts a compaction. */
+async function storeThatCompactsOnOpening(): Promise<string> {
+  const place = await newPlace();
+  for (let round = 0; round < 3; round += 1) {
+    const store = await LevelStore.open(place);
+    await write(store, ["a", `row ${round}`, "z"]);
+    await store.close();
   }
+  expect(await tablesAt(place)).toHaveLength(3);
   return place;
 }
 
@@ -26,7 +34,7 @@ async function tablesAt(place: string): Promise<readonly string[]> {
 }
 
 async function corruptOneKey(place: string): Promise<void> {
-  const [name = ""] = await tablesAt(place);
+  const name = (await tablesAt(place)).at(-1) ?? "";
   const bytes = await readFile(join(place, name));
   bytes.write("s", bytes.indexOf("row "));
   await writeFile(join(place, name), bytes);
@@ -47,24 +55,27 @@ test.each([
 });
 
 test("a store with a corrupt table is not taken from the process that has it open", async () => {
-  const place = await storeThatCompactsOnOpening();
-  const level = new ClassicLevel(place, { compression: false });
-  await level.open();
-  await level.compactRange("a", "z");
+  const place = await newPlace();
+  const store = await LevelStore.open(place);
+  await write(store, ["row 0"]);
+  await store.flush();
   await corruptOneKey(place);
 
   await expect(LevelStore.openIfWhole(place)).rejects.toThrow(StoreInUseError);
-  await level.close();
+  await store.close();
 });
 
 test("the listed tables are those that LevelDB keeps, through compactions and records of several blocks", async () => {
-  const place = await storeThatCompactsOnOpening();
-  const level = new ClassicLevel(place);
+  const place = await newPlace();
+  const store = await LevelStore.open(place);
+  const differing = async () => (await checkLogs(place)).tables.symmetricDifference(new Set(await tablesAt(place)));
   for (let round = 0; round < 20; round += 1) {
-    await level.put(`${round % 7}`.repeat(20_000), "value");
-    await level.compactRange("0", "z");
+    await write(store, [`${round % 7}`.repeat(40_000)]);
+    await store.flush();
 
-    expect([...(await checkLogs(place)).tables].toSorted()).toEqual(await tablesAt(place));
+    // They differ while a compaction runs.
+    await expect.poll(differing).toEqual(new Set());
   }
-  await level.close();
+  expect((await tablesAt(place)).length).toBeLessThan(20);
+  await store.close();
 });

@@ -2,7 +2,6 @@
 import { randomBytes } from "node:crypto";
 import { cp, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { ClassicLevel } from "classic-level";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
 import { everyRowOf } from "../../../cluster-sim/host/host-store.ts";
@@ -10,6 +9,7 @@ import { SimJournalFiles } from "../../../cluster-sim/ports/sim-journal-files.ts
 import { plentyOfSpace } from "../../../cluster-sim/ports/sim-reserve.ts";
 import { Prng } from "../../../cluster-sim/prng.ts";
 import { FileJournal } from "../../../nodes/platform/journal/file-journal.ts";
+import { checkLogs } from "../../../nodes/platform/level/level-logs.ts";
 import { LevelStore, levelStoreAt, TABLES_CHECKED_BYTES_MAX } from "../../../nodes/platform/level/level-store.ts";
 import { damagedTables, noteStart } from "../../../nodes/platform/level/level-tables.ts";
 import { systemRandom } from "../../../nodes/platform/system/system-random.ts";
@@ -49,14 +49,6 @@ async function rowsOf(kv: JournaledKv): Promise<ReadonlyMap<string, string>> {
     expect(Buffer.from(unseal(Buffer.from(name), value)).toString()).toBe(found.get(name));
   }
   return found;
-}
-
-/** Closing may have interrupted a compaction, which leaves a half-written table. */
-async function finishCompaction(meta: string): Promise<void> {
-  const level = new ClassicLevel(meta);
-  await level.open();
-  await level.compactRange("", "~");
-  await level.close();
 }
 
 type Damage = (bytes: Buffer, prng: Prng) => Buffer | undefined;
@@ -108,9 +100,10 @@ describe.each(["that was closed", "that was killed"])("a store %s", (ending) => 
 
   test("has tables whose checksums match those of LevelDB, and every flipped bit in them is detected", async () => {
     const meta = join(await copy(), "meta");
-    if (ending === "that was closed") await finishCompaction(meta);
-    const tables = (await readdir(meta)).filter((name) => name.endsWith(".ldb"));
-    expect(tables.length).toBeGreaterThan(0);
+    const { tables } = await checkLogs(meta);
+    // Closing may have interrupted a compaction, which leaves a half-written table.
+    for (const name of await readdir(meta)) if (name.endsWith(".ldb") && !tables.has(name)) await rm(join(meta, name));
+    expect(tables.size).toBeGreaterThan(0);
     expect(await damagedTables(meta, Number.POSITIVE_INFINITY)).toEqual([]);
     expect(await damagedTables(meta, 10)).toEqual([]);
 
