@@ -1,7 +1,7 @@
 /** Upgrades real processes of the last release. It takes them from the git history, which a shallow clone lacks. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { cp, mkdir, readFile, symlink, writeFile } from "node:fs/promises";
+import { cp, mkdir, readdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { LabAccess } from "../../nodes/cli/lab/lab-access.ts";
@@ -123,6 +123,8 @@ async function pull(region: Region, image: string, who = "reader"): Promise<stri
 }
 
 async function expectToServe(region: Region, images: Images, grants: string): Promise<void> {
+  // A rebuild from the journal would hide that the old store was not understood.
+  expect(await readdir(region.data)).not.toContainEqual(expect.stringContaining("meta.damaged"));
   for (const [image, digest] of images) expect(await pull(region, image)).toBe(digest);
   for (const [image, digest] of pushedToEuOnly) {
     const answer = await pull(region, image, "admin").catch(String);
