@@ -22,7 +22,13 @@ const UPSTREAM_AUTH = Buffer.from("ci:pä:ss word").toString("base64");
 const HTPASSWD = "ci:$2b$04$mjraEK58XNZukGO/lXc.2OsoUKtHPX1Hh2zw.zpb4rnrgv4TzlNuK\n";
 const PASSWORD = "alices-password";
 const ARCHITECTURE = process.arch === "x64" ? "amd64" : process.arch;
-const NEEDS = ["mounts", "distribution", "containerd", "dockerd", "podman"] as const;
+const NEEDS = [
+  requirements.mounts(),
+  requirements.distribution(),
+  requirements.containerd(),
+  requirements.dockerd(),
+  requirements.podman(),
+];
 
 const cleanup = new AsyncDisposableStack();
 let upstream: DockerRegistry;
@@ -133,7 +139,7 @@ async function machineIn(region: string) {
   };
 }
 
-describe.skipIf(NEEDS.some((need) => !requirements[need]().available))("with Docker Hub as an upstream", () => {
+describe.skipIf(NEEDS.some(({ available }) => !available))("with Docker Hub as an upstream", () => {
   beforeAll(start);
   afterAll(async () => await cleanup.disposeAsync());
 
