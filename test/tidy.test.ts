@@ -11,6 +11,7 @@ import {
   breachesOfPortsAreTypes,
   breachesOfReadmes,
   breachesOfSecrecy,
+  breachesOfSkips,
   breachesOfTopLevel,
 } from "./support/tidy/conventions.ts";
 import { circlesAmong, circlesAmongFolders } from "./support/tidy/cycles.ts";
@@ -359,6 +360,25 @@ describe("names and places", () => {
       "package-lock.json: node_modules/a/node_modules/protobufjs is 7.5.5, older than 7.5.6 (CVE-2026-44291)",
       "package-lock.json: node_modules/@grpc/grpc-js is 1.9.15, older than 1.14.4 (CVE-2026-48068)",
     ]);
+  });
+});
+
+describe("a skip without a declared need", () => {
+  test.each([
+    'test.skip("a", run);',
+    'describe.skipIf(isLate)("a", run);',
+    'test.runIf(isEarly)("a", run);',
+    'test.todo("a");',
+    'test("a", { skip: true }, run);',
+    'test("a", (context) => context.skip());',
+  ])("is a breach: %s", (text) => {
+    const file = fixture({ "test/a.test.ts": `import { test } from "vitest"; ${text}` });
+
+    expect(breachesOfSkips(file)).toEqual(["test/a.test.ts:1: skips a test without declaring a need"]);
+  });
+
+  test("is in no test", () => {
+    expect(breachesOfSkips(sources)).toEqual([]);
   });
 });
 

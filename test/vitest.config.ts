@@ -15,6 +15,7 @@ import { WAIT_MS_MAX } from "./support/eventually.ts";
 import { IS_SOAK } from "./support/runner/effort.ts";
 import { LongestFirst } from "./support/runner/longest-first.ts";
 import { ProgressReporter } from "./support/runner/progress-reporter.ts";
+import { REQUIREMENTS } from "./support/runner/requirements.ts";
 import { RequirementsReporter } from "./support/runner/requirements-reporter.ts";
 import { sampleNumber } from "./support/runner/sample-number.ts";
 
@@ -77,6 +78,7 @@ export default defineConfig({
   test: {
     reporters: ["minimal", new RequirementsReporter(), new ProgressReporter(SAMPLE)],
     sequence: { sequencer: LongestFirst },
+    tags: Object.keys(REQUIREMENTS).map((name) => ({ name })),
     expect: { poll: { timeout: WAIT_MS_MAX } },
     projects: CHOSEN.map(({ name, include, phase: { order, workers }, timeoutMs }) => ({
       extends: true,

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import process from "node:process";
 import type { Browser } from "playwright-core";
-import { requirements } from "../support/runner/requirements.ts";
+import { availability } from "../support/runner/requirements.ts";
 import { withServerPool } from "./harness/contestants.ts";
 import { fillWithImages } from "./harness/fill-with-images.ts";
 import { atMost, type Judgement, medianOf } from "./harness/results.ts";
@@ -20,7 +20,7 @@ const PAGES = [
 ];
 
 export async function measureConsole(): Promise<readonly Judgement[]> {
-  const { available, reason } = requirements.chromium();
+  const { available, reason } = availability("chromium");
   if (!available) {
     console.log(`the console cell is skipped: ${reason}`);
     return [];

@@ -1,6 +1,6 @@
 /** The cells that compare our node with docker-registry on one S3 server. */
 import process from "node:process";
-import { requirements } from "../support/runner/requirements.ts";
+import { availability } from "../support/runner/requirements.ts";
 import { S3Server } from "../support/servers/s3-server.ts";
 import { type BenchServer, DOCKER_REGISTRY, OWN, type ServerPool, withServerPool } from "./harness/contestants.ts";
 import { type Exchange, expectStatus, requestHead } from "./harness/exchange.ts";
@@ -27,7 +27,7 @@ type S3Run = {
 /** Also judges the memory of a large transfer. */
 export async function runOnS3(cells: readonly WarmCell[], run: S3Run): Promise<readonly Judgement[]> {
   if (cells.length === 0) return [];
-  const { available, reason } = requirements.seaweedfs();
+  const { available, reason } = availability("seaweedfs");
   if (!available) {
     process.stdout.write(`the S3 cells are skipped: ${reason}\n`);
     return [];

@@ -19,7 +19,7 @@ import { expectConsoleAt } from "../support/deploy/console-check.ts";
 import { buildImage, IMAGE, NODE_IMAGE } from "../support/deploy/image.ts";
 import { docker, run } from "../support/deploy/programs.ts";
 import { eventually } from "../support/eventually.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 
 const PAYLOAD = "meridian-payload:test";
@@ -134,16 +134,15 @@ async function buildPayload(word: string): Promise<string> {
   return name;
 }
 
-const hasDocker = requirements.docker().available;
-if (hasDocker) beforeAll(buildImage);
+beforeAll(buildImage);
 
-test.skipIf(!hasDocker)("the image has root certificates where Trivy looks for them", async () => {
+test("the image has root certificates where Trivy looks for them", needs("docker"), async () => {
   const script = "new crypto.X509Certificate(fs.readFileSync('/etc/ssl/certs/ca-certificates.crt')).ca";
 
   expect(await docker("run", "--rm", "--entrypoint=node", IMAGE, "-p", script)).toBe("true");
 });
 
-describe.skipIf(!hasDocker)("three regions in containers", () => {
+describe("three regions in containers", needs("docker"), () => {
   const regions = new Regions();
 
   beforeAll(async () => await regions.start());
@@ -211,7 +210,7 @@ describe.skipIf(!hasDocker)("three regions in containers", () => {
   });
 });
 
-describe.skipIf(!hasDocker || !requirements.compose().available)("the Compose file", () => {
+describe("the Compose file", needs("docker", "compose"), () => {
   async function compose(line: string): Promise<string> {
     const env = { IMAGE, EU_PORT: "0", US_PORT: "0", AP_PORT: "0", COMPOSE_PROJECT_NAME: `${RUN}-compose` };
     return (await run("docker-compose", ["--file=deploy/compose.yaml", ...line.split(" ")], { env })).stdout.trim();
@@ -246,7 +245,7 @@ describe.skipIf(!hasDocker || !requirements.compose().available)("the Compose fi
   });
 });
 
-describe.skipIf(!hasDocker || !requirements.helm().available)("the Helm chart", () => {
+describe("the Helm chart", needs("docker", "helm"), () => {
   test("renders two releases whose nodes form one cluster, with TLS and accounts from Secrets", async () => {
     await using cleanUp = new AsyncDisposableStack();
     const { path: folder, remove } = await temporaryFolder();

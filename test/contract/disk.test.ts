@@ -15,7 +15,7 @@ import { WriteLanes } from "../../nodes/platform/staging/write-lanes.ts";
 import { DiskFullError, DurabilityError } from "../../shared/disk-errors.ts";
 import { UPLOAD_SLOT_BYTES } from "../../shared/limits.ts";
 import { digestOf, hexOf } from "../../shared/oci/digest.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 import { rejectionOf } from "../support/thrown-by.ts";
 import { type BlobStoreUnderTest, blobStoreContract } from "./blob-store-contract.ts";
@@ -158,7 +158,7 @@ describe("the folder of a file disk", () => {
     expect(found).toEqual([HELLO_DIGEST]);
   });
 
-  test.skipIf(!requirements.linux().available)("may have its blobs on a volume of their own", async () => {
+  test("may have its blobs on a volume of their own", needs("linux"), async () => {
     const elsewhere = await mkdtemp(join(IN_MEMORY, "meridian-test-"));
     await symlink(elsewhere, join(root, "blobs"));
 
@@ -184,8 +184,9 @@ describe("the folder of a file disk", () => {
     expect(await disk.staged()).toEqual([]);
   });
 
-  test.skipIf(!requirements.linux().available)(
+  test(
     "keeps nothing of an upload whose sync has failed once, because a later sync would wrongly succeed",
+    needs("linux"),
     async () => {
       const disk = await FileDisk.open(root);
       await (await staged(disk, "a", HELLO)).close();
@@ -202,7 +203,7 @@ describe("the folder of a file disk", () => {
     },
   );
 
-  test.skipIf(!requirements.linux().available)("never commits an upload whose sync has failed once", async () => {
+  test("never commits an upload whose sync has failed once", needs("linux"), async () => {
     const { staging, lanes } = await unsyncable(root, "a");
     await staging.append(HELLO);
 

@@ -8,7 +8,7 @@ import { FileJournal } from "../../nodes/platform/journal/file-journal.ts";
 import { readRecords } from "../../nodes/storage/kv/journal-reader.ts";
 import { encodeRecord, encodeStart, FIRST_LINK } from "../../nodes/storage/kv/journal-record.ts";
 import { DiskFullError } from "../../shared/disk-errors.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 import { journalFilesContract } from "./journal-files-contract.ts";
 
@@ -32,7 +32,7 @@ test("the journal's files are accessible only to the node's user", async () => {
   await folder.remove();
 });
 
-test.skipIf(!requirements.linux().available)("the journal's files report what the disk cannot read", async () => {
+test("the journal's files report what the disk cannot read", needs("linux"), async () => {
   const folder = await temporaryFolder();
   // The first page of a process's memory never exists, so that reading it fails as a bad sector does.
   await symlink("/proc/self", join(folder.path, "journal"));
@@ -76,7 +76,7 @@ test("a simulated journal on a full disk refuses the append, and keeps nothing o
   expect(await files.list()).toEqual([{ name: "a", size: 5 }]);
 });
 
-test.skipIf(!requirements.linux().available)("the journal's files are closed when a reader stops early", async () => {
+test("the journal's files are closed when a reader stops early", needs("linux"), async () => {
   const folder = await temporaryFolder();
   const files = await FileJournal.open(join(folder.path, "journal"));
   const file = await files.open("segment");

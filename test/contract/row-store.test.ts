@@ -10,7 +10,7 @@ import { noteDamaged } from "../../nodes/platform/level/level-tables.ts";
 import type { KvWrite } from "../../nodes/ports/kv.ts";
 import type { RowStore, RowStorePlace } from "../../nodes/ports/row-store.ts";
 import { DiskFullError } from "../../shared/disk-errors.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 
 const removals: (() => Promise<void>)[] = [];
@@ -192,19 +192,16 @@ describe("a LevelDB store that cannot flush its memory", () => {
     for (const name of tables.filter((table) => !taken.has(table))) await symlink(target, join(path, name));
   }
 
-  test.skipIf(!requirements.linux().available)(
-    "for lack of space says so, and refuses later writes for the same reason",
-    async () => {
-      const { path, store, timesUnreadable } = await watchedStore();
-      await leadNextTablesTo("/dev/full", path);
+  test("for lack of space says so, and refuses later writes for the same reason", needs("linux"), async () => {
+    const { path, store, timesUnreadable } = await watchedStore();
+    await leadNextTablesTo("/dev/full", path);
 
-      await expect(store.flush()).rejects.toThrow(DiskFullError);
-      await expect(store.write([put("a", "2")])).rejects.toThrow(DiskFullError);
+    await expect(store.flush()).rejects.toThrow(DiskFullError);
+    await expect(store.write([put("a", "2")])).rejects.toThrow(DiskFullError);
 
-      expect(timesUnreadable()).toBe(0);
-      await store.close();
-    },
-  );
+    expect(timesUnreadable()).toBe(0);
+    await store.close();
+  });
 
   test("for another reason has its tables checked, even if nobody reads", async () => {
     const { path, store, timesUnreadable } = await watchedStore();

@@ -10,7 +10,7 @@ import { BlobStoreUnavailableError } from "../../shared/disk-errors.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import { SILENT } from "../support/fixtures/metadata-fixture.ts";
 import { noise } from "../support/fixtures/oci-fixtures.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { type S3Fault, SLOW_DOWN, startFaultyS3 } from "../support/servers/faulty-s3.ts";
 import { S3Server } from "../support/servers/s3-server.ts";
 import { blobStoreContract, putBlob } from "./blob-store-contract.ts";
@@ -34,7 +34,7 @@ test.each([17 * MIB, 200 * 2 ** 30, 5 * 2 ** 40])("the parts of %i bytes are wit
   expect(sizes.slice(0, -1).filter((part) => part < 5 * MIB || part > 5 * 2 ** 30)).toEqual([]);
 });
 
-describe.skipIf(!requirements.seaweedfs().available)("S3", () => {
+describe("S3", needs("seaweedfs"), () => {
   let server: S3Server;
   beforeAll(async () => {
     server = await S3Server.start();

@@ -10,7 +10,7 @@ import { type Lab, startLab } from "../../cluster-sim/lab/lab.ts";
 import { untilCaughtUp } from "../../cluster-sim/lab/mesh.ts";
 import { LabAccess } from "../../nodes/cli/lab/lab-access.ts";
 import { type } from "../support/clients/cli-session.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 
 const SOON = { timeout: 30_000 };
 const PASSWORD = "alices-password";
@@ -58,8 +58,9 @@ beforeAll(async () => {
 
 afterAll(async () => await lab.stop());
 
-test.skipIf(!requirements.skopeo().available)(
+test(
   "skopeo pushes in eu and pulls in ap, until the right is revoked; a stranger gets only the public image",
+  needs("skopeo"),
   async () => {
     const copy = "skopeo --insecure-policy copy --src-cert-dir trust --dest-cert-dir trust";
     const pull = async (who: string, repo: string): Promise<string> =>
@@ -81,24 +82,21 @@ test.skipIf(!requirements.skopeo().available)(
   },
 );
 
-test.skipIf(!requirements.docker().available)(
-  "docker pushes in eu and pulls in ap; a stranger gets only the public image",
-  async () => {
-    const [open, pushed, pulled] = [`${ap}/public/hello:v1`, `${eu}/bob/app:v1`, `${ap}/bob/app:v1`];
-    onTestFinished(async () => {
-      await run("bob", `docker rmi --force ${open} ${pushed} ${pulled}`);
-    });
-    await addUser("bob");
-    await run("stranger", `docker pull ${open}`);
-    await run("bob", `docker tag ${open} ${pushed}`);
-    await run("bob", `docker login -u bob -p ${PASSWORD} ${eu}`);
+test("docker pushes in eu and pulls in ap; a stranger gets only the public image", needs("docker"), async () => {
+  const [open, pushed, pulled] = [`${ap}/public/hello:v1`, `${eu}/bob/app:v1`, `${ap}/bob/app:v1`];
+  onTestFinished(async () => {
+    await run("bob", `docker rmi --force ${open} ${pushed} ${pulled}`);
+  });
+  await addUser("bob");
+  await run("stranger", `docker pull ${open}`);
+  await run("bob", `docker tag ${open} ${pushed}`);
+  await run("bob", `docker login -u bob -p ${PASSWORD} ${eu}`);
 
-    await run("bob", `docker push ${pushed}`);
-    await asAdmin(`wait ${pushed} --regions all --level known`);
-    await run("bob", `docker rmi ${open} ${pushed}`);
-    await run("bob", `docker login -u bob -p ${PASSWORD} ${ap}`);
+  await run("bob", `docker push ${pushed}`);
+  await asAdmin(`wait ${pushed} --regions all --level known`);
+  await run("bob", `docker rmi ${open} ${pushed}`);
+  await run("bob", `docker login -u bob -p ${PASSWORD} ${ap}`);
 
-    await expect(run("stranger", `docker pull ${pulled}`)).rejects.toThrow(/unauthorized|denied/i);
-    expect(await run("bob", `docker pull ${pulled}`)).toContain(await asAdmin(`digest ${pushed}`));
-  },
-);
+  await expect(run("stranger", `docker pull ${pulled}`)).rejects.toThrow(/unauthorized|denied/i);
+  expect(await run("bob", `docker pull ${pulled}`)).toContain(await asAdmin(`digest ${pushed}`));
+});

@@ -12,7 +12,7 @@ import { axeFindings, launchBrowser } from "../support/clients/browser.ts";
 import { jsonOf } from "../support/clients/registry-client.ts";
 import { eventually } from "../support/eventually.ts";
 import { artifact, type Content, config, EMPTY, image, index, layer } from "../support/fixtures/oci-fixtures.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 
 const MARKUP = '<img src="x" onerror="document.title=1"><b>bold</b>';
 const EAGER = 'replication:\n  - match: "**"\n    regions: { "*": eager }\n';
@@ -68,7 +68,7 @@ async function adminOf(region: string): Promise<AccountClient> {
   return client;
 }
 
-describe.skipIf(!requirements.chromium().available)("the console", () => {
+describe("the console", needs("chromium"), () => {
   beforeAll(async () => {
     lab = await startLab({
       latencies: "none",

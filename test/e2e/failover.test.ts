@@ -12,7 +12,7 @@ import { createLoadClient } from "../../nodes/cli/lab/load-client.ts";
 import { POLICIES_API } from "../../shared/api/policies.ts";
 import { type Typed, type } from "../support/clients/cli-session.ts";
 import { pullWithContainerd, pullWithPodman } from "../support/clients/container-runtimes.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 
 const cleanup = new AsyncDisposableStack();
 let lab: Lab;
@@ -87,17 +87,18 @@ describe("after eu is killed", () => {
     expect((await meridian("status")).out).toContain("seen from us-1");
   });
 
-  test.for([
-    { name: "containerd", pull: pullWithContainerd },
-    { name: "podman", pull: pullWithPodman },
-  ] as const)("$name pulls from the next region", async ({ name, pull }, { skip }) => {
-    for (const { available, reason } of [requirements.mounts(), requirements[name]()]) skip(!available, reason);
-    await using folder = await mkdtempDisposable(join(tmpdir(), "meridian-"));
+  for (const [name, pull] of [
+    ["containerd", pullWithContainerd],
+    ["podman", pullWithPodman],
+  ] as const) {
+    test(`${name} pulls from the next region`, needs("mounts", name), async () => {
+      await using folder = await mkdtempDisposable(join(tmpdir(), "meridian-"));
 
-    const listed = await pull({ folder: folder.path, mirrors: files.get(name) ?? "", image: `${at("eu")}/app:v1` });
+      const listed = await pull({ folder: folder.path, mirrors: files.get(name) ?? "", image: `${at("eu")}/app:v1` });
 
-    expect(listed).toContain((await meridian("digest app:v1")).out.trim());
-  });
+      expect(listed).toContain((await meridian("digest app:v1")).out.trim());
+    });
+  }
 
   test("evicting it names the images that lose their last copy", async () => {
     const { out, err } = await meridian("members evict eu-1 --format json");

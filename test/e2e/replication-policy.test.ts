@@ -13,7 +13,7 @@ import { type } from "../support/clients/cli-session.ts";
 import { RegionClient, sha256 } from "../support/clients/region-client.ts";
 import { eventually } from "../support/eventually.ts";
 import { applyPolicy } from "../support/fixtures/lazy-policy.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { startTestNode } from "../support/test-node.ts";
 
 const EXAMPLE = fileURLToPath(new URL("../../deploy/examples/policy.yaml", import.meta.url));
@@ -69,32 +69,29 @@ async function settled(): Promise<void> {
   }, WITHIN_MS);
 }
 
-test.skipIf(!requirements.skopeo().available)(
-  "without a policy, an image outlives the region where it was pushed",
-  async () => {
-    const skopeo = async (source: string, target: string): Promise<unknown> =>
-      await promisify(execFile)("skopeo", [
-        "--insecure-policy",
-        "copy",
-        "--src-tls-verify=false",
-        "--dest-tls-verify=false",
-        source,
-        target,
-      ]);
-    const layout = `oci:${join(lab.dataDirectory, "layout")}:v1`;
-    await using source = await startTestNode();
-    await meridian("push", "sample:safe:1MiB", `127.0.0.1:${source.port}/app:v1`);
-    await skopeo(`docker://127.0.0.1:${source.port}/app:v1`, `docker://${at("us")}/team/app:v1`);
-    await settled();
-    expect(await regionsHolding("team/app")).toHaveLength(2);
+test("without a policy, an image outlives the region where it was pushed", needs("skopeo"), async () => {
+  const skopeo = async (source: string, target: string): Promise<unknown> =>
+    await promisify(execFile)("skopeo", [
+      "--insecure-policy",
+      "copy",
+      "--src-tls-verify=false",
+      "--dest-tls-verify=false",
+      source,
+      target,
+    ]);
+  const layout = `oci:${join(lab.dataDirectory, "layout")}:v1`;
+  await using source = await startTestNode();
+  await meridian("push", "sample:safe:1MiB", `127.0.0.1:${source.port}/app:v1`);
+  await skopeo(`docker://127.0.0.1:${source.port}/app:v1`, `docker://${at("us")}/team/app:v1`);
+  await settled();
+  expect(await regionsHolding("team/app")).toHaveLength(2);
 
-    await lab.node("us").kill();
+  await lab.node("us").kill();
 
-    await skopeo(`docker://${at("ap")}/team/app:v1`, layout);
-    await lab.node("us").restart();
-    await isMeshedWithin(lab.nodes, WITHIN_MS);
-  },
-);
+  await skopeo(`docker://${at("ap")}/team/app:v1`, layout);
+  await lab.node("us").restart();
+  await isMeshedWithin(lab.nodes, WITHIN_MS);
+});
 
 test("the example policy places images that were pushed before it and after it", async () => {
   for (const repo of ["prod/before", "eu-only/before"]) await push("us", repo);

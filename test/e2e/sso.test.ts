@@ -11,7 +11,7 @@ import { SsoProvider } from "../integration/accounts/sso-provider.ts";
 import { axeFindings, launchBrowser } from "../support/clients/browser.ts";
 import { type Typed, type } from "../support/clients/cli-session.ts";
 import { eventually } from "../support/eventually.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 
 const stack = new AsyncDisposableStack();
 /** Uncaught errors, breaches of the content security policy, and requests elsewhere or with a token in the address. */
@@ -53,7 +53,7 @@ async function statusAt(host: string, path: string, headers = {}): Promise<numbe
   return response.status;
 }
 
-describe.skipIf(!requirements.chromium().available)("single sign-on", () => {
+describe("single sign-on", needs("chromium"), () => {
   beforeAll(async () => {
     provider = stack.use(await SsoProvider.start());
     provider.people.set("1001", { email: "alice@example.com", groups: ["payments"] });
@@ -106,30 +106,27 @@ describe.skipIf(!requirements.chromium().available)("single sign-on", () => {
     expect(other.url()).toBe(`http://${eu}/#/login`);
   });
 
-  test.skipIf(!requirements.skopeo().available)(
-    "after login --sso, skopeo pulls in ap, without the provider",
-    async () => {
-      const url = provider.nextDeviceUrl();
-      const [{ err }] = await Promise.all([
-        cli("alice", `login ${eu} --sso --also ${ap}`).then(async (typed) => {
-          // Sooner than the login can have been replicated.
-          expect((await cli("alice", `whoami ${ap}`)).out).toMatch(/^alice@example\.com~/);
-          return typed;
-        }),
-        url.then(async (address) => await logInAs("1001", await open(address), "Confirm")),
-      ]);
-      provider.isDown = true;
-      const pull = async (repo: string): Promise<string> => {
-        const line = `--insecure-policy copy --src-tls-verify=false --authfile alice/config.json docker://${ap}/${repo}:v1 dir:pulled`;
-        return await promisify(execFile)("skopeo", line.split(" "), { cwd: lab.dataDirectory }).then(
-          () => "pulled",
-          String,
-        );
-      };
+  test("after login --sso, skopeo pulls in ap, without the provider", needs("skopeo"), async () => {
+    const url = provider.nextDeviceUrl();
+    const [{ err }] = await Promise.all([
+      cli("alice", `login ${eu} --sso --also ${ap}`).then(async (typed) => {
+        // Sooner than the login can have been replicated.
+        expect((await cli("alice", `whoami ${ap}`)).out).toMatch(/^alice@example\.com~/);
+        return typed;
+      }),
+      url.then(async (address) => await logInAs("1001", await open(address), "Confirm")),
+    ]);
+    provider.isDown = true;
+    const pull = async (repo: string): Promise<string> => {
+      const line = `--insecure-policy copy --src-tls-verify=false --authfile alice/config.json docker://${ap}/${repo}:v1 dir:pulled`;
+      return await promisify(execFile)("skopeo", line.split(" "), { cwd: lab.dataDirectory }).then(
+        () => "pulled",
+        String,
+      );
+    };
 
-      expect(err).toContain(`open ${await url} in a browser`);
-      expect(await pull("payments/api")).toBe("pulled");
-      expect(await pull("research/model")).toContain("denied");
-    },
-  );
+    expect(err).toContain(`open ${await url} in a browser`);
+    expect(await pull("payments/api")).toBe("pulled");
+    expect(await pull("research/model")).toContain("denied");
+  });
 });

@@ -15,7 +15,7 @@ import { eventually } from "../support/eventually.ts";
 import { applyPolicy, LAZY_POLICY } from "../support/fixtures/lazy-policy.ts";
 import { hashedBlobs, taggedDigest, writeOciLayout } from "../support/fixtures/oci-layout.ts";
 import { effort } from "../support/runner/effort.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 
 const run = promisify(execFile);
 
@@ -195,7 +195,7 @@ describe("SIGKILL", () => {
   });
 });
 
-describe.skipIf(!requirements.skopeo().available)("skopeo", () => {
+describe("skopeo", needs("skopeo"), () => {
   test("copies a real image of over 100 MB into eu and out of ap, byte for byte", async () => {
     const folder = await mkdtemp(join(tmpdir(), "meridian-e2e-"));
     try {

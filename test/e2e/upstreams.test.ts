@@ -14,7 +14,7 @@ import { AccountClient } from "../integration/accounts/secured-node.ts";
 import { type } from "../support/clients/cli-session.ts";
 import { content, descriptorOf, digestOf, image, index, noise } from "../support/fixtures/oci-fixtures.ts";
 import { tarOf } from "../support/fixtures/tar-archive.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { type DockerRegistry, startDockerRegistry } from "../support/servers/docker-registry.ts";
 import { runOffline } from "../support/upstreams/offline-machine.ts";
 
@@ -22,13 +22,6 @@ const UPSTREAM_AUTH = Buffer.from("ci:pä:ss word").toString("base64");
 const HTPASSWD = "ci:$2b$04$mjraEK58XNZukGO/lXc.2OsoUKtHPX1Hh2zw.zpb4rnrgv4TzlNuK\n";
 const PASSWORD = "alices-password";
 const ARCHITECTURE = process.arch === "x64" ? "amd64" : process.arch;
-const NEEDS = [
-  requirements.mounts(),
-  requirements.distribution(),
-  requirements.containerd(),
-  requirements.dockerd(),
-  requirements.podman(),
-];
 
 const cleanup = new AsyncDisposableStack();
 let upstream: DockerRegistry;
@@ -139,7 +132,7 @@ async function machineIn(region: string) {
   };
 }
 
-describe.skipIf(NEEDS.some(({ available }) => !available))("with Docker Hub as an upstream", () => {
+describe("with Docker Hub as an upstream", needs("mounts", "distribution", "containerd", "dockerd", "podman"), () => {
   beforeAll(start);
   afterAll(async () => await cleanup.disposeAsync());
 

@@ -1,7 +1,7 @@
 /** Bytes that rot on the disk of a real node. */
 import { describe, expect, test } from "vitest";
 import { effort } from "../support/runner/effort.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { inSandbox } from "../support/torture/enter-sandbox.ts";
 import { dishonest, isOfMetadata, unreported } from "../support/torture/scenarios/corruption.ts";
 
@@ -10,9 +10,7 @@ const BLOBS = effort(20, 120);
 const METADATA = effort(16, 96);
 const BESIDE_PEER = effort(8, 32);
 
-const isPossible = requirements.linux().available && requirements.root().available && requirements.mounts().available;
-
-describe.skipIf(!isPossible)("a node whose disk rots", () => {
+describe("a node whose disk rots", needs("linux", "root", "mounts"), () => {
   test(`serves no byte of ${BLOBS} damaged blobs, and reports each of them`, async () => {
     const { injections } = await inSandbox.rot({ seed: SEED, blobInjections: BLOBS });
 

@@ -1,15 +1,13 @@
 /** Disks that are full, out of inodes or too small, and a process that may open few files. */
 import { describe, expect, test } from "vitest";
 import { effort, SAMPLE, sample } from "../support/runner/effort.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { inSandbox } from "../support/torture/enter-sandbox.ts";
 
 /** The disk is filled before one request in this many. */
 const PARTS = effort(4, 1);
 
-const isPossible = requirements.linux().available && requirements.root().available && requirements.mounts().available;
-
-describe.skipIf(!isPossible)("a disk that becomes full before each request of a push in turn", () => {
+describe("a disk that becomes full before each request of a push in turn", needs("linux", "root", "mounts"), () => {
   test.each(sample(["full-ext4", "full-tmpfs", "no-inodes"] as const, 1))(
     "leads to clear refusals, loses nothing, and needs no restart once there is room again (zot 3963, %s)",
     async (scenario) => {
@@ -26,7 +24,7 @@ describe.skipIf(!isPossible)("a disk that becomes full before each request of a 
   );
 });
 
-describe.skipIf(!isPossible)("a disk without a free byte", () => {
+describe("a disk without a free byte", needs("linux", "root", "mounts"), () => {
   test.each(sample([false, true], 1))(
     "is freed by rm and gc purge, and pushes resume (restarted while full: %s)",
     async (isRestarted) => {
@@ -38,7 +36,7 @@ describe.skipIf(!isPossible)("a disk without a free byte", () => {
   );
 });
 
-describe.skipIf(!isPossible)("a node whose disk has less free space than its reserve", () => {
+describe("a node whose disk has less free space than its reserve", needs("linux", "root", "mounts"), () => {
   test.each(["small-ext4", "small-tmpfs"] as const)(
     "serves reads, and refuses every upload before it starts (%s)",
     async (scenario) => {
@@ -53,7 +51,7 @@ describe.skipIf(!isPossible)("a node whose disk has less free space than its res
   );
 });
 
-describe.skipIf(!isPossible)("a node with a low limit of open files", () => {
+describe("a node with a low limit of open files", needs("linux", "root", "mounts"), () => {
   test("keeps files for its work, however many connections and uploads its clients leave open", async () => {
     expect(await inSandbox.fewFiles()).toEqual({ findings: [] });
   });

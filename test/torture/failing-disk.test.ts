@@ -1,12 +1,10 @@
 /** Disks that fail under a running node. */
 import { describe, expect, test } from "vitest";
 
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { inSandbox } from "../support/torture/enter-sandbox.ts";
 
-const isPossible = requirements.linux().available && requirements.root().available && requirements.mounts().available;
-
-describe.skipIf(!isPossible)("a disk", () => {
+describe("a disk", needs("linux", "root", "mounts"), () => {
   test("whose syncs fail after successful writes fences the node, and affects nothing else", async () => {
     const { ready, findings } = await inSandbox.failingDisk("late-sync");
 

@@ -3,7 +3,7 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 import { CanonicalPush } from "../support/torture/harness/canonical-push.ts";
 import { inspect } from "../support/torture/harness/inspection.ts";
@@ -15,7 +15,7 @@ const CASES = [
   { folder: "meta", files: /\.ldb$/, word: "rebuilt from the journal" },
 ] as const;
 
-describe.skipIf(!requirements.linux().available || !requirements.strace().available)("a node that starts", () => {
+describe("a node that starts", needs("linux", "strace"), () => {
   test.each(CASES)(
     "on a disk that cannot read its $folder has everything it acknowledged, and reports the loss",
     async (lost) => {

@@ -8,7 +8,7 @@ import { randomBytes } from "node:crypto";
 import process from "node:process";
 import { parseArgs } from "node:util";
 
-import { requirements } from "../support/runner/requirements.ts";
+import { availability } from "../support/runner/requirements.ts";
 import { Figures } from "../support/torture/harness/figures.ts";
 import { STEPS } from "../support/torture/steps.ts";
 
@@ -29,7 +29,7 @@ function readOrder(): Order | undefined {
 }
 
 function lacking(): string | undefined {
-  const needs = [requirements.linux(), requirements.root(), requirements.mounts(), requirements.strace()];
+  const needs = [availability("linux"), availability("root"), availability("mounts"), availability("strace")];
   return needs.find(({ available }) => !available)?.reason;
 }
 

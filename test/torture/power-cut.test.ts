@@ -4,7 +4,7 @@ import { UPLOAD_SYNC_BYTES } from "../../nodes/platform/staging/file-staging.ts"
 import { UPLOAD_SLOT_BYTES } from "../../shared/limits.ts";
 import { SHORT_JOURNAL } from "../support/bugs/torture-bugs.ts";
 import { effort } from "../support/runner/effort.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { inSandbox } from "../support/torture/enter-sandbox.ts";
 
 const CYCLES = effort(16, 200);
@@ -16,9 +16,7 @@ const SEED = "power-cut";
 const EACH = CYCLES / 2 / 8;
 const SHARP_EACH = { min: Math.floor(EACH), max: Math.ceil(EACH) };
 
-const isPossible = requirements.linux().available && requirements.root().available && requirements.mounts().available;
-
-describe.skipIf(!isPossible)("a node that loses power (etcd 14370, 13766)", () => {
+describe("a node that loses power (etcd 14370, 13766)", needs("linux", "root", "mounts"), () => {
   test(`${CYCLES} times, half of them at the instant of an acknowledgement, has everything it acknowledged and nothing it deleted`, async () => {
     const report = await inSandbox.cuts("power-cut", { seed: SEED, cycles: CYCLES });
     const { faults, cycles, sharp, acknowledged, answeredWithoutPower } = report;

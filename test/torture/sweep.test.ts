@@ -1,7 +1,7 @@
 /** One fault at each call that a push makes to the disk. */
 import { describe, expect, test } from "vitest";
 import { effort, SAMPLE } from "../support/runner/effort.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { inSandbox } from "../support/torture/enter-sandbox.ts";
 import { SWEEP_FAULTS } from "../support/torture/scenarios/sweep.ts";
 
@@ -11,13 +11,7 @@ const CALLS = ["fdatasync", "fsync", "mkdir", "openat", "pwrite64", "rename", "u
 /** One call in this many gets the fault. Each fault begins at another call. */
 const PARTS = effort(24, 1);
 
-const isPossible =
-  requirements.linux().available &&
-  requirements.root().available &&
-  requirements.mounts().available &&
-  requirements.strace().available;
-
-describe.skipIf(!isPossible)("at every system call of a push that changes the disk", () => {
+describe("at every system call of a push that changes the disk", needs("linux", "root", "mounts", "strace"), () => {
   test.each(SWEEP_FAULTS)(
     "%s loses nothing acknowledged, and an error leads to a clear refusal while reads continue",
     async (fault) => {

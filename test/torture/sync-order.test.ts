@@ -9,7 +9,7 @@ import { PLANTED_BUGS, SHORT_JOURNAL } from "../support/bugs/torture-bugs.ts";
 import { eventually } from "../support/eventually.ts";
 import { noise } from "../support/fixtures/oci-fixtures.ts";
 import { sample } from "../support/runner/effort.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 import { CanonicalPush } from "../support/torture/harness/canonical-push.ts";
 import { Oracle } from "../support/torture/harness/oracle.ts";
@@ -56,7 +56,7 @@ async function recordPush(bug?: string, until = /^/, isUpgrade = false): Promise
   return { recording, data };
 }
 
-describe.skipIf(!requirements.linux().available || !requirements.strace().available)("a start and a push", () => {
+describe("a start and a push", needs("linux", "strace"), () => {
   test("sync the bytes of a blob before its name, the name before any record of it, and that before the client is told", async () => {
     const { recording, data } = await recordPush();
 

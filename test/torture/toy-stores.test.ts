@@ -1,7 +1,7 @@
 /** Tests the harness itself: it must catch toy stores with one known fault each, and find nothing in one without. */
 import { describe, expect, test } from "vitest";
 import { effort, sample } from "../support/runner/effort.ts";
-import { requirements } from "../support/runner/requirements.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { inSandbox } from "../support/torture/enter-sandbox.ts";
 import type { FaultKind } from "../support/torture/harness/oracle.ts";
 import type { ToyFault } from "../support/torture/toy-faults.ts";
@@ -20,9 +20,7 @@ const CAUGHT_AS: readonly (readonly [ToyFault, FaultKind])[] = [
   ["unsynced-delete", "returned"],
 ];
 
-const isPossible = requirements.linux().available && requirements.root().available && requirements.mounts().available;
-
-describe.skipIf(!isPossible)("the torture harness", () => {
+describe("the torture harness", needs("linux", "root", "mounts"), () => {
   test.each(sample(CAUGHT_AS, 2))("detects a toy store with the fault %s, by what is %s", async (fault, kind) => {
     const { faults } = await inSandbox.cuts("toy", { seed: SEED, cycles: CYCLES_MAX, fault, kind });
 

@@ -21,16 +21,14 @@ describe("a requirement of a test", () => {
   });
 
   test("is named when a test is skipped because of it", () => {
-    const source = "describe.skipIf(!requirements.skopeo().available || !requirements.root().available)";
-
-    expect(lackedBy(source, () => MISSING).map((name) => skipLine(name, MISSING))).toEqual([
+    expect(lackedBy(["skopeo", "root"], () => MISSING).map((name) => skipLine(name, MISSING))).toEqual([
       "skopeo: not installed; apt-get install skopeo",
       "root: not installed; run as root",
     ]);
   });
 
   test("does not excuse a skip that names no requirement, or one that is met", () => {
-    expect(lackedBy('describe.skip("later", () => {});', () => MISSING)).toEqual([]);
-    expect(lackedBy("describe.skipIf(!requirements.docker().available)", () => THERE)).toEqual([]);
+    expect(lackedBy([], () => MISSING)).toEqual([]);
+    expect(lackedBy(["docker"], () => THERE)).toEqual([]);
   });
 });

@@ -8,7 +8,7 @@ import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { promisify } from "node:util";
-import { requirements } from "../../support/runner/requirements.ts";
+import { availability } from "../../support/runner/requirements.ts";
 import type { Address } from "../harness/exchange.ts";
 import { spreadOf, type WanResult } from "../harness/results.ts";
 import { expectServed, pushLikeDocker, uniqueImage } from "./images.ts";
@@ -36,7 +36,7 @@ export async function startSkopeoMirror({
 }: TwoRegions): Promise<SkopeoMirror | undefined> {
   const side = process.env["SKOPEO"] ?? "target";
   if (!["target", "source", "off"].includes(side)) throw new Error(`SKOPEO: \`${side}\` is not target, source or off`);
-  if (side === "off" || !requirements.skopeo().available) return undefined;
+  if (side === "off" || !availability("skopeo").available) return undefined;
 
   const { certFile: certificate, keyFile: key } = (await authority.configure("mirror")).tls;
   const source = (await pool.startDockerRegistry("source")).address;

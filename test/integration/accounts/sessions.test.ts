@@ -6,7 +6,7 @@ import type { SessionJson } from "../../../shared/api/accounts.ts";
 import { type Typed, type } from "../../support/clients/cli-session.ts";
 import { expectStatus, type Reply } from "../../support/clients/registry-client.ts";
 import { run } from "../../support/deploy/programs.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { AUDIENCE, startIssuer } from "./issuer.ts";
 import { basic, type SecuredNode, startSecuredNode } from "./secured-node.ts";
@@ -97,18 +97,15 @@ test("another registry is not asked for a session", async () => {
   expect([exitCode, [...paths]]).toEqual([0, ["/v2/"]]);
 });
 
-test.skipIf(!requirements.skopeo().available)(
-  "push, wait and skopeo share a login that outlives its token",
-  async () => {
-    await logIn("default");
-    pass(15);
+test("push, wait and skopeo share a login that outlives its token", needs("skopeo"), async () => {
+  await logIn("default");
+  pass(15);
 
-    expect((await meridian(`push sample:hello ${eu.registry}/app:v1`)).exitCode).toBe(0);
-    expect((await meridian(`wait ${eu.registry}/app:v1 --regions eu`)).exitCode).toBe(0);
-    const words = ["list-tags", "--tls-verify=false", `docker://${eu.registry}/app`];
-    expect((await run("skopeo", words, { env: environment })).stdout).toContain('"v1"');
-  },
-);
+  expect((await meridian(`push sample:hello ${eu.registry}/app:v1`)).exitCode).toBe(0);
+  expect((await meridian(`wait ${eu.registry}/app:v1 --regions eu`)).exitCode).toBe(0);
+  const words = ["list-tags", "--tls-verify=false", `docker://${eu.registry}/app`];
+  expect((await run("skopeo", words, { env: environment })).stdout).toContain('"v1"');
+});
 
 test.each([
   ["default", 5, 60],

@@ -2,7 +2,7 @@ import { Type } from "typebox";
 import { describe, expect, test } from "vitest";
 
 import { configOf, objectsIn, renderChart, SECURE_VALUES } from "../../support/deploy/chart.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 
 const ingress = { enabled: true, host: "eu.example.com" };
 const httpRoute = { ...ingress, parentRefs: [{ name: "public" }] };
@@ -11,7 +11,7 @@ const OWN_ADDRESS = "eu-meridian-0.eu-meridian-headless.default.svc:5000";
 const render = async (values: object) => await renderChart("eu", { ...SECURE_VALUES, ...values });
 const ofKind = (rendered: string, kind: string) => objectsIn(rendered, Type.Object({ kind: Type.Literal(kind) }));
 
-describe.skipIf(!requirements.helm().available)("the chart's network", () => {
+describe("the chart's network", needs("helm"), () => {
   test.each([
     ["externalUrl first", { ingress, externalUrl: "https://example.org:8443" }, "https://example.org:8443"],
     ["the Ingress", { ingress, tls: {}, trustedProxies: ["10.0.0.0/8"] }, "https://eu.example.com"],

@@ -5,7 +5,7 @@ import { meridian } from "../../support/clients/cli-workspace.ts";
 import { configOf, objectsIn, renderChart, SECURE_VALUES } from "../../support/deploy/chart.ts";
 import { podTemplateOf } from "../../support/deploy/chart-containers.ts";
 import { run } from "../../support/deploy/programs.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
@@ -13,7 +13,7 @@ const PEERS = { tlsSecrets: "{node}-peer", hosts: "{node}.example.com" };
 const render = async (values: object) => await renderChart("eu", { ...SECURE_VALUES, ...values });
 const template = async (values: object) => podTemplateOf(await render(values));
 
-describe.skipIf(!requirements.helm().available)("the chart's pods", () => {
+describe("the chart's pods", needs("helm"), () => {
   test.each([
     ["the pods' own names", SECURE_VALUES.peers, SECURE_VALUES.peers],
     ["patterns for hosts and Secrets", PEERS, PEERS],

@@ -6,7 +6,7 @@ import { parseNodeConfig } from "../../../shared/config/config.ts";
 import { startApiServer } from "../../support/deploy/api-server.ts";
 import { CHART, ConfigMap, configOf, objectsIn, renderChart, SECURE_VALUES } from "../../support/deploy/chart.ts";
 import { run } from "../../support/deploy/programs.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 import { expectServiceAccountLogin } from "../accounts/service-accounts.ts";
 
 const FULL_VALUES = {
@@ -42,55 +42,53 @@ const FULL_VALUES = {
   extraVolumeMounts: [{ name: "hook", mountPath: "/hook" }],
 };
 
-describe.skipIf(!requirements.helm().available)("the Helm chart", () => {
-  test.skipIf(!requirements.kubernetes().available)(
-    "is accepted by an API server under the restricted Pod Security Standard, and can be upgraded; service accounts log in",
-    { timeout: 300_000 },
-    async () => {
-      await using cleanUp = new AsyncDisposableStack();
-      const env = await startApiServer(cleanUp);
-      await expectServiceAccountLogin(env);
-      await run("kubectl", ["label", "namespace", "default", "pod-security.kubernetes.io/warn=restricted"], { env });
-      const apply = async (values: object) => {
-        const input = await renderChart("eu", values);
-        return await run("kubectl", ["create", "--dry-run=server", "--warnings-as-errors", "-oname", "-f-"], {
-          env,
-          input,
-        });
-      };
+describe("the Helm chart", needs("helm"), () => {
+  test("is accepted by an API server under the restricted Pod Security Standard, and can be upgraded; service accounts log in", {
+    ...needs("kubernetes"),
+    timeout: 300_000,
+  }, async () => {
+    await using cleanUp = new AsyncDisposableStack();
+    const env = await startApiServer(cleanUp);
+    await expectServiceAccountLogin(env);
+    await run("kubectl", ["label", "namespace", "default", "pod-security.kubernetes.io/warn=restricted"], { env });
+    const apply = async (values: object) => {
+      const input = await renderChart("eu", values);
+      return await run("kubectl", ["create", "--dry-run=server", "--warnings-as-errors", "-oname", "-f-"], {
+        env,
+        input,
+      });
+    };
 
-      expect((await apply(FULL_VALUES)).stdout.trim().split("\n").toSorted()).toEqual([
-        "configmap/eu-meridian",
-        "configmap/eu-meridian-dashboard",
-        "ingress.networking.k8s.io/eu-meridian",
-        "poddisruptionbudget.policy/eu-meridian",
-        "service/eu-meridian",
-        "service/eu-meridian-0",
-        "service/eu-meridian-1",
-        "service/eu-meridian-headless",
-        "serviceaccount/eu-meridian",
-        "statefulset.apps/eu-meridian",
-      ]);
-      await expect(apply({ insecure: true, podSecurityContext: { runAsUser: 0 } })).rejects.toThrow("PodSecurity");
+    expect((await apply(FULL_VALUES)).stdout.trim().split("\n").toSorted()).toEqual([
+      "configmap/eu-meridian",
+      "configmap/eu-meridian-dashboard",
+      "ingress.networking.k8s.io/eu-meridian",
+      "poddisruptionbudget.policy/eu-meridian",
+      "service/eu-meridian",
+      "service/eu-meridian-0",
+      "service/eu-meridian-1",
+      "service/eu-meridian-headless",
+      "serviceaccount/eu-meridian",
+      "statefulset.apps/eu-meridian",
+    ]);
+    await expect(apply({ insecure: true, podSecurityContext: { runAsUser: 0 } })).rejects.toThrow("PodSecurity");
 
-      await run("helm", ["install", "eu", CHART, "--set=insecure=true"], { env });
-      const input = JSON.stringify({ ...SECURE_VALUES, replicas: 3 });
-      const { stdout } = await run("helm", ["upgrade", "eu", CHART, "--values=-"], { env, input });
-      expect(stdout).toContain("eu-meridian-2.eu-meridian-headless.default.svc:7000");
-      expect(stdout).toContain("NAME is a host of the certificate");
+    await run("helm", ["install", "eu", CHART, "--set=insecure=true"], { env });
+    const input = JSON.stringify({ ...SECURE_VALUES, replicas: 3 });
+    const { stdout } = await run("helm", ["upgrade", "eu", CHART, "--values=-"], { env, input });
+    expect(stdout).toContain("eu-meridian-2.eu-meridian-headless.default.svc:7000");
+    expect(stdout).toContain("NAME is a host of the certificate");
 
-      const templateWith = async (...hosts: readonly string[]) => {
-        const values = `--set=replicas=${hosts.length},peers.hosts={${hosts.join(",")}}`;
-        await run("helm", ["upgrade", "eu", CHART, "--reuse-values", values], { env });
-        return (await run("kubectl", ["get", "statefulset/eu-meridian", "-ojsonpath={.spec.template}"], { env }))
-          .stdout;
-      };
-      const before = await templateWith("a", "b");
-      const moved = await templateWith("a", "moved");
-      expect(moved).not.toBe(before);
-      expect(await templateWith("a", "moved", "added")).toBe(moved);
-    },
-  );
+    const templateWith = async (...hosts: readonly string[]) => {
+      const values = `--set=replicas=${hosts.length},peers.hosts={${hosts.join(",")}}`;
+      await run("helm", ["upgrade", "eu", CHART, "--reuse-values", values], { env });
+      return (await run("kubectl", ["get", "statefulset/eu-meridian", "-ojsonpath={.spec.template}"], { env })).stdout;
+    };
+    const before = await templateWith("a", "b");
+    const moved = await templateWith("a", "moved");
+    expect(moved).not.toBe(before);
+    expect(await templateWith("a", "moved", "added")).toBe(moved);
+  });
 
   test("turns its values into a valid configuration for each node", async () => {
     const [configs] = objectsIn(await renderChart("eu", FULL_VALUES), ConfigMap);

@@ -7,7 +7,7 @@ import { METRICS } from "../../../shared/api/metrics.ts";
 import { meridian } from "../../support/clients/cli-workspace.ts";
 import { CHART } from "../../support/deploy/chart.ts";
 import { PROJECT, run } from "../../support/deploy/programs.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
@@ -72,7 +72,7 @@ test("a stopped region counts as unreachable until its nodes are evicted", async
   await expect.poll(eu.metrics).not.toContain(series);
 });
 
-describe.skipIf(!requirements.promtool().available)("promtool", () => {
+describe("promtool", needs("promtool"), () => {
   test("passes a node's metrics, which include the process gauges that end in _total", async () => {
     const input = await eu.metrics();
 

@@ -13,7 +13,7 @@ import { invariant } from "../../../shared/invariant.ts";
 import { digestOf, hexOf } from "../../../shared/oci/digest.ts";
 import { RawConnection } from "../../support/clients/raw-http.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 import { meridian } from "../../support/torture/harness/store-process.ts";
 
@@ -25,7 +25,7 @@ const PATIENT_MS = 60_000;
 
 type Pair = { readonly ours: Socket; readonly client: RawConnection };
 
-describe.skipIf(!requirements.linux().available)("a file that is sent by the operating system", () => {
+describe("a file that is sent by the operating system", needs("linux"), () => {
   let folder: Awaited<ReturnType<typeof temporaryFolder>>;
   let disk: FileDisk;
   let server: Server;

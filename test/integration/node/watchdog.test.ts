@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { open } from "node:fs/promises";
 import { text } from "node:stream/consumers";
 import { describe, expect, test } from "vitest";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 
 const WATCHDOG = new URL("../../../nodes/platform/process/watchdog.ts", import.meta.url).href;
 
@@ -42,7 +42,7 @@ describe("the watchdog", () => {
     });
   });
 
-  test.skipIf(!requirements.mounts().available)("ends it even as PID 1 of a container", async () => {
+  test("ends it even as PID 1 of a container", needs("mounts"), async () => {
     const blocked = "if (process.pid === 1) setTimeout(() => block(20_000), 100);";
 
     expect(await watched(blocked, "pipe", ["unshare", "--pid", "--fork"])).toMatchObject({ code: 137 });

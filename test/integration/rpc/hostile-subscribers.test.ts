@@ -17,7 +17,7 @@ import { residentMiB } from "../../bench/harness/processes.ts";
 import { framed } from "../../support/clients/raw-grpc.ts";
 import { eventually } from "../../support/eventually.ts";
 import { nodeInfo } from "../../support/fixtures/rpc-fixture.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 
 const EACH = 100;
 /** Together more bytes of ops than a subscriber is sent without granting more credit. */
@@ -76,47 +76,44 @@ async function untilKnown(lab: Lab, tag: string): Promise<void> {
   });
 }
 
-describe.skipIf(!requirements.linux().available)(
-  "three hundred subscribers that grant no credit, read nothing or send nothing",
-  () => {
-    test("cost a node little memory, and do not block its peers", { timeout: 120_000 }, async () => {
-      const lab = await startLab({
-        regions: ["eu", "us"],
-        latencies: "none",
-        configuration: { log: { level: "error" } },
-      });
-      const hostile: Subscriber[] = [];
-      try {
-        const { peer, pid } = lab.node("eu");
-        for (let number = 0; number < PUSHES; number += 1) await push(lab, `before-${number}`);
-        await untilKnown(lab, `before-${PUSHES - 1}`);
-        const restingMiB = await residentMiB(pid() ?? 0);
-
-        const kinds = [
-          { reads: true, says: true },
-          { reads: false, says: true },
-          { reads: true, says: false },
-        ];
-        for (let index = 0; index < kinds.length * EACH; index += 1) {
-          const kind = kinds[index % kinds.length];
-          if (kind !== undefined) hostile.push(new Subscriber(peer, index, kind));
-        }
-        const greedy = hostile.filter((_, index) => index % kinds.length === 0);
-        await eventually(async () => greedy.every(({ received }) => received >= OP_CREDIT_BYTES), 60_000);
-        const heights: number[] = [];
-        for (let number = 0; number < 10; number += 1) {
-          await push(lab, `meanwhile-${number}`);
-          await untilKnown(lab, `meanwhile-${number}`);
-          heights.push(await residentMiB(pid() ?? 0));
-        }
-
-        expect(Math.max(...heights) - restingMiB).toBeLessThanOrEqual(GROWTH_MIB_MAX);
-        // They got what they are sent without granting credit, and at most one batch more.
-        expect(Math.max(...greedy.map(({ received }) => received))).toBeLessThanOrEqual(1.2 * OP_CREDIT_BYTES);
-      } finally {
-        for (const one of hostile) one[Symbol.dispose]();
-        await lab.stop();
-      }
+describe("three hundred subscribers that grant no credit, read nothing or send nothing", needs("linux"), () => {
+  test("cost a node little memory, and do not block its peers", { timeout: 120_000 }, async () => {
+    const lab = await startLab({
+      regions: ["eu", "us"],
+      latencies: "none",
+      configuration: { log: { level: "error" } },
     });
-  },
-);
+    const hostile: Subscriber[] = [];
+    try {
+      const { peer, pid } = lab.node("eu");
+      for (let number = 0; number < PUSHES; number += 1) await push(lab, `before-${number}`);
+      await untilKnown(lab, `before-${PUSHES - 1}`);
+      const restingMiB = await residentMiB(pid() ?? 0);
+
+      const kinds = [
+        { reads: true, says: true },
+        { reads: false, says: true },
+        { reads: true, says: false },
+      ];
+      for (let index = 0; index < kinds.length * EACH; index += 1) {
+        const kind = kinds[index % kinds.length];
+        if (kind !== undefined) hostile.push(new Subscriber(peer, index, kind));
+      }
+      const greedy = hostile.filter((_, index) => index % kinds.length === 0);
+      await eventually(async () => greedy.every(({ received }) => received >= OP_CREDIT_BYTES), 60_000);
+      const heights: number[] = [];
+      for (let number = 0; number < 10; number += 1) {
+        await push(lab, `meanwhile-${number}`);
+        await untilKnown(lab, `meanwhile-${number}`);
+        heights.push(await residentMiB(pid() ?? 0));
+      }
+
+      expect(Math.max(...heights) - restingMiB).toBeLessThanOrEqual(GROWTH_MIB_MAX);
+      // They got what they are sent without granting credit, and at most one batch more.
+      expect(Math.max(...greedy.map(({ received }) => received))).toBeLessThanOrEqual(1.2 * OP_CREDIT_BYTES);
+    } finally {
+      for (const one of hostile) one[Symbol.dispose]();
+      await lab.stop();
+    }
+  });
+});

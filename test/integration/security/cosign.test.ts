@@ -7,7 +7,7 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
 import { type Content, descriptorOf, index, manifest } from "../../support/fixtures/oci-fixtures.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 import { GatedCluster } from "../../support/security/gated-cluster.ts";
 import { signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
@@ -16,7 +16,7 @@ import type { ConfiguredNode } from "../../support/servers/configured-node.ts";
 const OFFLINE = "--yes --use-signing-config=false --tlog-upload=false";
 const INVALID = "no valid cosign signature by a trusted key";
 
-describe.skipIf(!requirements.cosign().available)("a gate that requires a cosign signature", () => {
+describe("a gate that requires a cosign signature", needs("cosign"), () => {
   let cluster: GatedCluster;
   let eu: ConfiguredNode;
   let ap: ConfiguredNode;

@@ -7,7 +7,7 @@ import { Trivy } from "../../../nodes/platform/scanner/trivy.ts";
 import type { ScanJson } from "../../../shared/api/scans.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { type Content, config, content, descriptorOf, image, layer } from "../../support/fixtures/oci-fixtures.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 import { GatedCluster } from "../../support/security/gated-cluster.ts";
 import {
   ALPINE,
@@ -39,7 +39,7 @@ const LOST_IN_SBOM: Record<string, Pushable> = {
   }),
 };
 
-describe.skipIf(!requirements.trivy().available)("what Trivy covers", () => {
+describe("what Trivy covers", needs("trivy"), () => {
   let cluster: GatedCluster;
   let node: ConfiguredNode;
 

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 
 import { podmanIn } from "../../support/clients/container-runtimes.ts";
 import { config, descriptorOf, image, layer } from "../../support/fixtures/oci-fixtures.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 import { Signer } from "../../support/security/signer.ts";
 import { alpineWithMusl, installDatabase } from "../../support/security/trivy-data.ts";
 import { type AccountClient, ADMIN_PASSWORD, type SecuredNode, startSecuredNode } from "../accounts/secured-node.ts";
@@ -61,20 +61,17 @@ test.each([
   expect(headers["www-authenticate"]).toContain(`scope="repository:app:${actions}"`);
 });
 
-test.skipIf(!requirements.podman().available || !requirements.mounts().available)(
-  "podman adds an unsigned image to an index",
-  async () => {
-    const podman = await podmanIn(node.folder);
-    const login = ["--tls-verify=false", `--creds=admin:${ADMIN_PASSWORD}`];
-    await podman("manifest", "create", "list");
+test("podman adds an unsigned image to an index", needs("podman", "mounts"), async () => {
+  const podman = await podmanIn(node.folder);
+  const login = ["--tls-verify=false", `--creds=admin:${ADMIN_PASSWORD}`];
+  await podman("manifest", "create", "list");
 
-    await podman("manifest", "add", ...login, "list", `docker://${node.registry}/app:v1`);
+  await podman("manifest", "add", ...login, "list", `docker://${node.registry}/app:v1`);
 
-    expect(JSON.parse(await podman("manifest", "inspect", "list"))).toMatchObject({
-      manifests: [{ digest: IMAGE.digest, platform: { architecture: "amd64" } }],
-    });
-  },
-);
+  expect(JSON.parse(await podman("manifest", "inspect", "list"))).toMatchObject({
+    manifests: [{ digest: IMAGE.digest, platform: { architecture: "amd64" } }],
+  });
+});
 
 test("a blocked layer is not opened by calling it a config", async () => {
   const disguised = { ...descriptorOf(LAYER), mediaType: CONFIG.mediaType };
@@ -93,7 +90,7 @@ test("a blocked layer is not read by a range, a mount without a source, or anoth
   expect((await admin.getBlob("open", LAYER.digest)).status).toBe(404);
 });
 
-test.skipIf(!requirements.trivy().available)("a pusher reads a vulnerable manifest, but not its config", async () => {
+test("a pusher reads a vulnerable manifest, but not its config", needs("trivy"), async () => {
   // No header can hold this ID as it is.
   await installDatabase(node.folder, { 'CVE-2099-1,"\n"': "2" });
   const scanner = { trivy: { cacheDir: node.folder, skipDbUpdate: true } };

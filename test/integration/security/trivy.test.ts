@@ -8,7 +8,7 @@ import { anyPorts } from "../../../cluster-sim/lab/free-ports.ts";
 import { CYCLONEDX, TRIVY_REPORT } from "../../../shared/security/content-kind.ts";
 import { eventually } from "../../support/eventually.ts";
 import { content, descriptorOf, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 import { GatedCluster } from "../../support/security/gated-cluster.ts";
 import { alpineWithMusl, databaseArtifact, installDatabase } from "../../support/security/trivy-data.ts";
 import type { ConfiguredNode } from "../../support/servers/configured-node.ts";
@@ -30,7 +30,7 @@ for (const name of [
 }
 afterAll(() => void vi.unstubAllEnvs());
 
-describe.skipIf(!requirements.trivy().available)("two regions with Trivy", () => {
+describe("two regions with Trivy", needs("trivy"), () => {
   let cluster: GatedCluster;
   let eu: ConfiguredNode;
   let ap: ConfiguredNode;
@@ -148,7 +148,7 @@ describe.skipIf(!requirements.trivy().available)("two regions with Trivy", () =>
     expect(await scanWith({ trivy: { server: `http://${address}` } })).toContain("CVE-2099-1");
   });
 
-  test.skipIf(!requirements.skopeo().available)("skopeo deletes a vulnerable image, but cannot copy it", async () => {
+  test("skopeo deletes a vulnerable image, but cannot copy it", needs("skopeo"), async () => {
     const skopeo = async (line: string) => await promisify(execFile)("skopeo", line.split(" "));
     await cluster.apply({ security: [RULE] });
     const name = `${eu.registry}/prod/retired:v1`;
@@ -186,7 +186,7 @@ async function scanWith(scanner: object | undefined): Promise<string> {
   return out + err;
 }
 
-test.skipIf(!requirements.trivy().available)("the first pull from an upstream waits for Trivy's verdict", async () => {
+test("the first pull from an upstream waits for Trivy's verdict", needs("trivy"), async () => {
   await using upstream = await startHttpUpstream();
   upstream.store("app", "old", ...VULNERABLE);
   upstream.store("app", "new", ...FIXED);

@@ -5,7 +5,7 @@ import { axeFindings, launchBrowser } from "../../support/clients/browser.ts";
 import { type Typed, type } from "../../support/clients/cli-session.ts";
 import { jsonOf } from "../../support/clients/registry-client.ts";
 import { descriptorOf, index } from "../../support/fixtures/oci-fixtures.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 import { alpineWithMusl, installDatabase } from "../../support/security/trivy-data.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 import { type AccountClient, ADMIN_PASSWORD, type SecuredNode, startSecuredNode } from "../accounts/secured-node.ts";
@@ -32,7 +32,7 @@ for (const name of [
 }
 afterAll(() => void vi.unstubAllEnvs());
 
-describe.skipIf(!requirements.trivy().available)("in a region without a scanner", () => {
+describe("in a region without a scanner", needs("trivy"), () => {
   const stack = new AsyncDisposableStack();
   let cacheDir: string;
   let eu: SecuredNode;
@@ -132,7 +132,7 @@ describe.skipIf(!requirements.trivy().available)("in a region without a scanner"
     expect([jsonOf(page), exitCode]).toMatchObject([{ images: [{ name: "team/app" }] }, 0]);
   });
 
-  test.skipIf(!requirements.chromium().available)("the console searches, warns and plans", async () => {
+  test("the console searches, warns and plans", needs("chromium"), async () => {
     await using browser = await launchBrowser();
     const page = await browser.newPage({ baseURL: `http://${ap.registry}/`, reducedMotion: "reduce" });
     await page.addInitScript(`localStorage.setItem("meridian.token", "${await ap.admin.token()}")`);

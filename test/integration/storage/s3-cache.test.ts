@@ -20,7 +20,7 @@ import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { openMetadata, SILENT } from "../../support/fixtures/metadata-fixture.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { S3Server } from "../../support/servers/s3-server.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
@@ -140,7 +140,7 @@ async function silentOnce(endpoint: string, sentBytes: number, onSilent: () => v
   return { endpoint: `http://127.0.0.1:${address.port}`, downloads: () => downloads };
 }
 
-describe.skipIf(!requirements.seaweedfs().available)("the disk cache of a node on S3", () => {
+describe("the disk cache of a node on S3", needs("seaweedfs"), () => {
   let server: S3Server;
   beforeAll(async () => {
     server = await S3Server.start();

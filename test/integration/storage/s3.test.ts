@@ -10,7 +10,7 @@ import { expectStatus, locationOf } from "../../support/clients/registry-client.
 import { applyPolicy } from "../../support/fixtures/lazy-policy.ts";
 import { digestOf, EMPTY, image, layer, noise } from "../../support/fixtures/oci-fixtures.ts";
 import { effort } from "../../support/runner/effort.ts";
-import { requirements } from "../../support/runner/requirements.ts";
+import { needs } from "../../support/runner/requirements.ts";
 import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { startFaultyS3 } from "../../support/servers/faulty-s3.ts";
 import { S3Server } from "../../support/servers/s3-server.ts";
@@ -57,7 +57,7 @@ async function stagedIn({ data }: { readonly data: string }): Promise<readonly s
   return await readdir(join(data, "staging"));
 }
 
-describe.skipIf(!requirements.seaweedfs().available)("a node on S3", () => {
+describe("a node on S3", needs("seaweedfs"), () => {
   let server: S3Server;
   let scratch: Awaited<ReturnType<typeof temporaryFolder>>;
   beforeAll(async () => {

@@ -1,16 +1,13 @@
-import { networkInterfaces } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
 
 import { requestWith } from "../../support/fixtures/certificates.ts";
+import { needs } from "../../support/runner/requirements.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
-const hasIpv6 = Object.values(networkInterfaces()).some(
-  (all) => all?.some(({ address }) => address === "::1") === true,
-);
-
-test.skipIf(!hasIpv6)(
+test(
   "listeners on [::] serve both families, tell their clients apart, and know an IPv4 proxy",
+  needs("ipv6"),
   async () => {
     const folder = await temporaryFolder();
     onTestFinished(folder.remove);

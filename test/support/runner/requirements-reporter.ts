@@ -1,29 +1,22 @@
 /**
  * Reports at the end of a test run what failed, what was skipped and why, and writes the counts to a file for other
- * programs. A skip whose file names no requirement is a test that someone switched off, and fails the run.
+ * programs. A skip that no missing requirement explains is a test that someone switched off, and fails the run.
  */
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import process from "node:process";
 import type { Reporter, TestModule, Vitest } from "vitest/node";
 import type { Availability, RequirementName } from "./requirements.ts";
-import { probe, REQUIREMENTS } from "./requirements.ts";
+import { isRequirementName, probe, REQUIREMENTS } from "./requirements.ts";
 
 type Counts = { readonly passed: number; readonly failed: number; readonly skipped: number };
 
-const REQUIREMENT_NAMES = Object.keys(REQUIREMENTS).filter((name): name is RequirementName => name in REQUIREMENTS);
-
-/** Which requirements a test file asks for, read from its source. */
-function requirementsNamedIn(source: string): readonly RequirementName[] {
-  return REQUIREMENT_NAMES.filter((name) => new RegExp(`\\brequirements\\s*\\.\\s*${name}\\s*\\(`).test(source));
-}
-
-/** Returns the requirements of a test file that the machine lacks. Without any, nothing explains a skip. */
+/** Returns the requirements among a test's tags that the machine lacks. Without any, nothing explains a skip. */
 export function lackedBy(
-  source: string,
+  tags: readonly string[],
   has: (name: RequirementName) => Availability = probe,
 ): readonly RequirementName[] {
-  return requirementsNamedIn(source).filter((name) => !has(name).available);
+  return tags.filter((tag) => isRequirementName(tag)).filter((name) => !has(name).available);
 }
 
 export function skipLine(name: RequirementName, { reason }: Availability): string {
@@ -46,10 +39,6 @@ function countsOf(modules: readonly TestModule[], unhandledErrors: number): Coun
     failed += module.ok() ? failedHere : Math.max(failedHere, 1);
   }
   return { passed, failed, skipped };
-}
-
-function skippedIn(module: TestModule): number {
-  return [...module.children.allTests("skipped")].length;
 }
 
 export class RequirementsReporter implements Reporter {
@@ -83,14 +72,13 @@ function reportFailures(modules: readonly TestModule[]): void {
 
 function reportSkips(modules: readonly TestModule[]): void {
   const lines = new Set<string>();
-  for (const module of modules) {
-    // The tests after a hook that failed count as skipped.
-    if (skippedIn(module) === 0 || !module.ok()) continue;
-    const lacked = lackedBy(readFileSync(module.moduleId, "utf8"));
+  // The tests after a hook that failed count as skipped.
+  for (const test of modules.flatMap((module) => (module.ok() ? [...module.children.allTests("skipped")] : []))) {
+    const lacked = lackedBy(test.tags);
     for (const name of lacked) lines.add(skipLine(name, probe(name)));
     if (lacked.length > 0) continue;
     process.exitCode = 1;
-    lines.add(`${module.relativeModuleId}: NO REQUIREMENT NAMED, so this run fails`);
+    lines.add(`${test.module.relativeModuleId} > ${test.fullName}: skipped without a missing need, so this run fails`);
   }
   if (lines.size === 0) return;
   const heading = "Skipped tests need the following (REQUIRE_DOCKER=1 REQUIRE_ROOT=1 REQUIRE_TOOLS=1 forbid skips):";

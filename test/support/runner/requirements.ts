@@ -1,14 +1,15 @@
 /**
- * What a test needs from the machine beyond Node. A test that needs Docker must not fail on a laptop without Docker,
- * and must not vanish from a build server that forgot to start it. So a need is probed once, a test skips on its
- * absence, the report names the reason, and `REQUIRE_DOCKER=1`, `REQUIRE_ROOT=1` or `REQUIRE_TOOLS=1` turns the absence
- * into a failure.
+ * What a test needs from the machine beyond what the README lists. A test that needs Docker must not fail on a laptop
+ * without Docker, and must not vanish from a build server that forgot to start it. So a test declares its needs, which
+ * become its tags in the runner. It is skipped where one is missing, the report says how to install that, and
+ * `REQUIRE_DOCKER=1`, `REQUIRE_ROOT=1` or `REQUIRE_TOOLS=1` turns the absence into a failure.
  *
  * ```ts
- * describe.skipIf(!requirements.docker().available)("three containers", () => { … });
+ * describe("three containers", needs("docker"), () => { … });
  * ```
  */
 import { spawnSync } from "node:child_process";
+import { networkInterfaces } from "node:os";
 import process from "node:process";
 import { codeOf } from "../../../nodes/platform/system/system-error.ts";
 
@@ -29,6 +30,7 @@ export type RequirementName =
   | "compose"
   | "promtool"
   | "linux"
+  | "ipv6"
   | "root"
   | "mounts"
   | "strace"
@@ -152,6 +154,14 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     remedy: "run on Linux",
     probe: () => (process.platform === "linux" ? AVAILABLE : absent(`this is ${process.platform}, not Linux`)),
   },
+  ipv6: {
+    requiredBy: "REQUIRE_ROOT",
+    remedy: "sysctl net.ipv6.conf.lo.disable_ipv6=0",
+    probe: () => {
+      const addresses = Object.values(networkInterfaces()).flatMap((all) => all ?? []);
+      return addresses.some(({ address }) => address === "::1") ? AVAILABLE : absent("loopback has no IPv6 address");
+    },
+  },
   root: {
     requiredBy: "REQUIRE_ROOT",
     remedy: "run as root",
@@ -202,27 +212,17 @@ export function answer(
   return has;
 }
 
-function check(name: RequirementName): Availability {
+/** @throws when `name` is missing although its REQUIRE_ variable is `1`. */
+export function availability(name: RequirementName): Availability {
   return answer(name, probe(name), process.env);
 }
 
-export const requirements = {
-  docker: (): Availability => check("docker"),
-  dockerd: (): Availability => check("dockerd"),
-  podman: (): Availability => check("podman"),
-  chromium: (): Availability => check("chromium"),
-  containerd: (): Availability => check("containerd"),
-  skopeo: (): Availability => check("skopeo"),
-  trivy: (): Availability => check("trivy"),
-  cosign: (): Availability => check("cosign"),
-  seaweedfs: (): Availability => check("seaweedfs"),
-  distribution: (): Availability => check("distribution"),
-  helm: (): Availability => check("helm"),
-  kubernetes: (): Availability => check("kubernetes"),
-  compose: (): Availability => check("compose"),
-  promtool: (): Availability => check("promtool"),
-  linux: (): Availability => check("linux"),
-  root: (): Availability => check("root"),
-  mounts: (): Availability => check("mounts"),
-  strace: (): Availability => check("strace"),
-} as const satisfies Record<RequirementName, () => Availability>;
+/** Returns the options of a test or suite that runs only where the machine has all of `names`. */
+export function needs(...names: readonly RequirementName[]): { tags: string[]; skip?: true } {
+  const isMet = names.map((name) => availability(name)).every(({ available }) => available);
+  return { tags: [...names], ...(!isMet && { skip: true }) };
+}
+
+export function isRequirementName(name: string): name is RequirementName {
+  return Object.hasOwn(REQUIREMENTS, name);
+}

@@ -35,6 +35,11 @@ const ESCAPES: readonly Ban[] = [
   { pattern: /(?<![.\w$])require\s*\(/g, why: "uses require" },
 ];
 
+/** `needs` is the only way to skip a test, because it tells the runner why. */
+const SKIPS: readonly Ban[] = [
+  { pattern: /(?<![\w$])(?:skip|skipIf|runIf|todo)(?![\w$])/g, why: "skips a test without declaring a need" },
+];
+
 const COMMENT_ESCAPES: readonly Ban[] = [
   { pattern: /@ts-(?:ignore|nocheck)\b/g, why: "switches the compiler off" },
   { pattern: /\b(?:TODO|FIXME|XXX|HACK)\b(?!.*\bissue \d+)/g, why: "leaves work behind without an issue number" },
@@ -105,6 +110,12 @@ export function breachesOfPortsAreTypes(files: readonly SourceFile[]): readonly 
 }
 
 /** Finds ways around the compiler, suppressions without a reason, and unfinished work without an issue number. */
+export function breachesOfSkips(files: readonly SourceFile[]): readonly Breach[] {
+  return files
+    .filter(({ scan }) => scan.imports.some(({ specifier }) => specifier === "vitest"))
+    .flatMap((file) => breachesOf(SKIPS, file, file.scan.code));
+}
+
 export function breachesOfHonesty(files: readonly SourceFile[]): readonly Breach[] {
   return files
     .filter((file) => !file.path.startsWith(GENERATED))

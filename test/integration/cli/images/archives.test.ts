@@ -16,7 +16,7 @@ import {
   layer,
 } from "../../../support/fixtures/oci-fixtures.ts";
 import { tarOf } from "../../../support/fixtures/tar-archive.ts";
-import { requirements } from "../../../support/runner/requirements.ts";
+import { needs } from "../../../support/runner/requirements.ts";
 
 const { node, host, pathOf } = await startWorkspace();
 const LAYER = content(tarOf([{ name: "hello", bytes: "hello" }]), "application/vnd.oci.image.layer.v1.tar");
@@ -199,8 +199,9 @@ describe("pull", () => {
     });
   });
 
-  test.skipIf(!requirements.skopeo().available).each(["oci-archive", "docker-archive"])(
+  test.each(["oci-archive", "docker-archive"])(
     "writes an %s that skopeo reads, and push reads skopeo's",
+    needs("skopeo"),
     async (kind) => {
       const [ours, theirs] = [`${kind}:${pathOf(`our-${kind}`)}`, `${kind}:${pathOf(`their-${kind}`)}:app:1`];
       await meridian(`push sample:hello ${host}/hello:1`);

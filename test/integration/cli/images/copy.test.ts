@@ -11,7 +11,7 @@ import {
   index,
   layer,
 } from "../../../support/fixtures/oci-fixtures.ts";
-import { requirements } from "../../../support/runner/requirements.ts";
+import { needs } from "../../../support/runner/requirements.ts";
 import { startDockerRegistry } from "../../../support/servers/docker-registry.ts";
 import { startScriptedServer } from "../../../support/servers/scripted-server.ts";
 
@@ -73,7 +73,7 @@ describe("copy", () => {
   });
 });
 
-describe.skipIf(!requirements.distribution().available)("docker-registry, which has no referrers API,", () => {
+describe("docker-registry, which has no referrers API,", needs("distribution"), () => {
   test("has its referrers tag kept up to date by copy and rm", async () => {
     await using old = await startDockerRegistry();
     const listed = async (): Promise<unknown> =>

@@ -4,7 +4,7 @@ import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import { type } from "../../../support/clients/cli-session.ts";
-import { requirements } from "../../../support/runner/requirements.ts";
+import { needs } from "../../../support/runner/requirements.ts";
 import { startConfiguredNode } from "../../../support/servers/configured-node.ts";
 import { startDockerRegistry } from "../../../support/servers/docker-registry.ts";
 import { type Received, type Scripted, startScriptedServer } from "../../../support/servers/scripted-server.ts";
@@ -61,43 +61,40 @@ async function startBearerRegistry(serve: (request: Received) => Scripted = () =
   return { ...server, tokenRequests: () => server.received.filter(({ url }) => url.pathname === "/token") };
 }
 
-test.skipIf(!requirements.distribution().available || !requirements.skopeo().available)(
-  "one login to docker-registry serves push and skopeo, until logout",
-  async () => {
-    await writeFile(join(folder, "htpasswd"), HTPASSWD);
-    await using registry = await startDockerRegistry({
-      auth: { htpasswd: { realm: "x", path: join(folder, "htpasswd") } },
-    });
-    const { host } = registry;
-    const before = { auths: { "other.example": { auth: "eDp5" } }, psFormat: "table" };
-    await configure(before);
+test("one login to docker-registry serves push and skopeo, until logout", needs("distribution", "skopeo"), async () => {
+  await writeFile(join(folder, "htpasswd"), HTPASSWD);
+  await using registry = await startDockerRegistry({
+    auth: { htpasswd: { realm: "x", path: join(folder, "htpasswd") } },
+  });
+  const { host } = registry;
+  const before = { auths: { "other.example": { auth: "eDp5" } }, psFormat: "table" };
+  await configure(before);
 
-    expect(await run(`tags ${host}/app`)).toMatchObject({
-      exitCode: 4,
-      err: expect.stringContaining(`meridian login ${host}\n`),
-    });
-    expect((await run(`login ${host} -u ci --password-stdin`, "wrong")).exitCode).toBe(4);
-    expect(JSON.parse(await readFile(configFile, "utf8"))).toEqual(before);
+  expect(await run(`tags ${host}/app`)).toMatchObject({
+    exitCode: 4,
+    err: expect.stringContaining(`meridian login ${host}\n`),
+  });
+  expect((await run(`login ${host} -u ci --password-stdin`, "wrong")).exitCode).toBe(4);
+  expect(JSON.parse(await readFile(configFile, "utf8"))).toEqual(before);
 
-    expect((await run(`login ${host} -u ci --password-stdin`)).out).toBe(`logged in to ${host} as ci\n`);
-    expect((await stat(configFile)).mode & 0o777).toBe(0o600);
-    expect((await run(`whoami ${host}`)).out).toBe("ci\n");
-    expect((await run(`push sample:hello ${host}/app:v1`)).exitCode).toBe(0);
-    expect(
-      execFileSync("skopeo", [
-        "list-tags",
-        "--tls-verify=false",
-        "--authfile",
-        configFile,
-        `docker://${host}/app`,
-      ]).toString(),
-    ).toContain('"v1"');
+  expect((await run(`login ${host} -u ci --password-stdin`)).out).toBe(`logged in to ${host} as ci\n`);
+  expect((await stat(configFile)).mode & 0o777).toBe(0o600);
+  expect((await run(`whoami ${host}`)).out).toBe("ci\n");
+  expect((await run(`push sample:hello ${host}/app:v1`)).exitCode).toBe(0);
+  expect(
+    execFileSync("skopeo", [
+      "list-tags",
+      "--tls-verify=false",
+      "--authfile",
+      configFile,
+      `docker://${host}/app`,
+    ]).toString(),
+  ).toContain('"v1"');
 
-    await run(`logout ${host}`);
-    expect(JSON.parse(await readFile(configFile, "utf8"))).toEqual(before);
-    expect((await run(`whoami ${host}`)).exitCode).toBe(4);
-  },
-);
+  await run(`logout ${host}`);
+  expect(JSON.parse(await readFile(configFile, "utf8"))).toEqual(before);
+  expect((await run(`whoami ${host}`)).exitCode).toBe(4);
+});
 
 describe("credentials", () => {
   test("are asked for on a terminal without an echo, and never in a script", async () => {

@@ -23,7 +23,7 @@ import type { Outlet, Sendable } from "../../../../nodes/ports/blob-store.ts";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import { narrow } from "../../../support/clients/narrow-socket.ts";
 import { RawConnection, requestHead } from "../../../support/clients/raw-http.ts";
-import { requirements } from "../../../support/runner/requirements.ts";
+import { needs } from "../../../support/runner/requirements.ts";
 
 type Stream = Body & { readonly kind: "stream" };
 
@@ -119,7 +119,7 @@ describe("a body that the operating system can send", () => {
   });
 });
 
-test.skipIf(!requirements.linux().available)("bytes in memory reach a slow client complete", async () => {
+test("bytes in memory reach a slow client complete", needs("linux"), async () => {
   const bytes = Buffer.alloc(4 * 1024 * 1024, "x");
   const server = createServer((request, response) => {
     narrow(request.socket, 32 * 1024);

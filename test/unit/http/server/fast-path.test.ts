@@ -11,7 +11,7 @@ import { narrow } from "../../../support/clients/narrow-socket.ts";
 import { field, RawConnection, type RawReply, requestHead } from "../../../support/clients/raw-http.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { CERTIFICATE, SELF_SIGNED } from "../../../support/fixtures/tls-server.ts";
-import { requirements } from "../../../support/runner/requirements.ts";
+import { needs } from "../../../support/runner/requirements.ts";
 import { type ListeningNode, listen } from "../listening-node.ts";
 
 const KIB = 1024;
@@ -219,7 +219,7 @@ describe("pipelined reads", () => {
     expect(begun).toBeLessThan(90);
   });
 
-  test.skipIf(!requirements.linux().available)("reach a slow client complete", async () => {
+  test("reach a slow client complete", needs("linux"), async () => {
     const idleMs = 1_000;
     await using node = await listen({ idleMs });
     const blob = await node.push("team/app", Buffer.alloc(1_000_000, "x"));
@@ -266,8 +266,9 @@ describe("pipelined reads", () => {
   });
 });
 
-test.skipIf(!requirements.linux().available)(
+test(
   "large pages are buffered for stalled clients up to a limit, beyond which the one that has waited longest is disconnected",
+  needs("linux"),
   async () => {
     await using node = await listen({ heldBytesMax: 1_500_000, idleMs: 20_000 });
     const subject = { mediaType: OCI_IMAGE_MANIFEST, digest: digestOf(SMALL), size: SMALL.length };
@@ -287,29 +288,26 @@ test.skipIf(!requirements.linux().available)(
   },
 );
 
-test.skipIf(!requirements.linux().available)(
-  "only a few stalled clients are served a medium blob from memory",
-  async () => {
-    let opened = 0;
-    const fault = (operation: string): undefined => void (opened += operation === "open" ? 1 : 0);
-    await using node = await listen({ disk: { fault } });
-    const blob = await node.push("team/app", Buffer.alloc(1_000_000));
-    for (let read = 0; read < 2; read += 1) await ask(node.port, "GET", blob);
-    using stack = new DisposableStack();
-    stack.use(new AnsweringSockets((socket) => narrow(socket, 32 * KIB)));
-    opened = 0;
+test("only a few stalled clients are served a medium blob from memory", needs("linux"), async () => {
+  let opened = 0;
+  const fault = (operation: string): undefined => void (opened += operation === "open" ? 1 : 0);
+  await using node = await listen({ disk: { fault } });
+  const blob = await node.push("team/app", Buffer.alloc(1_000_000));
+  for (let read = 0; read < 2; read += 1) await ask(node.port, "GET", blob);
+  using stack = new DisposableStack();
+  stack.use(new AnsweringSockets((socket) => narrow(socket, 32 * KIB)));
+  opened = 0;
 
-    for (let count = 0; count < FAST_ANSWERS_HELD_MAX + 3; count += 1) {
-      const still = stack.use(await RawConnection.open(node.port));
-      await still.write(requestHead("GET", blob));
-      // The head alone.
-      await still.reply("HEAD");
-    }
+  for (let count = 0; count < FAST_ANSWERS_HELD_MAX + 3; count += 1) {
+    const still = stack.use(await RawConnection.open(node.port));
+    await still.write(requestHead("GET", blob));
+    // The head alone.
+    await still.reply("HEAD");
+  }
 
-    expect(opened).toBe(3);
-    expect(node.telemetry.read("meridian_blob_source_total", { source: "local" })).toBe(2 + FAST_ANSWERS_HELD_MAX + 3);
-  },
-);
+  expect(opened).toBe(3);
+  expect(node.telemetry.read("meridian_blob_source_total", { source: "local" })).toBe(2 + FAST_ANSWERS_HELD_MAX + 3);
+});
 
 test("an answer that is still buffered when the node stops is sent to the end", async () => {
   await using node = await listen();
@@ -396,7 +394,7 @@ describe("over TLS", () => {
     await expect.poll(() => node.telemetry.read("meridian_http_connections", { listener: "registry" })).toBe(0);
   });
 
-  test.skipIf(!requirements.linux().available)("a client that stops reading small answers is given up", async () => {
+  test("a client that stops reading small answers is given up", needs("linux"), async () => {
     await using node = await listen({ tls: SELF_SIGNED, idleMs: 100 });
     const blob = await node.push("team/app", Buffer.alloc(16 * KIB));
     using _ = new AnsweringSockets((socket) => narrow(socket, 32 * KIB));

@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 
 import { openDataDirectory } from "../../../../nodes/platform/data-directory/data-directory.ts";
 import { SILENT } from "../../../support/fixtures/metadata-fixture.ts";
-import { requirements } from "../../../support/runner/requirements.ts";
+import { needs } from "../../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../../support/temporary-folder.ts";
 
 describe("a data directory", () => {
@@ -132,21 +132,19 @@ describe("a data directory", () => {
     await expect(openDataDirectory("/proc/meridian/data", SILENT)).rejects.toThrow(/cannot write the data directory/);
   });
 
-  test.skipIf(!requirements.linux().available)(
-    "that contains a file of another user leads to an error with the solution",
-    async () => {
-      await mkdir(root, { recursive: true });
-      // Not even root may read this one.
-      await symlink("/proc/sys/vm/compact_memory", join(root, "format.json"));
+  test("that contains a file of another user leads to an error with the solution", needs("linux"), async () => {
+    await mkdir(root, { recursive: true });
+    // Not even root may read this one.
+    await symlink("/proc/sys/vm/compact_memory", join(root, "format.json"));
 
-      await expect(openDataDirectory(root, SILENT)).rejects.toThrow(
-        /^cannot use the data directory .*: EACCES: .*format.json'; .* chown -R$/,
-      );
-    },
-  );
+    await expect(openDataDirectory(root, SILENT)).rejects.toThrow(
+      /^cannot use the data directory .*: EACCES: .*format.json'; .* chown -R$/,
+    );
+  });
 
-  test.skipIf(!requirements.linux().available)(
+  test(
     "that itself belongs to another user leads to an error with the solution for that case",
+    needs("linux"),
     async () => {
       // Not even root may write here; in some containers nobody may because it is mounted so.
       await expect(openDataDirectory("/proc/sys/vm", SILENT)).rejects.toThrow(

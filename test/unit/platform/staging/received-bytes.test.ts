@@ -8,7 +8,7 @@ import { type Slot, SlotPool } from "../../../../nodes/platform/staging/slot-poo
 import { WriteLanes } from "../../../../nodes/platform/staging/write-lanes.ts";
 import { UPLOAD_SLOT_BYTES, UPLOAD_SLOTS_EACH_MAX, UPLOAD_SLOTS_MAX } from "../../../../shared/limits.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
-import { requirements } from "../../../support/runner/requirements.ts";
+import { needs } from "../../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../../support/temporary-folder.ts";
 
 const MIB = 1024 * 1024;
@@ -145,7 +145,7 @@ describe("a file that is resumed", () => {
     return Number(/^rchar: (\d+)$/m.exec(await readFile("/proc/self/io", "utf8"))?.[1]);
   }
 
-  test.skipIf(!requirements.linux().available)("accepts more bytes without being read as a whole first", async () => {
+  test("accepts more bytes without being read as a whole first", needs("linux"), async () => {
     const { file, received } = await resumed("resumed");
     const before = await bytesRead();
 
