@@ -91,7 +91,7 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
   readonly #members = new AddressBook<Said>();
   /** Addresses at which this node has found itself. */
   readonly #own: Set<Address>;
-  /** Contests by the name that a second node has claimed. */
+  /** By the name and the address of the second node: that it is a copy says nothing about a third, which may have moved. */
   readonly #contested = new Map<string, Contest<Said>>();
   /** Addresses of the cluster's members. */
   #known: ReadonlySet<Address> = new Set();
@@ -141,21 +141,22 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
    */
   holderOfName(said: Said, nowMs: number, where?: Address): Said | undefined {
     const { node } = said;
-    const last = this.#contested.get(node);
-    const contest = last !== undefined && nowMs - last.seenMs < NAME_KEPT_MS ? last : undefined;
+    const claim = `${node} ${said.advertise.peer}`;
+    for (const [key, { seenMs }] of this.#contested) if (nowMs - seenMs >= NAME_KEPT_MS) this.#contested.delete(key);
+    const contest = this.#contested.get(claim);
     const present = this.#members
       .called(node)
       .filter((one) => one.reachability === "reachable")
       .find((one) => one.address !== where || (one.said !== undefined && isSameAddress(one.said, said)));
-    const holder = contest?.areTwo === true ? contest.holder : present?.said;
-    if (holder === undefined) this.#contested.delete(node);
+    const holder = present?.said ?? (contest?.areTwo === true ? contest.holder : undefined);
+    if (holder === undefined) this.#contested.delete(claim);
     if (holder === undefined || isSameAddress(holder, said)) return undefined;
 
-    if (present?.said !== undefined && isSameAddress(holder, present.said)) {
+    if (present !== undefined) {
       const { address, answeredNumber } = present;
       const { handshakeNumber } = contest?.address === address ? contest : present;
       const areTwo = contest?.areTwo === true || answeredNumber > handshakeNumber;
-      this.#contested.set(node, { holder, address, handshakeNumber, areTwo, seenMs: nowMs });
+      this.#contested.set(claim, { holder, address, handshakeNumber, areTwo, seenMs: nowMs });
     }
     return holder;
   }

@@ -57,6 +57,7 @@ const ONCE_FAILED: readonly {
   { seed: 194, scenario: "lifecycle", what: "a barred blob is deleted just before a large manifest is pushed" },
   { seed: 308, ticks: 20, scenario: "garbage", what: "collection waits for a node whose clock is wrong" },
   { seed: 198, what: "a blob is found damaged while a write concern waits for the others" },
+  { seed: 548_632_143, ticks: 60, what: "a node moves soon after a copy of it was refused" },
 ];
 
 test.for(sample(ONCE_FAILED, 2))(

@@ -348,6 +348,22 @@ describe("membership", () => {
     expect(machine.holderOfName({ ...IAD, boot: 2 }, 60_000)).toBeUndefined();
   });
 
+  test("accepts a node that moves soon after a copy of it was refused, and goes on refusing the copy", () => {
+    const machine = fraThatReachesIad();
+    const copy: Introduction = { ...IAD, boot: 2, advertise: { peer: "copy:7000" } };
+    const moved: Introduction = { ...IAD, boot: 2, advertise: { peer: "late:7000" } };
+    const answer = { kind: "answered", address: "iad:7000", said: IAD, roundTripMs: 80 } as const;
+    machine.holderOfName(copy, 200);
+    machine.step({ ...answer, handshakeNumber: 2, nowMs: 1_200 });
+    machine.holderOfName(copy, 1_300);
+    machine.step({ kind: "broken", address: "iad:7000", nowMs: 2_000 });
+
+    expect([machine.holderOfName(moved, 3_000), machine.holderOfName(copy, 3_000)]).toEqual([undefined, IAD]);
+    machine.step({ kind: "known", addresses: ["late:7000"], nowMs: 3_000 });
+    machine.step({ ...answer, address: "late:7000", said: moved, handshakeNumber: 1, nowMs: 3_100 });
+    expect(machine.holderOfName(copy, 3_200)).toEqual(moved);
+  });
+
   test("accepts a node that has moved behind the address at which it is greeted, even if it calls before it was missed", () => {
     const machine = fraThatReachesIad();
     const moved: Introduction = { ...IAD, boot: 2, advertise: { peer: "10.0.0.2:7000" } };
