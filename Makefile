@@ -22,11 +22,11 @@ CONSOLE_SOURCES := $(shell find nodes/console shared/api shared/format.ts shared
 SVELTE_CHECK := .cache/svelte-check
 VITEST := $(BIN)/vitest run --config test/vitest.config.ts
 
-.PHONY: help setup run demo test check unit sim e2e containers kubernetes bench fuzz torture soak docs proto image console bundle clean
+.PHONY: help setup run demo test test-all test-rest check unit sim e2e containers kubernetes bench fuzz torture soak docs proto image console bundle clean
 .PHONY: check-types check-console check-lint check-format check-dead check-tidy
 
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z0-9]+:.*## / && $$1 != "help" { printf "  make %-11s %s\n", $$1, $$2 }' Makefile
+	@awk -F':.*## ' '/^[a-z0-9-]+:.*## / && $$1 != "help" { printf "  make %-11s %s\n", $$1, $$2 }' Makefile
 
 setup: $(INSTALLED) ## bring Node 26 and the packages of the lock file into this folder
 
@@ -36,10 +36,16 @@ run: console bundle ## run one node on loopback with its data in ./data
 demo: console bundle ## run three regions with wide-area latency and a prompt; DETACH=1 returns when they are ready, SECURE=1 adds TLS and accounts, SCAN=1 scans with trivy
 	@nodes/cli/meridian lab up $(if $(filter 1,$(DETACH)),--detach) $(if $(filter 1,$(SECURE)),--secure) $(if $(filter 1,$(SCAN)),--scan)
 
-test: console bundle ## run every kind of test this machine can run; REQUIRE_DOCKER=1 REQUIRE_ROOT=1 make a skip a failure; FILES=… picks some, SAMPLE=n replays a run
-	@MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(FILES)
+test: console bundle ## run the tests that need no root and no other program; FILES=… picks from all tests, SAMPLE=n replays a run
+	@MERIDIAN_SUITE=basic MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(FILES)
 
-soak: console bundle ## the same tests with their sweeps in full: all seeds, power cuts and planted bugs; FILES=… picks some
+test-all: console bundle ## run every test that this machine can run; REQUIRE_DOCKER=1 REQUIRE_ROOT=1 REQUIRE_TOOLS=1 make a skip a failure
+	@MERIDIAN_SUITE=all MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(FILES)
+
+test-rest: console bundle ## run what test-all adds to test
+	@MERIDIAN_SUITE=rest MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(FILES)
+
+soak: console bundle ## all tests with their sweeps in full: all seeds, power cuts and planted bugs; FILES=… picks some
 	@MERIDIAN_SOAK=1 $(VITEST) $(FILES)
 
 check: setup ## types, lint, format, dead code and the architecture

@@ -1,5 +1,5 @@
 /**
- * Each kind of test is a project of this configuration, so `make test` is one run with one set of totals.
+ * Each kind of test is a project of this configuration, so `make test-all` is one run with one set of totals.
  *
  * Kinds that only compute run first, with a worker for each core. Kinds that start processes spend much of their time
  * waiting, and get more. Whole clusters run last, with fewer, so that their deadlines are no matter of luck.
@@ -7,6 +7,7 @@
  * Sources run in Node's own module loader with types stripped, exactly as in production: what the runtime would refuse
  * (an enum, an import without its extension) fails here too.
  */
+import { globSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
@@ -18,12 +19,14 @@ import { ProgressReporter } from "./support/runner/progress-reporter.ts";
 import { REQUIREMENTS } from "./support/runner/requirements.ts";
 import { RequirementsReporter } from "./support/runner/requirements-reporter.ts";
 import { sampleNumber } from "./support/runner/sample-number.ts";
+import { isInSuite, suiteOf } from "./support/runner/suites.ts";
 
 /** A phase with a lower order finishes before the next begins. */
 type Phase = { readonly order: number; readonly workers: number };
 
 const ROOT = fileURLToPath(new URL("..", import.meta.url));
 const SAMPLE = sampleNumber(process.env["SAMPLE"], ROOT);
+const SUITE = suiteOf(process.env);
 const CORES = availableParallelism();
 const COMPUTING: Phase = { order: 0, workers: CORES };
 const PROCESSES: Phase = { order: 1, workers: Math.ceil(CORES * 1.5) };
@@ -76,7 +79,7 @@ const ENVIRONMENT = {
 export default defineConfig({
   root: ROOT,
   test: {
-    reporters: ["minimal", new RequirementsReporter(), new ProgressReporter(SAMPLE)],
+    reporters: ["minimal", new RequirementsReporter(), new ProgressReporter(SUITE, SAMPLE)],
     sequence: { sequencer: LongestFirst },
     tags: Object.keys(REQUIREMENTS).map((name) => ({ name })),
     expect: { poll: { timeout: WAIT_MS_MAX } },
@@ -85,7 +88,7 @@ export default defineConfig({
       test: {
         name,
         env: ENVIRONMENT,
-        include: [include],
+        include: globSync(include, { cwd: ROOT }).filter((file) => isInSuite(file, SUITE)),
         exclude: IS_SOAK ? [] : ["**/*.soak.test.ts"],
         setupFiles: ["test/support/runner/property-seed.ts"],
         pool: "forks",

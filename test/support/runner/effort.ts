@@ -1,5 +1,5 @@
 /**
- * `make test` runs a sample of every long sweep, and `make soak` runs the same tests in full. The sample moves with the
+ * `make test-all` runs a sample of every long sweep, and `make soak` runs the same tests in full. The sample moves with the
  * commit, so that CI comes to every case in time; it never holds a case that the soak leaves out.
  */
 import process from "node:process";

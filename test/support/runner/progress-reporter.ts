@@ -3,15 +3,17 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import process from "node:process";
 import type { Reporter, TestModule, TestSpecification } from "vitest/node";
 import { IS_SOAK } from "./effort.ts";
+import type { Suite } from "./suites.ts";
 
 const CACHE = new URL("../../../.cache/", import.meta.url);
+const TARGETS: Readonly<Record<Suite, string>> = { basic: "test", rest: "test-rest", all: "test-all" };
 
 export class ProgressReporter implements Reporter {
   readonly #replay: string;
   readonly #filesLeft = new Map<string, number>();
 
-  constructor(sample: number) {
-    this.#replay = `make ${IS_SOAK ? "soak" : "test"} SAMPLE=${sample}`;
+  constructor(suite: Suite, sample: number) {
+    this.#replay = `make ${IS_SOAK ? "soak" : TARGETS[suite]} SAMPLE=${sample}`;
   }
 
   onTestRunStart(files: readonly TestSpecification[]): void {
