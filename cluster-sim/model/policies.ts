@@ -58,7 +58,8 @@ export function policyOfBuilds(number: number, settings: Places, remaining: read
     "*": number % 2 === 0 ? "eager" : "lazy",
     ...(barred === undefined ? {} : { [barred]: "never" }),
   } as const;
-  const expiry = { match, keepLast: 1, keepPulledFor: `${KEEP_PULLED_MS / 1_000}s`, untagged: "2s" };
+  const newest = number % 3 === 0 ? { keepLast: 1 } : { keepImages: 1 };
+  const expiry = { match, ...newest, keepPulledFor: `${KEEP_PULLED_MS / 1_000}s`, untagged: "2s" };
   return {
     replication: [{ match, regions, writeConcern: { regions: concern, timeout: "3s", onTimeout: "fail" } }],
     immutable: [{ match, tags: "v*" }],

@@ -1,4 +1,4 @@
-# A replication policy for the regions of `make demo`. The first rule that matches an image wins.
+# A policy for the regions of `make demo`. The first rule that matches an image wins.
 #   meridian policy plan deploy/examples/policy.yaml
 #   meridian policy apply deploy/examples/policy.yaml
 replication:
@@ -18,3 +18,6 @@ replication:
   # Every other image is kept in two regions.
 bandwidth:
   - { from: eu, to: ap, limit: 20MB/s }
+retention:
+  # The newest 20 builds stay, with all their tags. Others can be pulled by digest for another week.
+  - { match: "ci/**", keepImages: 20, untagged: 7d }

@@ -183,14 +183,16 @@ function longer(left: Terms | undefined, right: Terms | undefined): Terms | unde
   return { rule, pulledForMs: Math.max(left.pulledForMs, right.pulledForMs) };
 }
 
-function expiredTags(policy: Policy, { repo, tags }: RepositoryFacts, nowMs: number): Expired[] {
+function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts, nowMs: number): Expired[] {
   const expired: Expired[] = [];
   const newestFirst = tags.toSorted((left, right) => Number(right.hlc - left.hlc));
   for (const [rule, own] of Map.groupBy(newestFirst, ({ tag }) => firstMatch(policy.retention, repo, tag))) {
     if (rule?.keep === undefined) continue;
     const { keep } = rule;
+    const images = newestImages(own, manifests, keep.images ?? 0);
     for (const facts of own.slice(keep.last)) {
       const isKept =
+        images.has(facts.digest) ||
         (keep.forMs !== undefined && nowMs - wallMsOf(facts.hlc) < keep.forMs) ||
         keep.tags.some((glob) => glob.matches(facts.tag)) ||
         firstMatch(policy.immutable, repo, facts.tag) !== undefined;
@@ -198,6 +200,35 @@ function expiredTags(policy: Policy, { repo, tags }: RepositoryFacts, nowMs: num
     }
   }
   return expired;
+}
+
+/** Includes what they list, which is not counted again: many builds tag each platform before they push the index. */
+function newestImages(
+  newestFirst: readonly TagFacts[],
+  manifests: RepositoryFacts["manifests"],
+  count: number,
+): ReadonlySet<Digest> {
+  const kept = new Set<Digest>();
+  for (const { digest } of newestFirst
+    .values()
+    .filter((one) => !kept.has(one.digest))
+    .take(count)) {
+    const parts = new Set([digest]);
+    for (const part of parts) {
+      kept.add(part);
+      for (const child of manifests.get(part)?.children ?? []) if (!kept.has(child)) parts.add(child);
+    }
+  }
+  return kept;
+}
+
+/** Returns the newest tag that stays, for each image that has one. */
+export function remainingTags(tags: readonly TagFacts[], expired: readonly Expired[]): ReadonlyMap<Digest, Tag> {
+  const expiring = new Set(expired.flatMap((one) => (one.kind === "tag" ? one.tag : [])));
+  const remaining = tags
+    .filter(({ tag }) => !expiring.has(tag))
+    .toSorted((left, right) => Number(left.hlc - right.hlc));
+  return new Map(remaining.map(({ digest, tag }) => [digest, tag]));
 }
 
 /** Visits parents before their children. What is kept is never visited, and so nothing below it is, nor a cycle. */

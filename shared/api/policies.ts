@@ -67,6 +67,8 @@ const BY_UPSTREAM = Type.Optional(
   Type.String({ description: "The prefix, if `rule` is an upstream with `unusedFor`." }),
 );
 
+const KEPT_AS = Type.String({ description: "A tag under which the same image stays." });
+
 export const RetentionPlanSchema = Type.Object({
   rules: Type.Array(
     Type.Object({
@@ -75,6 +77,13 @@ export const RetentionPlanSchema = Type.Object({
       tags: count("Tags that it would delete now."),
       manifests: count("Manifests that it would delete now."),
       manifestsLater: count("Manifests that it would delete once they have been untagged for long enough."),
+      ofKeptImages: Type.Optional(
+        Type.Object({
+          tags: count("Those of its `tags` whose image stays under another tag."),
+          first: Type.Object({ name: Type.String(), tag: Type.String(), keptAs: KEPT_AS }),
+          byKeepLast: Type.Boolean({ description: "Whether the rule counts tags, where it could count images." }),
+        }),
+      ),
       pausedUntil: Type.Optional(
         Type.String({
           description: "Records of pulls are incomplete, so `keepPulledFor` keeps everything until then.",
@@ -87,6 +96,7 @@ export const RetentionPlanSchema = Type.Object({
       name: Type.String({ description: "Repository." }),
       tag: Type.Optional(Type.String({ description: "Absent when the manifest itself would be deleted." })),
       digest: Type.String(),
+      keptAs: Type.Optional(KEPT_AS),
       pushed: Type.String({ description: "When it was last pushed." }),
       rule: count("Number of the rule."),
       upstream: BY_UPSTREAM,

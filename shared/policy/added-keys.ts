@@ -1,11 +1,11 @@
 /**
- * The keys that the policy has gained since its first release. Nodes of that release drop all rules of a text with a key
- * that they do not know, so a policy that uses one
+ * The keys that the policy has gained since its first release. Nodes cannot read a text with a key that they do not
+ * know, so a policy that uses one
  *
  *   - is refused while a member is too old (`registry/policy/apply-policy.ts`),
  *   - keeps older nodes out while it is in force (`cluster/policy/guard-policy.ts`), and
- *   - is stored where they do not look, beside a text that they can read (`storedTextOf`). No peer can stop an older
- *     release from being started on a data directory or a backup.
+ *   - is stored where they do not look, beside a text for each older protocol (`storedTextOf`). No peer can stop an
+ *     older release from being started on a data directory or a backup.
  */
 import { isJsonArray, isJsonObject } from "../encoding/json.ts";
 import { invariant } from "../invariant.ts";
@@ -17,6 +17,7 @@ import type { StoredPolicy } from "./stored-policy.ts";
  * after a release needs a new `PROTOCOL_VERSION_MAX`.
  */
 export const ADDED_KEYS: Readonly<Record<string, number>> = {
+  "retention[].keepImages": 4,
   "retention[].keepPulledFor": 3,
   "security[].enforce": 3,
   "security[].unsupported": 3,
@@ -27,25 +28,42 @@ invariant(Math.max(...Object.values(ADDED_KEYS)) <= PROTOCOL_VERSION_MAX, "a nod
 
 const REDUCED_NOTE = "# This release is too old for the cluster's policy. These are the rules that it can obey.\n";
 
-/** `document` is what the valid policy `text` says. */
-export function storedTextOf(text: string, document: object): Pick<StoredPolicy, "text" | "extended"> {
-  const used = new Map<string, number>();
-  const known = withoutAddedKeys(document, "", used);
-  if (used.size === 0) return { text };
+/** The only protocol whose text is stored under `extended`. */
+const EXTENDED_PROTOCOL = 3;
 
-  // A key that is left out may be the one that keeps an image, so an older node deletes nothing.
-  const json = JSON.stringify({ ...known, retention: undefined });
+/** `document` is what the valid policy `text` says. */
+export function storedTextOf(text: string, document: object): Pick<StoredPolicy, "text" | "extended" | "later"> {
+  const dropped = new Map<string, number>();
+  withoutAddedKeys(document, "", { protocol: 0, dropped });
+  const newest = Math.max(0, ...dropped.values());
+  const textFor = (protocol: number): string => (protocol === newest ? text : reducedText(document, protocol));
+  const extensions = [...Map.groupBy(dropped, ([, protocol]) => protocol)]
+    .map(([protocol, keys]) => ({ text: textFor(protocol), keys: keys.map(([key]) => key), protocol }))
+    .toSorted((left, right) => left.protocol - right.protocol);
+  const extended = extensions.find(({ protocol }) => protocol === EXTENDED_PROTOCOL);
+  const later = extensions.filter((one) => one !== extended);
   return {
-    // The reader takes this character, unless it is escaped, for a wrong encoding.
-    text: `${REDUCED_NOTE}${json.replaceAll("\uFFFD", String.raw`\uFFFD`)}\n`,
-    extended: { text, keys: [...used.keys()], protocol: Math.max(...used.values()) },
+    text: textFor(0),
+    ...(extended === undefined ? {} : { extended }),
+    ...(later.length === 0 ? {} : { later }),
   };
 }
 
-function withoutAddedKeys(mapping: object, prefix: string, used: Map<string, number>): object {
+function reducedText(document: object, protocol: number): string {
+  const known = withoutAddedKeys(document, "", { protocol, dropped: new Map() });
+  // A key that is left out may be the one that keeps an image, so an older node deletes nothing.
+  const json = JSON.stringify({ ...known, retention: undefined });
+  // The reader takes this character, unless it is escaped, for a wrong encoding.
+  return `${REDUCED_NOTE}${json.replaceAll("\uFFFD", String.raw`\uFFFD`)}\n`;
+}
+
+/** Keeps the keys that nodes of `protocol` obey, and collects the others in `dropped`. */
+type Reduction = { readonly protocol: number; readonly dropped: Map<string, number> };
+
+function withoutAddedKeys(mapping: object, prefix: string, reduction: Reduction): object {
   const reduce = (value: unknown, path: string): unknown => {
     if (isJsonArray(value)) return value.map((item) => reduce(item, `${path}[]`));
-    return isJsonObject(value) ? withoutAddedKeys(value, `${path}.`, used) : value;
+    return isJsonObject(value) ? withoutAddedKeys(value, `${path}.`, reduction) : value;
   };
   const kept: [string, unknown][] = [];
   for (const [key, value] of Object.entries(mapping)) {
@@ -53,10 +71,11 @@ function withoutAddedKeys(mapping: object, prefix: string, used: Map<string, num
     // First, because an added section may have keys that were added later still.
     const reduced = reduce(value, path);
     const protocol = ADDED_KEYS[path];
-    if (protocol === undefined) kept.push([key, reduced]);
-    else used.set(path, protocol);
+    if (protocol === undefined || protocol <= reduction.protocol) kept.push([key, reduced]);
+    else reduction.dropped.set(path, protocol);
   }
   // An older node would enforce the rule. Its `match` stays, or a later rule would take its place.
   const onlyWarns = prefix === "security[]." && "enforce" in mapping && mapping.enforce === false;
-  return Object.fromEntries(onlyWarns ? kept.filter(([key]) => key === "match") : kept);
+  const wouldEnforce = onlyWarns && kept.every(([key]) => key !== "enforce");
+  return Object.fromEntries(wouldEnforce ? kept.filter(([key]) => key === "match") : kept);
 }

@@ -178,13 +178,16 @@ const retentionLosses: Losses<RetentionRule> = (...change) =>
 const tagLosses: Losses<RetentionRule> = ({ keep: old, tags: counted }, next, isWider) => {
   if (next?.keep === undefined) return [];
   if (old === undefined) return ["its tags are no longer all kept"];
-  const { last, forMs = 0, tags } = next.keep;
+  const { images = 0, last, forMs = 0, tags } = next.keep;
   // By their text alone, because these lists have no limit.
   const kept = new Set(tags.map(({ pattern }) => pattern));
   return [
     isWider && "tags that it left out can be deleted",
     old.last > 0 && !includesTags(counted, next.tags) && "keepLast counts other tags too",
-    last < old.last && `keepLast falls below ${old.last}`,
+    (old.images ?? 0) > 0 && !includesTags(counted, next.tags) && "keepImages counts the images of other tags too",
+    // The newest tags belong to at most as many images.
+    Math.max(last, images) < old.last && `keepLast falls below ${old.last}`,
+    images < (old.images ?? 0) && `keepImages falls below ${old.images}`,
     old.forMs !== undefined && forMs < old.forMs && `keepFor falls below ${formatDuration(old.forMs)}`,
     ...old.tags.map(({ pattern }) => !kept.has(pattern) && `keepTags no longer lists ${pattern}`),
   ];

@@ -6,16 +6,21 @@ import { type Static, Type } from "typebox";
 import type { ClusterDocument } from "../crdt/document.ts";
 import { defineCollection } from "../crdt/document.ts";
 import type { Version } from "../crdt/register.ts";
+import { PROTOCOL_VERSION_MAX } from "../limits.ts";
+
+/** The text for nodes of `protocol`, and the `keys` that they are the first to obey: see `added-keys.ts`. */
+const EXTENSION = Type.Object({ text: Type.String(), keys: Type.Array(Type.String()), protocol: Type.Integer() });
+export type Extension = Static<typeof EXTENSION>;
 
 const STORED_POLICY = Type.Object({
   /** One more than the highest that its author knew. Concurrent edits can share a number. */
   version: Type.Integer({ minimum: 1 }),
-  /** The YAML as it was written, with its comments; beside `extended`, the part of it that every release reads. */
+  /** The last of the texts is the YAML as it was written, with its comments. This one every release reads. */
   text: Type.String(),
-  /** The YAML as it was written, if it uses added keys: see `added-keys.ts`. */
-  extended: Type.Optional(
-    Type.Object({ text: Type.String(), keys: Type.Array(Type.String()), protocol: Type.Integer() }),
-  ),
+  /** For protocol 3, whose nodes read it whatever its `protocol` says. */
+  extended: Type.Optional(EXTENSION),
+  /** For the protocols after 3, in rising order. */
+  later: Type.Optional(Type.Array(EXTENSION)),
   /** The version that a rollback restored. */
   rollbackOf: Type.Optional(Type.Integer()),
   /** History name of the version that was in force for its author. */
@@ -44,8 +49,14 @@ export function policyVersionsOf(document: ClusterDocument<StoredPolicy> | undef
   );
 }
 
-export function writtenTextOf({ text, extended }: StoredPolicy): string {
-  return extended?.text ?? text;
+/** Of a version with keys of a later release, it returns the part that this one can obey. */
+export function writtenTextOf(stored: StoredPolicy): string {
+  return extensionsOf(stored).findLast(({ protocol }) => protocol <= PROTOCOL_VERSION_MAX)?.text ?? stored.text;
+}
+
+/** In rising order of their protocols. */
+export function extensionsOf({ extended, later = [] }: Pick<StoredPolicy, "extended" | "later">): readonly Extension[] {
+  return extended === undefined ? later : [extended, ...later];
 }
 
 export function revisionOf(versions: readonly Pick<Version, "dot">[]): string {

@@ -80,7 +80,7 @@ function runPolicy(input: Buffer): void {
 
   const forOlder = readPolicy(storedTextOf(read.text, read.value.document).text, REGIONS);
   ok(forOlder.kind === "valid", "what is stored can be read");
-  equal(storedTextOf(forOlder.text, forOlder.value.document).extended, undefined);
+  deepEqual(storedTextOf(forOlder.text, forOlder.value.document), { text: forOlder.text });
 }
 
 const GRANTED = new Rights([{ who: "ada", right: "pull", match: "{a,b}/**" }], []);

@@ -12,7 +12,14 @@ import {
   UNKNOWN_POLICY,
 } from "../../../shared/policy/policy.ts";
 import { refusedGlobs } from "../../../shared/policy/refused-globs.ts";
-import { ANY_POLICY, POLICY, POLICY_NAME, revisionOf, writtenTextOf } from "../../../shared/policy/stored-policy.ts";
+import {
+  ANY_POLICY,
+  extensionsOf,
+  POLICY,
+  POLICY_NAME,
+  revisionOf,
+  writtenTextOf,
+} from "../../../shared/policy/stored-policy.ts";
 import { PROBLEMS_MAX } from "../../../shared/yaml/check-value.ts";
 import { describeProblem } from "../../../shared/yaml/problem.ts";
 import { readYaml } from "../../../shared/yaml/read-yaml.ts";
@@ -89,7 +96,7 @@ function snapshotOf(document: Snapshot["document"], lastReadable: readonly strin
     texts,
     policy: winner === undefined ? withoutRules : mergeConflicting(winner, losers),
     revision: revisionOf(versions),
-    protocolMin: Math.max(0, ...stored.map(({ extended }) => extended?.protocol ?? 0)),
+    protocolMin: Math.max(0, ...stored.flatMap(extensionsOf).map(({ protocol }) => protocol)),
     unreadable:
       problem === undefined ? undefined : { problem, fallback: winner === undefined ? "none" : "last-readable" },
     refusedGlobs: policies.flatMap((one) =>

@@ -8,7 +8,7 @@ import type { Policy } from "../../../shared/policy/policy.ts";
 import { ruleJson } from "../../../shared/policy/rule.ts";
 import { type ExpiringUpstream, expiringUpstreamOf, isExpiring } from "../../../shared/policy/sections/upstreams.ts";
 import type { Expired, PullFacts, RetentionDecision } from "../../protocol/retention.ts";
-import { decideRetention, NO_PULLS, nextExpiryMs } from "../../protocol/retention.ts";
+import { decideRetention, NO_PULLS, nextExpiryMs, remainingTags } from "../../protocol/retention.ts";
 import { decideUnused } from "../../protocol/unused-images.ts";
 import { readCacheFacts } from "../../storage/images/cache-facts.ts";
 import { withExemptions } from "../../storage/images/retention-exemptions.ts";
@@ -31,6 +31,8 @@ export type RetentionScanDeps = LastPullsDeps & {
 
 export type ScannedRepository = RetentionDecision &
   Pick<StoredFacts, "repo" | "marks"> & {
+    /** Absent where an image goes with all its tags, or nothing goes. */
+    readonly tags?: StoredFacts["tags"];
     readonly atMs: number;
     /** When more may expire without a change; `undefined` for an empty repository. */
     readonly nextMs: number | undefined;
@@ -84,7 +86,8 @@ export async function scanRepository(
   const decide = (known: PullFacts): ScannedRepository => {
     const decision = decideRetention(policy, facts, known, atMs);
     const nextMs = Math.min(facts.exemptUntilMs, nextExpiryMs(policy, { ...facts, ...decision }, known, atMs));
-    return { repo, atMs, nextMs: facts.manifests.size === 0 ? undefined : nextMs, marks: stored.marks, ...decision };
+    const { marks, tags } = stored;
+    return { repo, atMs, nextMs: facts.manifests.size === 0 ? undefined : nextMs, marks, tags, ...decision };
   };
   const scanned = decide(NO_PULLS);
   if (isMarkingOnly || scanned.expired.every(({ pulledForMs }) => pulledForMs === 0)) return scanned;
@@ -157,7 +160,7 @@ export async function planRetention(
   );
   const deletes: RetentionPlanJson["deletes"] = [];
   for await (const repo of repositoriesWithRetention(deps.metadata, policy)) {
-    const { expired, unreachable, pulls, atMs } = await scanRepository(deps, policy, repo, { signal });
+    const { expired, unreachable, pulls, atMs, tags = [] } = await scanRepository(deps, policy, repo, { signal });
     onRead?.("repositories", 1);
     waitingFor ??= whyIncomplete(pulls);
     for (const rule of expiryRulesFor(policy, repo)) {
@@ -167,15 +170,23 @@ export async function planRetention(
       const untilMs = Math.min(pulls.completeSinceMs + pulledForMs, DATE_MS_MAX);
       if (pulledForMs > 0 && untilMs > atMs) totals.pausedUntil = new Date(untilMs).toISOString();
     }
+    const remaining = remainingTags(tags, expired);
     for (const one of expired) {
       const totals = rules.get(one.rule);
+      const keptAs = remaining.get(one.digest);
       if (totals !== undefined) totals[`${one.kind}s`] += 1;
+      if (totals !== undefined && one.kind === "tag" && keptAs !== undefined) {
+        const byKeepLast = "keep" in one.rule && (one.rule.keep?.last ?? 0) > 0;
+        totals.ofKeptImages ??= { tags: 0, first: { name: repo, tag: one.tag, keptAs }, byKeepLast };
+        totals.ofKeptImages.tags += 1;
+      }
       if (deletes.length === LISTED_MAX) continue;
       const pushed = new Date(wallMsOf(one.hlc)).toISOString();
       deletes.push({
         name: repo,
         ...(one.kind === "tag" ? { tag: one.tag } : {}),
         digest: one.digest,
+        ...(keptAs === undefined ? {} : { keptAs }),
         pushed,
         rule: one.rule.number,
         ...upstreamField(one.rule),

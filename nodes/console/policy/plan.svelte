@@ -2,6 +2,7 @@
   import type { Snippet } from "svelte";
   import type { PolicyPlanJson } from "../../../shared/api/policies.ts";
   import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
+  import { describeTakenTags } from "../../../shared/policy/plan-text.ts";
   import Card from "../ui/card.svelte";
   import { shorten } from "../ui/format.ts";
   import GatePlan from "./gate-plan.svelte";
@@ -60,10 +61,13 @@
       {/if}
     </p>
   {/each}
-  {#each retention.rules as { rule, tags, manifests, manifestsLater, pausedUntil }}
+  {#each retention.rules as { rule, tags, manifests, manifestsLater, ofKeptImages, pausedUntil }}
     <p class={["footer", { "note bad": tags + manifests + manifestsLater > 0 }]}>
       Retention of <code>{rule.match}</code> would delete {counted(tags, "tag")} and
       {counted(manifests, "manifest")} now, and {counted(manifestsLater, "manifest")} later.
+      {#if ofKeptImages}
+        It {describeTakenTags(ofKeptImages)}.
+      {/if}
       {#if pausedUntil}
         Some pulls are unknown, so it keeps everything until {new Date(pausedUntil).toLocaleString()}.
       {/if}
@@ -75,8 +79,13 @@
   {#if retention.deletes.length > 0}
     <details class="footer">
       <summary>What retention would delete</summary>
-      {#each retention.deletes as { name, tag, digest }}
-        <p><code>{tag ? `${name}:${tag}` : `${name}@${shorten(digest)}`}</code></p>
+      {#each retention.deletes as { name, tag, digest, keptAs }}
+        <p>
+          <code>{tag ? `${name}:${tag}` : `${name}@${shorten(digest)}`}</code>
+          {#if keptAs}
+            – the image stays as <code>{keptAs}</code>
+          {/if}
+        </p>
       {/each}
     </details>
   {/if}

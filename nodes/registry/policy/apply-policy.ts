@@ -11,6 +11,7 @@ import { readPolicy } from "../../../shared/policy/read-policy.ts";
 import { removedProtections } from "../../../shared/policy/removed-protections.ts";
 import { shadowedRules } from "../../../shared/policy/shadowed-rules.ts";
 import {
+  extensionsOf,
   historyName,
   POLICY,
   POLICY_HISTORY,
@@ -136,8 +137,7 @@ export class ApplyPolicy {
     const { text, value } = await this.#applicable(written);
     const removed = this.removedBy(value);
     const storedText = storedTextOf(text, value.document);
-    if (storedText.extended !== undefined) {
-      const { keys, protocol } = storedText.extended;
+    for (const { keys, protocol } of extensionsOf(storedText).toReversed()) {
       expectNoOutdatedMembers(this.#deps, `apply a policy with ${keys.join(", ")}`, protocol);
     }
 

@@ -10,6 +10,12 @@ import { parseRule } from "../rule.ts";
 export const RETENTION_RULE = closedObject({
   match: repositoryGlobField(),
   tags: Type.Optional(tagGlobField("The tags that the rule is about. Default: every tag.")),
+  keepImages: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      description: "Keep this many of the most recently tagged images, with all their tags.",
+    }),
+  ),
   keepLast: Type.Optional(
     Type.Integer({ minimum: 0, description: "Keep this many of the most recently pushed tags." }),
   ),
@@ -24,7 +30,12 @@ export const RETENTION_RULE = closedObject({
 export type RetentionRule = Rule & {
   /** A tag stays if any of these holds; `undefined` when the rule deletes no tags. */
   readonly keep:
-    | { readonly last: number; readonly forMs: number | undefined; readonly tags: readonly Glob[] }
+    | {
+        readonly images: number | undefined;
+        readonly last: number;
+        readonly forMs: number | undefined;
+        readonly tags: readonly Glob[];
+      }
     | undefined;
   /** Keeps tags and untagged manifests alike. */
   readonly pulledForMs: number | undefined;
@@ -32,17 +43,18 @@ export type RetentionRule = Rule & {
 };
 
 export function parseRetentionRule(rule: Static<typeof RETENTION_RULE>, index: number): RetentionRule {
-  const { keepLast, keepPulledFor, keepTags, untagged } = rule;
+  const { keepImages, keepLast, keepPulledFor, keepTags, untagged } = rule;
   // Otherwise a new tag would be deleted before anybody could pull it.
-  const keepFor = rule.keepFor ?? (keepLast === undefined ? keepPulledFor : undefined);
+  const keepFor = rule.keepFor ?? ((keepImages ?? keepLast) === undefined ? keepPulledFor : undefined);
   const keep = {
+    images: keepImages,
     last: keepLast ?? 0,
     forMs: keepFor === undefined ? undefined : millisecondsOf(keepFor),
     tags: (keepTags ?? []).map(compileGlob),
   };
   return {
     ...parseRule(rule, index),
-    keep: (keepLast ?? keepFor ?? keepTags) === undefined ? undefined : keep,
+    keep: (keepImages ?? keepLast ?? keepFor ?? keepTags) === undefined ? undefined : keep,
     pulledForMs: keepPulledFor === undefined ? undefined : millisecondsOf(keepPulledFor),
     untaggedMs: untagged === undefined ? undefined : millisecondsOf(untagged),
   };

@@ -27,6 +27,24 @@ test("tag lists show pulls, also those from the cache, but not looks at an image
   expect(JSON.parse(body.toString())).toMatchObject({ images: [{ lastPulled: time }] });
 });
 
+test.each(["policy plan", "retention plan"])(
+  "%s says when a rule takes a tag from an image that stays",
+  async (line) => {
+    const repo = line.replace(" ", "-");
+    await meridian(`push sample:old ${host}/${repo}:old`);
+    for (const tag of ["latest", "1.4", "sha-5cc7"]) await meridian(`push sample:new ${host}/${repo}:${tag}`);
+    const planOf = async (keep: string): Promise<string> =>
+      (await type([...line.split(" "), "-", "--server", host], { input: `retention: [{match: ${repo}, ${keep}}]` }))
+        .out;
+
+    expect((await planOf("keepLast: 2")).match(/^!.*/gm)).toEqual([
+      `! retention rule 1 (${repo}) takes 1 tag from images that stay, such as ${repo}:latest, which is also sha-5cc7; keepLast counts tags, and keepImages keeps an image with all its tags`,
+    ]);
+    expect(await planOf("keepLast: 2")).toMatch(/:latest .* 1 +sha-5cc7\n.*:old .* 1 +-\n/);
+    expect(await planOf("keepImages: 1")).toMatch(/deletes tags: 1,[^!]*$/);
+  },
+);
+
 test.each(["policy plan", "retention plan", "policy apply", "policy apply -q"])(
   "%s warns once of a shadowed rule",
   async (line) => {

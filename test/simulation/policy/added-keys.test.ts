@@ -27,6 +27,27 @@ test("a new key is refused while a member is too old for it, even one that is do
   expect(await policyAt(cluster.at("us-1"))).toEqual(PLAIN);
 });
 
+test("keepImages is refused while a member speaks protocol 3, and keeps such a node out afterwards", async () => {
+  const cluster = await BlobCluster.start(NODES);
+  const [ap, released] = [cluster.at("ap-1"), { tunables: { protocol: { min: 1, max: 3 } } }];
+  const policy = { ...EXTENDED, retention: [{ match: "app", keepImages: 3 }] };
+  const restart = async (options = {}): Promise<void> => {
+    await ap.stop();
+    await ap.start(options);
+    await cluster.world.runFor(20_000);
+  };
+  await restart(released);
+  await cluster.apply(EXTENDED);
+  await expect(cluster.apply(policy)).rejects.toThrow("with retention[].keepImages: ap-1 is too old");
+
+  await restart();
+  await ap.stop();
+  await cluster.apply(policy);
+  await ap.start(released);
+  await cluster.world.runFor(20_000);
+  expect([await policyAt(cluster.at("us-1")), await policyAt(ap)]).toEqual([policy, EXTENDED]);
+});
+
 test("an old node that comes later is kept out, also after restarts, until the key is taken back", async () => {
   const cluster = await BlobCluster.start(NODES);
   const ap = cluster.at("ap-1");

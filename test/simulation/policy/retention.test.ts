@@ -26,6 +26,21 @@ test("a tag stays if any keep holds or it is immutable, the delete names the rul
   expect(await other.present({ old: named("old") })).toEqual(["old"]);
 });
 
+test("keepImages keeps the newest images with all their tags, and a tagged platform is part of its index", async () => {
+  const { owner } = await startRegions({ retention: [{ match, keepImages: 3 }] });
+  const [first, old, amd64, arm64] = [named("first"), named("old"), named("amd64"), named("arm64")];
+  await owner.push(first, "first");
+  for (const tag of ["old", "0.9"]) await owner.push(old, tag);
+  for (const tag of ["latest", "1.4.0", "1.4", "sha-5cc7"]) await owner.push(a, tag);
+  await owner.push(amd64, "2-amd64");
+  await owner.push(arm64, "2-arm64");
+  await owner.push(named("both", [amd64, arm64]), "2");
+  await owner.push(first, "stable");
+
+  expect(await owner.runRetention()).toEqual({ tags: 2, manifests: 0 });
+  expect((await owner.tags()).join(" ")).toBe("1.4 1.4.0 2 2-amd64 2-arm64 first latest sha-5cc7 stable");
+});
+
 test("an index keeps its children and an image its attachments, and they go with it as the plan said", async () => {
   const { owner, other } = await startRegions({ retention: [{ match, keepLast: 1, untagged: "0s" }] });
   const [old, kept] = [named("old", [a, b]), named("kept", [b, c])];

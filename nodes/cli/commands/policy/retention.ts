@@ -1,5 +1,6 @@
 import type { Command } from "commander";
 import { POLICIES_API, type RetentionPlanJson } from "../../../../shared/api/policies.ts";
+import { describeTakenTags } from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 import type { ServerOptions } from "../../options.ts";
 import { examples } from "../../options.ts";
@@ -10,7 +11,7 @@ import { formatTable, safeText } from "../../terminal/table.ts";
 import { PolicyClient, serverCommand } from "./policy-client.ts";
 import { warningsText } from "./warnings.ts";
 
-const DELETE_COLUMNS = ["DELETE", "IMAGE", "PUSHED", "RULE"].map((title) => ({ title }));
+const DELETE_COLUMNS = ["DELETE", "IMAGE", "PUSHED", "RULE", "IMAGE STAYS AS"].map((title) => ({ title }));
 const EXAMPLES = examples([
   ["meridian retention plan", "under the policy in force"],
   ["meridian retention plan policy.yaml", "under a draft"],
@@ -42,10 +43,11 @@ export function define(program: Command, session: Session): void {
 export function retentionText({ rules, deletes, waitingFor }: RetentionPlanJson, rowsMax: number): string {
   const rows = deletes
     .slice(0, rowsMax)
-    .map(({ name, tag, digest, pushed, rule, upstream }) => [
+    .map(({ name, tag, digest, pushed, rule, upstream, keptAs = "" }) => [
       ...(tag === undefined ? ["manifest", `${name}@${digest}`] : ["tag", `${name}:${tag}`]),
       pushed,
       upstream === undefined ? String(rule) : "unusedFor",
+      keptAs,
     ]);
   const unlisted = rules.reduce((sum, { tags, manifests }) => sum + tags + manifests, 0) - rows.length;
   const lines = [
@@ -54,6 +56,9 @@ export function retentionText({ rules, deletes, waitingFor }: RetentionPlanJson,
       upstream === undefined
         ? `retention ${formatRule(rule)} deletes tags: ${tags}, manifests now: ${manifests}, manifests later: ${manifestsLater}`
         : `unusedFor of ${upstream} deletes tags: ${tags}, manifests: ${manifests}`,
+    ),
+    ...rules.flatMap(({ rule, ofKeptImages }) =>
+      ofKeptImages === undefined ? [] : `! retention ${formatRule(rule)} ${describeTakenTags(ofKeptImages)}`,
     ),
     ...rules.flatMap(({ rule, upstream, pausedUntil }) =>
       pausedUntil === undefined

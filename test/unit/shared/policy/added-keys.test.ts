@@ -1,9 +1,11 @@
 import { IsItemsUnsized, IsProperties, type XSchema } from "typebox/schema";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
+import { PROTOCOL_VERSION_MAX } from "../../../../shared/limits.ts";
 import { ADDED_KEYS, storedTextOf } from "../../../../shared/policy/added-keys.ts";
 import { POLICY_SCHEMA } from "../../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
+import { writtenTextOf } from "../../../../shared/policy/stored-policy.ts";
 import { parseYaml } from "../../../../shared/yaml/read-yaml.ts";
 
 /** What nodes of protocol 2 read. This list never changes. */
@@ -44,6 +46,25 @@ test("an older release finds the prohibitions that it knows, and no retention", 
 
   expect(parseYaml(text)).toHaveProperty("value", { immutable, security: [gate] });
   expect(extended).toEqual({ text: "as written", keys: ["security[].unsupported"], protocol: 3 });
+});
+
+test("a release of protocol 3 finds the keys that it knows, and no retention, where it looks for the written text", () => {
+  const security = [{ match: "a", enforce: false, unscanned: "block" }];
+  const retention = [{ match: "a", keepImages: 3 }];
+  const later = [{ text: "as written", keys: ["retention[].keepImages"], protocol: 4 }];
+
+  const stored = storedTextOf("as written", { retention, security });
+
+  expect(parseYaml(stored.text)).toHaveProperty("value", { security: [{ match: "a" }] });
+  expect(parseYaml(stored.extended?.text ?? "")).toHaveProperty("value", { security });
+  expect(stored.later).toEqual(later);
+  expect(storedTextOf("as written", { retention })).toEqual({ text: expect.stringMatching(/\n{}\n$/), later });
+});
+
+test("of the texts of a later release, this one reads the last that it can obey", () => {
+  const later = [4, PROTOCOL_VERSION_MAX + 1].map((protocol) => ({ text: `for ${protocol}`, keys: [], protocol }));
+
+  expect(writtenTextOf({ version: 1, text: "for 2", later })).toBe("for 4");
 });
 
 test.each([

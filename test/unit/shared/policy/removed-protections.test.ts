@@ -84,6 +84,15 @@ test.each([
     "rule 1 (a): untagged manifests are deleted sooner",
   ],
   ["retention", "{match: a, keepLast: 5}", "", ""],
+  ["retention", "{match: a, keepLast: 5}", "{match: a, keepImages: 5}", ""],
+  ["retention", "{match: a, keepLast: 5}", "{match: a, keepImages: 4}", "rule 1 (a): keepLast falls below 5"],
+  ["retention", "{match: a, keepImages: 5}", "{match: a, keepLast: 9}", "rule 1 (a): keepImages falls below 5"],
+  [
+    "retention",
+    "{match: a, tags: v*, keepImages: 5}, {match: a, keepImages: 5}",
+    "{match: a, keepImages: 5}",
+    "rule 1 (a:v*): keepImages counts the images of other tags too",
+  ],
   ["retention", "{match: a, keepLast: 5}", "{match: b, keepLast: 1}, {match: a, tags: v*, keepLast: 5}", ""],
   [
     "retention",
