@@ -47,7 +47,7 @@
   const undeleteAll = () =>
     action.run(restore, {
       title: `Undelete ${name}?`,
-      text: "Its deleted images come back in every region. Those that were deleted before the whole repository was, and signatures that were deleted by themselves, do not.",
+      text: "Its deleted images come back in every region. Those that were deleted by themselves before the whole repository was, and signatures that were deleted by themselves, do not. If the repository was deleted several times, this undoes one of these deletes, the latest first.",
       button: "Undelete all",
     });
 </script>

@@ -14,6 +14,7 @@ import { type AskMembersDeps, askMembers, CYCLE_TIMEOUT_MS } from "../../cluster
 import type { Collector } from "../../cluster/gc/collector.ts";
 import { expectNoOutdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import { possibleChildren } from "../../storage/gc/served-children.ts";
 import { formatManifestName } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import { type DeleteOrphansDeps, deleteOrphans } from "./delete-orphans.ts";
@@ -22,6 +23,8 @@ import { type DeleteOrphansDeps, deleteOrphans } from "./delete-orphans.ts";
 const PURGE_PROTOCOL = 3;
 /** Pushes and pulls can bring a blob back while it is being purged. */
 const SETBACKS_MAX = 3;
+/** Manifests in the message of an error. */
+const NAMED_MAX = 3;
 const TOO_MANY_UPLOADS = "thousands of uploads wait for a manifest, and other garbage may be left until their pins end";
 
 export type PurgeRequest = { readonly target: PurgeTarget; readonly actor: string };
@@ -111,7 +114,7 @@ class PurgeRun {
     for (const { digest, keptBy } of listed) if (keptBy.length > 0) this.#kept.getOrInsert(digest, keptBy);
     const digests = [...new Set(listed.map(({ digest }) => digest)).difference(this.#kept)];
 
-    if (target !== "trash" && !digests.includes(target.digest)) throw this.#refusal(target);
+    if (target !== "trash" && !digests.includes(target.digest)) throw await this.#refusal(target);
     if (digests.length === 0 && hasMore) throw new IncompleteError([TOO_MANY_UPLOADS]);
     if (digests.length === 0) return "done";
     // Before anything is removed, because this node may crash before the end.
@@ -195,8 +198,12 @@ class PurgeRun {
     return answers;
   }
 
-  #refusal(target: ManifestName): Error {
-    const refusal = refusalOf(formatManifestName(target), this.#kept.get(target.digest));
+  async #refusal(target: ManifestName): Promise<Error> {
+    const keptBy = this.#kept.get(target.digest);
+    const refusal =
+      keptBy === undefined
+        ? notStored(target, await possibleChildren(this.#deps.metadata.reader, target))
+        : inUse(formatManifestName(target), keptBy);
     // Once something has changed, the caller has to learn what.
     return this.#deleted.size + this.#freed.size === 0 ? refusal : new IncompleteError([refusal.message]);
   }
@@ -206,12 +213,22 @@ function subjectOf(target: PurgeTarget): string {
   return target === "trash" ? target : formatManifestName(target);
 }
 
-function refusalOf(image: string, keptBy: readonly string[] | undefined): RegistryError {
-  if (keptBy === undefined) {
+function notStored(target: ManifestName, untagged: readonly Digest[]): RegistryError {
+  const image = formatManifestName(target);
+  if (untagged.length === 0) {
     const hint = "if its manifest was collected before its layers, meridian gc purge --trash removes those";
     const message = `no node stores ${image}: it was purged or collected already, or never pushed`;
     return new RegistryError("MANIFEST_UNKNOWN", { image, hint }, { message });
   }
+  const named = untagged.slice(0, NAMED_MAX).map((digest) => formatManifestName({ ...target, digest }));
+  if (untagged.length > NAMED_MAX) named.push(`and ${untagged.length - NAMED_MAX} more`);
+  const message = `no node stores the manifest ${image} any more. If it was an index, these untagged images may be its platforms, and are still served: ${named.join(", ")}`;
+  const hint = "look at each with meridian inspect, and remove it with meridian rm and meridian gc purge";
+  const detail = { image, untagged: untagged.slice(0, PURGE_LISTED_MAX), hint };
+  return new RegistryError("MANIFEST_UNKNOWN", detail, { message });
+}
+
+function inUse(image: string, keptBy: readonly string[]): RegistryError {
   const [message, hint] = keptBy.includes(image)
     ? [`${image} is not deleted`, "delete it by its digest with meridian rm first"]
     : [`${image} is kept by ${keptBy.join(", ")}`, "delete and purge what keeps it"];

@@ -134,7 +134,12 @@ export class DeletedImages {
 
 /** Sorts like the times of deletion. */
 export function cursorOf({ hlc, digest }: DeletedImage): string {
-  return `${hlc.toString(16).padStart(16, "0")}-${digest}`;
+  return `${cursorAt(hlc)}-${digest}`;
+}
+
+/** Sorts before the cursor of every image that was deleted then or later. */
+export function cursorAt(hlc: Hlc): string {
+  return hlc.toString(16).padStart(16, "0");
 }
 
 function isSameDeletion(left: Deletion, right: Deletion): boolean {

@@ -4,10 +4,15 @@ import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Clock } from "../../ports/clock.ts";
-import { endRepositoryDelete, lastRepositoryDelete } from "../../storage/images/repository-deletes.ts";
+import {
+  endRepositoryDelete,
+  type RepositoryDelete,
+  repositoryDeletes,
+} from "../../storage/images/repository-deletes.ts";
 import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
 import { expectPushable } from "../policy/cached-names.ts";
-import { cursorOf, type DeletedImage, DeletedImages, IMAGES_AT_ONCE } from "./deleted-images.ts";
+import { cursorAt, cursorOf, type DeletedImage, DeletedImages, IMAGES_AT_ONCE } from "./deleted-images.ts";
+import { planRestore } from "./plan-restore.ts";
 import { Remains } from "./remains.ts";
 import { restoreImage, type Undeleted } from "./restore-image.ts";
 import type { UndeleteDeps } from "./undelete.ts";
@@ -29,7 +34,10 @@ type RestoredPage = {
 const CALL_IMAGES_MAX = 2_048;
 const CALL_MS_MAX = 15_000;
 
-/** Restores every deleted image, each all or nothing. If the repository was deleted as a whole, goes no further back. */
+/**
+ * Restores every deleted image, each all or nothing. If the repository was deleted as a whole, it undoes one such delete:
+ * the latest of which something can come back.
+ */
 export class UndeleteRepository {
   readonly #deps: UndeleteRepositoryDeps;
 
@@ -45,12 +53,9 @@ export class UndeleteRepository {
     await catchUpBriefly(this.#deps, signal);
     // An interrupted delete that is undone must not be continued by the next.
     await metadata.transact(actor, async (transaction) => await endRepositoryDelete(transaction, repo));
-    const whole = await lastRepositoryDelete(metadata.reader, repo);
+    const deletes = await repositoryDeletes(metadata.reader, repo);
     const deleted = await DeletedImages.read(new Remains(this.#deps, repo, signal));
-    const roots: DeletedImage[] = [];
-    for (const root of deleted.roots(after, whole?.began)) {
-      if (!(await mayBeRevoked(deleted.remains, root, whole?.ended))) roots.push(root);
-    }
+    const roots = await rootsToRestore(deleted, deletes, after);
 
     const images: Undeleted[] = [];
     const failed: Failure[] = [];
@@ -70,6 +75,39 @@ export class UndeleteRepository {
     const last = at < roots.length ? roots[at - 1] : undefined;
     return { images, failed, next: last && cursorOf(last) };
   }
+}
+
+async function rootsToRestore(
+  deleted: DeletedImages,
+  deletes: readonly RepositoryDelete[],
+  after: string | undefined,
+): Promise<readonly DeletedImage[]> {
+  const { remains } = deleted;
+  const rootsOf = async (whole: RepositoryDelete | undefined): Promise<readonly DeletedImage[]> => {
+    // The latest delete includes the images that were deleted since.
+    const until = whole === deletes[0] ? undefined : whole?.ended;
+    const roots: DeletedImage[] = [];
+    for (const root of deleted.roots(after, whole?.began)) {
+      if (until !== undefined && root.hlc > until) continue;
+      if (!(await mayBeRevoked(remains, root, whole?.ended))) roots.push(root);
+    }
+    return roots;
+  };
+  if (deletes.length < 2) return await rootsOf(deletes[0]);
+  // A further page stays within the delete of the page before it.
+  if (after !== undefined && after !== "") {
+    return await rootsOf(deletes.find(({ began }) => cursorAt(began) <= after) ?? deletes[0]);
+  }
+
+  for (const whole of deletes) {
+    const roots = await rootsOf(whole);
+    for (const { digest } of roots) {
+      // What a member out of reach may have is not given up for an earlier delete.
+      const isRestorable = (await planRestore(remains, digest, "look")).kind === "plan";
+      if (isRestorable || (await remains.unreachable()).length > 0) return roots;
+    }
+  }
+  return await rootsOf(deletes[0]);
 }
 
 /**

@@ -4,11 +4,13 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 import { lastLink } from "../images/deletions.ts";
+import { formatManifestName } from "../images/images.ts";
 import { type ManifestName, RepositoryGraph } from "../images/repository-graph.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 import type { TableScan } from "../rows/table-scan.ts";
 import { FingerprintSet } from "./fingerprint-set.ts";
 import { findReferences, namedIn } from "./references.ts";
+import { findServedChildren } from "./served-children.ts";
 import { manifestNames, storedBlobs, storedManifests } from "./tables.ts";
 
 /** Keeps messages small, and transactions within the reserve of a full disk. */
@@ -16,7 +18,8 @@ const BATCH_DIGESTS = 4_000;
 
 /**
  * Lists a batch of this node's garbage, in whatever stage. A pinned blob that no deleted manifest names is listed as kept:
- * it is probably the upload of a push that is still going on. Only the first of those are listed.
+ * it is probably the upload of a push that is still going on. So is a deleted index that has left children behind:
+ * only the index leads a purge to them. Only the first of those that are kept are listed.
  *
  * @param among lists nothing but which of these digests are kept, however many.
  */
@@ -31,6 +34,14 @@ export async function listTrash(
   // A removal that was interrupted has left bytes without a row.
   const batch = new Set((await reader.removedBlobs()).filter((digest) => !needed.has(digest)));
   const kept: PurgeItem[] = [];
+  const keep = (digest: Digest, keeper: string): void => {
+    if (among?.has(digest) ?? kept.length < PURGE_LISTED_MAX) kept.push({ digest, bytes: 0, keptBy: [keeper] });
+  };
+  const servedChildren = await findServedChildren(tableScan, reader, live);
+  for (const [index, child] of servedChildren) {
+    const command = `meridian gc purge ${formatManifestName({ ...child, digest: index })}`;
+    keep(index, `its child ${formatManifestName(child)}, which is still served; ${command} removes both`);
+  }
   const unproven = new Set<Digest>();
   let hasIndex = false;
 
@@ -38,7 +49,7 @@ export async function listTrash(
     if (live.has(digest)) continue;
     const parts = namedIn(content, true).filter((part) => !needed.has(part));
     for (const part of parts) ofDeleted.add(part);
-    if (needed.has(digest) || batch.size >= BATCH_DIGESTS) continue;
+    if (needed.has(digest) || servedChildren.has(digest) || batch.size >= BATCH_DIGESTS) continue;
     batch.add(digest);
     unproven.delete(digest);
     // Also those that only other nodes hold: every node removes the manifest, after which they would pass for uploads.
@@ -52,9 +63,7 @@ export async function listTrash(
     if (needed.has(digest)) continue;
     if (ofDeleted.has(digest) || (await pins.lastExpiry(digest)) <= pins.nowMs()) {
       if (batch.size < BATCH_DIGESTS) batch.add(digest);
-    } else if (among?.has(digest) ?? kept.length < PURGE_LISTED_MAX) {
-      kept.push({ digest, bytes: 0, keptBy: ["a push that may be in progress"] });
-    }
+    } else keep(digest, "a push that may be in progress");
   }
   if (among !== undefined) return { items: kept };
   const hasMore = hasIndex || batch.size >= BATCH_DIGESTS;

@@ -1,4 +1,4 @@
-/** When each repository was last deleted as a whole, so that undoing it leaves what had been deleted before. */
+/** When each repository was deleted as a whole, so that undoing one such delete leaves what others had deleted. */
 
 import { type Hlc, hlcOf } from "../../../shared/crdt/hlc.ts";
 import { REPOSITORY_DELETES } from "../../../shared/crdt/undelete-documents.ts";
@@ -6,29 +6,46 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
-type RepositoryDelete = { readonly began: Hlc; readonly ended: Hlc | undefined };
+export type RepositoryDelete = { readonly began: Hlc; readonly ended: Hlc | undefined };
 
-export async function lastRepositoryDelete(
+/** Bounds the document. Images of older deletes still come back by tag or digest. */
+const EARLIER_DELETES_MAX = 100;
+
+/** The latest first. Only that one may lack its end. */
+export async function repositoryDeletes(
   reader: MetadataReader,
   repo: RepositoryName,
-): Promise<RepositoryDelete | undefined> {
+): Promise<readonly RepositoryDelete[]> {
   const [last] = (await reader.document(REPOSITORY_DELETES, repo)).versions;
-  if (last?.value === undefined) return undefined;
-  const { began } = last.value;
-  return began === undefined ? { began: last.hlc, ended: undefined } : { began: hlcOf(BigInt(began)), ended: last.hlc };
+  if (last?.value === undefined) return [];
+  const { began, earlier = [] } = last.value;
+  return [
+    began === undefined ? { began: last.hlc, ended: undefined } : { began: parseHlc(began), ended: last.hlc },
+    ...earlier.map((one) => ({ began: parseHlc(one.began), ended: parseHlc(one.ended) })),
+  ];
 }
 
 /** Continues one that was interrupted. */
 export async function beginRepositoryDelete(transaction: Transaction, repo: RepositoryName): Promise<void> {
-  const last = await lastRepositoryDelete(transaction, repo);
-  if (last !== undefined && last.ended === undefined) return;
+  const earlier = await repositoryDeletes(transaction, repo);
+  if (earlier.some(({ ended }) => ended === undefined)) return;
   await transaction.useReserve();
-  await transaction.putDocument(REPOSITORY_DELETES, repo, {});
+  await transaction.putDocument(REPOSITORY_DELETES, repo, { earlier: earlierJson(earlier) });
 }
 
 export async function endRepositoryDelete(transaction: Transaction, repo: RepositoryName): Promise<void> {
-  const last = await lastRepositoryDelete(transaction, repo);
+  const [last, ...earlier] = await repositoryDeletes(transaction, repo);
   if (last === undefined || last.ended !== undefined) return;
   await transaction.useReserve();
-  await transaction.putDocument(REPOSITORY_DELETES, repo, { began: String(last.began) });
+  await transaction.putDocument(REPOSITORY_DELETES, repo, { began: String(last.began), earlier: earlierJson(earlier) });
+}
+
+function earlierJson(deletes: readonly RepositoryDelete[]): { began: string; ended: string }[] {
+  return deletes
+    .slice(0, EARLIER_DELETES_MAX)
+    .map(({ began, ended }) => ({ began: String(began), ended: String(ended) }));
+}
+
+function parseHlc(text: string): Hlc {
+  return hlcOf(BigInt(text));
 }

@@ -65,6 +65,20 @@ test("rm --all removes nothing without consent, or if one tag is immutable", asy
   expect(jsonOf(await eu.client.get("/v2/kept/tags/list"))).toMatchObject({ tags: ["dev", "v1"] });
 });
 
+test("undelete of a repository says when more can come back, and how", async () => {
+  const alone = named("alone");
+  await eu.client.pushManifest("twice", "v0", alone);
+  await cluster.type(`rm twice@${alone.digest}`);
+  for (const [tag, manifest] of Object.entries({ v1: a, v2: b })) {
+    await eu.client.pushManifest("twice", tag, manifest);
+    await cluster.type("rm twice --all --yes");
+  }
+
+  expect(await cluster.type("undelete twice")).toMatchObject(failure(0, "other deleted images can still come back"));
+  expect(await cluster.type("undelete twice")).toMatchObject(failure(0, "tags restored: v1"));
+  expect(await cluster.type("undelete twice")).toMatchObject(failure(3, "come back only by tag or digest"));
+});
+
 test("a node that joins later, and refuses deletes itself, restores a repository with manifests of all shapes", async () => {
   const blobs = [config("shapes"), layer("large", 100_000), layer("foreign"), layer("cache")];
   const docker = dockerImage({ config: config("shapes"), layers: [layer("large", 100_000)] });

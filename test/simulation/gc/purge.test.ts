@@ -257,6 +257,55 @@ test("a purge of the trash takes all deleted images and spares uploads, which ca
   expect(rowsLeft(cluster)).toEqual([]);
 });
 
+describe("a deleted index whose platform image is still served", () => {
+  test("stays in a purge of the trash, which names that image, and goes with it by name", async () => {
+    const { cluster, eu, us } = await pushed({ minRegions: 2 });
+    const inner = await eu.putManifest("app", indexOf([IMAGE]));
+    const outer = await eu.putManifest("app", indexOf([inner]));
+    for (const index of [outer, inner]) await eu.deleteManifest("app", index);
+
+    const { complete, purged, kept } = await purge(us, "trash");
+
+    expect([complete, purged]).toEqual([true, []]);
+    expect(Object.fromEntries(kept.map(({ digest, keptBy }) => [digest, keptBy]))).toEqual(
+      Object.fromEntries(
+        [inner, outer].map((index) => [
+          index,
+          [`its child app@${IMAGE}, which is still served; meridian gc purge app@${index} removes both`],
+        ]),
+      ),
+    );
+    await purge(us, outer);
+    expect([cluster.holders(SECRET), rowsLeft(cluster)]).toEqual([[], []]);
+  });
+
+  test("goes with the trash if that image has a tag, or is in another index", async () => {
+    const { eu } = await pushed();
+    await push(eu, "app:arm", BASE, OTHER);
+    await eu.putManifest("app", indexOf([IMAGE]));
+    const index = await eu.putManifest("app", indexOf([IMAGE, digestOf(manifestOf([BASE, OTHER]))]));
+    await eu.deleteManifest("app", index);
+
+    expect(await purge(eu, "trash")).toMatchObject({ complete: true, purged: [index], kept: [] });
+  });
+
+  test("is not called gone once collection has taken its manifest", async () => {
+    const { world, eu } = await pushed({ config: { gc: { grace: "10s", trash: "10s", interval: "1s" } } });
+    await push(eu, "app:tagged", BASE, OTHER);
+    const index = await eu.putManifest("app", indexOf([IMAGE]));
+    await eu.deleteManifest("app", index);
+    await world.runFor(1_000);
+    await eu.push("app", OTHER);
+    await world.runFor(30_000);
+
+    await expect(purge(eu, index)).rejects.toMatchObject({
+      code: "MANIFEST_UNKNOWN",
+      message: expect.stringContaining(`may be its platforms, and are still served: app@${IMAGE}`),
+      detail: { untagged: [IMAGE] },
+    });
+  });
+});
+
 test("a node lists a deleted manifest with all its layers, because the batch of their holder may end before it", async () => {
   const { cluster, us } = await deleted();
 

@@ -42,6 +42,13 @@ class Client extends Repository {
     return entries.map(({ digest }) => digest);
   }
 
+  async undeleteAll(): Promise<readonly string[]> {
+    const { images } = await this.member.run(
+      async ({ undeleteRepository }) => await undeleteRepository.run({ repo, actor }, SIGNAL),
+    );
+    return images.map(({ digest }) => digest);
+  }
+
   async removeAll() {
     return await this.member.run(async ({ deleteRepository }) => await deleteRepository.run({ repo, actor }, SIGNAL));
   }
@@ -291,6 +298,38 @@ test("undoing the delete of a repository brings back exactly what it had then", 
   );
 
   expect([failed, await us.tags(), await us.present({ ...kept, ...earlier })]).toEqual([[], tags, Object.keys(kept)]);
+});
+
+test("each undelete of a repository undoes one more of its deletes, and nothing that was deleted between them", async () => {
+  const { eu, us } = await start();
+  const batches = [named("first"), named("second"), named("third")];
+  for (const [at, image] of batches.entries()) {
+    const alone = named(`deleted alone ${at}`);
+    await eu.push(alone);
+    await eu.remove(alone.digest);
+    for (const tag of [`v${at}`, "latest"]) await eu.push(image, tag);
+    await eu.removeAll();
+  }
+
+  const restored = [];
+  for (const _ of [1, 2, 3, 4]) restored.push(await us.undeleteAll());
+
+  expect(restored).toEqual([...batches.toReversed().map(({ digest }) => [digest]), []]);
+  expect([await us.tags(), await us.resolve("latest")]).toEqual([["latest", "v0", "v1", "v2"], batches[2]?.digest]);
+});
+
+test("a purged image does not hide an earlier delete of the repository", async () => {
+  const { eu } = await start();
+  const first = named("first");
+  await eu.push(first, "v1");
+  await eu.removeAll();
+  await eu.pushApp("v2");
+  await eu.removeAll();
+  await eu.member.run(
+    async ({ purge }) => await purge.run({ target: { repo, digest: digestOf(app.bytes) }, actor }, SIGNAL),
+  );
+
+  expect(await eu.undeleteAll()).toEqual([first.digest]);
 });
 
 test("an immutable tag that another region has just taken keeps the repository from being deleted", async () => {

@@ -87,7 +87,7 @@ function resultText({ complete, nodes, deleted, kept }: PurgeResult): string {
     ...deleted.map((digest) => `also deleted ${digest}`),
     ...kept.flatMap(({ digest, keptBy }) => [`! ${digest} stays, kept by`, ...keptBy.map((keeper) => `    ${keeper}`)]),
   ];
-  if (complete && rows.length === 0) lines.push("nothing to purge");
+  if (complete && rows.length === 0) lines.push(`nothing ${kept.length === 0 ? "" : "else "}to purge`);
   else if (complete) lines.push(`purged from every node${kept.length === 0 ? "" : ", except for what is kept"}`);
   return (rows.length === 0 ? "" : formatTable(COLUMNS, rows)) + lines.map((line) => `${safeText(line)}\n`).join("");
 }

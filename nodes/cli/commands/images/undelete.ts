@@ -3,7 +3,7 @@ import { DELETED_API, type DeletedImagesJson, type UndeletedJson } from "../../.
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
 import { SHORT_DIGEST } from "../../remote/registry-image.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, unlessFailing } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -17,11 +17,13 @@ type Target = ManagedImage & { readonly tag: string | undefined; readonly digest
 
 const COLUMNS = ["DIGEST", "TAGS", "DELETED", "REGION", "BY", "NOTE"].map((title) => ({ title }));
 const LIST_HINT = "meridian undelete NAME --list shows what can come back";
+const OTHERS_NOTE =
+  "other deleted images can still come back: --list shows them, and the same command again undoes an earlier rm --all";
 
 export function define(program: Command, session: Session): void {
   withWireOptions(withOutputOptions(program.command("undelete").argument("<image>")))
     .description(
-      "Bring back a deleted image with its tags, children and signatures, in all regions, until garbage collection has taken it. A name alone means all deleted images, back to the last rm --all.",
+      "Bring back a deleted image with its tags, children and signatures, in all regions, until garbage collection has taken it. A name alone means all deleted images, back to the last rm --all; repeat it to undo the one before.",
     )
     .option("--list", "only show what can come back")
     .option("-y, --yes", "do not ask on a terminal before a whole repository comes back")
@@ -42,7 +44,10 @@ export function define(program: Command, session: Session): void {
 
       const reference = short === undefined ? (target.digest ?? target.tag) : await wholeDigest(target, session);
       if (reference === undefined) await confirm(session, `Restore the deleted images of ${repo}?`, options.yes);
-      await printUndeleted(managed, await undelete(managed, reference, session), options, session);
+      const undeleted = await undelete(managed, reference, session);
+      const hasOthers =
+        reference === undefined && undeleted.failed.length === 0 && (await hasDeleted(managed, session));
+      await printUndeleted(managed, { undeleted, hasOthers }, options, session);
     });
 }
 
@@ -58,6 +63,13 @@ async function listDeleted({ client, image, tag, digest = "" }: Target, { signal
   return images
     .filter((one) => one.digest.startsWith(digest) || one.digest.includes(`:${digest}`))
     .filter((one) => tag === undefined || one.tags.includes(tag) || one.skippedTags.some((other) => other.tag === tag));
+}
+
+/** The answer only adds a note, so a failure counts as no. */
+async function hasDeleted({ client, image }: ManagedImage, { signal }: Session): Promise<boolean> {
+  const call = { params: { name: image.repo }, query: { n: "1" }, attemptsMax: 1 };
+  const page = await unlessFailing(Object.values(EXIT), client.request(DELETED_API.list, call, signal));
+  return page !== undefined && page.images.length > 0;
 }
 
 export async function wholeDigest(target: Target, session: Session): Promise<string> {
@@ -102,14 +114,17 @@ async function undelete(
 
 async function printUndeleted(
   { image }: ManagedImage,
-  value: UndeletedJson,
+  { undeleted: value, hasOthers }: { readonly undeleted: UndeletedJson; readonly hasOthers: boolean },
   options: UndeleteOptions,
   session: Session,
 ): Promise<void> {
   const { images, failed } = value;
   const where = `${image.name.registry}/${image.repo}`;
   if (images.length + failed.length === 0) {
-    throw new CliError({ exitCode: EXIT.notFound, what: "there is nothing to restore", where, hint: LIST_HINT });
+    const what = hasOthers
+      ? "the images that are still deleted come back only by tag or digest"
+      : "there is nothing to restore";
+    throw new CliError({ exitCode: EXIT.notFound, what, where, hint: LIST_HINT });
   }
   for (const { skippedTags, warnings } of images) {
     for (const { tag, reason } of skippedTags) warn(session, safeText(`the tag ${tag} was not restored: ${reason}`));
@@ -117,6 +132,7 @@ async function printUndeleted(
   }
   for (const { digest, reason } of failed) warn(session, safeText(`${digest.slice(0, DIGEST_LENGTH)}: ${reason}`));
   note(session, options.quiet, summaryOf(images));
+  if (hasOthers) note(session, options.quiet, OTHERS_NOTE);
   await printResult(session, options.format, {
     value,
     text: images.map(({ digest }) => `${where}@${safeText(digest)}\n`).join(""),
