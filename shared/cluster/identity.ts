@@ -74,6 +74,14 @@ export type NodeIdentity = {
   readonly origin: Origin;
   /** Number of starts of this origin, from 1; durable before the first message of a start is sent. */
   readonly boot: number;
-  /** 64 random bits as 16 lower-case hex digits, drawn at each start; empty for a node whose version has no nonce. */
+  /** 16 lower-case hex digits: see `isOfOneStore`. Empty for a node whose version has no nonce. */
   readonly nonce: string;
 };
+
+/** A nonce takes its first digits from that of the last start, and only the others are drawn anew. */
+export const NONCE_STORE_DIGITS = 6;
+
+/** Reports whether two starts were on one data directory, or copies of it, even if it has taken a new origin since. */
+export function isOfOneStore(left: Pick<NodeIdentity, "nonce">, right: Pick<NodeIdentity, "nonce">): boolean {
+  return left.nonce !== "" && right.nonce.startsWith(left.nonce.slice(0, NONCE_STORE_DIGITS));
+}

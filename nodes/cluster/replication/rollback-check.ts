@@ -53,6 +53,7 @@ export class RollbackCheck {
   readonly #stopping = new AbortController();
   /** Origins that this process has sealed, or is about to. */
   readonly #sealed = new Set<Origin>();
+  #onContradicted = (): void => undefined;
   #retry: Timer | undefined;
   #stopListening = (): void => undefined;
 
@@ -100,7 +101,13 @@ export class RollbackCheck {
     this.#seal(origin, { kind: "contradicted", retained: head });
   }
 
+  /** Calls `listener` when this node turns out to run on an older copy of its data directory. */
+  onContradicted(listener: () => void): void {
+    this.#onContradicted = listener;
+  }
+
   #seal(origin: Origin, doubt: Doubt): void {
+    if (doubt.kind === "contradicted") this.#onContradicted();
     if (origin !== this.#deps.metadata.self.origin || this.#sealed.has(origin)) return;
     this.#sealed.add(origin);
     this.#tasks.begin(async () => await this.#rotateOrigin(origin, doubt));
