@@ -214,6 +214,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
     evictionWindow: tunables.evictionWindow,
     metadata,
     blobs,
+    ageClock: blobs.ageClock,
     uploads,
     windowScans: tunables.windowScans,
     followThreshold: tunables.followThreshold,

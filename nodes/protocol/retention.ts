@@ -14,6 +14,7 @@ import { firstMatch } from "../../shared/policy/rule.ts";
 import type { RetentionRule } from "../../shared/policy/sections/retention.ts";
 import { mayDeleteManifests } from "../../shared/policy/sections/retention.ts";
 import type { ExpiringUpstream } from "../../shared/policy/sections/upstreams.ts";
+import type { Ages } from "./ages.ts";
 
 export type TagFacts = {
   readonly tag: Tag;
@@ -82,15 +83,15 @@ export function decideRetention(
   policy: Policy,
   facts: RepositoryFacts,
   pulls: PullFacts,
-  nowMs: number,
+  ages: Ages,
 ): RetentionDecision {
   const usedWithin = new Map<number, ReadonlySet<Tag | Digest>>();
   const isInUse = (name: Tag | Digest, forMs: number): boolean =>
     forMs > 0 &&
-    ((pulls.completeSinceMs > 0 && pulls.completeSinceMs > nowMs - forMs) ||
-      usedWithin.getOrInsertComputed(forMs, () => usedSince(facts, pulls, nowMs - forMs)).has(name));
+    ((pulls.completeSinceMs > 0 && !ages.hasAge(pulls.completeSinceMs, forMs)) ||
+      usedWithin.getOrInsertComputed(forMs, () => usedSince(facts, pulls, ages.cutoffMs(forMs))).has(name));
 
-  const expired = expiredTags(policy, facts, nowMs).filter(
+  const expired = expiredTags(policy, facts, ages).filter(
     (one) => !namesOf(one).some((name) => isInUse(name, one.pulledForMs)),
   );
   const unreachable = new Map<Digest, Terms & { readonly sinceMs: number }>();
@@ -99,14 +100,14 @@ export function decideRetention(
   const expiring = new Set(expired.flatMap((one) => (one.kind === "tag" ? one.tag : [])));
   const ownTermsOf = ownTerms(policy, facts);
   const deleted = new Set<Digest>();
-  for (const [digest, sinceMs] of unreachableSince(facts, expiring, nowMs)) {
+  for (const [digest, sinceMs] of unreachableSince(facts, expiring, ages.nowMs)) {
     const manifest = facts.manifests.get(digest);
     if (manifest === undefined) continue;
     const { hlc, parents, formerTags } = manifest;
     const terms = [...ownTermsOf(manifest), ...parents.map((parent) => unreachable.get(parent))].reduce(longer);
     if (terms?.rule.untaggedMs === undefined) continue;
     unreachable.set(digest, { ...terms, sinceMs });
-    if (nowMs - sinceMs < terms.rule.untaggedMs || isInUse(digest, terms.pulledForMs)) continue;
+    if (!ages.hasAge(sinceMs, terms.rule.untaggedMs) || isInUse(digest, terms.pulledForMs)) continue;
     if (!parents.every((parent) => deleted.has(parent))) continue;
     deleted.add(digest);
     const onePerRule = new Map(formerTags.map((tag) => [firstMatch(policy.retention, facts.repo, tag), tag]));
@@ -115,22 +116,22 @@ export function decideRetention(
   return { expired, unreachable };
 }
 
-/** Returns the first time after `nowMs` at which the same facts may let more expire; infinite if there is none. */
+/** Returns the first time after now at which the same facts may let more expire; infinite if there is none. */
 export function nextExpiryMs(
   { retention }: Policy,
   { repo, tags, unreachable }: RepositoryFacts & RetentionDecision,
   pulls: PullFacts,
-  nowMs: number,
+  ages: Ages,
 ): number {
   const rules = retention.filter(({ match }) => match.matches(repo));
   const pulledMs = [pulls.completeSinceMs, ...pulls.pulledMs.values()];
   return [
-    ...tags.map(({ tag, hlc }) => wallMsOf(hlc) + (firstMatch(rules, repo, tag)?.keep?.forMs ?? 0)),
-    ...unreachable.values().map(({ sinceMs, rule }) => sinceMs + (rule.untaggedMs ?? 0)),
+    ...tags.map(({ tag, hlc }) => ages.dueMs(wallMsOf(hlc), firstMatch(rules, repo, tag)?.keep?.forMs ?? 0)),
+    ...unreachable.values().map(({ sinceMs, rule }) => ages.dueMs(sinceMs, rule.untaggedMs ?? 0)),
     ...rules.flatMap(({ pulledForMs }) =>
-      pulledForMs === undefined ? [] : pulledMs.map((atMs) => atMs + pulledForMs),
+      pulledForMs === undefined ? [] : pulledMs.map((atMs) => ages.dueMs(atMs, pulledForMs)),
     ),
-  ].reduce((first, atMs) => (atMs > nowMs ? Math.min(first, atMs) : first), Number.POSITIVE_INFINITY);
+  ].reduce((first, atMs) => (atMs > ages.nowMs ? Math.min(first, atMs) : first), Number.POSITIVE_INFINITY);
 }
 
 /** Returns the names by which a client can pull it. */
@@ -183,7 +184,7 @@ function longer(left: Terms | undefined, right: Terms | undefined): Terms | unde
   return { rule, pulledForMs: Math.max(left.pulledForMs, right.pulledForMs) };
 }
 
-function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts, nowMs: number): Expired[] {
+function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts, ages: Ages): Expired[] {
   const expired: Expired[] = [];
   const newestFirst = tags.toSorted((left, right) => Number(right.hlc - left.hlc));
   for (const [rule, own] of Map.groupBy(newestFirst, ({ tag }) => firstMatch(policy.retention, repo, tag))) {
@@ -193,7 +194,7 @@ function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts,
     for (const facts of own.slice(keep.last)) {
       const isKept =
         images.has(facts.digest) ||
-        (keep.forMs !== undefined && nowMs - wallMsOf(facts.hlc) < keep.forMs) ||
+        (keep.forMs !== undefined && !ages.hasAge(wallMsOf(facts.hlc), keep.forMs)) ||
         keep.tags.some((glob) => glob.matches(facts.tag)) ||
         firstMatch(policy.immutable, repo, facts.tag) !== undefined;
       if (!isKept) expired.push({ kind: "tag", rule, pulledForMs: rule.pulledForMs ?? 0, ...facts });

@@ -5,6 +5,7 @@
 import type { Hlc } from "../../shared/crdt/hlc.ts";
 import { type Digest, isDigest } from "../../shared/oci/digest.ts";
 import type { ExpiringUpstream } from "../../shared/policy/sections/upstreams.ts";
+import type { Ages } from "./ages.ts";
 import { type Expired, type PullFacts, type TagFacts, usedSince } from "./retention.ts";
 
 export type CachedManifest = {
@@ -27,9 +28,9 @@ export function decideUnused(
   rule: ExpiringUpstream,
   { manifests }: CacheFacts,
   pulls: PullFacts,
-  nowMs: number,
+  ages: Ages,
 ): { readonly expired: readonly Expired[]; readonly nextMs: number } {
-  const sinceMs = Math.max(0, nowMs - rule.unusedForMs);
+  const sinceMs = Math.max(0, ages.cutoffMs(rule.unusedForMs));
   const usedMs = new Map<Digest, number>();
   const parentsOf = new Map<Digest, Digest[]>();
   for (const [digest, manifest] of manifests) {
@@ -55,7 +56,7 @@ export function decideUnused(
   const oldestMs = usedMs
     .values()
     .reduce((oldest, atMs) => (atMs > sinceMs ? Math.min(oldest, atMs) : oldest), Number.POSITIVE_INFINITY);
-  return { expired, nextMs: oldestMs + rule.unusedForMs };
+  return { expired, nextMs: ages.dueMs(oldestMs, rule.unusedForMs) };
 }
 
 function belowOf(manifest: CachedManifest | undefined): readonly Digest[] {

@@ -104,6 +104,12 @@ export const RetentionPlanSchema = Type.Object({
     { description: "The first 1,000." },
   ),
   waitingFor: Type.Optional(Type.String({ description: "Why retention cannot run now." })),
+  clockJump: Type.Optional(
+    Type.Object({
+      byMs: count("Downtime of this node, and jumps of its clock, that do not count towards ages yet."),
+      until: Type.String({ description: "When they count at the latest." }),
+    }),
+  ),
   warnings: WARNINGS,
 });
 export type RetentionPlanJson = Static<typeof RetentionPlanSchema>;

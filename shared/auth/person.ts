@@ -63,9 +63,9 @@ export function mergePerson(all: readonly Person[]): Person | undefined {
 }
 
 /** Leaves out expired logins, the oldest of too many, and the groups once no login needs them. */
-export function prunePerson(person: Person, nowMs: number): Person {
+export function prunePerson(person: Person, isExpired: (login: PersonLogin) => boolean): Person {
   const logins = person.logins
-    .filter(({ expiresMs }) => expiresMs > nowMs)
+    .filter((login) => !isExpired(login))
     .toSorted((left, right) => right.startedMs - left.startedMs);
   return {
     ...person,

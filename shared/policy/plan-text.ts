@@ -1,6 +1,6 @@
 /** Sentences of a plan that the command line and the console share. */
 import type { RetentionPlanJson } from "../api/policies.ts";
-import { counted } from "../format.ts";
+import { counted, formatDuration } from "../format.ts";
 
 type OfKeptImages = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages"]>;
 
@@ -8,4 +8,8 @@ type OfKeptImages = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages
 export function describeTakenTags({ tags, first: { name, tag, keptAs }, byKeepLast }: OfKeptImages): string {
   const remedy = byKeepLast ? "; keepLast counts tags, and keepImages keeps an image with all its tags" : "";
   return `takes ${counted(tags, "tag")} from images that stay, such as ${name}:${tag}, which is also ${keptAs}${remedy}`;
+}
+
+export function describeClockJump({ byMs, until }: NonNullable<RetentionPlanJson["clockJump"]>): string {
+  return `this node was off for ${formatDuration(byMs)}, or its clock jumped ahead: that time counts towards ages by ${until} at the latest`;
 }

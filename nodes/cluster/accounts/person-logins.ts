@@ -16,6 +16,7 @@ import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { AgeClock } from "../../storage/churn/age-clock.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { AccountDirectory } from "./account-directory.ts";
@@ -40,6 +41,7 @@ type Terms = Pick<PersonLogin, "expiresMs" | "keyId"> & { readonly begunMs: numb
 
 type Deps = Pick<Ports, "clock" | "timers" | "random"> & {
   readonly metadata: Metadata;
+  readonly ageClock: AgeClock;
   readonly directory: AccountDirectory;
   readonly auditLog: AuditLog;
 };
@@ -72,7 +74,7 @@ export class PersonLogins {
         lastLoginMs: startedMs,
         logins: [...logins, { id, startedMs, ...terms }],
       };
-      await transaction.putDocument(PEOPLE, name, prunePerson(next, nowMs));
+      await transaction.putDocument(PEOPLE, name, prunePerson(next, this.#expiryTest()));
       if (person !== undefined) return;
       const detail = `subject ${vouched.subject} of ${vouched.issuer}`;
       await auditLog.append(transaction, { action: "user.add", subject: name, detail });
@@ -111,18 +113,22 @@ export class PersonLogins {
 
   /** Erases some expired logins, and reports whether there are more. If several nodes do it at once, their writes merge. */
   async eraseExpired(): Promise<boolean> {
-    const { metadata, directory, clock } = this.#deps;
-    const nowMs = clock.wallMs();
-    const due = [...directory.current.people].filter(([, { logins }]) =>
-      logins.some(({ expiresMs }) => expiresMs <= nowMs),
-    );
+    const { metadata, directory } = this.#deps;
+    const isExpired = this.#expiryTest();
+    const due = [...directory.current.people].filter(([, { logins }]) => logins.some(isExpired));
     if (due.length === 0) return false;
     await metadata.transact(metadata.self.node, async (transaction) => {
       for (const [name] of due.slice(0, EXPIRED_PER_STEP)) {
-        await this.#update(transaction, name, (person) => prunePerson(person, nowMs));
+        await this.#update(transaction, name, (person) => prunePerson(person, isExpired));
       }
     });
     return due.length > EXPIRED_PER_STEP;
+  }
+
+  /** A wrong clock refuses a login until it is corrected, but must not erase it. */
+  #expiryTest(): (login: Person["logins"][number]) => boolean {
+    const ages = this.#deps.ageClock.now();
+    return ({ startedMs, expiresMs }) => ages.hasAge(startedMs, expiresMs - startedMs);
   }
 
   #isListed({ name, credentialId }: RecordedLogin): boolean {

@@ -1,5 +1,6 @@
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import type { Ports } from "../../ports/ports.ts";
+import { AGE_CLOCK_SAVE_MS } from "../../storage/churn/age-clock.ts";
 import { buildIndexPage } from "../../storage/churn/build-index.ts";
 import { expireAuditLog } from "../../storage/churn/expire-audit-log.ts";
 import { expireHistories } from "../../storage/churn/expire-histories.ts";
@@ -9,7 +10,12 @@ type ChurnDeps = ExpiryDeps & Pick<Ports, "kv"> & { readonly config: Pick<NodeCo
 
 /** Adds the workers that keep what was deleted from weighing on the node. */
 export async function addChurnWorkers(deps: ChurnDeps): Promise<void> {
-  const { metadata, kv, workers, config } = deps;
+  const { metadata, kv, workers, config, ageClock } = deps;
+  workers.every(AGE_CLOCK_SAVE_MS, {
+    name: "age-clock",
+    startDelayMs: AGE_CLOCK_SAVE_MS,
+    work: async () => await ageClock.save(),
+  });
   workers.add({
     name: "undeleted-index",
     work: async () => ((await buildIndexPage(metadata, kv)) ? "busy" : "done"),

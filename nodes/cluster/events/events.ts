@@ -3,6 +3,7 @@ import type { WebhookStatusJson } from "../../../shared/api/events.ts";
 import type { WebhookConfig } from "../../../shared/config/sections/webhooks.ts";
 import { InvariantError, invariant } from "../../../shared/invariant.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { AgeClock } from "../../storage/churn/age-clock.ts";
 import { EVENT_RETENTION_MS } from "../../storage/events/event-rows.ts";
 import { EventStore } from "../../storage/events/event-store.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -17,7 +18,11 @@ const EXPIRY_PERIOD_MS = 10 * 60_000;
 const FIRST_PAGE_EVENTS = 16;
 
 type EventsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "sendWebhook"> &
-  Pick<RegionWatchDeps, "directory" | "membership"> & { readonly metadata: Metadata; readonly workers: Workers };
+  Pick<RegionWatchDeps, "directory" | "membership"> & {
+    readonly metadata: Metadata;
+    readonly ageClock: AgeClock;
+    readonly workers: Workers;
+  };
 
 export class Events {
   readonly store: EventStore;
@@ -57,8 +62,8 @@ export class Events {
   }
 
   async #expire(signal: AbortSignal): Promise<void> {
-    const { metadata, clock } = this.#deps;
-    const limitMs = clock.wallMs() - EVENT_RETENTION_MS;
+    const { metadata, ageClock } = this.#deps;
+    const limitMs = ageClock.now().cutoffMs(EVENT_RETENTION_MS);
     for (let position = 0; !signal.aborted; ) {
       const page = await this.store.after(position, position === 0 ? FIRST_PAGE_EVENTS : undefined);
       const expired = page.filter(({ recordedMs }) => recordedMs < limitMs);

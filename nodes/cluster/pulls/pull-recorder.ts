@@ -8,10 +8,12 @@
  * has gone back, and when a pull finds no room in memory.
  */
 
+import { isOfOneStore } from "../../../shared/cluster/identity.ts";
 import { isOfCluster } from "../../../shared/cluster/member.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PullTimes } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { AgeClock } from "../../storage/churn/age-clock.ts";
 import {
   type Pull,
   putCheckpoint,
@@ -23,6 +25,7 @@ import {
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import type { Membership } from "../membership/membership.ts";
+import type { RollbackCheck } from "../replication/rollback-check.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 
@@ -31,9 +34,11 @@ const FLUSH_AT_PULLS = 10_000;
 export const PENDING_PULLS_MAX = 50_000;
 const PULLS_PER_TRANSACTION = 250;
 
-type PullRecorderDeps = Pick<Ports, "clock" | "timers"> & {
+type PullRecorderDeps = Pick<Ports, "timers"> & {
   readonly workers: Workers;
   readonly metadata: Metadata;
+  readonly ageClock: AgeClock;
+  readonly rollbackCheck: Pick<RollbackCheck, "onContradicted">;
   readonly store: Store;
   readonly membership: Pick<Membership, "members" | "onChanged">;
 };
@@ -67,6 +72,7 @@ export class PullRecorder {
     } else if (!deps.metadata.isNew) recorder.#noteLoss();
     recorder.#checkMembers();
     deps.membership.onChanged(() => recorder.#checkMembers());
+    deps.rollbackCheck.onContradicted(() => recorder.#noteLoss());
     return recorder;
   }
 
@@ -86,23 +92,28 @@ export class PullRecorder {
     const pending = names.map((name) => this.#pending.get(keyOf(repo, name))?.atMs ?? 0);
     const stored = await readPulls(this.#deps.store, repo, names);
     this.#checkMembers();
+    const ages = this.#deps.ageClock.now();
+    // A loss that a wrong clock has dated would pause retention until that date.
+    this.#completeSinceMs = Math.min(this.#completeSinceMs, ages.nowMs);
     return {
-      pulledMs: stored.map((atMs, index) => Math.max(atMs, pending[index] ?? 0)),
-      completeSinceMs: this.#completeSinceMs,
+      pulledMs: stored.map((atMs, index) => ages.forPeerMs(Math.max(atMs, pending[index] ?? 0))),
+      completeSinceMs: ages.forPeerMs(this.#completeSinceMs),
       wallMs: this.#nowMs(),
     };
   }
 
   /**
-   * An origin ends when its node leaves, is evicted, or comes back without some of its ops. A node that has only served
-   * pulls keeps its origin on an older copy of its store, but counts a start for the second time.
+   * A store is gone when its node leaves, is evicted or comes back with another. A node on an older copy of its store
+   * counts a start for the second time. A new origin proves neither: any restart takes one while a node does not answer.
    */
   #checkMembers(): void {
     const { membership, metadata } = this.#deps;
     const others = membership.members().filter(({ status, isSelf }) => !isSelf && isOfCluster(status));
-    const starts = new Map([metadata.self, ...others].map((start) => [start.origin, start]));
-    if (!this.#starts.every((known) => continues(starts.get(known.origin), known))) this.#noteLoss();
-    this.#starts = [...starts.values()];
+    const starts = [metadata.self, ...others];
+    const byOrigin = new Map(starts.map((start) => [start.origin, start]));
+    const latestOf = (known: Start) => byOrigin.get(known.origin) ?? starts.find((start) => isOfOneStore(start, known));
+    if (!this.#starts.every((known) => continues(latestOf(known), known))) this.#noteLoss();
+    this.#starts = starts;
   }
 
   #noteLoss(): void {
@@ -110,7 +121,7 @@ export class PullRecorder {
   }
 
   #nowMs(): number {
-    return Math.floor(this.#deps.clock.wallMs());
+    return this.#deps.ageClock.stampMs();
   }
 
   async #waitForPulls(signal: AbortSignal): Promise<void> {

@@ -10,6 +10,7 @@ import { type ExpiringUpstream, expiringUpstreamOf, isExpiring } from "../../../
 import type { Expired, PullFacts, RetentionDecision } from "../../protocol/retention.ts";
 import { decideRetention, NO_PULLS, nextExpiryMs, remainingTags } from "../../protocol/retention.ts";
 import { decideUnused } from "../../protocol/unused-images.ts";
+import type { AgeClock } from "../../storage/churn/age-clock.ts";
 import { readCacheFacts } from "../../storage/images/cache-facts.ts";
 import { withExemptions } from "../../storage/images/retention-exemptions.ts";
 import type { StoredFacts } from "../../storage/images/retention-facts.ts";
@@ -25,6 +26,7 @@ const DATE_MS_MAX = 8.64e15;
 
 export type RetentionScanDeps = LastPullsDeps & {
   readonly metadata: Metadata;
+  readonly ageClock: AgeClock;
   /** The rows past their cache, which a scan would flush. */
   readonly store: Store;
 };
@@ -75,17 +77,18 @@ export async function scanRepository(
 ): Promise<ScannedRepository> {
   const upstream = expiringUpstreamOf(policy.upstreams, repo);
   if (upstream !== undefined) return await scanCache(deps, policy, repo, { upstream, signal, isMarkingOnly });
-  const { store, clock, metadata } = deps;
-  const source = { view: store, origin: metadata.self.origin, nowMs: clock.wallMs() };
+  const { store, ageClock, metadata } = deps;
+  const source = { view: store, origin: metadata.self.origin, ages: ageClock.now() };
   const stored = await readRetentionFacts(source, repo, policy, signal);
-  const atMs = clock.wallMs();
+  const ages = ageClock.now();
+  const atMs = ages.nowMs;
   if (stored === undefined) {
     return { repo, atMs, nextMs: Number.POSITIVE_INFINITY, expired: [], unreachable: new Map(), marks: new Map() };
   }
-  const facts = await withExemptions(store, policy, stored, atMs);
+  const facts = await withExemptions(store, policy, stored, ages);
   const decide = (known: PullFacts): ScannedRepository => {
-    const decision = decideRetention(policy, facts, known, atMs);
-    const nextMs = Math.min(facts.exemptUntilMs, nextExpiryMs(policy, { ...facts, ...decision }, known, atMs));
+    const decision = decideRetention(policy, facts, known, ages);
+    const nextMs = Math.min(facts.exemptUntilMs, nextExpiryMs(policy, { ...facts, ...decision }, known, ages));
     const { marks, tags } = stored;
     return { repo, atMs, nextMs: facts.manifests.size === 0 ? undefined : nextMs, marks, tags, ...decision };
   };
@@ -104,7 +107,8 @@ async function scanCache(
   { upstream, signal, isMarkingOnly }: Required<ScanOptions> & { readonly upstream: ExpiringUpstream },
 ): Promise<ScannedRepository> {
   const facts = await readCacheFacts(deps.store, repo, policy, signal);
-  const atMs = deps.clock.wallMs();
+  const ages = deps.ageClock.now();
+  const atMs = ages.nowMs;
   const nothing: ScannedRepository = {
     repo,
     atMs,
@@ -115,12 +119,12 @@ async function scanCache(
   };
   if (facts === undefined) return { ...nothing, nextMs: Number.POSITIVE_INFINITY };
   if (facts.manifests.size === 0) return nothing;
-  const unpulled = decideUnused(upstream, facts, NO_PULLS, atMs);
+  const unpulled = decideUnused(upstream, facts, NO_PULLS, ages);
   if (isMarkingOnly || unpulled.expired.length === 0) return { ...nothing, ...unpulled };
 
   // A pull by tag is recorded for the digest too.
   const pulls = await askLastPulls(deps, repo, facts.manifests.keys(), signal);
-  return { ...nothing, ...decideUnused(upstream, facts, pulls, atMs), pulls };
+  return { ...nothing, ...decideUnused(upstream, facts, pulls, ages), pulls };
 }
 
 /** Stores since when manifests are unreachable, and drops the marks of those that are reachable again, or gone. */
@@ -167,7 +171,7 @@ export async function planRetention(
       const pulledForMs = "prefix" in rule ? rule.unusedForMs : (rule.pulledForMs ?? 0);
       const totals = rules.get(rule);
       if (totals === undefined || pulls === undefined || pulls.completeSinceMs === 0) continue;
-      const untilMs = Math.min(pulls.completeSinceMs + pulledForMs, DATE_MS_MAX);
+      const untilMs = Math.min(deps.ageClock.now().dueMs(pulls.completeSinceMs, pulledForMs), DATE_MS_MAX);
       if (pulledForMs > 0 && untilMs > atMs) totals.pausedUntil = new Date(untilMs).toISOString();
     }
     const remaining = remainingTags(tags, expired);

@@ -106,6 +106,8 @@ export class Retention {
   /** Lists what `policy` would delete now, and what retention would have to wait for. */
   async plan(policy: Policy, signal: AbortSignal, onRead?: OnRead): Promise<RetentionPlanJson> {
     const plan = await planRetention(this.#deps, policy, signal, onRead);
+    const { doubted } = this.#deps.ageClock.now();
+    if (doubted !== undefined) plan.clockJump = { byMs: doubted.byMs, until: new Date(doubted.untilMs).toISOString() };
     const waitingFor = plan.deletes.length === 0 ? undefined : await this.#obstacle(signal);
     return waitingFor === undefined ? plan : { ...plan, waitingFor };
   }
@@ -233,10 +235,10 @@ export class Retention {
     if (batch.every(({ pulledForMs }) => pulledForMs === 0)) return batch;
     const pulls = await askLastPulls(this.#deps, repo, batch.flatMap(namesOf), signal);
     expectComplete(pulls);
-    const nowMs = this.#deps.clock.wallMs();
+    const ages = this.#deps.ageClock.now();
     return batch.filter((one) => {
       const lastMs = Math.max(pulls.completeSinceMs, ...namesOf(one).map((name) => pulls.pulledMs.get(name) ?? 0));
-      return one.pulledForMs === 0 || lastMs === 0 || nowMs - lastMs >= one.pulledForMs;
+      return one.pulledForMs === 0 || lastMs === 0 || ages.hasAge(lastMs, one.pulledForMs);
     });
   }
 

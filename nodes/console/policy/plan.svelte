@@ -2,7 +2,7 @@
   import type { Snippet } from "svelte";
   import type { PolicyPlanJson } from "../../../shared/api/policies.ts";
   import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
-  import { describeTakenTags } from "../../../shared/policy/plan-text.ts";
+  import { describeClockJump, describeTakenTags } from "../../../shared/policy/plan-text.ts";
   import Card from "../ui/card.svelte";
   import { shorten } from "../ui/format.ts";
   import GatePlan from "./gate-plan.svelte";
@@ -73,6 +73,9 @@
       {/if}
     </p>
   {/each}
+  {#if retention.clockJump}
+    <p class="footer muted">Note: {describeClockJump(retention.clockJump)}.</p>
+  {/if}
   {#if retention.waitingFor}
     <p class="footer muted">Retention cannot run now: {retention.waitingFor}</p>
   {/if}

@@ -23,6 +23,7 @@ import type { StoreCheckPage, StoreCheckRequest } from "../../ports/peers.ts";
 import type { Random } from "../../ports/random.ts";
 import type { StagingName } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import { AgeClock } from "../churn/age-clock.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { writesEnded } from "../writer/group-commit.ts";
 import type { Transaction } from "../writer/transaction.ts";
@@ -68,6 +69,7 @@ export type CommitOptions = {
 export class Blobs {
   /** Space on the disk for incoming bytes. */
   readonly space: UploadSpace;
+  readonly ageClock: AgeClock;
   readonly pins: Pins;
   /** Sum of all commits of this process. */
   committedBytes = 0;
@@ -81,7 +83,8 @@ export class Blobs {
 
   constructor(deps: BlobsDeps) {
     this.#deps = deps;
-    this.pins = new Pins({ graceMs: 0, ...deps });
+    this.ageClock = new AgeClock(deps);
+    this.pins = new Pins({ graceMs: 0, ...deps, ageClock: this.ageClock });
     this.#state = new BlobState(deps.blobStore ?? deps.disk, deps);
     this.#removal = new BlobRemoval(this.#state);
     this.#integrity = new BlobIntegrity(this.#state, this.#removal);
@@ -99,7 +102,7 @@ export class Blobs {
   static async open(deps: BlobsDeps): Promise<Blobs> {
     const blobs = new Blobs(deps);
     for (const digest of await deps.metadata.reader.lostBlobs()) blobs.#state.lost.add(digest);
-    await blobs.pins.recover();
+    await blobs.ageClock.recover();
     await blobs.#removal.recover();
     await blobs.#state.fileSum?.load();
     if (blobs.#state.fileSum?.atStart === undefined) await blobs.compare();

@@ -1,18 +1,16 @@
 /**
  * Pins keep a blob for whoever was told that it is here, and the time of its last use orders evictions.
  *
- * All times of garbage collection are *running time*: the ms for which this data directory has been in use. It is saved
- * with every row that mentions it, and can only be slower than real time. So neither a step of the wall clock nor a
+ * All times of garbage collection are running time (`churn/age-clock.ts`), so neither a jump of the wall clock nor a
  * long downtime expires a pin or a grace period early.
  */
 import { LRUCache } from "lru-cache";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Clock } from "../../ports/clock.ts";
+import type { AgeClock } from "../churn/age-clock.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 import type { View } from "../rows/view.ts";
-import { DamagedRowError } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
@@ -26,7 +24,7 @@ const CACHE_OPTIONS = { maxSize: 20_000, sizeCalculation: () => 1 };
 
 export type PinsDeps = {
   readonly metadata: Pick<Metadata, "self" | "reader" | "transact">;
-  readonly clock: Clock;
+  readonly ageClock: AgeClock;
   readonly graceMs: number;
 };
 
@@ -39,30 +37,18 @@ export class Pins {
   readonly #durableClientPins = new LRUCache<Digest, number>(CACHE_OPTIONS);
   readonly #uses = new LRUCache<Digest, number>(CACHE_OPTIONS);
   #usesSavedMs = 0;
-  #offsetMs: number;
 
   constructor(deps: PinsDeps) {
     this.#deps = deps;
     this.remoteMs = Math.max(deps.graceMs, REMOTE_PIN_MS_MIN);
-    this.#offsetMs = -deps.clock.monotonicMs();
-  }
-
-  /** Continues the running time of earlier processes. */
-  async recover(): Promise<void> {
-    try {
-      this.#offsetMs += await readTime(this.#deps.metadata.reader.view, keys.RUNNING_TIME);
-    } catch (cause) {
-      // Starting from zero only makes pins and periods last longer.
-      if (!(cause instanceof DamagedRowError)) throw cause;
-    }
   }
 
   nowMs(): number {
-    return Math.floor(this.#deps.clock.monotonicMs() + this.#offsetMs);
+    return this.#deps.ageClock.runningMs();
   }
 
   saveTime(transaction: Transaction): void {
-    transaction.putLocal(keys.RUNNING_TIME, encodeNumber(this.nowMs()));
+    this.#deps.ageClock.saveRunningTime(transaction);
   }
 
   /** Reports, from memory, whether a durable pin covers a client that asks now. */
@@ -144,7 +130,7 @@ export class Pins {
     const { metadata } = this.#deps;
     const startedMs = this.nowMs();
     await metadata.transact(metadata.self.node, async (transaction) => {
-      this.saveTime(transaction);
+      this.#deps.ageClock.saveIn(transaction);
       for (const [digest, usedMs] of this.#uses) {
         if (usedMs < this.#usesSavedMs) break;
         transaction.putLocal(keys.blobTimeRow(digest, "used"), encodeNumber(usedMs));

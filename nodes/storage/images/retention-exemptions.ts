@@ -4,6 +4,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
+import type { Ages } from "../../protocol/ages.ts";
 import type { RepositoryFacts, TagFacts } from "../../protocol/retention.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
 import type { View } from "../rows/view.ts";
@@ -18,7 +19,7 @@ export async function withExemptions(
   view: View,
   policy: Policy,
   facts: RepositoryFacts,
-  nowMs: number,
+  ages: Ages,
 ): Promise<RepositoryFacts & { readonly exemptUntilMs: number }> {
   const { repo } = facts;
   const reader = new MetadataReader(view);
@@ -26,10 +27,10 @@ export async function withExemptions(
   let exemptUntilMs = Number.POSITIVE_INFINITY;
   if (exempt.size === 0 && !(await hasRestores(reader, repo))) return { ...facts, exemptUntilMs };
 
-  const isRecent = (written: Hlc): boolean => nowMs - wallMsOf(written) < RESTORED_KEPT_MS;
+  const isRecent = (written: Hlc): boolean => !ages.hasAge(wallMsOf(written), RESTORED_KEPT_MS);
   const spare = ({ hlc }: { readonly hlc: Hlc }, digest: Digest): void => {
     exempt.add(digest);
-    exemptUntilMs = Math.min(exemptUntilMs, wallMsOf(hlc) + RESTORED_KEPT_MS);
+    exemptUntilMs = Math.min(exemptUntilMs, ages.dueMs(wallMsOf(hlc), RESTORED_KEPT_MS));
   };
   const tags: TagFacts[] = [];
   for (const one of facts.tags) {

@@ -17,6 +17,7 @@ import { isDigest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
+import type { Ages } from "../../protocol/ages.ts";
 import { decideRetention, NO_PULLS, type RepositoryFacts, type TagFacts } from "../../protocol/retention.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
 import { movesCompleteSinceMs, readPasts, targetsOfMoves } from "../registers/former-tags.ts";
@@ -44,14 +45,14 @@ type Entry = {
   isInHistory: boolean;
 };
 
-type Source = { readonly view: Store; readonly origin: Origin; readonly nowMs: number };
+type Source = { readonly view: Store; readonly origin: Origin; readonly ages: Ages };
 
 /**
  * Reads no tombstones, unless the fate of a manifest depends on removed tags that the index does not name.
  * Returns `undefined` while a manifest has not arrived completely: what it keeps alive is unknown.
  */
 export async function readRetentionFacts(
-  { view, origin, nowMs }: Source,
+  { view, origin, ages }: Source,
   repo: RepositoryName,
   policy: Policy,
   signal: AbortSignal,
@@ -73,7 +74,7 @@ export async function readRetentionFacts(
     ([digest, { firstPushMs }]) => firstPushMs <= facts.gaps.untilMs || withUnknownTags.has(digest),
   );
   if (doubtful.length === 0) return facts;
-  const { unreachable } = decideRetention(policy, await withExemptions(view, policy, facts, nowMs), NO_PULLS, nowMs);
+  const { unreachable } = decideRetention(policy, await withExemptions(view, policy, facts, ages), NO_PULLS, ages);
   for (const [digest, entry] of doubtful) {
     // More tags only lengthen the terms, except for a manifest that seems never to have had one.
     const seemsNeverTagged = withUnknownTags.has(digest) && entry.formerTags.length + entry.parents.length === 0;

@@ -34,7 +34,7 @@
  *   J                     how much of the journal is in this store        S  acknowledged rows may be missing
  *   V seq                 an event                W name                  where the event log and its consumers are
  *   g digest              since when it is garbage        G digest time   pins and last use       K  running time
- *   F digest              when a purge revoked its pins
+ *   F digest              when a purge revoked its pins           K jumps   jumps of the wall clock that are doubted
  *   s repo tag|digest     last pull from this node        O pulls   until when the last process stored its pulls
  *   i repo digest tag     a former tag that no history shows        O moves   histories may lack moves before this time
  *   i repo digest         first push of a manifest that was written again
@@ -192,6 +192,7 @@ export const UPGRADE_STATE: Key = text("L");
 export const COUNTERS: Key = text("C");
 export const SUSPICION: Key = text("S");
 export const RUNNING_TIME: Key = text("K");
+export const CLOCK_JUMPS: Key = text("K", "jumps");
 export const LAST_READABLE_POLICY: Key = text("L", "policy");
 export const PULL_CHECKPOINT: Key = text("O", "pulls");
 export const MOVES_COMPLETE_SINCE: Key = text("O", "moves");

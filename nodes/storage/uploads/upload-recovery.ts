@@ -5,19 +5,21 @@
  * wrong. The digest, over all of it, decides in the end.
  */
 import { LRUCache } from "lru-cache";
-import { UPLOAD_EMPTY_IDLE_MS_MAX, UPLOAD_SESSIONS_MAX } from "../../../shared/limits.ts";
+import { UPLOAD_EMPTY_IDLE_MS_MAX, UPLOAD_IDLE_MS_MAX, UPLOAD_SESSIONS_MAX } from "../../../shared/limits.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Random } from "../../ports/random.ts";
 import type { Staging, StagingArea } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { isAbandoned } from "../blobs/staging-names.ts";
+import type { AgeClock } from "../churn/age-clock.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { UPLOAD_SECRET_BYTES, UploadIds } from "./upload-ids.ts";
 import { nameOf, type Session, type UploadSessions } from "./upload-sessions.ts";
 
 export type UploadRecoveryDeps = {
   readonly disk: StagingArea;
+  readonly blobs: { readonly ageClock: AgeClock };
   readonly metadata: Metadata;
   readonly clock: Clock;
   readonly random: Random;
@@ -51,7 +53,7 @@ export class UploadRecovery {
     const claim = this.#ids?.claimOf(repo, id);
     const isEarlier = claim !== undefined && claim.boot < metadata.self.boot;
     if (!isEarlier || this.#resumed.get(id) !== undefined) return undefined;
-    const idleMs = Math.max(0, clock.wallMs() - claim.startedMs);
+    const idleMs = this.#idleMs(claim.startedMs, UPLOAD_EMPTY_IDLE_MS_MAX);
     if (idleMs > UPLOAD_EMPTY_IDLE_MS_MAX) return undefined;
     this.#sessions.expectCapacity(undefined);
     this.#resumed.set(id, true);
@@ -96,18 +98,24 @@ export class UploadRecovery {
   async #loadRows(): Promise<void> {
     const { clock, disk, metadata, telemetry } = this.#deps;
     const sizes = new Map((await disk.staged()).map(({ name, size }) => [name, size]));
-    const [nowMs, wallMs] = [clock.monotonicMs(), clock.wallMs()];
     const onDamaged = (error: Error): void => {
       telemetry.count("meridian_storage_errors_total", { operation: "read-upload" });
       telemetry.log("error", "an upload's record is damaged: the upload is lost", { error });
     };
     for await (const row of metadata.reader.nodeState.uploads(onDamaged)) {
       const offset = sizes.get(nameOf(row.id)) ?? 0;
-      const session = this.#sessions.add(row, { offset, idleSinceMs: nowMs - Math.max(0, wallMs - row.touchedMs) });
+      const idleMs = this.#idleMs(row.touchedMs, offset === 0 ? UPLOAD_EMPTY_IDLE_MS_MAX : UPLOAD_IDLE_MS_MAX);
+      const session = this.#sessions.add(row, { offset, idleSinceMs: clock.monotonicMs() - idleMs });
       session.isRecorded = session.mayHaveFile = true;
     }
     const secret = await metadata.reader.nodeState.uploadSecret();
     if (secret !== undefined) this.#ids = new UploadIds(secret, metadata.self.node);
+  }
+
+  /** Returns the idle time with which a session reaches `idleMsMax` when its stamp has that age. */
+  #idleMs(touchedMs: number, idleMsMax: number): number {
+    const ages = this.#deps.blobs.ageClock.now();
+    return Math.max(0, idleMsMax - (ages.dueMs(touchedMs, idleMsMax) - ages.nowMs));
   }
 
   /** Called once in the life of a data directory. Two concurrent calls get the same secret. */

@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { Events } from "../../../nodes/cluster/events/events.ts";
 import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
+import { AgeClock } from "../../../nodes/storage/churn/age-clock.ts";
 import { EVENT_RETENTION_MS } from "../../../nodes/storage/events/event-rows.ts";
 import type { EventJson } from "../../../shared/api/events.ts";
 import { imageNamed, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
@@ -22,7 +23,9 @@ async function eventsOf(cluster: ReplicatingCluster, index: number, aheadMs = 0)
   };
   const deps = { ...node, clock: new SimClock(world, aheadMs), random: world.prngFor("webhooks"), sendWebhook };
   const workers = new Workers(deps);
-  const events = await world.run(Events.open({ ...deps, workers }, [{ url: "http://127.0.0.1/" }]));
+  const events = await world.run(
+    Events.open({ ...deps, ageClock: new AgeClock(deps), workers }, [{ url: "http://127.0.0.1/" }]),
+  );
   workers.start();
   const read = async (cursor?: string) => {
     const isWanted = ({ type }: { type: string }) => type === "image.pushed" || type === "tag.conflict";
@@ -30,7 +33,7 @@ async function eventsOf(cluster: ReplicatingCluster, index: number, aheadMs = 0)
     const messages = await world.run(Array.fromAsync(events.stream.read(request, new AbortController().signal)));
     return messages.filter(({ event }) => event !== undefined);
   };
-  return { metadata: node.metadata, sent, read };
+  return { metadata: node.metadata, clock: deps.clock, sent, read };
 }
 
 test("after a cut, each event is sent by one node, and is in the streams of both", async () => {
@@ -81,4 +84,15 @@ test("events expire after the retention period, and no sooner", async () => {
   expect(await read()).toHaveLength(1);
   await cluster.world.runFor(10 * 60_000);
   expect(await read()).toEqual([]);
+});
+
+test("events do not age by a jump of the clock", async () => {
+  const cluster = await ReplicatingCluster.start({ nodes: 1 });
+  await cluster.world.run(push(cluster.node(0).metadata, ONE));
+  const { read, clock } = await eventsOf(cluster, 0);
+
+  clock.shift(1.5 * EVENT_RETENTION_MS);
+  await cluster.world.runFor(11 * 60_000);
+
+  expect(await read()).toHaveLength(1);
 });

@@ -5,6 +5,7 @@ import { Events } from "../../../nodes/cluster/events/events.ts";
 import { pause } from "../../../nodes/cluster/runtime/deadline.ts";
 import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
 import type { SendWebhook, WebhookAnswer } from "../../../nodes/ports/webhooks.ts";
+import { AgeClock } from "../../../nodes/storage/churn/age-clock.ts";
 import { EVENT_RETENTION_MS } from "../../../nodes/storage/events/event-rows.ts";
 import { parseNodeConfig } from "../../../shared/config/config.ts";
 import { imageNamed, push } from "../../support/fixtures/metadata-fixture.ts";
@@ -37,7 +38,7 @@ async function pushed(count: number, answer: Answer, keys: { rejectOn?: number[]
   const start = async (aheadMs: number) => {
     const deps = { ...node, clock: new SimClock(world, aheadMs), random: world.prngFor("webhooks"), sendWebhook };
     const workers = new Workers(deps);
-    const opening = Events.open({ ...deps, workers }, [
+    const opening = Events.open({ ...deps, ageClock: new AgeClock(deps), workers }, [
       { url: "http://127.0.0.1/", events: ["image.pushed"], ...keys },
     ]);
     const events = await world.run(opening);

@@ -9,9 +9,11 @@ import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { PENDING_PULLS_MAX, PullRecorder } from "../../../nodes/cluster/pulls/pull-recorder.ts";
 import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
+import { AgeClock } from "../../../nodes/storage/churn/age-clock.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { StoredView } from "../../../nodes/storage/rows/view.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
+import { invariant } from "../../../shared/invariant.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
@@ -157,6 +159,75 @@ test.each<[string, (regions: Regions) => Promise<unknown>]>([
   expect([await owner.has(used), await owner.has(unused)]).toEqual([false, false]);
 });
 
+test.each<[string, (regions: Regions, third: Member) => Promise<void>]>([
+  [
+    "has been retired",
+    async ({ cluster, owner }, third) => {
+      await third.stop();
+      await owner.member.run(async ({ changeMember }) => await changeMember.run(third.name, "evict", SIGNAL));
+      await cluster.world.runFor(5_000);
+    },
+  ],
+  ["is down", async (_, third) => await third.stop()],
+])("orderly restarts lose no record while a member %s, although each costs an origin", async (what, lose) => {
+  const regions = await startWithPull("1h");
+  const { cluster, owner, other, all } = regions;
+  const third = all[2]?.member;
+  invariant(third !== undefined, "there are three regions");
+  await lose(regions, third);
+  const members = what === "is down" ? all : [owner, other];
+  const completeSince = async () =>
+    await Array.fromAsync(members, async ({ member }) => {
+      const calls = member.node.peerService(member.node.self);
+      return (await member.run(async () => await calls.lastPulls(repo, [], SIGNAL))).completeSinceMs;
+    });
+  const before = what === "is down" ? [0, 0, 0] : await completeSince();
+
+  for (const client of [owner, other, other]) {
+    const { origin } = client.member.node.self;
+    await client.member.stop();
+    await client.member.start();
+    await client.push(used, "again");
+    expect(client.member.node.self.origin).not.toBe(origin);
+  }
+  if (what === "is down") await third.start();
+  await cluster.world.runFor(5_000);
+
+  expect(await completeSince()).toEqual(before);
+});
+
+test("a node that loses its disk is noticed, however often it starts before the others are back", async () => {
+  const { cluster, owner, other, all } = await startWithPull("1h");
+  for (const { member } of all) await member.stop();
+  const wiped = new Member(cluster, other.member.name);
+  await wiped.start();
+  await wiped.stop();
+  for (const { member } of all) await (member === other.member ? wiped : member).start();
+  await cluster.world.runFor(15_000);
+
+  expect(await owner.runRetention()).toEqual({ tags: 0, manifests: 0 });
+});
+
+test("a copy of a store that lacks ops knows that it may lack pulls, however often it starts alone", async () => {
+  const { cluster, owner, other } = await startRegions({ retention: [{ ...rule, keepPulledFor: "1h" }] });
+  await other.member.stop();
+  const copy = other.member.kv.image();
+  await other.member.start();
+  await other.push(used, "used");
+  await other.resolve("used");
+  await cluster.world.runFor(1_000);
+  await other.member.stop();
+  other.member.kv.restore(copy);
+  const heal = cluster.isolate(other.member);
+  await other.member.start();
+  await other.member.stop();
+  await other.member.start();
+  heal();
+  await cluster.world.runFor(15_000);
+
+  expect(await owner.runRetention()).toEqual({ tags: 0, manifests: 0 });
+});
+
 test.each([1, 2])("a copy of a store from %i starts ago hides no pull, though it lacks no op", async (starts) => {
   const { cluster, owner, other } = await startRegions({
     retention: [{ ...rule, keepFor: "25s", keepPulledFor: "1h" }],
@@ -222,8 +293,16 @@ test("a pull that finds no room in memory makes the records incomplete", async (
   const name = { cluster: parseClusterId("test"), node: parseNodeId("eu-1"), region: parseRegion("eu") };
   const membership = { members: () => [], onChanged: () => () => undefined };
   const metadata = await world.run(Metadata.open(ports, name));
+  const others = { ageClock: new AgeClock({ ...ports, metadata }), rollbackCheck: { onContradicted: () => {} } };
   const pulls = await world.run(
-    PullRecorder.open({ ...ports, metadata, membership, workers: new Workers(ports), store: new StoredView(kv) }),
+    PullRecorder.open({
+      ...ports,
+      ...others,
+      metadata,
+      membership,
+      workers: new Workers(ports),
+      store: new StoredView(kv),
+    }),
   );
   const late = parseTag("late");
   for (let at = 0; at < PENDING_PULLS_MAX; at += 1) pulls.record(repo, parseTag(`v${at}`));

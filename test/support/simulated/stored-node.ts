@@ -95,6 +95,7 @@ export class StoredNode {
   /** Stops the process cleanly, and starts it again. */
   async restart(): Promise<void> {
     await this.uploads.close();
+    await this.blobs.ageClock.save();
     this.#running.timers.stop();
     this.disk.exit();
     await this.start();

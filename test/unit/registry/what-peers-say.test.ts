@@ -14,6 +14,7 @@ import { PullBlob } from "../../../nodes/registry/blobs/pull-blob.ts";
 import { AskPeers } from "../../../nodes/registry/consistency/ask-peers.ts";
 import { PushManifest } from "../../../nodes/registry/manifests/push-manifest.ts";
 import { Pins } from "../../../nodes/storage/blobs/pins.ts";
+import { AgeClock } from "../../../nodes/storage/churn/age-clock.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
@@ -71,7 +72,11 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   const never = async (): Promise<never> => await Promise.reject(new Error("nothing may be fetched"));
   const held = new HeldBlobs({ rows: metadata.rowSource(), lost: new Set() });
   const blobs = { open: async () => await Promise.resolve(undefined), getCached: () => undefined };
-  const pins = new Pins({ metadata, clock: new SimClock(new World()), graceMs: 0 });
+  const pins = new Pins({
+    metadata,
+    ageClock: new AgeClock({ metadata, clock: new SimClock(new World()) }),
+    graceMs: 0,
+  });
   const fetchBlob = { open: never };
   const cachedBlobs = { find: async () => [], counterFor: () => undefined };
   const pull = new PullBlob({

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import { POLICIES_API, type RetentionPlanJson } from "../../../../shared/api/policies.ts";
-import { describeTakenTags } from "../../../../shared/policy/plan-text.ts";
+import { describeClockJump, describeTakenTags } from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 import type { ServerOptions } from "../../options.ts";
 import { examples } from "../../options.ts";
@@ -40,7 +40,8 @@ export function define(program: Command, session: Session): void {
     });
 }
 
-export function retentionText({ rules, deletes, waitingFor }: RetentionPlanJson, rowsMax: number): string {
+export function retentionText(plan: RetentionPlanJson, rowsMax: number): string {
+  const { rules, deletes, waitingFor, clockJump } = plan;
   const rows = deletes
     .slice(0, rowsMax)
     .map(({ name, tag, digest, pushed, rule, upstream, keptAs = "" }) => [
@@ -65,6 +66,7 @@ export function retentionText({ rules, deletes, waitingFor }: RetentionPlanJson,
         ? []
         : `! ${upstream === undefined ? `retention ${formatRule(rule)}` : `unusedFor of ${upstream}`} keeps everything until ${pausedUntil}: pulls from before an upgrade, a crash or the loss of a member are unknown`,
     ),
+    ...(clockJump === undefined ? [] : [`! ${describeClockJump(clockJump)}`]),
     ...(waitingFor === undefined ? [] : [`! retention waits: ${waitingFor}`]),
   ];
   return `${rows.length === 0 ? "" : formatTable(DELETE_COLUMNS, rows)}${lines.map(safeText).join("\n")}\n`;

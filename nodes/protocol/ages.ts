@@ -1,0 +1,109 @@
+/**
+ * Decides whether something has reached an age, for everything that deletes or gives up by age.
+ *
+ * Things are stamped by wall clocks, and a wall clock that jumps ahead makes all of them look old. A *jump* is any time
+ * that the wall clock has gained on the node's running time. So downtime is one too: a node that starts cannot tell a
+ * week without power from a clock that is a week wrong, and neither can a cluster whose clocks share one source.
+ *
+ * A jump does not count towards an age while it is *doubted*. Putting the clock back undoes it. The doubt ends when the
+ * node has run on for a seventh of the jump, since a larger jump is less likely to be right and does more harm: a week
+ * takes a day, a year takes 52 days. For a shorter age it ends once the node has run for that age, because all that was
+ * stamped before the jump really is that old by then. So what is stamped after a jump goes on time.
+ *
+ * Running time alone would need no doubt, but stamps travel between nodes, and their running times have nothing in common.
+ */
+
+const HOUR_MS = 60 * 60 * 1000;
+const JUMP_PER_DOUBT = 7;
+const DOUBT_MS_MIN = HOUR_MS;
+/** A new data directory has no earlier reading, so it doubts all of its clock. */
+const FIRST_DOUBT_MS = 24 * HOUR_MS;
+const JUMPS_MAX = 32;
+/** Smaller jumps are everyday restarts. */
+const NOTABLE_MS_MIN = HOUR_MS;
+
+export type Jump = {
+  /** What the wall clock showed before; 0 for the first reading of a data directory. */
+  readonly fromMs: number;
+  readonly byMs: number;
+  /** Running time at which it was noticed. */
+  readonly atMs: number;
+};
+
+export type Reading = { readonly wallMs: number; readonly runningMs: number };
+
+/** Returns the jumps that are doubted after the wall clock has gained `byMs`, or lost as much. Oldest first. */
+export function jumpsAfter(before: readonly Jump[], byMs: number, { wallMs, runningMs }: Reading): readonly Jump[] {
+  // The running time starts over if its row is damaged.
+  const jumps = before
+    .map((jump) => ({ ...jump, atMs: Math.min(jump.atMs, runningMs) }))
+    .filter((jump) => runningMs < jump.atMs + doubtMs(jump));
+  if (byMs > 0) jumps.push({ fromMs: Math.max(0, wallMs - byMs), byMs, atMs: runningMs });
+  for (let backMs = -byMs, last = jumps.at(-1); backMs > 0 && last !== undefined; last = jumps.at(-1)) {
+    jumps.pop();
+    if (last.byMs > backMs) jumps.push({ ...last, byMs: last.byMs - backMs });
+    backMs -= last.byMs;
+  }
+  const [earlier, later] = jumps.slice(-2);
+  if (jumps.length <= JUMPS_MAX || earlier === undefined || later === undefined) return jumps;
+  return [...jumps.slice(0, -2), { ...earlier, byMs: earlier.byMs + later.byMs, atMs: later.atMs }];
+}
+
+function doubtMs({ fromMs, byMs }: Jump): number {
+  return fromMs === 0 ? FIRST_DOUBT_MS : Math.max(DOUBT_MS_MIN, Math.ceil(byMs / JUMP_PER_DOUBT));
+}
+
+/** Ages at one moment. All times are Unix times. */
+export class Ages {
+  readonly nowMs: number;
+  /** The doubted jumps, with the time since each. */
+  readonly #jumps: readonly (Jump & { readonly agoMs: number })[];
+
+  constructor({ wallMs, runningMs }: Reading, jumps: readonly Jump[]) {
+    this.nowMs = wallMs;
+    this.#jumps = jumps
+      .map((jump) => ({ ...jump, agoMs: runningMs - jump.atMs }))
+      .filter((jump) => jump.agoMs < doubtMs(jump));
+  }
+
+  /** Returns the latest stamp that has the age. It may be negative. */
+  cutoffMs(ageMs: number): number {
+    return this.#jumps.reduce((atMs, { byMs, agoMs }) => (agoMs < ageMs ? atMs - byMs : atMs), this.nowMs - ageMs);
+  }
+
+  hasAge(stampMs: number, ageMs: number): boolean {
+    return stampMs <= this.cutoffMs(ageMs);
+  }
+
+  /** Returns when the stamp has the age if the node goes on running; not after now if it has. */
+  dueMs(stampMs: number, ageMs: number): number {
+    const doubts = this.#jumps.flatMap((jump) =>
+      jump.agoMs < ageMs ? { byMs: jump.byMs, endMs: this.nowMs + Math.min(ageMs, doubtMs(jump)) - jump.agoMs } : [],
+    );
+    let lateMs = this.nowMs - this.cutoffMs(ageMs);
+    let dueMs = stampMs + lateMs;
+    for (const { byMs, endMs } of doubts.toSorted((left, right) => left.endMs - right.endMs)) {
+      lateMs -= byMs;
+      dueMs = Math.min(dueMs, Math.max(endMs, stampMs + lateMs));
+    }
+    return dueMs;
+  }
+
+  /** Moves one of this node's stamps past its later jumps, for a node that does not know of them. 0 stays 0. */
+  forPeerMs(stampMs: number): number {
+    const byMs = this.#notable().reduce((sum, jump) => (stampMs <= jump.fromMs ? sum + jump.byMs : sum), 0);
+    return stampMs === 0 || byMs === 0 ? stampMs : Math.max(stampMs, Math.min(this.nowMs, stampMs + byMs));
+  }
+
+  /** The sum of the jumps that an operator should hear of, and when the last doubt ends. */
+  get doubted(): { readonly byMs: number; readonly untilMs: number } | undefined {
+    const jumps = this.#notable();
+    if (jumps.length === 0) return undefined;
+    const byMs = jumps.reduce((sum, jump) => sum + jump.byMs, 0);
+    return { byMs, untilMs: this.nowMs + Math.max(...jumps.map((jump) => doubtMs(jump) - jump.agoMs)) };
+  }
+
+  #notable(): readonly (Jump & { readonly agoMs: number })[] {
+    return this.#jumps.filter(({ fromMs, byMs }) => fromMs > 0 && byMs >= NOTABLE_MS_MIN);
+  }
+}

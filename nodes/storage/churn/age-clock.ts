@@ -1,0 +1,116 @@
+/**
+ * The clock of everything that goes by age. It keeps the *running time*: the ms for which this data directory has been in
+ * use, which is saved with every row that mentions it, and can only be slower than real time. Pins, grace and trash
+ * count in it. Stamps of the wall clock are judged by `protocol/ages.ts`, for which it notes the jumps of that clock.
+ */
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { Ages, type Jump, jumpsAfter, type Reading } from "../../protocol/ages.ts";
+import { unlessDamaged } from "../feed/change-log.ts";
+import type { Metadata } from "../metadata/metadata.ts";
+import { readState, writeIfPossible } from "../metadata/saved-state.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeHlc, decodeNumber, encodeNumber } from "../schema/rows.ts";
+import type { Transaction } from "../writer/transaction.ts";
+
+/** After a crash, the running time that was not saved looks like a jump. */
+export const AGE_CLOCK_SAVE_MS = 10 * 60_000;
+/** The two clocks are not read at the same instant. Smaller gains add up until they count. */
+const JUMP_MS_MIN = 1_000;
+
+type AgeClockDeps = {
+  readonly metadata: Pick<Metadata, "self" | "reader" | "transact" | "rowSource">;
+  readonly clock: Clock;
+};
+
+export class AgeClock {
+  readonly #deps: AgeClockDeps;
+  #runningOffsetMs: number;
+  /** The reading against which the next jump is measured. */
+  #last: Reading;
+  #jumps: readonly Jump[] = [];
+
+  constructor(deps: AgeClockDeps) {
+    this.#deps = deps;
+    this.#runningOffsetMs = -deps.clock.monotonicMs();
+    this.#last = this.#read();
+  }
+
+  /** Continues from earlier processes. Must precede the writes of this one, whose clock may be wrong. */
+  async recover(): Promise<void> {
+    const { view } = this.#deps.metadata.reader;
+    // What is stamped while the clock is behind looks old after the correction, which must therefore be noticed.
+    this.#deps.metadata.rowSource().onWritten(() => void this.#observe());
+    // Starting from zero only makes pins and periods last longer.
+    const running = await unlessDamaged(view.get(keys.RUNNING_TIME));
+    if (running !== undefined) this.#runningOffsetMs += decodeNumber(running);
+
+    const row = await unlessDamaged(view.get(keys.CLOCK_JUMPS));
+    if (row !== undefined) {
+      const reader = new ByteReader(row);
+      this.#last = { wallMs: reader.readVarint(), runningMs: reader.readVarint() };
+      this.#jumps = Array.from({ length: reader.readVarint() }, () => ({
+        fromMs: reader.readVarint(),
+        byMs: reader.readVarint(),
+        atMs: reader.readVarint(),
+      }));
+      this.#observe();
+      return;
+    }
+    // The directory is new, restored, or of a release without this row: its last activity is the last reading.
+    const changed = await unlessDamaged(view.get(keys.CLOCK));
+    const collectedMs = (await readState(this.#deps.metadata, "collection"))?.atMs ?? 0;
+    const reading = this.#read();
+    this.#last = reading;
+    const sinceMs =
+      reading.wallMs - Math.floor(Math.max(collectedMs, changed === undefined ? 0 : wallMsOf(decodeHlc(changed))));
+    this.#jumps = jumpsAfter([], sinceMs, reading);
+    await this.save();
+  }
+
+  runningMs(): number {
+    return Math.floor(this.#deps.clock.monotonicMs() + this.#runningOffsetMs);
+  }
+
+  now(): Ages {
+    return new Ages(this.#observe(), this.#jumps);
+  }
+
+  /** The wall clock, for a stamp that is not stored at once. */
+  stampMs(): number {
+    return this.#observe().wallMs;
+  }
+
+  saveRunningTime(transaction: Transaction): void {
+    transaction.putLocal(keys.RUNNING_TIME, encodeNumber(this.runningMs()));
+  }
+
+  /** A jump that is not saved is found again at the next start, and doubted anew. */
+  saveIn(transaction: Transaction): void {
+    this.#observe();
+    const row = new ByteWriter().writeVarint(this.#last.wallMs).writeVarint(this.#last.runningMs);
+    row.writeVarint(this.#jumps.length);
+    for (const { fromMs, byMs, atMs } of this.#jumps) row.writeVarint(fromMs).writeVarint(byMs).writeVarint(atMs);
+    transaction.putLocal(keys.CLOCK_JUMPS, row.finish());
+    this.saveRunningTime(transaction);
+  }
+
+  async save(): Promise<void> {
+    await writeIfPossible(this.#deps.metadata, async (transaction) => this.saveIn(transaction));
+  }
+
+  #observe(): Reading {
+    const reading = this.#read();
+    const gainMs = reading.wallMs - this.#last.wallMs - (reading.runningMs - this.#last.runningMs);
+    if (Math.abs(gainMs) >= JUMP_MS_MIN) {
+      this.#jumps = jumpsAfter(this.#jumps, gainMs, reading);
+      this.#last = reading;
+    }
+    return reading;
+  }
+
+  #read(): Reading {
+    return { wallMs: Math.max(0, Math.floor(this.#deps.clock.wallMs())), runningMs: this.runningMs() };
+  }
+}
