@@ -227,6 +227,8 @@ export type ImageState = {
 export type PullTimes = {
   /** One for each name that was asked about; 0 for no pull. */
   readonly pulledMs: readonly number[];
+  /** The same for pushes that a client skipped after a HEAD. Empty before protocol 4. */
+  readonly pushedMs: readonly number[];
   /** Records of earlier pulls may be lost; 0 if none is. */
   readonly completeSinceMs: number;
   readonly wallMs: number;

@@ -5,7 +5,7 @@
  */
 
 import type { Hlc } from "../../shared/crdt/hlc.ts";
-import { wallMsOf } from "../../shared/crdt/hlc.ts";
+import { nextHlc, wallMsOf } from "../../shared/crdt/hlc.ts";
 import type { Dot } from "../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../shared/oci/reference.ts";
@@ -51,11 +51,13 @@ export type RepositoryFacts = {
 export type PullFacts = {
   /** Unix times of the last pulls. */
   readonly pulledMs: ReadonlyMap<Tag | Digest, number>;
+  /** Unix times at which a client that may have been pushing found it by HEAD, and so sent nothing. */
+  readonly pushedMs: ReadonlyMap<Tag | Digest, number>;
   /** Anything may have been pulled until then. */
   readonly completeSinceMs: number;
 };
 
-export const NO_PULLS: PullFacts = { pulledMs: new Map(), completeSinceMs: 0 };
+export const NO_PULLS: PullFacts = { pulledMs: new Map(), pushedMs: new Map(), completeSinceMs: 0 };
 
 /** Of several rules: the one with the longest `untagged`, and the longest `keepPulledFor`, or 0. */
 type Terms = { readonly rule: RetentionRule; readonly pulledForMs: number };
@@ -91,8 +93,11 @@ export function decideRetention(
     ((pulls.completeSinceMs > 0 && !ages.hasAge(pulls.completeSinceMs, forMs)) ||
       usedWithin.getOrInsertComputed(forMs, () => usedSince(facts, pulls, ages.cutoffMs(forMs))).has(name));
 
+  // A noted push keeps its own tag and displaces no other: a tool that only looks up old tags must not expire new ones.
+  const renewed = withNotedPushes(facts, pulls);
+  const stillExpired = renewed === facts ? undefined : new Set(expiredTags(policy, renewed, ages).map(nameOf));
   const expired = expiredTags(policy, facts, ages).filter(
-    (one) => !namesOf(one).some((name) => isInUse(name, one.pulledForMs)),
+    (one) => stillExpired?.has(nameOf(one)) !== false && !namesOf(one).some((name) => isInUse(name, one.pulledForMs)),
   );
   const unreachable = new Map<Digest, Terms & { readonly sinceMs: number }>();
   if (!mayDeleteManifests(policy.retention, facts.repo)) return { expired, unreachable };
@@ -100,7 +105,7 @@ export function decideRetention(
   const expiring = new Set(expired.flatMap((one) => (one.kind === "tag" ? one.tag : [])));
   const ownTermsOf = ownTerms(policy, facts);
   const deleted = new Set<Digest>();
-  for (const [digest, sinceMs] of unreachableSince(facts, expiring, ages.nowMs)) {
+  for (const [digest, sinceMs] of unreachableSince(renewed, expiring, ages.nowMs)) {
     const manifest = facts.manifests.get(digest);
     if (manifest === undefined) continue;
     const { hlc, parents, formerTags } = manifest;
@@ -119,10 +124,11 @@ export function decideRetention(
 /** Returns the first time after now at which the same facts may let more expire; infinite if there is none. */
 export function nextExpiryMs(
   { retention }: Policy,
-  { repo, tags, unreachable }: RepositoryFacts & RetentionDecision,
+  facts: RepositoryFacts & RetentionDecision,
   pulls: PullFacts,
   ages: Ages,
 ): number {
+  const { repo, tags, unreachable } = { ...facts, ...withNotedPushes(facts, pulls) };
   const rules = retention.filter(({ match }) => match.matches(repo));
   const pulledMs = [pulls.completeSinceMs, ...pulls.pulledMs.values()];
   return [
@@ -132,6 +138,23 @@ export function nextExpiryMs(
       pulledForMs === undefined ? [] : pulledMs.map((atMs) => ages.dueMs(atMs, pulledForMs)),
     ),
   ].reduce((first, atMs) => (atMs > ages.nowMs ? Math.min(first, atMs) : first), Number.POSITIVE_INFINITY);
+}
+
+/** Returns the facts as they would be if the clients had sent those pushes. */
+function withNotedPushes(facts: RepositoryFacts, { pushedMs }: PullFacts): RepositoryFacts {
+  if (pushedMs.size === 0) return facts;
+  // A note counts as later than the writes of its millisecond.
+  const tags = facts.tags.map((one) => ({ ...one, hlc: nextHlc(one.hlc, (pushedMs.get(one.tag) ?? 0) + 1) }));
+  const manifests = facts.manifests.entries().map(([digest, one]) => {
+    const untaggedSinceMs = Math.max(one.untaggedSinceMs, pushedMs.get(digest) ?? 0);
+    return [digest, { ...one, untaggedSinceMs }] as const;
+  });
+  return { ...facts, tags, manifests: new Map(manifests) };
+}
+
+/** Returns the name under which it was pushed. */
+export function nameOf(expired: Expired): Tag | Digest {
+  return expired.kind === "tag" ? expired.tag : expired.digest;
 }
 
 /** Returns the names by which a client can pull it. */

@@ -28,6 +28,7 @@ import type { Telemetry } from "../ports/telemetry.ts";
 import type { Timers } from "../ports/timers.ts";
 import type { Blobs } from "../storage/blobs/blobs.ts";
 import type { Metadata } from "../storage/metadata/metadata.ts";
+import { DatedTags } from "../storage/reader/dated-tags.ts";
 import type { MetadataReader } from "../storage/reader/metadata-reader.ts";
 import type { Store } from "../storage/rows/view.ts";
 import type { Uploads } from "../storage/uploads/uploads.ts";
@@ -72,6 +73,7 @@ import { DeleteManifest } from "./manifests/delete-manifest.ts";
 import { DeleteRepository } from "./manifests/delete-repository.ts";
 import { PullManifest } from "./manifests/pull-manifest.ts";
 import { PushManifest } from "./manifests/push-manifest.ts";
+import { RepeatedPush } from "./manifests/repeated-push.ts";
 import { RollbackTag } from "./manifests/rollback-tag.ts";
 import type { OverruleDeletes } from "./overrule/overrule-deletes.ts";
 import { ApplyPolicy } from "./policy/apply-policy.ts";
@@ -100,6 +102,7 @@ export type Operations = {
   readonly isRescue: boolean;
   readonly pullManifest: PullManifest;
   readonly pushManifest: PushManifest;
+  readonly repeatedPush: RepeatedPush;
   readonly rollbackTag: RollbackTag;
   readonly undelete: Undelete;
   readonly undeleteRepository: UndeleteRepository;
@@ -350,17 +353,20 @@ function imageWrites(deps: OperationsDeps, askPeers: AskPeers) {
   };
 }
 
+/** The lists, and `repeatedPush`, which shares their cache of tags. */
 function listings(deps: OperationsDeps) {
   const { metadata, security, timers } = deps;
   const { reader, lists } = metadata;
+  const datedTags = new DatedTags(metadata.rowSource(), lists);
   return {
+    repeatedPush: new RepeatedPush({ ...readDeps(deps), datedTags }),
     listTags: new ListTags({ ...readDeps(deps), reader, lists }),
     listTagStates: new ListTagStates({ ...deps, reader, lists }),
     listReferrers: new ListReferrers({ ...readDeps(deps), reader, lists }),
     listRepositories: new ListRepositories({ lists }),
     manifestTags: reader,
     search: new Search({ reader, lists }),
-    sortedTags: new SortedTags({ ...deps, reader, lists, rows: metadata.rowSource() }),
+    sortedTags: new SortedTags({ ...deps, reader, datedTags }),
     summarizeScan: new SummarizeScan({ describeScan: security.describeScan, timers }),
     listQuotas: new ListQuotas({ ...deps, lists }),
     listHistory: new ListHistory({ reader }),

@@ -143,7 +143,9 @@ export class RepositoryCopy {
 
   async #copyIfMissing(image: ImageReader, tag: Tag | undefined): Promise<CopiedTag["outcome"]> {
     const { digest } = image.root;
-    const existing = await this.#digestAtTarget(tag === undefined ? { digest } : { digest, tag });
+    const existing = await this.#digestAtTarget(tag === undefined ? { digest } : { digest, tag }, {
+      beforePush: digest,
+    });
     const isSkipped = existing === digest || (existing !== undefined && (await this.#wouldLoseSignatures(image, tag)));
     const name = imageIn(this.target, { tag, digest });
     const isOrdered = tag !== undefined && !isCosignTag(tag);
@@ -247,9 +249,13 @@ export class RepositoryCopy {
     return true;
   }
 
-  async #digestAtTarget({ digest, tag }: Attachment): Promise<Digest | undefined> {
+  async #digestAtTarget(
+    { digest, tag }: Attachment,
+    why?: { readonly beforePush: Digest },
+  ): Promise<Digest | undefined> {
     const { client, repo } = this.target;
-    return (await client.find(repo, tag === undefined ? byDigest(digest) : byTag(tag), this.#session.signal))?.digest;
+    const reference = tag === undefined ? byDigest(digest) : byTag(tag);
+    return (await client.find(repo, reference, this.#session.signal, why))?.digest;
   }
 
   async #transfer(image: ImageReader, name: RegistryImage): Promise<Transferred> {

@@ -18,6 +18,7 @@ import { CopyQueue } from "./copy-queue.ts";
 import { DiskBudget } from "./disk-budget.ts";
 import { HoldImage } from "./hold-image.ts";
 import { KeepPromises } from "./keep-promises.ts";
+import { MetConcerns } from "./met-concerns.ts";
 import { PlacementMap } from "./placement-map.ts";
 import { Reconciler } from "./reconciler.ts";
 import { fillRegion } from "./region-fill.ts";
@@ -43,6 +44,7 @@ export class Placement {
   readonly map: PlacementMap;
   readonly reconciler: Reconciler;
   readonly holdImage: HoldImage;
+  readonly metConcerns: MetConcerns;
   readonly keepPromises: KeepPromises;
   readonly queue: CopyQueue;
   readonly budget: DiskBudget;
@@ -64,7 +66,8 @@ export class Placement {
     this.holdImage = new HoldImage({ ...deps, residentEvents });
     this.keepPromises = new KeepPromises(shared);
     this.reconciler = new Reconciler({ ...shared, budget: this.budget });
-    this.#deps = { ...shared, holdImage: this.holdImage };
+    this.metConcerns = new MetConcerns({ ...shared, holdImage: this.holdImage });
+    this.#deps = { ...shared, holdImage: this.holdImage, metConcerns: this.metConcerns };
     deps.workers.add({ name: "queue-repairs", work: async () => this.#watchBlobs(), waitForWork: async () => {} });
   }
 

@@ -20,6 +20,7 @@ import { rulesOf } from "../../protocol/image-targets.ts";
 import { describeUnserved, type Part } from "../../storage/images/direct-parts.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import { pause } from "../runtime/deadline.ts";
+import type { MetConcerns } from "./met-concerns.ts";
 import type { PlacementMap } from "./placement-map.ts";
 import { fillRegion, type RegionFillDeps } from "./region-fill.ts";
 
@@ -28,6 +29,7 @@ const RETRY_PAUSE_MS = 250;
 export type WriteConcernDeps = RegionFillDeps & {
   readonly map: Pick<PlacementMap, "targetsOf">;
   readonly policy: Pick<PolicyView, "current">;
+  readonly metConcerns: Pick<MetConcerns, "note">;
   readonly telemetry: Telemetry;
 };
 
@@ -51,6 +53,7 @@ export async function awaitWriteConcern(
   const required = Math.max(...concerns.map(({ regions }) => regions));
   const timeoutMs = Math.max(...concerns.map((concern) => concern.timeoutMs));
   const { held, defect } = await replicate(deps, push, { regions: required, timeoutMs }, signal);
+  deps.metConcerns.note(push, held.length);
   const unmet = concerns.filter(({ regions }) => held.length < regions);
   if (unmet.length === 0) {
     deps.telemetry.count("meridian_write_concern_total", { result: "met" });

@@ -7,7 +7,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PeerCalls } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { PullFacts } from "../../protocol/retention.ts";
+import { NO_PULLS, type PullFacts } from "../../protocol/retention.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
@@ -36,6 +36,7 @@ export async function askLastPulls(
 ): Promise<LastPulls> {
   const names = [...new Set(wanted)];
   const pulledMs = new Map<Tag | Digest, number>();
+  const pushedMs = new Map<Tag | Digest, number>();
   let completeSinceMs = 0;
   const ask = async (node: Pick<PeerCalls, "lastPulls">): Promise<void> => {
     for (let at = 0; at < names.length; at += DIGESTS_ASKED_MAX) {
@@ -53,6 +54,8 @@ export async function askLastPulls(
       for (const [index, name] of page.entries()) {
         const atMs = answer.pulledMs[index] ?? 0;
         if (atMs > 0) pulledMs.set(name, Math.max(pulledMs.get(name) ?? 0, atMs + behindMs));
+        const pushMs = answer.pushedMs[index] ?? 0;
+        if (pushMs > 0) pushedMs.set(name, Math.max(pushedMs.get(name) ?? 0, pushMs + behindMs));
       }
     }
   };
@@ -69,5 +72,18 @@ export async function askLastPulls(
   };
   await Promise.all(directory.reachable().map(askPeer));
   await ask(pulls);
-  return { pulledMs, completeSinceMs, unanswered: [...unanswered].toSorted() };
+  return { pulledMs, pushedMs, completeSinceMs, unanswered: [...unanswered].toSorted() };
+}
+
+/** For a rule without `keepPulledFor`, which has no reason to wait for a member that is too old to record anything. */
+export async function askNotedPushes(
+  deps: LastPullsDeps,
+  repo: RepositoryName,
+  wanted: Iterable<Tag | Digest>,
+  signal: AbortSignal,
+): Promise<LastPulls> {
+  const { pushedMs, unanswered } = await askLastPulls(deps, repo, wanted, signal);
+  const old = deps.directory.reachable().filter(({ nodeInfo }) => nodeInfo.protocol.max < PULLS_PROTOCOL);
+  const missing = unanswered.filter((node) => !old.some(({ nodeInfo }) => nodeInfo.node === node));
+  return { ...NO_PULLS, pushedMs, unanswered: missing };
 }

@@ -77,26 +77,29 @@ export class PullRecorder {
   }
 
   /** Never waits and never fails. */
-  record(repo: RepositoryName, name: Pull["name"]): void {
-    const key = keyOf(repo, name);
+  record(repo: RepositoryName, name: Pull["name"], kind: Pull["kind"] = "pull"): void {
+    const key = keyOf({ kind, repo, name });
     const { size } = this.#pending;
     if (size === PENDING_PULLS_MAX && !this.#pending.has(key)) return this.#noteLoss();
-    this.#pending.set(key, { repo, name, atMs: this.#nowMs() });
+    this.#pending.set(key, { kind, repo, name, atMs: this.#nowMs() });
     if (size === 0) this.#recorded.notify();
     else if (size < FLUSH_AT_PULLS && this.#pending.size === FLUSH_AT_PULLS) this.#filled.notify();
   }
 
   /** Answers `PeerCalls.lastPulls`. */
   async lastPulls(repo: RepositoryName, names: readonly Pull["name"][]): Promise<PullTimes> {
+    const wanted = (["pull", "push"] as const).flatMap((kind) => names.map((name) => ({ kind, repo, name })));
     // Memory first: a flush during the read moves pulls from there to the store.
-    const pending = names.map((name) => this.#pending.get(keyOf(repo, name))?.atMs ?? 0);
-    const stored = await readPulls(this.#deps.store, repo, names);
+    const pending = wanted.map((one) => this.#pending.get(keyOf(one))?.atMs ?? 0);
+    const stored = await readPulls(this.#deps.store, wanted);
+    const times = stored.map((atMs, index) => Math.max(atMs, pending[index] ?? 0));
     this.#checkMembers();
     const ages = this.#deps.ageClock.now();
     // A loss that a wrong clock has dated would pause retention until that date.
     this.#completeSinceMs = Math.min(this.#completeSinceMs, ages.nowMs);
     return {
-      pulledMs: stored.map((atMs, index) => ages.forPeerMs(Math.max(atMs, pending[index] ?? 0))),
+      pulledMs: times.slice(0, names.length).map((atMs) => ages.forPeerMs(atMs)),
+      pushedMs: times.slice(names.length).map((atMs) => ages.forPeerMs(atMs)),
       completeSinceMs: ages.forPeerMs(this.#completeSinceMs),
       wallMs: this.#nowMs(),
     };
@@ -165,6 +168,6 @@ function continues(start: Start | undefined, known: Start): boolean {
   return start !== undefined && (start.boot > known.boot || start.nonce === known.nonce);
 }
 
-function keyOf(repo: RepositoryName, name: Pull["name"]): string {
-  return `${repo} ${name}`;
+function keyOf({ kind, repo, name }: Omit<Pull, "atMs">): string {
+  return `${kind} ${repo} ${name}`;
 }

@@ -8,7 +8,7 @@ import type { Policy } from "../../../shared/policy/policy.ts";
 import { ruleJson } from "../../../shared/policy/rule.ts";
 import { type ExpiringUpstream, expiringUpstreamOf, isExpiring } from "../../../shared/policy/sections/upstreams.ts";
 import type { Expired, PullFacts, RetentionDecision } from "../../protocol/retention.ts";
-import { decideRetention, NO_PULLS, nextExpiryMs, remainingTags } from "../../protocol/retention.ts";
+import { decideRetention, NO_PULLS, nameOf, nextExpiryMs, remainingTags } from "../../protocol/retention.ts";
 import { decideUnused } from "../../protocol/unused-images.ts";
 import type { AgeClock } from "../../storage/churn/age-clock.ts";
 import { readCacheFacts } from "../../storage/images/cache-facts.ts";
@@ -17,7 +17,7 @@ import type { StoredFacts } from "../../storage/images/retention-facts.ts";
 import { putMark, readRetentionFacts } from "../../storage/images/retention-facts.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
-import { askLastPulls, type LastPulls, type LastPullsDeps } from "../pulls/last-pulls.ts";
+import { askLastPulls, askNotedPushes, type LastPulls, type LastPullsDeps } from "../pulls/last-pulls.ts";
 
 const PAGE_REPOSITORIES = 500;
 const MARKS_PER_TRANSACTION = 500;
@@ -93,7 +93,11 @@ export async function scanRepository(
     return { repo, atMs, nextMs: facts.manifests.size === 0 ? undefined : nextMs, marks, tags, ...decision };
   };
   const scanned = decide(NO_PULLS);
-  if (isMarkingOnly || scanned.expired.every(({ pulledForMs }) => pulledForMs === 0)) return scanned;
+  if (isMarkingOnly || scanned.expired.length === 0) return scanned;
+  if (scanned.expired.every(({ pulledForMs }) => pulledForMs === 0)) {
+    const pushes = await askNotedPushes(deps, repo, scanned.expired.map(nameOf), signal);
+    return { ...decide(pushes), pulls: pushes };
+  }
 
   const names = [...facts.manifests.keys(), ...scanned.expired.flatMap((one) => (one.kind === "tag" ? one.tag : []))];
   const pulls = await askLastPulls(deps, repo, names, signal);

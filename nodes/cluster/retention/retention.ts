@@ -21,12 +21,12 @@ import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Ring } from "../../protocol/placement.ts";
 import { ownersOf } from "../../protocol/placement.ts";
-import { type Expired, namesOf } from "../../protocol/retention.ts";
+import { type Expired, nameOf, namesOf } from "../../protocol/retention.ts";
 import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import { currentRing } from "../membership/current-ring.ts";
 import type { MemberSources } from "../membership/outdated-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
-import { askLastPulls, type LastPulls } from "../pulls/last-pulls.ts";
+import { askLastPulls, askNotedPushes, type LastPulls } from "../pulls/last-pulls.ts";
 import type { SyncBarrierDeps } from "../replication/sync-barrier.ts";
 import { syncBarrier } from "../replication/sync-barrier.ts";
 import { pause } from "../runtime/deadline.ts";
@@ -76,6 +76,8 @@ type Progress = {
   tags: number;
   manifests: number;
   barrierAtMs: number;
+  /** Unix time at which the scan began whose findings are being deleted. */
+  scannedAtMs: number;
   /** What was here before the last barrier. */
   settled: VersionVector;
 };
@@ -134,6 +136,7 @@ export class Retention {
       tags: 0,
       manifests: 0,
       barrierAtMs: 0,
+      scannedAtMs: 0,
       settled: new VersionVector(),
     };
     let waitingFor: string | undefined;
@@ -196,6 +199,7 @@ export class Retention {
     for (let round = 0; round < ROUNDS_MAX && due.size > 0; round += 1) {
       await this.#passBarrier(progress);
       for (const repo of due) {
+        progress.scannedAtMs = this.#deps.clock.wallMs();
         const expired = await this.#expiredIn(repo, progress);
         if (expired.length === 0) due.delete(repo);
         for (let at = 0; at < expired.length; at += BATCH_DELETES) {
@@ -208,7 +212,7 @@ export class Retention {
   async #deleteBatch(repo: RepositoryName, batch: readonly Expired[], progress: Progress): Promise<void> {
     const { metadata, policy, clock, timers, telemetry } = this.#deps;
     if (clock.monotonicMs() - progress.barrierAtMs > BARRIER_VALID_MS) await this.#passBarrier(progress);
-    const unused = await this.#stillUnused(repo, batch, progress.signal);
+    const unused = await this.#stillUnused(repo, batch, progress);
     for (const [rule, own] of Map.groupBy(unused, (one) => one.rule)) {
       const reason = "prefix" in rule ? `unusedFor of ${rule.prefix}` : formatRule(ruleJson(rule));
       const actor = `${RETENTION_ACTOR_PREFIX}${reason}`.slice(0, ACTOR_LENGTH_MAX);
@@ -230,13 +234,14 @@ export class Retention {
   async #stillUnused(
     repo: RepositoryName,
     batch: readonly Expired[],
-    signal: AbortSignal,
+    { signal, scannedAtMs }: Progress,
   ): Promise<readonly Expired[]> {
-    if (batch.every(({ pulledForMs }) => pulledForMs === 0)) return batch;
-    const pulls = await askLastPulls(this.#deps, repo, batch.flatMap(namesOf), signal);
+    const ask = batch.every(({ pulledForMs }) => pulledForMs === 0) ? askNotedPushes : askLastPulls;
+    const pulls = await ask(this.#deps, repo, batch.flatMap(namesOf), signal);
     expectComplete(pulls);
     const ages = this.#deps.ageClock.now();
     return batch.filter((one) => {
+      if ((pulls.pushedMs.get(nameOf(one)) ?? 0) > scannedAtMs) return false;
       const lastMs = Math.max(pulls.completeSinceMs, ...namesOf(one).map((name) => pulls.pulledMs.get(name) ?? 0));
       return one.pulledForMs === 0 || lastMs === 0 || ages.hasAge(lastMs, one.pulledForMs);
     });

@@ -28,6 +28,7 @@ import {
 import { bytesReply, emptyReply, type Reply, withHeaders, withWarning } from "../response/reply.ts";
 import { isKnown, replyToError } from "../response/reply-error.ts";
 import { isInspecting, isManaging } from "./inspecting.ts";
+import { pusherOf } from "./pusher.ts";
 
 /** Serves the bytes and the type as they were pushed, whatever `Accept` says: what a digest names has one form. */
 export async function getManifest(call: Call, deps: HandlerDeps): Promise<Reply> {
@@ -44,7 +45,7 @@ export async function headManifest(call: Call, deps: HandlerDeps): Promise<Reply
 
 /** That there is no such tag may be as stale as any other answer, and says so as well. */
 async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" | "head"): Promise<Reply> {
-  const { pullManifest, clusterView } = operations;
+  const { pullManifest, repeatedPush, clusterView, policy } = operations;
   const repo = parseRepositoryName(pathParam(call, "name"));
   const reference = referenceToRead(pathParam(call, "reference"));
   try {
@@ -57,6 +58,8 @@ async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" 
       askUpstream: askUpstream(call),
     };
     const pulled = await pullManifest[how](repo, reference, puller);
+    const pusher = how === "head" ? pusherOf(call, { repo, reference, digest: pulled.digest }, policy) : undefined;
+    if (pusher !== undefined) await repeatedPush.run(repo, pulled, pusher, call.signal);
     return withWarning(replyWith(pulled, call, clusterView), pulled.warning);
   } catch (error) {
     const isMiss = error instanceof RegistryError && error.code === "MANIFEST_UNKNOWN" && !isKnown(error);
@@ -80,22 +83,25 @@ function askUpstream(read: Pick<Call, "headers">): "never" | "now" | undefined {
 }
 
 export function cachedManifestHead(read: CacheableRead, deps: Pick<HandlerDeps, "operations">): Reply | undefined {
-  return cachedManifest(read, deps, true);
+  return cachedManifest(read, deps, read);
 }
 
+/** `head` is given for a HEAD, which may come before a push. */
 export function cachedManifest(
-  read: CacheableRead,
+  read: Omit<CacheableRead, "caller">,
   { operations }: Pick<HandlerDeps, "operations">,
-  isHead = false,
+  head?: CacheableRead,
 ): Reply | undefined {
   const repo = parseRepositoryName(pathParam(read, "name"));
   const reference = referenceToRead(pathParam(read, "reference"));
   const pulled = operations.pullManifest.getCached(repo, reference, {
     isInspecting: isInspecting(read),
-    isHead,
+    isHead: head !== undefined,
     askUpstream: askUpstream(read),
   });
   if (pulled === undefined) return undefined;
+  const pusher = head && pusherOf(head, { repo, reference, digest: pulled.digest }, operations.policy);
+  if (pusher !== undefined && !operations.repeatedPush.runCached(repo, pulled, pusher)) return undefined;
   return replyWith(pulled, read, operations.clusterView);
 }
 

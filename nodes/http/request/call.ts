@@ -70,7 +70,7 @@ export const METHODS = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"] as cons
 export type Method = (typeof METHODS)[number];
 
 /** The part of a request that an immediate answer may depend on: no query, no body, no range, nothing to wait for. */
-export type CacheableRead = Pick<Call, "params" | "headers"> & {
+export type CacheableRead = Pick<Call, "params" | "headers" | "caller"> & {
   /** A longer body is not sent at once. */
   readonly bytesMax: number;
 };

@@ -17,7 +17,7 @@ type RefusedRequest = {
 };
 
 /** Tools that tag, sign or combine images, and give up at a second challenge to one request. */
-const CHALLENGED_ONCE = /^(?:oras|notation|buildx)\b/;
+export const CHALLENGED_ONCE = /^(?:oras|notation|buildx)\b/;
 
 /** Stricter than RFC 6750, for clients that split a challenge at each comma. */
 const NOT_IN_DESCRIPTION = /[^ -~]|["\\,=]/g;

@@ -7,6 +7,7 @@
 import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { BODY_IDLE_MS_MAX, HELD_SMALL_BYTES, MEDIUM_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
+import type { Principal } from "../auth/principal.ts";
 import { MAX_STALENESS, MIN_VERSION } from "../request/meridian-headers.ts";
 import { lengthOf, type Reply } from "../response/reply.ts";
 import { commonHeaders, withNamespace } from "./common-headers.ts";
@@ -45,7 +46,7 @@ export class FastPath {
   }
 
   /** Returns whether it has answered. @throws {RegistryError} as the route's handler would. */
-  answer(exchange: Exchange, { route, params, target }: Routed): boolean {
+  answer(exchange: Exchange, { route, params, target }: Routed, caller: Principal): boolean {
     const { request, response, rawTarget } = exchange;
     const { headers, socket } = request;
     // A response without a socket waits for the one before it on the connection.
@@ -55,7 +56,7 @@ export class FastPath {
 
     const { handlerDeps, accessLog, clock } = this.#deps;
     const bytesMax = this.#unsent.size >= FAST_ANSWERS_HELD_MAX ? HELD_SMALL_BYTES : MEDIUM_BLOB_BYTES_MAX;
-    const reply = route.getCached({ params, headers, bytesMax }, handlerDeps);
+    const reply = route.getCached({ params, headers, caller, bytesMax }, handlerDeps);
     if (reply === undefined) return false;
     const bytes = reply.body.kind === "bytes" && request.method !== "HEAD" ? reply.body.bytes : undefined;
     const sentBytes = bytes?.length ?? 0;

@@ -145,7 +145,7 @@ export class RequestPipeline {
     // A repository in the query or the body is known, and authorized, only after parsing.
     if (route.repository === undefined) {
       authorize(caller, route.access, params.get("name"));
-      if (!this.responder.isClosing && this.fastPath.answer(exchange, routed)) return;
+      if (!this.responder.isClosing && this.fastPath.answer(exchange, routed, caller)) return;
     }
     if (this.#deps.handlerDeps.operations.isRescue) expectReadOnly(route);
 

@@ -114,14 +114,19 @@ export class RegistryClient {
     );
   }
 
-  /** Like `resolve`, but returns `undefined` for a manifest that is not there. */
+  /**
+   * Like `resolve`, but returns `undefined` for a manifest that is not there. `beforePush` names what the caller is about
+   * to push: a Meridian does not find that while its write concern is unmet, and else counts the question as a push.
+   */
   async find(
     repo: RepositoryName,
     reference: Reference,
     signal: AbortSignal,
-    purpose: Purpose = "inspect",
+    why: Purpose | { readonly beforePush: Digest } = "inspect",
   ): Promise<Resolved | undefined> {
-    const headers = { accept: ACCEPT, ...PURPOSE_HEADERS[purpose] };
+    const purpose = typeof why === "string" ? why : "inspect";
+    const beforePush = typeof why === "string" ? {} : { "meridian-before-push": why.beforePush };
+    const headers = { accept: ACCEPT, ...PURPOSE_HEADERS[purpose], ...beforePush };
     const request = { method: "HEAD", url: this.#manifestUrl(repo, reference), headers } as const;
     const response = await unlessRemoteFails(["notFound"], this.#expect(repo, request, [200, 400], signal));
     if (response === undefined) return undefined;

@@ -9,10 +9,14 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { askLastPulls, type LastPulls, type LastPullsDeps } from "../../cluster/pulls/last-pulls.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
-import { type DatedTag, DatedTags, REPOSITORIES_KEPT_MAX, TAGS_KEPT_MAX } from "../../storage/reader/dated-tags.ts";
-import type { Lists, Page } from "../../storage/reader/lists.ts";
+import {
+  type DatedTag,
+  type DatedTags,
+  REPOSITORIES_KEPT_MAX,
+  TAGS_KEPT_MAX,
+} from "../../storage/reader/dated-tags.ts";
+import type { Page } from "../../storage/reader/lists.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import type { RowSource } from "../../storage/rows/view.ts";
 import { matcherOf } from "./search.ts";
 
 const PULLS_AGE_MS_MAX = 30_000;
@@ -21,9 +25,8 @@ const PULLS_CONCURRENCY = 8;
 const PULL_JITTER_MS = 2_000;
 
 type SortedTagsDeps = LastPullsDeps & {
-  readonly rows: RowSource;
+  readonly datedTags: DatedTags;
   readonly reader: MetadataReader;
-  readonly lists: Lists;
   readonly workers: Pick<Workers, "signal">;
 };
 type SortRequest = Page & { readonly repo: RepositoryName; readonly order: TagOrder; readonly text: string };
@@ -39,7 +42,6 @@ export type SortedPage = {
 
 export class SortedTags {
   readonly #deps: SortedTagsDeps;
-  readonly #tags: DatedTags;
   readonly #pulls = new LRUCache<RepositoryName, { readonly askedMs: number; readonly answer: Promise<Pulls> }>({
     max: REPOSITORIES_KEPT_MAX,
     maxSize: TAGS_KEPT_MAX,
@@ -47,13 +49,12 @@ export class SortedTags {
 
   constructor(deps: SortedTagsDeps) {
     this.#deps = deps;
-    this.#tags = new DatedTags(deps.rows, deps.lists);
   }
 
   /** @throws {RegistryError} `NAME_UNKNOWN` */
   async all(repo: RepositoryName): Promise<readonly DatedTag[]> {
     if (!(await this.#deps.reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
-    return await this.#tags.of(repo);
+    return await this.#deps.datedTags.of(repo);
   }
 
   /**

@@ -25,6 +25,8 @@ export type PulledManifest = {
   /** To be served as it is, without parameters. */
   readonly mediaType: string;
   readonly bytes: Uint8Array;
+  /** The write of the requested tag, or else of the manifest. */
+  readonly version: Version;
   /** Names the write that the requested tag shows. */
   readonly token: CausalToken | undefined;
   /** The requested tag, and whether it has a later write whose manifest has not arrived. */
@@ -244,7 +246,8 @@ async function readFrom(
 ): Promise<PulledManifest | undefined> {
   if (reference.kind === "digest") {
     const record = await reader.manifest(repo, reference.digest);
-    return record === undefined ? undefined : { ...record, token: undefined, tag: undefined };
+    const link = record && (await reader.manifestLink(repo, reference.digest));
+    return record && link && { ...record, version: link.version, token: undefined, tag: undefined };
   }
   // First, so that a write in between makes the answer newer than it says, and not older.
   const isBehind = await reader.isBehind(repo, reference.tag);
@@ -253,6 +256,7 @@ async function readFrom(
   if (tag === undefined || record === undefined) return undefined;
   return {
     ...record,
+    version: tag.version,
     token: encodeCausalToken([tag.version.dot]),
     tag: { repo, tag: reference.tag, isBehind, version: tag.version },
   };

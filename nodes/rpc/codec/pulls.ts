@@ -19,6 +19,7 @@ export function pullTimesFromMessage(message: LastPullsAnswer__Output, asked: nu
   if (message.pulledMs.length !== asked) throw new MalformedMessageError("an answer has not one time for each image");
   return {
     pulledMs: message.pulledMs.map((atMs) => integer(atMs)),
+    pushedMs: message.pushedMs.map((atMs) => integer(atMs)),
     completeSinceMs: integer(message.completeSinceMs),
     wallMs: integer(message.wallMs),
   };

@@ -39,7 +39,7 @@ export function metadataService(answers: Answers): MetadataHandlers {
     LastPulls: answers.unary(async (calls, request, signal) => {
       const { repo, names } = lastPullsRequestFromMessage(request);
       const times = await calls.lastPulls(repo, names, signal);
-      return { ...times, pulledMs: [...times.pulledMs] };
+      return { ...times, pulledMs: [...times.pulledMs], pushedMs: [...times.pushedMs] };
     }),
     Audit: answers.unary(async (calls, request, signal) =>
       auditAnswerToMessage(await calls.audit(auditRequestFromMessage(request), signal)),

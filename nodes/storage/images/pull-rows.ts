@@ -10,7 +10,15 @@ import * as keys from "../schema/keys.ts";
 import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
-export type Pull = { readonly repo: RepositoryName; readonly name: Tag | Digest; readonly atMs: number };
+export type Pull = {
+  /** A `push` is one that the client skipped, because its HEAD found the image. */
+  readonly kind: keyof typeof ROWS;
+  readonly repo: RepositoryName;
+  readonly name: Tag | Digest;
+  readonly atMs: number;
+};
+
+const ROWS = { pull: keys.lastPullRow, push: keys.notedPushRow };
 
 export type Start = Pick<NodeIdentity, "origin" | "boot" | "nonce">;
 
@@ -22,19 +30,18 @@ export type PullCheckpoint = {
   readonly starts: readonly Start[];
 };
 
-/** Returns Unix times in the order of `names`; 0 for no pull. */
+/** Returns Unix times in the order of `wanted`; 0 for no record. */
 export async function readPulls(
   store: Pick<Store, "getMany">,
-  repo: RepositoryName,
-  names: readonly Pull["name"][],
+  wanted: readonly Omit<Pull, "atMs">[],
 ): Promise<readonly number[]> {
-  const rows = await store.getMany(names.map((name) => keys.lastPullRow(repo, name)));
+  const rows = await store.getMany(wanted.map(({ kind, repo, name }) => ROWS[kind](repo, name)));
   return rows.map((row) => (row === undefined ? 0 : decodeNumber(row)));
 }
 
-export async function putPull(transaction: Transaction, { repo, name, atMs }: Pull): Promise<void> {
+export async function putPull(transaction: Transaction, { kind, repo, name, atMs }: Pull): Promise<void> {
   const pulled = isDigest(name) ? await transaction.manifestLink(repo, name) : await transaction.tag(repo, name);
-  if (pulled !== undefined) transaction.putLocal(keys.lastPullRow(repo, name), encodeNumber(atMs));
+  if (pulled !== undefined) transaction.putLocal(ROWS[kind](repo, name), encodeNumber(atMs));
 }
 
 /** A damaged checkpoint counts as none, which errs towards keeping images. */

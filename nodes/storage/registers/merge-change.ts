@@ -212,6 +212,7 @@ export class MergeChange {
     if (wasLinked === isLinked) return;
     if (!isLinked) this.#rows.delete(keys.untaggedMarkRow(repo, digest));
     if (!isLinked) this.#rows.delete(keys.lastPullRow(repo, digest));
+    if (!isLinked) this.#rows.delete(keys.notedPushRow(repo, digest));
 
     this.#counters.add({ repo, manifests: isLinked ? 1 : -1, tags: 0 });
     const isComplete = this.#reader.contentRow(digest)?.isComplete === true;
@@ -318,6 +319,7 @@ export class MergeChange {
     if (visible === undefined || before.visible === undefined) indexTag(this.#rows, { repo, tag }, row, before);
     const more = (visible === undefined ? 0 : 1) - (before.visible === undefined ? 0 : 1);
     if (more < 0) this.#rows.delete(keys.lastPullRow(repo, tag));
+    if (more < 0) this.#rows.delete(keys.notedPushRow(repo, tag));
     if (more !== 0) this.#counters.add({ repo, manifests: 0, tags: more });
   }
 

@@ -36,6 +36,7 @@
  *   g digest              since when it is garbage        G digest time   pins and last use       K  running time
  *   F digest              when a purge revoked its pins           K jumps   jumps of the wall clock that are doubted
  *   s repo tag|digest     last pull from this node        O pulls   until when the last process stored its pulls
+ *   s repo tag|digest push  last push that a client skipped after a HEAD
  *   i repo digest tag     a former tag that no history shows        O moves   histories may lack moves before this time
  *   i repo digest         first push of a manifest that was written again
  *   j pending register    a delete that a tag may overrule                j own register  what this node knew at its delete
@@ -359,6 +360,10 @@ export function retentionQueue(fromMs: number, toMs: number): KeySpan {
 
 export function lastPullRow(repo: RepositoryName, name: Tag | Digest): Key {
   return text("s", repo, name);
+}
+
+export function notedPushRow(repo: RepositoryName, name: Tag | Digest): Key {
+  return text("s", repo, name, "push");
 }
 
 export function formerTagRow(repo: RepositoryName, digest: Digest, tag: Tag): Key {

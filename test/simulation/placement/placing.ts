@@ -1,7 +1,9 @@
 /** Requests that the placement tests make of a simulated cluster. */
 import type { CensusResult } from "../../../nodes/cluster/census/count-images.ts";
+import type { Pusher } from "../../../nodes/registry/manifests/repeated-push.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
@@ -35,6 +37,22 @@ export async function tag(member: Member, image: string, bytes: Buffer): Promise
 export async function push(member: Member, image: string, ...blobs: readonly Buffer[]): Promise<string | undefined> {
   for (const bytes of blobs) await member.upload(image.replace(/:.*/, ""), bytes);
   return await tag(member, image, manifestOf(blobs));
+}
+
+/** Returns the digest that the HEAD of a pusher gets for `NAME:TAG` or `NAME:DIGEST`. */
+export async function headBeforePush(member: Member, image: string, pusher: Pusher): Promise<string | undefined> {
+  const colon = image.indexOf(":");
+  const [repo, reference] = [parseRepositoryName(image.slice(0, colon)), parseReference(image.slice(colon + 1))];
+  try {
+    return await member.run(async ({ pullManifest, repeatedPush }) => {
+      const found = await pullManifest.head(repo, reference);
+      if (!repeatedPush.runCached(repo, found, pusher)) await repeatedPush.run(repo, found, pusher, SIGNAL);
+      return found.digest;
+    });
+  } catch (cause) {
+    if (cause instanceof RegistryError && cause.status === 404) return undefined;
+    throw cause;
+  }
 }
 
 export async function censusAt(member: Member): Promise<CensusResult> {

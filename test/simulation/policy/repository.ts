@@ -3,6 +3,7 @@
 import { registerAt } from "../../../cluster-sim/checkers/honesty.ts";
 import type { RetentionRun } from "../../../nodes/cluster/retention/retention.ts";
 import type { Tunables } from "../../../nodes/node.ts";
+import type { Pusher } from "../../../nodes/registry/manifests/repeated-push.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
@@ -11,6 +12,7 @@ import { parseReference, parseRepositoryName, parseTag } from "../../../shared/o
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { type Content, index } from "../../support/fixtures/oci-fixtures.ts";
 import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { headBeforePush } from "../placement/placing.ts";
 
 const repo = parseRepositoryName("ci/app");
 const actor = "ada";
@@ -42,6 +44,13 @@ export class Repository {
       actor,
     };
     await this.member.run(async ({ pushManifest }) => await pushManifest.run(request, SIGNAL));
+  }
+
+  /** Sends a pusher's HEAD, and the manifest unless that finds it. Returns whether it was sent. */
+  async pushHeadFirst(content: Content, reference: string, pusher: Pusher): Promise<boolean> {
+    const isFound = (await headBeforePush(this.member, `${repo}:${reference}`, pusher)) === content.digest;
+    if (!isFound) await this.push(content, reference);
+    return !isFound;
   }
 
   async remove(reference: string): Promise<void> {

@@ -261,6 +261,7 @@ test("a pull that the gate refuses is not recorded", async () => {
   const calls = other.member.node.peerService(other.member.node.self);
   expect(await other.member.run(async () => await calls.lastPulls(repo, [digest], SIGNAL))).toMatchObject({
     pulledMs: [0],
+    pushedMs: [0],
   });
 });
 
@@ -312,6 +313,7 @@ test("a pull that finds no room in memory makes the records incomplete", async (
 
   expect(await world.run(pulls.lastPulls(repo, [late]))).toMatchObject({
     pulledMs: [0],
+    pushedMs: [0],
     completeSinceMs: ports.clock.wallMs(),
   });
 });

@@ -15,9 +15,9 @@ const ISOLATED_PODMAN =
 
 type Pull = { readonly folder: string; readonly mirrors: string; readonly image: string };
 
-type Podman = (...words: readonly string[]) => Promise<string>;
+type Program = (...words: readonly string[]) => Promise<string>;
 
-export async function podmanIn(folder: string, mirrors = ""): Promise<Podman> {
+export async function podmanIn(folder: string, mirrors = ""): Promise<Program> {
   const file = join(folder, "registries.conf");
   await writeFile(file, mirrors);
   const env = { PATH: process.env["PATH"], HOME: folder, CONTAINERS_REGISTRIES_CONF: file };
@@ -37,10 +37,17 @@ export async function pullWithPodman({ folder, mirrors, image }: Pull): Promise<
 }
 
 export async function pullWithContainerd({ folder, mirrors, image }: Pull): Promise<string> {
-  const [hosts, config, socket] = [join(folder, "hosts"), join(folder, "config.toml"), join(folder, "sock")];
+  const hosts = join(folder, "hosts");
   const registry = join(hosts, image.slice(0, image.indexOf("/")));
   await mkdir(registry, { recursive: true });
   await writeFile(join(registry, "hosts.toml"), mirrors);
+  await using containerd = await startContainerd(folder);
+  await containerd.ctr("images", "pull", "--snapshotter=native", `--hosts-dir=${hosts}`, image);
+  return await containerd.ctr("images", "list");
+}
+
+export async function startContainerd(folder: string): Promise<AsyncDisposable & { readonly ctr: Program }> {
+  const [config, socket] = [join(folder, "config.toml"), join(folder, "sock")];
   await writeFile(
     config,
     'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]\n',
@@ -51,12 +58,11 @@ export async function pullWithContainerd({ folder, mirrors, image }: Pull): Prom
   const exited = once(daemon, "exit");
   const ctr = async (...words: readonly string[]): Promise<string> =>
     (await run("ctr", [`--address=${socket}`, ...words], { env })).stdout;
-  try {
-    await eventually(async () => existsSync(socket));
-    await ctr("images", "pull", "--snapshotter=native", `--hosts-dir=${hosts}`, image);
-    return await ctr("images", "list");
-  } finally {
+  await using running = new AsyncDisposableStack();
+  running.defer(async () => {
     daemon.kill();
     await exited;
-  }
+  });
+  await eventually(async () => existsSync(socket));
+  return Object.assign(running.move(), { ctr });
 }

@@ -36,6 +36,7 @@ export type RequirementName =
   | "strace"
   | "trivy"
   | "cosign"
+  | "crane"
   | "seaweedfs";
 
 type Requirement = {
@@ -113,6 +114,11 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     requiredBy: "REQUIRE_TOOLS",
     remedy: "micromamba install -c conda-forge cosign",
     probe: () => probeProgram("cosign", ["version"], "cosign does not run"),
+  },
+  crane: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "micromamba install -c conda-forge crane",
+    probe: () => probeProgram("crane", ["version"], "crane does not run"),
   },
   seaweedfs: {
     requiredBy: "REQUIRE_TOOLS",

@@ -6,10 +6,12 @@ export interface LastPullsAnswer {
   'pulledMs'?: (number | string | Long)[];
   'completeSinceMs'?: (number | string | Long);
   'wallMs'?: (number | string | Long);
+  'pushedMs'?: (number | string | Long)[];
 }
 
 export interface LastPullsAnswer__Output {
   'pulledMs': (string)[];
   'completeSinceMs': (string);
   'wallMs': (string);
+  'pushedMs': (string)[];
 }

@@ -1,0 +1,109 @@
+/**
+ * Knows whether an image that was pushed earlier, at any node, meets a write concern. What regions have confirmed is
+ * remembered until the image is written again or a member's store is gone. Otherwise they are asked, but only those that
+ * have every blob already, so that the question moves no layer between regions.
+ */
+
+import { LRUCache } from "lru-cache";
+import type { Origin, Region } from "../../../shared/cluster/identity.ts";
+import { isOfCluster } from "../../../shared/cluster/member.ts";
+import { encodeCausalToken, parseCausalToken } from "../../../shared/crdt/causal-token.ts";
+import type { Version } from "../../../shared/crdt/register.ts";
+import type { Dot } from "../../../shared/crdt/version-vector.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import type { HoldRequest } from "../../ports/peers.ts";
+import { askHave } from "../membership/ask-have.ts";
+import type { Membership } from "../membership/membership.ts";
+import { within } from "../runtime/deadline.ts";
+import type { PlacementMap } from "./placement-map.ts";
+import { fillRegion, type RegionFillDeps } from "./region-fill.ts";
+
+const NAMES_MAX = 20_000;
+const CHECK_TIMEOUT_MS = 5_000;
+
+export type MetConcernsDeps = RegionFillDeps & {
+  readonly map: Pick<PlacementMap, "targetsOf">;
+  readonly membership: Pick<Membership, "members" | "onChanged">;
+};
+
+/** `version` is the write of the tag, or without one of the manifest. */
+type Stored = { readonly digest: Digest; readonly version: Version; readonly tag: { readonly tag: Tag } | undefined };
+type Written = Pick<HoldRequest, "repo" | "token"> & { readonly digest: Digest; readonly tags: readonly Tag[] };
+type Confirmed = { readonly digest: Digest; readonly dots: readonly Dot[]; readonly regions: number };
+
+export class MetConcerns {
+  readonly #deps: MetConcernsDeps;
+  readonly #confirmed = new LRUCache<string, Confirmed>({ maxSize: NAMES_MAX, sizeCalculation: () => 1 });
+  #origins: ReadonlySet<Origin>;
+
+  constructor(deps: MetConcernsDeps) {
+    this.#deps = deps;
+    this.#origins = this.#currentOrigins();
+    deps.membership.onChanged(() => {
+      const origins = this.#currentOrigins();
+      if (!this.#origins.isSubsetOf(origins)) this.#confirmed.clear();
+      this.#origins = origins;
+    });
+  }
+
+  /** Notes that so many regions hold the image and the writes of its `token`. */
+  note({ repo, digest, tags, token }: Written, regions: number): void {
+    const dots = token === undefined ? [] : parseCausalToken(token);
+    for (const name of [digest, ...tags]) this.#confirmed.set(`${repo} ${name}`, { digest, dots, regions });
+  }
+
+  isKnown(repo: RepositoryName, { digest, version: { dot }, tag }: Stored, regions: number): boolean {
+    if (regions <= 1) return true;
+    const known = this.#confirmed.get(`${repo} ${tag?.tag ?? digest}`);
+    if (known?.digest !== digest || known.regions < regions) return false;
+    return known.dots.some(({ origin, seq }) => origin === dot.origin && seq >= dot.seq);
+  }
+
+  /** A region that does not answer in time counts as one that lacks the image. */
+  async check(repo: RepositoryName, stored: Stored, regions: number, signal: AbortSignal): Promise<boolean> {
+    if (this.isKnown(repo, stored, regions)) return true;
+    const { images, map, timers } = this.#deps;
+    const { digest, version, tag } = stored;
+    const parts = await Array.fromAsync(images.graphOf(repo).partsOf(digest));
+    if (parts.length === 0 || parts.some(({ state }) => state !== "linked")) return false;
+
+    const blobs = parts.filter(({ kind }) => kind === "blob").map((part) => part.digest);
+    const request = { repo, manifest: digest, token: encodeCausalToken([version.dot]), blobs, isUrgent: true };
+    const tags = tag === undefined ? [] : [tag.tag];
+    const { allowed } = map.targetsOf({ repo, tags, authors: [] });
+    const enough = new AbortController();
+    let held = 0;
+    const ask = async (limit: AbortSignal): Promise<void> => {
+      const confirming = allowed.map(async (region) => {
+        if (!(await this.#hasBlobs(region, blobs, limit))) return;
+        if (await fillRegion(this.#deps, region, request, limit)) held += 1;
+        if (held >= regions) enough.abort();
+      });
+      await Promise.all(confirming);
+    };
+    await within(timers, CHECK_TIMEOUT_MS, ask, AbortSignal.any([signal, enough.signal]));
+    if (held >= regions) this.note({ ...request, digest, tags }, held);
+    return held >= regions;
+  }
+
+  async #hasBlobs(region: Region, digests: readonly Digest[], signal: AbortSignal): Promise<boolean> {
+    const { self, images, directory, timers } = this.#deps;
+    const missing = new Set(digests).difference(region === self.region ? await images.stored(digests) : new Set());
+    const complete = new AbortController();
+    const over = AbortSignal.any([signal, complete.signal]);
+    const peers = directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === region);
+    const asking = peers.map(async ({ link }) => {
+      const { found } = await askHave(timers, link, { digests: [...missing] }, over);
+      for (const { digest } of found) missing.delete(digest);
+      if (missing.size === 0) complete.abort();
+    });
+    await Promise.all(asking);
+    return missing.size === 0;
+  }
+
+  #currentOrigins(): ReadonlySet<Origin> {
+    const members = this.#deps.membership.members().filter(({ status }) => isOfCluster(status));
+    return new Set(members.map(({ origin }) => origin));
+  }
+}

@@ -1,0 +1,54 @@
+/**
+ * Tells whether the HEAD of a manifest is the first step of a push. What clients send, by their sources:
+ *
+ * - containerd, and with it BuildKit, nerdctl and Docker's containerd store: before a push, `Accept` has the one type that
+ *   is being pushed, and a wildcard. The HEAD that resolves a pull lists four types.
+ * - go-containerregistry (crane, ko, kaniko) pulls by GET. Its HEAD before a push is the same request as that of
+ *   `crane digest`, except for the scope of its token.
+ * - oras asks by digest whether a manifest exists, and by any reference to describe one. It always sends a tag.
+ * - Docker's classic store, skopeo and podman send every manifest.
+ *
+ * A token for pushing proves no push by itself: scripts ask for every action and then look up each tag, and our challenges
+ * tell some readers to ask for it, so that they get past a gate.
+ */
+
+import type { Digest } from "../../../shared/oci/digest.ts";
+import {
+  DOCKER_MANIFEST,
+  DOCKER_MANIFEST_LIST,
+  OCI_IMAGE_INDEX,
+  OCI_IMAGE_MANIFEST,
+} from "../../../shared/oci/media-types.ts";
+import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
+import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { Pusher } from "../../registry/manifests/repeated-push.ts";
+import { isInScope } from "../auth/scope.ts";
+import type { Call } from "../request/call.ts";
+import { CHALLENGED_ONCE } from "../request/challenge.ts";
+import { isInspecting } from "./inspecting.ts";
+
+const RESOLVE_ACCEPT = [DOCKER_MANIFEST, DOCKER_MANIFEST_LIST, OCI_IMAGE_MANIFEST, OCI_IMAGE_INDEX, "*/*"].join(", ");
+const PUSH_ACCEPT = /^application\/[^,]+, \*\/\*$/;
+const CONTAINERD_AGENT = /containerd|buildkit|buildx|nerdctl|^docker\//;
+
+type Found = { readonly repo: RepositoryName; readonly reference: Reference; readonly digest: Digest };
+
+/** Returns `undefined` for a client that only reads. */
+export function pusherOf(
+  { headers, caller }: Pick<Call, "headers" | "caller">,
+  { repo, reference, digest }: Found,
+  policy: Pick<PolicyView, "current">,
+): Pusher | undefined {
+  if (headers["meridian-before-push"] === digest) return "possible";
+  const { accept = "", "user-agent": agent = "" } = headers;
+  if (accept === RESOLVE_ACCEPT || isInspecting({ headers })) return undefined;
+  const scopes = caller.login?.scopes;
+  if (scopes !== undefined && !isInScope(scopes, "push", repo)) return undefined;
+
+  if (PUSH_ACCEPT.test(accept)) return CONTAINERD_AGENT.test(agent) ? "certain" : "possible";
+  if (agent.startsWith("oras") && reference.kind === "digest") return "possible";
+  if (CHALLENGED_ONCE.test(agent)) return undefined;
+  if (!agent.includes("go-containerregistry")) return scopes === undefined ? undefined : "possible";
+  return scopes === undefined || securityRulesFor(policy.current(), repo).length > 0 ? "possible" : "certain";
+}

@@ -1,0 +1,96 @@
+/** The write concern, for clients that send no manifest if their HEAD finds it. */
+import { expect, test } from "vitest";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { index } from "../../support/fixtures/oci-fixtures.ts";
+import { BlobCluster, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { blob, headBeforePush, LAZY, push, SETTLE_MS, THREE, tag } from "./placing.ts";
+
+const LAYER = blob("layer", 100_000);
+const IMAGE = manifestOf([LAYER]);
+const DIGEST = digestOf(IMAGE);
+const INDEX = index([{ mediaType: "application/vnd.oci.image.manifest.v1+json", digest: DIGEST, size: IMAGE.length }]);
+const UNMET = "write concern not met";
+
+async function clusterOf(names: readonly string[], onTimeout: "fail" | "degrade" = "fail"): Promise<BlobCluster> {
+  const cluster = await BlobCluster.start(names);
+  await cluster.apply({ replication: [{ ...LAZY, writeConcern: { regions: 2, timeout: "2s", onTimeout } }] });
+  return cluster;
+}
+
+test.for(["certain", "possible"] as const)(
+  "a %s pusher finds neither an image nor its index at any node, also after a restart, until two regions hold it",
+  async (pusher) => {
+    const cluster = await clusterOf(["eu-1", "eu-2", "us-1"]);
+    const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+    const names = ["app:v1", `app:${DIGEST}`, "app:all", `app:${INDEX.digest}`];
+    const answers = async () =>
+      await Array.fromAsync(
+        cluster.members,
+        async (member) => await Array.fromAsync(names, async (name) => await headBeforePush(member, name, pusher)),
+      );
+    // It gets the metadata, and has no room for the layer.
+    us.storageFaults.takenBytes = 2 ** 40 - 1e8;
+    await expect(push(eu, "app:v1", LAYER)).rejects.toThrow(UNMET);
+    await expect(tag(eu, "app:all", INDEX.bytes)).rejects.toThrow(UNMET);
+    const nothing = cluster.members.map(() => names.map(() => undefined));
+
+    expect(await answers()).toEqual(nothing);
+    await eu.stop();
+    await eu.start();
+    await cluster.world.runFor(SETTLE_MS);
+    expect(await answers()).toEqual(nothing);
+
+    us.storageFaults.takenBytes = 0;
+    await cluster.world.runFor(120_000);
+    expect(await answers()).toEqual(cluster.members.map(() => [DIGEST, DIGEST, INDEX.digest, INDEX.digest]));
+  },
+);
+
+test("a new tag of an image that two regions hold is not found until the tag has arrived too", async () => {
+  const cluster = await clusterOf(["eu-1", "us-1"]);
+  const eu = cluster.at("eu-1");
+  await push(eu, "app:v1", LAYER);
+  cluster.isolate(cluster.at("us-1"));
+
+  await expect(tag(eu, "app:v2", IMAGE)).rejects.toThrow(UNMET);
+
+  expect(await headBeforePush(eu, "app:v2", "certain")).toBeUndefined();
+});
+
+test("a node that knows the concern to be met asks nobody, and a node that asks moves no layer", async () => {
+  const cluster = await clusterOf(THREE);
+  await push(cluster.at("eu-1"), "app:v1", LAYER);
+  await cluster.world.runFor(SETTLE_MS);
+  const holders = cluster.holders(LAYER);
+  for (const member of cluster.members.slice(1)) await headBeforePush(member, "app:v1", "certain");
+  for (const member of cluster.members) cluster.isolate(member);
+  const beganMs = cluster.world.nowMs;
+
+  for (const member of cluster.members) expect(await headBeforePush(member, "app:v1", "certain")).toBe(DIGEST);
+  expect(cluster.world.nowMs).toBe(beganMs);
+  expect([holders.length, cluster.holders(LAYER)]).toEqual([2, holders]);
+});
+
+test("what a region has confirmed counts no longer once it is evicted", async () => {
+  const cluster = await clusterOf(["eu-1", "us-1"]);
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  await push(eu, "app:v1", LAYER);
+  await us.crash();
+  await cluster.world.runFor(60_000);
+  expect(await headBeforePush(eu, "app:v1", "certain")).toBe(DIGEST);
+
+  await eu.run(async ({ changeMember }) => await changeMember.run(us.name, "evict", SIGNAL, "admin"));
+
+  expect(await headBeforePush(eu, "app:v1", "certain")).toBeUndefined();
+});
+
+test("under degrade, only a certain pusher is made to push again and hear the warning", async () => {
+  const cluster = await clusterOf(["eu-1", "us-1"], "degrade");
+  const eu = cluster.at("eu-1");
+  cluster.isolate(cluster.at("us-1"));
+
+  expect(await push(eu, "app:v1", LAYER)).toContain(UNMET);
+
+  expect(await headBeforePush(eu, "app:v1", "certain")).toBeUndefined();
+  expect(await headBeforePush(eu, "app:v1", "possible")).toBe(DIGEST);
+});
