@@ -11,6 +11,7 @@ import type { WorkStep } from "./work-plan.ts";
 export const RESTRICTED = parseRepositoryName("restricted/app");
 /** Images from this number on are pushed to the restricted repository only. */
 const RESTRICTED_IMAGES_FROM = 100_000;
+const RETRY_DELAY_MS_MAX = 4_000;
 const OPERATOR_KINDS = ["apply-policy", "push-image", "push-index", "pull"] as const;
 
 export const KEEP_PULLED_MS = 4_000;
@@ -84,6 +85,22 @@ export function planOperators(prng: Prng, { operatorMs, places, safetyMs }: Sett
     });
   }
   return steps;
+}
+
+/** Plans a second run of each push among the operators' `steps`: soon after it, at any node, and by HEAD first. */
+export function planRetries(prng: Prng, steps: readonly WorkStep[], settings: Settings): readonly WorkStep[] {
+  if (settings.pushesHeadFirst !== true) return [];
+  return steps
+    .filter(({ kind }) => kind.startsWith("push-"))
+    .map((step) => ({
+      ...step,
+      client: `retrier ${prng.integer(1, 3)}`,
+      atMs: step.atMs + prng.integer(0, RETRY_DELAY_MS_MAX),
+      node: prng.chance(0.5) ? step.node : prng.pick(settings.places).name,
+      skipsKnown: true,
+    }))
+    .filter(({ atMs }) => atMs < settings.safetyMs)
+    .toSorted((left, right) => left.atMs - right.atMs);
 }
 
 function regionsOf({ places }: Places): readonly string[] {

@@ -31,6 +31,7 @@ export const SCENARIOS = [
   "releases",
   "promotions",
   "policies",
+  "retries",
   "garbage",
   "lifecycle",
   "accounts",
@@ -102,6 +103,8 @@ export type Settings = {
   readonly releaseMs?: number;
   /** Mean time between two requests of the operators, who edit the policy; there is no policy when left out. */
   readonly operatorMs?: number;
+  /** Whether a step with `skipsKnown` asks for each manifest too, and a further client repeats the operators' pushes. */
+  readonly pushesHeadFirst?: boolean;
   /** Time between two builds of `release-plan.ts`; there are none when left out. */
   readonly buildMs?: number;
   /** Makes this a run of `accounts/`, which has these steps in place of faults and work. */
@@ -160,6 +163,7 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   promotions: ["cut", "cut", "slow", "exit", "crash", "restart in cut", "leave", "leave"],
   releases: ["cut", "cut", "slow", "exit", "leave"],
   policies: ["cut", "cut", "slow", "exit", "crash", "stop", "wipe", "ailment", "leave"],
+  retries: ["cut", "cut", "cut", "slow", "exit", "crash", "stop"],
   garbage: ["cut", "cut", "slow", "exit", "crash", "stop", "pause", "clock", "ailment", "late store", "leave"],
   // Collection and policy edits in every run.
   lifecycle: ["restart in cut", "restart in cut", "restart in cut", "cut", "crash", "ailment", "leave"],
@@ -180,6 +184,12 @@ const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
     images: 4,
   },
   policies: { operatorMs: 400, repos: 2, releaseMs: 700 },
+  retries: {
+    places: placesIn(["us-east", "us-west", "eu-west", "us-east", "ap-south"]),
+    operatorMs: 400,
+    clients: 1,
+    pushesHeadFirst: true,
+  },
   lite: { faultEveryMs: 10_000, thinkMs: 600, jitterMs: 2, tailMs: 0, loss: 0, bytesPerSecond: 0 },
   performance: {
     places: placesIn(["us-east", "us-west", "eu-west", "ap-south", "ap-northeast"]),
@@ -211,6 +221,8 @@ const OUTSIDER_SHARE = 0.3;
 const RELEASER_SHARE = 0.4;
 /** Share of the swarm's seeds in which the policy is edited. */
 const OPERATORS_SHARE = 0.3;
+/** Clients push by HEAD first in one of so many of those. */
+const HEAD_FIRST_ONE_IN = 4;
 /** Share of all seeds with an upgraded cluster. Those without a policy keep cold pulls and last copies common. */
 const UPGRADED_SHARE = 0.5;
 
@@ -319,8 +331,12 @@ function drawBuilds(prng: Prng, safetyMs: number): Partial<Settings> {
   };
 }
 
-function drawOperators(prng: Prng): Pick<Settings, "operatorMs"> {
-  return prng.chance(OPERATORS_SHARE) ? { operatorMs: prng.pick([300, 1_000]) } : {};
+function drawOperators(prng: Prng): Pick<Settings, "operatorMs" | "pushesHeadFirst"> {
+  if (!prng.chance(OPERATORS_SHARE)) return {};
+  return {
+    operatorMs: prng.pick([300, 1_000]),
+    pushesHeadFirst: prng.branch("head first").integer(0, HEAD_FIRST_ONE_IN - 1) === 1,
+  };
 }
 
 function drawReleaser(prng: Prng): Pick<Settings, "releaseMs"> {

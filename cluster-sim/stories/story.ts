@@ -10,7 +10,7 @@
 
 import { type Fault, planFaults } from "../faults/faults.ts";
 import { planAccounts } from "../model/account-plan.ts";
-import { planOperators } from "../model/policies.ts";
+import { planOperators, planRetries } from "../model/policies.ts";
 import { planBuilds } from "../model/release-plan.ts";
 import { drawSettings, type Scenario, type Settings } from "../model/settings.ts";
 import { planWork, type WorkStep } from "../model/work-plan.ts";
@@ -36,13 +36,15 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
     return { seed, settings: planAccounts(prng.branch("accounts"), settings), faults: [], work: [] };
   }
   const faults = planFaults(prng.branch("faults"), settings);
+  const operators = planOperators(prng.branch("operators"), settings);
   return {
     seed,
     settings,
     faults,
     work: [
       ...planWork((name) => prng.branch(name), settings),
-      ...planOperators(prng.branch("operators"), settings),
+      ...operators,
+      ...planRetries(prng.branch("retries"), operators, settings),
       ...planBuilds(prng.branch("builds"), settings),
     ],
   };

@@ -314,10 +314,12 @@ export class Workload {
     { client, host, repo }: Target,
     bytes: Uint8Array,
     tag: Tag | undefined,
-    { node, signal }: Request,
+    { node, skipsKnown, signal }: Request,
   ): Promise<CausalToken | undefined> {
     const digest = digestOf(bytes);
     const reference = tag === undefined ? ({ kind: "digest", digest } as const) : ({ kind: "tag", tag } as const);
+    const isAsking = skipsKnown && this.#deps.settings.pushesHeadFirst === true;
+    if (isAsking && (await this.#deps.policyRules.isPushed(host, node, { repo, reference, digest }, signal))) return;
     const request = { repo, reference, tags: [], contentType: undefined, bytes, precondition: NO_CONDITION };
     const before = tag === undefined ? [] : this.#deps.sessions.before(host.name, { kind: "tag", repo, tag });
     // The two halves of a push, because the checkers must hear of the write even if its write concern fails.

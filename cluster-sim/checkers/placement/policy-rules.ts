@@ -1,9 +1,9 @@
 /** Checks `never` and write concern while faults happen, on the repository whose rule no edit changes. */
 import type { Node } from "../../../nodes/node.ts";
-import { winnerOf } from "../../../shared/crdt/register.ts";
+import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
 import { DEFAULT_POLICY, mergeConflicting, type Policy, parsePolicy } from "../../../shared/policy/policy.ts";
 import { POLICY_NAME } from "../../../shared/policy/stored-policy.ts";
@@ -22,6 +22,7 @@ export type PolicyRulesDeps = {
 };
 
 type Push = Parameters<Node["operations"]["placement"]["awaitWriteConcern"]>[0];
+type Head = { readonly repo: RepositoryName; readonly reference: Reference; readonly digest: Digest };
 
 export class PolicyRules {
   readonly #deps: PolicyRulesDeps;
@@ -84,25 +85,47 @@ export class PolicyRules {
 
   /** Waits as `PushManifest` does after its commit. An answer without a warning must be backed by the disks. */
   async awaitWriteConcern(host: NodeHost, node: Node, push: Push, signal: AbortSignal): Promise<void> {
-    const { story, hosts, oracle, findings } = this.#deps;
     const isBound = push.repo === RESTRICTED && this.#hasPolicy(node);
     const warning = await node.operations.placement.awaitWriteConcern(push, signal).catch((cause: unknown) => {
       if (cause instanceof RegistryError && cause.message.startsWith("write concern not met")) return cause.message;
       throw cause;
     });
     host.expectAlive(node);
-    const { concern } = restrictionsOf(story.settings);
-    if (!isBound || warning !== undefined || concern === 1 || this.#mayLose) return;
+    if (!isBound || warning !== undefined) return;
+    const links = this.#deps.oracle.writesTo({ kind: "manifest", repo: push.repo, digest: push.digest });
+    this.#expectConcernMet(host, push.digest, links);
+  }
 
-    const links = oracle.writesTo({ kind: "manifest", repo: push.repo, digest: push.digest });
-    const blobs = manifestsIn(imageWith(push.digest)).flatMap((image) => image.blobs.map((bytes) => digestOf(bytes)));
-    const hasManifest = (one: NodeHost): boolean => links.some(({ version }) => one.holds(version.dot));
+  /** Sends the HEAD with which containerd begins a push. A yes ends that push, so it must be backed by the disks too. */
+  async isPushed(host: NodeHost, node: Node, { repo, reference, digest }: Head, signal: AbortSignal): Promise<boolean> {
+    const { pullManifest, repeatedPush } = node.operations;
+    try {
+      const found = await pullManifest.head(repo, reference);
+      const isBound = repo === RESTRICTED && this.#hasPolicy(node);
+      if (!repeatedPush.runCached(repo, found, "certain")) await repeatedPush.run(repo, found, "certain", signal);
+      host.expectAlive(node);
+      if (isBound && found.digest === digest) this.#expectConcernMet(host, digest, [found]);
+      return found.digest === digest;
+    } catch (cause) {
+      if (cause instanceof RegistryError && cause.code === "MANIFEST_UNKNOWN") return false;
+      throw cause;
+    }
+  }
+
+  /** A region counts if it has every blob, and one of the `writes`. */
+  #expectConcernMet(host: NodeHost, digest: Digest, writes: readonly { readonly version: Version }[]): void {
+    const { story, hosts, findings } = this.#deps;
+    const { concern } = restrictionsOf(story.settings);
+    if (concern === 1 || this.#mayLose) return;
+
+    const blobs = manifestsIn(imageWith(digest)).flatMap((image) => image.blobs.map((bytes) => digestOf(bytes)));
+    const hasManifest = (one: NodeHost): boolean => writes.some(({ version }) => one.holds(version.dot));
     const regions = [...Map.groupBy(hosts, ({ region }) => region).values()].filter(
       (here) =>
         here.some(({ isGone }) => isGone) ||
         (here.some(hasManifest) && blobs.every((blob) => here.some((one) => one.holdsBlob(blob)))),
     );
-    const what = (): string => `${host.name} has acknowledged ${push.digest}, which ${regions.length} regions hold`;
+    const what = (): string => `${host.name} has acknowledged ${digest}, which ${regions.length} regions hold`;
     findings.expect(regions.length >= concern, "write concern is met", what);
   }
 

@@ -37,6 +37,14 @@ export const PLACEMENT_BUGS = [
     scenario: "policies",
   },
   {
+    name: "let a HEAD end a push whose write concern is unmet",
+    breaks: "write concern is met",
+    file: `${PLACEMENT}/met-concerns.ts`,
+    correct: "if (regions <= 1) return true;",
+    wrong: "return true;",
+    scenario: "retries",
+  },
+  {
     name: "accept pushes in a region that is never",
     breaks: "never is obeyed",
     file: "nodes/cluster/transfer/residency.ts",
