@@ -8,7 +8,10 @@ export function lastPullJson({ pulledMs }: LastPulls, { tag, digest }: TaggedDig
   return atMs === 0 ? {} : { lastPulled: new Date(atMs).toISOString() };
 }
 
-export function pullCoverageJson({ completeSinceMs, unanswered }: Omit<LastPulls, "pulledMs">): PullCoverageJson {
+export function pullCoverageJson({
+  completeSinceMs,
+  unanswered,
+}: Omit<LastPulls, "pulledMs" | "pushedMs">): PullCoverageJson {
   return {
     ...(completeSinceMs === 0 ? {} : { pullsCompleteSince: new Date(completeSinceMs).toISOString() }),
     ...(unanswered.length === 0 ? {} : { pullsMissingFrom: [...unanswered] }),

@@ -24,7 +24,8 @@ async function race(
   await cluster.world.runFor(300);
 
   const runs = Promise.all(all.map(async ({ member }) => await member.node.operations.retention.run(SIGNAL)));
-  await cluster.world.runFor(100 + below(400));
+  // The tag goes after 500 ms, and each level below it 300 ms later.
+  await cluster.world.runFor(400 + below(1_000));
   const client = all[below(all.length)] ?? owner;
   const heal = below(5) === 0 ? cluster.isolate(client.member) : undefined;
   const isSigned = await client.has(root);

@@ -130,9 +130,9 @@ test("a push that retention has not seen wins against its later delete, and is n
   await other.push(a, "latest");
   await cluster.world.runFor(6_000);
 
-  // The second barrier is answered after 150 ms, and the delete is made after 200.
+  // The last question to the members is answered after 450 ms, and the delete is made after 500.
   const run = owner.member.node.operations.retention.run(SIGNAL);
-  await cluster.world.runFor(175);
+  await cluster.world.runFor(475);
   await other.push(b, "latest");
 
   expect(await cluster.world.run(run)).toEqual({ tags: 1, manifests: 0 });
