@@ -15,7 +15,7 @@ export class SimClock implements Clock {
   #driftsSinceMs = 0;
   #strobe: Strobe | undefined;
   #latestMs = 0;
-  #skippedMs = 0;
+  #elapsedMs = 0;
   /** How far the wall clock was ahead each time before it was set or changed its pace. */
   readonly formerAheadMs = new Set<number>();
 
@@ -35,7 +35,7 @@ export class SimClock implements Clock {
     return this.#latestMs;
   }
 
-  readonly monotonicMs = (): number => this.#world.nowMs + this.#skippedMs;
+  readonly monotonicMs = (): number => this.#world.nowMs + this.#elapsedMs;
 
   /** How far the wall clock is ahead; negative when it is behind. */
   aheadMs(): number {
@@ -65,9 +65,9 @@ export class SimClock implements Clock {
   }
 
   /** Lets `forMs` pass on both clocks at no cost, as if the node had run and done nothing. No timer fires. */
-  skip(forMs: number): void {
+  elapse(forMs: number): void {
     this.shift(forMs);
-    this.#skippedMs += forMs;
+    this.#elapsedMs += forMs;
   }
 }
 

@@ -37,8 +37,8 @@ async function start(names: readonly string[]) {
   const { world, members } = cluster;
   const member = cluster.at("eu-1");
   const eu = new Repository(member);
-  const skip = (forMs: number): void => {
-    for (const { clock } of members) clock.skip(forMs);
+  const elapse = (forMs: number): void => {
+    for (const { clock } of members) clock.elapse(forMs);
   };
   const shift = (byMs: number): void => {
     for (const { clock } of members) clock.shift(byMs);
@@ -49,7 +49,7 @@ async function start(names: readonly string[]) {
     for (const one of members) await one.start();
     await world.runFor(12_000);
   };
-  skip(YEAR_MS);
+  elapse(YEAR_MS);
   await restart();
 
   await cluster.apply({ retention: RETENTION, upstreams: [{ ...HUB, unusedFor: "5d" }] });
@@ -98,7 +98,7 @@ async function start(names: readonly string[]) {
     return Object.entries(found).flatMap(([name, isThere]) => (isThere ? name : []));
   };
   expect(await left()).toEqual(EVERYTHING);
-  return { cluster, member, eu, skip, shift, restart, left };
+  return { cluster, member, eu, elapse, shift, restart, left };
 }
 
 async function logIn(member: Member) {
@@ -129,7 +129,7 @@ test.for([
   { names: TWO, when: "while it runs" },
   { names: TWO, when: "while it is off" },
 ])("a clock that jumps a year ahead $when deletes nothing, and once corrected, ages go on ($names)", async (how) => {
-  const { cluster, member, eu, skip, shift, restart, left } = await start(how.names);
+  const { cluster, member, eu, elapse, shift, restart, left } = await start(how.names);
 
   if (how.when === "after a crash") {
     await member.crash();
@@ -141,7 +141,7 @@ test.for([
   expect(await left()).toEqual(EVERYTHING);
 
   // A further restart must not settle the jump. Histories and the audit log are passed over eight times per age.
-  skip(0.7 * DAY_MS);
+  elapse(0.7 * DAY_MS);
   await restart();
   expect(await left()).toEqual(EVERYTHING.filter((name) => name !== "garbage"));
   const plan = await member.run(
@@ -152,20 +152,20 @@ test.for([
   shift(-YEAR_MS);
   await releaseHeldBack(cluster);
   expect(await left()).toEqual(EVERYTHING.filter((name) => name !== "garbage"));
-  skip(4 * DAY_MS);
+  elapse(4 * DAY_MS);
   await restart();
   expect(await eu.tags()).toEqual(["for", "pulled", "restored", "stays"]);
-  skip(2.5 * DAY_MS);
+  elapse(2.5 * DAY_MS);
   await restart();
   expect(await left()).toEqual([]);
 });
 
 test.for([[LONE], [TWO]])("after a week switched off, all that is due goes within a day (%s)", async ([names = []]) => {
-  const { skip, shift, restart, left } = await start(names);
+  const { elapse, shift, restart, left } = await start(names);
 
   await restart(() => shift(WEEK_MS));
   expect(await left()).toEqual(EVERYTHING);
-  skip(DAY_MS);
+  elapse(DAY_MS);
   await restart();
 
   expect(await left()).toEqual([]);
@@ -186,7 +186,7 @@ test("a jump during the upgrade from a release that noted none deletes nothing",
 });
 
 test("a crash while the clock is a year ahead pauses keepPulledFor for one period, not for a year", async () => {
-  const { cluster, member, skip, shift, restart, left } = await start(LONE);
+  const { cluster, member, elapse, shift, restart, left } = await start(LONE);
   await member.crash();
   shift(YEAR_MS);
   await member.start();
@@ -194,35 +194,35 @@ test("a crash while the clock is a year ahead pauses keepPulledFor for one perio
 
   shift(-YEAR_MS);
   expect(await left()).toContain("keepPulledFor");
-  skip(5 * DAY_MS);
+  elapse(5 * DAY_MS);
   await restart();
 
   expect(await left()).not.toContain("keepPulledFor");
 });
 
 test("background retention comes back by itself when the clock is believed", async () => {
-  const { cluster, eu, skip, shift, restart } = await start(LONE);
+  const { cluster, eu, elapse, shift, restart } = await start(LONE);
   await restart(() => shift(WEEK_MS));
-  skip(DAY_MS - HOUR_MS);
+  elapse(DAY_MS - HOUR_MS);
   await cluster.world.runFor(35_000);
   expect(await eu.tags()).toContain("for");
 
-  skip(HOUR_MS);
+  elapse(HOUR_MS);
   await cluster.world.runFor(35_000);
 
   expect(await eu.tags()).toEqual(["stays"]);
 });
 
 test.for(TWO)("a pull at %s while its clock was a year behind keeps the image after the correction", async (name) => {
-  const { cluster, skip, restart, left } = await start(TWO);
+  const { cluster, elapse, restart, left } = await start(TWO);
   const behind = cluster.at(name);
-  skip(4 * DAY_MS);
+  elapse(4 * DAY_MS);
   await restart();
 
   behind.clock.shift(-YEAR_MS);
   await new Repository(behind).resolve("pulled");
   behind.clock.shift(YEAR_MS);
-  skip(2 * DAY_MS);
+  elapse(2 * DAY_MS);
   await restart();
 
   expect(await left()).toContain("keepPulledFor");
@@ -241,7 +241,7 @@ test("a node that joins a cluster whose clocks have jumped deletes nothing by ag
   await cluster.world.runFor(15_000);
 
   expect(await new Repository(fresh).runRetention()).toEqual({ tags: 0, manifests: 0 });
-  for (const { clock } of [fresh, kept.member]) clock.skip(DAY_MS);
+  for (const { clock } of [fresh, kept.member]) clock.elapse(DAY_MS);
   await cluster.world.runFor(15_000);
   await new Repository(fresh).runRetention();
   expect(await new Repository(fresh).tags()).toEqual([]);

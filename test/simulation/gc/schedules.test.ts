@@ -80,7 +80,7 @@ test.for([{ keepFor: "1h" }, { keepLast: 0, keepPulledFor: "1h" }, { keepLast: 0
     await cluster.world.runFor(2 * PASS_MS);
     expect(await repository.has(a)).toBe(true);
 
-    member.clock.skip(HOUR_MS);
+    member.clock.elapse(HOUR_MS);
     await restart(member);
     await cluster.world.runFor(2 * PASS_MS);
 

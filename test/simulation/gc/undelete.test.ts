@@ -250,7 +250,7 @@ test("retention leaves a restored image for a week, and never takes a newer one 
   await retain();
   expect([await eu.tags(), await eu.has(untagged)]).toEqual([[signatureTag(app), "v1", "v2"], true]);
 
-  for (const { member } of [eu, us]) member.clock.skip(7 * 86_400_000);
+  for (const { member } of [eu, us]) member.clock.elapse(7 * 86_400_000);
   await pass(20_000);
   await retain();
   expect([await eu.tags(), await eu.has(untagged)]).toEqual([["v2"], false]);
