@@ -60,6 +60,8 @@ export class PullRecorder {
       retryMs: () => FLUSH_DELAY_MS,
       backlog: () => this.#pending.size,
       close: async () => await this.#close(),
+      // Without a checkpoint, a port that was taken would look like a crash.
+      closesUnstarted: true,
     });
   }
 

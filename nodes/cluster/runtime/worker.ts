@@ -31,6 +31,8 @@ export type Worker = {
   readonly retryMs?: () => number;
   /** Runs at a stop, when the last step of every worker has ended. */
   readonly close?: () => Promise<void>;
+  /** Whether `close` is also called when the start of the node has failed. */
+  readonly closesUnstarted?: boolean;
 };
 
 type PeriodicWorker = Omit<Worker, "work" | "waitForWork"> & {
@@ -106,11 +108,14 @@ export class Workers {
 
   /** Closes the workers in the reverse order of `add`, so each may still use those that it was built on. */
   async stop(): Promise<void> {
+    const wasStopped = this.signal.aborted;
     this.#stopping.abort(new Error("the node is shutting down"));
     await this.#tasks.ended();
-    if (!this.#isStarted) return;
+    if (wasStopped) return;
+    const isStarted = this.#isStarted;
     this.#isStarted = false;
     for (const entry of this.#entries.toReversed()) {
+      if (!isStarted && entry.worker.closesUnstarted !== true) continue;
       await entry.worker.close?.().catch((cause: unknown) => this.#recordFailure(entry, cause));
     }
   }

@@ -196,6 +196,19 @@ test.each<[string, (regions: Regions, third: Member) => Promise<void>]>([
   expect(await completeSince()).toEqual(before);
 });
 
+test("a start that fails before it serves loses no record", async () => {
+  const { cluster, owner, other } = await startWithPull("1h");
+  await other.member.stop();
+  await other.member.open();
+  await other.member.stop();
+  await other.member.start();
+  await cluster.world.runFor(10_000);
+
+  await owner.runRetention();
+
+  expect(await owner.tags()).toEqual(["used"]);
+});
+
 test("a node that loses its disk is noticed, however often it starts before the others are back", async () => {
   const { cluster, owner, other, all } = await startWithPull("1h");
   for (const { member } of all) await member.stop();

@@ -127,6 +127,13 @@ export class Member {
   }
 
   async start(settings = this.#settings): Promise<void> {
+    await this.open(settings);
+    this.#cluster.network.listen(this.node.self, this.node.peerService);
+    this.node.start();
+  }
+
+  /** Goes as far as a start that then cannot open its ports. */
+  async open(settings = this.#settings): Promise<void> {
     const { world, network, members, upstreams } = this.#cluster;
     const { name, region, clock, disk, telemetry } = this;
     const { kv } = this.rowsRead;
@@ -150,8 +157,6 @@ export class Member {
         { blobInlineBytesMax: 0, ...settings.tunables },
       ),
     );
-    network.listen(this.#node.self, this.#node.peerService);
-    this.#node.start();
   }
 
   async stop(): Promise<void> {
