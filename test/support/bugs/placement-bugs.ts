@@ -42,6 +42,7 @@ export const PLACEMENT_BUGS = [
     file: `${PLACEMENT}/met-concerns.ts`,
     correct: "if (regions <= 1) return true;",
     wrong: "return true;",
+    seed: 4,
     scenario: "retries",
   },
   {
