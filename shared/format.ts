@@ -62,7 +62,7 @@ export function formatAge(ageMs: number): string {
 
 /** `1 tag`, `12,000 tags` */
 export function counted(count: number, noun: string): string {
-  return `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
+  return `${count.toLocaleString("en")} ${count === 1 ? noun : `${noun.replace(/(?<=[^aeiou])y$/, "ie")}s`}`;
 }
 
 /** Characters by which text from elsewhere could move the cursor or hide other text. */

@@ -50,9 +50,8 @@ export function policyOf(number: number, settings: Places): PolicyDocument {
   };
 }
 
-/** `remaining` are the regions that have not left: a policy may name no other. */
-export function policyOfBuilds(number: number, settings: Places, remaining: readonly string[]): PolicyDocument {
-  const barred = remaining.find((region) => region === restrictionsOf(settings).barred);
+export function policyOfBuilds(number: number, settings: Places): PolicyDocument {
+  const { barred } = restrictionsOf(settings);
   const concern = number === LAST_POLICY ? 1 : 2;
   const match = RESTRICTED;
   const regions = {

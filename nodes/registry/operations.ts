@@ -8,6 +8,7 @@ import type { Copies } from "../cluster/census/copies.ts";
 import type { Events } from "../cluster/events/events.ts";
 import type { Collector } from "../cluster/gc/collector.ts";
 import type { ScrubBlobs } from "../cluster/health/scrub-blobs.ts";
+import type { StartCatchUp } from "../cluster/health/start-catch-up.ts";
 import type { Departures } from "../cluster/leaving/departures.ts";
 import type { PushesUnderWay } from "../cluster/leaving/pushes-under-way.ts";
 import type { Drain } from "../cluster/membership/drain.ts";
@@ -83,6 +84,7 @@ import { PolicyAlerts } from "./policy/policy-alerts.ts";
 import { PolicyHistory } from "./policy/policy-history.ts";
 import type { PushedImages } from "./policy/pushed-images.ts";
 import type { Quotas } from "./policy/quotas.ts";
+import { RuleCoverage } from "./policy/rule-coverage.ts";
 import type { SignatureGuard } from "./policy/signature-guard.ts";
 import { REFUSE_DELETE } from "./refuse-delete.ts";
 import { PullGate } from "./security/gate/pull-gate.ts";
@@ -172,6 +174,7 @@ export type Operations = {
   readonly copies: Copies;
 
   readonly applyPolicy: ApplyPolicy;
+  readonly ruleCoverage: RuleCoverage;
   readonly retention: Pick<Retention, "run" | "plan">;
   readonly quotas: Pick<Quotas, "usage">;
   readonly policyAlerts: PolicyAlerts;
@@ -209,6 +212,7 @@ export type OperationsDeps = {
   readonly verifyState: VerifyState;
   readonly membership: Membership;
   readonly drain: Drain;
+  readonly startCatchUp: StartCatchUp;
   readonly placement: Placement;
   readonly copies: Copies;
   readonly config: Pick<NodeConfig, "webhooks">;
@@ -238,7 +242,8 @@ export function createOperations(deps: OperationsDeps): Operations {
     expectPushable(deps.policy.current(), repo);
     residency.expectAllowed(repo);
   };
-  const uploads = allowedUploads(pushes.track(deps.uploads), { expectAllowed: expectUploadable }, deps.quotas);
+  const names = { expectAllowed: expectUploadable, awaitPolicy: async () => await deps.startCatchUp.awaitPolicy() };
+  const uploads = allowedUploads(pushes.track(deps.uploads), names, deps.quotas);
   const { reader } = metadata;
   const self: NodeIdentity = metadata.self;
   const rows = metadata.rowSource();
@@ -316,6 +321,7 @@ function policyOperations(deps: OperationsDeps) {
     policyAlerts: new PolicyAlerts(deps),
     policyHistory: new PolicyHistory({ reader: metadata.reader }),
     applyPolicy: new ApplyPolicy(deps),
+    ruleCoverage: new RuleCoverage(deps),
   };
 }
 

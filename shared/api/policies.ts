@@ -21,7 +21,10 @@ export const PolicyStateSchema = Type.Object({
   revision: Type.String({ description: "Opaque; for `ifRevision`." }),
   current: Type.Optional(PolicyVersionSchema),
   conflicts: Type.Array(PolicyVersionSchema, { description: "Concurrent edits that lost. Their `never` still holds." }),
-  regions: Type.Array(Type.String(), { description: "The regions that a policy may name." }),
+  regions: Type.Array(Type.String(), { description: "The regions that have members." }),
+  formerRegions: Type.Optional(
+    Type.Array(Type.String(), { description: "Those that had some. A policy may name them." }),
+  ),
 });
 export type PolicyStateJson = Static<typeof PolicyStateSchema>;
 
@@ -44,10 +47,28 @@ const WARNING = Type.Object({ section: Type.String(), message: Type.String() });
 export type PolicyWarningJson = Static<typeof WARNING>;
 const WARNINGS = Type.Optional(Type.Array(WARNING, { description: "Rules that will not do what they say." }));
 
+const RULE = Type.Object({
+  number: count("Position in its section, from 1."),
+  match: Type.String(),
+  tags: Type.Optional(Type.String()),
+});
+export type RuleJson = Static<typeof RULE>;
+
+const RULE_COVERAGE = Type.Object({
+  section: Type.String(),
+  rule: RULE,
+  repositories: count("Those in which it applies today. With `tags`, those that have a tag to which it does."),
+  tags: Type.Optional(count("For a rule with `tags`, the tags to which it applies.")),
+  partial: Type.Optional(Type.Boolean({ description: "Present if not all tags were read, which only a plan does." })),
+});
+export type RuleCoverageJson = Static<typeof RULE_COVERAGE>;
+const COVERAGE = Type.Optional(Type.Array(RULE_COVERAGE, { description: "For each rule with a `match`." }));
+
 export const PolicyAppliedSchema = Type.Object({
   version: count("The version now in force."),
   changed: Type.Boolean({ description: "False when this text was in force already." }),
   pending: Type.Array(Type.String(), { description: "Members that have not confirmed it yet." }),
+  coverage: COVERAGE,
   removedProtections: REMOVED_PROTECTIONS,
   warnings: WARNINGS,
 });
@@ -55,13 +76,6 @@ export type PolicyAppliedJson = Static<typeof PolicyAppliedSchema>;
 
 /** Without `text`, a request is about the policy in force. */
 export const PolicyDraftSchema = Type.Object({ text: Type.Optional(TEXT) }, CLOSED);
-
-const RULE = Type.Object({
-  number: count("Position in its section, from 1."),
-  match: Type.String(),
-  tags: Type.Optional(Type.String()),
-});
-export type RuleJson = Static<typeof RULE>;
 
 const BY_UPSTREAM = Type.Optional(
   Type.String({ description: "The prefix, if `rule` is an upstream with `unusedFor`." }),
@@ -164,6 +178,7 @@ export const PolicyPlanSchema = Type.Object({
   quotas: Type.Array(QUOTA_USAGE),
   security: Type.Optional(GATE_PLAN),
   upstreams: Type.Optional(Type.Array(UpstreamSchema)),
+  coverage: COVERAGE,
   removedProtections: REMOVED_PROTECTIONS,
   warnings: WARNINGS,
 });

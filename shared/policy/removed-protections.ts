@@ -8,6 +8,7 @@ import { SEVERITIES } from "../api/scans.ts";
 import { formatDuration, formatSize } from "../format.ts";
 import { covers, mayOverlap } from "../glob/compare.ts";
 import type { Policy } from "./policy.ts";
+import { namedRegions } from "./region-checks.ts";
 import { formatRule, type Rule, ruleJson } from "./rule.ts";
 import type { BandwidthRule } from "./sections/bandwidth.ts";
 import type { QuotaRule } from "./sections/quotas.ts";
@@ -28,8 +29,10 @@ export function removedProtections(before: Policy, after: Policy, regions: reado
   const barring = ({ neverRules }: Policy, region: string): readonly Rule[] =>
     neverRules.filter((rule) => modeInRule(rule, region) === "never");
   const compare = boundedComparison();
+  const named = new Set([...regions, ...namedRegions(before), ...namedRegions(after)]);
+  named.delete(OTHER_REGIONS);
   const removed = [
-    ...[...regions, OTHER_REGIONS].flatMap((region) =>
+    ...[...named, OTHER_REGIONS].flatMap((region) =>
       compare("replication", barring(before, region), barring(after, region), (_, next) => [
         next === undefined && `its layers may go to ${region === OTHER_REGIONS ? "regions that join later" : region}`,
       ]),

@@ -4,6 +4,8 @@ import type { Glob } from "../glob/glob.ts";
 import { compileGlob } from "../glob/glob.ts";
 import type { RepositoryName, Tag } from "../oci/reference.ts";
 
+export const IMAGE_SECTIONS = ["replication", "immutable", "retention", "quotas", "security"] as const;
+
 export type Rule = {
   /** Position in its section, from 1. */
   readonly number: number;

@@ -7,7 +7,7 @@ import { covers, mayOverlap } from "../glob/compare.ts";
 import { compileGlob, type Glob } from "../glob/glob.ts";
 import { expand } from "../glob/syntax.ts";
 import type { Policy } from "./policy.ts";
-import { formatRule, parseRule, type Rule, ruleJson } from "./rule.ts";
+import { formatRule, IMAGE_SECTIONS, parseRule, type Rule, ruleJson } from "./rule.ts";
 import { type BandwidthRule, minutesOf } from "./sections/bandwidth.ts";
 import { OTHER_REGIONS } from "./sections/replication.ts";
 
@@ -19,7 +19,7 @@ const NAMED_MAX = 5;
 
 export function shadowedRules({ document, bandwidth }: Policy): PolicyWarningJson[] {
   const warnings = shadowedLinks(bandwidth);
-  for (const section of ["replication", "immutable", "retention", "quotas", "security"] as const) {
+  for (const section of IMAGE_SECTIONS) {
     const earlier = new EarlierRules();
     for (const [index, written] of (document[section] ?? []).entries()) {
       const rule = parseRule(written, index);

@@ -206,6 +206,16 @@ describe("the console", needs("chromium"), () => {
     expect(jsonOf(await us.api("GET", "policies"))).toMatchObject({ current: { text: EAGER, actor: "admin" } });
   });
 
+  test("shows what each rule of a draft covers, and warns of a protection that covers nothing", async () => {
+    await page.getByLabel("Policy as YAML").fill('immutable: [{ match: "taem/**" }, { match: team/app }]');
+    await button("Plan").click();
+
+    await sees('immutable rule 1 (taem/**) covers no repository; did you mean "team/**"?');
+    await sees("immutable rule 2 (team/app) covers 1 repository");
+    await expectAccessible();
+    await button("Discard").click();
+  });
+
   test("goes back to an earlier policy", async () => {
     await eu.api("PUT", "policies", { text: "replication: []\n" });
     await page.reload();

@@ -45,9 +45,7 @@ export class PolicyRules {
 
   async apply(node: Node, number: number): Promise<void> {
     const { settings } = this.#deps.story;
-    const remaining = this.#deps.hosts.flatMap(({ isGone, region }) => (isGone ? [] : region));
-    const document =
-      settings.buildMs === undefined ? policyOf(number, settings) : policyOfBuilds(number, settings, remaining);
+    const document = settings.buildMs === undefined ? policyOf(number, settings) : policyOfBuilds(number, settings);
     const actor = `editor-${number}`;
     this.#policies.set(actor, parsePolicy(document));
     await node.operations.applyPolicy.run({ text: JSON.stringify(document), actor });

@@ -9,6 +9,8 @@
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PeerLink } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -24,6 +26,10 @@ import type { HealthCheck } from "./health-checks.ts";
 
 const POLL_MS = 250;
 const MEMBERS_WAIT_MS = 5_000;
+/** How long after its start a new node expects a first answer. */
+const FIRST_ANSWER_MS = 2_000;
+const POLICY_WAIT_MS = 5_000;
+const POLICY_POLL_MS = 50;
 
 type StartCatchUpDeps = Pick<Ports, "clock" | "timers"> & {
   readonly config: Pick<NodeConfig, "join" | "forceSolo">;
@@ -35,12 +41,14 @@ type StartCatchUpDeps = Pick<Ports, "clock" | "timers"> & {
 
 export class StartCatchUp {
   readonly #deps: StartCatchUpDeps;
+  readonly #startedMs: number;
   #first: FirstCatchUp | undefined;
   #endMs: number | undefined;
   #isDone: boolean;
 
   private constructor(deps: StartCatchUpDeps, isFirst: boolean) {
     this.#deps = deps;
+    this.#startedMs = deps.clock.monotonicMs();
     if (isFirst) {
       this.#first = new FirstCatchUp(deps, {
         phaseOf: ({ isCatchingUp }) => (isCatchingUp ? "pending" : "ready"),
@@ -69,6 +77,27 @@ export class StartCatchUp {
   /** Whether this data directory has yet to catch up for the first time. */
   get isFirst(): boolean {
     return this.#first !== undefined;
+  }
+
+  /**
+   * Resolves when a new node has caught up, because the policy may bar a repository from its region, and the first version
+   * to arrive may be an old one. A node that reaches nobody cannot find out, and goes on as one side of a cut does.
+   * @throws {RegistryError} `UNAVAILABLE` when that takes too long.
+   */
+  async awaitPolicy(): Promise<void> {
+    const { clock, timers, workers } = this.#deps;
+    const askedMs = clock.monotonicMs();
+    while (this.#first !== undefined) {
+      const nowMs = clock.monotonicMs();
+      if (nowMs - this.#startedMs >= FIRST_ANSWER_MS && !this.#first.hasSource()) return;
+      if (nowMs - askedMs >= POLICY_WAIT_MS || workers.signal.aborted) {
+        throw new RegistryError("UNAVAILABLE", undefined, {
+          message: "this node is new, and has yet to learn the cluster's policy",
+          retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
+        });
+      }
+      await pause(timers, POLICY_POLL_MS, workers.signal);
+    }
   }
 
   check(): HealthCheck {

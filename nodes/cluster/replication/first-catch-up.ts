@@ -43,6 +43,14 @@ export class FirstCatchUp {
     return peers.filter((peer) => !isReachable(peer)).map(({ address }) => address);
   }
 
+  /** Whether a peer answers that has caught up itself, or has yet to say. */
+  hasSource(): boolean {
+    return this.#peers().some((peer) => {
+      const report = this.#targets.get(peer.address);
+      return isReachable(peer) && (report === undefined || this.#subject.phaseOf(report) === "ready");
+    });
+  }
+
   /** Forgets what the peers of another trust domain held. */
   reset(): void {
     this.#targets.clear();

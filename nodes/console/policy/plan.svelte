@@ -2,13 +2,23 @@
   import type { Snippet } from "svelte";
   import type { PolicyPlanJson } from "../../../shared/api/policies.ts";
   import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
-  import { describeClockJump, describeTakenTags } from "../../../shared/policy/plan-text.ts";
+  import { describeClockJump, describeCoverage, describeTakenTags } from "../../../shared/policy/plan-text.ts";
   import Card from "../ui/card.svelte";
   import { shorten } from "../ui/format.ts";
   import GatePlan from "./gate-plan.svelte";
 
+  const OPEN_RULES_MAX = 10;
+
   const { plan, children }: { plan: PolicyPlanJson; children: Snippet } = $props();
-  const { regions, unreachable, retention, quotas, removedProtections = [], warnings = [] } = $derived(plan);
+  const {
+    regions,
+    unreachable,
+    retention,
+    quotas,
+    coverage = [],
+    removedProtections = [],
+    warnings = [],
+  } = $derived(plan);
 </script>
 
 <Card title="Plan" hint="for {counted(plan.images, "image")}">
@@ -42,11 +52,19 @@
     </tbody>
   </table>
   {#each warnings as { message }}
-    <p class="footer note warn">Warning: {message}.</p>
+    <p class="footer note warn">Warning: {message}{message.endsWith("?") ? "" : "."}</p>
   {/each}
   {#each removedProtections as { message }}
     <p class="footer note bad">Takes away a protection: {message}.</p>
   {/each}
+  {#if coverage.length > 0}
+    <details class="footer" open={coverage.length <= OPEN_RULES_MAX}>
+      <summary>What each rule covers</summary>
+      {#each coverage as one}
+        <p>{describeCoverage(one)}</p>
+      {/each}
+    </details>
+  {/if}
   {#if plan.security}
     <GatePlan plan={plan.security} />
   {/if}

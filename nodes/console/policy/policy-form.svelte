@@ -18,6 +18,7 @@
   const draft = new PolicyDraft(() => policy);
   const action = new Action();
   const inForce = $derived(policy.current ? `Version ${policy.current.version}` : "No policy yet");
+  const former = $derived(policy.formerRegions ? `; formerly ${policy.formerRegions.join(", ")}` : "");
 
   function goBack(version: string) {
     return action.run(() => draft.plan(version), draft.isEdited && !draft.planned?.version ? REPLACE : undefined);
@@ -31,7 +32,7 @@
 {/each}
 <div class="columns">
   <div class="stack">
-    <Card title={draft.isEdited ? "Draft" : inForce} hint="Regions: {policy.regions.join(", ")}">
+    <Card title={draft.isEdited ? "Draft" : inForce} hint="Regions: {policy.regions.join(", ")}{former}">
       {#snippet actions()}
         {#if draft.isEdited}
           <button type="button" onclick={() => draft.discard()}>Discard</button>

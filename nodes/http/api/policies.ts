@@ -16,17 +16,22 @@ import { parseImage } from "../request/parse-image.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
 import { apiRoute, longApiRoute } from "./api-route.ts";
 
+/** An apply reports no progress, so it must answer before its client gives up. */
+const APPLY_TAG_PAGES_MAX = 5_000;
+
 export const POLICY_ROUTES: readonly Route[] = [
   apiRoute(POLICIES_API.state, {
     access: "manage",
     summary: "The policy in force, and the edits that conflict with it",
     handle: async (_, { operations }) => {
       const { revision, current, conflicts } = await operations.policyHistory.state();
+      const formerRegions = [...operations.applyPolicy.formerRegions()];
       return {
         revision,
         ...(current === undefined ? {} : { current: versionJson(current) }),
         conflicts: conflicts.map(versionJson),
         regions: [...operations.applyPolicy.regions()],
+        ...(formerRegions.length === 0 ? {} : { formerRegions }),
       };
     },
   }),
@@ -53,6 +58,7 @@ export const POLICY_ROUTES: readonly Route[] = [
       const retention = await operations.retention.plan(policy, signal, onRead);
       const quotas = await operations.quotas.usage(policy, signal);
       const security = await operations.planGate.run(policy, signal, onRead);
+      const { coverage, warnings } = await operations.ruleCoverage.run(policy, signal);
       const removedProtections = operations.applyPolicy.removedBy(policy);
       return {
         images,
@@ -62,8 +68,9 @@ export const POLICY_ROUTES: readonly Route[] = [
         quotas,
         ...defined({ security }),
         ...(policy.upstreams.length === 0 ? {} : { upstreams: policy.upstreams.map(upstreamJson) }),
+        ...(coverage.length === 0 ? {} : { coverage }),
         removedProtections,
-        ...warningsJson(operations.applyPolicy.warningsOf(policy)),
+        ...warningsJson([...operations.applyPolicy.warningsOf(policy), ...warnings]),
       };
     },
   }),
@@ -116,18 +123,20 @@ export const POLICY_ROUTES: readonly Route[] = [
 ];
 
 async function apply(
-  { applyPolicy }: Operations,
+  { applyPolicy, ruleCoverage }: Operations,
   request: ApplyPolicyRequest,
   signal: AbortSignal,
 ): Promise<PolicyAppliedJson> {
   const { version, isChanged, removed, policy } = await applyPolicy.run(request);
   const pending = [...(await applyPolicy.awaitMembers(signal))];
+  const { coverage, warnings } = await ruleCoverage.run(policy, signal, { tagPagesMax: APPLY_TAG_PAGES_MAX });
   return {
     version,
     changed: isChanged,
     pending,
+    ...(coverage.length === 0 ? {} : { coverage }),
     ...(removed.length === 0 ? {} : { removedProtections: removed }),
-    ...warningsJson(applyPolicy.warningsOf(policy)),
+    ...warningsJson([...applyPolicy.warningsOf(policy), ...warnings]),
   };
 }
 

@@ -13,7 +13,7 @@ type Sent = AppendRequest & { readonly digest?: Digest };
  */
 export function allowedUploads(
   uploads: UploadSessions,
-  names: Pick<Residency, "expectAllowed">,
+  names: Pick<Residency, "expectAllowed"> & { readonly awaitPolicy?: () => Promise<void> },
   quotas?: Quotas,
 ): UploadSessions {
   /** Begins in the request's turn at its session, so the offset cannot change under it. */
@@ -39,6 +39,7 @@ export function allowedUploads(
   };
   return {
     start: async (repo, ...rest) => {
+      await names.awaitPolicy?.();
       names.expectAllowed(repo);
       return await uploads.start(repo, ...rest);
     },

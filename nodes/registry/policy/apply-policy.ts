@@ -8,6 +8,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import { storedTextOf } from "../../../shared/policy/added-keys.ts";
 import { expectKnown, type Policy, type PolicyView } from "../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../shared/policy/read-policy.ts";
+import { regionWarnings } from "../../../shared/policy/region-checks.ts";
 import { removedProtections } from "../../../shared/policy/removed-protections.ts";
 import { shadowedRules } from "../../../shared/policy/shadowed-rules.ts";
 import {
@@ -69,17 +70,25 @@ export class ApplyPolicy {
     this.#deps = deps;
   }
 
-  /** Lists the regions that a policy may name, sorted. */
+  /** Lists the regions that have members, sorted. */
   regions(): readonly Region[] {
     const { metadata, directory, membership } = this.#deps;
     return [...new Set([metadata.self, ...otherMembers(directory, membership)].map(({ region }) => region))].toSorted();
   }
 
+  /** Lists the regions whose last member has left or was evicted, sorted. */
+  formerRegions(): readonly Region[] {
+    const all = new Set(this.#deps.membership.members().map(({ region }) => region));
+    return [...all.difference(new Set(this.regions()))].toSorted();
+  }
+
   /** @throws {RegistryError} `UNSUPPORTED` (400), with `mistakes` by line in its detail. */
   async validate(text: string): Promise<YamlDocument<Policy>> {
-    let read = readPolicy(text, this.regions());
+    const current = this.#deps.policy.current();
+    const past = { formerRegions: this.formerRegions(), inForce: current.isUnknown ? undefined : current };
+    let read = readPolicy(text, this.regions(), past);
     if (read.kind === "invalid" && (await this.#isStored(decodeText(text)))) {
-      read = readPolicy(text, this.regions(), true);
+      read = readPolicy(text, this.regions(), { ...past, isStored: true });
     }
     if (read.kind === "valid") return read;
     throw invalidPolicy({ mistakes: read.mistakes });
@@ -111,7 +120,7 @@ export class ApplyPolicy {
   /** Lists the rules that will not do what they say. */
   warningsOf(policy: Policy): PolicyWarningJson[] {
     const { retention } = policy;
-    const warnings = [...shadowedRules(policy), ...upstreamWarnings(policy)];
+    const warnings = [...shadowedRules(policy), ...upstreamWarnings(policy), ...regionWarnings(policy, this.regions())];
     const old = outdatedMembers(this.#deps, FORMER_TAGS_PROTOCOL).map(({ name }) => name);
     const dependsOnTags =
       retention.some(({ tags }) => tags !== undefined) && retention.some(({ untaggedMs }) => untaggedMs !== undefined);

@@ -78,6 +78,34 @@ test("plan and apply list the protections that a change takes away, even with --
   expect((await meridian("policy apply - --quiet", { input: "{}" })).err).toContain(line);
 });
 
+test.each(["plan -", "apply -", "apply - -q"])("%s warns once of a protection that covers nothing", async (line) => {
+  const input = 'immutable: [{ match: "example.com/prod/**" }, { match: "prod/*", tags: "v*" }]';
+
+  const { out, err } = await meridian(`policy ${line}`, { input });
+
+  expect(`${out}${err}`.match(/^! warning.*/gm)).toEqual([
+    '! warning: immutable rule 1 (example.com/prod/**) covers no repository; did you mean "prod/**"?',
+  ]);
+  expect(`${out}${err}`.includes("immutable rule 2 (prod/*:v*) covers 1 tag in 1 repository\n")).toBe(
+    !line.endsWith("-q"),
+  );
+});
+
+test("the answer to an apply has what each rule covers", async () => {
+  expect(await put({ text: 'security: [{ match: "prod/**" }]' })).toHaveProperty("body.coverage", [
+    { section: "security", rule: { number: 1, match: "prod/**" }, repositories: 1 },
+  ]);
+});
+
+test("a region that the policy in force bars can still be named when the bar is lifted, and rolled back to", async () => {
+  const ruleFor = (mode: string): TypedIn => ({ input: `replication: [{ match: a, regions: { mars: ${mode} } }]` });
+
+  expect((await meridian("policy apply -", ruleFor("never"))).err).toContain("names mars, which has no members");
+  expect((await meridian("policy apply -", ruleFor("eager"))).err).toContain("its layers may go to mars");
+  await meridian("policy apply -", { input: "{}" });
+  expect((await meridian("policy rollback")).exitCode).toBe(0);
+});
+
 test.each(["", "---\n# nothing was rendered\n"])("the empty file %j is refused where there are rules", async (text) => {
   await using folder = await mkdtempDisposable(join(tmpdir(), "policy-"));
   const file = join(folder.path, "policy.yaml");

@@ -2,6 +2,7 @@ import type { Command } from "commander";
 import type { PolicyPlanJson, QuotaUsageJson } from "../../../../shared/api/policies.ts";
 import type { UpstreamJson } from "../../../../shared/api/upstreams.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
+import { describeCoverage } from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 import type { ServerOptions } from "../../options.ts";
 import { examples } from "../../options.ts";
@@ -49,6 +50,9 @@ export function policyPlanText(plan: PolicyPlanJson): string {
   ]);
   return [
     formatTable(COLUMNS, rows),
+    ...(plan.coverage === undefined
+      ? []
+      : [plan.coverage.map((one) => `${safeText(describeCoverage(one))}\n`).join("")]),
     ...(plan.upstreams === undefined ? [] : [plan.upstreams.map(upstreamLine).join("")]),
     ...(plan.retention.rules.length === 0 ? [] : [retentionText(plan.retention, RETENTION_ROWS_MAX)]),
     ...(plan.quotas.length === 0 ? [] : [plan.quotas.map(quotaLine).join("")]),

@@ -11,9 +11,10 @@ import {
 import { isRegion } from "../../../../shared/cluster/identity.ts";
 import { isJsonArray } from "../../../../shared/encoding/json.ts";
 import { decodeText } from "../../../../shared/encoding/text.ts";
+import { POLICY_SCHEMA, parsePolicy } from "../../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
 import { formatMistake } from "../../../../shared/yaml/problem.ts";
-import { parseYaml } from "../../../../shared/yaml/read-yaml.ts";
+import { parseYaml, readYaml } from "../../../../shared/yaml/read-yaml.ts";
 import { readYamlSource } from "../../config/read-source.ts";
 import type { ServerOptions } from "../../options.ts";
 import { withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
@@ -63,7 +64,13 @@ export class PolicyClient {
         "to remove all rules, apply {}",
       );
     }
-    const read = readPolicy(text, this.state.regions.filter(isRegion), inForce.includes(text));
+    const { regions, formerRegions, current } = this.state;
+    const old = readYaml(current?.text ?? "{}", POLICY_SCHEMA);
+    const read = readPolicy(text, regions.filter(isRegion), {
+      formerRegions,
+      inForce: old.kind === "valid" ? parsePolicy(old.value) : undefined,
+      isStored: inForce.includes(text),
+    });
     if (read.kind === "valid") return text;
     const lines = read.mistakes.map((mistake) => formatMistake(file === "-" ? "stdin" : file, mistake));
     throw refusal(

@@ -63,6 +63,11 @@ test.each([
 test.each([
   ["replication", "match: a, copeis: 2", "did you mean copies?"],
   ["replication", "match: a, regions: { mars: eager }", 'unknown region "mars"; known regions: ap, eu, us'],
+  ["replication", "match: a, regions: { ue: never }", "did you mean eu?"],
+  ["replication", "match: a, regions: { US: never }", "did you mean us?"],
+  ["replication", "match: a, regions: { us-east-1: never }", "did you mean us?"],
+  ["replication", "match: a, regions: { uk: never }", 'name us in this rule too, as "us: lazy"'],
+  ["replication", 'match: a, regions: { "south,north": never }', "unknown region"],
   ["replication", "match: a, regions: { eu: soon }", "must be eager or lazy or never"],
   ["replication", "match: a, tags: v1, regions: { us: never }", "tags cannot be combined with never"],
   ["replication", 'match: a, regions: { "*": never }', "must allow at least one region"],
@@ -78,6 +83,15 @@ test.each([
     kind: "invalid",
     mistakes: [{ line: 3, message: expect.stringContaining(message) }],
   });
+});
+
+test.each([
+  "replication: [{ match: a, regions: { mars: never } }]",
+  "replication: [{ match: a, regions: { uk: never, us: lazy } }]",
+  'replication: [{ match: a, regions: { eu: lazy, "*": never, uk: never } }]',
+  "replication: [{ match: a, regions: { mars: never } }, { match: b, regions: { mars: eager } }]",
+])("a region that has yet to join can be barred: %s", (text) => {
+  expect(readPolicy(text, REGIONS).kind).toBe("valid");
 });
 
 test.each(["policy.md", "tags.md"])("the examples in docs/%s are valid", async (page) => {

@@ -1,0 +1,164 @@
+/**
+ * Counts what each rule of a policy covers today, and warns of protections that cover nothing. It reads the names of the
+ * repositories, and the tags of those that a rule with `tags` reaches, but no image.
+ */
+import type { PolicyWarningJson, RuleCoverageJson } from "../../../shared/api/policies.ts";
+import { counted } from "../../../shared/format.ts";
+import { respellRepositoryGlob, respellTagGlob } from "../../../shared/glob/respell.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import type { Policy } from "../../../shared/policy/policy.ts";
+import { formatRule, IMAGE_SECTIONS, parseRule, type Rule, ruleJson } from "../../../shared/policy/rule.ts";
+import { expiringUpstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import type { Timers } from "../../ports/timers.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+
+const PAGE_NAMES = 1_000;
+const SAMPLE_TAGS_MAX = 200;
+/** Each tries several globs on the names of all repositories. */
+const RESPELLINGS_MAX = 20;
+
+type RuleCoverageDeps = { readonly metadata: Pick<Metadata, "lists">; readonly timers: Timers };
+
+export type Coverage = { readonly coverage: RuleCoverageJson[]; readonly warnings: PolicyWarningJson[] };
+
+type Tally = {
+  readonly section: string;
+  readonly rule: Rule;
+  /** `immutable` and `never` hold wherever their rule stands. */
+  readonly holdsAnywhere: boolean;
+  /** Repositories that its `match` matches, whichever rule they meet. */
+  matched: number;
+  repositories: number;
+  tags: number;
+  isPartial: boolean;
+  /** Some of the tags in those repositories. */
+  readonly sample: Tag[];
+};
+
+type Scan = { readonly signal: AbortSignal; tagPagesLeft: number };
+
+export class RuleCoverage {
+  readonly #deps: RuleCoverageDeps;
+
+  constructor(deps: RuleCoverageDeps) {
+    this.#deps = deps;
+  }
+
+  /** After `tagPagesMax` reads of tags, the counts of the rules with `tags` are `partial`. */
+  async run(
+    policy: Policy,
+    signal: AbortSignal,
+    { tagPagesMax = Number.POSITIVE_INFINITY }: { readonly tagPagesMax?: number | undefined } = {},
+  ): Promise<Coverage> {
+    const tallies = talliesOf(policy);
+    const names = tallies.length === 0 ? [] : await this.#count(policy, tallies, { signal, tagPagesLeft: tagPagesMax });
+
+    const warnings: PolicyWarningJson[] = [];
+    for (const tally of tallies.filter(isEmptyProtection)) {
+      const mayRespell = warnings.length < RESPELLINGS_MAX && names.length > 0;
+      if (mayRespell) await this.#deps.timers.sleep(0, signal);
+      const { section, rule } = tally;
+      const message = `${section} ${formatRule(ruleJson(rule))} ${whyEmpty(tally, mayRespell ? names : [])}`;
+      warnings.push({ section, message });
+    }
+    return { coverage: tallies.map(coverageJson), warnings };
+  }
+
+  /** Returns the names of all repositories. */
+  async #count(policy: Policy, tallies: readonly Tally[], scan: Scan): Promise<readonly RepositoryName[]> {
+    const sections = Map.groupBy(tallies, ({ section }) => section);
+    const names: RepositoryName[] = [];
+    for (;;) {
+      scan.signal.throwIfAborted();
+      const page = await this.#deps.metadata.lists.repositories({ after: names.at(-1), limit: PAGE_NAMES });
+      names.push(...page);
+      for (const repo of page) {
+        const isCache = expiringUpstreamOf(policy.upstreams, repo) !== undefined;
+        const byTag = [...sections].flatMap(([section, own]) =>
+          section === "retention" && isCache ? [] : countRepository(own, repo),
+        );
+        if (byTag.length > 0) await this.#countTags(repo, byTag, scan);
+      }
+      if (page.length < PAGE_NAMES) return names;
+    }
+  }
+
+  async #countTags(repo: RepositoryName, tallies: readonly Tally[], scan: Scan): Promise<void> {
+    const covering = new Set<Tally>();
+    let page: readonly Tag[] = [];
+    do {
+      scan.signal.throwIfAborted();
+      if (scan.tagPagesLeft === 0) {
+        for (const tally of tallies) tally.isPartial = true;
+        break;
+      }
+      scan.tagPagesLeft -= 1;
+      page = await this.#deps.metadata.lists.tags(repo, { after: page.at(-1), limit: PAGE_NAMES });
+      for (const tag of page) for (const tally of countTag(tallies, tag)) covering.add(tally);
+    } while (page.length === PAGE_NAMES);
+    for (const tally of covering) tally.repositories += 1;
+  }
+}
+
+function talliesOf({ document, neverRules, replication }: Policy): readonly Tally[] {
+  return IMAGE_SECTIONS.flatMap((section) =>
+    (document[section] ?? []).map((written, index) => ({
+      section,
+      rule: parseRule(written, index),
+      holdsAnywhere:
+        section === "immutable" || (section === "replication" && neverRules.some((one) => one === replication[index])),
+      ...{ matched: 0, repositories: 0, tags: 0, isPartial: false, sample: [] },
+    })),
+  );
+}
+
+/** Counts the repository for the rules of one section without `tags`. Returns the rules that depend on its tags. */
+function countRepository(tallies: readonly Tally[], repo: RepositoryName): readonly Tally[] {
+  const byTag: Tally[] = [];
+  let isTaken = false;
+  for (const tally of tallies) {
+    if (!tally.rule.match.matches(repo)) continue;
+    tally.matched += 1;
+    if (isTaken && !tally.holdsAnywhere) continue;
+    if (tally.rule.tags !== undefined) byTag.push(tally);
+    else [tally.repositories, isTaken] = [tally.repositories + 1, true];
+  }
+  return byTag;
+}
+
+/** Returns the rules that cover the tag. */
+function countTag(tallies: readonly Tally[], tag: Tag): readonly Tally[] {
+  const covering: Tally[] = [];
+  for (const tally of tallies) {
+    if (tally.sample.length < SAMPLE_TAGS_MAX) tally.sample.push(tag);
+    const isTaken = !tally.holdsAnywhere && covering.at(-1)?.section === tally.section;
+    if (isTaken || tally.rule.tags?.matches(tag) !== true) continue;
+    tally.tags += 1;
+    covering.push(tally);
+  }
+  return covering;
+}
+
+function isEmptyProtection({ section, holdsAnywhere, repositories }: Tally): boolean {
+  return (holdsAnywhere || section === "security") && repositories === 0;
+}
+
+function whyEmpty({ rule, matched, isPartial, sample }: Tally, names: readonly RepositoryName[]): string {
+  const hint = (likely: string | undefined) => likely && `; did you mean "${likely}"?`;
+  if (matched === 0) return `covers no repository${hint(respellRepositoryGlob(rule.match.pattern, names)) ?? " yet"}`;
+  if (rule.tags === undefined) return "covers no repository: those that it matches meet an earlier rule first";
+  if (isPartial) return "covers none of the tags that were read; meridian policy plan reads them all";
+  const example = sample[0] === undefined ? "" : `, whose tags are like ${sample[0]}`;
+  const likely = hint(respellTagGlob(rule.tags.pattern, sample)) ?? "";
+  return `covers no tag in ${counted(matched, "repository")}${example}${likely}`;
+}
+
+function coverageJson({ section, rule, repositories, tags, isPartial }: Tally): RuleCoverageJson {
+  return {
+    section,
+    rule: ruleJson(rule),
+    repositories,
+    ...(rule.tags === undefined ? {} : { tags }),
+    ...(isPartial ? { partial: true } : {}),
+  };
+}

@@ -1,0 +1,106 @@
+/**
+ * Checks the regions that a policy names. A region without members may be named if it had some, or if it is barred: a
+ * `never` must be in force before the region's first node joins.
+ */
+
+import type { PolicyWarningJson } from "../api/policies.ts";
+import { isRegion, type Region } from "../cluster/identity.ts";
+import { nearestTo } from "../yaml/nearest.ts";
+import { type KeyPath, type Problem, quoted } from "../yaml/problem.ts";
+import type { Policy } from "./policy.ts";
+import { modeInRule, OTHER_REGIONS, type ReplicationRule } from "./sections/replication.ts";
+import { describeUnsatisfiable } from "./unsatisfiable-rules.ts";
+
+/** What a policy is checked against, besides the regions that have members. */
+export type PolicyPast = {
+  /** Regions whose last member has left or was evicted. */
+  readonly formerRegions?: readonly string[] | undefined;
+  /** An edit may keep what this says, also when the regions have changed since. */
+  readonly inForce?: Policy | undefined;
+  /** Whether the text is that of a stored version. It may have what was accepted then. */
+  readonly isStored?: boolean;
+};
+
+export function* regionProblems(policy: Policy, regions: readonly Region[], past: PolicyPast): Generator<Problem> {
+  const { formerRegions = [], inForce, isStored = false } = past;
+  const real = [...regions, ...formerRegions];
+  const known = new Set([OTHER_REGIONS, ...real, ...(inForce === undefined ? [] : namedRegions(inForce))]);
+  const barred = new Set(
+    policy.neverRules.flatMap((rule) => [...rule.regions.keys()].filter((name) => modeInRule(rule, name) === "never")),
+  );
+
+  function* check(name: string, path: KeyPath, rule?: ReplicationRule): Generator<Problem> {
+    if (isStored || known.has(name)) return;
+    const message = `names the unknown region ${quoted(name)}; known regions: ${real.toSorted().join(", ")}`;
+    if (!isRegion(name) || !barred.has(name)) return yield { path, message, nearest: likelyRegion(name, real) };
+    if (rule?.regions.get(name) !== "never") return;
+    // A typing error does harm only if it leaves open a region on which the rule is silent.
+    const open = real.filter((region) => !rule.regions.has(region) && modeInRule(rule, region) !== "never");
+    const likely = likelyRegion(name, open);
+    if (likely === undefined) return;
+    const remedy = `If ${name} has yet to join, name ${likely} in this rule too, as "${likely}: ${modeInRule(rule, likely)}"`;
+    yield { path, message: `${message}; did you mean ${likely}? ${remedy}` };
+  }
+
+  for (const [at, rule] of policy.replication.entries()) {
+    const path = ["replication", at];
+    for (const name of rule.regions.keys()) yield* check(name, [...path, "regions", name], rule);
+    if (!isNoWorse(rule, inForce, regions)) yield* shortage(rule, path, regions);
+  }
+  for (const [at, rule] of policy.bandwidth.entries()) {
+    for (const end of ["from", "to"] as const) yield* check(rule[end], ["bandwidth", at, end]);
+  }
+}
+
+/** Lists what `regionProblems` lets pass, but has no effect or cannot be met with these regions. */
+export function regionWarnings(policy: Policy, regions: readonly Region[]): PolicyWarningJson[] {
+  const absent = Object.entries(regionsBySection(policy)).flatMap(([section, names]) =>
+    [...new Set(names).difference(new Set([OTHER_REGIONS, ...regions]))].map((name) => ({
+      section,
+      message: `${section} names ${name}, which has no members; its rules hold when a node of that region joins`,
+    })),
+  );
+  const unmet = policy.replication
+    .map((rule) => ({ rule, scope: rule.match, allowed: allowedBy(rule, regions) }))
+    .filter(({ rule, allowed }) => allowed.length < rule.writeConcern.regions);
+  return [...absent, ...unmet.map((one) => ({ section: "replication", message: describeUnsatisfiable(one) }))];
+}
+
+export function namedRegions(policy: Policy): readonly string[] {
+  return Object.values(regionsBySection(policy)).flat();
+}
+
+function regionsBySection({ replication, neverRules, bandwidth }: Policy): Record<string, readonly string[]> {
+  return {
+    replication: [...replication, ...neverRules].flatMap((rule) => [...rule.regions.keys()]),
+    bandwidth: bandwidth.flatMap(({ from, to }) => [from, to]),
+  };
+}
+
+/** A name that begins like a region's may be that of a node or a zone, or the long form. */
+function likelyRegion(name: string, regions: readonly string[]): string | undefined {
+  return nearestTo(name, regions) ?? regions.find((region) => name.startsWith(region) || region.startsWith(name));
+}
+
+/** A region that the rule itself names counts even without members. */
+function shortage(rule: ReplicationRule, path: KeyPath, regions: readonly Region[]): readonly Problem[] {
+  const named = [...rule.regions.keys()].filter((name) => name !== OTHER_REGIONS);
+  const allowed = allowedBy(rule, [...new Set([...regions, ...named])]);
+  if (allowed.length === 0) return [{ path: [...path, "regions"], message: "must allow at least one region" }];
+  if (rule.writeConcern.regions <= allowed.length) return [];
+  const message = `is ${rule.writeConcern.regions}, but only ${allowed.join(", ")} may hold these images`;
+  return [{ path: [...path, "writeConcern", "regions"], message }];
+}
+
+/** Reports whether the rule in force for the same images lacks at least as many regions. */
+function isNoWorse(rule: ReplicationRule, inForce: Policy | undefined, regions: readonly Region[]): boolean {
+  const lacking = (one: ReplicationRule): number => one.writeConcern.regions - allowedBy(one, regions).length;
+  const old = inForce?.replication.find(
+    ({ match, tags }) => match.pattern === rule.match.pattern && tags?.pattern === rule.tags?.pattern,
+  );
+  return old !== undefined && lacking(rule) <= lacking(old);
+}
+
+function allowedBy<Name extends string>(rule: ReplicationRule, regions: readonly Name[]): readonly Name[] {
+  return regions.filter((region) => modeInRule(rule, region) !== "never");
+}
