@@ -1,7 +1,6 @@
 /** Sentences of a plan that the command line and the console share. */
 import type { RetentionPlanJson, RuleCoverageJson } from "../api/policies.ts";
 import { counted, formatDuration } from "../format.ts";
-import { formatRule } from "./rule.ts";
 
 type OfKeptImages = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages"]>;
 
@@ -15,8 +14,9 @@ export function describeClockJump({ byMs, until }: NonNullable<RetentionPlanJson
   return `this node was off for ${formatDuration(byMs)}, or its clock jumped ahead: that time counts towards ages by ${until} at the latest`;
 }
 
-export function describeCoverage({ section, rule, repositories, tags, partial }: RuleCoverageJson): string {
+/** Completes a sentence that begins with the rule. */
+export function describeCoverage({ repositories, tags, partial }: RuleCoverageJson): string {
   const ofTags = tags === undefined ? "" : `${counted(tags, "tag")} in `;
   const amount = `${partial === true ? "at least " : ""}${ofTags}${counted(repositories, "repository")}`;
-  return `${section} ${formatRule(rule)} covers ${amount}`;
+  return `covers ${amount}`;
 }

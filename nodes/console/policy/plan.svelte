@@ -61,7 +61,8 @@
     <details class="footer" open={coverage.length <= OPEN_RULES_MAX}>
       <summary>What each rule covers</summary>
       {#each coverage as one}
-        <p>{describeCoverage(one)}</p>
+        {const { number, match, tags } = $derived(one.rule)}
+        <p>{one.section} rule {number} (<code>{tags ? `${match}:${tags}` : match}</code>) {describeCoverage(one)}</p>
       {/each}
     </details>
   {/if}

@@ -17,7 +17,7 @@ import { authorJson, defined } from "../response/json-fields.ts";
 import { apiRoute, longApiRoute } from "./api-route.ts";
 
 /** An apply reports no progress, so it must answer before its client gives up. */
-const APPLY_TAG_PAGES_MAX = 5_000;
+const APPLY_TAGS_MS_MAX = 3_000;
 
 export const POLICY_ROUTES: readonly Route[] = [
   apiRoute(POLICIES_API.state, {
@@ -58,7 +58,7 @@ export const POLICY_ROUTES: readonly Route[] = [
       const retention = await operations.retention.plan(policy, signal, onRead);
       const quotas = await operations.quotas.usage(policy, signal);
       const security = await operations.planGate.run(policy, signal, onRead);
-      const { coverage, warnings } = await operations.ruleCoverage.run(policy, signal);
+      const { coverage, warnings } = await operations.ruleCoverage.run(policy, signal, { onRead });
       const removedProtections = operations.applyPolicy.removedBy(policy);
       return {
         images,
@@ -129,7 +129,7 @@ async function apply(
 ): Promise<PolicyAppliedJson> {
   const { version, isChanged, removed, policy } = await applyPolicy.run(request);
   const pending = [...(await applyPolicy.awaitMembers(signal))];
-  const { coverage, warnings } = await ruleCoverage.run(policy, signal, { tagPagesMax: APPLY_TAG_PAGES_MAX });
+  const { coverage, warnings } = await ruleCoverage.run(policy, signal, { tagsMsMax: APPLY_TAGS_MS_MAX });
   return {
     version,
     changed: isChanged,

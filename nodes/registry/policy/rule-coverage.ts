@@ -3,21 +3,24 @@
  * repositories, and the tags of those that a rule with `tags` reaches, but no image.
  */
 import type { PolicyWarningJson, RuleCoverageJson } from "../../../shared/api/policies.ts";
+import type { OnRead } from "../../../shared/api/progress.ts";
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { counted } from "../../../shared/format.ts";
 import { respellRepositoryGlob, respellTagGlob } from "../../../shared/glob/respell.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { formatRule, IMAGE_SECTIONS, parseRule, type Rule, ruleJson } from "../../../shared/policy/rule.ts";
 import { expiringUpstreamOf } from "../../../shared/policy/sections/upstreams.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 const PAGE_NAMES = 1_000;
+const READS_AT_ONCE = 32;
 const SAMPLE_TAGS_MAX = 200;
 /** Each tries several globs on the names of all repositories. */
 const RESPELLINGS_MAX = 20;
 
-type RuleCoverageDeps = { readonly metadata: Pick<Metadata, "lists">; readonly timers: Timers };
+type RuleCoverageDeps = Pick<Ports, "clock" | "timers"> & { readonly metadata: Pick<Metadata, "lists"> };
 
 export type Coverage = { readonly coverage: RuleCoverageJson[]; readonly warnings: PolicyWarningJson[] };
 
@@ -35,7 +38,13 @@ type Tally = {
   readonly sample: Tag[];
 };
 
-type Scan = { readonly signal: AbortSignal; tagPagesLeft: number };
+type Options = {
+  /** After this time it reads no more tags, and the counts of the rules with `tags` are `partial`. */
+  readonly tagsMsMax?: number | undefined;
+  readonly onRead?: OnRead | undefined;
+};
+
+type Scan = Pick<Options, "onRead"> & { readonly signal: AbortSignal; readonly tagsUntilMs: number };
 
 export class RuleCoverage {
   readonly #deps: RuleCoverageDeps;
@@ -44,14 +53,10 @@ export class RuleCoverage {
     this.#deps = deps;
   }
 
-  /** After `tagPagesMax` reads of tags, the counts of the rules with `tags` are `partial`. */
-  async run(
-    policy: Policy,
-    signal: AbortSignal,
-    { tagPagesMax = Number.POSITIVE_INFINITY }: { readonly tagPagesMax?: number | undefined } = {},
-  ): Promise<Coverage> {
+  async run(policy: Policy, signal: AbortSignal, { tagsMsMax = Infinity, onRead }: Options = {}): Promise<Coverage> {
     const tallies = talliesOf(policy);
-    const names = tallies.length === 0 ? [] : await this.#count(policy, tallies, { signal, tagPagesLeft: tagPagesMax });
+    const scan = { signal, onRead, tagsUntilMs: this.#deps.clock.monotonicMs() + tagsMsMax };
+    const names = tallies.length === 0 ? [] : await this.#count(policy, tallies, scan);
 
     const warnings: PolicyWarningJson[] = [];
     for (const tally of tallies.filter(isEmptyProtection)) {
@@ -72,13 +77,13 @@ export class RuleCoverage {
       scan.signal.throwIfAborted();
       const page = await this.#deps.metadata.lists.repositories({ after: names.at(-1), limit: PAGE_NAMES });
       names.push(...page);
-      for (const repo of page) {
+      await forEachConcurrently(page, READS_AT_ONCE, async (repo) => {
         const isCache = expiringUpstreamOf(policy.upstreams, repo) !== undefined;
         const byTag = [...sections].flatMap(([section, own]) =>
           section === "retention" && isCache ? [] : countRepository(own, repo),
         );
         if (byTag.length > 0) await this.#countTags(repo, byTag, scan);
-      }
+      });
       if (page.length < PAGE_NAMES) return names;
     }
   }
@@ -88,12 +93,12 @@ export class RuleCoverage {
     let page: readonly Tag[] = [];
     do {
       scan.signal.throwIfAborted();
-      if (scan.tagPagesLeft === 0) {
+      if (this.#deps.clock.monotonicMs() >= scan.tagsUntilMs) {
         for (const tally of tallies) tally.isPartial = true;
         break;
       }
-      scan.tagPagesLeft -= 1;
       page = await this.#deps.metadata.lists.tags(repo, { after: page.at(-1), limit: PAGE_NAMES });
+      scan.onRead?.("rows", page.length);
       for (const tag of page) for (const tally of countTag(tallies, tag)) covering.add(tally);
     } while (page.length === PAGE_NAMES);
     for (const tally of covering) tally.repositories += 1;

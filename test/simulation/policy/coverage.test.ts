@@ -14,9 +14,9 @@ beforeAll(async () => {
   }
 });
 
-async function coverageOf(document: PolicyDocument, tagPagesMax?: number) {
+async function coverageOf(document: PolicyDocument, tagsMsMax?: number) {
   const { coverage, warnings } = await eu.run(
-    async ({ ruleCoverage }) => await ruleCoverage.run(parsePolicy(document), SIGNAL, { tagPagesMax }),
+    async ({ ruleCoverage }) => await ruleCoverage.run(parsePolicy(document), SIGNAL, { tagsMsMax }),
   );
   return { coverage, warnings: warnings.map(({ message }) => message) };
 }
@@ -77,7 +77,7 @@ test("a security rule whose repositories all meet an earlier rule is named", asy
 });
 
 test("a count that was cut short says so, and does not pass for a finding", async () => {
-  expect(await coverageOf({ immutable: [{ match: "**", tags: "1.*" }] }, 1)).toEqual({
+  expect(await coverageOf({ immutable: [{ match: "**", tags: "1.*" }] }, 0)).toEqual({
     coverage: [
       { section: "immutable", rule: { number: 1, match: "**", tags: "1.*" }, repositories: 0, tags: 0, partial: true },
     ],

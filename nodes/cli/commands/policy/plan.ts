@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import type { PolicyPlanJson, QuotaUsageJson } from "../../../../shared/api/policies.ts";
+import type { PolicyPlanJson, QuotaUsageJson, RuleCoverageJson } from "../../../../shared/api/policies.ts";
 import type { UpstreamJson } from "../../../../shared/api/upstreams.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
 import { describeCoverage } from "../../../../shared/policy/plan-text.ts";
@@ -50,9 +50,7 @@ export function policyPlanText(plan: PolicyPlanJson): string {
   ]);
   return [
     formatTable(COLUMNS, rows),
-    ...(plan.coverage === undefined
-      ? []
-      : [plan.coverage.map((one) => `${safeText(describeCoverage(one))}\n`).join("")]),
+    ...(plan.coverage === undefined ? [] : [plan.coverage.map(coverageLine).join("")]),
     ...(plan.upstreams === undefined ? [] : [plan.upstreams.map(upstreamLine).join("")]),
     ...(plan.retention.rules.length === 0 ? [] : [retentionText(plan.retention, RETENTION_ROWS_MAX)]),
     ...(plan.quotas.length === 0 ? [] : [plan.quotas.map(quotaLine).join("")]),
@@ -69,6 +67,10 @@ export function removedText({
 }: Pick<PolicyPlanJson, "removedProtections">): readonly string[] {
   const lines = removedProtections.map(({ message }) => `  ${safeText(message)}\n`);
   return lines.length === 0 ? [] : [`! this change takes away protections:\n${lines.join("")}`];
+}
+
+function coverageLine(coverage: RuleCoverageJson): string {
+  return `${safeText(`${coverage.section} ${formatRule(coverage.rule)}`)} ${describeCoverage(coverage)}\n`;
 }
 
 function upstreamLine(upstream: UpstreamJson): string {
