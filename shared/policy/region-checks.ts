@@ -32,7 +32,10 @@ export function* regionProblems(policy: Policy, regions: readonly Region[], past
   function* check(name: string, path: KeyPath, rule?: ReplicationRule): Generator<Problem> {
     if (isStored || known.has(name)) return;
     const message = `names the unknown region ${quoted(name)}; known regions: ${real.toSorted().join(", ")}`;
-    if (!isRegion(name) || !barred.has(name)) return yield { path, message, nearest: likelyRegion(name, real) };
+    if (!isRegion(name) || !barred.has(name)) {
+      yield { path, message, nearest: likelyRegion(name, real) };
+      return;
+    }
     if (rule?.regions.get(name) !== "never") return;
     // A typing error does harm only if it leaves open a region on which the rule is silent.
     const open = real.filter((region) => !rule.regions.has(region) && modeInRule(rule, region) !== "never");

@@ -112,7 +112,11 @@ function talliesOf({ document, neverRules, replication }: Policy): readonly Tall
       rule: parseRule(written, index),
       holdsAnywhere:
         section === "immutable" || (section === "replication" && neverRules.some((one) => one === replication[index])),
-      ...{ matched: 0, repositories: 0, tags: 0, isPartial: false, sample: [] },
+      matched: 0,
+      repositories: 0,
+      tags: 0,
+      isPartial: false,
+      sample: [],
     })),
   );
 }
@@ -149,7 +153,7 @@ function isEmptyProtection({ section, holdsAnywhere, repositories }: Tally): boo
 }
 
 function whyEmpty({ rule, matched, isPartial, sample }: Tally, names: readonly RepositoryName[]): string {
-  const hint = (likely: string | undefined) => likely && `; did you mean "${likely}"?`;
+  const hint = (likely: string | undefined) => (likely === undefined ? undefined : `; did you mean "${likely}"?`);
   if (matched === 0) return `covers no repository${hint(respellRepositoryGlob(rule.match.pattern, names)) ?? " yet"}`;
   if (rule.tags === undefined) return "covers no repository: those that it matches meet an earlier rule first";
   if (isPartial) return "covers none of the tags that were read; meridian policy plan reads them all";

@@ -31,8 +31,17 @@ test("a rule covers what no earlier one takes, but immutable and never cover all
   });
 
   expect(coverage.map(({ section, repositories, tags }) => [section, repositories, tags].join(" ").trim())).toEqual([
-    ...["replication 2", "replication 1", "immutable 2", "immutable 1 2"],
-    ...["retention 1 1", "retention 1 1", "retention 1", "retention 0", "quotas 1", "security 1", "security 1"],
+    "replication 2",
+    "replication 1",
+    "immutable 2",
+    "immutable 1 2",
+    "retention 1 1",
+    "retention 1 1",
+    "retention 1",
+    "retention 0",
+    "quotas 1",
+    "security 1",
+    "security 1",
   ]);
   expect(warnings).toEqual([]);
 });
