@@ -36,6 +36,7 @@ import { Placement } from "./cluster/placement/placement.ts";
 import { openPolicyView } from "./cluster/policy/current-policy.ts";
 import { announcePolicy, guardPolicy } from "./cluster/policy/guard-policy.ts";
 import { PullRecorder } from "./cluster/pulls/pull-recorder.ts";
+import { CopyHistories } from "./cluster/replication/copy-histories.ts";
 import { FetchContent } from "./cluster/replication/fetch-content.ts";
 import { ProbeMiss } from "./cluster/replication/probe-miss.ts";
 import { Replicate } from "./cluster/replication/replicate.ts";
@@ -278,6 +279,7 @@ async function openReplication(
     watchDisk: new WatchDisk({ ...deps, reserve: storage.disk.reserve }),
     watchClock: new WatchClock(deps),
     fetchContent: new FetchContent(deps),
+    copyHistories: new CopyHistories(deps),
     verifyState: new VerifyState({ ...deps, audit }),
     probeMiss: new ProbeMiss(deps),
     drain: await Drain.open(deps),

@@ -219,7 +219,7 @@ export class Convergence {
 
   /**
    * A tag's history has its current versions and, as far back as histories go, every write that was made through the
-   * node itself. Overwritten writes of other nodes may be missing, because a catch-up may leave them out.
+   * node itself. Overwritten writes of other nodes may not have been copied yet: see `tag-histories.ts`.
    */
   async #checkHistories(name: string, node: Node): Promise<void> {
     const { oracle, findings } = this.#deps;

@@ -34,7 +34,7 @@ export type Written = {
   readonly bytes: Uint8Array;
 };
 
-type TagKey = RegisterKey & { readonly kind: "tag" };
+export type TagKey = RegisterKey & { readonly kind: "tag" };
 type ManifestKey = RegisterKey & { readonly kind: "manifest" };
 
 /** The ops in a row of a node's log; none when the row is another one. */

@@ -116,6 +116,10 @@ function dataOver({ ask, stream }: Connections, wire: Wire): Omit<PeerLink, keyo
         async (calls, remote) => (await calls.lookup(repo, reference, remote)).map(wire.bytes),
         signal,
       ),
+    historyCoverage: async (signal) =>
+      await ask("metadata", async (calls, remote) => await calls.historyCoverage(remote), signal),
+    histories: async (question, signal) =>
+      await ask("metadata", async (calls, remote) => await calls.histories(question, remote), signal),
     lastValues: async (question, signal) =>
       await ask("metadata", async (calls, remote) => await calls.lastValues(question, remote), signal),
     describeImage: async (repo, reference, signal) =>

@@ -31,6 +31,7 @@ import { Releases } from "../checkers/releases.ts";
 import { Reports } from "../checkers/reports.ts";
 import { Sessions } from "../checkers/sessions.ts";
 import { Staleness } from "../checkers/staleness.ts";
+import { checkTagHistories } from "../checkers/tag-histories.ts";
 import { Faults } from "../faults/faults.ts";
 import type { Line } from "../faults/lines.ts";
 import { admitAgain } from "../faults/member-faults.ts";
@@ -387,6 +388,8 @@ class Run {
     await this.#world.run(this.#within(END_MS_MAX, this.#reports.checkSettled()));
     this.#isHealed = true;
     for (const host of this.#hosts.values()) await this.#world.run(this.#look(host));
+    const watched = { world: this.#world, hosts: [...this.#hosts.values()], oracle: this.#oracle };
+    await this.#world.run(checkTagHistories({ ...watched, findings: this.#findings, hasLost: this.#hasLost }));
     await this.#stopAll();
     return agreedAfterMs;
   }

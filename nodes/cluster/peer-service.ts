@@ -6,6 +6,7 @@ import { NAME_KEPT_MS } from "../protocol/reachability/reachability.ts";
 import type { Blobs } from "../storage/blobs/blobs.ts";
 import { lastValues } from "../storage/images/deletions.ts";
 import type { Metadata } from "../storage/metadata/metadata.ts";
+import { readHistoriesPage } from "../storage/replication/history-pages.ts";
 import type { AuditState } from "./audit/audit-state.ts";
 import type { EarlyCopy } from "./early-copy/early-copy.ts";
 import { settle } from "./gc/barrier.ts";
@@ -19,6 +20,7 @@ import type { PeerDirectory } from "./membership/peer-directory.ts";
 import { isStaying } from "./placement/keep-promises.ts";
 import type { Placement } from "./placement/placement.ts";
 import type { PullRecorder } from "./pulls/pull-recorder.ts";
+import { historyCoverage } from "./replication/copy-histories.ts";
 import type { Replicate } from "./replication/replicate.ts";
 import type { ClusterView } from "./status/cluster-view.ts";
 import type { Transfers } from "./transfer/transfers.ts";
@@ -78,6 +80,8 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     pull: (have, signal) => replicate.missing(have, signal),
     lookup: async (repo, reference) => await metadata.lookup(repo, reference),
     lastValues: async (question) => await lastValues(metadata.reader, question),
+    historyCoverage: async () => await historyCoverage(metadata),
+    histories: async (question) => await readHistoriesPage(metadata.reader.view, question),
     describeImage: async (repo, reference) => await deps.clusterView.describeImage(repo, reference),
     lastPulls: async (repo, names) => await deps.pulls.lastPulls(repo, names),
     depart: async (request, signal) => await deps.departures.answer(request, signal),

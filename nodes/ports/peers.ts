@@ -19,6 +19,7 @@ import type { Hlc } from "../../shared/crdt/hlc.ts";
 import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.ts";
+import type { HistoriesPage, HistoriesQuestion, HistoryCoverage } from "./histories.ts";
 import type { LastValues, LastValuesQuestion } from "./last-values.ts";
 import type { Offer, UploadNumber } from "./offers.ts";
 
@@ -356,6 +357,9 @@ export type PeerCalls = {
    */
   readonly lookup: (repo: RepositoryName, reference: Reference, signal: AbortSignal) => Promise<readonly Uint8Array[]>;
   readonly lastValues: (question: LastValuesQuestion, signal: AbortSignal) => Promise<LastValues>;
+  /** Since protocol 4, like `histories`. */
+  readonly historyCoverage: (signal: AbortSignal) => Promise<HistoryCoverage>;
+  readonly histories: (question: HistoriesQuestion, signal: AbortSignal) => Promise<HistoriesPage>;
   readonly describeImage: (repo: RepositoryName, reference: Reference, signal: AbortSignal) => Promise<ImageState>;
   /** Returns when clients last pulled each of at most `DIGESTS_ASKED_MAX` names from the callee. Since protocol 3. */
   readonly lastPulls: (

@@ -12,6 +12,10 @@ import type { Credit as _meridian_v1_Credit, Credit__Output as _meridian_v1_Cred
 import type { End as _meridian_v1_End, End__Output as _meridian_v1_End__Output } from './meridian/v1/End.ts';
 import type { Heads as _meridian_v1_Heads, Heads__Output as _meridian_v1_Heads__Output } from './meridian/v1/Heads.ts';
 import type { Heartbeat as _meridian_v1_Heartbeat, Heartbeat__Output as _meridian_v1_Heartbeat__Output } from './meridian/v1/Heartbeat.ts';
+import type { HistoriesAnswer as _meridian_v1_HistoriesAnswer, HistoriesAnswer__Output as _meridian_v1_HistoriesAnswer__Output } from './meridian/v1/HistoriesAnswer.ts';
+import type { HistoriesRequest as _meridian_v1_HistoriesRequest, HistoriesRequest__Output as _meridian_v1_HistoriesRequest__Output } from './meridian/v1/HistoriesRequest.ts';
+import type { HistoryCoverageAnswer as _meridian_v1_HistoryCoverageAnswer, HistoryCoverageAnswer__Output as _meridian_v1_HistoryCoverageAnswer__Output } from './meridian/v1/HistoryCoverageAnswer.ts';
+import type { HistoryCoverageRequest as _meridian_v1_HistoryCoverageRequest, HistoryCoverageRequest__Output as _meridian_v1_HistoryCoverageRequest__Output } from './meridian/v1/HistoryCoverageRequest.ts';
 import type { ImageRequest as _meridian_v1_ImageRequest, ImageRequest__Output as _meridian_v1_ImageRequest__Output } from './meridian/v1/ImageRequest.ts';
 import type { ImageState as _meridian_v1_ImageState, ImageState__Output as _meridian_v1_ImageState__Output } from './meridian/v1/ImageState.ts';
 import type { LastPullsAnswer as _meridian_v1_LastPullsAnswer, LastPullsAnswer__Output as _meridian_v1_LastPullsAnswer__Output } from './meridian/v1/LastPullsAnswer.ts';
@@ -52,6 +56,10 @@ export interface ProtoGrpcType {
       End: MessageTypeDefinition<_meridian_v1_End, _meridian_v1_End__Output>
       Heads: MessageTypeDefinition<_meridian_v1_Heads, _meridian_v1_Heads__Output>
       Heartbeat: MessageTypeDefinition<_meridian_v1_Heartbeat, _meridian_v1_Heartbeat__Output>
+      HistoriesAnswer: MessageTypeDefinition<_meridian_v1_HistoriesAnswer, _meridian_v1_HistoriesAnswer__Output>
+      HistoriesRequest: MessageTypeDefinition<_meridian_v1_HistoriesRequest, _meridian_v1_HistoriesRequest__Output>
+      HistoryCoverageAnswer: MessageTypeDefinition<_meridian_v1_HistoryCoverageAnswer, _meridian_v1_HistoryCoverageAnswer__Output>
+      HistoryCoverageRequest: MessageTypeDefinition<_meridian_v1_HistoryCoverageRequest, _meridian_v1_HistoryCoverageRequest__Output>
       ImageRequest: MessageTypeDefinition<_meridian_v1_ImageRequest, _meridian_v1_ImageRequest__Output>
       ImageState: MessageTypeDefinition<_meridian_v1_ImageState, _meridian_v1_ImageState__Output>
       LastPullsAnswer: MessageTypeDefinition<_meridian_v1_LastPullsAnswer, _meridian_v1_LastPullsAnswer__Output>

@@ -49,6 +49,9 @@ export const HistorySchema = Type.Object({
       outcome: Type.Enum(MOVE_OUTCOMES, {
         description: "conflict-lost: it lost against a concurrent move.",
       }),
+      followsGap: Type.Optional(
+        Type.Boolean({ description: "Moves just before this one may be missing, so `from` may be wrong." }),
+      ),
     }),
     { description: "Newest first." },
   ),

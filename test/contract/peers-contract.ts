@@ -5,10 +5,11 @@ import { digestOfMembers } from "../../shared/cluster/member-news.ts";
 import { OriginInUseError, type PeerError } from "../../shared/cluster/peer-error.ts";
 import { encodeCausalToken } from "../../shared/crdt/causal-token.ts";
 import { hlcOf } from "../../shared/crdt/hlc.ts";
+import { VersionVector } from "../../shared/crdt/version-vector.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../shared/limits.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
-import { parseReference, parseRepositoryName } from "../../shared/oci/reference.ts";
+import { parseReference, parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
 import { newsOf } from "../support/fixtures/members.ts";
 import {
   calls,
@@ -127,6 +128,29 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         expect(await link.collect("plan", NEVER)).toEqual(await plain.collect("plan", NEVER));
       });
       expect(asked).toEqual([options, undefined, 5, 6, US.region, [US.node], "plan"]);
+    });
+
+    test("carries histories, and what they cover", async () => {
+      const skipped = VersionVector.from([{ origin: US.origin, upto: 0, beyond: [{ from: 3, to: 2 ** 40 }] }]);
+      const gaps = { skipped, untilMs: 2 ** 41, inheritedMs: 7, round: 2, copiedFrom: [US.origin] };
+      const [name, tag, some] = [{ repo: REPO, digest: LAYER }, parseTag("v1"), Uint8Array.of(0, 255)];
+      const page = {
+        tags: [{ repo: REPO, tag, moves: [some, some] }],
+        lastLinks: [{ ...name, link: some }],
+        formerTags: [{ ...name, tag }],
+        firstPushes: [{ ...name, atMs: 2 ** 41 }],
+      };
+      const link = await linkTo({
+        historyCoverage: async () => ({ applied: skipped, gaps }),
+        histories: async (asked) => ({ ...page, next: asked.skipped.equals(skipped) ? asked.from : new Uint8Array() }),
+      });
+
+      await pair.run(async () => {
+        const told = await link.historyCoverage(NEVER);
+        expect(told.gaps).toEqual(gaps);
+        expect([told.applied.entries(), told.gaps.skipped.entries()]).toEqual([skipped.entries(), skipped.entries()]);
+        expect(await link.histories({ skipped, from: some }, NEVER)).toEqual({ ...page, next: some });
+      });
     });
 
     test("carries the steps of a purge and their answers", async () => {

@@ -1,5 +1,6 @@
 /** A worker that passes over one table now and then, and removes what has reached an age. */
 import type { AgeClock } from "../../storage/churn/age-clock.ts";
+import type { Age } from "../../storage/churn/expire-histories.ts";
 import { type ExpiryPass, putPass, readPass } from "../../storage/churn/expiry-pass.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../replication/sync-barrier.ts";
@@ -22,7 +23,7 @@ export type ExpiryDeps = SyncBarrierDeps & {
 type Table = {
   readonly name: string;
   readonly ageMs: number;
-  readonly expirePage: (metadata: Metadata, beforeMs: number, from?: string) => Promise<string | undefined>;
+  readonly expirePage: (metadata: Metadata, age: Age, from?: string) => Promise<string | undefined>;
 };
 
 export class Expiry {
@@ -71,7 +72,7 @@ export class Expiry {
 
     const beforeMs = ageClock.now().cutoffMs(ageMs);
     // A new node has only its own clock to go by, and must not erase what it has just been sent.
-    const next = pass.runningMs < ageMs ? undefined : await expirePage(metadata, beforeMs, pass.next);
+    const next = pass.runningMs < ageMs ? undefined : await expirePage(metadata, { ageMs, beforeMs }, pass.next);
     await metadata.transact(metadata.self.node, async (transaction) => {
       putPass(transaction, name, { ...pass, next });
       ageClock.saveRunningTime(transaction);

@@ -23,6 +23,7 @@ import type { Parked } from "../../storage/replication/parking.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import { areHistoriesHandedOver } from "../replication/copy-histories.ts";
 import { syncBarrier } from "../replication/sync-barrier.ts";
 import { unlessAborted, within } from "../runtime/deadline.ts";
 import { HandOverBlobs } from "./hand-over-blobs.ts";
@@ -168,6 +169,11 @@ export class LeaveCluster {
     );
     const lacking = new Set(successors.map(({ region }) => region)).difference(holding);
     if (lacking.size > 0) return `not all changes have reached ${[...lacking].join(", ")} yet`;
+    const heirs = this.#staying().filter(({ nodeInfo }) =>
+      successors.some(({ node, report }) => node === nodeInfo.node && report?.held.covers(owed) === true),
+    );
+    if (!(await areHistoriesHandedOver(this.#deps, heirs, signal)))
+      return "no other node has the histories of tags yet";
     const orphan = this.#orphanKeptAside(successors);
     if (orphan !== undefined) {
       const gone = `if it is gone for good, meridian release ${orphan} merges them`;

@@ -38,7 +38,10 @@ export function sizeOfChanges(arrived: Arrived): number {
 function changesIn(arrived: Arrived): readonly Uint8Array[] {
   switch (arrived.kind) {
     case "live":
+    case "repairs":
       return arrived.changes;
+    case "histories":
+      return [...arrived.page.tags.flatMap(({ moves }) => moves), ...arrived.page.lastLinks.map(({ link }) => link)];
     case "ops":
       return arrived.batch.ops;
     case "unapplied":

@@ -33,7 +33,7 @@
     {#snippet children({ moves })}
       {const hasConflict = $derived(moves.slice(0, 2).some(({ outcome }) => outcome === "conflict-lost"))}
       <ol class="list">
-        {#each moves as { to, outcome, at, actor, region }}
+        {#each moves as { to, outcome, at, actor, region, followsGap }}
           <li class="row">
             <div class="grow">
               <div class="row">
@@ -51,6 +51,9 @@
               <button type="button" aria-busy={action.isBusy} onclick={() => pointTo(to, label)}>{label}</button>
             {/if}
           </li>
+          {#if followsGap}
+            <li class="muted">Moves may be missing here.</li>
+          {/if}
         {:else}
           <li class="muted">No move is on record.</li>
         {/each}

@@ -52,10 +52,11 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       const tag = pathParam(call, "tag");
       if (!isTag(tag)) throw new RegistryError("MANIFEST_UNKNOWN", { tag: tag.slice(0, 160) });
       const history = await operations.listHistory.run(name, tag);
-      const moves = history.map(({ at, author, from, to, outcome }) => ({
+      const moves = history.map(({ at, author, from, to, outcome, followsGap }) => ({
         ...authorJson(at, author),
         ...defined({ from, to }),
         outcome,
+        ...(followsGap ? { followsGap } : {}),
       }));
       return { name, tag, moves };
     },

@@ -1,7 +1,7 @@
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import type { Move } from "../../storage/registers/history.ts";
+import type { CheckedMove } from "../../storage/registers/history.ts";
 
 /** The last moves of a tag, newest first: who, where, when, from what to what. */
 export class ListHistory {
@@ -12,8 +12,8 @@ export class ListHistory {
   }
 
   /** @throws {RegistryError} `MANIFEST_UNKNOWN` when nobody has ever moved the tag. */
-  async run(repo: RepositoryName, tag: Tag): Promise<readonly Move[]> {
-    const moves = await this.#reader.history(repo, tag);
+  async run(repo: RepositoryName, tag: Tag): Promise<readonly CheckedMove[]> {
+    const moves = await this.#reader.checkedHistory(repo, tag);
     if (moves.length === 0) throw new RegistryError("MANIFEST_UNKNOWN", { tag });
     return moves;
   }

@@ -5,7 +5,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import type { Move } from "../../storage/registers/history.ts";
+import type { CheckedMove } from "../../storage/registers/history.ts";
 import { expectPushable } from "../policy/cached-names.ts";
 import type { Precondition } from "./precondition.ts";
 import type { PushedManifest, PushManifest, PushManifestRequest } from "./push-manifest.ts";
@@ -33,17 +33,21 @@ export class RollbackTag {
 
   /**
    * Also restores a deleted tag.
-   * @throws {RegistryError} `MANIFEST_UNKNOWN` when there is nothing to go back to; and as a conditional push does.
+   * @throws {RegistryError} `MANIFEST_UNKNOWN` when there is nothing to go back to, or the history may lack it; and as a
+   * conditional push does.
    */
   async run({ repo, tag, to, actor }: RollbackRequest, signal: AbortSignal): Promise<RolledBack> {
     const { reader, policy, pushManifest } = this.#deps;
     expectPushable(policy.current(), repo);
     const from = (await reader.lastWrittenTo(repo, tag))?.digest;
-    const moves = await reader.history(repo, tag);
+    const moves = await reader.checkedHistory(repo, tag);
     if (moves.length === 0) throw unknown(`there is no tag ${repo}:${tag}`, "meridian tags lists the tags");
     const target = to ?? previousTarget(moves, from);
     const hint = "name a manifest with --to; meridian history lists the moves";
     if (target === undefined) throw unknown(`${repo}:${tag} has no earlier manifest on record`, hint);
+    if (target === "gap") {
+      throw unknown(`this node may lack moves of ${repo}:${tag}, so it cannot tell the previous manifest`, hint);
+    }
     const manifest = await reader.manifest(repo, target);
     if (manifest === undefined) throw unknown(`${repo} does not have ${target}; it may have been deleted`, hint);
 
@@ -65,11 +69,15 @@ export class RollbackTag {
 }
 
 /** Passes over repeated pushes of the current manifest, deletes, and the losers of conflicts. */
-function previousTarget(moves: readonly Move[], current: Digest | undefined): Digest | undefined {
-  return moves
-    .filter(({ outcome }) => outcome !== "conflict-lost")
-    .flatMap(({ to, from }) => [to, from])
-    .find((digest) => digest !== undefined && digest !== current);
+function previousTarget(moves: readonly CheckedMove[], current: Digest | undefined): Digest | "gap" | undefined {
+  for (const { to, from, outcome, followsGap } of moves) {
+    const isEarlier = (digest: Digest | undefined): boolean =>
+      outcome !== "conflict-lost" && digest !== undefined && digest !== current;
+    if (isEarlier(to)) return to;
+    if (followsGap) return "gap";
+    if (isEarlier(from)) return from;
+  }
+  return undefined;
 }
 
 function unknown(message: string, hint: string): RegistryError {

@@ -37,6 +37,7 @@ import { nodeInfoFromMessage, nodeInfoToMessage, reportFromMessage } from "../co
 import { refusalFromMessage } from "../codec/departure.ts";
 import { bytes, milliseconds } from "../codec/fields.ts";
 import { collectAnswerFromMessage } from "../codec/gc.ts";
+import { historiesFromMessage, historiesQuestionToMessage, historyCoverageFromMessage } from "../codec/histories.ts";
 import { holdRequestToMessage } from "../codec/hold.ts";
 import { imageRequestToMessage, imageStateFromMessage } from "../codec/images.ts";
 import { lastValuesFromMessage, lastValuesQuestionToMessage } from "../codec/last-values.ts";
@@ -184,6 +185,15 @@ function offerCallsOver(proto: Proto, { metadata, blobs }: Lines): Pick<PeerLink
   };
 }
 
+function historyCallsOver(proto: Proto, { metadata }: Lines): Pick<PeerLink, "historyCoverage" | "histories"> {
+  return {
+    historyCoverage: async (signal) =>
+      await metadata.ask(proto.metadata.HistoryCoverage, {}, historyCoverageFromMessage, signal),
+    histories: async (question, signal) =>
+      await metadata.ask(proto.metadata.Histories, historiesQuestionToMessage(question), historiesFromMessage, signal),
+  };
+}
+
 function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines): Omit<PeerLink, "tcpProbe"> {
   const { control, metadata, blobs } = lines;
   return {
@@ -248,6 +258,7 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
       metadata.stream(proto.metadata.AuditLane, auditLaneRequestToMessage(lane, known), laneFrameFromMessage, signal),
     ...blobCallsOver(proto, lines),
     ...offerCallsOver(proto, lines),
+    ...historyCallsOver(proto, lines),
     close: () => {
       for (const line of Object.values(lines)) line.close();
     },

@@ -51,7 +51,7 @@ export function lastValuesFromMessage({ links, targets }: LastValuesAnswer__Outp
   };
 }
 
-function parsedTag(text: string): Tag {
+export function parsedTag(text: string): Tag {
   if (isTag(text)) return text;
   throw new MalformedMessageError("a tag is malformed");
 }

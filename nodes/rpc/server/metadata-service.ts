@@ -6,6 +6,7 @@ import {
   auditRequestFromMessage,
   laneFrameToMessage,
 } from "../codec/audit.ts";
+import { historiesQuestionFromMessage, historiesToMessage, historyCoverageToMessage } from "../codec/histories.ts";
 import { imageRequestFromMessage, imageStateToMessage } from "../codec/images.ts";
 import { lastValuesQuestionFromMessage, lastValuesToMessage } from "../codec/last-values.ts";
 import { lastPullsRequestFromMessage } from "../codec/pulls.ts";
@@ -31,6 +32,12 @@ export function metadataService(answers: Answers): MetadataHandlers {
     }),
     LastValues: answers.unary(async (calls, request, signal) =>
       lastValuesToMessage(await calls.lastValues(lastValuesQuestionFromMessage(request), signal)),
+    ),
+    HistoryCoverage: answers.unary(async (calls, _, signal) =>
+      historyCoverageToMessage(await calls.historyCoverage(signal)),
+    ),
+    Histories: answers.unary(async (calls, request, signal) =>
+      historiesToMessage(await calls.histories(historiesQuestionFromMessage(request), signal)),
     ),
     DescribeImage: answers.unary(async (calls, request, signal) => {
       const { repo, reference } = imageRequestFromMessage(request);

@@ -12,7 +12,7 @@ import { decodeBatch, encodeBatch } from "../kv/journal-record.ts";
 import { UPGRADES } from "../repair/upgrades.ts";
 import { seal, unseal } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
-import { encodeBlob } from "../schema/rows.ts";
+import { encodeBlob, RESTORED } from "../schema/rows.ts";
 
 const LENGTH_BYTES = 4;
 
@@ -79,7 +79,7 @@ async function* restoredRows(
     yield { kind: "delete", key: keys.bytesOf(keys.lostBlobRow(digest)) };
   }
   // The node may have written more after the backup. This makes it take a new origin, so no op number is used twice.
-  yield put(keys.SUSPICION, Buffer.from("restored from a backup"));
+  yield put(keys.SUSPICION, Buffer.from(RESTORED));
 }
 
 function put(row: keys.Key, value: Uint8Array): KvWrite {

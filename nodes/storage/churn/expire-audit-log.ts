@@ -9,7 +9,7 @@ import * as keys from "../schema/keys.ts";
 /** Does one page. Returns where the next begins, if there is one. */
 export async function expireAuditLog(
   metadata: Metadata,
-  beforeMs: number,
+  { beforeMs }: { readonly beforeMs: number },
   from?: keys.Key,
 ): Promise<keys.Key | undefined> {
   const all = keys.documentsOf(AUDIT_LOG.name, {});

@@ -1,38 +1,44 @@
 /**
- * Drops the histories of tags that were removed long ago. A history goes whole, and the register then implies the removal
- * as its only move: with a hole in it, it would name the wrong manifest for that time. Nothing replicated changes.
+ * Drops the histories of tags that were removed long ago. All moves before the removal go: with a hole in it, a history
+ * would name the wrong manifest for that time. Nothing replicated changes.
+ *
+ * A peer may supply the moves again after a gap. So they also go if the tag has been pushed since, provided that it had
+ * stayed removed for the whole age.
  */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
-import { targetOf } from "../../../shared/crdt/register.ts";
+import { isCovered, targetOf } from "../../../shared/crdt/register.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import { putFormerTag } from "../images/retention-facts.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
-import { movesCompleteSinceMs } from "../registers/former-tags.ts";
+import { movesCompleteSinceMs } from "../registers/history-gaps.ts";
 import { pendingDelete } from "../registers/pending-deletes.ts";
 import * as keys from "../schema/keys.ts";
-import { decodeMove, encodeTagRow } from "../schema/rows.ts";
+import { decodeMove, encodeMove, encodeTagRow, type MoveRow } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
 const PAGE_MOVES = 64;
 
+/** What happened before `beforeMs` is `ageMs` old. */
+export type Age = { readonly ageMs: number; readonly beforeMs: number };
+
 /** Does one page. Returns where the next begins, if there is one. */
 export async function expireHistories(
   metadata: Metadata,
-  beforeMs: number,
+  age: Age,
   from = keys.allMoves().from,
 ): Promise<keys.Key | undefined> {
   const page = await Array.fromAsync(metadata.reader.view.rows({ ...keys.allMoves(), from }, { limit: PAGE_MOVES }));
   const removals = page.filter(({ value }) => {
     const { to, at } = decodeMove(value);
-    return to === undefined && wallMsOf(at) < beforeMs;
+    return to === undefined && wallMsOf(at) < age.beforeMs;
   });
   if (removals.length > 0) {
     await metadata.transact(metadata.self.node, async (transaction) => {
       for (const { key } of removals) {
-        await expireHistory(transaction, { repo: keys.repositoryPart(key, 0), tag: keys.tagPart(key, 1) }, beforeMs);
+        await expireHistory(transaction, { repo: keys.repositoryPart(key, 0), tag: keys.tagPart(key, 1) }, age);
       }
     });
   }
@@ -40,26 +46,44 @@ export async function expireHistories(
   return last === undefined ? undefined : keys.justAfter(keys.keyOf(last.key));
 }
 
-async function expireHistory(transaction: Transaction, { repo, tag }: TagName, beforeMs: number): Promise<void> {
+async function expireHistory(transaction: Transaction, { repo, tag }: TagName, age: Age): Promise<void> {
   const { view } = transaction;
   const name = { kind: "tag", repo, tag } as const;
+  if ((await pendingDelete(view, name)) !== undefined) return;
   const row = await transaction.tagRow(repo, tag);
   const { versions } = row.register;
-  if (versions.some((version) => targetOf(version) !== undefined || wallMsOf(version.hlc) >= beforeMs)) return;
-  if ((await pendingDelete(view, name)) !== undefined) return;
+  const moves = await Array.fromAsync(view.rows(keys.movesOf(repo, tag)), ({ value }) => decodeMove(value));
+  const isRemoved = versions.every(
+    (version) => targetOf(version) === undefined && wallMsOf(version.hlc) < age.beforeMs,
+  );
+  // The register of a removed tag implies the removal, so that needs no row either.
+  const expired = isRemoved ? moves : moves.slice(0, Math.max(0, lastLongRemoval(moves, age)));
+  const removal = moves[expired.length];
+  if (expired.length === 0) return;
 
-  const stored = await Array.fromAsync(view.rows(keys.movesOf(repo, tag)));
-  const moves = stored.map(({ value }) => decodeMove(value));
-  // Only the history tells retention that moves of this tag may be missing, through trimming or a catch-up.
+  // Only the history tells retention that moves of this tag may be missing, through trimming or a gap.
   const gapMs = await movesCompleteSinceMs(view);
-  const spansGap = moves.some(({ at }) => wallMsOf(at) <= gapMs) && versions.every(({ hlc }) => wallMsOf(hlc) > gapMs);
+  const kept = removal === undefined ? versions.map(({ hlc }) => hlc) : [removal.at];
+  const spansGap = expired.some(({ at }) => wallMsOf(at) <= gapMs) && kept.every((at) => wallMsOf(at) > gapMs);
   if (spansGap || moves.length >= TAG_HISTORY_MOVES_MAX) return;
-  const targets = new Set(moves.flatMap(({ to }) => to ?? []));
+  const targets = new Set(expired.flatMap(({ to }) => to ?? []));
   for (const digest of targets) if (await needsHistory(transaction, repo, digest)) return;
 
+  const rowOf = ({ at, dot }: MoveRow): keys.Key => keys.moveRow(repo, tag, at, dot);
   for (const digest of targets) putFormerTag(transaction, repo, digest, tag);
-  for (const { key } of stored) transaction.deleteLocal(keys.keyOf(key));
-  transaction.putLocal(keys.registerRow(name), encodeTagRow({ ...row, moves: 0 }));
+  for (const move of expired) transaction.deleteLocal(rowOf(move));
+  if (removal !== undefined) transaction.putLocal(rowOf(removal), encodeMove({ ...removal, from: undefined }));
+  transaction.putLocal(keys.registerRow(name), encodeTagRow({ ...row, moves: moves.length - expired.length }));
+}
+
+/** Returns the index of the last removal after which nothing happened for the whole age, or -1. `moves` are oldest first. */
+function lastLongRemoval(moves: readonly MoveRow[], { ageMs, beforeMs }: Age): number {
+  return moves.findLastIndex(({ to, at, dot }, index) => {
+    const later = moves.slice(index + 1);
+    const isSeenByAll = later.every(({ seen }) => seen !== undefined && isCovered(dot, seen));
+    const forMs = wallMsOf(later[0]?.at ?? at) - wallMsOf(at);
+    return to === undefined && wallMsOf(at) < beforeMs && forMs >= ageMs && isSeenByAll;
+  });
 }
 
 /** Undelete offers an untagged or deleted image with its tags, and retention counts from their removal. */

@@ -4,7 +4,7 @@ import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { readMark } from "../blobs/garbage-mark.ts";
 import type { Pins } from "../blobs/pins.ts";
-import { movesCompleteSinceMs } from "../registers/former-tags.ts";
+import { movesCompleteSinceMs } from "../registers/history-gaps.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";

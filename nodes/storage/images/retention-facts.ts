@@ -1,8 +1,8 @@
 /**
  * Reads what retention needs to know of a repository.
  *
- * When a manifest lost its tag is taken from the tags' histories. These may not say: they are trimmed, and a catch-up
- * skips superseded moves. Then the last change of any tag stands in, which is never too early. In a busy repository
+ * When a manifest lost its tag is taken from the tags' histories. These may not say: they are trimmed, and may have
+ * gaps. Then the last change of any tag stands in, which is never too early. In a busy repository
  * that time keeps moving, so its first value is stored as a *mark*, which a later push of the manifest invalidates.
  */
 
@@ -20,9 +20,10 @@ import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { Ages } from "../../protocol/ages.ts";
 import { decideRetention, NO_PULLS, type RepositoryFacts, type TagFacts } from "../../protocol/retention.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
-import { movesCompleteSinceMs, readPasts, targetsOfMoves } from "../registers/former-tags.ts";
+import { readPasts, targetsOfMoves } from "../registers/former-tags.ts";
 import type { Move } from "../registers/history.ts";
 import { readHistory } from "../registers/history.ts";
+import { movesCompleteSinceMs } from "../registers/history-gaps.ts";
 import type { Store, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, decodeTagRow, encodeNumber, type TagRow } from "../schema/rows.ts";

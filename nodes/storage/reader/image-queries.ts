@@ -7,7 +7,7 @@ import { invariant } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import { type Move, readHistory } from "../registers/history.ts";
+import { type CheckedMove, type Move, readCheckedHistory, readHistory } from "../registers/history.ts";
 import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import {
@@ -165,6 +165,11 @@ export class ImageQueries {
   /** The last moves of a tag, newest first. */
   async history(repo: RepositoryName, tag: Tag): Promise<readonly Move[]> {
     return await readHistory(this.view, { repo, tag }, await this.tagRow(repo, tag));
+  }
+
+  /** Like `history`, and says where moves may be missing. */
+  async checkedHistory(repo: RepositoryName, tag: Tag): Promise<readonly CheckedMove[]> {
+    return await readCheckedHistory(this.view, { repo, tag }, await this.tagRow(repo, tag));
   }
 
   /** Lists the tags whose siblings disagree. `after` is the `repo:tag` at which the last page ended. */

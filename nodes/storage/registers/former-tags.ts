@@ -1,7 +1,7 @@
 /**
  * Which tags a manifest has had, as far as this node can tell. Histories say most of it, and leave a row for each move that
- * they trim. But a catch-up skips superseded moves without saying of which tags, and earlier releases noted neither. So
- * any tag from before then may have pointed to any manifest from before then.
+ * they trim. But while they have gaps (`history-gaps.ts`), any tag from before then may have pointed to any manifest from
+ * before then.
  *
  * The rows outlive their manifest, as its register does, because it can come back.
  */
@@ -12,7 +12,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Overlay, Row, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { decodeHlc, decodeMove, decodeNumber, encodeNumber } from "../schema/rows.ts";
+import { decodeMove, decodeNumber, encodeNumber } from "../schema/rows.ts";
 
 type Past = { readonly digest: Digest } & ({ readonly tag: Tag } | { readonly firstPushMs: number });
 
@@ -27,19 +27,6 @@ export function recordFirstPush(
   if (earlier === undefined || earlier.hlc === later?.hlc) return;
   const row = keys.firstPushRow(repo, digest);
   if (rows.at(row) === undefined) rows.put(row, encodeNumber(wallMsOf(earlier.hlc)));
-}
-
-/** The clock has absorbed the writes that superseded the skipped ones, so it is later than all of them. */
-export async function recordSkippedOps(rows: Overlay): Promise<void> {
-  const clock = await rows.get(keys.CLOCK);
-  if (clock === undefined) return;
-  const sinceMs = Math.max(wallMsOf(decodeHlc(clock)), await movesCompleteSinceMs(rows));
-  rows.put(keys.MOVES_COMPLETE_SINCE, encodeNumber(sinceMs));
-}
-
-export async function movesCompleteSinceMs(view: View): Promise<number> {
-  const row = await view.get(keys.MOVES_COMPLETE_SINCE);
-  return row === undefined ? Number.MAX_SAFE_INTEGER : decodeNumber(row);
 }
 
 /** Yields the manifests of all stored moves, which may be more than a history shows. */

@@ -1,7 +1,7 @@
 /**
  * The history of a tag: one row for each of its latest moves. Most tags are written once and never move, and the
  * register then says all that such a row would. So the first change of a tag makes no rows: it is *implied* until
- * another one comes, which writes the rows of both.
+ * another one comes, which writes the rows of both. Moves that this node has skipped come from peers: `merge-moves.ts`.
  */
 
 import { encodeRegister } from "../../../shared/crdt/change.ts";
@@ -20,12 +20,16 @@ import {
   type Version,
   winnerOf,
 } from "../../../shared/crdt/register.ts";
+import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
+import { readOrigins } from "../replication/origins.ts";
 import type { Overlay, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { decodeMove, encodeMove, type MoveRow, type NewMove, type TagRow } from "../schema/rows.ts";
+import { decodeMove, encodeMove, type MoveRow, type TagRow } from "../schema/rows.ts";
+import { readGaps } from "./history-gaps.ts";
+import { gapsAmong } from "./missing-moves.ts";
 
 /** One move more than is shown, because it tells what the oldest shown one replaced. */
 const MOVES_KEPT = TAG_HISTORY_MOVES_MAX + 1;
@@ -41,14 +45,41 @@ export type Move = {
   readonly outcome: "current" | "replaced" | "conflict-lost";
 };
 
+/** `followsGap`: moves just before this one may be missing, so `from` may be wrong. */
+export type CheckedMove = Move & { readonly followsGap: boolean };
+
 /** Returns the last moves of the tag that has this row, newest first. */
-export async function readHistory(view: View, { repo, tag }: TagName, row: TagRow): Promise<readonly Move[]> {
-  const moves: MoveRow[] = impliedBy(row).map((move) => ({ ...move, hasLost: false }));
-  if (row.moves > 0) {
-    const newest = { reverse: true, limit: MOVES_KEPT };
-    for await (const { value } of view.rows(keys.movesOf(repo, tag), newest)) moves.push(decodeMove(value));
-  }
-  return movesIn(moves, winnerOf(row.register)).slice(0, TAG_HISTORY_MOVES_MAX);
+export async function readHistory(view: View, name: TagName, row: TagRow): Promise<readonly Move[]> {
+  return movesIn(await readMoves(view, name, row), winnerOf(row.register)).slice(0, TAG_HISTORY_MOVES_MAX);
+}
+
+/** Like `readHistory`, for callers that must not pass over a move. */
+export async function readCheckedHistory(view: View, name: TagName, row: TagRow): Promise<readonly CheckedMove[]> {
+  // In this order: ops count as held together with their gaps, and gaps close after their moves are stored.
+  const coverage = { held: VersionVector.from(await readOrigins(view)), gaps: await readGaps(view) };
+  const rows = await readMoves(view, name, row);
+  const gaps = gapsAmong(rows, row.register.context, coverage);
+  return movesIn(rows, winnerOf(row.register))
+    .slice(0, TAG_HISTORY_MOVES_MAX)
+    .map((move, index) =>
+      replacedTrimmed(rows, index)
+        ? { ...move, from: undefined, followsGap: true }
+        : { ...move, followsGap: gaps.has(index) },
+    );
+}
+
+/** After a long conflict, a move may have replaced one that is no longer kept. Its `from` then differs between nodes. */
+function replacedTrimmed(rows: readonly MoveRow[], index: number): boolean {
+  const seen = rows[index]?.seen;
+  if (rows.length < MOVES_KEPT || seen === undefined) return false;
+  return !rows.slice(index + 1).some(({ dot }) => isCovered(dot, seen));
+}
+
+/** Returns the moves as they are kept, newest first. */
+export async function readMoves(view: View, { repo, tag }: TagName, row: TagRow): Promise<readonly MoveRow[]> {
+  if (row.moves === 0) return impliedBy(row);
+  const newest = view.rows(keys.movesOf(repo, tag), { reverse: true, limit: MOVES_KEPT });
+  return await Array.fromAsync(newest, ({ value }) => decodeMove(value));
 }
 
 /**
@@ -59,23 +90,23 @@ export function recordMoves(rows: Overlay, name: TagName, row: TagRow, arrived: 
   const { register: before } = row;
   if (before.context.size === 0) return undefined;
   if (row.moves === 0 && Buffer.compare(encodeRegister(before), encodeRegister(arrived)) === 0) return undefined;
-  const rowOf = ({ at, dot }: NewMove): keys.Key => keys.moveRow(name.repo, name.tag, at, dot);
+  const rowOf = ({ at, dot }: MoveRow): keys.Key => keys.moveRow(name.repo, name.tag, at, dot);
   const implied = impliedBy(row);
   for (const move of implied) rows.put(rowOf(move), encodeMove(move));
   // A version that is new to this node is not in its history either.
-  const isNew = (move: NewMove): boolean => !isCovered(move.dot, before.context) || rows.at(rowOf(move)) === undefined;
+  const isNew = (move: MoveRow): boolean => !isCovered(move.dot, before.context) || rows.at(rowOf(move)) === undefined;
   const added = movesOf(before, arrived).filter(isNew);
   for (const move of added) rows.put(rowOf(move), encodeMove(move));
   const more = implied.length + added.length;
   return more === 0 ? undefined : trimmed(rows, name, row.moves + more);
 }
 
-function impliedBy({ register, moves }: TagRow): readonly NewMove[] {
+export function impliedBy({ register, moves }: TagRow): readonly MoveRow[] {
   return moves === 0 ? movesOf(EMPTY_REGISTER, register) : [];
 }
 
 /** Returns one move for each version that has arrived, newest first. */
-function movesOf(before: Register, arrived: Register): readonly NewMove[] {
+function movesOf(before: Register, arrived: Register): readonly MoveRow[] {
   const seen = seenBefore(arrived);
   const replaced = before.versions.filter(({ dot }) => isCovered(dot, seen));
   const from = targetOf(winnerOf({ versions: replaced, context: before.context }));
@@ -86,6 +117,8 @@ function movesOf(before: Register, arrived: Register): readonly NewMove[] {
     from,
     to: targetOf(version),
     seen,
+    hasLost: false,
+    followsExpired: false,
   }));
 }
 
@@ -100,7 +133,7 @@ function seenBefore({ versions, context }: Register): Context {
 }
 
 /** Removes the oldest of so many moves, if there are too many. @returns how many are left. */
-function trimmed(rows: Overlay, { repo, tag }: TagName, moves: number): number {
+export function trimmed(rows: Overlay, { repo, tag }: TagName, moves: number): number {
   if (moves <= MOVES_KEPT + HISTORY_SLACK) return moves;
   const oldest = rows.in(keys.movesOf(repo, tag)).slice(0, moves - MOVES_KEPT);
   for (const { key, value } of oldest) {

@@ -6,7 +6,7 @@
  * was deleted would return. But registers can be merged in any order, as if a peer had sent them. So each register that
  * the new store lacks, or has with other contents, becomes a change that waits to be applied (`unapplied.ts`); the
  * start that follows applies it. Small blobs and their links exist on this node alone and never change, so missing ones
- * are put back.
+ * are put back. So are the rows of histories, which are merged as a union: moves only with the register of their tag.
  */
 import { decodeRegister, encodeChange } from "../../../shared/crdt/change.ts";
 import type { Kv, KvEntry, KvWrite } from "../../ports/kv.ts";
@@ -36,7 +36,12 @@ async function* missingRows(remains: Remains, store: Rows): AsyncGenerator<KvWri
       if (change !== undefined) yield change;
     }
   }
-  for (const span of keys.smallBlobs()) {
+  for await (const { key, value } of validRows(remains, keys.allMoves())) {
+    const tagRow = keys.registerRow({ kind: "tag", repo: keys.repositoryPart(key, 0), tag: keys.tagPart(key, 1) });
+    const isMissing = (await store.get(key)) === undefined;
+    if (isMissing && (await validRow(remains, keys.bytesOf(tagRow))) !== undefined) yield { kind: "put", key, value };
+  }
+  for (const span of [...keys.smallBlobs(), keys.allLastLinks(), keys.allManifestPasts()]) {
     for await (const { key, value } of validRows(remains, span)) {
       if ((await store.get(key)) === undefined) yield { kind: "put", key, value };
     }

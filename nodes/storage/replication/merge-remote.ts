@@ -6,23 +6,27 @@
 
 import type { NodeId, Origin } from "../../../shared/cluster/identity.ts";
 import { asOp, type Change, dotOf, type Op } from "../../../shared/crdt/change.ts";
+import type { HistoryGaps } from "../../../shared/crdt/history-gaps.ts";
 import { absorbHlc, hlcOf, wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { sameDot, type Version } from "../../../shared/crdt/register.ts";
 import { type Dot, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { CLOCK_AHEAD_MS_MAX, CLOCK_PARKED_MS, UNAPPLIED_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
+import type { HistoriesPage } from "../../ports/histories.ts";
 import type { OpBatch, PullFrame } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { EventWriter } from "../events/event-rows.ts";
 import { eventsOf } from "../events/register-events.ts";
-import { recordSkippedOps } from "../registers/former-tags.ts";
+import { recordRepairs, recordSiblings, recordSkippedOps } from "../registers/history-gaps.ts";
 import { type KeyedChange, keyed, MergeChange, rowsReadFor } from "../registers/merge-change.ts";
+import { changeHistory, recountMoves } from "../registers/merge-moves.ts";
 import { fetchForRemovals } from "../registers/undeleted-index.ts";
 import type { Overlay } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeHlc, encodeHlc } from "../schema/rows.ts";
 import { chainWithin } from "./hash-chain.ts";
+import { mergeHistoriesPage } from "./history-pages.ts";
 import { chainAt, type EquivocationError, type OpLog } from "./op-log.ts";
 import { readOrigin } from "./origins.ts";
 import { type ParkedRow, Parking, type Proof } from "./parking.ts";
@@ -38,6 +42,9 @@ export type Arrived =
       /** `Metadata.releases` when the session began; left out if it began just now. */
       readonly begunAt?: number;
     })
+  /** Whole registers in which the audit found a difference. */
+  | { readonly kind: "repairs"; readonly changes: readonly Uint8Array[] }
+  | { readonly kind: "histories"; readonly page: HistoriesPage; readonly left: HistoryGaps }
   /** A manifest too large to travel inside its op. */
   | { readonly kind: "content"; readonly digest: Digest; readonly bytes: Uint8Array };
 
@@ -94,7 +101,12 @@ export class MergeRemote {
       case "ops":
         return await this.#mergeOps(arrived.batch);
       case "live":
-        return await this.#mergeLive(arrived.changes);
+        await this.#mergeLive(arrived.changes);
+        return;
+      case "repairs":
+        return await recordRepairs(this.#deps.rows, await this.#mergeLive(arrived.changes));
+      case "histories":
+        return await mergeHistoriesPage(this.#deps.rows, arrived.page, arrived.left);
       case "unapplied":
         return await this.#mergeUnapplied(arrived);
       case "dispute":
@@ -232,13 +244,16 @@ export class MergeRemote {
    * without one version it would hide what only that version has replaced. The peer has merged it already, and only the
    * dots of these versions are counted.
    */
-  async #mergeLive(changes: readonly Uint8Array[]): Promise<void> {
+  async #mergeLive(changes: readonly Uint8Array[]): Promise<readonly Change[]> {
     const readable = changes.flatMap((bytes): readonly Readable[] => {
       const change = this.#readRegister(bytes);
       return change === undefined ? [] : [{ change, dot: undefined, bytes }];
     });
+    const merged = readable.map(({ change }) => change);
+    await recordSiblings(this.#deps.rows, merged);
     await this.#mergeAll(readable);
-    await this.#addDots(readable.flatMap(({ change }) => change.register.versions.map(({ dot }) => dot)));
+    await this.#addDots(merged.flatMap(({ register }) => register.versions.map(({ dot }) => dot)));
+    return merged;
   }
 
   async #addDots(dots: readonly Dot[]): Promise<void> {
@@ -276,8 +291,14 @@ export class MergeRemote {
     const { versions } = change.register;
     // Even if it is stamped too far ahead: the version vector counts it already, so it is too late to park it.
     await this.#mergeAll([{ change, dot, bytes }]);
-    if (dot === undefined) await this.#addDots(versions.map((version) => version.dot));
-    deleteUnapplied(this.#deps.rows, held);
+    const { rows } = this.#deps;
+    if (dot === undefined) {
+      const { key } = change;
+      await this.#addDots(versions.map((version) => version.dot));
+      await recordRepairs(rows, [change]);
+      if (key.kind === "tag") await rows.decide(() => changeHistory(rows, key, (row) => recountMoves(rows, key, row)));
+    }
+    deleteUnapplied(rows, held);
     return true;
   }
 
@@ -300,10 +321,7 @@ export class MergeRemote {
     }
     const holes = await new SessionClaims(this.#deps.rows, this.#deps.read).holesIn(claims, untrusted);
     if (holes === undefined) return;
-    for (const entry of claims) {
-      const here = VersionVector.from([{ origin: entry.origin, ...(await readOrigin(this.#deps.rows, entry.origin)) }]);
-      if (!here.covers(VersionVector.from([entry]))) await recordSkippedOps(this.#deps.rows);
-    }
+    await recordSkippedOps(this.#deps.rows, claims);
     for (const entry of claims) await this.#deps.log.advance(entry, chains.get(entry.origin), holes.get(entry.origin));
   }
 

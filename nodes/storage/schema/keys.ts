@@ -38,7 +38,7 @@
  *   s repo tag|digest     last pull from this node        O pulls   until when the last process stored its pulls
  *   s repo tag|digest push  last push that a client skipped after a HEAD
  *   i repo digest tag     a former tag that no history shows        O moves   histories may lack moves before this time
- *   i repo digest         first push of a manifest that was written again
+ *   i repo digest         first push of a manifest that was written again   O gaps   the ops that such moves are among
  *   j pending register    a delete that a tag may overrule                j own register  what this node knew at its delete
  *   O blobs               the sum of the blob files at the last clean stop
  *   Z                     where the scrubber is                           U  secret that signs the names of uploads
@@ -197,6 +197,7 @@ export const CLOCK_JUMPS: Key = text("K", "jumps");
 export const LAST_READABLE_POLICY: Key = text("L", "policy");
 export const PULL_CHECKPOINT: Key = text("O", "pulls");
 export const MOVES_COMPLETE_SINCE: Key = text("O", "moves");
+export const HISTORY_GAPS: Key = text("O", "gaps");
 export const BLOB_FILE_SUM: Key = text("O", "blobs");
 export const QUOTA_LEDGERS: Key = text("O", "quotas");
 export const VULNERABILITY_GENERATION: Key = text("O", "vulnerabilities");
@@ -377,6 +378,10 @@ export function firstPushRow(repo: RepositoryName, digest: Digest): Key {
 /** Spans the former tags and the first pushes. */
 export function manifestPastsIn(repo: RepositoryName, digest?: Digest): KeySpan {
   return under(text("i", repo, digest));
+}
+
+export function allManifestPasts(): KeySpan {
+  return allOf("i");
 }
 
 export function blobRegisters(): KeySpan {

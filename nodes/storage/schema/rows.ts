@@ -19,6 +19,9 @@ import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { type Manifest, referrerDescriptorOf } from "../../../shared/oci/manifest.ts";
 import { isRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
 
+/** The suspicion of a store that is whole, but may be older than what its node has written. */
+export const RESTORED = "restored from a backup";
+
 /** Identity of the data directory, and of its last start. */
 export type SelfRow = {
   readonly node: string;
@@ -263,20 +266,22 @@ export type MoveRow = {
   readonly seen: Context | undefined;
   /** Set only in rows of earlier versions: the write once stood beside a later one that had not seen it, and lost. */
   readonly hasLost: boolean;
+  /** Moves just before this one may be missing for good: they had expired at the peer that was to supply them. */
+  readonly followsExpired: boolean;
 };
 
-/** A move as this version writes it. */
-export type NewMove = Omit<MoveRow, "seen" | "hasLost"> & { readonly seen: Context };
+/** The bits of a move's flags. Earlier releases know only the first. */
+const HAS_LOST = 1;
+const FOLLOWS_EXPIRED = 2;
 
-export function encodeMove({ dot, at, author, from, to, seen }: NewMove): Uint8Array {
+export function encodeMove({ dot, at, author, from, to, seen, hasLost, followsExpired }: MoveRow): Uint8Array {
   const writer = new ByteWriter().writeString(dot.origin).writeVarint(dot.seq).writeUint64(at);
   writer.writeString(author.node).writeString(author.region).writeString(author.actor);
-  // The place of `hasLost`, which follows from what the writers had seen.
   writer
     .writeString(from ?? "")
     .writeString(to ?? "")
-    .writeVarint(0);
-  writeContext(writer, seen);
+    .writeVarint((hasLost ? HAS_LOST : 0) | (followsExpired ? FOLLOWS_EXPIRED : 0));
+  if (seen !== undefined) writeContext(writer, seen);
   return writer.finish();
 }
 
@@ -289,13 +294,15 @@ export function decodeMove(bytes: Uint8Array): MoveRow {
   const actor = reader.readString();
   if (!isNodeId(node) || !isRegion(region)) throw new MalformedBytesError("a move names no node or no region");
   const author: Author = { node, region, actor };
+  const [from, to, flags] = [readDigest(reader), readDigest(reader), reader.readVarint()];
   return {
     dot,
     at,
     author,
-    from: readDigest(reader),
-    to: readDigest(reader),
-    hasLost: reader.readVarint() === 1,
+    from,
+    to,
+    hasLost: (flags & HAS_LOST) !== 0,
+    followsExpired: (flags & FOLLOWS_EXPIRED) !== 0,
     seen: reader.isAtEnd ? undefined : readContext(reader),
   };
 }

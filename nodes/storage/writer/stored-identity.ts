@@ -6,12 +6,13 @@ import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Random } from "../../ports/random.ts";
 import { resumeChangeLog } from "../feed/change-log.ts";
+import { recordGapsAtStart } from "../registers/history-gaps.ts";
 import { INDEX_COMPLETE } from "../registers/undeleted-index.ts";
 import { ceilingAt } from "../replication/closed-timestamp.ts";
 import { readOrigin } from "../replication/origins.ts";
 import { Overlay, StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { decodeSelf, encodeHlc, encodeNumber, encodeSelf } from "../schema/rows.ts";
+import { decodeSelf, encodeHlc, encodeSelf, RESTORED } from "../schema/rows.ts";
 import type { ClosedClock } from "./closed-clock.ts";
 import { readHlc } from "./committed-state.ts";
 import type { GroupCommit } from "./group-commit.ts";
@@ -37,7 +38,8 @@ export async function recordStart(
   const stored = new StoredView(deps.kv);
   const row = await stored.get(keys.SELF);
   const last = row === undefined ? undefined : decodeSelf(row);
-  const isSuspect = (await stored.get(keys.SUSPICION)) !== undefined;
+  const suspicion = await stored.get(keys.SUSPICION);
+  const isSuspect = suspicion !== undefined;
   const isOwn = last?.node === name.node && !isSuspect;
   const origin = isOwn ? last.origin : newOrigin(deps.random);
   const inherited = isOwn ? last.nonce.slice(0, NONCE_STORE_DIGITS) : "";
@@ -53,9 +55,13 @@ export async function recordStart(
     rows.delete(keys.SUSPICION);
     await recount(stored, rows);
   }
-  if (isSuspect || (await stored.get(keys.MOVES_COMPLETE_SINCE)) === undefined) {
-    rows.put(keys.MOVES_COMPLETE_SINCE, encodeNumber(last === undefined ? 0 : Math.ceil(deps.clock.wallMs())));
-  }
+  const isDamaged = isSuspect && keys.keyOf(suspicion) !== RESTORED;
+  const used = last === undefined ? "new" : "whole";
+  await recordGapsAtStart(rows, {
+    store: isDamaged ? "damaged" : used,
+    origin: last?.origin,
+    wallMs: deps.clock.wallMs(),
+  });
   const formerCeiling = await readHlc(stored, keys.CLOSED_CEILING);
   const ceiling = ceilingAt(deps.clock.wallMs());
   if (ceiling > formerCeiling) rows.put(keys.CLOSED_CEILING, encodeHlc(ceiling));

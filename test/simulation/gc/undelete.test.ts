@@ -110,8 +110,8 @@ test("an image that is still tagged gets back a deleted child and layer", async 
   await eu.member.pull(repo, LAYER);
 });
 
-test("a node that missed the push and the delete learns the manifest and its tags from a peer", async () => {
-  const { pass, eu, us } = await start({}, NO_LOG);
+test("a node that missed the push and the delete learns the manifest and its tags from a peer of protocol 3", async () => {
+  const { pass, eu, us } = await start({}, { ...NO_LOG, protocol: { min: 1, max: 3 } });
   const large = content(manifestOf([BASE, LAYER], "x".repeat(200_000)), OCI_IMAGE_MANIFEST);
   await eu.push(named("earlier"), "latest");
   await pass();
@@ -182,29 +182,33 @@ test.each(["by name", "with the trash"])("an image that was purged %s stays dele
   await expect(us.undelete("v1")).rejects.toMatchObject({ status: 404 });
 });
 
-test("nothing of another repository is opened, by its digest or through a sparse manifest", async () => {
-  const { cluster, pass, eu, us } = await start({ allowSparse: true }, NO_LOG);
-  const secret = await eu.member.push("secret", LAYER);
-  await us.member.pull("secret", LAYER);
-  await us.member.upload(repo, BASE);
-  await us.member.stop();
-  await eu.member.upload(repo, BASE);
-  await eu.push(app, "v1");
-  await eu.remove(app.digest);
-  await us.member.start();
-  await pass(10_000);
+test.each([3, 4])(
+  "under protocol %i nothing of another repository is opened, by digest or as a sparse part",
+  async (max) => {
+    const { cluster, pass, eu, us } = await start({ allowSparse: true }, { ...NO_LOG, protocol: { min: 1, max } });
+    const secret = await eu.member.push("secret", LAYER);
+    await us.member.pull("secret", LAYER);
+    await us.member.upload(repo, BASE);
+    await us.member.stop();
+    await eu.member.upload(repo, BASE);
+    await eu.push(app, "v1");
+    await eu.remove(app.digest);
+    await us.member.start();
+    await pass(10_000);
 
-  await expect(us.undelete(secret)).rejects.toThrow("never had");
-  // Only eu knows that the manifest was sparse.
-  const heal = cluster.isolate(eu.member);
-  await expect(us.undelete(app.digest)).rejects.toThrow("cannot be restored");
-  heal();
-  await pass(20_000);
-  await us.undelete("v1");
-  await pass();
+    await expect(us.undelete(secret)).rejects.toThrow("never had");
+    // Under protocol 3, only eu knows that the manifest was sparse.
+    const heal = cluster.isolate(eu.member);
+    const alone = await us.undelete(app.digest).then(({ tags }) => tags.map(({ tag }) => tag).join(), String);
+    expect(alone).toMatch(max === 3 ? "cannot be restored" : /^v1$/);
+    heal();
+    await pass(20_000);
+    await us.undelete("v1");
+    await pass();
 
-  for (const { member } of [eu, us]) await expect(member.pull(repo, LAYER)).rejects.toMatchObject({ status: 404 });
-});
+    for (const { member } of [eu, us]) await expect(member.pull(repo, LAYER)).rejects.toMatchObject({ status: 404 });
+  },
+);
 
 test("quota, never and write concern apply as to a push", async () => {
   const { cluster, pass, eu, us } = await start();

@@ -63,8 +63,11 @@ test.each([5, 30])("a tag counts %i moves after its history has stopped showing 
   expect(await owner.present({ release, preview })).toEqual(["release"]);
 });
 
-test("a node that missed moves keeps the images of that time, even if pushed again, and deletes later ones", async () => {
-  const { cluster, owner, other } = await startRegions({ retention: [previews] }, { opLogOpsMax: 1 });
+test("a node that no peer can tell the moves that it missed keeps the images of that time, even if pushed again, and deletes later ones", async () => {
+  const { cluster, owner, other } = await startRegions(
+    { retention: [previews] },
+    { opLogOpsMax: 1, protocol: { min: 1, max: 3 } },
+  );
   await owner.member.stop();
   await other.push(release, "stable");
   for (let move = 0; move < 40; move += 1) await other.push(named(`${move % 2}`), "stable");

@@ -361,12 +361,20 @@ describe("the history of a tag", () => {
   test("is read from the rows of earlier versions, which do not say what the writer had seen", () => {
     const dot = { origin: parseOrigin("0000000000000001"), seq: 3 };
     const author = { node: parseNodeId("eu-1"), region: parseRegion("eu"), actor: "ci" };
-    const move = { dot, at: hlcAt(1), author, from: undefined, to: imageNamed("one").digest };
+    const move = {
+      dot,
+      at: hlcAt(1),
+      author,
+      from: undefined,
+      to: imageNamed("one").digest,
+      hasLost: false,
+      followsExpired: false,
+    };
 
     // Only the length of the context, which is 0, follows what an earlier version wrote.
     const earlier = encodeMove({ ...move, seen: new Map() }).subarray(0, -1);
 
-    expect(decodeMove(earlier)).toEqual({ ...move, hasLost: false, seen: undefined });
+    expect(decodeMove(earlier)).toEqual({ ...move, seen: undefined });
   });
 
   test("needs no row for the first push, which it shows all the same, and keeps when the tag moves", async () => {

@@ -462,6 +462,14 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     wrong: "  if (before.context.size >= 0) return undefined;\n",
   },
   {
+    name: "forget that a catch-up has skipped the moves of tags",
+    breaks: "I2 strong eventual consistency",
+    file: "nodes/storage/replication/merge-remote.ts",
+    correct: "    await recordSkippedOps(this.#deps.rows, claims);\n",
+    wrong: "",
+    scenario: "sessions",
+  },
+  {
     name: "go on counting a manifest that was deleted",
     breaks: "I15 collection progress",
     file: MERGE,

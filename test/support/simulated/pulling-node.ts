@@ -131,6 +131,8 @@ export class Holder {
       pull: refuse,
       lookup: refuse,
       lastValues: refuse,
+      historyCoverage: refuse,
+      histories: refuse,
       describeImage: refuse,
       lastPulls: refuse,
       report: refuse,

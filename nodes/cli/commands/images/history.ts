@@ -40,12 +40,12 @@ export function define(program: Command, session: Session): void {
 }
 
 export function historyText({ moves }: HistoryJson): string {
-  const rows = moves.map(({ at, region, node, actor, from, to, outcome }) => [
+  const rows = moves.map(({ at, region, node, actor, from, to, outcome, followsGap }) => [
     at,
     region,
     node,
     actor,
-    from?.slice(0, DIGEST_LENGTH) ?? "",
+    followsGap === true ? "unknown" : (from?.slice(0, DIGEST_LENGTH) ?? ""),
     to?.slice(0, DIGEST_LENGTH) ?? "removed",
     outcome,
   ]);

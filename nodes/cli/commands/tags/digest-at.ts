@@ -22,18 +22,22 @@ export function parseTime(text: string): number {
 
 /**
  * Returns the last move up to `atMs`. A push that lost a conflict counts, since its region served it; a delete does not.
- * @throws {CliError} not found, when the tag did not exist then or the history does not reach that far.
+ * @throws {CliError} not found, when the tag did not exist then or the history does not cover that time.
  */
 export function moveAt({ name, tag, moves }: HistoryJson, atMs: number): MoveJson & { readonly to: string } {
   const move = moves.find(
     ({ at, to, outcome }) => Date.parse(at) <= atMs && (to !== undefined || outcome !== "conflict-lost"),
   );
-  if (move?.to !== undefined) return { ...move, to: move.to };
-  const reason = move === undefined ? `its history begins at ${moves.at(-1)?.at}` : `it was removed at ${move.at}`;
-  throw new CliError({
-    exitCode: EXIT.notFound,
-    what: `no digest is on record for ${name}:${tag} at ${new Date(atMs).toISOString()}: ${reason}`,
-    where: undefined,
-    hint: "meridian history lists the moves",
-  });
+  const notOnRecord = (reason: string): CliError =>
+    new CliError({
+      exitCode: EXIT.notFound,
+      what: `no digest is on record for ${name}:${tag} at ${new Date(atMs).toISOString()}: ${reason}`,
+      where: undefined,
+      hint: "meridian history lists the moves",
+    });
+  if (move === undefined) throw notOnRecord(`its history begins at ${moves.at(-1)?.at}`);
+  const next = moves[moves.indexOf(move) - 1];
+  if (next?.followsGap === true) throw notOnRecord(`this node may lack moves between ${move.at} and ${next.at}`);
+  if (move.to === undefined) throw notOnRecord(`it was removed at ${move.at}`);
+  return { ...move, to: move.to };
 }

@@ -6,6 +6,10 @@ import type { AuditAnswer as _meridian_v1_AuditAnswer, AuditAnswer__Output as _m
 import type { AuditLaneFrame as _meridian_v1_AuditLaneFrame, AuditLaneFrame__Output as _meridian_v1_AuditLaneFrame__Output } from '../../meridian/v1/AuditLaneFrame.ts';
 import type { AuditLaneRequest as _meridian_v1_AuditLaneRequest, AuditLaneRequest__Output as _meridian_v1_AuditLaneRequest__Output } from '../../meridian/v1/AuditLaneRequest.ts';
 import type { AuditRequest as _meridian_v1_AuditRequest, AuditRequest__Output as _meridian_v1_AuditRequest__Output } from '../../meridian/v1/AuditRequest.ts';
+import type { HistoriesAnswer as _meridian_v1_HistoriesAnswer, HistoriesAnswer__Output as _meridian_v1_HistoriesAnswer__Output } from '../../meridian/v1/HistoriesAnswer.ts';
+import type { HistoriesRequest as _meridian_v1_HistoriesRequest, HistoriesRequest__Output as _meridian_v1_HistoriesRequest__Output } from '../../meridian/v1/HistoriesRequest.ts';
+import type { HistoryCoverageAnswer as _meridian_v1_HistoryCoverageAnswer, HistoryCoverageAnswer__Output as _meridian_v1_HistoryCoverageAnswer__Output } from '../../meridian/v1/HistoryCoverageAnswer.ts';
+import type { HistoryCoverageRequest as _meridian_v1_HistoryCoverageRequest, HistoryCoverageRequest__Output as _meridian_v1_HistoryCoverageRequest__Output } from '../../meridian/v1/HistoryCoverageRequest.ts';
 import type { ImageRequest as _meridian_v1_ImageRequest, ImageRequest__Output as _meridian_v1_ImageRequest__Output } from '../../meridian/v1/ImageRequest.ts';
 import type { ImageState as _meridian_v1_ImageState, ImageState__Output as _meridian_v1_ImageState__Output } from '../../meridian/v1/ImageState.ts';
 import type { LastPullsAnswer as _meridian_v1_LastPullsAnswer, LastPullsAnswer__Output as _meridian_v1_LastPullsAnswer__Output } from '../../meridian/v1/LastPullsAnswer.ts';
@@ -41,6 +45,24 @@ export interface MetadataClient extends grpc.Client {
   describeImage(argument: _meridian_v1_ImageRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_ImageState__Output>): grpc.ClientUnaryCall;
   describeImage(argument: _meridian_v1_ImageRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ImageState__Output>): grpc.ClientUnaryCall;
   describeImage(argument: _meridian_v1_ImageRequest, callback: grpc.requestCallback<_meridian_v1_ImageState__Output>): grpc.ClientUnaryCall;
+  
+  Histories(argument: _meridian_v1_HistoriesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_HistoriesAnswer__Output>): grpc.ClientUnaryCall;
+  Histories(argument: _meridian_v1_HistoriesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_HistoriesAnswer__Output>): grpc.ClientUnaryCall;
+  Histories(argument: _meridian_v1_HistoriesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_HistoriesAnswer__Output>): grpc.ClientUnaryCall;
+  Histories(argument: _meridian_v1_HistoriesRequest, callback: grpc.requestCallback<_meridian_v1_HistoriesAnswer__Output>): grpc.ClientUnaryCall;
+  histories(argument: _meridian_v1_HistoriesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_HistoriesAnswer__Output>): grpc.ClientUnaryCall;
+  histories(argument: _meridian_v1_HistoriesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_HistoriesAnswer__Output>): grpc.ClientUnaryCall;
+  histories(argument: _meridian_v1_HistoriesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_HistoriesAnswer__Output>): grpc.ClientUnaryCall;
+  histories(argument: _meridian_v1_HistoriesRequest, callback: grpc.requestCallback<_meridian_v1_HistoriesAnswer__Output>): grpc.ClientUnaryCall;
+  
+  HistoryCoverage(argument: _meridian_v1_HistoryCoverageRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_HistoryCoverageAnswer__Output>): grpc.ClientUnaryCall;
+  HistoryCoverage(argument: _meridian_v1_HistoryCoverageRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_HistoryCoverageAnswer__Output>): grpc.ClientUnaryCall;
+  HistoryCoverage(argument: _meridian_v1_HistoryCoverageRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_HistoryCoverageAnswer__Output>): grpc.ClientUnaryCall;
+  HistoryCoverage(argument: _meridian_v1_HistoryCoverageRequest, callback: grpc.requestCallback<_meridian_v1_HistoryCoverageAnswer__Output>): grpc.ClientUnaryCall;
+  historyCoverage(argument: _meridian_v1_HistoryCoverageRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_HistoryCoverageAnswer__Output>): grpc.ClientUnaryCall;
+  historyCoverage(argument: _meridian_v1_HistoryCoverageRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_HistoryCoverageAnswer__Output>): grpc.ClientUnaryCall;
+  historyCoverage(argument: _meridian_v1_HistoryCoverageRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_HistoryCoverageAnswer__Output>): grpc.ClientUnaryCall;
+  historyCoverage(argument: _meridian_v1_HistoryCoverageRequest, callback: grpc.requestCallback<_meridian_v1_HistoryCoverageAnswer__Output>): grpc.ClientUnaryCall;
   
   LastPulls(argument: _meridian_v1_LastPullsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_LastPullsAnswer__Output>): grpc.ClientUnaryCall;
   LastPulls(argument: _meridian_v1_LastPullsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_LastPullsAnswer__Output>): grpc.ClientUnaryCall;
@@ -88,6 +110,10 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
   
   DescribeImage: grpc.handleUnaryCall<_meridian_v1_ImageRequest__Output, _meridian_v1_ImageState>;
   
+  Histories: grpc.handleUnaryCall<_meridian_v1_HistoriesRequest__Output, _meridian_v1_HistoriesAnswer>;
+  
+  HistoryCoverage: grpc.handleUnaryCall<_meridian_v1_HistoryCoverageRequest__Output, _meridian_v1_HistoryCoverageAnswer>;
+  
   LastPulls: grpc.handleUnaryCall<_meridian_v1_LastPullsRequest__Output, _meridian_v1_LastPullsAnswer>;
   
   LastValues: grpc.handleUnaryCall<_meridian_v1_LastValuesRequest__Output, _meridian_v1_LastValuesAnswer>;
@@ -104,6 +130,8 @@ export interface MetadataDefinition extends grpc.ServiceDefinition {
   Audit: MethodDefinition<_meridian_v1_AuditRequest, _meridian_v1_AuditAnswer, _meridian_v1_AuditRequest__Output, _meridian_v1_AuditAnswer__Output>
   AuditLane: MethodDefinition<_meridian_v1_AuditLaneRequest, _meridian_v1_AuditLaneFrame, _meridian_v1_AuditLaneRequest__Output, _meridian_v1_AuditLaneFrame__Output>
   DescribeImage: MethodDefinition<_meridian_v1_ImageRequest, _meridian_v1_ImageState, _meridian_v1_ImageRequest__Output, _meridian_v1_ImageState__Output>
+  Histories: MethodDefinition<_meridian_v1_HistoriesRequest, _meridian_v1_HistoriesAnswer, _meridian_v1_HistoriesRequest__Output, _meridian_v1_HistoriesAnswer__Output>
+  HistoryCoverage: MethodDefinition<_meridian_v1_HistoryCoverageRequest, _meridian_v1_HistoryCoverageAnswer, _meridian_v1_HistoryCoverageRequest__Output, _meridian_v1_HistoryCoverageAnswer__Output>
   LastPulls: MethodDefinition<_meridian_v1_LastPullsRequest, _meridian_v1_LastPullsAnswer, _meridian_v1_LastPullsRequest__Output, _meridian_v1_LastPullsAnswer__Output>
   LastValues: MethodDefinition<_meridian_v1_LastValuesRequest, _meridian_v1_LastValuesAnswer, _meridian_v1_LastValuesRequest__Output, _meridian_v1_LastValuesAnswer__Output>
   Lookup: MethodDefinition<_meridian_v1_ImageRequest, _meridian_v1_LookupAnswer, _meridian_v1_ImageRequest__Output, _meridian_v1_LookupAnswer__Output>

@@ -1,0 +1,173 @@
+/**
+ * Fills the gaps in this node's histories from its peers (`shared/crdt/history-gaps.ts`).
+ *
+ * The alternative was to send the moves within a catch-up session. But the source may be of an earlier release or have
+ * gaps itself, and gaps also come from a salvage, a repair and an upgrade. One worker covers all of these, and a node
+ * serves without waiting for it.
+ */
+import type { Origin } from "../../../shared/cluster/identity.ts";
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { gapsLeft, type HistoryGaps, hasSkipped } from "../../../shared/crdt/history-gaps.ts";
+import { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
+import { HISTORIES_PROTOCOL, type HistoryCoverage } from "../../ports/histories.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { readGaps } from "../../storage/registers/history-gaps.ts";
+import * as keys from "../../storage/schema/keys.ts";
+import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import { pause, within } from "../runtime/deadline.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Progress, Workers } from "../runtime/worker.ts";
+import { refusalOf } from "./commit-received.ts";
+
+const COVERAGE_TIMEOUT_MS = 2_000;
+const PAGE_TIMEOUT_MS = 15_000;
+/** Time for a catch-up to end, and for the peers to receive what this node holds. */
+const SETTLE_MS = 500;
+/** Gaps that no peer can fill may stay for ever, so peers are asked again ever more rarely. */
+const RECHECK_MS = { first: 1_000, max: 60_000 };
+
+type CopyHistoriesDeps = Pick<Ports, "timers" | "telemetry"> & {
+  readonly metadata: Metadata;
+  readonly directory: Pick<PeerDirectory, "reachable" | "onChanged">;
+  readonly workers: Pick<Workers, "add">;
+};
+
+type Copy = {
+  readonly peer: ReachablePeer;
+  /** The gaps once the last page is merged. */
+  readonly left: HistoryGaps;
+  readonly from: Uint8Array;
+};
+
+export class CopyHistories {
+  readonly #deps: CopyHistoriesDeps;
+  readonly #notifier = new Notifier();
+  /** What was held when a round began. A target that moved with every write might never be reached. */
+  #target: { readonly round: number; readonly held: VersionVector } | undefined;
+  #copy: Copy | undefined;
+  #recheckMs: number | undefined;
+
+  constructor(deps: CopyHistoriesDeps) {
+    this.#deps = deps;
+    deps.metadata.rowSource().onWritten((rows) => {
+      if (rows.some(({ key }) => key === keys.HISTORY_GAPS)) this.#notifier.notify();
+    });
+    deps.directory.onChanged(() => {
+      if (this.#recheckMs === undefined) return;
+      this.#recheckMs = RECHECK_MS.first;
+      this.#notifier.notify();
+    });
+    deps.workers.add({
+      name: "history-copy",
+      work: async (signal) => await this.#work(signal),
+      waitForWork: async (signal) => await this.#wait(signal),
+      backlog: () => (this.#copy === undefined ? 0 : 1),
+    });
+  }
+
+  async #work(signal: AbortSignal): Promise<Progress> {
+    const { metadata, timers } = this.#deps;
+    const gaps = await readGaps(metadata.reader.view);
+    if (!hasSkipped(gaps) || metadata.fenceReason() !== undefined) {
+      this.#recheckMs = undefined;
+      return "idle";
+    }
+    if (this.#target?.round !== gaps.round) {
+      this.#target = { round: gaps.round, held: metadata.versionVector().clone() };
+      this.#copy = undefined;
+      this.#recheckMs = RECHECK_MS.first;
+      await pause(timers, SETTLE_MS, signal);
+      return "busy";
+    }
+    const copy = this.#copy ?? (await this.#choose(gaps, this.#target.held, signal));
+    if (copy === undefined) return "idle";
+    // After a failure the source is chosen anew.
+    this.#copy = undefined;
+    this.#copy = await this.#copyPage(copy, gaps, signal);
+    return "busy";
+  }
+
+  async #wait(signal: AbortSignal): Promise<void> {
+    const delayMs = this.#recheckMs;
+    if (delayMs === undefined) return await this.#notifier.next(signal);
+    this.#recheckMs = Math.min(RECHECK_MS.max, 2 * delayMs);
+    await this.#notifier.nextWithin(this.#deps.timers, delayMs, signal);
+  }
+
+  /** Takes the nearest peer that narrows the gaps. Failing that, each other once: it may have other moves of the same ops. */
+  async #choose(gaps: HistoryGaps, held: VersionVector, signal: AbortSignal): Promise<Copy | undefined> {
+    const peers = this.#deps.directory.reachable().filter(keepsHistories);
+    const copyOf = (peer: ReachablePeer, left: HistoryGaps): Copy => {
+      const copiedFrom = [...new Set<Origin>([...gaps.copiedFrom, peer.nodeInfo.origin])];
+      return { peer, left: { ...left, copiedFrom }, from: NO_BYTES };
+    };
+    let other: Copy | undefined;
+    for (const peer of peers) {
+      const theirs = await coverageAt(this.#deps, peer, signal);
+      if (theirs === undefined) continue;
+      const left = theirs.applied.covers(held) ? gapsLeft(gaps, theirs.gaps) : gaps;
+      if (!left.skipped.equals(gaps.skipped)) return copyOf(peer, left);
+      if (!gaps.copiedFrom.includes(peer.nodeInfo.origin)) other ??= copyOf(peer, left);
+    }
+    return other;
+  }
+
+  /** Returns what is left to do. */
+  async #copyPage(copy: Copy, { skipped }: HistoryGaps, signal: AbortSignal): Promise<Copy | undefined> {
+    const { peer, left, from } = copy;
+    const page = await within(
+      this.#deps.timers,
+      PAGE_TIMEOUT_MS,
+      async (limit) => await peer.link.histories({ skipped, from }, limit),
+      signal,
+    );
+    const refusal = await refusalOf(this.#deps, peer, { kind: "histories", page, left });
+    if (refusal !== undefined) throw refusal;
+    if (page.next.length > 0) return { ...copy, from: page.next };
+    this.#deps.telemetry.log("info", "copied the histories of tags", {
+      peer: peer.nodeInfo.node,
+      isComplete: !hasSkipped(left),
+    });
+    return undefined;
+  }
+}
+
+/** Answers a peer. An op that is held without having been applied is in no history, so then this node vouches for none. */
+export async function historyCoverage(metadata: Metadata): Promise<HistoryCoverage> {
+  const applied = metadata.unapplied.size === 0 ? metadata.versionVector().tellable() : new VersionVector();
+  return { applied, gaps: await readGaps(metadata.reader.view) };
+}
+
+/** Reports whether one of `peers` has all that this node's histories know. Earlier releases cannot copy them. */
+export async function areHistoriesHandedOver(
+  deps: Pick<CopyHistoriesDeps, "metadata" | "timers">,
+  peers: readonly ReachablePeer[],
+  signal: AbortSignal,
+): Promise<boolean> {
+  const able = peers.filter(keepsHistories);
+  for (const peer of able) {
+    const gaps = (await coverageAt(deps, peer, signal))?.gaps;
+    if (gaps !== undefined && (!hasSkipped(gaps) || gaps.copiedFrom.includes(deps.metadata.self.origin))) return true;
+  }
+  return able.length === 0;
+}
+
+function keepsHistories({ nodeInfo }: ReachablePeer): boolean {
+  return nodeInfo.protocol.max >= HISTORIES_PROTOCOL;
+}
+
+/** Returns `undefined` when the peer does not answer. */
+async function coverageAt(
+  { timers }: Pick<Ports, "timers">,
+  { link }: ReachablePeer,
+  signal: AbortSignal,
+): Promise<HistoryCoverage | undefined> {
+  try {
+    return await within(timers, COVERAGE_TIMEOUT_MS, async (limit) => await link.historyCoverage(limit), signal);
+  } catch (cause) {
+    if (!(cause instanceof PeerError)) throw cause;
+    return undefined;
+  }
+}

@@ -1,0 +1,58 @@
+/** Messages of the Metadata service by which histories are copied. */
+import type { HistoriesAnswer, HistoriesAnswer__Output } from "../../../proto/gen/meridian/v1/HistoriesAnswer.ts";
+import type { HistoriesRequest, HistoriesRequest__Output } from "../../../proto/gen/meridian/v1/HistoriesRequest.ts";
+import type {
+  HistoryCoverageAnswer,
+  HistoryCoverageAnswer__Output,
+} from "../../../proto/gen/meridian/v1/HistoryCoverageAnswer.ts";
+import { decodeHistoryGaps, encodeHistoryGaps } from "../../../shared/crdt/history-gaps.ts";
+import { decodeVersionVector, encodeVersionVector } from "../../../shared/crdt/version-vector.ts";
+import { isRepositoryName } from "../../../shared/oci/reference.ts";
+import type { HistoriesPage, HistoriesQuestion, HistoryCoverage } from "../../ports/histories.ts";
+import { bytes, integer, MalformedMessageError, parsedDigest } from "./fields.ts";
+import { parsedTag } from "./last-values.ts";
+
+export function historyCoverageToMessage({ applied, gaps }: HistoryCoverage): HistoryCoverageAnswer {
+  return { applied: encodeVersionVector(applied), gaps: encodeHistoryGaps(gaps) };
+}
+
+export function historyCoverageFromMessage({ applied, gaps }: HistoryCoverageAnswer__Output): HistoryCoverage {
+  return { applied: decodeVersionVector(applied), gaps: decodeHistoryGaps(gaps) };
+}
+
+export function historiesQuestionToMessage({ skipped, from }: HistoriesQuestion): HistoriesRequest {
+  return { skipped: encodeVersionVector(skipped), from };
+}
+
+export function historiesQuestionFromMessage({ skipped, from }: HistoriesRequest__Output): HistoriesQuestion {
+  return { skipped: decodeVersionVector(skipped), from: bytes(from) };
+}
+
+export function historiesToMessage({ tags, lastLinks, formerTags, firstPushes, next }: HistoriesPage): HistoriesAnswer {
+  return {
+    tags: tags.map((one) => ({ ...one, moves: [...one.moves] })),
+    lastLinks: [...lastLinks],
+    formerTags: [...formerTags],
+    firstPushes: [...firstPushes],
+    next,
+  };
+}
+
+export function historiesFromMessage(answer: HistoriesAnswer__Output): HistoriesPage {
+  return {
+    tags: answer.tags.map((one) => ({ ...repoOf(one), tag: parsedTag(one.tag), moves: one.moves.map(bytes) })),
+    lastLinks: answer.lastLinks.map((one) => ({ ...manifestOf(one), link: bytes(one.link) })),
+    formerTags: answer.formerTags.map((one) => ({ ...manifestOf(one), tag: parsedTag(one.tag) })),
+    firstPushes: answer.firstPushes.map((one) => ({ ...manifestOf(one), atMs: integer(one.atMs) })),
+    next: bytes(answer.next),
+  };
+}
+
+function repoOf({ repo }: { readonly repo: string }) {
+  if (!isRepositoryName(repo)) throw new MalformedMessageError("a history names no repository");
+  return { repo };
+}
+
+function manifestOf(name: { readonly repo: string; readonly digest: string }) {
+  return { ...repoOf(name), digest: parsedDigest(name.digest) };
+}

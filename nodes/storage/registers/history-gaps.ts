@@ -1,0 +1,110 @@
+/**
+ * Keeps the gaps of this node's histories (`shared/crdt/history-gaps.ts`). Their time has a row of its own, which is all
+ * that earlier releases read and write.
+ */
+import type { Origin } from "../../../shared/cluster/identity.ts";
+import type { Change } from "../../../shared/crdt/change.ts";
+import {
+  decodeHistoryGaps,
+  encodeHistoryGaps,
+  type HistoryGaps,
+  NO_GAPS,
+  rangesOf,
+  withSkipped,
+} from "../../../shared/crdt/history-gaps.ts";
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { type Dot, entryWithout, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { unlessDamaged } from "../feed/change-log.ts";
+import { readOrigin, readOrigins } from "../replication/origins.ts";
+import type { Overlay, View } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeHlc, decodeNumber, encodeNumber } from "../schema/rows.ts";
+
+export async function readGaps(view: View): Promise<HistoryGaps> {
+  const row = await view.get(keys.HISTORY_GAPS);
+  return row === undefined ? NO_GAPS : decodeHistoryGaps(row);
+}
+
+export function putGaps(rows: Overlay, gaps: HistoryGaps): void {
+  rows.put(keys.HISTORY_GAPS, encodeHistoryGaps(gaps));
+  rows.put(keys.MOVES_COMPLETE_SINCE, encodeNumber(gaps.untilMs));
+}
+
+export async function movesCompleteSinceMs(view: View): Promise<number> {
+  const row = await view.get(keys.MOVES_COMPLETE_SINCE);
+  return row === undefined ? Number.MAX_SAFE_INTEGER : decodeNumber(row);
+}
+
+type Start = {
+  /** `damaged`: any row may be lost. */
+  readonly store: "new" | "whole" | "damaged";
+  /** The origin that last wrote the store, which has skipped none of its own ops. */
+  readonly origin: Origin | undefined;
+  readonly wallMs: number;
+};
+
+/** Notes the gaps that have arisen while this release did not run: by damage, or under an earlier release. */
+export async function recordGapsAtStart(rows: Overlay, { store, origin, wallMs }: Start): Promise<void> {
+  if (store === "new") return rows.put(keys.MOVES_COMPLETE_SINCE, encodeNumber(0));
+  const stored = await unlessDamaged(readGaps(rows));
+  const row = await unlessDamaged(rows.get(keys.MOVES_COMPLETE_SINCE));
+  const sinceMs = row === undefined ? Math.ceil(wallMs) : decodeNumber(row);
+  const isDamaged = store === "damaged" || stored === undefined;
+  const isUpToDate = stored?.untilMs === sinceMs;
+  if (isUpToDate && !isDamaged) return;
+
+  const gaps = stored ?? NO_GAPS;
+  // The ops that the log has came one by one.
+  const skipped = (await readOrigins(rows)).map((held) =>
+    isDamaged ? held : { origin: held.origin, upto: held.origin === origin ? 0 : held.logFrom - 1, beyond: [] },
+  );
+  const inheritedMs = isUpToDate ? gaps.inheritedMs : sinceMs;
+  const untilMs = isDamaged ? Math.max(sinceMs, Math.ceil(wallMs)) : sinceMs;
+  putGaps(rows, { ...withSkipped(gaps, VersionVector.from(skipped.map(withoutHoles)), 0), inheritedMs, untilMs });
+}
+
+/** Before the end of a session makes the ops of `claims` count as held. */
+export async function recordSkippedOps(rows: Overlay, claims: readonly VectorEntry[]): Promise<void> {
+  const skipped: VectorEntry[] = [];
+  for (const claim of claims) {
+    const held = { origin: claim.origin, ...(await readOrigin(rows, claim.origin)) };
+    skipped.push(withoutHoles(entryWithout(claim, rangesOf(held))));
+  }
+  await recordMissing(rows, VersionVector.from(skipped));
+}
+
+/** After whole registers were merged that this node had lost, or could not apply: the moves before them are not here. */
+export async function recordRepairs(rows: Overlay, changes: readonly Change[]): Promise<void> {
+  const heads = changes.flatMap(({ key, register }) => (key.kind === "tag" ? [...register.context] : []));
+  await recordMissing(rows, VersionVector.upto(heads));
+}
+
+/**
+ * Before whole registers are merged. Siblings share one context there, so their moves seem to have seen more than they
+ * had, until a peer supplies the exact ones.
+ */
+export async function recordSiblings(rows: Overlay, changes: readonly Change[]): Promise<void> {
+  const dots: readonly Dot[] = changes.flatMap(({ key, register: { versions } }) =>
+    key.kind === "tag" && versions.length > 1 ? versions.map(({ dot }) => dot) : [],
+  );
+  const inexact = new VersionVector();
+  for (const [origin, own] of Map.groupBy(dots, (dot) => dot.origin)) {
+    const held = VersionVector.from([{ origin, ...(await readOrigin(rows, origin)) }]);
+    for (const dot of own) if (!held.includes(dot)) inexact.add(dot);
+  }
+  if (inexact.entries().length > 0) putGaps(rows, withSkipped(await readGaps(rows), inexact, 0));
+}
+
+/** The clock has absorbed the writes that replaced the missing ones, so it is later than all of them. */
+async function recordMissing(rows: Overlay, missing: VersionVector): Promise<void> {
+  const clock = missing.entries().length === 0 ? undefined : await rows.get(keys.CLOCK);
+  if (clock !== undefined) putGaps(rows, withSkipped(await readGaps(rows), missing, wallMsOf(decodeHlc(clock))));
+}
+
+/** A session leaves a range for each replaced op, far too many to keep. */
+function withoutHoles(entry: VectorEntry): VectorEntry {
+  const ranges = rangesOf(entry);
+  const [first, last] = [ranges[0], ranges.at(-1)];
+  const beyond = first === undefined || last === undefined ? [] : [{ from: first.from, to: last.to }];
+  return { origin: entry.origin, upto: 0, beyond };
+}

@@ -1,0 +1,82 @@
+/** Adds moves to a history that did not come with their ops: those of a peer's history, and those that a salvage has found. */
+import { isCovered, sameDot } from "../../../shared/crdt/register.ts";
+import type { TagName } from "../../../shared/oci/reference.ts";
+import { RowReader } from "../rows/row-reader.ts";
+import type { Overlay } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeMove, encodeMove, encodeTagRow, type MoveRow, type TagRow } from "../schema/rows.ts";
+import { impliedBy, trimmed } from "./history.ts";
+import { type Coverage, gapsAmong } from "./missing-moves.ts";
+import { indexTag } from "./undeleted-index.ts";
+
+/** Inside `Overlay.decide`: changes a history without its register. @returns whether `change` has changed it. */
+export function changeHistory(rows: Overlay, name: TagName, change: (row: TagRow) => number | undefined): boolean {
+  const rowKey = keys.registerRow({ kind: "tag", ...name });
+  const before = new RowReader(rows).tagRow(rowKey);
+  const moves = change(before);
+  if (moves === undefined) return false;
+  rows.put(rowKey, encodeTagRow({ ...before, moves }));
+  indexTag(rows, name, { ...before, moves });
+  return true;
+}
+
+/** What is missing here before and after the copy of a peer's histories. */
+export type CopyCoverage = { readonly before: Coverage; readonly after: Coverage };
+
+/** Like `recordMoves`, for the history that a peer keeps, newest first. Moves that the register lacks come with their ops. */
+export function mergeMoves(
+  rows: Overlay,
+  { row, ...name }: TagName & { readonly row: TagRow },
+  theirs: readonly MoveRow[],
+  coverage: CopyCoverage,
+): number | undefined {
+  const { context } = row.register;
+  const rowOf = ({ at, dot }: MoveRow): keys.Key => keys.moveRow(name.repo, name.tag, at, dot);
+  const stored =
+    row.moves === 0 ? [] : rows.in(keys.movesOf(name.repo, name.tag)).map(({ value }) => decodeMove(value));
+  const own = new Map([...impliedBy(row), ...stored].map((move) => [rowOf(move), move]));
+  const merged = new Map(own);
+  for (const move of theirs) {
+    const known = own.get(rowOf(move));
+    if (isCovered(move.dot, context)) merged.set(rowOf(move), known === undefined ? move : exacter(known, move));
+  }
+
+  // The copy settles the ops whose moves the peer has let expire, so the history itself must note that they are missing.
+  const ordered = [...merged].toSorted(([left], [right]) => (left < right ? 1 : -1)).map(([, move]) => move);
+  const [before, after] = [gapsAmong(ordered, context, coverage.before), gapsAmong(ordered, context, coverage.after)];
+  const cuts = theirs.filter((move) => move.followsExpired || (move === theirs.at(-1) && move.to === undefined));
+  for (const [index, move] of ordered.entries()) {
+    const isCut = before.has(index) && !after.has(index) && cuts.some(({ dot }) => sameDot(dot, move.dot));
+    if (isCut) merged.set(rowOf(move), { ...move, followsExpired: true });
+  }
+
+  const changed = [...merged].filter(([key, move]) => own.get(key) !== move);
+  if (changed.length === 0) return undefined;
+  for (const [key, move] of row.moves === 0 ? merged : changed) rows.put(key, encodeMove(move));
+  return trimmed(rows, name, merged.size);
+}
+
+/** Like `recordMoves`, after a salvage has put back rows that the tag's row does not count. */
+export function recountMoves(rows: Overlay, name: TagName, row: TagRow): number | undefined {
+  const span = keys.movesOf(name.repo, name.tag);
+  if (rows.in(span).length === row.moves) return undefined;
+  for (const move of impliedBy(row)) {
+    const key = keys.moveRow(name.repo, name.tag, move.at, move.dot);
+    if (rows.at(key) === undefined) rows.put(key, encodeMove(move));
+  }
+  return trimmed(rows, name, rows.in(span).length);
+}
+
+/** A move that came among siblings seems to have seen all that they had, so the version that has seen less is the true one. */
+function exacter(own: MoveRow, theirs: MoveRow): MoveRow {
+  const [mine, other] = [own.seen, theirs.seen];
+  if (other === undefined) return own;
+  if (mine === undefined) return theirs;
+  if (mine.entries().every(([origin, seq]) => isCovered({ origin, seq }, other))) return own;
+  const seen = new Map(
+    mine
+      .entries()
+      .flatMap(([origin, seq]) => (other.has(origin) ? [[origin, Math.min(seq, other.get(origin) ?? 0)]] : [])),
+  );
+  return { ...own, from: theirs.from, seen };
+}

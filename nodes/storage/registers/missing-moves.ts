@@ -1,0 +1,42 @@
+/**
+ * Finds where a history may lack moves. Between a move and the one that it seems to have replaced lie the ops that its
+ * writer had seen and the earlier writer had not. Any of them may have moved the tag, unless this node has applied it.
+ */
+import type { Origin } from "../../../shared/cluster/identity.ts";
+import { type HistoryGaps, rangesOf } from "../../../shared/crdt/history-gaps.ts";
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { type Context, isCovered } from "../../../shared/crdt/register.ts";
+import type { SeqRange, VersionVector } from "../../../shared/crdt/version-vector.ts";
+import type { MoveRow } from "../schema/rows.ts";
+
+export type Coverage = { readonly held: VersionVector; readonly gaps: HistoryGaps };
+
+/**
+ * `moves` are newest first, and `context` is that of their register.
+ * @returns the indexes of those that may not follow the next older one directly.
+ */
+export function gapsAmong(moves: readonly MoveRow[], context: Context, coverage: Coverage): ReadonlySet<number> {
+  const gaps = new Set<number>();
+  for (const [index, move] of moves.entries()) {
+    // Rows of earlier releases do not say what their writers had seen.
+    const seen = move.seen ?? new Map(context).set(move.dot.origin, move.dot.seq - 1);
+    const older = moves.slice(index + 1);
+    const replaced = older.find(({ dot }) => isCovered(dot, seen));
+    const isGap = seen.entries().some(([origin, to]) => {
+      const known = older.filter(({ dot }) => dot.origin === origin && dot.seq <= to).map(({ dot }) => dot.seq);
+      const from = Math.max(replaced?.seen?.get(origin) ?? 0, ...known) + 1;
+      return from <= to && mayLack(coverage, origin, { from, to }, replaced === undefined ? 0 : wallMsOf(replaced.at));
+    });
+    if (!isGap && !move.followsExpired) continue;
+    const end = replaced === undefined ? moves.length - 1 : moves.indexOf(replaced);
+    for (let at = index; at < end; at += 1) gaps.add(at);
+  }
+  return gaps;
+}
+
+/** The ops in question are no older than `sinceMs`. */
+function mayLack({ held, gaps }: Coverage, origin: Origin, range: SeqRange, sinceMs: number): boolean {
+  if (!held.coversEntry({ origin, upto: 0, beyond: [range] })) return true;
+  if (sinceMs > gaps.untilMs) return false;
+  return rangesOf(gaps.skipped.entry(origin)).some(({ from, to }) => from <= range.to && to >= range.from);
+}

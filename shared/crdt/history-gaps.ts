@@ -1,0 +1,77 @@
+/**
+ * What the histories of one node may lack. A catch-up skips replaced ops without saying which tags they moved, and an op
+ * does not name the move of its own origin that it replaced. So a missing move leaves no trace in the others, and a node
+ * keeps the ranges of ops among which it has skipped some. A peer that holds those ops without having skipped them has
+ * every such move, so after a copy of its histories only what both have skipped is left.
+ */
+import { isOrigin, type Origin } from "../cluster/identity.ts";
+import { ByteReader, ByteWriter, MalformedBytesError } from "../encoding/bytes.ts";
+import {
+  decodeVersionVector,
+  encodeVersionVector,
+  entryWithout,
+  type SeqRange,
+  type VectorEntry,
+  VersionVector,
+} from "./version-vector.ts";
+
+export type HistoryGaps = {
+  /** Ops that count as held, and whose moves may be missing or inexact. */
+  readonly skipped: VersionVector;
+  /** No move after this Unix time is missing. */
+  readonly untilMs: number;
+  /** The `untilMs` that an earlier release left. It may stand for former tags that no node noted, so it outlasts `skipped`. */
+  readonly inheritedMs: number;
+  /** Counts the additions to `skipped`. A copy that began before one does not cover it. */
+  readonly round: number;
+  /** The peers whose histories were copied in this round. */
+  readonly copiedFrom: readonly Origin[];
+};
+
+export const NO_GAPS: HistoryGaps = {
+  skipped: new VersionVector(),
+  untilMs: 0,
+  inheritedMs: 0,
+  round: 0,
+  copiedFrom: [],
+};
+
+export function hasSkipped({ skipped }: HistoryGaps): boolean {
+  return skipped.entries().length > 0;
+}
+
+export function withSkipped(gaps: HistoryGaps, more: VersionVector, untilMs: number): HistoryGaps {
+  const skipped = gaps.skipped.clone();
+  skipped.merge(more);
+  return { ...gaps, skipped, untilMs: Math.max(gaps.untilMs, untilMs), round: gaps.round + 1, copiedFrom: [] };
+}
+
+/** Returns the gaps after a copy from a peer that has the gaps `theirs`, and holds every op that is held here. */
+export function gapsLeft(own: HistoryGaps, theirs: HistoryGaps): HistoryGaps {
+  const inBoth = (entry: VectorEntry): VectorEntry =>
+    entryWithout(entry, rangesOf(entryWithout(entry, rangesOf(theirs.skipped.entry(entry.origin)))));
+  const skipped = VersionVector.from(own.skipped.entries().map(inBoth));
+  const untilMs = Math.min(own.untilMs, theirs.untilMs);
+  const inheritedMs = Math.min(untilMs, Math.max(own.inheritedMs, theirs.inheritedMs));
+  return { ...own, skipped, untilMs: skipped.entries().length === 0 ? inheritedMs : untilMs, inheritedMs };
+}
+
+export function rangesOf({ upto, beyond }: VectorEntry): readonly SeqRange[] {
+  return upto === 0 ? beyond : [{ from: 1, to: upto }, ...beyond];
+}
+
+export function encodeHistoryGaps({ skipped, untilMs, inheritedMs, round, copiedFrom }: HistoryGaps): Uint8Array {
+  const writer = new ByteWriter().writeBytes(encodeVersionVector(skipped));
+  writer.writeVarint(untilMs).writeVarint(inheritedMs).writeVarint(round);
+  return writer.writeString(copiedFrom.join(" ")).finish();
+}
+
+/** @throws {MalformedBytesError} */
+export function decodeHistoryGaps(bytes: Uint8Array): HistoryGaps {
+  const reader = new ByteReader(bytes);
+  const skipped = decodeVersionVector(reader.readBytes());
+  const numbers = { untilMs: reader.readVarint(), inheritedMs: reader.readVarint(), round: reader.readVarint() };
+  const copiedFrom: readonly string[] = reader.readString().match(/[^ ]+/g) ?? [];
+  if (!copiedFrom.every(isOrigin)) throw new MalformedBytesError("histories were copied from no origin");
+  return { skipped, ...numbers, copiedFrom };
+}
