@@ -94,6 +94,17 @@ function controlOver({ ask, stream }: Connections, wire: Wire): ControlLink {
   };
 }
 
+function historiesOver(ask: Connections["ask"]): Pick<PeerLink, "lastValues" | "historyCoverage" | "histories"> {
+  return {
+    lastValues: async (question, signal) =>
+      await ask("metadata", async (calls, remote) => await calls.lastValues(question, remote), signal),
+    historyCoverage: async (signal) =>
+      await ask("metadata", async (calls, remote) => await calls.historyCoverage(remote), signal),
+    histories: async (question, signal) =>
+      await ask("metadata", async (calls, remote) => await calls.histories(question, remote), signal),
+  };
+}
+
 function dataOver({ ask, stream }: Connections, wire: Wire): Omit<PeerLink, keyof ControlLink | "tcpProbe" | "close"> {
   return {
     replicate: (acks, signal) =>
@@ -116,12 +127,7 @@ function dataOver({ ask, stream }: Connections, wire: Wire): Omit<PeerLink, keyo
         async (calls, remote) => (await calls.lookup(repo, reference, remote)).map(wire.bytes),
         signal,
       ),
-    historyCoverage: async (signal) =>
-      await ask("metadata", async (calls, remote) => await calls.historyCoverage(remote), signal),
-    histories: async (question, signal) =>
-      await ask("metadata", async (calls, remote) => await calls.histories(question, remote), signal),
-    lastValues: async (question, signal) =>
-      await ask("metadata", async (calls, remote) => await calls.lastValues(question, remote), signal),
+    ...historiesOver(ask),
     describeImage: async (repo, reference, signal) =>
       await ask(
         "metadata",

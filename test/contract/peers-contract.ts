@@ -133,12 +133,12 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
     test("carries histories, and what they cover", async () => {
       const skipped = VersionVector.from([{ origin: US.origin, upto: 0, beyond: [{ from: 3, to: 2 ** 40 }] }]);
       const gaps = { skipped, untilMs: 2 ** 41, inheritedMs: 7, round: 2, copiedFrom: [US.origin] };
-      const [name, tag, some] = [{ repo: REPO, digest: LAYER }, parseTag("v1"), Uint8Array.of(0, 255)];
+      const [image, tag, some] = [{ repo: REPO, digest: LAYER }, parseTag("v1"), Uint8Array.of(0, 255)];
       const page = {
         tags: [{ repo: REPO, tag, moves: [some, some] }],
-        lastLinks: [{ ...name, link: some }],
-        formerTags: [{ ...name, tag }],
-        firstPushes: [{ ...name, atMs: 2 ** 41 }],
+        lastLinks: [{ ...image, link: some }],
+        formerTags: [{ ...image, tag }],
+        firstPushes: [{ ...image, atMs: 2 ** 41 }],
       };
       const link = await linkTo({
         historyCoverage: async () => ({ applied: skipped, gaps }),

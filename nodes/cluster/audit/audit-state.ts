@@ -238,8 +238,9 @@ export class AuditState {
     if (sent.length === 0) return;
     const before: RegisterRow[] = [];
     for (const { key } of sent) before.push({ key, register: await metadata.reader.register(key) });
-    if (!(await commitReceived(this.#deps, member, { kind: "repairs", changes: sent.map(({ bytes }) => bytes) })))
+    if (!(await commitReceived(this.#deps, member, { kind: "repairs", changes: sent.map(({ bytes }) => bytes) }))) {
       return;
+    }
     for (const row of await this.#state.differing(before)) {
       telemetry.count("meridian_audit_repairs_total", {});
       telemetry.log("error", "repaired diverged metadata from a peer", { peer: member.nodeInfo.node, ...row.key });

@@ -172,8 +172,9 @@ export class LeaveCluster {
     const heirs = this.#staying().filter(({ nodeInfo }) =>
       successors.some(({ node, report }) => node === nodeInfo.node && report?.held.covers(owed) === true),
     );
-    if (!(await areHistoriesHandedOver(this.#deps, heirs, signal)))
+    if (!(await areHistoriesHandedOver(this.#deps, heirs, signal))) {
       return "no other node has the histories of tags yet";
+    }
     const orphan = this.#orphanKeptAside(successors);
     if (orphan !== undefined) {
       const gone = `if it is gone for good, meridian release ${orphan} merges them`;

@@ -170,7 +170,8 @@ function movesIn(rows: readonly MoveRow[], winner: Version | undefined): readonl
   };
   return rows.map((row, index) => {
     const { at, author, to } = row;
-    const before = replaced[index];
+    // A wrong clock stamps a move earlier than the one that it has replaced.
+    const before = replaced[index] ?? rows.find(({ dot }) => row.seen !== undefined && isCovered(dot, row.seen));
     return { at, author, from: before === undefined ? row.from : before.to, to, outcome: outcomeOf(row, index) };
   });
 }
