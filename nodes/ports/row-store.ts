@@ -37,4 +37,7 @@ export type RowStorePlace = {
   readonly forget: () => Promise<void>;
 };
 
-export type Remains = Pick<Kv, "get" | "entries" | "close">;
+export type Remains = Pick<Kv, "get" | "entries" | "close"> & {
+  /** Names of the files of which some rows could not be read. */
+  readonly damagedFiles?: readonly string[];
+};

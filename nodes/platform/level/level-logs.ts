@@ -13,6 +13,7 @@
  */
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { ByteWriter } from "../../../shared/encoding/bytes.ts";
 import { codeOf } from "../system/system-error.ts";
 import { crc32c, masked } from "./crc32c.ts";
 import { listedTables } from "./level-manifest.ts";
@@ -20,11 +21,11 @@ import { Numbers } from "./level-tables.ts";
 
 const BLOCK_BYTES = 32 * 1024;
 const HEADER_BYTES = 7;
-/** Types of the pieces that end a record: the only one, and the last of several. */
-const ENDING: ReadonlySet<number> = new Set([1, 4]);
+/** Types of the pieces of a record. */
+const [ONLY, FIRST, MIDDLE, LAST] = [1, 2, 3, 4];
 /** Tag of the field that names a log. A record that has it begins with it. */
 const LOG_NUMBER = 2;
-const LOG = /^\d+\.log$/;
+export const LOG = /^\d+\.log$/;
 const UNREADABLE: ReadonlySet<string> = new Set(["ENOENT", "EIO"]);
 
 export type LogsChecked = {
@@ -44,34 +45,77 @@ export async function checkLogs(place: string): Promise<LogsChecked> {
   const list = names.find((name) => `${name}\n` === current);
   if (list === undefined) return { torn: [], isListBehind: true, tables: new Set() };
 
-  const { records, isWhole } = await readLog(join(place, list));
+  const { records, leading, isWhole } = await validRecords(join(place, list));
   const torn = isWhole ? [] : [list];
-  for (const name of logs) if (!(await readLog(join(place, name))).isWhole) torn.push(name);
+  for (const name of logs) if (!(await validRecords(join(place, name))).isWhole) torn.push(name);
 
-  const edits = records.map((pieces) => Buffer.concat(pieces));
+  const edits = records.slice(0, leading);
   const last = edits.findLast(([tag]) => tag === LOG_NUMBER);
   const needed = last === undefined ? undefined : new Numbers(last.subarray(1)).next();
   const isListBehind = !logs.some((name) => Number.parseInt(name, 10) === needed);
   return { torn, isListBehind, tables: listedTables(edits) };
 }
 
-/** Returns the pieces of each record, up to the first that is not valid. */
-async function readLog(path: string): Promise<{ readonly records: readonly Buffer[][]; readonly isWhole: boolean }> {
+type Log = {
+  readonly records: readonly Buffer[];
+  /** How many of them precede the first damage. */
+  readonly leading: number;
+  readonly isWhole: boolean;
+};
+
+/** Returns the records whose pieces are all valid. After damage, the next piece can be found only in the next block. */
+export async function validRecords(path: string): Promise<Log> {
   const bytes = await bytesAt(path);
-  const records: Buffer[][] = [];
-  if (bytes === undefined) return { records, isWhole: false };
-  const pieces: Buffer[] = [];
+  if (bytes === undefined) return { records: [], leading: 0, isWhole: false };
+  const records: Buffer[] = [];
+  let leading: number | undefined;
+  let pieces: Buffer[] | undefined;
   let at = 0;
   while (at + HEADER_BYTES <= bytes.length) {
     const end = at + HEADER_BYTES + bytes.readUInt16LE(at + 4);
     const typed = bytes.subarray(at + HEADER_BYTES - 1, end);
-    if (end > bytes.length || bytes.readUInt32LE(at) !== masked(crc32c(typed))) break;
-    pieces.push(typed.subarray(1));
-    if (ENDING.has(typed.readUInt8(0))) records.push(pieces.splice(0));
+    if (end > bytes.length || bytes.readUInt32LE(at) !== masked(crc32c(typed))) {
+      leading ??= records.length;
+      pieces = undefined;
+      at += BLOCK_BYTES - (at % BLOCK_BYTES);
+      continue;
+    }
+    const type = typed.readUInt8(0);
+    if (type === ONLY || type === FIRST) pieces = [];
+    pieces?.push(typed.subarray(1));
+    if (pieces !== undefined && (type === ONLY || type === LAST)) {
+      records.push(Buffer.concat(pieces));
+      pieces = undefined;
+    }
     const restBytes = BLOCK_BYTES - (end % BLOCK_BYTES);
     at = restBytes < HEADER_BYTES ? end + restBytes : end;
   }
-  return { records, isWhole: at >= bytes.length && pieces.length === 0 };
+  const isWhole = leading === undefined && at >= bytes.length && pieces === undefined;
+  return { records, leading: leading ?? records.length, isWhole };
+}
+
+/** Returns the bytes of a log with these records. */
+export function logOf(records: readonly Uint8Array[]): Uint8Array {
+  const log = new ByteWriter();
+  for (const record of records) {
+    for (let at = 0, isFirst = true; at < record.length; isFirst = false) {
+      const restBytes = BLOCK_BYTES - (log.length % BLOCK_BYTES);
+      if (restBytes < HEADER_BYTES) log.append(new Uint8Array(restBytes));
+      const end = Math.min(record.length, at + BLOCK_BYTES - (log.length % BLOCK_BYTES) - HEADER_BYTES);
+      const piece = Buffer.concat([Buffer.alloc(HEADER_BYTES), record.subarray(at, end)]);
+      piece.writeUInt16LE(end - at, 4);
+      piece.writeUInt8(typeOf(isFirst, end === record.length), HEADER_BYTES - 1);
+      piece.writeUInt32LE(masked(crc32c(piece.subarray(HEADER_BYTES - 1))));
+      log.append(piece);
+      at = end;
+    }
+  }
+  return log.finish();
+}
+
+function typeOf(isFirst: boolean, isLast: boolean): number {
+  if (isFirst) return isLast ? ONLY : FIRST;
+  return isLast ? LAST : MIDDLE;
 }
 
 async function bytesAt(path: string): Promise<Buffer | undefined> {

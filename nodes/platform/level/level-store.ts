@@ -19,7 +19,7 @@
  * else was faster.
  */
 import { randomBytes } from "node:crypto";
-import { copyFile, link, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
+import { readdir, rename, rm, stat, writeFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { ClassicLevel } from "classic-level";
 import { Level } from "level";
@@ -34,6 +34,7 @@ import { usingDisk } from "../files/disk-failure.ts";
 import { makeFolder, PRIVATE_FILE, syncFolder } from "../files/folders.ts";
 import { codeOf } from "../system/system-error.ts";
 import { checkLogs } from "./level-logs.ts";
+import { copyIntact } from "./level-remains.ts";
 import { damagedTables, hasStarted, notedDamaged } from "./level-tables.ts";
 
 /**
@@ -148,36 +149,23 @@ async function wantedAside(path: string): Promise<string | undefined> {
   return undefined;
 }
 
-/** Opens a copy, because what was put aside stays as it is. LevelDB recovers what it can read, and drops the rest. */
+/** Opens a copy of the intact parts, because what was put aside stays as it is. */
 async function openRemains(aside: string, copy: string): Promise<Remains | undefined> {
   try {
     await makeFolder(copy);
-    // Tables can be shared by links: they are never written to, only replaced by others of the same name.
-    for (const name of await readdir(aside)) {
-      const share = name.endsWith(".ldb") ? linkOrCopy : copyFile;
-      await usingDisk("a copy of the damaged store", async () => await share(join(aside, name), join(copy, name)));
-    }
+    const damagedFiles = await usingDisk("a copy of the damaged store", async () => await copyIntact(aside, copy));
     await ClassicLevel.repair(copy);
     const store = await LevelStore.open(copy);
     const close = async (): Promise<void> => {
       await store.close();
       await rm(copy, { recursive: true, force: true });
     };
-    return { get: store.get, entries: store.entries, close };
+    return { get: store.get, entries: store.entries, close, damagedFiles };
   } catch (cause) {
     await rm(copy, { recursive: true, force: true });
     // The store is still there when there is room again, whereas going on without it would forget it.
     if (cause instanceof DiskFullError) throw cause;
     return undefined;
-  }
-}
-
-/** Copies the file where the file system has no hard links. */
-async function linkOrCopy(from: string, to: string): Promise<void> {
-  try {
-    await link(from, to);
-  } catch {
-    await copyFile(from, to);
   }
 }
 

@@ -24,7 +24,7 @@ const TRAILER_BYTES = 5;
 const UNCOMPRESSED = 0;
 /** Blocks that are checked in one turn of the event loop: a whole table would hold up requests for 10 ms. */
 const BLOCKS_PER_YIELD = 128;
-const TABLE = /^\d+\.(?:ldb|sst)$/;
+export const TABLE = /^\d+\.(?:ldb|sst)$/;
 /** Name of the list of damaged tables. LevelDB ignores it in its folder, and it is removed with the store. */
 const NOTE = "DAMAGED";
 const STARTING = "STARTING";
@@ -51,6 +51,21 @@ export async function damagedTables(
     await pause();
   }
   return damaged;
+}
+
+export type Entry = { readonly key: Buffer; readonly value: Uint8Array };
+
+/** Returns "all" for a whole table, else the entries of its valid blocks. Without its index, no block can be found. */
+export async function validEntries(path: string): Promise<readonly Entry[] | "all"> {
+  const bytes = await readTable(path, Number.POSITIVE_INFINITY);
+  if (!Buffer.isBuffer(bytes) || bytes.length < FOOTER_BYTES) return [];
+  if (await isTable(bytes)) return "all";
+  const footer = new Numbers(bytes.subarray(bytes.length - FOOTER_BYTES));
+  const [, index] = [handleOf(footer), handleOf(footer)];
+  if (!isValid(bytes, index)) return [];
+  return handlesIn(contentOf(bytes, index))
+    .filter((block) => isValid(bytes, block))
+    .flatMap((block) => entriesIn(contentOf(bytes, block)));
 }
 
 /** Leaves the names for the next opening of the store, which may check fewer tables. */
@@ -156,19 +171,21 @@ function contentOf(bytes: Buffer, { offset, size }: Handle): Buffer {
   return bytes[offset + size] === UNCOMPRESSED ? content : decompressSnappy(content);
 }
 
-/** Returns the handles in an index: entries of which only the values matter, then the offsets of its restart points. */
-function handlesIn(index: Buffer): readonly Handle[] {
-  const restarts = index.readUInt32LE(index.length - 4);
-  const numbers = new Numbers(index.subarray(0, index.length - 4 * (restarts + 1)));
-  const handles: Handle[] = [];
-  while (!numbers.isAtEnd) {
-    numbers.next();
-    const keyBytes = numbers.next();
-    numbers.next();
-    numbers.skip(keyBytes);
-    handles.push(handleOf(numbers));
+/** A block holds entries, each key without the bytes that it shares with the last, then the offsets of restart points. */
+function entriesIn(block: Buffer): readonly Entry[] {
+  const restarts = block.readUInt32LE(block.length - 4);
+  const numbers = new Numbers(block.subarray(0, block.length - 4 * (restarts + 1)));
+  const entries: Entry[] = [];
+  for (let key = Buffer.alloc(0); !numbers.isAtEnd; ) {
+    const [sharedBytes, keyBytes, valueBytes] = [numbers.next(), numbers.next(), numbers.next()];
+    key = Buffer.concat([key.subarray(0, sharedBytes), numbers.take(keyBytes)]);
+    entries.push({ key, value: numbers.take(valueBytes) });
   }
-  return handles;
+  return entries;
+}
+
+function handlesIn(index: Buffer): readonly Handle[] {
+  return entriesIn(index).map(({ value }) => handleOf(new Numbers(value)));
 }
 
 function handleOf(numbers: Numbers): Handle {
@@ -204,5 +221,10 @@ export class Numbers {
 
   skip(count: number): void {
     this.#at += count;
+  }
+
+  take(count: number): Uint8Array {
+    this.#at += count;
+    return this.#bytes.subarray(this.#at - count, this.#at);
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Decompresses Snappy, as far as the indexes of LevelDB's tables need it. The caller has compared a checksum. Input
+ * Decompresses Snappy, in which LevelDB stores the blocks of its tables. The caller has compared a checksum. Input
  * that is malformed all the same gives arbitrary bytes. Source: google/snappy, format_description.txt.
  */
 export function decompressSnappy(bytes: Uint8Array): Buffer {

@@ -337,7 +337,7 @@ export class JournaledKv implements Kv {
 
   /** Rescues what the journal lacks. */
   async #salvage(all: AsyncIterable<Remains>): Promise<void> {
-    const found = await commitInGroups(this, salvaged(all, this.#store));
+    const found = await commitInGroups(this, salvaged(all, this.#store, this.#telemetry));
     this.#telemetry.log("info", "searched the damaged store for what the journal lacks", { found });
   }
 

@@ -11,6 +11,7 @@
 import { decodeRegister, encodeChange } from "../../../shared/crdt/change.ts";
 import type { Kv, KvEntry, KvWrite } from "../../ports/kv.ts";
 import type { Remains } from "../../ports/row-store.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
 import { unappliedRow } from "../replication/unapplied.ts";
 import { isSealed, seal, unseal } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
@@ -18,15 +19,45 @@ import { decodeContent, decodeTagRow } from "../schema/rows.ts";
 
 type Rows = Pick<Kv, "get">;
 
+/** Keeps the line of the log short enough to be read. */
+const TAGS_NAMED_MAX = 100;
+
 /** Yields what has to be written to `store`, which holds everything that the journal knew. Closes each of `all`. */
-export async function* salvaged(all: AsyncIterable<Remains>, store: Rows): AsyncGenerator<KvWrite, void> {
+export async function* salvaged(
+  all: AsyncIterable<Remains>,
+  store: Rows,
+  telemetry: Pick<Telemetry, "log">,
+): AsyncGenerator<KvWrite, void> {
   for await (const remains of all) {
     try {
       yield* missingRows(remains, store);
+      await tellLoss(remains, store, telemetry);
     } finally {
       await remains.close();
     }
   }
+}
+
+async function tellLoss(remains: Remains, store: Rows, telemetry: Pick<Telemetry, "log">): Promise<void> {
+  const { damagedFiles: files = [] } = remains;
+  if (files.length === 0) return;
+  const tags = [...(await lostTags(remains, store))];
+  const event = "parts of the damaged store could not be read: what the journal lacks of them is lost on this node";
+  telemetry.log("error", event, { files, tags: tags.slice(0, TAGS_NAMED_MAX), tagCount: tags.length });
+}
+
+/** Finds the tags whose own row is unreadable, while another row shows a change of them that the journal lacks. */
+async function lostTags(remains: Remains, store: Rows): Promise<ReadonlySet<string>> {
+  const lost = new Set<string>();
+  for (const span of [keys.allUndeletedTags(), keys.allMoves()]) {
+    for await (const { key } of validRows(remains, span)) {
+      if ((await store.get(key)) !== undefined) continue;
+      const [repo, tag] = [keys.repositoryPart(key, 0), keys.tagPart(key, 1)];
+      const row = keys.bytesOf(keys.registerRow({ kind: "tag", repo, tag }));
+      if ((await validRow(remains, row)) === undefined) lost.add(`${repo}:${tag}`);
+    }
+  }
+  return lost;
 }
 
 async function* missingRows(remains: Remains, store: Rows): AsyncGenerator<KvWrite, void> {

@@ -1,18 +1,22 @@
 /** A node whose metadata store is damaged, and part of whose journal is damaged, too. */
-import { cp, readdir, readFile, rm, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { cp, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { basename, join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 
 import { plentyOfSpace } from "../../../cluster-sim/ports/sim-reserve.ts";
 import { FileJournal } from "../../../nodes/platform/journal/file-journal.ts";
 import { levelStoreAt } from "../../../nodes/platform/level/level-store.ts";
+import { Numbers } from "../../../nodes/platform/level/level-tables.ts";
 import { systemRandom } from "../../../nodes/platform/system/system-random.ts";
 import type { RowStorePlace } from "../../../nodes/ports/row-store.ts";
+import type { Telemetry } from "../../../nodes/ports/telemetry.ts";
 import { JournaledKv } from "../../../nodes/storage/kv/journaled-kv.ts";
 import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
+import { ALL } from "../../../nodes/storage/schema/keys.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseTag } from "../../../shared/oci/reference.ts";
 import { imageNamed, openMetadata, push, REPO, SILENT } from "../../support/fixtures/metadata-fixture.ts";
+import { noise } from "../../support/fixtures/oci-fixtures.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
 const TAGS = ["v1", "v2", "v3", "v4"].map((tag) => parseTag(tag));
@@ -31,13 +35,13 @@ function placeIn(folder: string): RowStorePlace {
   return levelStoreAt(join(folder, "meta"), () => "today");
 }
 
-async function open(seed: number, folder = root, place = placeIn(folder)): Promise<Opened> {
+async function open(seed: number, folder = root, place = placeIn(folder), telemetry = SILENT): Promise<Opened> {
   const files = await FileJournal.open(join(folder, "journal"));
   const kv = await JournaledKv.open({
     files,
     place,
     random: systemRandom,
-    telemetry: SILENT,
+    telemetry,
     reserve: plentyOfSpace(),
   });
   return { kv, metadata: await openMetadata(kv, "eu", { seed }) };
@@ -71,6 +75,12 @@ async function corruptJournalAt(text: string): Promise<void> {
     return;
   }
   throw new Error(`${text} is not in the journal`);
+}
+
+async function spoil(path: string, offsets: (bytes: Buffer) => readonly number[]): Promise<void> {
+  const bytes = await readFile(path);
+  for (const at of offsets(bytes)) bytes.writeUInt8(bytes.readUInt8(at) ^ 0x55, at);
+  await writeFile(path, bytes);
 }
 
 /** Makes a store that can't be opened, and a journal without the batch of tag `lost`. Returns what was acknowledged. */
@@ -125,4 +135,99 @@ describe("a store that cannot be opened, with a journal that lacks a batch", () 
     await after.kv.close();
     await killed.remove();
   });
+});
+
+describe("a store with corrupt files, with a journal that lacks a batch", () => {
+  const MANY = Array.from({ length: 150 }, (_, at) => parseTag(`tag-${String(at).padStart(3, "0")}`));
+  const LOST = parseTag("tag-075");
+
+  /** Returns the store's file with this ending. Without a flush, the rows are in its log. */
+  async function filled(ending: ".ldb" | ".log"): Promise<string> {
+    const { kv, metadata } = await open(1);
+    for (const tag of MANY) await push(metadata, imageNamed(`image ${tag}`), [tag]);
+    if (ending === ".log") await cp(join(root, "meta"), join(root, "unflushed"), { recursive: true });
+    await kv.close();
+    if (ending === ".log") {
+      await rm(join(root, "meta"), { recursive: true });
+      await rename(join(root, "unflushed"), join(root, "meta"));
+      await rm(join(root, "meta", "CURRENT"));
+    }
+    await corruptJournalAt(`image ${LOST}`);
+    const names = (await readdir(join(root, "meta"))).filter((name) => name.endsWith(ending));
+    return join(root, "meta", names.toSorted().at(-1) ?? "");
+  }
+
+  /** Returns the tags that do not show their image, and what was logged as lost. */
+  async function afterStart() {
+    const logged: object[] = [];
+    const log: Telemetry["log"] = (level, _event, fields = {}) => void (level === "error" && logged.push(fields));
+    const { kv, metadata } = await open(1_000, root, placeIn(root), { ...SILENT, log });
+    const shown = await Promise.all(MANY.map(async (tag) => (await metadata.reader.tag(REPO, tag))?.digest));
+    await kv.close();
+    const wrong = MANY.flatMap((tag, at) =>
+      shown[at] === imageNamed(`image ${tag}`).digest ? [] : [[tag, shown[at]]],
+    );
+    return { wrong, logged };
+  }
+
+  test.each([
+    [".ldb", 701],
+    [".ldb", 53],
+    [".log", 701],
+  ] as const)("starts with all other tags, and names the file (%s, every %i bytes)", async (ending, step) => {
+    const path = await filled(ending);
+    await spoil(path, ({ length }) => Array.from({ length: (length - 100) / step }, (_, at) => 100 + at * step));
+
+    expect(await afterStart()).toEqual({
+      wrong: [[LOST, undefined]],
+      logged: [expect.objectContaining({ files: [basename(path)] })],
+    });
+  });
+
+  test.each([".ldb", ".log"] as const)("recovers that batch from the intact blocks of a %s file", async (ending) => {
+    await spoil(await filled(ending), () => [100]);
+
+    expect((await afterStart()).wrong).toEqual([]);
+  });
+
+  test("names a lost tag of which other rows are left", async () => {
+    // Rows are sorted, so the index of the tags is in the first half of the blocks, and the tags are in the second.
+    await spoil(await filled(".ldb"), (bytes) => {
+      const footer = new Numbers(bytes.subarray(-48));
+      const end = footer.next();
+      return Array.from({ length: end / 200 }, (_, at) => end - 1 - 100 * at);
+    });
+
+    expect(await afterStart()).toEqual({
+      wrong: [[LOST, undefined]],
+      logged: [expect.objectContaining({ tags: [`${REPO}:${LOST}`] })],
+    });
+  });
+});
+
+test("the remains of a damaged table keep its deletions and long values, and have no row that was not written", async () => {
+  const place = placeIn(root);
+  const store = await place.open();
+  const rows = new Map(Array.from({ length: 40 }, (_, at) => [`row-${10 + at}`, noise(`${at}`, 1 + 2_000 * at)]));
+  const deleted = Buffer.from("row-deleted");
+  await store?.write([{ kind: "put", key: deleted, value: SMALL }]);
+  await store?.flush();
+  await store?.write([
+    ...Array.from(rows, ([key, value]) => ({ kind: "put", key: Buffer.from(key), value }) as const),
+    { kind: "delete", key: deleted },
+  ]);
+  await store?.flush();
+  await (await place.replace()).close();
+  const aside = join(root, "meta.damaged-today");
+  const table = (await readdir(aside)).toSorted().findLast((name) => name.endsWith(".ldb")) ?? "";
+  await spoil(join(aside, table), (bytes) => [bytes.indexOf(rows.get("row-30")?.subarray(0, 16) ?? "") + 100]);
+
+  const remains = await place.remains();
+  const groups = await Array.fromAsync(remains?.entries(ALL) ?? []);
+  await remains?.close();
+
+  rows.delete("row-30");
+  expect(groups.flat().map(({ key, value }) => [Buffer.from(key).toString(), digestOf(value)])).toEqual(
+    Array.from(rows, ([key, value]) => [key, digestOf(value)]),
+  );
 });
