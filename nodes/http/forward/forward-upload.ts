@@ -28,11 +28,11 @@ const IDLE_MS = 2 * BODY_IDLE_MS_MAX;
  * @throws {RegistryError} `UNAVAILABLE` when it cannot be reached.
  */
 export async function forwardUpload(call: Call, holder: Destination, deps: HandlerDeps): Promise<Reply> {
-  const hasBody = (call.body.declaredBytes ?? 0) > 0 || call.headers["transfer-encoding"] !== undefined;
-  const body = hasBody ? Readable.from(call.body.chunks(), { objectMode: false }) : null;
+  const body = call.body.isUnread ? Readable.from(call.body.chunks(), { objectMode: false }) : null;
+  const headerNames = REQUEST_HEADERS.filter((name) => body !== null || name !== "content-length");
   try {
     // The other node may answer before it has read everything; then that answer counts and the rest stays unsent.
-    const answer = await deps.forwarder.send(call, holder, { headerNames: REQUEST_HEADERS, idleMs: IDLE_MS, body });
+    const answer = await deps.forwarder.send(call, holder, { headerNames, idleMs: IDLE_MS, body });
     const reply = bytesReply(
       answer.statusCode,
       headersIn(answer, REPLY_HEADERS),

@@ -27,10 +27,10 @@ export const OCI_ROUTES: readonly Route[] = [
   // numbered as in distribution-spec, "Endpoints"
   /*  1 */ { method: "GET",    path: "/v2/",           access: "login",   handle: ping,           getCached: ping },
   /*    */ { method: "HEAD",   path: "/v2/",           access: "login",   handle: ping,           getCached: ping },
-  /*  4 */ { method: "POST",   path: UPLOADS,          access: "push",    handle: postUpload },
+  /*  4 */ { method: "POST",   path: UPLOADS,          access: "push",    handle: postUpload,     readsBody: true },
   /* 11 is 4 with ?mount= */
-  /*  5 */ { method: "PATCH",  path: UPLOAD,           access: "push",    handle: patchUpload },
-  /*  6 */ { method: "PUT",    path: UPLOAD,           access: "push",    handle: putUpload },
+  /*  5 */ { method: "PATCH",  path: UPLOAD,           access: "push",    handle: patchUpload,    readsBody: true },
+  /*  6 */ { method: "PUT",    path: UPLOAD,           access: "push",    handle: putUpload,      readsBody: true },
   /* 13 */ { method: "GET",    path: UPLOAD,           access: "push",    handle: getUpload },
   /*    */ { method: "HEAD",   path: UPLOAD,           access: "push",    handle: getUpload },
   /* 14 */ { method: "DELETE", path: UPLOAD,           access: "push",    handle: deleteUpload },
@@ -39,7 +39,7 @@ export const OCI_ROUTES: readonly Route[] = [
   /* 10 */ { method: "DELETE", path: BLOB,             access: "delete",  handle: deleteBlob },
   /*  3 */ { method: "GET",    path: MANIFEST,         access: "pull",    handle: getManifest,    getCached: cachedManifest },
   /*    */ { method: "HEAD",   path: MANIFEST,         access: "pull",    handle: headManifest,   getCached: cachedManifestHead },
-  /*  7 */ { method: "PUT",    path: MANIFEST,         access: "push",    handle: putManifest },
+  /*  7 */ { method: "PUT",    path: MANIFEST,         access: "push",    handle: putManifest,    readsBody: true },
   /*  9 */ { method: "DELETE", path: MANIFEST,         access: "delete",  handle: deleteManifest },
   /*  8 */ { method: "GET",    path: TAGS,             access: "pull",    handle: getTags, isScan: true },
   /*    */ { method: "HEAD",   path: TAGS,             access: "pull",    handle: getTags, isScan: true },

@@ -25,9 +25,13 @@ export async function postUpload(call: Call, deps: HandlerDeps): Promise<Reply> 
   const repo = parseRepositoryName(pathParam(call, "name"));
   const algorithm = call.target.query.first("digest-algorithm");
   if (algorithm !== undefined) parseDigestAlgorithm(algorithm);
+  const isWhole = call.target.query.all("digest").length > 0;
+  // A mount would have to wait for the end of the body too, and without keeping it could not fall back on it.
+  if (isWhole && call.body.isUnread) return await pushWhole(repo, call, deps);
+  await call.body.skip();
   const mounted = await mount(repo, call, deps);
   if (mounted !== undefined) return mounted;
-  if (call.target.query.all("digest").length > 0) return await pushWhole(repo, call, deps);
+  if (isWhole) return await pushWhole(repo, call, deps);
 
   const status = await deps.operations.uploads.start(repo, call.actor, call.client);
   return withOllamaLocation(emptyReply(202, headersOf(repo, status)), call, deps);

@@ -83,6 +83,8 @@ export type Route = {
   /** The repository to which `access` applies, if the query or the body names it instead of the path. */
   readonly repository?: (call: Call) => RepositoryName;
   readonly schema?: FastifySchema;
+  /** The handler reads the body itself, and changes nothing before its end. Others begin only after that end. */
+  readonly readsBody?: true;
   /** Of a JSON body; `API_BODY_BYTES_MAX` by default. */
   readonly bodyBytesMax?: number;
   /** Queues the handler behind other scans of the repository: a page may take mebibytes, so few are built at once. */

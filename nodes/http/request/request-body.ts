@@ -7,6 +7,8 @@
  * refusal reaches it before it sends the body.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
+import { Readable } from "node:stream";
+import { finished } from "node:stream/promises";
 
 import { ByteWriter } from "../../../shared/encoding/bytes.ts";
 import { freeMemory } from "../../../shared/free-memory.ts";
@@ -67,6 +69,20 @@ export class RequestBody {
   /** Whether the client has sent all of it. */
   get isComplete(): boolean {
     return this.#deps.request.complete;
+  }
+
+  /** Whether the head announces a body, and nobody has asked for it yet. */
+  get isUnread(): boolean {
+    const isAnnounced = (this.declaredBytes ?? 0) > 0 || this.#deps.request.headers["transfer-encoding"] !== undefined;
+    return isAnnounced && !this.#hasBegun;
+  }
+
+  /**
+   * Reads and drops a body that nobody needs. Until its end, the request may still be refused as malformed.
+   * @throws as `chunks` does.
+   */
+  async skip(): Promise<void> {
+    if (this.isUnread) await finished(Readable.from(this.chunks()).resume());
   }
 
   /**

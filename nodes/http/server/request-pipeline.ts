@@ -3,7 +3,8 @@
  *
  *   onRequest    wait for earlier requests of the connection, validate, route, authenticate, authorize, try the cache
  *   parsing      read a JSON body; fastify validates it and the query against the route's schemas
- *   handler      forward a read that this node is too far behind for, else call the route's handler
+ *   handler      wait for the end of a body that nobody reads, because a malformed request must change nothing;
+ *                forward a read that this node is too far behind for, else call the route's handler
  *
  * `Responder` writes the response instead of `reply.send`, which has no sendfile and no limits for slow readers.
  */
@@ -140,7 +141,8 @@ export class RequestPipeline {
     const { headers } = request.raw;
     const { source } = exchange;
     exchange.caller = caller;
-    if (request.raw.socket.destroyed) throw new ClientGoneError("the client went away");
+    // Node goes on parsing a connection that was refused, as for a head that took too long.
+    if (!request.raw.socket.writable) throw new ClientGoneError("the client went away");
     if (route.schema !== undefined && route.method !== "GET") expectSameOrigin({ headers, source });
     // A repository in the query or the body is known, and authorized, only after parsing.
     if (route.repository === undefined) {
@@ -177,9 +179,11 @@ export class RequestPipeline {
     const { handlerDeps: deps, telemetry } = this.#deps;
     const { route, call: admitted } = admittedOf(request);
     const call = { ...admitted, query: request.query, json: request.body };
+    const isSkipped = route.readsBody !== true && call.body.isUnread;
+    if (isSkipped) await call.body.skip();
     if (route.repository !== undefined) authorize(call.caller, route.access, route.repository(call));
     // A client can hold its body back until its rights have ended.
-    else if (call.json !== undefined) authorize(call.caller, route.access, call.params.get("name"));
+    else if (isSkipped || call.json !== undefined) authorize(call.caller, route.access, call.params.get("name"));
 
     const forwarded = await forwardIfBehind(call, route, { deps, telemetry }, this.responder.budget);
     const reply = forwarded ?? (await runHandler(route, call, deps));

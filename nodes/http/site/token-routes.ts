@@ -18,7 +18,7 @@ const FORM_BYTES_MAX = 32 * 1024;
 
 export const TOKEN_ROUTES: readonly Route[] = [
   { method: "GET", path: "/token", access: "none", handle: getToken },
-  { method: "POST", path: "/token", access: "none", handle: postToken },
+  { method: "POST", path: "/token", access: "none", handle: postToken, readsBody: true },
 ];
 
 async function getToken({ headers, target, client, source }: Call, deps: HandlerDeps): Promise<Reply> {
