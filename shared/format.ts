@@ -71,3 +71,11 @@ const UNSAFE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 export function safeText(text: string): string {
   return text.replace(UNSAFE, "\uFFFD");
 }
+
+/** Names indexes, given by tag or by digest, for a sentence: "the index app:v1". Tagged ones come first. */
+export function describeIndexes(repo: string, indexes: readonly string[]): string {
+  const names = indexes
+    .toSorted((left, right) => Number(left.includes(":")) - Number(right.includes(":")))
+    .map((index) => `${repo}${index.includes(":") ? "@" : ":"}${index}`);
+  return `the ${names.length === 1 ? "index" : "indexes"} ${names.join(", ")}`;
+}

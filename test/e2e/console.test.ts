@@ -289,6 +289,19 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
     await sees("The tag late was pushed again meanwhile");
   });
 
+  test("names the index that the delete of a platform breaks, in the question and in the result", async () => {
+    await eu.pushManifest("team/multi", "release", index([await push(eu, "team/multi:arm", "arm")]));
+    await page.goto("#/repositories/team/multi:arm");
+    await button("Delete").click();
+    await page.getByLabel("Delete the image too").check();
+    await sees("This breaks the index team/multi:release", page.getByRole("dialog"));
+    await button("Delete image").click();
+
+    await sees("This broke the index team/multi:release");
+    await button("Undo").click();
+    await page.getByText("This broke").waitFor({ state: "detached" });
+  });
+
   test("shows quotas and the collection of every node", async () => {
     await page.getByRole("link", { name: "Storage" }).click();
 

@@ -2,7 +2,7 @@
   import { counted } from "../../../shared/format.ts";
   import Dialog from "../ui/dialog.svelte";
   import { shorten } from "../ui/format.ts";
-  import type { Deletion } from "./deletion.svelte.ts";
+  import { type Deletion, shortIndexes } from "./deletion.svelte.ts";
 
   const { asked, onclose }: { asked: NonNullable<Deletion["asked"]>; onclose: (choice: string) => void } = $props();
   const { name, tag, digest, tags, indexes, isCache } = $derived(asked);
@@ -30,7 +30,7 @@
         <strong>{tags.join(", ")}</strong>
       </p>
       {#if indexes.length > 0 && !isCache}
-        <p class="note bad">It is a part of these, whose pulls will fail: {indexes.map(shorten).join(", ")}</p>
+        <p class="note bad">This breaks {shortIndexes(asked)}: pulls that need this image will fail.</p>
       {/if}
       <p class="muted">
         It can be undeleted until garbage collection takes it. Its signatures stay, and so do the platforms of an index.

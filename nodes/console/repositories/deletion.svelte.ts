@@ -1,5 +1,6 @@
 import { DELETED_API, type UndeletedJson } from "../../../shared/api/deleted.ts";
 import { type ManifestUsesJson, TAGS_API } from "../../../shared/api/tags.ts";
+import { describeIndexes } from "../../../shared/format.ts";
 import { ApiError, apiErrorOf, call } from "../api/http.ts";
 import { Action } from "../state/action.svelte.ts";
 import { shorten } from "../ui/format.ts";
@@ -42,7 +43,8 @@ export class Deletion {
         await deleteTag(name, tag, digest);
         this.done = { ...asked, reference: tag, text: `The tag ${tag} was deleted.` };
       }
-      this.warnings = [];
+      const isBroken = choice === "image" && asked.indexes.length > 0 && asked.isCache !== true;
+      this.warnings = isBroken ? [`This broke ${shortIndexes(asked)}: pulls that need the image fail.`] : [];
       return "";
     });
   }
@@ -60,6 +62,10 @@ export class Deletion {
       return isRestored ? `Restored ${shorten(reference)}` : "";
     });
   }
+}
+
+export function shortIndexes({ name, indexes }: Pick<Target & ManifestUsesJson, "name" | "indexes">): string {
+  return describeIndexes(name, indexes).split(", ").map(shorten).join(", ");
 }
 
 export function undeleteWarnings({ images, failed }: UndeletedJson): readonly string[] {

@@ -71,6 +71,24 @@ test("inspect shows the commit and the other tags, and rm names those and asks f
   );
 });
 
+test("rm of a platform names the indexes that break, nested ones too, before it asks and afterwards", async () => {
+  const arm = await pushImage("multi", "arm", layer("arm"));
+  const inner = index([arm]);
+  await client.pushManifest("multi", inner.digest, inner);
+  await client.pushManifest("multi", "release", index([inner]));
+  const line = `rm multi:arm@${arm.digest}`;
+  const broken = `multi:release, multi@${inner.digest}`;
+
+  expect(await meridian(line, { isTerminal: true, input: "n\n" })).toMatchObject({
+    exitCode: 1,
+    err: expect.stringContaining(`breaks the indexes ${broken}. Go on?`),
+  });
+  const { exitCode, out, err } = await meridian(`${line} --format json`);
+
+  expect([exitCode, err]).toEqual([0, expect.stringContaining(`the indexes ${broken} can no longer be pulled whole`)]);
+  expect(JSON.parse(out)).toMatchObject({ tags: ["arm"], brokenIndexes: [inner.digest, "release"] });
+});
+
 test("no command changes an immutable tag, and its layers cannot be deleted", async () => {
   await client.pushManifest("fixed", "v1", a);
   const { digest } = await pushImage("fixed", "v1", layer("fixed"));

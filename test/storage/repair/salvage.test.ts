@@ -208,7 +208,7 @@ describe("a store with corrupt files, with a journal that lacks a batch", () => 
 test("the remains of a damaged table keep its deletions and long values, and have no row that was not written", async () => {
   const place = placeIn(root);
   const store = await place.open();
-  const rows = new Map(Array.from({ length: 40 }, (_, at) => [`row-${10 + at}`, noise(`${at}`, 1 + 2_000 * at)]));
+  const rows = new Map(Array.from({ length: 40 }, (_, at) => [`row-${10 + at}`, noise(1 + 2_000 * at, `${at}`)]));
   const deleted = Buffer.from("row-deleted");
   await store?.write([{ kind: "put", key: deleted, value: SMALL }]);
   await store?.flush();

@@ -1,6 +1,7 @@
 import type { Command } from "commander";
 import { DELETED_API } from "../../../../shared/api/deleted.ts";
-import { counted } from "../../../../shared/format.ts";
+import { TAGS_API } from "../../../../shared/api/tags.ts";
+import { counted, describeIndexes } from "../../../../shared/format.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { removeManifest } from "../../../platform/registry-client/referrers.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
@@ -13,7 +14,10 @@ import { safeText } from "../../terminal/table.ts";
 import { tagsOfManifest } from "../tags/provenance.ts";
 
 type RmOptions = OutputOptions & WireOptions & { readonly yes?: true; readonly all?: true };
+/** What is left out, the registry cannot tell. */
+type Uses = { readonly tags?: readonly string[] | undefined; readonly indexes?: readonly string[] };
 
+const NO_USES: Uses = { tags: [], indexes: [] };
 /** The node answers only when the whole repository is deleted. */
 const ALL_TIMEOUT_MS = 60 * 60_000;
 /** What older nodes answer. The code alone does not tell: a node that refuses deletes sends it too. */
@@ -23,7 +27,7 @@ export function define(program: Command, session: Session): void {
   withWireOptions(withOutputOptions(program.command("rm").argument("<image>")))
     .description("Remove a tag, or a manifest (by its digest) with every tag that points to it, in all regions.")
     .option("--all", "remove the whole repository; asks first, and a script needs --yes")
-    .option("-y, --yes", "do not ask before other tags go with the manifest, or before --all")
+    .option("-y, --yes", "do not ask before other tags go with the manifest or an index breaks, or before --all")
     .addHelpText(
       "after",
       examples([
@@ -43,12 +47,11 @@ export function define(program: Command, session: Session): void {
       if (options.all === true) return await removeRepository(managed, options, session);
       if (!image.hasReference) throw nothingNamed(`${text}:latest`);
       const { reference } = image;
-      const tags = reference.kind === "tag" ? [] : await knownTags(managed, reference.digest, session.signal);
-      const others = tags?.filter((tag) => tag !== image.name.tag);
-      if (others?.length !== 0) {
-        const affected =
-          others === undefined ? "every tag that points to it" : `the tags ${safeText(others.join(", "))}`;
-        await confirm(session, `Removing the manifest also removes ${affected}. Go on?`, options.yes);
+      const uses = reference.kind === "tag" ? NO_USES : await knownUses(managed, reference.digest, session.signal);
+      const { tags, indexes = [] } = uses;
+      const effects = effectsOf(image, uses);
+      if (effects.length > 0) {
+        await confirm(session, safeText(`Removing the manifest ${effects.join(", and ")}. Go on?`), options.yes);
       }
       const removal = await removeManifest(image, reference, session.signal);
       const named = tags === undefined || tags.length === 0 ? "" : `: ${safeText(tags.join(", "))}`;
@@ -64,24 +67,43 @@ export function define(program: Command, session: Session): void {
           reference.kind === "tag" ? "tag removed" : `manifest and its tags removed${named}`,
         );
       }
+      if (indexes.length > 0) {
+        const undo = `to undo it: meridian undelete ${image.told}`;
+        warn(session, safeText(`${describeIndexes(image.repo, indexes)} can no longer be pulled whole; ${undo}`));
+      }
       await printResult(session, options.format, {
-        value: { removed: image.told, ...(named === "" ? {} : { tags }) },
+        value: {
+          removed: image.told,
+          ...(named === "" ? {} : { tags }),
+          ...(indexes.length === 0 ? {} : { brokenIndexes: indexes }),
+        },
         text: `${image.told}\n`,
       });
     });
 }
 
 /** Another registry's answer at a path of our API must not pass for "no other tags". */
-async function knownTags(
-  managed: ManagedImage,
-  digest: Digest,
-  signal: AbortSignal,
-): Promise<readonly string[] | undefined> {
-  const isMeridian = await unlessFailing(
-    [EXIT.denied],
-    managed.image.client.checkIsMeridian(managed.image.repo, signal),
-  );
-  return isMeridian === true ? await tagsOfManifest(managed, digest, signal) : undefined;
+async function knownUses(managed: ManagedImage, digest: Digest, signal: AbortSignal): Promise<Uses> {
+  const { client, image } = managed;
+  const isMeridian = await unlessFailing([EXIT.denied], image.client.checkIsMeridian(image.repo, signal));
+  if (isMeridian !== true) return {};
+  const call = { params: { name: image.repo, digest }, attemptsMax: 1 };
+  const uses = await unlessFailing(Object.values(EXIT), client.request(TAGS_API.uses, call, signal));
+  // Nodes before 0.2.0 know only the tags.
+  if (uses === undefined) return { tags: await tagsOfManifest(managed, digest, signal) };
+  // A cache fetches the manifest again for the next pull of the index.
+  return { tags: uses.tags, indexes: uses.isCache === true ? [] : uses.indexes };
+}
+
+/** Returns what goes or breaks with a manifest, besides the tag that the user has named. */
+function effectsOf({ name, repo }: ManagedImage["image"], { tags, indexes }: Uses): readonly string[] {
+  const others = tags?.filter((tag) => tag !== name.tag);
+  const effects: string[] = [];
+  if (others === undefined) effects.push("also removes every tag that points to it");
+  else if (others.length > 0) effects.push(`also removes the tags ${others.join(", ")}`);
+  if (indexes === undefined) effects.push("breaks any index that lists it");
+  else if (indexes.length > 0) effects.push(`breaks ${describeIndexes(repo, indexes)}`);
+  return effects;
 }
 
 async function removeRepository({ client, image }: ManagedImage, options: RmOptions, session: Session): Promise<void> {
