@@ -50,7 +50,7 @@ async function stateOf({ repo, upload }: Scene): Promise<readonly number[]> {
 }
 const UNCHANGED = [200, 200, 404, 204];
 
-describe.each(CASES)("%s: %s", (...[, method, target, via = node]) => {
+describe.for(CASES)("%s: %s", ([, method, target, via = node]) => {
   test.each([
     ["malformed chunks", CHUNKED, "2\r\n{}\r\nZZ\r\n"],
     ["a body that ends early", "Content-Length: 9", "{}"],
