@@ -8,7 +8,7 @@ import { eventually } from "../../support/eventually.ts";
 import { config, image, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { startTestCluster, startTestNode, type TestNode } from "../../support/test-node.ts";
 
-const cluster = await startTestCluster();
+const cluster = await startTestCluster("no-effect");
 afterAll(async () => await cluster[Symbol.asyncDispose]());
 const { eu: node, us: other } = cluster;
 const { client } = node;
