@@ -47,6 +47,8 @@ import { BlobContent } from "./cluster/scanning/blob-content.ts";
 import { VulnerabilityIndex } from "./cluster/scanning/vulnerability-index.ts";
 import { ClusterView } from "./cluster/status/cluster-view.ts";
 import { createTransfers } from "./cluster/transfer/transfers.ts";
+import { UnfinishedUploads } from "./cluster/uploads/unfinished-uploads.ts";
+import { UnnamedBlobs } from "./cluster/uploads/unnamed-blobs.ts";
 import { UpstreamAccess } from "./cluster/upstreams/upstream-access.ts";
 import type { NodeInfo, PeerService } from "./ports/peers.ts";
 import type { Ports } from "./ports/ports.ts";
@@ -217,6 +219,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
     blobs,
     ageClock: blobs.ageClock,
     uploads,
+    unnamed: await UnnamedBlobs.open({ metadata, clock }),
     windowScans: tunables.windowScans,
     followThreshold: tunables.followThreshold,
     store: new StoredView(kv),
@@ -301,7 +304,6 @@ async function openCluster(replication: Awaited<ReturnType<typeof openReplicatio
   const pulls = await PullRecorder.open(deps);
   return {
     ...deps,
-    ...createEarlyCopy({ ...deps, placement }),
     placement,
     pulls,
     departures: new Departures(deps),
@@ -314,26 +316,32 @@ async function openCluster(replication: Awaited<ReturnType<typeof openReplicatio
 
 /** Builds the rules that requests must pass, and the parts that report or wait for their outcome. */
 async function openRegistry(cluster: Awaited<ReturnType<typeof openCluster>>) {
-  const { metadata, blobs, uploads, residency, placement } = cluster;
-  const quotas = await Quotas.open(cluster);
+  const { metadata, blobs, uploads, unnamed, residency, placement } = cluster;
+  const unfinished: UnfinishedUploads = new UnfinishedUploads({
+    ...cluster,
+    removeAbandoned: async (digests, signal) => await gc.removeAbandoned(digests, signal),
+  });
+  const quotas = await Quotas.open({ ...cluster, unfinished });
   const security = new Security({
     ...cluster,
-    pushBlob: new PushBlob({ uploads: allowedUploads(uploads, residency) }),
+    pushBlob: new PushBlob({ uploads: allowedUploads(uploads, { names: residency, unnamed }) }),
   });
   const askPeers = new AskPeers({ ...cluster, pins: blobs.pins, self: cluster.config, reader: metadata.reader });
   const overrule = new OverruleDeletes({ ...cluster, askPeers });
   const signatures = new SignatureGuard({ ...cluster, reader: metadata.reader, content: new BlobContent(cluster) });
-  const deps = { ...cluster, quotas, signatures, security, gate: security.gate, askPeers, overrule };
+  const deps = { ...cluster, unfinished, quotas, signatures, security, gate: security.gate, askPeers, overrule };
   const clusterView = new ClusterView(deps);
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal);
+  const gc = new Collector(deps);
   return {
     ...deps,
+    ...createEarlyCopy(deps),
     clusterView,
     copies: new Copies({ ...deps, self: metadata.self, map: placement.map, reports }),
     upstreamCache: new UpstreamCache(deps),
     fetchAhead: new FetchAhead(deps),
     backups: new Backups(deps),
     pushedImages: new PushedImages(deps),
-    gc: new Collector(deps),
+    gc,
   };
 }

@@ -84,6 +84,8 @@ export const UPLOAD_EMPTY_IDLE_MS_MAX = 60 * 60 * 1000;
  * and hour.
  */
 export const UPLOAD_TOUCH_MS = 60 * 60 * 1000;
+/** Silence after which an upload, or a push without its manifest, gives way to bytes that need its room. */
+export const UPLOAD_ABANDONED_MS = 60 * 1000;
 export const UPLOAD_SWEEP_MS = 10 * 60 * 1000;
 /** Requests that may wait for one session. Honest clients send one at a time. */
 export const UPLOAD_WAITERS_MAX = 8;
@@ -110,7 +112,7 @@ export const COMMIT_SPACE_BYTES = 8 * MIB;
 export const CHECKPOINT_LEAVES_BYTES = 2 * COMMIT_SPACE_BYTES;
 /** Free inodes below which a file system counts as full: a batch may have to create a file, and LevelDB three. */
 export const FREE_FILES_MIN = 4;
-/** Bytes after which an upload checks again whether there is still enough free space. */
+/** Bytes that a node writes before it reads the free space again. */
 export const UPLOAD_SPACE_CHECK_BYTES = 16 * MIB;
 /** Size of a slot, the buffer in which a writing thread is given the bytes of an upload. */
 export const UPLOAD_SLOT_BYTES = MIB;

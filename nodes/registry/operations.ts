@@ -23,6 +23,8 @@ import type { Workers } from "../cluster/runtime/worker.ts";
 import type { VulnerabilityIndex } from "../cluster/scanning/vulnerability-index.ts";
 import type { ClusterView } from "../cluster/status/cluster-view.ts";
 import type { Transfers } from "../cluster/transfer/transfers.ts";
+import type { UnfinishedUploads } from "../cluster/uploads/unfinished-uploads.ts";
+import type { UnnamedBlobs } from "../cluster/uploads/unnamed-blobs.ts";
 import type { UpstreamAccess } from "../cluster/upstreams/upstream-access.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
@@ -150,6 +152,7 @@ export type Operations = {
   readonly events: Pick<Events, "stream" | "webhooks">;
   readonly workers: Pick<Workers, "isStarted" | "status">;
   readonly gc: Collector;
+  readonly unfinished: Pick<UnfinishedUploads, "total">;
   readonly collectEverywhere: CollectEverywhere;
   readonly purge: Pick<Purge, "run">;
   readonly describeScrub: DescribeScrub;
@@ -195,6 +198,8 @@ export type OperationsDeps = {
   readonly blobs: Blobs;
   readonly uploads: Uploads;
   readonly pushes: PushesUnderWay;
+  readonly unnamed: UnnamedBlobs;
+  readonly unfinished: UnfinishedUploads;
   readonly departures: Departures;
   readonly backups: Backups;
   readonly transfers: Transfers;
@@ -243,7 +248,7 @@ export function createOperations(deps: OperationsDeps): Operations {
     residency.expectAllowed(repo);
   };
   const names = { expectAllowed: expectUploadable, awaitPolicy: async () => await deps.startCatchUp.awaitPolicy() };
-  const uploads = allowedUploads(pushes.track(deps.uploads), names, deps.quotas);
+  const uploads = allowedUploads(pushes.track(deps.uploads), { ...deps, names });
   const { reader } = metadata;
   const self: NodeIdentity = metadata.self;
   const rows = metadata.rowSource();
@@ -285,6 +290,7 @@ export function createOperations(deps: OperationsDeps): Operations {
     events: deps.events,
     workers: deps.workers,
     gc: deps.gc,
+    unfinished: deps.unfinished,
     collectEverywhere: new CollectEverywhere(deps),
     purge: refuseDeletes ? REFUSE_DELETE : new Purge(deps),
     describeScrub: new DescribeScrub(deps),

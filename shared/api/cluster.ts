@@ -5,7 +5,7 @@ import { CopiesSchema } from "./copies.ts";
 import { PATHS } from "./endpoint.ts";
 import { WebhookStatusSchema } from "./events.ts";
 import { CLOSED, count } from "./fields.ts";
-import { GcStateSchema } from "./gc.ts";
+import { GcStateSchema, UnfinishedUploadsSchema } from "./gc.ts";
 import { WorkerSchema } from "./workers.ts";
 
 const ExpiringRobotSchema = Type.Object({ name: Type.String(), expires: Type.String(), expired: Type.Boolean() });
@@ -153,6 +153,7 @@ export const ClusterSchema = Type.Object({
     Type.Array(UnadmittedSchema, { description: "Nodes that are kept out until an administrator admits them." }),
   ),
   gc: Type.Optional(GcStateSchema),
+  uploads: Type.Optional(UnfinishedUploadsSchema),
   scrub: Type.Optional(ScrubSchema),
   stranded: Type.Optional(
     Type.Object({

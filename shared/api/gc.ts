@@ -22,6 +22,16 @@ export const GcStateSchema = Type.Object({
 });
 export type GcState = Static<typeof GcStateSchema>;
 
+export const UnfinishedUploadsSchema = Type.Object(
+  {
+    count: count("Open sessions with bytes, and blobs that wait for a manifest, early copies included."),
+    bytes: count("Their size."),
+    abandonedBytes: count("The part that no client has used for a minute. It goes first when space is short."),
+  },
+  { description: "Unfinished uploads on the node, now." },
+);
+export type UnfinishedUploadsJson = Static<typeof UnfinishedUploadsSchema>;
+
 const GcCycleSchema = Type.Object({
   at: Type.String({ description: "When it ended." }),
   grace: amount("Unreferenced, but pinned, within the grace period or waiting for a member."),
@@ -54,6 +64,7 @@ const GcReportSchema = Type.Object({
     }),
   ),
   cycle: Type.Optional(GcCycleSchema),
+  uploads: Type.Optional(UnfinishedUploadsSchema),
   evictionWaits: Type.Optional(Type.String({ description: "Why copies that should go are still here." })),
 });
 export type GcReport = Static<typeof GcReportSchema>;

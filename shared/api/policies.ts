@@ -131,6 +131,7 @@ export type RetentionPlanJson = Static<typeof RetentionPlanSchema>;
 const QUOTA_USAGE = Type.Object({
   rule: RULE,
   usedBytes: count("As this node knows."),
+  uploadBytes: Type.Optional(count("The part of `usedBytes` that is unfinished uploads, if there are any.")),
   limitBytes: count("The quota."),
   isCounting: Type.Optional(
     Type.Boolean({ description: "Present while `usedBytes` is only what was counted so far." }),

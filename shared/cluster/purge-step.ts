@@ -15,6 +15,7 @@ export const DIGEST_STEPS = [
 
 export type PurgeStep =
   | { readonly kind: "list"; readonly target: PurgeTarget }
+  | { readonly kind: "remove-uploads" }
   | { readonly kind: (typeof DIGEST_STEPS)[number]; readonly digests: readonly Digest[] };
 
 export type PurgeItem = {

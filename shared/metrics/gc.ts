@@ -17,6 +17,11 @@ export const GC_METRICS = {
     help: "Unreferenced bytes after the last cycle, by stage: grace or trash.",
     labels: ["stage"],
   },
+  meridian_unfinished_upload_bytes: {
+    type: "gauge",
+    help: "Bytes of open uploads and of blobs that wait for a manifest, by state: active or abandoned.",
+    labels: ["state"],
+  },
   meridian_gc_freed_bytes_total: {
     type: "counter",
     help: "Bytes removed, by reason: garbage, cache or never.",

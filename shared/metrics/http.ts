@@ -24,7 +24,7 @@ export const HTTP_METRICS = {
   meridian_uploads_in_progress: { type: "gauge", help: "Upload sessions that are open.", labels: [] },
   meridian_uploads_total: {
     type: "counter",
-    help: "Upload sessions that ended: finished, refused, cancelled or expired.",
+    help: "Upload sessions that ended: finished, refused, cancelled, expired or abandoned.",
     labels: ["result"],
   },
   meridian_reads_forwarded_total: {

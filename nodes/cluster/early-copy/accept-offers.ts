@@ -9,6 +9,7 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { UploadMeter } from "../../storage/uploads/upload-observer.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import type { CopyQueue } from "../placement/copy-queue.ts";
 import type { DiskBudget } from "../placement/disk-budget.ts";
@@ -18,6 +19,7 @@ import { countWanBytes } from "../runtime/wan-bytes.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { Followers } from "../transfer/gateway.ts";
+import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
 import { FOLLOW_FREE_BYTES_MIN, FOLLOWED_MAX, UploadFollower, type UploadFollowerDeps } from "./upload-follower.ts";
 
 /** Offers are not awaited, so this bounds the memory that they take on a node that falls behind. */
@@ -34,6 +36,10 @@ export type AcceptOffersDeps = UploadFollowerDeps & {
   readonly budget: DiskBudget;
   readonly fetchBlob: Pick<FetchBlob, "prefetch" | "partials">;
   readonly followers: Followers;
+  readonly unnamed: Pick<UnnamedBlobs, "pushes" | "add">;
+  readonly quotas: {
+    meter(blob: Pick<BlobOffer, "repo" | "digest">): (Pick<UploadMeter, "expectWhole"> & Disposable) | undefined;
+  };
   readonly workers: Workers;
 };
 
@@ -117,6 +123,7 @@ export class AcceptOffers {
     await fetchBlob.partials.arrival(digest);
     if (!(await this.#lacks(digest)) || !this.#isReplica(offer, source) || !budget.fits(size)) return;
     await budget.admit(offer, async () => {
+      using _ = await this.#admit(offer);
       await fetchBlob.prefetch(digest, signal, "background", { repo, size, lane: laneOf(source) });
       this.#countCopy(offer, source);
     });
@@ -127,10 +134,12 @@ export class AcceptOffers {
     const { blobs, fetchBlob } = this.#deps;
     await this.#tryOnce(async () => {
       const staging = await blobs.stage();
-      await using _ = { [Symbol.asyncDispose]: async () => await this.#tryOnce(async () => await staging.discard()) };
+      await using held = new AsyncDisposableStack();
+      held.defer(async () => await this.#tryOnce(async () => await staging.discard()));
       const offer = await fill(staging);
       if (offer === undefined || !(await this.#lacks(offer.digest)) || !this.#mayKeep(offer, source)) return;
       const { digest, size } = offer;
+      held.use(await this.#admit(offer));
       if (staging.size() < size) return await fetchBlob.partials.adopt(staging, digest);
       if ((await staging.digest(algorithmOf(digest))) !== digest) return this.#blame(digest, source);
       await blobs.commit(staging, digest);
@@ -138,9 +147,17 @@ export class AcceptOffers {
     });
   }
 
+  /** Counts the blob against its quota until the result is disposed of. @throws {RegistryError} if it does not fit. */
+  async #admit({ repo, digest, size }: BlobOffer): Promise<Disposable> {
+    using held = new DisposableStack();
+    await held.use(this.#deps.quotas.meter({ repo, digest }))?.expectWhole(size);
+    return held.move();
+  }
+
   #countCopy(offer: BlobOffer, source: Region): void {
-    const { telemetry } = this.#deps;
+    const { telemetry, unnamed } = this.#deps;
     const { size } = offer;
+    unnamed.add(unnamed.pushes.join(offer.repo, "peer"), offer);
     telemetry.count("meridian_early_copied_bytes_total", NO_LABELS, size);
     if (this.#isReplica(offer, source)) telemetry.count("meridian_placement_copied_bytes_total", NO_LABELS, size);
   }

@@ -67,6 +67,8 @@ export class OfferUploads implements UploadObserver {
 
   onGrown(name: UploadName, staged: UploadedBytes): void {
     const { clock, followThreshold = FOLLOW_THRESHOLD } = this.#deps;
+    // Nothing is copied past a quota. If the blob is accepted after all, it is offered at its commit.
+    if (name.meter?.isInDoubt() === true) return this.onRolledBack(name.id);
     if (staged.size() < followThreshold.bytes) return;
     const upload = this.#large.get(name.id) ?? this.#track(name, staged, followThreshold);
     upload.bytes.grow(staged);

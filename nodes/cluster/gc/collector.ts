@@ -80,12 +80,18 @@ export class Collector {
     const { graceMs, trashMs } = config.gc;
     const { waitReason } = this.#deps.evictor;
     const eviction = waitReason === undefined ? {} : { evictionWaits: waitReason };
-    return { node, region, ...outcome, graceMs, trashMs, freedBytes: this.#freedBytes, ...eviction };
+    const uploads = await this.#deps.unfinished.total();
+    return { node, region, ...outcome, graceMs, trashMs, freedBytes: this.#freedBytes, uploads, ...eviction };
   }
 
   /** Does this node's part in a purge. */
   async purgeStep(step: PurgeStep, signal: AbortSignal): Promise<PurgeAnswer> {
     return await this.#purgeSteps.run(step, AbortSignal.any([signal, this.#deps.workers.signal]));
+  }
+
+  /** Removes blobs of abandoned uploads from this node, unless collection waits. */
+  async removeAbandoned(digests: readonly Digest[], signal: AbortSignal): Promise<void> {
+    await this.#purgeSteps.removeAbandoned(digests, signal);
   }
 
   async #outcomeOf(action: GcAction, onRead?: OnRead): Promise<Outcome> {

@@ -1,3 +1,4 @@
+import type { UnfinishedUploadsJson } from "../../../shared/api/gc.ts";
 import type { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -7,6 +8,7 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { TableScan, type TableScanOptions } from "../../storage/rows/table-scan.ts";
 import { StoredView } from "../../storage/rows/view.ts";
+import type { Uploads } from "../../storage/uploads/uploads.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
@@ -14,11 +16,15 @@ import type { Placement } from "../placement/placement.ts";
 import type { Retention } from "../retention/retention.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { Transfers } from "../transfer/transfers.ts";
+import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
 
 export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry"> & {
   readonly config: Pick<NodeConfig, "gc" | "storage">;
   readonly metadata: Metadata;
   readonly blobs: Blobs;
+  readonly uploads: Pick<Uploads, "unfinished" | "giveUp">;
+  readonly unnamed: Pick<UnnamedBlobs, "update" | "isAbandoned" | "forget">;
+  readonly unfinished: { readonly total: () => Promise<UnfinishedUploadsJson> };
   readonly policy: PolicyView;
   readonly directory: PeerDirectory;
   readonly membership: Membership;

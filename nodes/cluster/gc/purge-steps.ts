@@ -8,17 +8,19 @@
  */
 import type { PurgeAnswer, PurgeItem, PurgeStep, PurgeTarget } from "../../../shared/cluster/purge-step.ts";
 import { InvariantError, unreachable } from "../../../shared/invariant.ts";
-import type { Digest } from "../../../shared/oci/digest.ts";
+import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { listImage } from "../../storage/gc/list-image.ts";
 import { listTrash } from "../../storage/gc/list-trash.ts";
 import { writePurgeNotices } from "../../storage/gc/purge-notice.ts";
 import { PurgeSweep } from "../../storage/gc/purge-sweep.ts";
+import { namedIn } from "../../storage/gc/references.ts";
+import { storedManifests } from "../../storage/gc/tables.ts";
 import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { StoredView } from "../../storage/rows/view.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { askMembers } from "./ask-members.ts";
-import { passBarrier } from "./barrier.ts";
+import { collectionState, passBarrier } from "./barrier.ts";
 import { type PassDeps, tableScanOf } from "./gc-deps.ts";
 
 const NOTICE_TIMEOUT_MS = 10_000;
@@ -41,6 +43,27 @@ export class PurgeSteps {
     }
   }
 
+  /**
+   * Purges from this node alone those of the blobs that are still abandoned. No administrator has asked for it, so the
+   * layers of deleted images stay for `undelete`.
+   */
+  async removeAbandoned(digests: readonly Digest[], signal: AbortSignal): Promise<void> {
+    const { passes, unnamed, onFreed } = this.#deps;
+    if (collectionState(this.#deps).state !== "on") return;
+    await passes.run(async () => {
+      const tableScan = tableScanOf(this.#deps, signal);
+      const onRemoved = (digest: Digest, bytes: number): void => onFreed(digest, bytes, "garbage");
+      const sweep = new PurgeSweep({ ...this.#deps, tableScan, onRemoved }, digests);
+      await sweep.mark();
+      if ((await this.#revokePins(digests, signal)) !== undefined) return;
+      const unnamedOnes = new Set(digests);
+      for await (const [, content] of storedManifests(tableScan)) {
+        for (const part of namedIn(content, true)) if (unnamedOnes.delete(part)) unnamed.forget(part);
+      }
+      await sweep.removeBlobs((digest) => unnamedOnes.has(digest) && unnamed.isAbandoned(digest));
+    });
+  }
+
   async #perform(step: PurgeStep, signal: AbortSignal): Promise<PurgeAnswer> {
     const { passes, metadata } = this.#deps;
     switch (step.kind) {
@@ -48,6 +71,8 @@ export class PurgeSteps {
         return await passes.run(async () => await this.#list(step.target, signal));
       case "list-pinned":
         return await passes.run(async () => await this.#list("trash", signal, new Set(step.digests)));
+      case "remove-uploads":
+        return await this.#removeSessions();
       case "notice":
         // Not as a pass: all nodes send notices from within theirs.
         return await this.#notice(step.digests);
@@ -72,8 +97,17 @@ export class PurgeSteps {
     if (state !== "on") return { items: [], problem: reason };
     const tableScan = tableScanOf(this.#deps, signal);
     const reader = new MetadataReader(new StoredView(kv));
-    if (target === "trash") return await listTrash(tableScan, reader, blobs, among);
+    const isAbandoned = (digest: Digest): boolean => this.#deps.unnamed.isAbandoned(digest);
+    const { pins, lost, orphaned } = blobs;
+    if (target === "trash") return await listTrash(tableScan, reader, { pins, lost, orphaned, isAbandoned }, among);
     return { items: await listImage(tableScan, reader, target) };
+  }
+
+  async #removeSessions(): Promise<PurgeAnswer> {
+    const { uploads, metadata } = this.#deps;
+    await metadata.writeGate.makeRoom();
+    const ended = await uploads.giveUp(uploads.unfinished());
+    return { items: ended.map(({ id, size }) => ({ digest: digestOf(Buffer.from(id)), bytes: size, keptBy: [] })) };
   }
 
   async #notice(digests: readonly Digest[]): Promise<PurgeAnswer> {

@@ -30,6 +30,7 @@ type PushesUnderWayDeps = SyncBarrierDeps &
   Pick<Ports, "clock" | "telemetry"> & {
     readonly config: Pick<NodeConfig, "shutdownGrace">;
     readonly metadata: Pick<Metadata, "self" | "reader" | "fenceReason">;
+    readonly unnamed: { readonly noteUsed: (repo: RepositoryName, digest: Digest) => void };
   };
 
 type Sessions = Pick<Uploads, "start" | "append" | "finish" | "status" | "cancel">;
@@ -69,11 +70,13 @@ export class PushesUnderWay {
 
   /** A mount counts as a finished upload. */
   noteMounted(repo: RepositoryName, digest: Digest): void {
+    this.#deps.unnamed.noteUsed(repo, digest);
     this.#note({ repo, id: `${repo} ${digest}` }, digest);
   }
 
   /** A client was told, here or through a peer, that the repository has this blob. It will not upload it. */
   noteFound(repo: RepositoryName, digest: Digest): void {
+    this.#deps.unnamed.noteUsed(repo, digest);
     putLast(this.#found, `${repo} ${digest}`, { repo, digest, usedMs: this.#deps.clock.monotonicMs() });
   }
 
@@ -120,7 +123,7 @@ export class PushesUnderWay {
     if (awaited.size === 0) return false;
     if (this.repositories().some((repo) => awaited.has(repo))) return true;
     const siblings = directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === metadata.self.region);
-    const elsewhere = await Promise.all(siblings.map(async (peer) => await this.#repositoriesAt(peer, signal)));
+    const elsewhere = await Promise.all(siblings.map(async (peer) => await this.repositoriesAt(peer, signal)));
     return elsewhere.flat().some((repo) => awaited.has(repo));
   }
 
@@ -138,7 +141,8 @@ export class PushesUnderWay {
     return digest !== undefined && (await reader.blobAuthors(repo, digest).catch(unreadable))?.length === 0;
   }
 
-  async #repositoriesAt({ link }: ReachablePeer, signal: AbortSignal): Promise<readonly string[]> {
+  /** Returns the `repositories` of a peer; none if it does not answer. */
+  async repositoriesAt({ link }: ReachablePeer, signal: AbortSignal): Promise<readonly string[]> {
     const ask = async (limit: AbortSignal) => (await link.report(limit)).uploadingTo;
     try {
       return await within(this.#deps.timers, ASK_TIMEOUT_MS, ask, signal);

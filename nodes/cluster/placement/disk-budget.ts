@@ -5,6 +5,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reserve } from "../../ports/reserve.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
+import { diskFull } from "../../storage/writer/disk-full.ts";
 
 /** Copies for the policy stop well before pushes and pulls are refused. */
 export const COPY_FREE_BYTES_MIN = 2 * UPLOAD_FREE_BYTES_MIN;
@@ -14,7 +15,9 @@ export type DiskBudgetDeps = { readonly reserve: Pick<Reserve, "freeBytes">; rea
 /** Admits copies while they leave enough free space, and reports when it holds some back. */
 export class DiskBudget {
   readonly #deps: DiskBudgetDeps;
-  readonly #heldBack = new Set<Digest>();
+  /** Sizes by digest, of the blobs that wait for space and of those that are being copied. */
+  readonly #heldBack = new Map<Digest, number>();
+  readonly #admitted = new Map<Digest, number>();
   #admittedBytes = 0;
 
   constructor(deps: DiskBudgetDeps) {
@@ -32,25 +35,35 @@ export class DiskBudget {
     return this.#deps.reserve.freeBytes() - this.#admittedBytes - bytes >= COPY_FREE_BYTES_MIN;
   }
 
+  /** Returns the size with which the blob waits for space, if it does. */
+  heldBackBytes(digest: Digest): number | undefined {
+    return this.#heldBack.get(digest);
+  }
+
   /** Runs `copy` if the blob fits. Returns whether it ran. */
   async admit({ digest, size }: SizedBlob, copy: () => Promise<void>): Promise<boolean> {
-    const { reserve, telemetry } = this.#deps;
     if (!this.fits(size)) {
-      const freeBytes = reserve.freeBytes();
-      if (this.#heldBack.size === 0) telemetry.log("warn", "copies are paused: the disk is nearly full", { freeBytes });
-      telemetry.set("meridian_placement_paused", NO_LABELS, 1);
-      this.#heldBack.add(digest);
+      this.#holdBack({ digest, size });
       return false;
     }
 
     this.forget(digest);
-    this.#admittedBytes += size;
+    this.#setAdmitted(digest, size);
     try {
       await copy();
       return true;
     } finally {
-      this.#admittedBytes -= size;
+      this.#setAdmitted(digest, undefined);
     }
+  }
+
+  /** Takes the real size of an admitted blob, which a manifest may understate. @throws {RegistryError} if it does not fit. */
+  correct({ digest, size }: SizedBlob): void {
+    const addedBytes = size - (this.#admitted.get(digest) ?? size);
+    if (addedBytes <= 0) return;
+    if (this.fits(addedBytes)) return this.#setAdmitted(digest, size);
+    this.#holdBack({ digest, size });
+    throw diskFull(this.#deps.reserve.freeBytes());
   }
 
   /** To be called when the blob no longer waits for space. */
@@ -58,5 +71,19 @@ export class DiskBudget {
     if (!this.#heldBack.delete(digest) || this.#heldBack.size > 0) return;
     this.#deps.telemetry.set("meridian_placement_paused", NO_LABELS, 0);
     this.#deps.telemetry.log("info", "copies are no longer paused");
+  }
+
+  #holdBack({ digest, size }: SizedBlob): void {
+    const { reserve, telemetry } = this.#deps;
+    const freeBytes = reserve.freeBytes();
+    if (this.#heldBack.size === 0) telemetry.log("warn", "copies are paused: the disk is nearly full", { freeBytes });
+    telemetry.set("meridian_placement_paused", NO_LABELS, 1);
+    this.#heldBack.set(digest, size);
+  }
+
+  #setAdmitted(digest: Digest, size: number | undefined): void {
+    this.#admittedBytes += (size ?? 0) - (this.#admitted.get(digest) ?? 0);
+    if (size === undefined) this.#admitted.delete(digest);
+    else this.#admitted.set(digest, size);
   }
 }

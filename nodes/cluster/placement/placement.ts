@@ -35,7 +35,7 @@ export type PlacementDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry
   readonly policy: PolicyView;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
-  readonly fetchBlob: Pick<FetchBlob, "prefetch" | "promote" | "discard">;
+  readonly fetchBlob: Pick<FetchBlob, "prefetch" | "promote" | "discard" | "partials">;
 };
 
 export class Placement {
@@ -60,6 +60,7 @@ export class Placement {
     this.#storeReport = new StoreReport(deps);
     const freeBytes = (): number => deps.disk.reserve.freeBytes() + deps.blobs.reclaimableBytes;
     this.budget = new DiskBudget({ reserve: { freeBytes }, telemetry: deps.telemetry });
+    deps.fetchBlob.partials.onCopy = (blob) => this.budget.correct(blob);
 
     const shared = { ...deps, self, images: this.images, map: this.map, queue: this.queue };
     const residentEvents = new ResidentEvents(shared);

@@ -8,10 +8,12 @@
 
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import { isBelievedAlive, isOfCluster } from "../../../shared/cluster/member.ts";
+import { HOLDERS_ASKED_MAX } from "../../../shared/limits.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { blobsIn, type Images } from "../../storage/images/images.ts";
 import type { ManifestName, SizedBlob } from "../../storage/images/repository-graph.ts";
@@ -23,6 +25,7 @@ import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob, PrefetchHints } from "../transfer/fetch-blob.ts";
+import { findHolders, type HolderFound } from "../transfer/find-holders.ts";
 import { COPY_RETRY, type CopyQueue } from "./copy-queue.ts";
 import type { DiskBudget } from "./disk-budget.ts";
 import { isStaying } from "./keep-promises.ts";
@@ -50,6 +53,7 @@ export type ReconcilerDeps = {
   readonly feed: ImageFeed;
   readonly workers: Workers;
   readonly clock: Clock;
+  readonly timers: Timers;
   readonly telemetry: Telemetry;
 };
 
@@ -174,7 +178,7 @@ export class Reconciler {
     signal: AbortSignal,
   ): Promise<boolean> {
     const { blobs, metadata, directory, budget, fetchBlob, policy, telemetry } = this.#deps;
-    const { digest, size } = blob;
+    const { digest } = blob;
     if ((await blobs.size(digest)) !== undefined || !(await isWanted())) {
       budget.forget(digest);
       return true;
@@ -184,9 +188,24 @@ export class Reconciler {
     if (directory.reachable().length === 0 && upstreamOf(policy.current().upstreams, blob.repo) === undefined) {
       return false;
     }
-    return await budget.admit(blob, async () => {
-      await fetchBlob.prefetch(digest, signal, "background", blob);
+    const size = budget.heldBackBytes(digest) ?? (await this.#sizeToAdmit(blob, signal));
+    return await budget.admit({ digest, size }, async () => {
+      await fetchBlob.prefetch(digest, signal, "background", { ...blob, size });
       telemetry.count("meridian_placement_copied_bytes_total", NO_LABELS, size);
     });
+  }
+
+  /** A manifest may overstate a size, so a holder is asked before a copy is held back for it. */
+  async #sizeToAdmit({ digest, size }: SizedBlob, signal: AbortSignal): Promise<number> {
+    const { budget, directory, timers } = this.#deps;
+    if (budget.fits(size)) return size;
+    let realSize = size;
+    const onFound = ({ blob }: HolderFound): boolean => {
+      realSize = blob.size;
+      return true;
+    };
+    const question = { repo: undefined, digest, peers: directory.reachable(), askedAtOnce: HOLDERS_ASKED_MAX, onFound };
+    await findHolders(question, timers, signal);
+    return realSize;
   }
 }

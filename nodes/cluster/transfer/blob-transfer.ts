@@ -10,7 +10,7 @@ import type { NodeIdentity, Region } from "../../../shared/cluster/identity.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import type { Author } from "../../../shared/crdt/register.ts";
 import { invariant, unreachable } from "../../../shared/invariant.ts";
-import { HOLDERS_ASKED_MAX, UPLOAD_SPACE_CHECK_BYTES } from "../../../shared/limits.ts";
+import { HOLDERS_ASKED_MAX } from "../../../shared/limits.ts";
 import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -41,7 +41,7 @@ import { UpstreamRoutes, type UpstreamRoutesDeps } from "./upstream/upstream-rou
 
 export type BlobTransferDeps = UpstreamRoutesDeps & {
   readonly self: Pick<NodeIdentity, "node" | "region">;
-  readonly blobs: Pick<Blobs, "open" | "commit" | "refusalOf" | "space">;
+  readonly blobs: Pick<Blobs, "open" | "commit" | "refusalOf">;
   readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
   readonly reader: Pick<MetadataReader, "blobAuthors">;
   readonly clock: Clock;
@@ -100,7 +100,6 @@ export class BlobTransfer implements ScheduledTransfer {
   #staging: IncomingBytes | undefined;
   #blob: GrowingBlob | undefined;
   #source: FetchedFrom | undefined;
-  #uncheckedBytes = 0;
   #readers = 0;
   #hasHadClient = false;
   /** The node of this region that fetches the blob from abroad in place of this one. */
@@ -480,14 +479,8 @@ export class BlobTransfer implements ScheduledTransfer {
     }
   }
 
-  /** Looks at the free space again and again, as uploads do: other transfers have counted on the same. */
   #keep(chunk: Uint8Array): void {
     this.#onDisk(async (blob) => {
-      this.#uncheckedBytes += chunk.length;
-      if (this.#uncheckedBytes >= UPLOAD_SPACE_CHECK_BYTES) {
-        this.#uncheckedBytes = 0;
-        await this.#deps.blobs.space.expect(UPLOAD_SPACE_CHECK_BYTES);
-      }
       await blob.append(chunk);
       this.#opened.resolve(blob);
     });

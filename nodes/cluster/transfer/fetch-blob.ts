@@ -26,7 +26,7 @@ import type { UpstreamRoutesDeps } from "./upstream/upstream-routes.ts";
 
 export type FetchBlobDeps = UpstreamRoutesDeps & {
   readonly metadata: Pick<Metadata, "self" | "reader" | "writeGate">;
-  readonly blobs: Pick<Blobs, "open" | "stage" | "incoming" | "commit" | "refusalOf" | "space">;
+  readonly blobs: Pick<Blobs, "open" | "stage" | "incoming" | "resumed" | "commit" | "refusalOf">;
   readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
   readonly residency: Pick<Residency, "expectNotBarred" | "isKnownToBeBarred">;
   readonly locations: Pick<BlobLocations, "recall">;

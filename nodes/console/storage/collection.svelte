@@ -12,7 +12,7 @@
   const query = new Query(() => call(GC_API.status, {}), 15_000);
 </script>
 
-<Card title="Garbage collection" hint="as of each node's last cycle">
+<Card title="Garbage collection" hint="garbage as of each node's last cycle">
   <Loaded {query}>
     {#snippet children({ nodes, unreachable })}
       {#if unreachable.length > 0}
@@ -24,13 +24,14 @@
             <th>Node</th>
             <th>State</th>
             <th>Last cycle</th>
+            <th>Unfinished uploads</th>
             <th>In grace period</th>
             <th>In trash</th>
             <th>Freed since start</th>
           </tr>
         </thead>
         <tbody>
-          {#each nodes as { node, state, reason, evictionWaits, cycle, graceMs, trashMs, freedBytes } (node)}
+          {#each nodes as { node, state, reason, evictionWaits, cycle, uploads, graceMs, trashMs, freedBytes } (node)}
             <tr>
               <td><strong class="nowrap">{node}</strong></td>
               <td data-label="State">
@@ -45,6 +46,12 @@
                   <Time at={cycle.at} />
                 {:else}
                   <span class="muted">none yet</span>
+                {/if}
+              </td>
+              <td data-label="Unfinished uploads">
+                {uploads ? spacedSize(uploads.bytes) : "–"}
+                {#if uploads?.abandonedBytes}
+                  <p class="muted small">{spacedSize(uploads.abandonedBytes)} abandoned</p>
                 {/if}
               </td>
               <td data-label="In grace period">

@@ -6,7 +6,7 @@
   const NEARLY_FULL = 0.9;
 
   const { quota }: { quota: QuotaUsageJson } = $props();
-  const { rule, usedBytes, limitBytes, isCounting } = $derived(quota);
+  const { rule, usedBytes, uploadBytes, limitBytes, isCounting } = $derived(quota);
   const share = $derived(usedBytes >= limitBytes ? 1 : usedBytes / limitBytes);
   const tone = $derived(share === 1 ? "bad" : "warn");
 </script>
@@ -22,3 +22,6 @@
   <span class="muted">{spacedSize(usedBytes)} of {spacedSize(limitBytes)}</span>
 </div>
 <Bar {share} tone={share >= NEARLY_FULL ? tone : "info"} />
+{#if uploadBytes}
+  <p class="muted small">{spacedSize(uploadBytes)} of this is unfinished uploads.</p>
+{/if}

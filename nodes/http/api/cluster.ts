@@ -63,6 +63,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
         ...defined({ stranded }),
         scrub,
         gc: operations.gc.state(),
+        uploads: await operations.unfinished.total(),
         copies,
         workers: workersJson(operations, caller.isClusterAdmin()),
         ...alarms,

@@ -1,50 +1,58 @@
-import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
-import type { AppendRequest, Uploads } from "../../storage/uploads/uploads.ts";
+import type { Push } from "../../cluster/uploads/pushes.ts";
+import type { UnnamedBlobs } from "../../cluster/uploads/unnamed-blobs.ts";
+import type { AppendRequest, FinishRequest, Uploads } from "../../storage/uploads/uploads.ts";
+import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { QuotaExceededError, type Quotas } from "../policy/quotas.ts";
 
 export type UploadSessions = Pick<Uploads, "start" | "append" | "finish" | "status" | "cancel">;
 
-type Sent = AppendRequest & { readonly digest?: Digest };
+type AllowedUploadsDeps = {
+  readonly names: Pick<Residency, "expectAllowed"> & { readonly awaitPolicy?: () => Promise<void> };
+  readonly unnamed: Pick<UnnamedBlobs, "pushes" | "add">;
+  /** The scanner passes none: a full quota must not keep an image unscanned. */
+  readonly quotas?: Pick<Quotas, "meter">;
+};
 
 /**
- * Refuses bytes for repositories that `names` does not allow, and those that cannot fit a quota, also in sessions
- * from before the rule. The scanner passes no `quotas`: a full one must not keep an image unscanned.
+ * Refuses bytes for repositories that `names` does not allow, and those that cannot fit a quota, also in sessions from
+ * before the rule. Records which push each request and blob belongs to.
  */
 export function allowedUploads(
   uploads: UploadSessions,
-  names: Pick<Residency, "expectAllowed"> & { readonly awaitPolicy?: () => Promise<void> },
-  quotas?: Quotas,
+  { names, unnamed, quotas }: AllowedUploadsDeps,
 ): UploadSessions {
-  /** Begins in the request's turn at its session, so the offset cannot change under it. */
-  async function* withinQuota({ repo, id, digest, body, declaredBytes = 0 }: Sent): AsyncGenerator<Uint8Array> {
-    const expectFit = await quotas?.uploadCheck(repo, digest);
-    let { offset: size } = await uploads.status(repo, id);
-    expectFit?.(size + declaredBytes);
-    for await (const bytes of body) {
-      size += bytes.length;
-      expectFit?.(size);
-      yield bytes;
-    }
-  }
-  const receive = async <Result>(request: Sent, take: (body: Sent["body"]) => Promise<Result>): Promise<Result> => {
-    names.expectAllowed(request.repo);
+  const inPush = async <Result>(
+    { repo, id }: { readonly repo: RepositoryName; readonly id?: string },
+    request: (push: Push) => Promise<Result>,
+  ): Promise<Result> => {
+    names.expectAllowed(repo);
+    const push = unnamed.pushes.join(repo, "client", id);
     try {
-      return await take(quotas?.appliesTo(request.repo) === true ? withinQuota(request) : request.body);
+      return await unnamed.pushes.during(push, async () => await request(push));
     } catch (cause) {
+      push.wasRefused ||= cause instanceof QuotaExceededError || cause instanceof OutOfSpaceError;
       // Clients do not cancel, and the earlier chunks would stay until the session expires.
-      if (cause instanceof QuotaExceededError) await uploads.cancel(request.repo, request.id);
+      if (cause instanceof QuotaExceededError && id !== undefined) await uploads.cancel(repo, id);
       throw cause;
     }
+  };
+  const append = async (request: AppendRequest): ReturnType<Uploads["append"]> => {
+    using meter = quotas?.meter(request);
+    return await uploads.append({ ...request, meter });
+  };
+  const finish = async (request: FinishRequest, push: Push): ReturnType<Uploads["finish"]> => {
+    using meter = quotas?.meter(request);
+    return await uploads.finish({ ...request, meter, onStored: (blob) => unnamed.add(push, blob) });
   };
   return {
     start: async (repo, ...rest) => {
       await names.awaitPolicy?.();
-      names.expectAllowed(repo);
-      return await uploads.start(repo, ...rest);
+      return await inPush({ repo }, async () => await uploads.start(repo, ...rest));
     },
-    append: async (request) => await receive(request, async (body) => await uploads.append({ ...request, body })),
-    finish: async (request) => await receive(request, async (body) => await uploads.finish({ ...request, body })),
+    append: async (request) => await inPush(request, async () => await append(request)),
+    finish: async (request) => await inPush(request, async (push) => await finish(request, push)),
     status: async (repo, id) => await uploads.status(repo, id),
     cancel: async (repo, id) => await uploads.cancel(repo, id),
   };

@@ -12,6 +12,7 @@ import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { LinkedBlob } from "../../storage/uploads/uploads.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
 import { expectPushable } from "../policy/cached-names.ts";
+import type { Quotas } from "../policy/quotas.ts";
 import type { Gate } from "../security/gate/gate.ts";
 import { linkStateOf } from "./blob-link-state.ts";
 
@@ -32,6 +33,7 @@ export type MountBlobDeps = {
   readonly residency: Pick<Residency, "allows" | "expectAllowed" | "isBarred">;
   readonly gate: Pick<Gate, "check">;
   readonly pushes: Pick<PushesUnderWay, "noteMounted">;
+  readonly quotas: Pick<Quotas, "allowsMount">;
   readonly askPeers: Pick<AskPeers, "near">;
 };
 
@@ -68,6 +70,8 @@ export class MountBlob {
     if (linkState === "removed") return undefined;
     const isHere = linkState === "linked" && (await isHeld(metadata.reader));
     const there = isHere ? undefined : (await askPeers.near(from, [digest], signal)).get(digest);
+    const size = there?.size ?? (await metadata.reader.blobSize(digest)) ?? 0;
+    if (!(await this.#deps.quotas.allowsMount(repo, { digest, size }))) return undefined;
 
     const { result: isMounted, token } = await metadata.transact(actor, async (transaction) => {
       const linkStateNow = await linkStateOf(transaction, from, digest);

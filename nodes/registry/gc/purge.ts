@@ -6,7 +6,7 @@
 
 import { PURGE_LISTED_MAX, type PurgeResult } from "../../../shared/api/purge.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import type { PurgeAnswer, PurgeStep, PurgeTarget } from "../../../shared/cluster/purge-step.ts";
+import type { PurgeAnswer, PurgeItem, PurgeStep, PurgeTarget } from "../../../shared/cluster/purge-step.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
@@ -89,6 +89,7 @@ class PurgeRun {
   async run(): Promise<PurgeResult> {
     const problems: string[] = [];
     try {
+      if (this.#request.target === "trash") await this.#removeUploads();
       while ((await this.#round()) === "again") this.#signal.throwIfAborted();
     } catch (cause) {
       if (!(cause instanceof IncompleteError)) throw cause;
@@ -103,6 +104,15 @@ class PurgeRun {
       kept: [...this.#kept].slice(0, PURGE_LISTED_MAX).map(([digest, keptBy]) => ({ digest, keptBy: [...keptBy] })),
       nodes: [...this.#freed].map(([node, freed]) => ({ node, ...freed })),
     };
+  }
+
+  /** Ends abandoned sessions. A member that does not answer, or is too old for this step, keeps its own. */
+  async #removeUploads(): Promise<void> {
+    for (const { node, items } of await this.#ask({ kind: "remove-uploads" })) {
+      if (items.length > 0) this.#countFreed(node, items);
+    }
+    this.#hasStarted = this.#freed.size > 0;
+    if (this.#hasStarted) await this.#audit("started");
   }
 
   async #round(): Promise<"again" | "done"> {
@@ -179,23 +189,29 @@ class PurgeRun {
 
   /** @throws {IncompleteError} unless every member has done the step. */
   async #everywhere(step: PurgeStep): Promise<readonly (PurgeAnswer & { readonly node: NodeId })[]> {
+    const answers = await this.#ask(step);
+    for (const { node, items } of step.kind.startsWith("remove-") ? answers : []) this.#countFreed(node, items);
+    const problems = answers.flatMap(({ node, problem }) => (problem === undefined ? [] : `${node}: ${problem}`));
+    if (problems.length > 0) throw new IncompleteError(problems);
+    return answers;
+  }
+
+  async #ask(step: PurgeStep): Promise<readonly (PurgeAnswer & { readonly node: NodeId })[]> {
     const { gc, metadata } = this.#deps;
     const [own, others] = await Promise.all([
       gc.purgeStep(step, this.#signal),
       askMembers(this.#deps, CYCLE_TIMEOUT_MS, async (link, limit) => await link.purge(step, limit), this.#signal),
     ]);
-    const answers = [{ node: metadata.self.node, answer: own }, ...others].map(({ node, answer }) => ({
+    return [{ node: metadata.self.node, answer: own }, ...others].map(({ node, answer }) => ({
       node,
       ...(answer ?? { items: [], problem: "did not answer" }),
     }));
-    for (const { node, items } of step.kind.startsWith("remove-") ? answers : []) {
-      const freed = this.#freed.getOrInsert(node, { count: 0, bytes: 0 });
-      freed.count += items.length;
-      for (const { bytes } of items) freed.bytes += bytes;
-    }
-    const problems = answers.flatMap(({ node, problem }) => (problem === undefined ? [] : `${node}: ${problem}`));
-    if (problems.length > 0) throw new IncompleteError(problems);
-    return answers;
+  }
+
+  #countFreed(node: NodeId, items: readonly PurgeItem[]): void {
+    const freed = this.#freed.getOrInsert(node, { count: 0, bytes: 0 });
+    freed.count += items.length;
+    for (const { bytes } of items) freed.bytes += bytes;
   }
 
   async #refusal(target: ManifestName): Promise<Error> {

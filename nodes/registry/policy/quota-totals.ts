@@ -29,6 +29,8 @@ const CATCH_UP_CHANGES_MAX = 4_096;
 /** Sweeps wait for the next checkpoint beyond this. */
 const UNSAVED_ROWS_MAX = 50_000;
 const BATCH_MS = 250;
+/** Changes with what a manifest counts with, so that totals from before are counted again. */
+const COUNTING_VERSION = 2;
 
 export type QuotaTotalsDeps = {
   readonly metadata: Pick<Metadata, "changeLog" | "reader" | "self">;
@@ -185,7 +187,7 @@ export class QuotaTotals {
   #scopeOf(rules: readonly QuotaRule[], { number, match }: QuotaRule): string {
     const earlier = rules.slice(0, number - 1).filter((other) => mayOverlap(other.match, match));
     const globs = [match.pattern, ...earlier.map((other) => other.match.pattern).toSorted()];
-    return `${this.#subscription.cursor.epoch} ${sha256(Buffer.from(JSON.stringify(globs))).toString("base64url")}`;
+    return `${this.#subscription.cursor.epoch} ${sha256(Buffer.from(JSON.stringify([COUNTING_VERSION, ...globs]))).toString("base64url")}`;
   }
 }
 

@@ -4,25 +4,34 @@
  */
 
 import type { QuotaUsageJson } from "../../../shared/api/policies.ts";
-import { formatSize } from "../../../shared/format.ts";
-import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
+import { formatDuration, formatSize } from "../../../shared/format.ts";
+import {
+  UNAVAILABLE_RETRY_AFTER_SECONDS,
+  UPLOAD_ABANDONED_MS,
+  UPLOAD_RETRY_AFTER_SECONDS,
+} from "../../../shared/limits.ts";
+import { isSupported } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch, ruleJson } from "../../../shared/policy/rule.ts";
+import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Kv } from "../../ports/kv.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import { LedgerStore } from "../../storage/quotas/ledger-store.ts";
-import { countBytes, partsOf, type SizedManifest } from "../../storage/quotas/quota-parts.ts";
+import { countBytes, partsOf, type QuotaPart, type SizedManifest } from "../../storage/quotas/quota-parts.ts";
 import type { Store } from "../../storage/rows/view.ts";
+import type { UploadMeter } from "../../storage/uploads/upload-observer.ts";
 import { type Quota, QuotaTotals, type QuotaTotalsDeps } from "./quota-totals.ts";
+import { type Arrival, type Check, QuotaUploads, type QuotaUploadsDeps, type QuotaView } from "./quota-uploads.ts";
 
-export type QuotasDeps = QuotaTotalsDeps & { readonly kv: Kv; readonly store: Store };
+export type QuotasDeps = QuotaTotalsDeps &
+  QuotaUploadsDeps & { readonly kv: Kv; readonly store: Store; readonly workers: Pick<Workers, "every"> };
 
 type Reservation = {
   readonly repo: RepositoryName;
-  readonly parts: readonly SizedBlob[];
+  readonly parts: readonly QuotaPart[];
   readonly bytes: number;
   /** The head of the change log when the push ended. A ledger that has reached it shows the outcome. */
   endPosition: number;
@@ -31,16 +40,22 @@ type Reservation = {
 /** Includes reservations. `sizes` has those of the digests asked for that count already. */
 type Usage = { readonly usedBytes: number; readonly isBuilt: boolean; readonly sizes: Map<Digest, number> };
 
+/** What peers have said of the blobs that are not here. */
+type Elsewhere = ReadonlyMap<Digest, { readonly size: number; readonly isLinked: boolean }>;
+
 export class QuotaExceededError extends RegistryError {}
 
 export class Quotas {
   readonly #deps: QuotasDeps;
   readonly #totals: QuotaTotals;
+  readonly #uploads: QuotaUploads;
   readonly #reservations = new Set<Reservation>();
 
   private constructor(deps: QuotasDeps, totals: QuotaTotals) {
     this.#deps = deps;
     this.#totals = totals;
+    this.#uploads = new QuotaUploads(deps);
+    deps.workers.every(UPLOAD_ABANDONED_MS, { name: "quota-uploads", work: async () => await this.#giveUpExcess() });
   }
 
   static async open(deps: QuotasDeps): Promise<Quotas> {
@@ -50,11 +65,13 @@ export class Quotas {
   /**
    * Reserves room for a manifest and its blobs; dispose of the result when the push has ended.
    * @throws {RegistryError} `DENIED` when that would exceed the quota. A push that adds nothing always fits.
+   *   `MANIFEST_INVALID` when it understates a blob that is only `elsewhere`: this node would count the stated size.
    */
-  async reserve(pushed: SizedManifest): Promise<Disposable | undefined> {
+  async reserve(pushed: SizedManifest, elsewhere: Elsewhere = new Map()): Promise<Disposable | undefined> {
     const { repo, digest } = pushed;
     if (!this.appliesTo(repo)) return undefined;
     const parts = await partsOf(this.#deps.store, pushed);
+    await this.#expectNotUnderstated(pushed, elsewhere);
     const reservation = { repo, parts, bytes: addParts(new Map(), parts), endPosition: Number.POSITIVE_INFINITY };
     const admit = async (quota: Quota, isBehind: boolean): Promise<void> => {
       const { ledger, limitBytes } = quota;
@@ -88,21 +105,42 @@ export class Quotas {
   }
 
   /**
-   * Returns a check of an upload's size so far, which throws `QuotaExceededError` once no manifest with the blob could
-   * fit. A blob that counts already needs no room; until the `digest` is known, any upload up to the usage may be one.
+   * Returns the meter for a request of an upload or for a copy, if a quota applies. It throws `QuotaExceededError`. Its
+   * bytes count until it is disposed of.
    */
-  async uploadCheck(repo: RepositoryName, digest: Digest | undefined): Promise<((size: number) => void) | undefined> {
-    return await this.#totals.withQuota(
-      () => this.#totals.quotaOf(repo),
-      async (quota, isBehind) => {
-        const usage = await this.#usageOf(quota, digest === undefined ? [] : [digest]);
-        const countedMax = digest === undefined ? usage.usedBytes : (usage.sizes.get(digest) ?? 0);
-        const sizeMax = Math.max(quota.limitBytes - usage.usedBytes, countedMax);
-        return (size: number): void => {
-          if (size > sizeMax) throw isBehind ? undecided(quota) : exceeded(quota, usage, size);
-        };
+  meter({
+    repo,
+    id,
+    digest,
+  }: Pick<Arrival, "repo"> & Partial<Pick<Arrival, "id" | "digest">>): (UploadMeter & Disposable) | undefined {
+    if (!this.appliesTo(repo)) return undefined;
+    const arrival = { repo, id, digest, beginning: "", size: 0, allowedBytes: 0, isInDoubt: false, isWhole: false };
+    return {
+      expectStated: async (size) => await this.#admit(arrival, { size, stage: "stated" }),
+      expectGrown: async (size, beginning) => {
+        arrival.beginning = beginning;
+        if (size <= arrival.allowedBytes) arrival.size = size;
+        else await this.#admit(arrival, { size, stage: "growing" });
       },
-    );
+      expectWhole: async (size) => await this.#admit(arrival, { size, stage: "whole" }),
+      isInDoubt: () => arrival.isInDoubt,
+      [Symbol.dispose]: () => this.#uploads.release(arrival),
+    };
+  }
+
+  /**
+   * Reports whether the blob may be mounted. A mount adds nothing until a manifest names it, unless one has done so with
+   * too small a size: then the difference has to fit.
+   */
+  async allowsMount(repo: RepositoryName, { digest, size }: SizedBlob): Promise<boolean> {
+    const fits = async (quota: Quota): Promise<boolean> => {
+      const { usedBytes, sizes } = await this.#usageOf(quota, [digest]);
+      const addedBytes = size - (sizes.get(digest) ?? size);
+      if (addedBytes <= 0) return true;
+      // Without the bytes, the ledger would keep the stated size.
+      return usedBytes + addedBytes <= quota.limitBytes && (await this.#deps.metadata.reader.blobSize(digest)) === size;
+    };
+    return (await this.#totals.withQuota(() => this.#totals.quotaOf(repo), fits)) ?? true;
   }
 
   /** Returns how much of each quota of `policy` is used. A rule that only a draft has is counted now. */
@@ -112,8 +150,9 @@ export class Quotas {
       const kept = await this.#totals.withQuota(
         () => this.#totals.quotaLike(quotas, rule),
         async (quota, isBehind) => {
-          const { usedBytes, isBuilt } = await this.#usageOf(quota, []);
-          return isBuilt && !isBehind ? { usedBytes } : { usedBytes, isCounting: true };
+          const { usedBytes, uploadBytes } = await this.#uploads.usage(this.#viewOf(quota));
+          const used = uploadBytes > 0 ? { usedBytes, uploadBytes } : { usedBytes };
+          return quota.ledger.isBuilt && !isBehind ? used : { ...used, isCounting: true };
         },
       );
       const isCovered = (repo: RepositoryName): boolean => firstMatch(quotas, repo) === rule;
@@ -121,6 +160,50 @@ export class Quotas {
       usage.push({ rule: ruleJson(rule), ...used, limitBytes: rule.limitBytes });
     }
     return usage;
+  }
+
+  async #admit(arrival: Arrival, check: Check): Promise<void> {
+    const admit = async (quota: Quota, isBehind: boolean): Promise<void> => {
+      const refusal = await this.#uploads.admit(this.#viewOf(quota), arrival, check);
+      if (refusal === undefined) return;
+      if (refusal.reason === "crowded") throw crowded(quota);
+      throw isBehind ? undecided(quota) : exceeded(quota, { ...refusal, isBuilt: quota.ledger.isBuilt }, check.size);
+    };
+    await this.#totals.withQuota(() => this.#totals.quotaOf(arrival.repo), admit);
+  }
+
+  async #giveUpExcess(): Promise<void> {
+    const { unnamed } = this.#deps;
+    const abandoned = unnamed.list().filter(({ digest }) => unnamed.isAbandoned(digest));
+    const repos = new Set(abandoned.flatMap((blob) => [...blob.repos]));
+    for (const repo of new Map(repos.values().map((one) => [this.#totals.quotaOf(one), one])).values()) {
+      await this.#totals.withQuota(
+        () => this.#totals.quotaOf(repo),
+        async (quota) => await this.#uploads.giveUpExcess(this.#viewOf(quota)),
+      );
+    }
+  }
+
+  #viewOf(quota: Quota): QuotaView {
+    const { ledger, limitBytes } = quota;
+    const covered = new Map<RepositoryName, boolean>();
+    return {
+      limitBytes,
+      covers: (repo) => covered.getOrInsertComputed(repo, () => this.#totals.quotaOf(repo)?.ledger === ledger),
+      usedBytesMax: this.#reservationsOf(quota).reduce((sum, { bytes }) => sum + bytes, ledger.usedBytes),
+      read: async (digests) => await this.#usageOf(quota, digests),
+    };
+  }
+
+  async #expectNotUnderstated({ repo, manifest }: SizedManifest, elsewhere: Elsewhere): Promise<void> {
+    const named = manifest === undefined ? [] : [...manifest.blobs, ...manifest.others, ...manifest.external];
+    for (const { digest, size } of named.filter(isSupported)) {
+      const held = elsewhere.get(digest);
+      if (held === undefined || size >= held.size) continue;
+      if (!held.isLinked && !(await this.#deps.metadata.reader.linksBlob(repo, digest))) continue;
+      const message = `manifest invalid: it says ${size} bytes instead of ${held.size} for ${digest}, and a quota applies`;
+      throw new RegistryError("MANIFEST_INVALID", { digest, size, actual: held.size }, { message });
+    }
   }
 
   async #usageOf(quota: Quota, digests: readonly Digest[]): Promise<Usage> {
@@ -138,20 +221,38 @@ export class Quotas {
   }
 }
 
-/** Adds the parts that `sizes` lacks, and returns their bytes. */
-function addParts(sizes: Map<Digest, number>, parts: readonly SizedBlob[]): number {
-  return parts.reduce((sum, { digest, size }) => (sizes.has(digest) ? sum : sum + sizes.getOrInsert(digest, size)), 0);
+/** Adds the parts that `sizes` lacks or understates, and returns the bytes that this adds. */
+function addParts(sizes: Map<Digest, number>, parts: readonly QuotaPart[]): number {
+  let addedBytes = 0;
+  for (const { digest, size, isMeasured } of parts) {
+    const counted = sizes.get(digest) ?? 0;
+    if (size < counted || (counted > 0 && !isMeasured)) continue;
+    addedBytes += size - counted;
+    sizes.set(digest, size);
+  }
+  return addedBytes;
 }
 
-function exceeded(quota: Quota, { usedBytes, isBuilt }: Usage, addedBytes: number): RegistryError {
+function exceeded(
+  quota: Quota,
+  usage: Omit<Usage, "sizes"> & { uploadBytes?: number },
+  addedBytes: number,
+): RegistryError {
   const { limitBytes, match } = quota;
-  const message = `quota exceeded for ${match.pattern}: ${isBuilt ? "" : "at least "}${formatSize(usedBytes)} of ${formatSize(limitBytes)} used, and this push adds ${formatSize(addedBytes)}`;
+  const { usedBytes, isBuilt, uploadBytes = 0 } = usage;
+  const used = `${isBuilt ? "" : "at least "}${formatSize(usedBytes)} of ${formatSize(limitBytes)} used`;
+  const uploads = `; ${formatSize(uploadBytes)} of the use is unfinished uploads, which give way after ${formatDuration(UPLOAD_ABANDONED_MS)} of silence`;
+  const message = `quota exceeded for ${match.pattern}: ${used}, and this push adds ${formatSize(addedBytes)}${uploadBytes > 0 ? uploads : ""}`;
   const hint = "delete images by digest (meridian rm NAME@DIGEST), or ask for a larger quota";
-  return new QuotaExceededError(
-    "DENIED",
-    { rule: ruleJson(quota), usedBytes, addedBytes, limitBytes, hint },
-    { message },
-  );
+  const detail = { rule: ruleJson(quota), usedBytes, addedBytes, limitBytes, hint };
+  return new QuotaExceededError("DENIED", uploadBytes > 0 ? { ...detail, uploadBytes } : detail, { message });
+}
+
+function crowded({ match }: Quota): RegistryError {
+  return new RegistryError("TOOMANYREQUESTS", undefined, {
+    message: `open uploads hold twice the quota for ${match.pattern}; try again when they have ended`,
+    retryAfterSeconds: UPLOAD_RETRY_AFTER_SECONDS,
+  });
 }
 
 /** Deletes among the changes that are not counted yet may have made room. */

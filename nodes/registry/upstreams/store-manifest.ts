@@ -14,6 +14,7 @@ import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { inheritResult } from "../../cluster/scanning/shared-results.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
@@ -37,6 +38,7 @@ type TagMove = {
 
 export type StoreDeps = {
   readonly metadata: Metadata;
+  readonly blobs: Pick<Blobs, "expectRoomForManifest">;
   readonly policy: Pick<PolicyView, "current">;
   readonly quotas: Pick<Quotas, "reserve">;
   readonly signatures: Pick<SignatureGuard, "prepare">;
@@ -54,7 +56,7 @@ export function expectWritable(metadata: Metadata, { rule }: UpstreamRepository)
 
 /** @throws {RegistryError} as a push does for a quota, an immutable tag, or a node that takes no writes. */
 export async function storeManifest(
-  { metadata, policy, quotas, signatures }: StoreDeps,
+  { metadata, blobs, policy, quotas, signatures }: StoreDeps,
   { rule, repo }: UpstreamRepository,
   { digest, bytes, manifest, absent }: Fetched,
   move?: TagMove,
@@ -62,6 +64,7 @@ export async function storeManifest(
   const moves = move === undefined ? [] : [{ kind: "tag", tag: move.tag, to: manifest } as const];
   const expectSignaturesKept = await signatures.prepare(repo, moves);
   using _ = await quotas.reserve({ repo, digest, size: bytes.length, manifest });
+  await blobs.expectRoomForManifest(digest, bytes.length);
 
   const link = async (transaction: Transaction): Promise<void> => {
     const linked = await transaction.manifestLink(repo, digest);

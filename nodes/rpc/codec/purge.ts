@@ -5,6 +5,7 @@ import { isRepositoryName } from "../../../shared/oci/reference.ts";
 import { integer, MalformedMessageError, parsedDigest, present } from "./fields.ts";
 
 export function purgeStepToMessage(step: PurgeStep): PurgeRequest {
+  if (step.kind === "remove-uploads") return { step: step.kind };
   if (step.kind !== "list") return { step: step.kind, digests: [...step.digests] };
   const { kind, target } = step;
   return target === "trash" ? { step: kind } : { step: kind, repository: target.repo, digests: [target.digest] };
@@ -12,6 +13,7 @@ export function purgeStepToMessage(step: PurgeStep): PurgeRequest {
 
 export function purgeStepFromMessage({ step, repository: repo, digests: texts }: PurgeRequest__Output): PurgeStep {
   const digests = texts.map((text) => parsedDigest(text));
+  if (step === "remove-uploads") return { kind: step };
   if (step !== "list") {
     const kind = DIGEST_STEPS.find((known) => known === step);
     return { kind: present(kind, "a request names no known step"), digests };

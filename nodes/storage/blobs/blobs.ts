@@ -12,7 +12,12 @@ import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { invariant } from "../../../shared/invariant.ts";
-import { BLOB_INLINE_BYTES_MAX, BLOB_INLINE_COPIES, SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
+import {
+  BLOB_INLINE_BYTES_MAX,
+  BLOB_INLINE_COPIES,
+  MANIFEST_INLINE_BYTES_MAX,
+  SMALL_BLOB_BYTES_MAX,
+} from "../../../shared/limits.ts";
 import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { BlobStore, StoredBlob } from "../../ports/blob-store.ts";
@@ -21,7 +26,7 @@ import type { Disk } from "../../ports/disk.ts";
 import type { DiskCache } from "../../ports/disk-cache.ts";
 import type { StoreCheckPage, StoreCheckRequest } from "../../ports/peers.ts";
 import type { Random } from "../../ports/random.ts";
-import type { StagingName } from "../../ports/staging.ts";
+import type { Staging, StagingName } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { AgeClock } from "../churn/age-clock.ts";
 import type { Metadata } from "../metadata/metadata.ts";
@@ -279,9 +284,24 @@ export class Blobs {
     return this.incoming(newFetchName(metadata.self, random));
   }
 
+  /**
+   * Holds a large new manifest to the disk's margin. A small one may use it, to complete a push whose layers are here.
+   * @throws {RegistryError} `UNAVAILABLE`
+   */
+  async expectRoomForManifest(digest: Digest, bytes: number): Promise<void> {
+    if (bytes <= MANIFEST_INLINE_BYTES_MAX) return;
+    if ((await this.#deps.metadata.reader.contentRow(digest)) !== undefined) return;
+    await this.space.expect(BLOB_INLINE_COPIES * bytes);
+  }
+
   /** Returns a staging for incoming bytes. No file may have its name yet. */
   incoming(name: StagingName): IncomingBytes {
-    return new IncomingBytes(name, this.#deps.disk, this.#inlineBytesMax);
+    return new IncomingBytes(name, { disk: this.#deps.disk, space: this.space }, this.#inlineBytesMax);
+  }
+
+  /** Like `incoming`, for a file that was staged before. */
+  resumed(file: Staging): IncomingBytes {
+    return IncomingBytes.resumed(file, { disk: this.#deps.disk, space: this.space });
   }
 
   /**

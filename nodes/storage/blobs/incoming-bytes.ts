@@ -14,12 +14,15 @@ import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { type Digest, type DigestAlgorithm, digestFromHex } from "../../../shared/oci/digest.ts";
 import type { Disk } from "../../ports/disk.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
+import type { UploadSpace } from "./upload-space.ts";
 
 const NOTHING = new Uint8Array();
 
+type IncomingDeps = { readonly disk: Pick<Disk, "stage">; readonly space: Pick<UploadSpace, "append"> };
+
 export class IncomingBytes implements Staging {
   readonly name: StagingName;
-  readonly #disk: Pick<Disk, "stage">;
+  readonly #deps: IncomingDeps;
   readonly #fewBytesMax: number;
   readonly #turns = new OneAtATime();
   /** All bytes, while they are few. If there is a file, it holds them too. */
@@ -28,15 +31,15 @@ export class IncomingBytes implements Staging {
   #hasEnded = false;
 
   /** Up to `fewBytesMax` bytes count as few. */
-  constructor(name: StagingName, disk: Pick<Disk, "stage">, fewBytesMax: number) {
+  constructor(name: StagingName, deps: IncomingDeps, fewBytesMax: number) {
     this.name = name;
-    this.#disk = disk;
+    this.#deps = deps;
     this.#fewBytesMax = fewBytesMax;
   }
 
   /** Continues a file that was staged before, perhaps by an earlier process. */
-  static resumed(file: Staging, disk: Pick<Disk, "stage">): IncomingBytes {
-    const incoming = new IncomingBytes(file.name, disk, 0);
+  static resumed(file: Staging, deps: IncomingDeps): IncomingBytes {
+    const incoming = new IncomingBytes(file.name, deps, 0);
     incoming.#few = undefined;
     incoming.#file = file;
     return incoming;
@@ -56,15 +59,13 @@ export class IncomingBytes implements Staging {
     return this.#file?.size() ?? this.#few?.length ?? 0;
   }
 
+  /** @throws {RegistryError} `UNAVAILABLE` when the bytes would reach into the margin of the disk. */
   async append(bytes: Uint8Array): Promise<void> {
-    // Nothing is left to decide, and the file keeps its own order.
-    const isOnlyFile = this.#few === undefined && this.#turns.pending === 0;
-    if (isOnlyFile && this.#file !== undefined) return await this.#file.append(bytes);
     await this.#turn(async () => {
       const few = this.#few;
       const isFew = few !== undefined && few.length + bytes.length <= this.#fewBytesMax;
       if (!isFew) await this.#toFile();
-      await this.#onFile(async (file) => await file.append(bytes));
+      await this.#onFile(async (file) => await this.#deps.space.append(file, bytes));
       this.#few = isFew ? joined(few, bytes) : undefined;
     });
   }
@@ -138,9 +139,9 @@ export class IncomingBytes implements Staging {
   /** Returns the file, and creates it with all bytes if there is none. */
   async #toFile(): Promise<Staging> {
     if (this.#file !== undefined) return this.#file;
-    const file = await this.#disk.stage(this.name);
+    const file = await this.#deps.disk.stage(this.name);
     try {
-      await file.append(this.#few ?? NOTHING);
+      await this.#deps.space.append(file, this.#few ?? NOTHING);
     } catch (cause) {
       await file.discard();
       throw cause;

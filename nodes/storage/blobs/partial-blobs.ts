@@ -6,8 +6,9 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { StagingArea, StagingName } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
+import type { SizedBlob } from "../images/repository-graph.ts";
 import type { Blobs } from "./blobs.ts";
-import { IncomingBytes } from "./incoming-bytes.ts";
+import type { IncomingBytes } from "./incoming-bytes.ts";
 import { isPartialName, partialName } from "./staging-names.ts";
 
 /** Smaller blobs are simply fetched again. */
@@ -17,12 +18,14 @@ export const PARTIAL_KEPT_MS = 6 * 60 * 60 * 1000;
 
 export type PartialBlobsDeps = {
   readonly disk: StagingArea;
-  readonly blobs: Pick<Blobs, "stage" | "incoming" | "refusalOf">;
+  readonly blobs: Pick<Blobs, "stage" | "incoming" | "resumed" | "refusalOf">;
   readonly timers: Timers;
   readonly telemetry: Pick<Telemetry, "log">;
 };
 
 export class PartialBlobs {
+  /** Is told the size that the holder gives for a background copy, and may throw to refuse it. */
+  onCopy: (blob: SizedBlob) => void = () => {};
   readonly #deps: PartialBlobsDeps;
   readonly #inUse = new Set<StagingName>();
   readonly #kept = new Map<StagingName, { readonly size: number; readonly expiry: Timer }>();
@@ -50,6 +53,7 @@ export class PartialBlobs {
   async stage(digest: Digest, size: number, isResumable: boolean): Promise<IncomingBytes> {
     const { disk, blobs } = this.#deps;
     const name = partialName(digest);
+    if (isResumable) this.onCopy({ digest, size });
     // This checks the fence and the free space, and creates no file yet.
     const temporary = await blobs.stage(Math.max(0, size - (this.#kept.get(name)?.size ?? 0)));
     if (size < RESUMABLE_BYTES_MIN || this.#inUse.has(name) || !(isResumable || this.#kept.has(name))) return temporary;
@@ -61,7 +65,7 @@ export class PartialBlobs {
       this.#forget(name);
       if (file === undefined) return blobs.incoming(name);
       if (file.size() >= size) await file.truncate(size - 1);
-      return IncomingBytes.resumed(file, disk);
+      return blobs.resumed(file);
     } catch (cause) {
       this.#inUse.delete(name);
       throw cause;
@@ -117,6 +121,15 @@ export class PartialBlobs {
     await this.arrival(digest);
     this.#inBackground(async () => await this.#discard(partialName(digest)));
     await this.#housekeeping;
+  }
+
+  /** Removes all that is kept, if that frees `lackingBytes`. Reports whether it has. */
+  async giveUp(lackingBytes: number): Promise<boolean> {
+    const kept = [...this.#kept].filter(([name]) => !this.#inUse.has(name));
+    if (kept.reduce((sum, [, { size }]) => sum + size, 0) < lackingBytes) return false;
+    for (const [name] of kept) this.#inBackground(async () => await this.#discard(name));
+    await this.#housekeeping;
+    return kept.some(([name]) => !this.#kept.has(name));
   }
 
   async #discard(name: StagingName): Promise<void> {

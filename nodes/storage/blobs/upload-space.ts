@@ -1,22 +1,36 @@
-import { UPLOAD_FREE_BYTES_MIN, UPLOAD_SPACE_CHECK_BYTES } from "../../../shared/limits.ts";
+import {
+  UPLOAD_FREE_BYTES_MIN,
+  UPLOAD_SLOT_BYTES,
+  UPLOAD_SLOTS_MAX,
+  UPLOAD_SPACE_CHECK_BYTES,
+} from "../../../shared/limits.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Disk } from "../../ports/disk.ts";
+import type { Staging } from "../../ports/staging.ts";
 import { diskFull } from "../writer/disk-full.ts";
 
 /** How long a reading of the free space is relied on, minus the bytes that uploads were promised since. */
 export const DISK_SPACE_CACHED_MS_MAX = 100;
+/** What files may have accepted and not yet written, so that no reading of the free space shows it. */
+const UNWRITTEN_BYTES_MAX = UPLOAD_SLOTS_MAX * UPLOAD_SLOT_BYTES;
 
 /**
- * Free space on the disk without the reserve, which the metadata store needs to finish what it has begun. Asking the
- * system costs as much as storing a small blob, so an answer is believed for a moment, less what was promised since.
- * But nothing is refused without asking again.
+ * Free space on the disk without the margin, which the metadata store needs to finish what it has begun. Every staged
+ * byte passes `append`, whoever sends it and whatever size was stated for it.
+ *
+ * Asking the system costs as much as storing a small blob, so an answer is believed for a moment, less what was promised
+ * since. But nothing is refused without asking again, nor while something can be given up.
  */
 export class UploadSpace {
+  /** Gives up bytes that nobody is likely to come back for, and reports whether there were any. */
+  makeRoom: (lackingBytes: number) => Promise<boolean> = async () => await Promise.resolve(false);
   readonly #disk: Pick<Disk, "freeBytes">;
   readonly #clock: Clock;
   #freeBytes = 0;
   #seenMs = Number.NEGATIVE_INFINITY;
   #promisedBytes = 0;
+  /** Of the calls of `append` that have not ended. */
+  #appendingBytes = 0;
   #looking: Promise<void> | undefined;
 
   constructor({ disk, clock }: { readonly disk: Pick<Disk, "freeBytes">; readonly clock: Clock }) {
@@ -24,16 +38,40 @@ export class UploadSpace {
     this.#clock = clock;
   }
 
-  /** Promises space for `bytes`. @throws {RegistryError} `UNAVAILABLE` when they would reach into the reserve. */
+  /** Promises space for `bytes`. @throws {RegistryError} `UNAVAILABLE` when they would reach into the margin. */
   async expect(bytes = 0): Promise<void> {
-    const isOld = this.#clock.monotonicMs() - this.#seenMs > DISK_SPACE_CACHED_MS_MAX;
-    if (isOld || this.#promisedBytes + bytes > UPLOAD_SPACE_CHECK_BYTES || !this.#fits(bytes)) await this.#look();
-    if (!this.#fits(bytes)) throw diskFull(this.#freeBytes);
-    this.#promisedBytes += bytes;
+    await this.#promise(bytes, 0);
   }
 
-  #fits(bytes: number): boolean {
-    return this.#freeBytes - this.#promisedBytes - bytes >= UPLOAD_FREE_BYTES_MIN;
+  /** Appends to a staged file if the bytes fit. @throws {RegistryError} as `expect` does. */
+  async append(file: Pick<Staging, "append" | "settle">, bytes: Uint8Array): Promise<void> {
+    await this.#promise(bytes.length, bytes.length);
+    try {
+      await file.append(bytes);
+      // Near the margin, a reading of the free space has to show all that was appended.
+      if (this.#lackingFor(UNWRITTEN_BYTES_MAX + UPLOAD_SPACE_CHECK_BYTES) > 0) await file.settle();
+    } finally {
+      this.#appendingBytes -= bytes.length;
+    }
+  }
+
+  async #promise(bytes: number, appendingBytes: number): Promise<void> {
+    const isOld = this.#clock.monotonicMs() - this.#seenMs > DISK_SPACE_CACHED_MS_MAX;
+    if (isOld || this.#promisedBytes + bytes > UPLOAD_SPACE_CHECK_BYTES || this.#lackingFor(bytes) > 0) {
+      await this.#look();
+    }
+    while (this.#lackingFor(bytes) > 0) {
+      const wasFreed = await this.makeRoom(this.#lackingFor(bytes));
+      // The reading may have shown an append that was still running, which then counts twice.
+      if (wasFreed || this.#promisedBytes > 0) await this.#look();
+      if (!wasFreed && this.#lackingFor(bytes) > 0) throw diskFull(this.#freeBytes);
+    }
+    this.#promisedBytes += bytes;
+    this.#appendingBytes += appendingBytes;
+  }
+
+  #lackingFor(bytes: number): number {
+    return UPLOAD_FREE_BYTES_MIN + this.#promisedBytes + bytes - this.#freeBytes;
   }
 
   /** Asks the disk once for all callers that wait. */
@@ -45,8 +83,9 @@ export class UploadSpace {
   }
 
   async #ask(): Promise<void> {
+    const shownBytes = this.#promisedBytes - this.#appendingBytes;
     this.#freeBytes = await this.#disk.freeBytes();
-    this.#promisedBytes = 0;
+    this.#promisedBytes -= shownBytes;
     this.#seenMs = this.#clock.monotonicMs();
   }
 }

@@ -16,17 +16,19 @@ import { manifestNames, storedBlobs, storedManifests } from "./tables.ts";
 /** Keeps messages small, and transactions within the reserve of a full disk. */
 const BATCH_DIGESTS = 4_000;
 
+type TrashDeps = Pick<Blobs, "pins" | "lost" | "orphaned"> & { readonly isAbandoned: (digest: Digest) => boolean };
+
 /**
- * Lists a batch of this node's garbage, in whatever stage. A pinned blob that no deleted manifest names is listed as kept:
- * it is probably the upload of a push that is still going on. So is a deleted index that has left children behind:
- * only the index leads a purge to them. Only the first of those that are kept are listed.
+ * Lists a batch of this node's garbage, in whatever stage. A pinned blob that no deleted manifest names is listed as kept,
+ * unless its push is known to be abandoned. So is a deleted index that has left children behind: only the index leads a
+ * purge to them. Only the first of those that are kept are listed.
  *
  * @param among lists nothing but which of these digests are kept, however many.
  */
 export async function listTrash(
   tableScan: TableScan,
   reader: MetadataReader,
-  { pins, lost, orphaned }: Pick<Blobs, "pins" | "lost" | "orphaned">,
+  { pins, lost, orphaned, isAbandoned }: TrashDeps,
   among?: ReadonlySet<Digest>,
 ): Promise<PurgeAnswer> {
   const { needed, live } = await findReferences(tableScan);
@@ -61,7 +63,7 @@ export async function listTrash(
   }
   for await (const { digest } of storedBlobs(tableScan)) {
     if (needed.has(digest)) continue;
-    if (ofDeleted.has(digest) || (await pins.lastExpiry(digest)) <= pins.nowMs()) {
+    if (ofDeleted.has(digest) || isAbandoned(digest) || (await pins.lastExpiry(digest)) <= pins.nowMs()) {
       if (batch.size < BATCH_DIGESTS) batch.add(digest);
     } else keep(digest, "a push that may be in progress");
   }

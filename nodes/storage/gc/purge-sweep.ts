@@ -45,7 +45,7 @@ export class PurgeSweep {
   }
 
   /** Also takes blobs without a row: a crash may have left their bytes in the store, or a scrub in the quarantine. */
-  async removeBlobs(): Promise<void> {
+  async removeBlobs(mayGo: (digest: Digest) => boolean = () => true): Promise<void> {
     const { blobs, tableScan, onRemoved } = this.#deps;
     const links = new Map((await this.#unreferenced()).map((digest): [Digest, keys.Key[]] => [digest, []]));
     for await (const { repo, digest } of uploadLinks(tableScan)) {
@@ -55,7 +55,7 @@ export class PurgeSweep {
     await forEachConcurrently([...links], REMOVALS_AT_ONCE, async ([digest, linkRows]) => {
       let bytes: number | undefined;
       const isRemoved = await blobs.remove(digest, async (transaction) => {
-        if (!(await isStillGarbage(transaction, digest))) return false;
+        if (!(await isStillGarbage(transaction, digest)) || !mayGo(digest)) return false;
         bytes = await transaction.blobSize(digest);
         for (const row of linkRows) transaction.deleteLocal(row);
         await dropGarbageRows(transaction, blobs.pins, digest);

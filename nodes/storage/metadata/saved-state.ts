@@ -3,7 +3,9 @@ import type { GcCycle } from "../../../shared/api/gc.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { unlessDamaged } from "../feed/change-log.ts";
+import type { SizedBlob } from "../images/repository-graph.ts";
 import * as keys from "../schema/keys.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import type { Metadata } from "./metadata.ts";
@@ -13,6 +15,7 @@ type States = {
   readonly collection: { readonly atMs: number; readonly cycle?: GcCycle };
   readonly eviction: { readonly version: string; readonly roomBytes: number };
   readonly audit: { readonly atMs: number; readonly stateHash: string; readonly sums: readonly string[] };
+  readonly unnamed: { readonly blobs: readonly (SizedBlob & { readonly repos: readonly RepositoryName[] })[] };
 };
 
 type Saved<Name extends keyof States> = States[Name] & { readonly origin: string; readonly boot: number };

@@ -1,7 +1,9 @@
 /**
  * What a manifest adds to a quota: itself and the blobs that it names. Unlike the parts of an image, these include absent
- * and deleted blobs, which an upload can supply without a push of the manifest. Children count by themselves.
+ * and deleted blobs, which an upload can supply without a push of the manifest. For the same reason they include
+ * foreign layers, with no size while the repository lacks them. Children count by themselves.
  */
+import { isSupported } from "../../../shared/oci/descriptor.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { FingerprintSet } from "../gc/fingerprint-set.ts";
 import { manifestsAfter } from "../images/manifest-names.ts";
@@ -23,13 +25,16 @@ export async function partsOf(
   store: Store,
   { repo, digest, size, manifest }: SizedManifest,
 ): Promise<readonly QuotaPart[]> {
-  const named = manifest === undefined ? [] : [...manifest.blobs, ...manifest.others];
+  const reader = new MetadataReader(store);
+  const foreign = (manifest?.external ?? [])
+    .filter(isSupported)
+    .map(async (blob) => ((await reader.linksBlob(repo, blob.digest)) ? blob : { ...blob, size: 0 }));
+  const named = manifest === undefined ? [] : [...manifest.blobs, ...manifest.others, ...(await Promise.all(foreign))];
   const rows = await store.getMany(named.map((blob) => keys.blobRow(blob.digest)));
   const blobs = named.map(async (blob, index) => {
     const row = rows[index];
     const real = row === undefined ? undefined : decodeBlob(row).size;
-    const isMeasured =
-      real !== undefined && (real === blob.size || (await new MetadataReader(store).linksBlob(repo, blob.digest)));
+    const isMeasured = real !== undefined && (real === blob.size || (await reader.linksBlob(repo, blob.digest)));
     return { digest: blob.digest, size: isMeasured ? real : blob.size, isMeasured };
   });
   return [{ digest, size, isMeasured: true }, ...(await Promise.all(blobs))];

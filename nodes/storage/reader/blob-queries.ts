@@ -93,6 +93,13 @@ export class BlobQueries extends ImageQueries {
     return false;
   }
 
+  /** Reports whether a manifest of `repo` names the blob. */
+  async namesBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
+    // One row may be the blob's link to itself.
+    const rows = await Array.fromAsync(this.view.rows(keys.namedBy(digest, repo), { limit: 2 }));
+    return rows.some(({ key }) => keys.digestPart(key, 2) !== digest);
+  }
+
   /** Reports whether the repository has the blob and its bytes are here. */
   async holdsBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
     return (await this.blobSize(digest)) !== undefined && (await this.linksBlob(repo, digest));

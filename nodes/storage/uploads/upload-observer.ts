@@ -3,7 +3,24 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Staging } from "../../ports/staging.ts";
 
 /** `digest` is the client's claim, if it has made one yet. */
-export type UploadName = { readonly repo: RepositoryName; readonly id: string; readonly digest?: Digest };
+export type UploadName = {
+  readonly repo: RepositoryName;
+  readonly id: string;
+  readonly digest?: Digest;
+  readonly meter?: UploadMeter | undefined;
+};
+
+/** Limits the size of an upload during one request. Its methods throw to refuse the request. */
+export type UploadMeter = {
+  /** Called first, with the size that the client states. */
+  readonly expectStated: (size: number) => Promise<void>;
+  /** Called before each chunk is written, with the size that the upload will have and its first bytes. */
+  readonly expectGrown: (size: number, beginning: string) => Promise<void>;
+  /** Called before the blob is stored. */
+  readonly expectWhole: (size: number) => Promise<void>;
+  /** Reports whether the upload will be refused unless its blob turns out to be known. */
+  readonly isInDoubt: () => boolean;
+};
 
 /** May end at any time, after which reads fail. */
 export type UploadedBytes = Pick<Staging, "size" | "read">;

@@ -13,7 +13,7 @@ import { uploadName } from "../blobs/staging-names.ts";
 import type { UploadRow } from "../schema/rows.ts";
 import { keyOfUpload } from "./upload-ids.ts";
 
-export type Ending = "finished" | "cancelled" | "expired";
+export type Ending = "finished" | "cancelled" | "expired" | "abandoned";
 
 export type Sender = {
   /** Makes the request's body throw `reason` instead of waiting for the client. */
@@ -34,6 +34,10 @@ export type Session = {
   /** Whether there may be a file that is not open. */
   mayHaveFile: boolean;
   isEnded: boolean;
+  /** Whether its last request was refused for lack of disk space. */
+  isOutOfSpace: boolean;
+  /** Its first bytes as text, if a meter has seen them. */
+  beginning: string;
   /** The client whose limit the session counts towards; `undefined` after a restart. */
   readonly client: string | undefined;
 };
@@ -77,7 +81,7 @@ export class UploadSessions {
 
   add(row: UploadRow, { offset, idleSinceMs, client }: KnownSession): Session {
     const queue = new OneAtATime();
-    const flags = { isRecorded: false, mayHaveFile: false, isEnded: false };
+    const flags = { isRecorded: false, mayHaveFile: false, isEnded: false, isOutOfSpace: false };
     const session: Session = {
       queue,
       senders: new Set(),
@@ -85,6 +89,7 @@ export class UploadSessions {
       offset,
       idleSinceMs,
       staging: undefined,
+      beginning: "",
       client,
       ...flags,
     };

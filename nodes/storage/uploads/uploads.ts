@@ -12,10 +12,11 @@
 
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
+import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import {
+  UPLOAD_ABANDONED_MS,
   UPLOAD_EMPTY_IDLE_MS_MAX,
   UPLOAD_IDLE_MS_MAX,
-  UPLOAD_SPACE_CHECK_BYTES,
   UPLOAD_SWEEP_MS,
   UPLOAD_TOUCH_MS,
   UPLOAD_WAITERS_MAX,
@@ -26,11 +27,13 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../blobs/blobs.ts";
-import { IncomingBytes } from "../blobs/incoming-bytes.ts";
+import type { IncomingBytes } from "../blobs/incoming-bytes.ts";
+import type { SizedBlob } from "../images/repository-graph.ts";
+import { OutOfSpaceError } from "../writer/disk-full.ts";
 import { writesEnded } from "../writer/group-commit.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import { IdleFiles } from "./idle-files.ts";
-import type { UploadObserver } from "./upload-observer.ts";
+import type { UploadMeter, UploadObserver } from "./upload-observer.ts";
 import { UploadRecovery, type UploadRecoveryDeps } from "./upload-recovery.ts";
 import {
   discard,
@@ -42,6 +45,9 @@ import {
   tooMany,
   UploadSessions,
 } from "./upload-sessions.ts";
+
+/** Enough to tell most layers apart. */
+const BEGINNING_BYTES = 512;
 
 export type UploadsDeps = UploadRecoveryDeps & {
   readonly blobs: Blobs;
@@ -65,18 +71,32 @@ export type AppendRequest = Sender & {
   /** Where the bytes belong. `undefined` when the request does not say: then they follow what is there. */
   readonly range: UploadRange | undefined;
   readonly signal: AbortSignal;
+  readonly meter?: UploadMeter | undefined;
 };
 
 /** A blob that a repository has got. It has a token only if that took an op, as after a delete. */
 export type LinkedBlob = { readonly digest: Digest; readonly token: CausalToken | undefined };
 
-export type FinishRequest = AppendRequest & { readonly digest: Digest; readonly actor: string };
+export type FinishRequest = AppendRequest & {
+  readonly digest: Digest;
+  readonly actor: string;
+  readonly onStored?: (blob: SizedBlob) => void;
+};
+
+/** A session that holds bytes. It is abandoned when no client has used it for a while. */
+export type UnfinishedSession = Pick<Session, "isOutOfSpace" | "beginning"> & {
+  readonly id: string;
+  readonly repo: RepositoryName;
+  readonly size: number;
+  readonly isAbandoned: boolean;
+};
 
 export class Uploads {
   readonly #deps: UploadsDeps;
   readonly #sessions: UploadSessions;
   readonly #recovery: UploadRecovery;
   readonly #idle: IdleFiles;
+  readonly #openedMs: number;
   #observer: UploadObserver | undefined;
   #isClosed = false;
   #sweeping: Promise<void> = Promise.resolve();
@@ -84,6 +104,7 @@ export class Uploads {
 
   private constructor(deps: UploadsDeps) {
     this.#deps = deps;
+    this.#openedMs = deps.clock.monotonicMs();
     this.#sessions = new UploadSessions(deps);
     this.#idle = new IdleFiles(deps);
     this.#recovery = new UploadRecovery(deps, this.#sessions);
@@ -159,6 +180,7 @@ export class Uploads {
       const actual = await staging.digest(algorithmOf(digest));
       if (actual !== digest) throw new RegistryError("DIGEST_INVALID", { claimed: digest, actual });
       await this.#deps.metadata.expectLinkable(repo, digest);
+      await request.meter?.expectWhole(staging.size());
 
       // From here on the bytes belong to the commit: if it fails, none of them is left.
       session.staging = undefined;
@@ -174,6 +196,7 @@ export class Uploads {
         else await this.#undo(async () => await discard(session, staging));
         throw cause;
       }
+      request.onStored?.({ digest, size: staging.size() });
       this.#observer?.onCommitted(request, { digest, size: staging.size(), bytes: staging.few() });
       this.#end(session, "finished");
       return { digest, token };
@@ -191,6 +214,25 @@ export class Uploads {
         throw this.#deps.blobs.refusalOf(cause);
       }
     });
+  }
+
+  unfinished(): readonly UnfinishedSession[] {
+    return [...this.#sessions.values()].map((session) => this.#describe(session)).filter(({ size }) => size > 0);
+  }
+
+  /** Ends those of the sessions that are still abandoned or out of space, and returns them. */
+  async giveUp(listed: readonly UnfinishedSession[]): Promise<readonly UnfinishedSession[]> {
+    const ended: UnfinishedSession[] = [];
+    for (const { id } of listed) {
+      const session = this.#sessions.get(id);
+      const now = session === undefined ? undefined : this.#describe(session);
+      if (session === undefined || now === undefined || !(now.isAbandoned || now.isOutOfSpace)) continue;
+      await this.#undo(async () => await this.#queue(session, async () => await this.#drop(session, "abandoned")));
+      if (session.offset > 0) continue;
+      this.#deps.telemetry.log("info", "gave up an abandoned upload", { repo: now.repo, size: now.size });
+      ended.push(now);
+    }
+    return ended;
   }
 
   /**
@@ -229,6 +271,23 @@ export class Uploads {
     }
   }
 
+  #describe({
+    row,
+    queue,
+    senders,
+    staging,
+    offset,
+    idleSinceMs,
+    isOutOfSpace,
+    beginning,
+  }: Session): UnfinishedSession {
+    const isIdle = queue.pending === 0 && senders.size === 0;
+    // No client could come back while the node was down.
+    const idleMs = this.#deps.clock.monotonicMs() - Math.max(idleSinceMs, this.#openedMs);
+    const states = { isAbandoned: isIdle && idleMs >= UPLOAD_ABANDONED_MS, isOutOfSpace: isIdle && isOutOfSpace };
+    return { id: row.id, repo: row.repo, size: isIdle ? offset : (staging?.size() ?? offset), beginning, ...states };
+  }
+
   async #find(repo: RepositoryName, id: string): Promise<Session> {
     await this.#recovery.load();
     const session = this.#sessions.get(id) ?? this.#recovery.resume(repo, id);
@@ -243,10 +302,12 @@ export class Uploads {
     using _ = { [Symbol.dispose]: () => session.senders.delete(request) };
     return await this.#queue(session, async () => {
       request.signal.throwIfAborted();
+      session.isOutOfSpace = false;
       try {
         return await task(session);
       } catch (cause) {
         const refusal = this.#deps.blobs.refusalOf(cause);
+        session.isOutOfSpace = refusal instanceof OutOfSpaceError;
         if (session.staging?.size() !== session.offset) this.#observer?.onRolledBack(request.id);
         await this.#undo(async () => await rollBack(session));
         throw refusal;
@@ -280,19 +341,22 @@ export class Uploads {
 
   /** Appends the body to what is there. */
   async #receive(session: Session, request: AppendRequest): Promise<IncomingBytes> {
-    const { body, range, signal } = request;
+    const { body, range, signal, declaredBytes = 0, meter } = request;
     const staging = await this.#stagingOf(session);
     const { offset } = session;
     if (range !== undefined && range.start !== offset) throw outOfOrder(offset);
     const end = range === undefined ? undefined : range.end + 1;
-    let spaceSeenAt = offset;
+    session.beginning = session.beginning.slice(0, offset);
+    if (declaredBytes > 0) await meter?.expectStated(offset + declaredBytes);
     for await (const bytes of body) {
       signal.throwIfAborted();
-      if (staging.size() - spaceSeenAt >= UPLOAD_SPACE_CHECK_BYTES) {
-        await this.#deps.blobs.space.expect(UPLOAD_SPACE_CHECK_BYTES);
-        spaceSeenAt = staging.size();
-      }
       if (end !== undefined && staging.size() + bytes.length > end) throw outOfOrder(offset);
+      if (meter !== undefined) {
+        if (session.beginning.length === staging.size() && staging.size() < BEGINNING_BYTES) {
+          session.beginning += bufferOf(bytes).toString("latin1", 0, BEGINNING_BYTES - staging.size());
+        }
+        await meter.expectGrown(staging.size() + bytes.length, session.beginning);
+      }
       await staging.append(bytes);
       this.#observer?.onGrown(request, staging);
     }
@@ -307,12 +371,12 @@ export class Uploads {
   }
 
   async #openStaging(session: Session): Promise<IncomingBytes> {
-    const { blobs, disk } = this.#deps;
+    const { blobs } = this.#deps;
     const file = await this.#recovery.reopen(session);
     session.mayHaveFile = false;
     // Bytes without a row were never acknowledged.
     session.offset = session.isRecorded ? (file?.size() ?? 0) : 0;
-    return file === undefined ? blobs.incoming(nameOf(session.row.id)) : IncomingBytes.resumed(file, disk);
+    return file === undefined ? blobs.incoming(nameOf(session.row.id)) : blobs.resumed(file);
   }
 
   /** Gives the session a row, and renews its time now and then: a synced write for every request costs too much. */

@@ -1,10 +1,12 @@
 import { DISK_FULL_RETRY_AFTER_SECONDS, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 
+export class OutOfSpaceError extends RegistryError {}
+
 /** Returns the error for a client whose bytes or change do not fit on the disk. */
 export function diskFull(freeBytes: number | undefined, cause?: unknown): RegistryError {
   const detail = freeBytes === undefined ? undefined : { freeBytes };
-  return new RegistryError("UNAVAILABLE", detail, {
+  return new OutOfSpaceError("UNAVAILABLE", detail, {
     message: "disk full",
     retryAfterSeconds: DISK_FULL_RETRY_AFTER_SECONDS,
     cause,

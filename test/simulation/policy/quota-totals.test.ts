@@ -38,10 +38,12 @@ async function apply(member: Member, quotas: Rules, comment = ""): Promise<void>
   await member.run(async ({ applyPolicy }) => await applyPolicy.run({ text, actor: "test" }));
 }
 
-/** A total that is still being counted is given as "counting". */
+/** Returns what manifests use. A total that is still being counted is given as "counting". */
 async function usage(member: Member, rules: Rules): Promise<readonly (number | "counting")[]> {
   const all = await member.run(async ({ quotas }) => await quotas.usage(parsePolicy({ quotas: rules }), SIGNAL));
-  return all.map(({ usedBytes, isCounting }) => (isCounting === true ? "counting" : usedBytes));
+  return all.map(({ usedBytes, uploadBytes = 0, isCounting }) =>
+    isCounting === true ? "counting" : usedBytes - uploadBytes,
+  );
 }
 
 /** Pushes that many images at once, and returns how many were accepted. */

@@ -33,6 +33,7 @@ const BASIC = [
   "simulation/replication/replication",
   "simulation/runner/first-seeds",
   "simulation/security/gate",
+  "simulation/space/margin",
   "simulation/upstreams/manifests",
   "e2e/readme",
 ];

@@ -64,7 +64,7 @@ async function afterDelete() {
 }
 
 const pushes = { noteFound: () => undefined, noteMounted: () => undefined };
-const NO_FILES = { confirm: async () => new Set<never>() };
+const NO_FILES = { confirm: async () => new Set<never>(), expectRoomForManifest: async () => {} };
 
 test("a deleted blob stays deleted, whatever is claimed by a region that has not received the delete", async () => {
   const { metadata, reader, askPeers, telemetry } = await afterDelete();
@@ -107,6 +107,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   const mount = new MountBlob({
     policy,
     pushes,
+    quotas: { allowsMount: async () => true },
     gate: { check: async () => undefined },
     residency,
     metadata,

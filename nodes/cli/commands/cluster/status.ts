@@ -15,7 +15,7 @@ import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
 import { copiesText } from "../copies-text.ts";
-import { stateLine } from "../gc/gc-text.ts";
+import { stateLine, uploadsLine } from "../gc/gc-text.ts";
 import { memberAlerts } from "./member-alerts.ts";
 import { policyAlerts } from "./policy-alerts.ts";
 import { unheardLine } from "./replication.ts";
@@ -94,7 +94,7 @@ export function statusText(cluster: ClusterJson, lag: LagJson): string {
   const kept = [...(cluster.parked ?? []).map(parkedLine), ...(cluster.unapplied ?? []).map(unappliedLine)];
   const webhooks = webhookAlerts(cluster);
   kept.push(...policyAlerts(cluster), ...workerAlerts(cluster), ...robotAlerts(cluster));
-  const gc = cluster.gc === undefined ? "" : stateLine(cluster.gc);
+  const gc = cluster.gc === undefined ? "" : stateLine(cluster.gc) + uploadsLine(cluster.node, cluster.uploads);
   const scrub = cluster.scrub === undefined ? "" : scrubLines(cluster.scrub);
   return `${head}${formatTable(COLUMNS, rows)}${copiesText(cluster.copies, IMAGES_LISTED)}${scrub}${gc}${[...unheard, ...evicted, memberAlerts(cluster), ...kept, ...webhooks].join("")}`;
 }

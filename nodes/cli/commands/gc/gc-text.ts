@@ -1,4 +1,4 @@
-import type { GcCluster, GcCycle, GcReport, GcState, GcWhy } from "../../../../shared/api/gc.ts";
+import type { GcCluster, GcCycle, GcReport, GcState, GcWhy, UnfinishedUploadsJson } from "../../../../shared/api/gc.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
 
@@ -27,6 +27,13 @@ export function stateLine({ state, reason }: GcState): string {
   return `garbage collection: ${state}${reason === undefined ? "" : `: ${safeText(reason)}`}\n`;
 }
 
+/** Returns nothing for a node without unfinished uploads. */
+export function uploadsLine(node: string, uploads: UnfinishedUploadsJson | undefined): string {
+  if (uploads === undefined || uploads.count === 0) return "";
+  const abandoned = `; ${formatSize(uploads.abandonedBytes)} abandoned, which meridian gc purge --trash frees`;
+  return `unfinished uploads on ${safeText(node)}: ${amountText(uploads)}${uploads.abandonedBytes > 0 ? abandoned : ""}\n`;
+}
+
 export function clusterText({ nodes, unreachable }: GcCluster, action: GcCommand): string {
   const amounts = ["IN GRACE", "IN TRASH", ...OUTCOME_TITLES[action]].map(
     (title): Column => ({ title, align: "right" }),
@@ -46,7 +53,7 @@ export function clusterText({ nodes, unreachable }: GcCluster, action: GcCommand
   return [
     formatTable([{ title: "REGION" }, { title: "NODE" }, { title: "STATE" }, ...amounts], rows),
     action === "plan" ? itemsText(nodes) : "",
-    linesOf([...new Set(notes)]),
+    nodes.map(({ node, uploads }) => uploadsLine(node, uploads)).join("") + linesOf([...new Set(notes)]),
   ]
     .filter((part) => part !== "")
     .join("\n");

@@ -27,7 +27,7 @@ export function definePurge(gc: Command, timeoutMs: number, session: Session): v
   withServerOption(withWireOptions(withOutputOptions(gc.command("purge")), timeoutMs))
     .description("Remove a deleted image, or all of them, from every node now. It can no longer be undeleted.")
     .argument("[image]", "NAME@DIGEST of a deleted manifest, or of an upload that no manifest names")
-    .option("--trash", "all deleted images and other garbage")
+    .option("--trash", "all deleted images, abandoned uploads and other garbage")
     .option("-y, --yes", "do not ask on a terminal")
     .addHelpText(
       "after",
@@ -55,7 +55,11 @@ async function findTarget(text: string | undefined, options: PurgeOptions, sessi
   if ((text === undefined) === (options.trash === undefined)) throw usage("give either an image or --trash");
   if (text === undefined) {
     const client = await findServer(options, session);
-    return { client, json: { trash: true }, description: `all deleted images of the cluster at ${client.host}` };
+    return {
+      client,
+      json: { trash: true },
+      description: `all deleted images and abandoned uploads of the cluster at ${client.host}`,
+    };
   }
 
   const { server } = options;

@@ -78,8 +78,9 @@ function upstreamLine(upstream: UpstreamJson): string {
   return `upstream ${safeText(name)} caches ${safeText(upstream.url)}: ${upstreamTerms(upstream)}\n`;
 }
 
-function quotaLine({ rule, usedBytes, limitBytes, isCounting }: QuotaUsageJson): string {
-  const line = `quota ${safeText(formatRule(rule))}: ${formatSize(usedBytes)} of ${formatSize(limitBytes)} used`;
+function quotaLine({ rule, usedBytes, uploadBytes = 0, limitBytes, isCounting }: QuotaUsageJson): string {
+  const uploads = uploadBytes > 0 ? ` (${formatSize(uploadBytes)} by unfinished uploads)` : "";
+  const line = `quota ${safeText(formatRule(rule))}: ${formatSize(usedBytes)} of ${formatSize(limitBytes)} used${uploads}`;
   if (isCounting === true) return `${line} so far; still counting\n`;
-  return usedBytes < limitBytes ? `${line}\n` : `! ${line}; new images are refused\n`;
+  return usedBytes - uploadBytes < limitBytes ? `${line}\n` : `! ${line}; new images are refused\n`;
 }

@@ -1,0 +1,159 @@
+/**
+ * Shows the bytes of pushes that have not ended, and gives up the abandoned ones when their room is needed: first open
+ * sessions, then the beginnings of interrupted copies, then blobs without a manifest. Each node decides for its own disk.
+ */
+import type { UnfinishedUploadsJson } from "../../../shared/api/gc.ts";
+import { UPLOAD_ABANDONED_MS } from "../../../shared/limits.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { Uploads } from "../../storage/uploads/uploads.ts";
+import type { WatchDisk } from "../health/watch-disk.ts";
+import type { PushesUnderWay } from "../leaving/pushes-under-way.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
+import type { Placement } from "../placement/placement.ts";
+import { pause } from "../runtime/deadline.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Workers } from "../runtime/worker.ts";
+import type { FetchBlob } from "../transfer/fetch-blob.ts";
+import type { UnnamedBlob, UnnamedBlobs } from "./unnamed-blobs.ts";
+
+const WATCH_MS = 5_000;
+/** How long a request that lacks room waits for the removal of blobs. */
+const REMOVAL_WAIT_MS = 10_000;
+const REMOVAL_RETRY_MS = UPLOAD_ABANDONED_MS / 2;
+
+export type UnfinishedUploadsDeps = Pick<Ports, "timers" | "telemetry"> & {
+  readonly metadata: Pick<Metadata, "fenceReason">;
+  readonly blobs: Pick<Blobs, "space">;
+  readonly uploads: Pick<Uploads, "unfinished" | "giveUp">;
+  readonly unnamed: UnnamedBlobs;
+  readonly fetchBlob: Pick<FetchBlob, "partials">;
+  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly pushes: Pick<PushesUnderWay, "repositoriesAt">;
+  readonly watchDisk: Pick<WatchDisk, "shortage">;
+  readonly placement: Pick<Placement, "budget">;
+  readonly workers: Pick<Workers, "add" | "every" | "signal">;
+  /** Removes what is still abandoned of the blobs, or nothing while collection waits. */
+  readonly removeAbandoned: (digests: readonly Digest[], signal: AbortSignal) => Promise<void>;
+};
+
+export class UnfinishedUploads {
+  readonly #deps: UnfinishedUploadsDeps;
+  readonly #hasGivenUp = new Notifier();
+  #seen: ReadonlySet<UnnamedBlob> = new Set();
+  /** Aborts when the next removal has ended. */
+  #removed = new AbortController();
+  #makingRoom: Promise<boolean> | undefined;
+
+  constructor(deps: UnfinishedUploadsDeps) {
+    const { blobs, workers, unnamed, timers } = deps;
+    this.#deps = deps;
+    blobs.space.makeRoom = async (lackingBytes) => await this.#makeRoomOnce(lackingBytes);
+    workers.every(WATCH_MS, {
+      name: "unfinished-uploads",
+      work: async (signal) => await this.#watch(signal),
+      close: async () => {
+        await unnamed.update();
+        await unnamed.save(() => true);
+      },
+    });
+    workers.add({
+      name: "abandoned-uploads",
+      work: async (signal) => await this.#remove(signal),
+      waitForWork: async (signal) => await this.#hasGivenUp.nextWithin(timers, REMOVAL_RETRY_MS, signal),
+      backlog: () => this.#givenUp().length,
+    });
+  }
+
+  async total(): Promise<UnfinishedUploadsJson> {
+    const { unnamed, uploads } = this.#deps;
+    await unnamed.update();
+    const blobs = unnamed.list().map(({ digest, size }) => ({ size, isAbandoned: unnamed.isAbandoned(digest) }));
+    const all = [...uploads.unfinished(), ...blobs];
+    return {
+      count: all.length,
+      bytes: sizeOf(all),
+      abandonedBytes: sizeOf(all.filter(({ isAbandoned }) => isAbandoned)),
+    };
+  }
+
+  /** Has abandoned blobs removed in the background. */
+  giveUp(blobs: readonly UnnamedBlob[]): void {
+    for (const blob of blobs) blob.isGivenUp = true;
+    if (blobs.length > 0) this.#hasGivenUp.notify();
+  }
+
+  async #watch(signal: AbortSignal): Promise<void> {
+    const { telemetry, unnamed, watchDisk, placement } = this.#deps;
+    const { bytes, abandonedBytes } = await this.total();
+    telemetry.set("meridian_unfinished_upload_bytes", { state: "active" }, bytes - abandonedBytes);
+    telemetry.set("meridian_unfinished_upload_bytes", { state: "abandoned" }, abandonedBytes);
+    await unnamed.save((blob) => this.#seen.has(blob));
+    this.#seen = new Set(unnamed.list());
+    await this.#hearFromPeers(signal);
+    const isShort = watchDisk.shortage !== undefined || placement.budget.pauseReason !== undefined;
+    if (isShort && abandonedBytes > 0) await this.#makeRoomOnce(Number.POSITIVE_INFINITY);
+  }
+
+  /** Behind a load balancer, a push that is silent here may be sending its next layer to another node. */
+  async #hearFromPeers(signal: AbortSignal): Promise<void> {
+    const { unnamed, directory } = this.#deps;
+    const { pushes } = unnamed;
+    const silent = [...new Set(unnamed.list().flatMap((blob) => [...blob.pushes]))].filter(
+      (push) => push.hasClientHere && !push.wasRefused && pushes.silenceMs(push) >= WATCH_MS && !pushes.isOver(push),
+    );
+    if (silent.length === 0) return;
+    const answers = await Promise.all(
+      directory.reachable().map(async (peer) => await this.#deps.pushes.repositoriesAt(peer, signal)),
+    );
+    const repos = new Set(answers.flat());
+    for (const push of silent) if (repos.has(push.repo)) pushes.hear(push);
+  }
+
+  async #makeRoomOnce(lackingBytes: number): Promise<boolean> {
+    this.#makingRoom ??= this.#makeRoom(lackingBytes).finally(() => {
+      this.#makingRoom = undefined;
+    });
+    return await this.#makingRoom;
+  }
+
+  /** Gives up one kind of bytes, and reports whether there were any. */
+  async #makeRoom(lackingBytes: number): Promise<boolean> {
+    const { metadata, uploads, fetchBlob, unnamed, timers, workers } = this.#deps;
+    if (metadata.fenceReason() !== undefined) return false;
+    const sessions = uploads.unfinished();
+    if ((await uploads.giveUp(sessions.filter(({ isAbandoned }) => isAbandoned))).length > 0) return true;
+    // Their clients were told to come back, so they go only if that saves another upload.
+    const refused = sessions.find(({ isOutOfSpace, size }) => isOutOfSpace && size >= lackingBytes);
+    if (refused !== undefined && (await uploads.giveUp([refused])).length > 0) return true;
+    if (Number.isFinite(lackingBytes) && (await fetchBlob.partials.giveUp(lackingBytes))) return true;
+
+    await unnamed.update();
+    const abandoned = unnamed.list().filter(({ digest, isGivenUp }) => !isGivenUp && unnamed.isAbandoned(digest));
+    if (abandoned.length === 0) return false;
+    this.giveUp(abandoned);
+    await pause(timers, REMOVAL_WAIT_MS, AbortSignal.any([this.#removed.signal, workers.signal]));
+    return true;
+  }
+
+  async #remove(signal: AbortSignal): Promise<"idle"> {
+    const [digests, removed] = [this.#givenUp(), this.#removed];
+    this.#removed = new AbortController();
+    try {
+      if (digests.length > 0) await this.#deps.removeAbandoned(digests, signal);
+    } finally {
+      removed.abort();
+    }
+    return "idle";
+  }
+
+  #givenUp(): readonly Digest[] {
+    return this.#deps.unnamed.list().flatMap(({ digest, isGivenUp }) => (isGivenUp ? [digest] : []));
+  }
+}
+
+function sizeOf(uploads: readonly { readonly size: number }[]): number {
+  return uploads.reduce((sum, { size }) => sum + size, 0);
+}

@@ -1,0 +1,159 @@
+/**
+ * The blobs that were uploaded to this node, or copied to it during a push, and that no manifest of their repository
+ * names yet. Most leave the list within a second, so it is kept in memory and a push writes nothing for it. What stays is
+ * saved now and then. A blob that is missing from the list is ordinary garbage.
+ */
+import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import { readManifest } from "../../../shared/oci/manifest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { ImageChange } from "../../storage/feed/image-changes.ts";
+import type { ManifestName, SizedBlob } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { readState, saveState } from "../../storage/metadata/saved-state.ts";
+import { type Push, Pushes } from "./pushes.ts";
+
+const BLOBS_MAX = 50_000;
+/** The largest ones. */
+const SAVED_MAX = 2_000;
+
+export type UnnamedBlob = SizedBlob & {
+  readonly repos: Set<RepositoryName>;
+  /** Those that rely on it. */
+  readonly pushes: Set<Push>;
+  /** Whether it is about to be removed. Then it counts against no quota, unless a client asks for it again. */
+  isGivenUp: boolean;
+};
+
+type UnnamedBlobsDeps = {
+  readonly metadata: Pick<Metadata, "self" | "reader" | "transact" | "changeLog">;
+  readonly clock: Clock;
+};
+
+export class UnnamedBlobs {
+  readonly pushes: Pushes;
+  readonly #deps: UnnamedBlobsDeps;
+  readonly #blobs = new Map<Digest, UnnamedBlob>();
+  readonly #updates = new OneAtATime();
+  /** Blobs that an earlier manifest may name, and manifests that may name a blob. */
+  readonly #newBlobs = new Set<UnnamedBlob>();
+  readonly #newManifests = new Set<ManifestName>();
+  #saved = "[]";
+
+  private constructor(deps: UnnamedBlobsDeps) {
+    this.#deps = deps;
+    this.pushes = new Pushes(deps);
+    deps.metadata.changeLog.onAppended((changes) => this.#note(changes));
+  }
+
+  static async open(deps: UnnamedBlobsDeps): Promise<UnnamedBlobs> {
+    const unnamed = new UnnamedBlobs(deps);
+    const { blobs = [] } = (await readState(deps.metadata, "unnamed")) ?? {};
+    for (const blob of blobs) for (const repo of blob.repos) unnamed.add(unnamed.pushes.join(repo, "client"), blob);
+    unnamed.#saved = JSON.stringify(blobs);
+    return unnamed;
+  }
+
+  /** Records a blob that has been stored for the push. */
+  add(push: Push, { digest, size }: SizedBlob): void {
+    const blob = this.#blobs.getOrInsert(digest, {
+      digest,
+      size,
+      repos: new Set(),
+      pushes: new Set(),
+      isGivenUp: false,
+    });
+    blob.repos.add(push.repo);
+    this.#use(blob, push);
+    this.#newBlobs.add(blob);
+    const [oldest = digest] = this.#blobs.keys();
+    if (this.#blobs.size > BLOBS_MAX) this.forget(oldest);
+  }
+
+  /** Records that a client will not upload the blob, because it has found or mounted it. */
+  noteUsed(repo: RepositoryName, digest: Digest): void {
+    const blob = this.#blobs.get(digest);
+    if (blob !== undefined) this.#use(blob, this.pushes.join(repo, "client"));
+  }
+
+  forget(digest: Digest): void {
+    this.#blobs.delete(digest);
+  }
+
+  /** Until `update` has run, these may include blobs that a manifest names. */
+  list(): readonly UnnamedBlob[] {
+    return [...this.#blobs.values()];
+  }
+
+  /** Reports whether the blob is in the list, and all pushes that relied on it are over. */
+  isAbandoned(digest: Digest): boolean {
+    return (
+      this.#blobs
+        .get(digest)
+        ?.pushes.values()
+        .every((push) => this.pushes.isOver(push)) ?? false
+    );
+  }
+
+  /** Drops the blobs that have got a manifest. */
+  async update(): Promise<void> {
+    await this.#updates.run(async () => {
+      for (const name of takeAll(this.#newManifests)) if (this.#blobs.size > 0) await this.#dropPartsOf(name);
+      for (const blob of takeAll(this.#newBlobs)) if (this.#blobs.get(blob.digest) === blob) await this.#check(blob);
+    });
+  }
+
+  /** Saves the blobs that `isLasting` chooses for the next start, unless they are the same as last time. */
+  async save(isLasting: (blob: UnnamedBlob) => boolean): Promise<void> {
+    const largest = this.list()
+      .filter(isLasting)
+      .toSorted((left, right) => right.size - left.size);
+    const blobs = largest.slice(0, SAVED_MAX).map(({ digest, size, repos }) => ({ digest, size, repos: [...repos] }));
+    const text = JSON.stringify(blobs);
+    if (text !== this.#saved) await saveState(this.#deps.metadata, "unnamed", { blobs });
+    this.#saved = text;
+  }
+
+  #use(blob: UnnamedBlob, push: Push): void {
+    for (const earlier of blob.pushes) if (this.pushes.isOver(earlier)) blob.pushes.delete(earlier);
+    blob.pushes.add(push);
+    blob.isGivenUp = false;
+  }
+
+  #note(changes: readonly ImageChange[]): void {
+    if (this.#blobs.size === 0) return;
+    for (const { kind, repo, digest } of changes) {
+      if (kind === "blob-removed") this.forget(digest);
+      if (kind === "manifest") this.#newManifests.add({ repo, digest });
+    }
+  }
+
+  /** Goes by the manifest's bytes, which outlast its delete. */
+  async #dropPartsOf({ repo, digest }: ManifestName): Promise<void> {
+    const content = await this.#deps.metadata.reader.contentRow(digest);
+    const manifest = content && readManifest(content.bytes, content.mediaType);
+    if (manifest === undefined) return;
+    for (const part of [...manifest.blobs, ...manifest.others, ...manifest.external]) {
+      if (isDigest(part.digest)) this.#drop(repo, part.digest);
+    }
+  }
+
+  async #check({ digest, repos }: UnnamedBlob): Promise<void> {
+    const { reader } = this.#deps.metadata;
+    if ((await reader.blobSize(digest)) === undefined) return this.forget(digest);
+    for (const repo of repos) if (await reader.namesBlob(repo, digest)) this.#drop(repo, digest);
+  }
+
+  #drop(repo: RepositoryName, digest: Digest): void {
+    const repos = this.#blobs.get(digest)?.repos;
+    repos?.delete(repo);
+    if (repos?.size === 0) this.forget(digest);
+  }
+}
+
+function takeAll<Item>(items: Set<Item>): readonly Item[] {
+  const taken = [...items];
+  items.clear();
+  return taken;
+}

@@ -1,0 +1,196 @@
+/**
+ * Counts against a quota the bytes that no manifest names yet: open sessions, finished blobs, and copies of those from
+ * other nodes. All go by the bytes that have arrived, and each digest counts once.
+ *
+ * Most clients name the digest last. Until then an upload may be a blob that counts already, or the same as another
+ * upload that begins with the same bytes, and is given the benefit of that doubt. The check at its end is exact.
+ */
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { UnfinishedUploads } from "../../cluster/uploads/unfinished-uploads.ts";
+import type { UnnamedBlob, UnnamedBlobs } from "../../cluster/uploads/unnamed-blobs.ts";
+import type { UnfinishedSession, Uploads } from "../../storage/uploads/uploads.ts";
+
+/** Far from the limit, an upload grows by this much between two checks. */
+const STEP_BYTES = 16 * 1024 * 1024;
+/** All open sessions of a quota together, as a multiple of its size. */
+const STAGED_FACTOR_MAX = 2;
+
+/** Bytes on their way into a repository. They count from their first check until `release`. */
+export type Arrival = {
+  readonly repo: RepositoryName;
+  /** Of the session, if there is one. */
+  readonly id: string | undefined;
+  readonly digest: Digest | undefined;
+  /** The first bytes, as far as they are known. */
+  beginning: string;
+  size: number;
+  /** Up to this size it needs no further check. Another check may take that back. */
+  allowedBytes: number;
+  /** Whether it fits only if it turns out to be a blob that counts already. */
+  isInDoubt: boolean;
+  isWhole: boolean;
+};
+
+/** `stated`: only a client says that it will have this size, so nothing is set aside. */
+export type Check = { readonly size: number; readonly stage: "stated" | "growing" | "whole" };
+
+/** One quota, while nothing changes its ledger. */
+export type QuotaView = {
+  readonly limitBytes: number;
+  readonly covers: (repo: RepositoryName) => boolean;
+  /** No less than what manifests use. */
+  readonly usedBytesMax: number;
+  /** What manifests use, and the sizes of those of the digests that they name. */
+  readonly read: (digests: readonly Digest[]) => Promise<Counted>;
+};
+
+type Counted = { readonly usedBytes: number; readonly sizes: ReadonlyMap<Digest, number> };
+type Open = Pick<Arrival, "digest" | "beginning" | "size" | "isWhole"> & { readonly session?: UnfinishedSession };
+type Pending = { readonly blobs: readonly UnnamedBlob[]; readonly open: readonly Open[] };
+
+/** `usedBytes` includes `uploadBytes`. */
+export type UploadUsage = { readonly usedBytes: number; readonly uploadBytes: number };
+export type Refusal = UploadUsage & { readonly reason: "exceeded" | "crowded" };
+
+export type QuotaUploadsDeps = {
+  readonly uploads: Pick<Uploads, "unfinished" | "giveUp">;
+  readonly unnamed: Pick<UnnamedBlobs, "list" | "update" | "isAbandoned">;
+  readonly unfinished: Pick<UnfinishedUploads, "giveUp">;
+};
+
+export class QuotaUploads {
+  readonly #deps: QuotaUploadsDeps;
+  readonly #arrivals = new Set<Arrival>();
+
+  constructor(deps: QuotaUploadsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Counts the arrival with the size of `check`, giving up abandoned uploads if it fits only without them. */
+  async admit(view: QuotaView, arrival: Arrival, check: Check): Promise<Refusal | undefined> {
+    const others = [...this.#arrivals].filter((other) => other !== arrival && view.covers(other.repo));
+    const { blobs, open } = this.#pending(view, arrival);
+    const aheadBytes = others.reduce((sum, { allowedBytes, size }) => sum + Math.max(0, allowedBytes - size), 0);
+    const isFar =
+      view.usedBytesMax + sizeOf([...blobs, ...open]) + aheadBytes + check.size + STEP_BYTES <= view.limitBytes;
+    if (!isFar) {
+      for (const other of others) other.allowedBytes = 0;
+      const refusal = await this.#checkExactly(view, arrival, check);
+      if (refusal !== undefined) this.release(arrival);
+      if (refusal !== undefined) return refusal;
+    }
+    if (check.stage === "stated") return undefined;
+    arrival.size = check.size;
+    arrival.allowedBytes = isFar ? check.size + STEP_BYTES : 0;
+    arrival.isWhole = check.stage === "whole";
+    this.#arrivals.add(arrival);
+    return undefined;
+  }
+
+  /** From now on its session or its blob stands for the arrival, if there is one. */
+  release(arrival: Arrival): void {
+    this.#arrivals.delete(arrival);
+  }
+
+  async usage(view: QuotaView): Promise<UploadUsage> {
+    const { pending, counted } = await this.#read(view, undefined);
+    const { storedBytes, namedBytes, unnamedBytes } = totalsOf(counted, pending);
+    const usedBytes = storedBytes + namedBytes + unnamedBytes;
+    return { usedBytes, uploadBytes: usedBytes - counted.usedBytes };
+  }
+
+  /** Gives up the abandoned blobs of a quota that is exceeded, as when the images of other nodes have taken their room. */
+  async giveUpExcess(view: QuotaView): Promise<void> {
+    const { unnamed, unfinished } = this.#deps;
+    if (view.usedBytesMax + sizeOf(this.#pending(view, undefined).blobs) <= view.limitBytes) return;
+    const { pending, counted } = await this.#read(view, undefined);
+    if (totalsOf(counted, pending).storedBytes <= view.limitBytes) return;
+    unfinished.giveUp(pending.blobs.filter(({ digest }) => unnamed.isAbandoned(digest)));
+  }
+
+  async #checkExactly(view: QuotaView, arrival: Arrival, { size, stage }: Check): Promise<Refusal | undefined> {
+    const { unnamed, unfinished, uploads } = this.#deps;
+    const { pending: all, counted } = await this.#read(view, arrival);
+    // The first to finish has the room, and what a client only states is not compared with what others send.
+    const pending = stage === "growing" ? all : { ...all, open: all.open.filter(({ isWhole }) => isWhole) };
+    const own = { ...arrival, size, isWhole: false };
+    const refusalWith = (others: Pending): Refusal | undefined => refusalOf(view.limitBytes, counted, others, own);
+
+    let kept = pending;
+    if (refusalWith(pending) !== undefined) {
+      const blobs = pending.blobs.filter(({ digest }) => digest === own.digest || !unnamed.isAbandoned(digest));
+      kept = { blobs, open: pending.open.filter(({ session }) => session?.isAbandoned !== true) };
+      const refusal = refusalWith(kept);
+      if (refusal !== undefined || stage === "stated") return refusal;
+      unfinished.giveUp([...new Set(pending.blobs).difference(new Set(blobs))]);
+      await uploads.giveUp(all.open.flatMap(({ session }) => (session?.isAbandoned === true ? [session] : [])));
+    }
+    arrival.isInDoubt = own.digest === undefined && totalsOf(counted, kept).storedBytes + size > view.limitBytes;
+    return undefined;
+  }
+
+  async #read(view: QuotaView, except: Arrival | undefined): Promise<{ pending: Pending; counted: Counted }> {
+    await this.#deps.unnamed.update();
+    const pending = this.#pending(view, except);
+    const digests = [...pending.blobs, ...pending.open, except].flatMap((one) => one?.digest ?? []);
+    return { pending, counted: await view.read(digests) };
+  }
+
+  #pending({ covers }: QuotaView, except: Arrival | undefined): Pending {
+    const { unnamed, uploads } = this.#deps;
+    const arrivals = [...this.#arrivals].filter(({ repo }) => covers(repo));
+    const arriving = new Set([...arrivals, except].map((arrival) => arrival?.id));
+    const sessions = uploads.unfinished().filter(({ repo, id }) => covers(repo) && !arriving.has(id));
+    return {
+      blobs: unnamed.list().filter(({ repos, isGivenUp }) => !isGivenUp && repos.values().some(covers)),
+      open: [
+        ...arrivals.filter((arrival) => arrival !== except),
+        ...sessions.map((session) => ({ ...session, digest: undefined, isWhole: false, session })),
+      ],
+    };
+  }
+}
+
+function refusalOf(limitBytes: number, counted: Counted, others: Pending, own: Open): Refusal | undefined {
+  const before = totalsOf(counted, others);
+  const { storedBytes, namedBytes, unnamedBytes } = totalsOf(counted, { ...others, open: [...others.open, own] });
+  const usedBytes = before.storedBytes + before.namedBytes + before.unnamedBytes;
+  const usage = { usedBytes, uploadBytes: usedBytes - counted.usedBytes };
+
+  const countedMax = own.digest === undefined ? storedBytes : (before.sizes.get(own.digest) ?? 0);
+  const fitsAlone =
+    own.size <= countedMax || storedBytes + own.size - (own.digest === undefined ? 0 : countedMax) <= limitBytes;
+  // Uploads without a digest may together be as large as all that is stored, and add nothing.
+  const addedBytes = namedBytes + Math.max(0, unnamedBytes - storedBytes);
+  const isCounted = own.digest !== undefined && own.size <= countedMax;
+  if (!isCounted && (!fitsAlone || (addedBytes > 0 && storedBytes + addedBytes > limitBytes))) {
+    return { ...usage, reason: "exceeded" };
+  }
+  const isCrowded = sizeOf([...others.open, own]) > STAGED_FACTOR_MAX * Math.max(limitBytes, storedBytes);
+  return isCrowded ? { ...usage, reason: "crowded" } : undefined;
+}
+
+/** Adds up manifests and whole blobs as `storedBytes`, and the open uploads with and without a digest. */
+function totalsOf(counted: Counted, { blobs, open }: Pending) {
+  const sizes = new Map(counted.sizes);
+  let storedBytes = counted.usedBytes;
+  for (const { digest, size } of [...blobs, ...open.filter(({ isWhole }) => isWhole)]) {
+    if (digest === undefined) continue;
+    storedBytes += Math.max(0, size - (sizes.get(digest) ?? 0));
+    sizes.set(digest, Math.max(size, sizes.get(digest) ?? 0));
+  }
+
+  let [namedBytes, unnamedBytes] = [0, 0];
+  const growing = open.filter(({ isWhole }) => !isWhole);
+  for (const alike of Map.groupBy(growing, (one) => (one.beginning === "" ? one : one.beginning)).values()) {
+    const added = alike.map(({ digest, size }) => size - (digest === undefined ? 0 : (sizes.get(digest) ?? 0)));
+    if (alike.some(({ digest }) => digest === undefined)) unnamedBytes += Math.max(0, ...added);
+    else namedBytes += Math.max(0, ...added);
+  }
+  return { storedBytes, namedBytes, unnamedBytes, sizes };
+}
+
+function sizeOf(uploads: readonly { readonly size: number }[]): number {
+  return uploads.reduce((sum, { size }) => sum + size, 0);
+}
