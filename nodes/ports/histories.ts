@@ -4,9 +4,6 @@ import type { VersionVector } from "../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { RepositoryName, Tag, TagName } from "../../shared/oci/reference.ts";
 
-/** The first protocol version whose nodes keep their gaps and hand out their histories. */
-export const HISTORIES_PROTOCOL = 4;
-
 /** The callee's histories have every move among the ops of `applied`, except for `gaps`. */
 export type HistoryCoverage = { readonly applied: VersionVector; readonly gaps: HistoryGaps };
 

@@ -10,17 +10,18 @@ import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { gapsLeft, type HistoryGaps, hasSkipped } from "../../../shared/crdt/history-gaps.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
-import { HISTORIES_PROTOCOL, type HistoryCoverage } from "../../ports/histories.ts";
+import type { HistoryCoverage } from "../../ports/histories.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { readGaps } from "../../storage/registers/history-gaps.ts";
-import * as keys from "../../storage/schema/keys.ts";
+import { onGapsChanged, readGaps } from "../../storage/registers/history-gaps.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { pause, within } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import { refusalOf } from "./commit-received.ts";
 
+/** The first protocol version whose nodes keep their gaps and hand out their histories. */
+const HISTORIES_PROTOCOL = 4;
 const COVERAGE_TIMEOUT_MS = 2_000;
 const PAGE_TIMEOUT_MS = 15_000;
 /** Time for a catch-up to end, and for the peers to receive what this node holds. */
@@ -51,9 +52,7 @@ export class CopyHistories {
 
   constructor(deps: CopyHistoriesDeps) {
     this.#deps = deps;
-    deps.metadata.rowSource().onWritten((rows) => {
-      if (rows.some(({ key }) => key === keys.HISTORY_GAPS)) this.#notifier.notify();
-    });
+    onGapsChanged(deps.metadata.rowSource(), () => this.#notifier.notify());
     deps.directory.onChanged(() => {
       if (this.#recheckMs === undefined) return;
       this.#recheckMs = RECHECK_MS.first;

@@ -8,7 +8,7 @@ import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Part } from "../images/direct-parts.ts";
 import { type ManifestName, RepositoryGraph } from "../images/repository-graph.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
-import { readOrigins } from "../replication/origins.ts";
+import { readOrigins } from "../rows/origins.ts";
 import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeSelf } from "../schema/rows.ts";

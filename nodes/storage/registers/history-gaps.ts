@@ -15,14 +15,20 @@ import {
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { type Dot, entryWithout, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { unlessDamaged } from "../feed/change-log.ts";
-import { readOrigin, readOrigins } from "../replication/origins.ts";
-import type { Overlay, View } from "../rows/view.ts";
+import { readOrigin, readOrigins } from "../rows/origins.ts";
+import type { Overlay, RowSource, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeHlc, decodeNumber, encodeNumber } from "../schema/rows.ts";
 
 export async function readGaps(view: View): Promise<HistoryGaps> {
   const row = await view.get(keys.HISTORY_GAPS);
   return row === undefined ? NO_GAPS : decodeHistoryGaps(row);
+}
+
+export function onGapsChanged(source: RowSource, listener: () => void): void {
+  source.onWritten((rows) => {
+    if (rows.some(({ key }) => key === keys.HISTORY_GAPS)) listener();
+  });
 }
 
 export function putGaps(rows: Overlay, gaps: HistoryGaps): void {

@@ -24,7 +24,7 @@ import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
-import { readOrigins } from "../replication/origins.ts";
+import { readOrigins } from "../rows/origins.ts";
 import type { Overlay, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeMove, encodeMove, type MoveRow, type TagRow } from "../schema/rows.ts";

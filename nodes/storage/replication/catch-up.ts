@@ -21,11 +21,11 @@ import { OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
 import type { PullFrame } from "../../ports/peers.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 import { closeScans } from "../rows/close-scans.ts";
+import { readOrigins } from "../rows/origins.ts";
 import type { Row, Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { encodedRegisterIn } from "../schema/rows.ts";
 import { batchesOf, chainAt } from "./op-log.ts";
-import { readOrigins } from "./origins.ts";
 import { readUnapplied } from "./unapplied.ts";
 
 /** Registers that are read at once, at least. */

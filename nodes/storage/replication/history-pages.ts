@@ -11,11 +11,11 @@ import type { HistoriesPage, HistoriesQuestion } from "../../ports/histories.ts"
 import { readMoves } from "../registers/history.ts";
 import { putGaps, readGaps } from "../registers/history-gaps.ts";
 import { type CopyCoverage, changeHistory, mergeMoves } from "../registers/merge-moves.ts";
+import { readOrigins } from "../rows/origins.ts";
 import { RowReader } from "../rows/row-reader.ts";
 import type { Overlay, Row, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeMove, decodeNumber, decodeTagRow, encodeMove, encodeNumber, type TagRow } from "../schema/rows.ts";
-import { readOrigins } from "./origins.ts";
 
 /** Rows that are looked at for one page. */
 const PAGE_ROWS = 2_000;

@@ -22,13 +22,13 @@ import { recordRepairs, recordSiblings, recordSkippedOps } from "../registers/hi
 import { type KeyedChange, keyed, MergeChange, rowsReadFor } from "../registers/merge-change.ts";
 import { changeHistory, recountMoves } from "../registers/merge-moves.ts";
 import { fetchForRemovals } from "../registers/undeleted-index.ts";
+import { readOrigin } from "../rows/origins.ts";
 import type { Overlay } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeHlc, encodeHlc } from "../schema/rows.ts";
 import { chainWithin } from "./hash-chain.ts";
 import { mergeHistoriesPage } from "./history-pages.ts";
 import { chainAt, type EquivocationError, type OpLog } from "./op-log.ts";
-import { readOrigin } from "./origins.ts";
 import { type ParkedRow, Parking, type Proof } from "./parking.ts";
 import { SessionClaims, type Untrusted } from "./session-claims.ts";
 import { ApplyError, deleteUnapplied, putUnapplied, type Unapplied, unappliedReason } from "./unapplied.ts";

@@ -22,12 +22,12 @@ import {
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { OP_BATCH_BYTES_MAX, OP_BATCH_OPS_MAX } from "../../../shared/limits.ts";
 import type { OpBatch } from "../../ports/peers.ts";
+import { addPage, type HeldOrigin, originIn, putOrigin, readOrigin } from "../rows/origins.ts";
 import type { Overlay, Row, View } from "../rows/view.ts";
 import { DamagedRowError } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeRun, encodeRun, type LogEntry, type OriginRow } from "../schema/rows.ts";
 import { chainAfter, chainWithin, expectChain, genesis } from "./hash-chain.ts";
-import { addPage, type HeldOrigin, originIn, putOrigin, readOrigin } from "./origins.ts";
 import type { Proof } from "./parking.ts";
 
 /** Maximum number of ops in a run: a follower that lacks the last one makes this node read them all. */

@@ -20,10 +20,10 @@ import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Change } from "../../../shared/crdt/change.ts";
 import { type SeqRange, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
+import { readOrigin } from "../rows/origins.ts";
 import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { chainAfter } from "./hash-chain.ts";
-import { readOrigin } from "./origins.ts";
 import type { ParkedRow } from "./parking.ts";
 import { unappliedReason } from "./unapplied.ts";
 

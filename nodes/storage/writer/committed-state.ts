@@ -11,7 +11,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Kv } from "../../ports/kv.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { ChangeLog } from "../feed/change-log.ts";
-import { originsWrittenIn, readOrigins } from "../replication/origins.ts";
+import { originsWrittenIn, readOrigins } from "../rows/origins.ts";
 import { RowCache } from "../rows/row-cache.ts";
 import type { Overlay, Replacement, RowSource, View } from "../rows/view.ts";
 import { StoredView } from "../rows/view.ts";

@@ -9,7 +9,7 @@ import { resumeChangeLog } from "../feed/change-log.ts";
 import { recordGapsAtStart } from "../registers/history-gaps.ts";
 import { INDEX_COMPLETE } from "../registers/undeleted-index.ts";
 import { ceilingAt } from "../replication/closed-timestamp.ts";
-import { readOrigin } from "../replication/origins.ts";
+import { readOrigin } from "../rows/origins.ts";
 import { Overlay, StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeSelf, encodeHlc, encodeSelf, RESTORED } from "../schema/rows.ts";

@@ -73,11 +73,11 @@ async function start(tunables = CURRENT, names = ["eu-1", "us-1"]) {
 
 /** Leaves the store with the suspicion of a start that has found it damaged, and with what `salvaged` finds. */
 async function salvage(client: Client, isLost: (key: string) => boolean): Promise<void> {
-  const { kv } = client.member;
+  const { kv, telemetry } = client.member;
   const remains = SimKv.from(kv.image().filter(({ name }) => !isLost(name)));
   kv.restore([]);
   await client.editRows((rows) => rows.put(keys.SUSPICION, Buffer.from("the journal is damaged")));
-  await commitInGroups(kv, salvaged(ReadableStream.from([remains]), kv));
+  await commitInGroups(kv, salvaged(ReadableStream.from([remains]), kv, telemetry));
 }
 
 test.each(["was away", "joined later", "was restored", "was salvaged"])(

@@ -7,7 +7,6 @@
  */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { type SeqRange, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
-import type { Overlay, Row, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import {
   decodeNumber,
@@ -20,6 +19,7 @@ import {
   type OriginRow,
   UNKNOWN_ORIGIN,
 } from "../schema/rows.ts";
+import type { Overlay, Row, View } from "./view.ts";
 
 /** Pages after which they are folded in any case: the same dots may come again and again. */
 const PAGES_MAX = 1_000;
