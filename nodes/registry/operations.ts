@@ -255,16 +255,8 @@ export function createOperations(deps: OperationsDeps): Operations {
   const held = new HeldBlobs({ rows, lost: blobs.lost });
   const { gate } = deps.security;
   const pullGate = new PullGate({ gate, reader, accounts: deps.accounts, isRescue: deps.isRescue });
-  const pullBlob = new PullBlob({
-    ...deps,
-    gate: pullGate,
-    reader,
-    held,
-    fetchBlob,
-    fetchRange,
-    residency,
-    cachedBlobs,
-  });
+  const sources = { fetchBlob, fetchRange, residency, cachedBlobs };
+  const pullBlob = new PullBlob({ ...deps, ...sources, gate: pullGate, reader, held });
   return {
     pullManifest: new PullManifest({ ...readDeps(deps), gate: pullGate, warnings: gate, reader, rows }),
     ...imageWrites(deps, askPeers),

@@ -1,4 +1,5 @@
 /** Everything that goes by age, on whole simulated nodes whose wall clocks all jump. */
+import { inspect } from "node:util";
 import { expect, test } from "vitest";
 import { registerAt } from "../../../cluster-sim/checkers/honesty.ts";
 import { Overlay, StoredView } from "../../../nodes/storage/rows/view.ts";
@@ -92,7 +93,7 @@ async function start(names: readonly string[]) {
       garbage: cluster.holders(LAYER).length > 0,
       upload: await member.run(async ({ uploads }) => await uploads.status(repo, id).then(Boolean, () => false)),
       history: (await eu.history("brief")).length === 2,
-      "audit log": JSON.stringify(audited, (_, value) => (typeof value === "bigint" ? 0 : value)).includes("audited"),
+      "audit log": inspect(audited, { depth: null }).includes("audited"),
       login: accountsOf(member).directory.current.people.get(login.name)?.logins.length === 1,
     };
     return Object.entries(found).flatMap(([name, isThere]) => (isThere ? name : []));
