@@ -226,24 +226,29 @@ function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts,
   return expired;
 }
 
-/** Includes what they list, which is not counted again: many builds tag each platform before they push the index. */
+/**
+ * Includes what they list. Many builds tag each platform too, before or after they push the index, so such a tag counts for
+ * the newest tagged index above it.
+ */
 function newestImages(
   newestFirst: readonly TagFacts[],
   manifests: RepositoryFacts["manifests"],
   count: number,
 ): ReadonlySet<Digest> {
-  const kept = new Set<Digest>();
-  for (const { digest } of newestFirst
-    .values()
-    .filter((one) => !kept.has(one.digest))
-    .take(count)) {
+  if (count === 0) return new Set();
+  const withParts = (digest: Digest): ReadonlySet<Digest> => {
     const parts = new Set([digest]);
-    for (const part of parts) {
-      kept.add(part);
-      for (const child of manifests.get(part)?.children ?? []) if (!kept.has(child)) parts.add(child);
-    }
+    for (const part of parts) for (const child of manifests.get(part)?.children ?? []) parts.add(child);
+    return parts;
+  };
+  const tagged = new Map(newestFirst.map(({ digest }) => [digest, withParts(digest)]));
+  const listed = new Set(tagged.values().flatMap((parts) => parts.values().drop(1)));
+  const imageOf = new Map<Digest, ReadonlySet<Digest>>();
+  for (const [digest, parts] of tagged) {
+    if (!listed.has(digest)) for (const part of parts) imageOf.getOrInsert(part, parts);
   }
-  return kept;
+  const images = new Set(newestFirst.flatMap(({ digest }) => imageOf.get(digest) ?? []));
+  return new Set([...images].slice(0, count).flatMap((parts) => [...parts]));
 }
 
 /** Returns the newest tag that stays, for each image that has one. */

@@ -2,6 +2,7 @@
 
 import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
 import type { OnRead } from "../../../shared/api/progress.ts";
+import { mappedAhead } from "../../../shared/collections/mapped-ahead.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
@@ -20,6 +21,8 @@ import type { Store } from "../../storage/rows/view.ts";
 import { askLastPulls, askNotedPushes, type LastPulls, type LastPullsDeps } from "../pulls/last-pulls.ts";
 
 const PAGE_REPOSITORIES = 500;
+/** A scan that finds something waits for the farthest member. */
+const PLANNED_AT_ONCE = 16;
 const MARKS_PER_TRANSACTION = 500;
 const LISTED_MAX = 1_000;
 const DATE_MS_MAX = 8.64e15;
@@ -167,8 +170,9 @@ export async function planRetention(
     ]),
   );
   const deletes: RetentionPlanJson["deletes"] = [];
-  for await (const repo of repositoriesWithRetention(deps.metadata, policy)) {
-    const { expired, unreachable, pulls, atMs, tags = [] } = await scanRepository(deps, policy, repo, { signal });
+  const scan = async (repo: RepositoryName) => await scanRepository(deps, policy, repo, { signal });
+  const scans = mappedAhead(repositoriesWithRetention(deps.metadata, policy), PLANNED_AT_ONCE, scan);
+  for await (const { repo, expired, unreachable, pulls, atMs, tags = [] } of scans) {
     onRead?.("repositories", 1);
     waitingFor ??= whyIncomplete(pulls);
     for (const rule of expiryRulesFor(policy, repo)) {
@@ -214,6 +218,7 @@ function upstreamField(rule: Expired["rule"]): { readonly upstream?: string } {
 }
 
 export function whyIncomplete(pulls: LastPulls | undefined): string | undefined {
-  if (pulls === undefined || pulls.unanswered.length === 0) return undefined;
-  return `the last pulls at ${pulls.unanswered.join(", ")} are unknown`;
+  if (pulls === undefined) return undefined;
+  if (pulls.unanswered.length > 0) return `the last pulls at ${pulls.unanswered.join(", ")} are unknown`;
+  return pulls.aheadOf.length > 0 ? `the clock is ahead of that of ${pulls.aheadOf.join(", ")}` : undefined;
 }

@@ -5,6 +5,7 @@ import { registerAt } from "../../../cluster-sim/checkers/honesty.ts";
 import { Overlay, StoredView } from "../../../nodes/storage/rows/view.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { invariant } from "../../../shared/invariant.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { AUTH, accountsOf, addAlice, change } from "../accounts/secure-cluster.ts";
@@ -170,6 +171,23 @@ test.for([[LONE], [TWO]])("after a week switched off, all that is due goes withi
   await restart();
 
   expect(await left()).toEqual([]);
+});
+
+test.for(TWO)("%s, whose clock is a year ahead of the only other node's, expires no tag early", async (name) => {
+  const cluster = await BlobCluster.start(TWO);
+  await cluster.apply({ retention: [{ match, keepFor: "2m" }] });
+  const [ahead, right] = cluster.members.toSorted((one) => (one.name === name ? -1 : 1));
+  invariant(ahead !== undefined && right !== undefined, "there are two nodes");
+  ahead.clock.shift(YEAR_MS);
+  await cluster.world.runFor(130_000);
+  await new Repository(right).push(named("young"), "young");
+  await cluster.world.runFor(1_000);
+
+  expect(await new Repository(ahead).runRetention()).toMatchObject({ tags: 0 });
+  const plan = await ahead.run(
+    async ({ retention, applyPolicy }) => await retention.plan(applyPolicy.current(), SIGNAL),
+  );
+  expect(plan.waitingFor).toBe(`the clock is ahead of that of ${right.name}`);
 });
 
 test("a jump during the upgrade from a release that noted none deletes nothing", async () => {

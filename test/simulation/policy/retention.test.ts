@@ -1,7 +1,8 @@
 /** Retention on whole simulated nodes. */
 import { expect, test } from "vitest";
 import { descriptorOf } from "../../support/fixtures/oci-fixtures.ts";
-import { SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { tag as pushTag } from "../placement/placing.ts";
 import { named, signatureTag, startRegions } from "./repository.ts";
 
 const match = "ci/**";
@@ -39,6 +40,34 @@ test("keepImages keeps the newest images with all their tags, and a tagged platf
 
   expect(await owner.runRetention()).toEqual({ tags: 2, manifests: 0 });
   expect((await owner.tags()).join(" ")).toBe("1.4 1.4.0 2 2-amd64 2-arm64 first latest sha-5cc7 stable");
+});
+
+test("keepImages keeps an index whose platforms were tagged after it", async () => {
+  const { owner } = await startRegions({ retention: [{ match, keepImages: 2 }] });
+  for (const image of [a, b, c]) await owner.push(image);
+  await owner.push(named("oldest", [c]), "v0");
+  await owner.push(named("older", [b, c]), "v1");
+  for (const tag of ["v2", "latest"]) await owner.push(named("newest", [a, b]), tag);
+  await owner.push(a, "v2-amd64");
+  await owner.push(b, "v2-arm64");
+
+  await owner.runRetention();
+
+  expect(await owner.tags()).toEqual(["latest", "v1", "v2", "v2-amd64", "v2-arm64"]);
+});
+
+test("a plan does not wait for the other regions once for each repository", async () => {
+  const { cluster, owner } = await startRegions({});
+  for (let count = 0; count < 64; count += 1) await pushTag(owner.member, `ci/app-${count}:old`, a.bytes);
+  await cluster.apply({ retention: [{ match, keepLast: 0 }] });
+  const beganMs = cluster.world.nowMs;
+
+  const plan = await owner.member.run(
+    async ({ retention, applyPolicy }) => await retention.plan(applyPolicy.current(), SIGNAL),
+  );
+
+  expect(plan.deletes.length).toBe(64);
+  expect((cluster.world.nowMs - beganMs) / ROUND_TRIP_MS).toBeLessThan(16);
 });
 
 test("an index keeps its children and an image its attachments, and they go with it as the plan said", async () => {
