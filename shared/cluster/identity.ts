@@ -74,14 +74,28 @@ export type NodeIdentity = {
   readonly origin: Origin;
   /** Number of starts of this origin, from 1; durable before the first message of a start is sent. */
   readonly boot: number;
-  /** 16 lower-case hex digits: see `isOfOneStore`. Empty for a node whose version has no nonce. */
+  /** 16 lower-case hex digits: see `inheritedDigits`. Empty for a node whose version has no nonce. */
   readonly nonce: string;
 };
 
-/** A nonce takes its first digits from that of the last start, and only the others are drawn anew. */
-export const NONCE_STORE_DIGITS = 6;
+/** How many earlier starts a nonce names, each by the tail of its nonce. Its other eight digits are random. */
+export const TRACED_STARTS = 2;
+const NONCE_TAIL_DIGITS = 4;
 
-/** Reports whether two starts were on one data directory, or copies of it, even if it has taken a new origin since. */
-export function isOfOneStore(left: Pick<NodeIdentity, "nonce">, right: Pick<NodeIdentity, "nonce">): boolean {
-  return left.nonce !== "" && right.nonce.startsWith(left.nonce.slice(0, NONCE_STORE_DIGITS));
+/** Returns the digits with which the next start's nonce begins: the tails of those before it, the later first. */
+export function inheritedDigits(nonce: string): string {
+  return nonce.slice(-NONCE_TAIL_DIGITS) + nonce.slice(0, (TRACED_STARTS - 1) * NONCE_TAIL_DIGITS);
+}
+
+type Start = Pick<NodeIdentity, "boot" | "nonce">;
+
+/**
+ * Reports whether `later` is `earlier`, or one of the next two starts on the data directory that it left, even if that has
+ * taken a new origin since. A start on an older copy of the directory is neither.
+ */
+export function descendsFrom(later: Start, earlier: Start): boolean {
+  if (earlier.nonce === "") return false;
+  const starts = later.boot - earlier.boot;
+  if (starts < 1 || starts > TRACED_STARTS) return later.nonce === earlier.nonce;
+  return later.nonce.startsWith(earlier.nonce.slice(-NONCE_TAIL_DIGITS), (starts - 1) * NONCE_TAIL_DIGITS);
 }

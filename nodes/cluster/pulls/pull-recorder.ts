@@ -8,7 +8,7 @@
  * has gone back, and when a pull finds no room in memory.
  */
 
-import { isOfOneStore } from "../../../shared/cluster/identity.ts";
+import { descendsFrom, TRACED_STARTS } from "../../../shared/cluster/identity.ts";
 import { isOfCluster } from "../../../shared/cluster/member.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PullTimes } from "../../ports/peers.ts";
@@ -29,6 +29,8 @@ import type { RollbackCheck } from "../replication/rollback-check.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 
+/** The first protocol version whose nodes begin each nonce with `inheritedDigits`. */
+const INHERITED_NONCE_PROTOCOL = 4;
 const FLUSH_DELAY_MS = 60_000;
 const FLUSH_AT_PULLS = 10_000;
 export const PENDING_PULLS_MAX = 50_000;
@@ -109,15 +111,21 @@ export class PullRecorder {
 
   /**
    * A store is gone when its node leaves, is evicted or comes back with another. A node on an older copy of its store
-   * counts a start for the second time. A new origin proves neither: any restart takes one while a node does not answer.
+   * does not descend from its last known start. A new origin proves neither: any restart takes one while a node does not
+   * answer. Where the nonces cannot tell, a later start of the same origin is believed.
    */
   #checkMembers(): void {
     const { membership, metadata } = this.#deps;
     const others = membership.members().filter(({ status, isSelf }) => !isSelf && isOfCluster(status));
     const starts = [metadata.self, ...others];
-    const byOrigin = new Map(starts.map((start) => [start.origin, start]));
-    const latestOf = (known: Start) => byOrigin.get(known.origin) ?? starts.find((start) => isOfOneStore(start, known));
-    if (!this.#starts.every((known) => continues(latestOf(known), known))) this.#noteLoss();
+    const byOrigin = new Map(others.map((member) => [member.origin, member]));
+    const continues = (known: Start): boolean => {
+      const member = byOrigin.get(known.origin);
+      if (member === undefined) return starts.some((start) => descendsFrom(start, known));
+      const traced = member.protocol.max >= INHERITED_NONCE_PROTOCOL ? TRACED_STARTS : 0;
+      return member.boot > known.boot + traced || member.nonce === known.nonce || descendsFrom(member, known);
+    };
+    if (!this.#starts.every(continues)) this.#noteLoss();
     this.#starts = starts;
   }
 
@@ -164,10 +172,6 @@ export class PullRecorder {
     const isFull = !workers.signal.aborted && metadata.writeGate.reason("disk") !== undefined;
     return !isFull && metadata.fenceReason() === undefined;
   }
-}
-
-function continues(start: Start | undefined, known: Start): boolean {
-  return start !== undefined && (start.boot > known.boot || start.nonce === known.nonce);
 }
 
 function keyOf({ kind, repo, name }: Omit<Pull, "atMs">): string {

@@ -1,7 +1,7 @@
 /** The node's origin and boot counter: how a start finds them, and how the origin is replaced. */
 
 import type { ClusterId, NodeId, NodeIdentity, Origin, Region } from "../../../shared/cluster/identity.ts";
-import { NONCE_STORE_DIGITS, parseOrigin } from "../../../shared/cluster/identity.ts";
+import { inheritedDigits, parseOrigin } from "../../../shared/cluster/identity.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Random } from "../../ports/random.ts";
@@ -42,7 +42,7 @@ export async function recordStart(
   const isSuspect = suspicion !== undefined;
   const isOwn = last?.node === name.node && !isSuspect;
   const origin = isOwn ? last.origin : newOrigin(deps.random);
-  const inherited = isOwn ? last.nonce.slice(0, NONCE_STORE_DIGITS) : "";
+  const inherited = isOwn ? inheritedDigits(last.nonce) : "";
   const nonce = inherited + randomHex(deps.random).slice(inherited.length);
   const self: NodeIdentity = { ...name, origin, boot: (last?.boot ?? 0) + 1, nonce };
 

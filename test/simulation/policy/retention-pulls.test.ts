@@ -241,6 +241,30 @@ test("a copy of a store that lacks ops knows that it may lack pulls, however oft
   expect(await owner.runRetention()).toEqual({ tags: 0, manifests: 0 });
 });
 
+test("a copy of a store that lacks no op hides no pull by starting twice while the others are down", async () => {
+  const { cluster, owner, other, all } = await startRegions({
+    retention: [{ ...rule, keepFor: "25s", keepPulledFor: "1h" }],
+  });
+  await owner.push(used, "used");
+  await cluster.world.runFor(500);
+  await other.member.stop();
+  const copy = other.member.kv.image();
+  await other.member.start();
+  await cluster.world.runFor(5_000);
+  await other.resolve("used");
+  for (const { member } of all) await member.stop();
+  other.member.kv.restore(copy);
+  await other.member.start();
+  await cluster.world.runFor(15_000);
+  await other.member.stop();
+  for (const { member } of [other, ...all.filter((one) => one !== other)]) await member.start();
+  await cluster.world.runFor(25_000);
+
+  await owner.runRetention();
+
+  expect(await owner.tags()).toEqual(["used"]);
+});
+
 test.each([1, 2])("a copy of a store from %i starts ago hides no pull, though it lacks no op", async (starts) => {
   const { cluster, owner, other } = await startRegions({
     retention: [{ ...rule, keepFor: "25s", keepPulledFor: "1h" }],
