@@ -32,6 +32,9 @@ type Stored = { readonly digest: Digest; readonly version: Version; readonly tag
 type Written = Pick<HoldRequest, "repo" | "token"> & { readonly digest: Digest; readonly tags: readonly Tag[] };
 type Confirmed = { readonly digest: Digest; readonly dots: readonly Dot[]; readonly regions: number };
 
+/** `out-of-reach`: too few regions answer, so the image may meet the concern, but no push could. */
+type ConcernState = "met" | "unmet" | "out-of-reach";
+
 export class MetConcerns {
   readonly #deps: MetConcernsDeps;
   readonly #confirmed = new LRUCache<string, Confirmed>({ maxSize: NAMES_MAX, sizeCalculation: () => 1 });
@@ -60,13 +63,12 @@ export class MetConcerns {
     return known.dots.some(({ origin, seq }) => origin === dot.origin && seq >= dot.seq);
   }
 
-  /** A region that does not answer in time counts as one that lacks the image. */
-  async check(repo: RepositoryName, stored: Stored, regions: number, signal: AbortSignal): Promise<boolean> {
-    if (this.isKnown(repo, stored, regions)) return true;
+  async check(repo: RepositoryName, stored: Stored, regions: number, signal: AbortSignal): Promise<ConcernState> {
+    if (this.isKnown(repo, stored, regions)) return "met";
     const { images, map, timers } = this.#deps;
     const { digest, version, tag } = stored;
     const parts = await Array.fromAsync(images.graphOf(repo).partsOf(digest));
-    if (parts.length === 0 || parts.some(({ state }) => state !== "linked")) return false;
+    if (parts.length === 0 || parts.some(({ state }) => state !== "linked")) return "unmet";
 
     const blobs = parts.filter(({ kind }) => kind === "blob").map((part) => part.digest);
     const request = { repo, manifest: digest, token: encodeCausalToken([version.dot]), blobs, isUrgent: true };
@@ -74,32 +76,38 @@ export class MetConcerns {
     const { allowed } = map.targetsOf({ repo, tags, authors: [] });
     const enough = new AbortController();
     let held = 0;
+    let answered = 0;
     const ask = async (limit: AbortSignal): Promise<void> => {
       const confirming = allowed.map(async (region) => {
-        if (!(await this.#hasBlobs(region, blobs, limit))) return;
+        const hasBlobs = await this.#hasBlobs(region, blobs, limit);
+        if (hasBlobs !== undefined) answered += 1;
+        if (hasBlobs !== true) return;
         if (await fillRegion(this.#deps, region, request, limit)) held += 1;
         if (held >= regions) enough.abort();
       });
       await Promise.all(confirming);
     };
     await within(timers, CHECK_TIMEOUT_MS, ask, AbortSignal.any([signal, enough.signal]));
-    if (held >= regions) this.note({ ...request, digest, tags }, held);
-    return held >= regions;
+    if (held < regions) return answered < regions ? "out-of-reach" : "unmet";
+    this.note({ ...request, digest, tags }, held);
+    return "met";
   }
 
-  async #hasBlobs(region: Region, digests: readonly Digest[], signal: AbortSignal): Promise<boolean> {
+  /** Returns `undefined` if no node of the region answers. */
+  async #hasBlobs(region: Region, digests: readonly Digest[], signal: AbortSignal): Promise<boolean | undefined> {
     const { self, images, directory, timers } = this.#deps;
     const missing = new Set(digests).difference(region === self.region ? await images.stored(digests) : new Set());
     const complete = new AbortController();
     const over = AbortSignal.any([signal, complete.signal]);
     const peers = directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === region);
     const asking = peers.map(async ({ link }) => {
-      const { found } = await askHave(timers, link, { digests: [...missing] }, over);
+      const { found, failure } = await askHave(timers, link, { digests: [...missing] }, over);
       for (const { digest } of found) missing.delete(digest);
       if (missing.size === 0) complete.abort();
+      return failure === undefined;
     });
-    await Promise.all(asking);
-    return missing.size === 0;
+    const hasAnswered = (await Promise.all(asking)).includes(true) || region === self.region;
+    return hasAnswered ? missing.size === 0 : undefined;
   }
 
   #currentOrigins(): ReadonlySet<Origin> {

@@ -40,7 +40,7 @@ export function pusherOf(
   { repo, reference, digest }: Found,
   policy: Pick<PolicyView, "current">,
 ): Pusher | undefined {
-  if (headers["meridian-before-push"] === digest) return "possible";
+  if (headers["meridian-before-push"] === digest) return "comparing";
   const { accept = "", "user-agent": agent = "" } = headers;
   if (accept === RESOLVE_ACCEPT || isInspecting({ headers })) return undefined;
   const scopes = caller.login?.scopes;

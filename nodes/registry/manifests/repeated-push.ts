@@ -12,6 +12,7 @@
  */
 
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
@@ -27,8 +28,8 @@ import type { PulledManifest } from "./pull-manifest.ts";
 
 const RECENT_MS = 60_000;
 
-/** A `possible` pusher sends what some readers send too. */
-export type Pusher = "certain" | "possible";
+/** A `possible` pusher sends what some readers send too. A `comparing` one has said that it has this very image. */
+export type Pusher = "certain" | "possible" | "comparing";
 
 export type RepeatedPushDeps = {
   readonly policy: Pick<PolicyView, "current">;
@@ -55,13 +56,25 @@ export class RepeatedPush {
 
   /**
    * Resolves if the client may take what its HEAD has `found` for pushed.
-   * @throws {RegistryError} `MANIFEST_UNKNOWN` if it has to send the manifest.
+   * @throws {RegistryError} `MANIFEST_UNKNOWN` if it has to send the manifest; `UNAVAILABLE` if that would fail, and the
+   * client may only be looking for a free tag, which it would then overwrite.
    */
   async run(repo: RepositoryName, found: PulledManifest, pusher: Pusher, signal: AbortSignal): Promise<void> {
-    const mustSend =
-      (pusher === "certain" && (await this.#needsRenewal(repo, found))) ||
-      !(await this.#deps.placement.metConcerns.check(repo, found, this.#regionsFor(repo, found, pusher), signal));
-    if (mustSend) throw new RegistryError("MANIFEST_UNKNOWN", { digest: found.digest });
+    const detail = { digest: found.digest };
+    if (pusher === "certain" && (await this.#needsRenewal(repo, found))) {
+      throw new RegistryError("MANIFEST_UNKNOWN", detail);
+    }
+    const state = await this.#deps.placement.metConcerns.check(
+      repo,
+      found,
+      this.#regionsFor(repo, found, pusher),
+      signal,
+    );
+    if (state === "out-of-reach" && pusher === "possible" && found.tag !== undefined) {
+      const message = "too few regions answer to confirm the write concern";
+      throw new RegistryError("UNAVAILABLE", detail, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
+    }
+    if (state !== "met") throw new RegistryError("MANIFEST_UNKNOWN", detail);
     this.#record(repo, found);
   }
 

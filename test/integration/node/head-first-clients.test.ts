@@ -123,7 +123,7 @@ describe.for(["with", "without"])("%s accounts", (accounts) => {
       await failFirstPush("prod/crane");
 
       await Promise.all([
-        expect(client.push("built:image", "prod/crane:image")).rejects.toThrow(UNMET),
+        expect(client.push("built:image", "prod/crane:image")).rejects.toThrow(accounts === "with" ? UNMET : "503"),
         expect(client.push("built:image", `prod/crane@${IMAGE.digest}`)).rejects.toThrow(UNMET),
       ]);
       await client.pull("prod/crane:image");
@@ -176,7 +176,7 @@ describe.for(["with", "without"])("%s accounts", (accounts) => {
       orasExists: 404,
       orasResolve: 200,
       scriptPull: 200,
-      scriptPush: accounts === "with" ? 404 : 200,
+      scriptPush: accounts === "with" ? 503 : 200,
     });
   });
 });

@@ -84,6 +84,18 @@ test("what a region has confirmed counts no longer once it is evicted", async ()
   expect(await headBeforePush(eu, "app:v1", "certain")).toBeUndefined();
 });
 
+test("while too few regions answer, a client that may only look for a free tag is not told that it is free", async () => {
+  const cluster = await clusterOf(["eu-1", "eu-2", "us-1"]);
+  await push(cluster.at("eu-1"), "app:v1", LAYER);
+  await cluster.world.runFor(SETTLE_MS);
+  cluster.isolate(cluster.at("us-1"));
+  const neighbour = cluster.at("eu-2");
+
+  await expect(headBeforePush(neighbour, "app:v1", "possible")).rejects.toMatchObject({ status: 503 });
+  expect(await headBeforePush(neighbour, `app:${DIGEST}`, "possible")).toBeUndefined();
+  expect(await headBeforePush(neighbour, "app:v1", "comparing")).toBeUndefined();
+});
+
 test("under degrade, only a certain pusher is made to push again and hear the warning", async () => {
   const cluster = await clusterOf(["eu-1", "us-1"], "degrade");
   const eu = cluster.at("eu-1");
