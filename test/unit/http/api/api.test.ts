@@ -79,6 +79,7 @@ describe("the management API", () => {
       copies: ENOUGH_COPIES,
       gc: { state: "on", waitingFor: [] },
       scrub: { underWay: false, blobs: 0, bytes: 0, rotten: 0, lost: 0 },
+      uploads: { count: 0, bytes: 0, abandonedBytes: 0 },
       workers: expect.arrayContaining([expect.objectContaining({ name: "census" })]),
       node: "eu-1",
       region: "eu",
