@@ -97,11 +97,13 @@ export class DeletedImages {
 
   async #readTags(): Promise<void> {
     const removals = (await this.remains.tagRemovals()).toSorted((left, right) => Number(right.hlc - left.hlc));
+    const seen = new Set<Tag>();
     for (const { from, ...removal } of removals) {
+      const isLatest = seen.size < seen.add(removal.tag).size;
       if (from === undefined) continue;
       const tag = { ...removal, ...from };
       this.#tags.getOrInsert(tag.digest, []).push(tag);
-      this.#lastRemovals.getOrInsert(tag.tag, tag);
+      if (isLatest) this.#lastRemovals.set(tag.tag, tag);
       const subject = subjectOfTag(tag.tag);
       if (subject === undefined || !tag.isLast) continue;
       this.#attachments.getOrInsert(subject, []).push({ digest: tag.digest, hlc: tag.hlc, tag });

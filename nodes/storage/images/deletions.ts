@@ -20,7 +20,7 @@ export type TagRemoval = Pick<Version, "hlc" | "author"> & {
   readonly tag: Tag;
   /** Whether the tag has not been written since. */
   readonly isLast: boolean;
-  /** `undefined` if this node never saw what was removed. */
+  /** `undefined` if this node never saw what was removed, or may lack the move that set it. */
   readonly from: { readonly digest: Digest; readonly written: Hlc; readonly pushed: Hlc } | undefined;
 };
 
@@ -57,12 +57,13 @@ export async function lastValues(
 
 /** Newest first. */
 async function removalsOf(reader: MetadataReader, name: TagName): Promise<readonly TagRemoval[]> {
-  const moves = await reader.history(name.repo, name.tag);
+  const moves = await reader.checkedHistory(name.repo, name.tag);
   const lastPush = moves.findIndex(({ to }) => to !== undefined);
   const isRemoved = moves.some(({ to, outcome }) => to === undefined && outcome === "current");
   const removals: TagRemoval[] = [];
-  for (const [index, { at, author, from: digest, to }] of moves.entries()) {
+  for (const [index, { at, author, from, to, followsGap }] of moves.entries()) {
     if (to !== undefined) continue;
+    const digest = followsGap ? undefined : from;
     const written = moves.slice(index + 1).find((move) => move.to === digest)?.at ?? hlcOf(0n);
     const target = digest && { digest, written, pushed: (await originalPush(reader, name, written)) ?? written };
     removals.push({

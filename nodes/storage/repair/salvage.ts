@@ -42,7 +42,7 @@ async function tellLoss(remains: Remains, store: Rows, telemetry: Pick<Telemetry
   const { damagedFiles: files = [] } = remains;
   if (files.length === 0) return;
   const tags = [...(await lostTags(remains, store))];
-  const event = "parts of the damaged store could not be read: what the journal lacks of them is lost on this node";
+  const event = "parts of the damaged store could not be read: these tags, and maybe others, are lost on this node";
   telemetry.log("error", event, { files, tags: tags.slice(0, TAGS_NAMED_MAX), tagCount: tags.length });
 }
 

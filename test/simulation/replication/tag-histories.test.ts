@@ -179,6 +179,23 @@ describe("with peers of protocol 3", () => {
     expect([await us.rollBack(two), await us.rollBack()]).toEqual([two.digest, three.digest]);
   });
 
+  test.each(["pushed", "pushed and removed"])("undelete restores no release that was %s before a gap", async (how) => {
+    const { pass, without, eu, us } = await start(EARLIER);
+    await eu.release([one]);
+    if (how !== "pushed") await eu.remove("stable");
+    await without(us, async () => {
+      await eu.release([two, three]);
+      await eu.remove("stable");
+    });
+    await pass();
+    await eu.leave();
+
+    const request = { repo, reference: parseReference("stable"), actor };
+    const undeleting = us.member.run(async ({ undelete }) => await undelete.run(request, SIGNAL));
+
+    await expect(undeleting).rejects.toMatchObject({ code: "MANIFEST_UNKNOWN" });
+  });
+
   test("nodes that upgrade with different gaps complete each other, although the writer is gone", async () => {
     const { pass, at, without, eu, us } = await start(EARLIER, ["eu-1", "us-1", "ap-1"]);
     const ap = at("ap-1");
