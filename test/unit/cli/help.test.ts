@@ -138,7 +138,7 @@ describe("completion", () => {
 test("make alone lists every target with all its parameters", async () => {
   const top = fileURLToPath(new URL("../../..", import.meta.url));
   const makefile = await readFile(join(top, "Makefile"), "utf8");
-  const targets = [...makefile.matchAll(/^([a-z0-9]+):.*?## (.+)$/gm)].filter(([, name]) => name !== "help");
+  const targets = [...makefile.matchAll(/^([a-z0-9-]+):.*?## (.+)$/gm)].filter(([, name]) => name !== "help");
 
   const { stdout } = await promisify(execFile)("make", ["--no-print-directory"], { cwd: top });
 
