@@ -157,7 +157,7 @@ export class AcceptOffers {
   #countCopy(offer: BlobOffer, source: Region): void {
     const { telemetry, unnamed } = this.#deps;
     const { size } = offer;
-    unnamed.add(unnamed.pushes.join(offer.repo, "peer"), offer);
+    unnamed.add(unnamed.pushes.join(offer.repo), offer);
     telemetry.count("meridian_early_copied_bytes_total", NO_LABELS, size);
     if (this.#isReplica(offer, source)) telemetry.count("meridian_placement_copied_bytes_total", NO_LABELS, size);
   }

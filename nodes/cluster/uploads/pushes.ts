@@ -1,7 +1,10 @@
 /**
  * Groups the requests to a repository into pushes, to tell a layer that waits for its manifest from one that was left
  * behind. Clients name no push and do not say when they give up. So a push is a run of requests without a long silence.
- * One that was refused for lack of room takes in no new uploads, or its retries would keep its leftovers for good.
+ *
+ * One that was refused for lack of room takes in no new uploads, or its retries would keep its leftovers for good. But
+ * it may hold the layers of another job that goes on. So its silence does not grow while a request to the repository
+ * runs, unless that request is refused too.
  */
 import { LRUCache } from "lru-cache";
 import { UPLOAD_ABANDONED_MS, UPLOAD_SESSIONS_MAX } from "../../../shared/limits.ts";
@@ -9,20 +12,23 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Clock } from "../../ports/clock.ts";
 
 const CACHE_OPTIONS = { maxSize: UPLOAD_SESSIONS_MAX, sizeCalculation: () => 1 };
+/** For each repository. */
+const EARLIER_PUSHES_MAX = 1_024;
+
+type Request = { readonly push: Push; startedMs: number };
 
 export type Push = {
   readonly repo: RepositoryName;
+  /** The requests to the repository that are running. All its pushes share the set. */
+  readonly running: Set<Request>;
   heardMs: number;
-  /** Requests that are running. */
-  requests: number;
-  /** False while this node only gets copies from it. */
-  hasClientHere: boolean;
   wasRefused: boolean;
 };
 
 export class Pushes {
   readonly #clock: Clock;
-  readonly #latest = new LRUCache<RepositoryName, Push>(CACHE_OPTIONS);
+  /** The latest first. */
+  readonly #ofRepo = new LRUCache<RepositoryName, readonly Push[]>(CACHE_OPTIONS);
   readonly #ofSession = new LRUCache<string, Push>(CACHE_OPTIONS);
 
   constructor({ clock }: { readonly clock: Clock }) {
@@ -30,11 +36,10 @@ export class Pushes {
   }
 
   /** Returns the push that a request belongs to, which counts as heard from. */
-  join(repo: RepositoryName, from: "client" | "peer", session?: string): Push {
+  join(repo: RepositoryName, session?: string): Push {
     const own = session === undefined ? undefined : this.#ofSession.get(session);
     const push = own?.repo === repo ? own : this.#current(repo);
     this.hear(push);
-    push.hasClientHere ||= from === "client";
     if (session !== undefined) this.#ofSession.set(session, push);
     return push;
   }
@@ -43,30 +48,55 @@ export class Pushes {
     push.heardMs = this.#clock.monotonicMs();
   }
 
-  /** Runs a request of the push. */
-  async during<Result>(push: Push, request: () => Promise<Result>): Promise<Result> {
-    push.requests += 1;
+  /** Runs a request of the push. `isRefusal` tells whether it has failed for lack of room. */
+  async during<Result>(
+    push: Push,
+    work: () => Promise<Result>,
+    isRefusal: (cause: unknown) => boolean,
+  ): Promise<Result> {
+    const request = { push, startedMs: this.#clock.monotonicMs() };
+    let wasRefused = false;
+    push.running.add(request);
     try {
-      return await request();
+      return await work();
+    } catch (cause) {
+      wasRefused = isRefusal(cause);
+      throw cause;
     } finally {
-      push.requests -= 1;
+      push.running.delete(request);
+      if (wasRefused) push.wasRefused = true;
+      else this.#deductTimeOf(request);
       this.hear(push);
     }
   }
 
-  silenceMs({ requests, heardMs }: Push): number {
-    return requests > 0 ? 0 : this.#clock.monotonicMs() - heardMs;
+  silenceMs(push: Push): number {
+    let untilMs = this.#clock.monotonicMs();
+    for (const request of push.running) {
+      if (request.push === push) return 0;
+      untilMs = Math.min(untilMs, request.startedMs);
+    }
+    return Math.max(0, untilMs - push.heardMs);
   }
 
   isOver(push: Push): boolean {
     return this.silenceMs(push) >= UPLOAD_ABANDONED_MS;
   }
 
+  /** Takes the duration of a request out of all silences. The running ones move too, so that an overlap counts once. */
+  #deductTimeOf({ push, startedMs }: Request): void {
+    const nowMs = this.#clock.monotonicMs();
+    const moved = (ms: number): number => nowMs - Math.max(0, startedMs - ms);
+    for (const other of this.#ofRepo.get(push.repo) ?? []) other.heardMs = moved(other.heardMs);
+    for (const other of push.running) other.startedMs = moved(other.startedMs);
+  }
+
   #current(repo: RepositoryName): Push {
-    const latest = this.#latest.get(repo);
+    const known = this.#ofRepo.get(repo) ?? [];
+    const [latest] = known;
     if (latest !== undefined && !latest.wasRefused && !this.isOver(latest)) return latest;
-    const push = { repo, heardMs: 0, requests: 0, hasClientHere: false, wasRefused: false };
-    this.#latest.set(repo, push);
+    const push = { repo, running: latest?.running ?? new Set<Request>(), heardMs: 0, wasRefused: false };
+    this.#ofRepo.set(repo, [push, ...known.filter((one) => !this.isOver(one)).slice(-EARLIER_PUSHES_MAX)]);
     return push;
   }
 }

@@ -51,6 +51,7 @@ export class UnfinishedUploads {
     const { blobs, workers, unnamed, timers } = deps;
     this.#deps = deps;
     blobs.space.makeRoom = async (lackingBytes) => await this.#makeRoomOnce(lackingBytes);
+    blobs.space.spareBytes = async () => await this.#spareBytes();
     workers.every(WATCH_MS, {
       name: "unfinished-uploads",
       work: async (signal) => await this.#watch(signal),
@@ -97,12 +98,12 @@ export class UnfinishedUploads {
     if (isShort && abandonedBytes > 0) await this.#makeRoomOnce(Number.POSITIVE_INFINITY);
   }
 
-  /** Behind a load balancer, a push that is silent here may be sending its next layer to another node. */
+  /** A push that is silent here may be sending its next layer to another node. */
   async #hearFromPeers(signal: AbortSignal): Promise<void> {
     const { unnamed, directory } = this.#deps;
     const { pushes } = unnamed;
     const silent = [...new Set(unnamed.list().flatMap((blob) => [...blob.pushes]))].filter(
-      (push) => push.hasClientHere && !push.wasRefused && pushes.silenceMs(push) >= WATCH_MS && !pushes.isOver(push),
+      (push) => !push.wasRefused && pushes.silenceMs(push) >= WATCH_MS && !pushes.isOver(push),
     );
     if (silent.length === 0) return;
     const answers = await Promise.all(
@@ -110,6 +111,13 @@ export class UnfinishedUploads {
     );
     const repos = new Set(answers.flat());
     for (const push of silent) if (repos.has(push.repo)) pushes.hear(push);
+  }
+
+  /** Returns the most that `#makeRoom` can free. */
+  async #spareBytes(): Promise<number> {
+    const { uploads, fetchBlob } = this.#deps;
+    const refused = uploads.unfinished().filter(({ isOutOfSpace, isAbandoned }) => isOutOfSpace && !isAbandoned);
+    return (await this.total()).abandonedBytes + sizeOf(refused) + fetchBlob.partials.spareBytes();
   }
 
   async #makeRoomOnce(lackingBytes: number): Promise<boolean> {

@@ -39,6 +39,8 @@ export class UnnamedBlobs {
   /** Blobs that an earlier manifest may name, and manifests that may name a blob. */
   readonly #newBlobs = new Set<UnnamedBlob>();
   readonly #newManifests = new Set<ManifestName>();
+  /** From the saved list. Whether they still exist is read only once they are abandoned, to keep a start cheap. */
+  readonly #restored = new Set<UnnamedBlob>();
   #saved = "[]";
 
   private constructor(deps: UnnamedBlobsDeps) {
@@ -50,7 +52,8 @@ export class UnnamedBlobs {
   static async open(deps: UnnamedBlobsDeps): Promise<UnnamedBlobs> {
     const unnamed = new UnnamedBlobs(deps);
     const { blobs = [] } = (await readState(deps.metadata, "unnamed")) ?? {};
-    for (const blob of blobs) for (const repo of blob.repos) unnamed.add(unnamed.pushes.join(repo, "client"), blob);
+    for (const blob of blobs) for (const repo of blob.repos) unnamed.add(unnamed.pushes.join(repo), blob);
+    for (const blob of unnamed.list()) unnamed.#restored.add(blob);
     unnamed.#saved = JSON.stringify(blobs);
     return unnamed;
   }
@@ -74,10 +77,12 @@ export class UnnamedBlobs {
   /** Records that a client will not upload the blob, because it has found or mounted it. */
   noteUsed(repo: RepositoryName, digest: Digest): void {
     const blob = this.#blobs.get(digest);
-    if (blob !== undefined) this.#use(blob, this.pushes.join(repo, "client"));
+    if (blob !== undefined) this.#use(blob, this.pushes.join(repo));
   }
 
   forget(digest: Digest): void {
+    const blob = this.#blobs.get(digest);
+    if (blob !== undefined) this.#restored.delete(blob);
     this.#blobs.delete(digest);
   }
 
@@ -100,6 +105,11 @@ export class UnnamedBlobs {
   async update(): Promise<void> {
     await this.#updates.run(async () => {
       for (const name of takeAll(this.#newManifests)) if (this.#blobs.size > 0) await this.#dropPartsOf(name);
+      for (const blob of this.#restored) {
+        if (!this.isAbandoned(blob.digest)) continue;
+        this.#restored.delete(blob);
+        this.#newBlobs.add(blob);
+      }
       for (const blob of takeAll(this.#newBlobs)) if (this.#blobs.get(blob.digest) === blob) await this.#check(blob);
     });
   }
@@ -139,9 +149,10 @@ export class UnnamedBlobs {
     }
   }
 
-  async #check({ digest, repos }: UnnamedBlob): Promise<void> {
+  async #check(blob: UnnamedBlob): Promise<void> {
+    const { digest, repos } = blob;
     const { reader } = this.#deps.metadata;
-    if ((await reader.blobSize(digest)) === undefined) return this.forget(digest);
+    if (!this.#restored.has(blob) && (await reader.blobSize(digest)) === undefined) return this.forget(digest);
     for (const repo of repos) if (await reader.namesBlob(repo, digest)) this.#drop(repo, digest);
   }
 

@@ -28,11 +28,10 @@ export function allowedUploads(
     request: (push: Push) => Promise<Result>,
   ): Promise<Result> => {
     names.expectAllowed(repo);
-    const push = unnamed.pushes.join(repo, "client", id);
+    const push = unnamed.pushes.join(repo, id);
     try {
-      return await unnamed.pushes.during(push, async () => await request(push));
+      return await unnamed.pushes.during(push, async () => await request(push), isForLackOfRoom);
     } catch (cause) {
-      push.wasRefused ||= cause instanceof QuotaExceededError || cause instanceof OutOfSpaceError;
       // Clients do not cancel, and the earlier chunks would stay until the session expires.
       if (cause instanceof QuotaExceededError && id !== undefined) await uploads.cancel(repo, id);
       throw cause;
@@ -56,4 +55,8 @@ export function allowedUploads(
     status: async (repo, id) => await uploads.status(repo, id),
     cancel: async (repo, id) => await uploads.cancel(repo, id),
   };
+}
+
+function isForLackOfRoom(cause: unknown): boolean {
+  return cause instanceof QuotaExceededError || cause instanceof OutOfSpaceError;
 }

@@ -15,6 +15,8 @@ import type { UnfinishedSession, Uploads } from "../../storage/uploads/uploads.t
 const STEP_BYTES = 16 * 1024 * 1024;
 /** All open sessions of a quota together, as a multiple of its size. */
 const STAGED_FACTOR_MAX = 2;
+/** So many uploads that begin alike count as one towards that bound: parallel jobs and retries send the same layer. */
+const ALIKE_MAX = 16;
 
 /** Bytes on their way into a repository. They count from their first check until `release`. */
 export type Arrival = {
@@ -154,7 +156,9 @@ export class QuotaUploads {
 
 function refusalOf(limitBytes: number, counted: Counted, others: Pending, own: Open): Refusal | undefined {
   const before = totalsOf(counted, others);
-  const { storedBytes, namedBytes, unnamedBytes } = totalsOf(counted, { ...others, open: [...others.open, own] });
+  // The first bytes of a session from before a restart or the rule are unknown, so any upload may be its repeat.
+  const open = [...others.open.filter(({ session }) => session?.beginning !== ""), own];
+  const { storedBytes, namedBytes, unnamedBytes } = totalsOf(counted, { ...others, open });
   const usedBytes = before.storedBytes + before.namedBytes + before.unnamedBytes;
   const usage = { usedBytes, uploadBytes: usedBytes - counted.usedBytes };
 
@@ -167,7 +171,7 @@ function refusalOf(limitBytes: number, counted: Counted, others: Pending, own: O
   if (!isCounted && (!fitsAlone || (addedBytes > 0 && storedBytes + addedBytes > limitBytes))) {
     return { ...usage, reason: "exceeded" };
   }
-  const isCrowded = sizeOf([...others.open, own]) > STAGED_FACTOR_MAX * Math.max(limitBytes, storedBytes);
+  const isCrowded = stagedBytesOf([...others.open, own]) > STAGED_FACTOR_MAX * Math.max(limitBytes, storedBytes);
   return isCrowded ? { ...usage, reason: "crowded" } : undefined;
 }
 
@@ -189,6 +193,12 @@ function totalsOf(counted: Counted, { blobs, open }: Pending) {
     else namedBytes += Math.max(0, ...added);
   }
   return { storedBytes, namedBytes, unnamedBytes, sizes };
+}
+
+function stagedBytesOf(open: readonly Open[]): number {
+  const largestFirst = open.toSorted((left, right) => right.size - left.size);
+  const groups = [...Map.groupBy(largestFirst, ({ beginning }) => beginning).values()];
+  return sizeOf(groups.flatMap((alike) => alike.filter((_, index) => index % ALIKE_MAX === 0)));
 }
 
 function sizeOf(uploads: readonly { readonly size: number }[]): number {

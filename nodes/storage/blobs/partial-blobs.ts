@@ -123,10 +123,15 @@ export class PartialBlobs {
     await this.#housekeeping;
   }
 
+  /** Returns the size of what is kept and not in use. */
+  spareBytes(): number {
+    return [...this.#kept].reduce((sum, [name, { size }]) => sum + (this.#inUse.has(name) ? 0 : size), 0);
+  }
+
   /** Removes all that is kept, if that frees `lackingBytes`. Reports whether it has. */
   async giveUp(lackingBytes: number): Promise<boolean> {
     const kept = [...this.#kept].filter(([name]) => !this.#inUse.has(name));
-    if (kept.reduce((sum, [, { size }]) => sum + size, 0) < lackingBytes) return false;
+    if (this.spareBytes() < lackingBytes) return false;
     for (const [name] of kept) this.#inBackground(async () => await this.#discard(name));
     await this.#housekeeping;
     return kept.some(([name]) => !this.#kept.has(name));

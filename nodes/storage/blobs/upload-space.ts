@@ -24,6 +24,8 @@ const UNWRITTEN_BYTES_MAX = UPLOAD_SLOTS_MAX * UPLOAD_SLOT_BYTES;
 export class UploadSpace {
   /** Gives up bytes that nobody is likely to come back for, and reports whether there were any. */
   makeRoom: (lackingBytes: number) => Promise<boolean> = async () => await Promise.resolve(false);
+  /** Returns the most that `makeRoom` can free. */
+  spareBytes: () => Promise<number> = async () => await Promise.resolve(0);
   readonly #disk: Pick<Disk, "freeBytes">;
   readonly #clock: Clock;
   #freeBytes = 0;
@@ -43,6 +45,19 @@ export class UploadSpace {
     await this.#promise(bytes, 0);
   }
 
+  /**
+   * Refuses a stated size that would not fit even if all were given up that can be. Promises and frees nothing.
+   * @throws {RegistryError} as `expect` does.
+   */
+  async expectPossible(bytes: number): Promise<void> {
+    if (this.#needsLook(bytes)) await this.#look();
+    if (this.#lackingFor(bytes) <= 0) return;
+    // In this order, so that bytes which are freed meanwhile are not missed.
+    const spareBytes = await this.spareBytes();
+    await this.#look();
+    if (this.#lackingFor(bytes) > spareBytes) throw diskFull(this.#freeBytes);
+  }
+
   /** Appends to a staged file if the bytes fit. @throws {RegistryError} as `expect` does. */
   async append(file: Pick<Staging, "append" | "settle">, bytes: Uint8Array): Promise<void> {
     await this.#promise(bytes.length, bytes.length);
@@ -56,10 +71,7 @@ export class UploadSpace {
   }
 
   async #promise(bytes: number, appendingBytes: number): Promise<void> {
-    const isOld = this.#clock.monotonicMs() - this.#seenMs > DISK_SPACE_CACHED_MS_MAX;
-    if (isOld || this.#promisedBytes + bytes > UPLOAD_SPACE_CHECK_BYTES || this.#lackingFor(bytes) > 0) {
-      await this.#look();
-    }
+    if (this.#needsLook(bytes)) await this.#look();
     while (this.#lackingFor(bytes) > 0) {
       const wasFreed = await this.makeRoom(this.#lackingFor(bytes));
       // The reading may have shown an append that was still running, which then counts twice.
@@ -68,6 +80,11 @@ export class UploadSpace {
     }
     this.#promisedBytes += bytes;
     this.#appendingBytes += appendingBytes;
+  }
+
+  #needsLook(bytes: number): boolean {
+    const isOld = this.#clock.monotonicMs() - this.#seenMs > DISK_SPACE_CACHED_MS_MAX;
+    return isOld || this.#promisedBytes + bytes > UPLOAD_SPACE_CHECK_BYTES || this.#lackingFor(bytes) > 0;
   }
 
   #lackingFor(bytes: number): number {

@@ -347,7 +347,10 @@ export class Uploads {
     if (range !== undefined && range.start !== offset) throw outOfOrder(offset);
     const end = range === undefined ? undefined : range.end + 1;
     session.beginning = session.beginning.slice(0, offset);
-    if (declaredBytes > 0) await meter?.expectStated(offset + declaredBytes);
+    if (declaredBytes > 0) {
+      await meter?.expectStated(offset + declaredBytes);
+      await this.#deps.blobs.space.expectPossible(declaredBytes);
+    }
     for await (const bytes of body) {
       signal.throwIfAborted();
       if (end !== undefined && staging.size() + bytes.length > end) throw outOfOrder(offset);

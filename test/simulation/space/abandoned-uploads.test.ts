@@ -53,6 +53,30 @@ test("abandoned uploads stay while there is room, and make way for a push that n
   expect([await stagedBytes(eu), cluster.holders(b)]).toEqual([0, ["us-1"]]);
 });
 
+test("nothing is given up for an upload whose stated size cannot fit, but for one that can", async () => {
+  const { cluster, world, eu, client } = await started();
+  await world.run(client.begin(a));
+  await eu.upload("app", b);
+  await world.runFor(2 * SILENCE_MS);
+  leaveFree(eu, UPLOAD_FREE_BYTES_MIN + MB);
+  const other = new Uploader(cluster, "eu-1", "other");
+
+  await expect(world.run(other.whole(layer("huge", 8), 8 * MB))).rejects.toThrow("disk full");
+
+  expect([await stagedBytes(eu), cluster.holders(b)]).toEqual([a.length, ["eu-1", "us-1"]]);
+  await world.run(other.whole(layer("large", 4), 4 * MB));
+});
+
+test("the copies of a push that goes on at another node are not abandoned", async () => {
+  const { cluster, world, eu, client } = await started();
+  await eu.upload("app", a);
+  const slow = client.inChunks(b, SILENCE_MS / 2);
+  await world.runFor(2 * SILENCE_MS);
+
+  expect(await unfinished(cluster.at("us-1"))).toEqual({ count: 1, bytes: 2 * MB, abandonedBytes: 0 });
+  await world.run(slow);
+});
+
 test("an upload that ran out of room makes way at once, and can be resumed if nobody needed its room", async () => {
   const { world, eu, client } = await started();
   leaveFree(eu, UPLOAD_FREE_BYTES_MIN + 3 * MB);

@@ -59,12 +59,37 @@ test("of many uploads at once, as many are accepted as fit", async () => {
   expect(await usage(eu)).toEqual({ usedBytes: 6 * MB, uploadBytes: 6 * MB });
 });
 
-test("uploads that only begin alike cannot stage more than twice the quota", async () => {
+test("uploads that only begin alike cannot stage without bound", async () => {
+  const { world, eu, client } = await started({ quotas: [{ match: "team/**", size: "1MB" }] });
+  const alike = layer("alike", 0.75);
+  for (let count = 0; count < 32; count += 1) await world.run(client.begin(alike));
+
+  await expect(world.run(client.begin(alike))).rejects.toMatchObject({ status: 429 });
+
+  expect(await stagedBytes(eu)).toBe(32 * alike.length);
+});
+
+test("a layer that fits is accepted from many jobs at once, also after attempts that never ended", async () => {
   const { world, eu, client } = await started();
+  for (let attempt = 0; attempt < 4; attempt += 1) await world.run(client.begin(a));
 
-  await world.run(Promise.allSettled(Array.from({ length: 6 }, async () => await client.begin(a))));
+  await world.run(Promise.all(Array.from({ length: 4 }, async () => await client.inChunks(a))));
 
-  expect(await stagedBytes(eu)).toBe(18 * MB);
+  await eu.putManifest("team/app", manifestOf([a]));
+});
+
+test("a layer can be sent again after a restart, and sessions from before it open no way past the quota", async () => {
+  const { world, eu, client } = await started();
+  const other = layer("other", 3);
+  await world.run(client.begin(a));
+  const id = await world.run(client.begin(other));
+  await eu.stop();
+  await eu.start();
+
+  await world.run(client.inChunks(a));
+
+  await world.run(client.inChunks(layer("rest", 2)));
+  await expect(world.run(client.finish(id, other))).rejects.toMatchObject(EXCEEDED);
 });
 
 test("a layer counts once, when it is sent twice at once, again after a failure, or to a second repository", async () => {
@@ -121,6 +146,34 @@ test("a slow push keeps its room against later ones", async () => {
   await world.run(slow);
 
   await eu.putManifest("team/app", manifestOf([a, layer("slow", 2)]));
+});
+
+test("a slow push keeps its layers when another job in its repository is refused between two of them", async () => {
+  const { world, eu, client } = await started();
+  const rest = [layer("second", 1), layer("third", 1)];
+  await eu.upload("team/app", a);
+  await expect(eu.upload("team/app", b)).rejects.toMatchObject(EXCEEDED);
+  for (const blob of rest) {
+    const slow = client.inChunks(blob, SILENCE_MS / 3);
+    await world.runFor(SILENCE_MS);
+    await expect(eu.upload("team/app", b)).rejects.toMatchObject(EXCEEDED);
+    await world.run(slow);
+    await expect(eu.upload("team/app", b)).rejects.toMatchObject(EXCEEDED);
+  }
+
+  await eu.putManifest("team/app", manifestOf([a, ...rest]));
+});
+
+test("slow retries without a pause do not keep what the failed push left", async () => {
+  const { world, eu, client } = await started();
+  await eu.upload("team/app", a);
+  const results = [];
+
+  for (let attempt = 0; attempt < 5; attempt += 1) {
+    results.push(...(await world.run(Promise.allSettled([client.inChunks(layer("large", 9), 1_000)]))));
+  }
+
+  expect([results[0]?.status, results.at(-1)?.status]).toEqual(["rejected", "fulfilled"]);
 });
 
 test("a foreign layer counts if it is uploaded all the same, before or after its manifest", async () => {
