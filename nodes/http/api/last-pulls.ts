@@ -11,7 +11,7 @@ export function lastPullJson({ pulledMs }: LastPulls, { tag, digest }: TaggedDig
 export function pullCoverageJson({
   completeSinceMs,
   unanswered,
-}: Omit<LastPulls, "pulledMs" | "pushedMs">): PullCoverageJson {
+}: Pick<LastPulls, "completeSinceMs" | "unanswered">): PullCoverageJson {
   return {
     ...(completeSinceMs === 0 ? {} : { pullsCompleteSince: new Date(completeSinceMs).toISOString() }),
     ...(unanswered.length === 0 ? {} : { pullsMissingFrom: [...unanswered] }),

@@ -38,7 +38,7 @@ export type VulnerabilitySearch = FindingQuery & {
   readonly limit: number;
 };
 
-type PulledImages = Omit<LastPulls, "pulledMs" | "pushedMs"> & { readonly images: AffectedImageJson[] };
+type PulledImages = Pick<LastPulls, "completeSinceMs" | "unanswered"> & { readonly images: AffectedImageJson[] };
 
 export class SearchVulnerabilities {
   readonly #deps: SearchDeps;
