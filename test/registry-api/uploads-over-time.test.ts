@@ -42,7 +42,8 @@ test("an upload that has been idle for a day is forgotten, and its bytes are fre
   const location = locationOf(await node.client.sendChunk(await node.client.startUpload("team/image"), 0, HALF));
   const before = await node.storedBytes();
 
-  await node.restart({ laterMs: UPLOAD_IDLE_MS_MAX + 1_000 });
+  node.elapse(UPLOAD_IDLE_MS_MAX + 1_000);
+  await node.restart();
 
   await expect
     .poll(async () => refusalOf(await node.client.get(location)))

@@ -110,10 +110,15 @@ export class TestNode {
     this.#running = undefined;
   }
 
+  /** Moves its clocks as if it had run for `forMs`. No timer fires. */
+  elapse(forMs: number): void {
+    this.#aheadMs += forMs;
+  }
+
   /** Restarts the node with the same addresses and data, as if `laterMs` had passed in between. */
   async restart({ laterMs = 0 }: { readonly laterMs?: number } = {}): Promise<void> {
     await this.stop();
-    this.#aheadMs += laterMs;
+    this.elapse(laterMs);
     this.#running = await run(this.#config, this.#clock(), this.#telemetry, this.#patience);
   }
 
@@ -127,10 +132,9 @@ export class TestNode {
   }
 
   #clock(): Clock {
-    const aheadMs = this.#aheadMs;
     return {
-      wallMs: () => systemClock.wallMs() + aheadMs,
-      monotonicMs: () => systemClock.monotonicMs() + aheadMs,
+      wallMs: () => systemClock.wallMs() + this.#aheadMs,
+      monotonicMs: () => systemClock.monotonicMs() + this.#aheadMs,
     };
   }
 }

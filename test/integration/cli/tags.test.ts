@@ -104,9 +104,10 @@ test("no command changes an immutable tag, and its layers cannot be deleted", as
 });
 
 test("concurrent pushes do not overshoot a quota", async () => {
-  await meridian("policy apply -", { input: "quotas: [{ match: 'team/**', size: 25KiB }]" });
   const blobs = ["1", "2", "3", "4", "5", "6"].map((seed) => layer(seed, 10_000));
   for (const blob of blobs) await client.pushBlob("team/app", blob.bytes);
+  // Under the quota, the third upload would be refused already.
+  await meridian("policy apply -", { input: "quotas: [{ match: 'team/**', size: 25KiB }]" });
 
   const answers = await Promise.all(
     blobs.map(async (config) => await client.putManifest("team/app", "v1", image({ config, layers: [] }))),
@@ -118,7 +119,9 @@ test("concurrent pushes do not overshoot a quota", async () => {
       .toSorted()
       .join(" "),
   ).toBe("201 201 403 403 403 403");
-  expect((await meridian("policy plan")).out).toContain("quota rule 1 (team/**): 20KiB of 25KiB used");
+  expect((await meridian("policy plan")).out).toContain(
+    "quota rule 1 (team/**): 59KiB of 25KiB used (39KiB by unfinished uploads)",
+  );
 });
 
 test.each(["retention", "policy"])("%s plan lists what a draft would delete, and deletes nothing", async (command) => {
