@@ -18,12 +18,12 @@ describe("make test", () => {
     expect(needing.map(({ path }) => path).filter((path) => basic.includes(path))).toEqual([]);
   });
 
-  test("touches every area that can be tested without root and other programs", () => {
+  test("touches every area but those that need root or other programs, and the fuzzer", () => {
     const touched = new Set(basic.map((file) => areaOf(file)));
 
     const untouched = new Set(tests.map((file) => areaOf(file))).difference(touched);
 
-    expect([...untouched].toSorted()).toEqual(["containers", "kubernetes", "torture"]);
+    expect([...untouched].toSorted()).toEqual(["containers", "fuzz", "kubernetes", "torture"]);
   });
 
   test("names no file that is gone", () => {

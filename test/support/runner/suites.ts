@@ -9,8 +9,8 @@ export type Suite = "basic" | "rest" | "all";
 /** Paths below `test/`, without `.test.ts`. Every area has some; whole kinds are here if they are fast. */
 const BASIC = [
   "*",
-  "{unit,property,fuzz,contract,storage,registry-api}/**/*",
-  "integration/accounts/{authorization,login,sso}",
+  "{unit,property,contract,storage,registry-api}/**/*",
+  "integration/accounts/login",
   "integration/backup/{backup,released-*}",
   "integration/cli/{images,policy,tags,undelete}",
   "integration/deploy/systemd",
@@ -42,6 +42,10 @@ const BASIC = [
 const NOT_BASIC = [
   "**/*.soak",
   "contract/{disk,journal-files,row-store,s3}",
+  "property/metadata-convergence",
+  "registry-api/hostile/advisories",
+  "storage/kv/{damaged-store,journal-crashes}",
+  "storage/uploads/upload-interleavings",
   "unit/http/response/body-writer",
   "unit/http/server/fast-path",
   "unit/platform/data-directory/data-directory",
