@@ -176,7 +176,8 @@ export class MemberFaults {
     const status = operator === undefined ? undefined : await decided(operator, node, "evict");
     note(by, `evicts ${node}, which is ${status} now`);
     await world.delay(forMs);
-    while (!(await this.#isAdmitted(host))) await world.delay(AGAIN_MS);
+    // An operator who retires a node does not make it rejoin between its leave and its stop.
+    while (host.completedLeaves > 0 || !(await this.#isAdmitted(host))) await world.delay(AGAIN_MS);
   }
 
   /** Admits the node through the first member that lists it as evicted. Returns false when that fails. */

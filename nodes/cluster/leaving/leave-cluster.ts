@@ -73,7 +73,7 @@ export class LeaveCluster {
    * Leaves the cluster. When it resolves, the node may be switched off. A further call while the node leaves, or after,
    * gets the same outcome.
    * @throws {RegistryError} `UNAVAILABLE` when something is still only here after `timeoutMs`, or nobody can be
-   * reached; `UNSUPPORTED` (409) when a rule of the policy needs this node.
+   * reached; `UNSUPPORTED` (409) when a rule of the policy needs this node, or it was admitted again meanwhile.
    */
   async run(timeoutMs: number, signal: AbortSignal): Promise<void> {
     const isFirst = this.#leaving === undefined;
@@ -107,6 +107,14 @@ export class LeaveCluster {
     }
     // From here on the node has left, even if its caller has gone away.
     await timers.sleep(LEAVE_NOTICE_MS);
+    this.#expectStillLeft();
+  }
+
+  /** A node that was admitted again takes pushes, which would be lost if its caller switched it off. */
+  #expectStillLeft(): void {
+    if (this.#deps.membership.hasLeft) return;
+    const message = "this node was admitted again while it left, and stays in the cluster";
+    throw new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
   }
 
   /** Ops that were stamped before the hold will be acknowledged, but count as held only once they are synced. */

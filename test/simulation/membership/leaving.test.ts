@@ -10,6 +10,7 @@ import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { imageNamed, indexOf, LATEST, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
+import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
 import { LateKv } from "../../support/simulated/late-kv.ts";
 import { type ClusterOptions, ReplicatingCluster } from "../../support/simulated/replicating-cluster.ts";
 
@@ -524,4 +525,15 @@ describe("a member whose last batch has failed in its store", () => {
     expect([held.upto(metadata.self.origin), parked.upto(metadata.self.origin)]).toEqual([2, 4]);
     await cluster.stopAll();
   });
+});
+
+test("a leave does not report success if the node is admitted again before it ends", async () => {
+  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  const leaving = Promise.allSettled([eu.node.operations.changeMember.run(eu.name, "leave", NEVER)]);
+  while (us.node.operations.changeMember.find(eu.name).status !== "left") await cluster.world.runFor(20);
+
+  await us.run(async ({ changeMember }) => await changeMember.run(eu.name, "admit", NEVER));
+
+  expect(await cluster.world.run(leaving)).toMatchObject([{ status: "rejected", reason: { status: 409 } }]);
 });
