@@ -57,7 +57,7 @@ export class UnfinishedUploads {
       work: async (signal) => await this.#watch(signal),
       close: async () => {
         await unnamed.update();
-        await unnamed.save(() => true);
+        await unnamed.save(() => true, { isFinal: true });
       },
     });
     workers.add({

@@ -39,8 +39,6 @@ export class UnnamedBlobs {
   /** Blobs that an earlier manifest may name, and manifests that may name a blob. */
   readonly #newBlobs = new Set<UnnamedBlob>();
   readonly #newManifests = new Set<ManifestName>();
-  /** From the saved list. Whether they still exist is read only once they are abandoned, to keep a start cheap. */
-  readonly #restored = new Set<UnnamedBlob>();
   #saved = "[]";
 
   private constructor(deps: UnnamedBlobsDeps) {
@@ -51,9 +49,10 @@ export class UnnamedBlobs {
 
   static async open(deps: UnnamedBlobsDeps): Promise<UnnamedBlobs> {
     const unnamed = new UnnamedBlobs(deps);
-    const { blobs = [] } = (await readState(deps.metadata, "unnamed")) ?? {};
+    const { blobs = [], isFinal, isOfLastProcess } = (await readState(deps.metadata, "unnamed")) ?? {};
     for (const blob of blobs) for (const repo of blob.repos) unnamed.add(unnamed.pushes.join(repo), blob);
-    for (const blob of unnamed.list()) unnamed.#restored.add(blob);
+    // The list of a clean stop is exact, so such a start reads no row of a blob.
+    if (isFinal === true && isOfLastProcess === true) unnamed.#newBlobs.clear();
     unnamed.#saved = JSON.stringify(blobs);
     return unnamed;
   }
@@ -81,8 +80,6 @@ export class UnnamedBlobs {
   }
 
   forget(digest: Digest): void {
-    const blob = this.#blobs.get(digest);
-    if (blob !== undefined) this.#restored.delete(blob);
     this.#blobs.delete(digest);
   }
 
@@ -105,23 +102,19 @@ export class UnnamedBlobs {
   async update(): Promise<void> {
     await this.#updates.run(async () => {
       for (const name of takeAll(this.#newManifests)) if (this.#blobs.size > 0) await this.#dropPartsOf(name);
-      for (const blob of this.#restored) {
-        if (!this.isAbandoned(blob.digest)) continue;
-        this.#restored.delete(blob);
-        this.#newBlobs.add(blob);
-      }
       for (const blob of takeAll(this.#newBlobs)) if (this.#blobs.get(blob.digest) === blob) await this.#check(blob);
     });
   }
 
   /** Saves the blobs that `isLasting` chooses for the next start, unless they are the same as last time. */
-  async save(isLasting: (blob: UnnamedBlob) => boolean): Promise<void> {
+  async save(isLasting: (blob: UnnamedBlob) => boolean, { isFinal = false } = {}): Promise<void> {
     const largest = this.list()
       .filter(isLasting)
       .toSorted((left, right) => right.size - left.size);
     const blobs = largest.slice(0, SAVED_MAX).map(({ digest, size, repos }) => ({ digest, size, repos: [...repos] }));
     const text = JSON.stringify(blobs);
-    if (text !== this.#saved) await saveState(this.#deps.metadata, "unnamed", { blobs });
+    const isNew = text !== this.#saved || (isFinal && blobs.length > 0);
+    if (isNew) await saveState(this.#deps.metadata, "unnamed", { blobs, isFinal });
     this.#saved = text;
   }
 
@@ -149,10 +142,9 @@ export class UnnamedBlobs {
     }
   }
 
-  async #check(blob: UnnamedBlob): Promise<void> {
-    const { digest, repos } = blob;
+  async #check({ digest, repos }: UnnamedBlob): Promise<void> {
     const { reader } = this.#deps.metadata;
-    if (!this.#restored.has(blob) && (await reader.blobSize(digest)) === undefined) return this.forget(digest);
+    if ((await reader.blobSize(digest)) === undefined) return this.forget(digest);
     for (const repo of repos) if (await reader.namesBlob(repo, digest)) this.#drop(repo, digest);
   }
 

@@ -15,7 +15,11 @@ type States = {
   readonly collection: { readonly atMs: number; readonly cycle?: GcCycle };
   readonly eviction: { readonly version: string; readonly roomBytes: number };
   readonly audit: { readonly atMs: number; readonly stateHash: string; readonly sums: readonly string[] };
-  readonly unnamed: { readonly blobs: readonly (SizedBlob & { readonly repos: readonly RepositoryName[] })[] };
+  readonly unnamed: {
+    readonly blobs: readonly (SizedBlob & { readonly repos: readonly RepositoryName[] })[];
+    /** Saved as the process ended. */
+    readonly isFinal: boolean;
+  };
 };
 
 type Saved<Name extends keyof States> = States[Name] & { readonly origin: string; readonly boot: number };
