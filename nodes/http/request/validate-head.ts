@@ -27,7 +27,8 @@ export function validateHead(
   }
 
   const hosts = countHosts(rawHeaders);
-  const isHostNeeded = httpVersionMinor > 0;
+  // HAProxy sends a check no Host unless it is told one, whichever version it names.
+  const isHostNeeded = httpVersionMinor > 0 && target !== "/healthz/region";
   if (hosts > 1 || (hosts === 0 && isHostNeeded)) {
     return { reason: "host", status: 400, message: hosts > 1 ? "more than one Host header" : "no Host header" };
   }

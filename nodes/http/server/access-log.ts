@@ -1,6 +1,7 @@
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import type { LogFields, Telemetry } from "../../ports/telemetry.ts";
 import { type Listener, METHODS } from "../request/call.ts";
+import { PROBE_PATHS } from "../site/health.ts";
 import type { Exchange } from "./exchange.ts";
 
 /** How a request ended. */
@@ -42,8 +43,8 @@ export class AccessLog {
     telemetry.observe("meridian_http_request_duration_seconds", { method, route }, durationMs / 1000);
     if (receivedBytes > 0) telemetry.count("meridian_http_received_bytes_total", { route }, receivedBytes);
     if (sentBytes > 0) telemetry.count("meridian_http_sent_bytes_total", { route }, sentBytes);
-    // Probes come to the ops listener every few seconds, so its requests are only logged at `debug`.
-    const level = this.#listener === "ops" ? "debug" : "info";
+    // Health checks and scrapes come every few seconds, so they are only logged at `debug`.
+    const level = this.#listener === "ops" || PROBE_PATHS.has(route) ? "debug" : "info";
     telemetry.log(level, "request", () => fieldsOf(exchange, outcome, route));
   }
 }

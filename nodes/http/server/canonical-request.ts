@@ -15,10 +15,11 @@ import type { RequestSource } from "../request/request-source.ts";
 import { parseTarget, Query } from "../request/target.ts";
 import { type Reply, withHeaders } from "../response/reply.ts";
 import { HttpError } from "../response/reply-error.ts";
+import { PROBE_PATHS } from "../site/health.ts";
 import type { Routed } from "./router.ts";
 
 /** Besides the pulls. */
-const MIRROR_PATHS: ReadonlySet<string> = new Set(["/v2/", "/token", "/livez", "/readyz"]);
+const MIRROR_PATHS: ReadonlySet<string> = new Set(["/v2/", "/token", ...PROBE_PATHS]);
 
 export type Renaming = { readonly asked: string; readonly name: string; readonly namespace: string | undefined };
 

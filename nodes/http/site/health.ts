@@ -10,15 +10,19 @@ import { allowsReadiness, allowsServing, type Health, type HealthCheck } from ".
 import { type Call, getAndHead, type HandlerDeps, type Route } from "../request/call.ts";
 import { type Reply, textReply } from "../response/reply.ts";
 
-/** Served by both listeners. */
+/** Of the registry listener, which strangers reach. The reasons name paths, addresses and other nodes, so they stay out. */
 export const PROBE_ROUTES: readonly Route[] = [
   ...getAndHead({ path: "/livez", access: "none", handle: livez }),
-  ...getAndHead({ path: "/readyz", access: "none", handle: readyz }),
+  ...getAndHead({ path: "/readyz", access: "none", handle: publicReadyz }),
+  ...getAndHead({ path: "/healthz/region", access: "none", handle: (call, deps) => bare(regionHealth(call, deps)) }),
 ];
+
+export const PROBE_PATHS: ReadonlySet<string> = new Set(PROBE_ROUTES.map(({ path }) => path));
 
 /** All routes of the ops listener. */
 export const OPS_ROUTES: readonly Route[] = [
-  ...PROBE_ROUTES,
+  ...getAndHead({ path: "/livez", access: "none", handle: livez }),
+  ...getAndHead({ path: "/readyz", access: "none", handle: readyz }),
   ...getAndHead({ path: "/healthz/region", access: "none", handle: regionHealth }),
   ...getAndHead({ path: "/healthz/serving", access: "none", handle: servingHealth }),
   { method: "GET", path: "/startupz", access: "none", handle: startupz },
@@ -35,6 +39,16 @@ function startupz(_call: Call, deps: HandlerDeps): Reply {
 
 function readyz(call: Call, deps: HandlerDeps): Reply {
   return checksReply(call, judged(checksOf(deps.health()), allowsReadiness));
+}
+
+/** Without accounts, anybody may read the same reasons in the status. */
+function publicReadyz(call: Call, deps: HandlerDeps): Reply {
+  const reply = readyz(call, deps);
+  return deps.operations.accounts.phase === "off" ? reply : bare(reply);
+}
+
+function bare({ status }: Reply): Reply {
+  return textReply(status, status === 200 ? "ok\n" : "not ready\n");
 }
 
 function servingHealth(call: Call, deps: HandlerDeps): Reply {
