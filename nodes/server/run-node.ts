@@ -240,6 +240,7 @@ async function openListeners(
       trustedProxies,
       mirrorHosts,
       labControlPort: config.labControlPort,
+      sharedUrl: config.advertise.shared,
       ...httpTlsOf(certificates, node.isEvicted),
     }),
   );

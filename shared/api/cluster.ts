@@ -139,6 +139,7 @@ export const ClusterSchema = Type.Object({
   cluster: Type.String({ description: "Name of the cluster." }),
   node: Type.String({ description: "The node that answers." }),
   region: Type.String({ description: "Its region." }),
+  shared: Type.Optional(Type.String({ description: "Its `advertise.shared`: the URL that clients type." })),
   members: Type.Array(MemberSchema, { description: "The answering node first." }),
   parked: Type.Optional(
     Type.Array(ParkedSchema, { description: "Origins whose changes the answering node holds back." }),

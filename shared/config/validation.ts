@@ -56,6 +56,7 @@ function mirrorProblems({ listen, advertise, mirrorHosts = [] }: NodeConfig): re
   const sharing = LISTENERS.filter((name) => listen[name].port !== 0 && listen[name].port === listen.mirror?.port);
   const own = [
     URL.parse(advertise.registry ?? "")?.hostname ?? listen.registry.host,
+    URL.parse(advertise.shared ?? "")?.hostname,
     parseHostPort(advertise.peer ?? "")?.host,
   ];
   const taken = mirrorHosts.filter((host) => own.includes(host));

@@ -23,7 +23,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
   apiRoute(CLUSTER_API.status, {
     access: "observe",
     summary: "All nodes",
-    handle: async ({ caller, signal }, { operations, self }) => {
+    handle: async ({ caller, signal }, { operations, self, sharedUrl }) => {
       const [members, copies] = await Promise.all([
         operations.describeCluster.run(signal),
         copiesJson(operations, { caller, signal }),
@@ -59,6 +59,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
         cluster,
         node,
         region,
+        ...defined({ shared: sharedUrl }),
         members: members.map((member) => memberJson(member, operations)),
         ...defined({ stranded }),
         scrub,

@@ -52,6 +52,8 @@ export type HandlerDeps = {
   readonly health: () => Health;
   /** Where the registry listens. */
   readonly registryAddress: () => HostPort;
+  /** `advertise.shared`, if it is set. */
+  readonly sharedUrl?: string | undefined;
   /** Returns the page that Prometheus reads. */
   readonly renderMetrics: () => Promise<RenderedMetrics>;
   /** Absent outside a lab. */

@@ -59,6 +59,8 @@ export type HttpDeps = {
   /** What Prometheus reads from `/metrics`. */
   readonly renderMetrics: () => Promise<RenderedMetrics>;
   readonly labControlPort?: number | undefined;
+  /** `advertise.shared`, if it is set. */
+  readonly sharedUrl?: string | undefined;
   readonly httpGet: HttpGet;
   readonly sso?: SsoSettings | undefined;
   readonly clock: Clock;
@@ -130,6 +132,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     registryAddress: () => registryAddress,
     renderMetrics: deps.renderMetrics,
     labControlPort: deps.labControlPort,
+    sharedUrl: deps.sharedUrl,
     scans: new FairQueue(),
     largePushes: new FairQueue(),
   };

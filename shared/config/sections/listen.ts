@@ -29,7 +29,12 @@ export const LISTEN = section({
         {
           registry: Type.Optional(
             checkedString((text) => originOf(text) !== undefined, "http:// or https:// and a host", {
-              description: "URL at which others reach the registry; by default, where it listens.",
+              description: "URL at which others reach this node's registry, or its region's; by default, where it listens.",
+            }),
+          ),
+          shared: Type.Optional(
+            checkedString((text) => originOf(text) !== undefined, "http:// or https:// and a host", {
+              description: "URL that clients type: one name for the whole cluster, the same at every node.",
             }),
           ),
           peer: Type.Optional(
@@ -48,8 +53,12 @@ export const LISTEN = section({
     const mirror = parseHostPort(listen?.mirror ?? "");
     return {
       listen: { registry: address("registry"), peer: address("peer"), ops: address("ops"), ...(mirror && { mirror }) },
-      /** `undefined` where it follows from the address that the listener got: see `advertisedBy`. */
-      advertise: { registry: originOf(advertise?.registry ?? ""), peer: advertise?.peer },
+      /** `registry` and `peer` are `undefined` where they follow from the listener's address: see `advertisedBy`. */
+      advertise: {
+        registry: originOf(advertise?.registry ?? ""),
+        shared: originOf(advertise?.shared ?? ""),
+        peer: advertise?.peer,
+      },
     };
   },
   write: ({ listen: { registry, peer, ops, mirror } }) => ({

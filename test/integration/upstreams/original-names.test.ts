@@ -191,6 +191,7 @@ test.for([
   [{ listen: { mirror: "0.0.0.0:5001" } }, "can be reached from other machines"],
   [{ listen: { mirror: "127.0.0.2:5000" } }, "has the same port as listen.registry"],
   [{ mirrorHosts: ["a.test"], advertise: { registry: "https://a.test" } }, "needs a name of its own"],
+  [{ mirrorHosts: ["a.test"], advertise: { shared: "https://a.test" } }, "needs a name of its own"],
   [{ mirrorHosts: ["a.test:443"] }, "without scheme or port"],
 ] as const)("the configuration %j is refused", ([keys, problem]) => {
   expect(JSON.stringify(parseNodeConfig(keys))).toContain(problem);
