@@ -37,6 +37,9 @@ export type RequirementName =
   | "trivy"
   | "cosign"
   | "crane"
+  | "haproxy"
+  | "nginx"
+  | "gdnsd"
   | "seaweedfs";
 
 type Requirement = {
@@ -154,6 +157,22 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     requiredBy: "REQUIRE_TOOLS",
     remedy: "apt-get install prometheus",
     probe: () => probeProgram("promtool", ["--version"], "promtool does not run"),
+  },
+  haproxy: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install haproxy",
+    probe: () => probeProgram("haproxy", ["-v"], "HAProxy does not run"),
+  },
+  nginx: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install nginx",
+    probe: () => probeProgram("nginx", ["-v"], "nginx does not run"),
+  },
+  gdnsd: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install gdnsd",
+    // It has no option that only prints its version. Without a configuration it checks its defaults.
+    probe: () => probeProgram("gdnsd", ["-c", "/nonexistent", "checkconf"], "gdnsd does not run"),
   },
   linux: {
     requiredBy: "REQUIRE_ROOT",
