@@ -1,17 +1,14 @@
 import { Argument, type Command, InvalidArgumentError } from "commander";
-import type { ClusterJson, MemberJson } from "../../../../shared/api/cluster.ts";
 import { UPSTREAMS_API } from "../../../../shared/api/upstreams.ts";
 import { parseHostPort } from "../../../../shared/host-port.ts";
 import { MIRROR_FILES, type Runtime } from "../../config/mirror-files.ts";
+import { nearestFirst, nodeAddresses } from "../../config/nearest-nodes.ts";
 import { dockerMirrors, type MirrorAddress, mirroredUpstreams, parseMirrors } from "../../config/upstream-mirrors.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
-import { CliError, EXIT, isExplained, unlessFailing } from "../../terminal/cli-error.ts";
-import { note, printResult, warn } from "../../terminal/output.ts";
+import { CliError, EXIT, unlessFailing } from "../../terminal/cli-error.ts";
+import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { isGone } from "../cluster/status.ts";
-
-const DISTANCES_TIMEOUT_MS = 3_000;
 
 type ClientOptions = ServerOptions & {
   readonly region?: string;
@@ -53,7 +50,10 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
   const status = await unlessFailing([EXIT.notFound], client.request(UPSTREAMS_API.status, {}, session.signal));
   const rules = status?.upstreams ?? [];
   const region = options.region ?? cluster.region;
-  const nodes = endpointsOf(await nearestFirst(cluster, region, options, session), session);
+  const lag = await client.lag(session.signal);
+  const nearest = nearestFirst(nodeAddresses(cluster, session), region, { cluster, lag }, session);
+  // The nodes of a region may advertise one load balancer.
+  const nodes = [...new Map(nearest.map(({ url }) => [url.origin, url])).values()];
   const endpoints = isDocker ? dockerMirrors(rules, nodes, options.mirror ?? []) : nodes;
   const registry = isDocker ? "docker.io" : (options.registry ?? endpoints[0]?.host ?? client.host);
   const upstreams = mirroredUpstreams(rules);
@@ -85,55 +85,4 @@ function expectFitting(isDocker: boolean, { mirror, registry, registryCa }: Clie
 function parseRegistry(text: string): string {
   if ((parseHostPort(text) ?? parseHostPort(`${text}:443`)) !== undefined) return text;
   throw new InvalidArgumentError("Write HOST or HOST:PORT, as in an image name.");
-}
-
-/** Nodes that are down or drained keep their place: the file outlives an outage. */
-async function nearestFirst(
-  cluster: ClusterJson,
-  region: string,
-  options: ServerOptions,
-  session: Session,
-): Promise<readonly MemberJson[]> {
-  const members = cluster.members.filter((member) => !isGone(member));
-  const local = members.filter((member) => member.region === region);
-  if (local.length === 0) {
-    const hint = `use one of ${[...new Set(members.flatMap((member) => member.region ?? []))].join(", ")}`;
-    throw new CliError({ exitCode: EXIT.notFound, what: `no node is in region ${region}`, where: "--region", hint });
-  }
-  const view = cluster.region === region ? cluster : await askAny(local, options, session);
-  if (view === undefined) {
-    warn(session, `cannot ask a node in ${region}; fallbacks are ordered by distance from ${cluster.region}`);
-  }
-  const roundTrips = new Map((view ?? cluster).members.map(({ node, roundTripMs }) => [node, roundTripMs]));
-  const distance = ({ node }: MemberJson): number => roundTrips.get(node) ?? Number.MAX_SAFE_INTEGER;
-  const remote = members.filter((member) => member.region !== region);
-  return [...local, ...remote.toSorted((left, right) => distance(left) - distance(right))];
-}
-
-async function askAny(
-  members: readonly MemberJson[],
-  options: ServerOptions,
-  session: Session,
-): Promise<ClusterJson | undefined> {
-  for (const server of members.flatMap(({ registry }) => registry ?? [])) {
-    try {
-      const client = await findServer({ ...options, server, timeout: DISTANCES_TIMEOUT_MS }, session);
-      return await client.cluster(session.signal);
-    } catch (cause) {
-      if (!isExplained(cause)) throw cause;
-    }
-  }
-  return undefined;
-}
-
-function endpointsOf(members: readonly MemberJson[], session: Session): readonly URL[] {
-  // The nodes of a region may advertise one load balancer.
-  const endpoints = new Map<string, URL>();
-  for (const { node, address, registry = "" } of members) {
-    const url = URL.parse(registry);
-    if (url === null) {
-      warn(session, `${node ?? address} is left out: it has not answered, so its registry's address is unknown`);
-    } else endpoints.set(url.origin, url);
-  }
-  return [...endpoints.values()];
 }

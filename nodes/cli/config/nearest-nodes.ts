@@ -1,0 +1,71 @@
+/** Orders a cluster's nodes by their distance from a region, for mirror lists and fronts. */
+import type { ClusterJson, LagJson, MemberJson } from "../../../shared/api/cluster.ts";
+import { isGone } from "../commands/cluster/status.ts";
+import { CliError, EXIT } from "../terminal/cli-error.ts";
+import { warn } from "../terminal/output.ts";
+import type { Session } from "../terminal/session.ts";
+
+/** A node at its `advertise.registry`. */
+export type NodeAddress = { readonly node: string; readonly region: string; readonly url: URL };
+
+/** Every node gives the same answer to this, because `lag` has the round trips between all pairs. */
+export type Distances = { readonly cluster: ClusterJson; readonly lag: LagJson };
+
+/** Nodes that are down or drained are included, because the files outlive an outage. */
+export function nodeAddresses({ members }: ClusterJson, session: Session): readonly NodeAddress[] {
+  return members.filter((member) => !isGone(member)).flatMap((member) => addressOf(member, session) ?? []);
+}
+
+function addressOf({ node, region, address, registry = "" }: MemberJson, session: Session): NodeAddress | undefined {
+  const url = URL.parse(registry);
+  if (url !== null && node !== undefined && region !== undefined) return { node, region, url };
+  warn(session, `${node ?? address} is left out: it has not answered, so its registry's address is unknown`);
+  return undefined;
+}
+
+/**
+ * Returns the nodes of `region`, then the others by region, the nearest first.
+ *
+ * @throws {CliError} when no node is in `region`.
+ */
+export function nearestFirst(
+  nodes: readonly NodeAddress[],
+  region: string,
+  measured: Distances,
+  session: Session,
+): readonly NodeAddress[] {
+  const regions = Map.groupBy(
+    nodes.toSorted((left, right) => left.node.localeCompare(right.node, "en", { numeric: true })),
+    (node) => node.region,
+  );
+  if (!regions.has(region)) {
+    const hint = `use one of ${[...regions.keys()].join(", ")}`;
+    throw new CliError({ exitCode: EXIT.notFound, what: `no node is in region ${region}`, where: "--region", hint });
+  }
+  const asked = measured.cluster.region;
+  const known = distancesFrom(region, measured);
+  const isKnown = [...regions.keys()].every((other) => known.has(other));
+  if (!isKnown && region !== asked && regions.size > 2) {
+    warn(session, `not all distances from ${region} are known; fallbacks are ordered by distance from ${asked}`);
+  }
+  const distances = isKnown ? known : new Map([...distancesFrom(asked, measured), [region, -2]]);
+  const distance = (other: string): number => distances.get(other) ?? Number.MAX_SAFE_INTEGER;
+  return [...regions].toSorted(([left], [right]) => distance(left) - distance(right)).flatMap(([, own]) => own);
+}
+
+/** The shortest round trip to each region, measured at either end. */
+function distancesFrom(region: string, { cluster, lag }: Distances): ReadonlyMap<string, number> {
+  // The oldest release reports only the answering node's round trips.
+  const own = cluster.members.map(({ region: sourceRegion = cluster.region, roundTripMs }) => ({
+    sourceRegion,
+    targetRegion: cluster.region,
+    roundTripMs,
+  }));
+  const distances = new Map([[region, -1]]);
+  for (const { sourceRegion, targetRegion, roundTripMs } of [...own, ...lag.entries]) {
+    if (roundTripMs === undefined || (sourceRegion !== region && targetRegion !== region)) continue;
+    const other = sourceRegion === region ? targetRegion : sourceRegion;
+    distances.set(other, Math.min(roundTripMs, distances.get(other) ?? roundTripMs));
+  }
+  return distances;
+}
