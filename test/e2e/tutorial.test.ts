@@ -5,6 +5,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { PROJECT, run } from "../support/deploy/programs.ts";
 import { codeBlocks } from "../support/manual/markdown.ts";
 import { reservedPort } from "../support/reserved-port.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 
 const ADDRESS = /127\.0\.0\.1:\d+/g;
@@ -25,7 +26,7 @@ function patternOf(shown: string): RegExp {
   return new RegExp(patterns.join("[^]*"), "m");
 }
 
-test("the tutorial's commands work as written, and print what it shows", async () => {
+test("the tutorial's commands work as written, and print what it shows", needs("curl"), async () => {
   const { path: home, remove } = await temporaryFolder();
   onTestFinished(remove);
   const blocks = codeBlocks(await onFreePorts(await readFile(join(PROJECT, "docs/tutorial.md"), "utf8")));

@@ -20,6 +20,26 @@ async function cachePlatform({ registry, client }: ConfiguredNode, hub: HttpUpst
   for (const reference of ["v1", PLATFORM.digest]) expect((await client.getManifest(APP, reference)).status).toBe(200);
 }
 
+/**
+ * Mends the upstream, and makes `read` join the node's next attempt at the layer. The node retries by itself, so a read at
+ * any other moment may join an attempt that still gets wrong bytes, or find the layer stored.
+ */
+async function duringBackgroundCopy<Answer>(node: ConfiguredNode, hub: HttpUpstream, read: () => Promise<Answer>) {
+  const [asked, joined] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const joins = async () => /^meridian_blob_fetches_joined_total (\d+)$/m.exec(await node.metrics())?.[1];
+  hub.fault = ({ url }, serve) => {
+    if (!url.pathname.endsWith(`/storage/${LAYER.digest}`)) return serve();
+    asked.resolve();
+    return { ...serve(), after: joined.promise };
+  };
+  await asked.promise;
+  const before = await joins();
+  const answer = read();
+  await expect.poll(joins).not.toBe(before);
+  joined.resolve();
+  return await answer;
+}
+
 async function scratchFolder(): Promise<string> {
   const { path, remove } = await temporaryFolder();
   onTestFinished(remove);
@@ -73,8 +93,11 @@ test("wrong bytes get 503 and let neither backup nor verify pass; a range is ser
   const refused = await eu.client.getBlob(APP, LAYER.digest);
   const backup = await type(["backup", join(path, "backup"), "--all", "--server", `http://${eu.registry}`]);
   const verify = await type(["verify", "--server", `http://${eu.registry}`]);
-  hub.fault = undefined;
-  const part = await eu.client.getBlob(APP, LAYER.digest, { Range: "bytes=10-19" });
+  const part = await duringBackgroundCopy(
+    eu,
+    hub,
+    async () => await eu.client.getBlob(APP, LAYER.digest, { Range: "bytes=10-19" }),
+  );
 
   expect(refused.status).toBe(503);
   expect(refused.body.toString()).toContain(`upstream hub (${hub.url}): it sent bytes that do not match the digest`);

@@ -37,6 +37,7 @@ export type RequirementName =
   | "trivy"
   | "cosign"
   | "crane"
+  | "curl"
   | "haproxy"
   | "nginx"
   | "gdnsd"
@@ -157,6 +158,11 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     requiredBy: "REQUIRE_TOOLS",
     remedy: "apt-get install prometheus",
     probe: () => probeProgram("promtool", ["--version"], "promtool does not run"),
+  },
+  curl: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install curl",
+    probe: () => probeProgram("curl", ["--version"], "curl does not run"),
   },
   haproxy: {
     requiredBy: "REQUIRE_TOOLS",
