@@ -1,7 +1,8 @@
 /**
  * The API by which other processes drive a lab: JSON over HTTP on the loopback address. `GET /status` returns the state
  * of the lab, `POST /command` with `{"words": ["cut", "eu", "us"]}` does what the prompt would do, and `POST /down`
- * ends the lab. `POST /requests` hands the load's records over to a drill.
+ * ends the lab. `POST /requests` hands the load's records over to a drill, and `POST /clients` with `{"regions": ["eu"]}`
+ * makes the load also go through the address of these regions' clients.
  *
  * The API can kill processes, so it must not obey a web page in the user's browser. A request must name the loopback
  * address as its host and have no `Origin`, and a `POST` must be declared as JSON, which a page can't do across
@@ -11,11 +12,12 @@ import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { isJsonArray, isJsonObject, parseJson } from "../../shared/encoding/json.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
+import type { FrontStatus } from "./front/front.ts";
 import type { Lab, NodeState } from "./lab.ts";
 import { LabCommandError, parseLabCommand, performLabCommand } from "./lab-command.ts";
 import type { Load, LoadCounters } from "./load.ts";
 import type { LineStatus } from "./network.ts";
-import { UnknownNodeError } from "./topology.ts";
+import { expectRegion, UnknownNodeError } from "./topology.ts";
 
 const LOOPBACK = "127.0.0.1";
 const BODY_BYTES_MAX = 64 * 1024;
@@ -32,12 +34,15 @@ export type LabStatus = {
     readonly ops: string;
     readonly log: string;
     readonly state: NodeState;
+    readonly isDiskFull: boolean;
     /** As the load sees it. */
     readonly lagMs: number;
     /** Absent while the node does not run. */
     readonly pid?: number;
   }[];
   readonly links: readonly LineStatus[];
+  /** Absent in a lab without a front. */
+  readonly fronts?: readonly FrontStatus[];
   readonly load: LoadCounters;
 };
 
@@ -59,10 +64,11 @@ export async function startControl(port: number, deps: ControlDeps): Promise<Con
 }
 
 export function statusOfLab(lab: Lab, load: Load): LabStatus {
+  const fronts = lab.fronts();
   return {
     pid: process.pid,
     dataDirectory: lab.dataDirectory,
-    nodes: lab.nodes.map(({ name, region, registry, peer, ops, log, pid, state }) => {
+    nodes: lab.nodes.map(({ name, region, registry, peer, ops, log, pid, state, isDiskFull }) => {
       const running = pid();
       return {
         name,
@@ -72,11 +78,13 @@ export function statusOfLab(lab: Lab, load: Load): LabStatus {
         ops,
         log,
         state: state(),
+        isDiskFull: isDiskFull(),
         lagMs: load.lagMsAt(name),
         ...(running === undefined ? {} : { pid: running }),
       };
     }),
     links: lab.links(),
+    ...(fronts.length === 0 ? {} : { fronts }),
     load: load.counters(),
   };
 }
@@ -93,16 +101,27 @@ async function answer(request: IncomingMessage, { lab, load, onDown }: ControlDe
     case "GET /status":
       return { status: 200, value: statusOfLab(lab, load) };
     case "POST /command": {
-      const command = parseLabCommand(wordsOf(await readBody(request)));
+      const command = parseLabCommand(listIn(await readBody(request), "words", ["cut", "eu", "us"]));
       return { status: 200, value: { done: await performLabCommand(command, lab, load) } };
     }
     case "POST /requests":
       return { status: 200, value: load.requests.take() };
+    case "POST /clients": {
+      const regions = listIn(await readBody(request), "regions", ["eu"]);
+      for (const region of regions) expectRegion(region, lab.nodes);
+      if (regions.length > 0) await lab.openFront();
+      const fronts = lab.fronts().filter(({ region }) => regions.includes(region));
+      load.setClients(fronts);
+      return { status: 200, value: { fronts } };
+    }
     case "POST /down":
       onDown();
       return { status: 202, value: { done: "the lab is stopping" } };
     default:
-      return { status: 404, value: { error: "there are GET /status, POST /command, POST /requests and POST /down" } };
+      return {
+        status: 404,
+        value: { error: "there are GET /status, POST /command, POST /requests, POST /clients and POST /down" },
+      };
   }
 }
 
@@ -114,10 +133,10 @@ function refuseStrangers({ headers, method, socket }: IncomingMessage): void {
   }
 }
 
-function wordsOf(body: unknown): readonly string[] {
-  const words = isJsonObject(body) ? body["words"] : undefined;
-  if (isJsonArray(words)) return words.map(String);
-  throw new LabCommandError('write {"words": ["cut", "eu", "us"]}');
+function listIn(body: unknown, key: string, example: readonly string[]): readonly string[] {
+  const list = isJsonObject(body) ? body[key] : undefined;
+  if (isJsonArray(list)) return list.map(String);
+  throw new LabCommandError(`write {"${key}": ["${example.join('", "')}"]}`);
 }
 
 async function readBody(request: IncomingMessage): Promise<unknown> {

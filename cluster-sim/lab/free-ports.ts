@@ -21,6 +21,8 @@ export type LabPorts = {
   readonly registries: readonly number[];
   readonly peers: readonly number[];
   readonly ops: readonly number[];
+  /** One for each region, if they were asked for. Without them a front takes any free ports. */
+  readonly fronts: readonly number[];
   readonly control: number;
   /** How far all ports were moved because a usual one was taken. */
   readonly offset: number;
@@ -29,17 +31,24 @@ export type LabPorts = {
 };
 
 /**
- * Returns ports for registries from `base + 1`, for peers from `base + 2001`, for ops from `base + 4001`, and
- * `base + 100` for control.
+ * Returns ports for registries from `base + 1`, for peers from `base + 2001`, for ops from `base + 4001`, for
+ * fronts from `base + 201`, and `base + 100` for control.
  * @throws when some of them are taken at every offset up to 500.
  */
-export async function defaultPorts(base: number, nodeCount: number): Promise<LabPorts> {
+export async function defaultPorts(base: number, nodeCount: number, frontCount = 0): Promise<LabPorts> {
   for (let offset = 0; offset <= OFFSET_MAX; offset += OFFSET_STEP) {
-    const from = (start: number): readonly number[] =>
-      Array.from({ length: nodeCount }, (_, index) => base + offset + start + index + 1);
-    const ports = { registries: from(0), peers: from(2000), ops: from(4000), control: base + offset + 100, offset };
+    const from = (start: number, length = nodeCount): readonly number[] =>
+      Array.from({ length }, (_, index) => base + offset + start + index + 1);
+    const ports = {
+      registries: from(0),
+      peers: from(2000),
+      ops: from(4000),
+      fronts: from(200, frontCount),
+      control: base + offset + 100,
+      offset,
+    };
     await using reservation = new AsyncDisposableStack();
-    const all = [...ports.registries, ...ports.peers, ...ports.ops, ports.control];
+    const all = [...ports.registries, ...ports.peers, ...ports.ops, ...ports.fronts, ports.control];
     if (await reserveAll(all, reservation)) return { ...ports, reservation: reservation.move() };
   }
   throw new Error(`no free ports for ${nodeCount} nodes from ${base} to ${base + OFFSET_MAX}`);
@@ -61,6 +70,7 @@ export async function anyPorts(nodeCount: number): Promise<LabPorts> {
     registries: others.slice(0, nodeCount),
     peers: others.slice(nodeCount, 2 * nodeCount),
     ops: others.slice(2 * nodeCount),
+    fronts: [],
     control,
     offset: 0,
     reservation: reservation.move(),

@@ -21,7 +21,10 @@ export type LabCommand =
   | { readonly kind: "half-open" | "reset"; readonly one: string; readonly other: string }
   | { readonly kind: "slow"; readonly one: string; readonly other: string; readonly slowness: Slowness }
   | { readonly kind: "heal"; readonly between: readonly [string, string] | undefined }
-  | { readonly kind: "kill" | "destroy" | "stop" | "restart" | "pause" | "resume"; readonly node: string }
+  | {
+      readonly kind: "kill" | "destroy" | "stop" | "restart" | "pause" | "resume" | "fill" | "free";
+      readonly node: string;
+    }
   /** Pushes or pulls per second; 0 stops them, `undefined` only asks for the counters. */
   | { readonly kind: "load" | "pulls"; readonly perSecond: number | undefined };
 
@@ -43,6 +46,7 @@ export const LAB_COMMANDS: readonly { readonly form: string; readonly summary: s
   { form: "destroy A", summary: "kill it and delete its disk" },
   { form: "stop A", summary: "stop it gracefully" },
   { form: "pause A, resume A", summary: "suspend it, and resume it" },
+  { form: "fill A, free A", summary: "fill its disk, and free the space again" },
   { form: "restart A", summary: "start it after stop or kill" },
   { form: "load 5/s, load, load stop", summary: "push small images to all nodes, and watch them arrive" },
   { form: "pulls 5/s, pulls stop", summary: "pull and hash some of those images from all nodes" },
@@ -70,6 +74,8 @@ export function parseLabCommand(words: readonly string[]): LabCommand {
     case "restart":
     case "pause":
     case "resume":
+    case "fill":
+    case "free":
       return { kind: verb, node: parseNode(verb, names) };
     case "load":
     case "pulls":
@@ -99,6 +105,8 @@ export function expectNodes(command: LabCommand, nodes: readonly NamedNode[]): v
     case "restart":
     case "pause":
     case "resume":
+    case "fill":
+    case "free":
       nodesCalled(command.node, nodes);
       break;
     case "load":
@@ -138,7 +146,9 @@ export async function performLabCommand(command: LabCommand, lab: Lab, load: Loa
     case "destroy":
     case "stop":
     case "pause":
-    case "resume": {
+    case "resume":
+    case "fill":
+    case "free": {
       const { kind } = command;
       return await onEachNode(lab, command.node, async (node) => {
         await node[kind]();
@@ -167,6 +177,8 @@ const NODE_ACTIONS = {
   stop: "stopped",
   pause: "suspended",
   resume: "resumed",
+  fill: "its disk is full",
+  free: "its disk has space",
 } as const;
 
 async function performCut({ one, others, how }: LabCommand & { readonly kind: "cut" }, lab: Lab): Promise<string> {

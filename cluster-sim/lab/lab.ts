@@ -3,21 +3,23 @@
  * be cut, slowed and broken. `meridian lab` is built on it, and so are the end-to-end tests: `startLab`, do something,
  * `stop`; afterwards no process, port or file is left.
  */
-import { rmSync } from "node:fs";
+import { existsSync, rmSync } from "node:fs";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 
 import { invariant } from "../../shared/invariant.ts";
 import { anyPorts, defaultPorts, type LabPorts } from "./free-ports.ts";
+import { Front, type FrontStatus } from "./front/front.ts";
 import type { Toxics } from "./link-direction.ts";
-import { isMeshedWithin } from "./mesh.ts";
+import { isMeshedWithin, untilCaughtUp } from "./mesh.ts";
 import { type LabAddress, type LineStatus, Network, type RoundTrips, WAN } from "./network.ts";
 import { NodeProcess } from "./node-process.ts";
-import { LAB_NODES_MAX, nodesCalled, pairsCalled, parseTopology } from "./topology.ts";
+import { LAB_NODES_MAX, nodesCalled, pairsCalled, parseTopology, regionsOf } from "./topology.ts";
 
 export const REGIONS_DEFAULT = ["eu", "us", "ap"] as const;
 const MESHED_WITHIN_MS = 10_000;
+const CAUGHT_UP_WITHIN_MS = 20_000;
 const LOOPBACK = "127.0.0.1";
 
 export type LabOptions = {
@@ -29,6 +31,8 @@ export type LabOptions = {
   readonly dataDirectory?: string;
   /** Ports are counted from here, and moved on when one is taken; 0, the default, takes any free ones. */
   readonly portBase?: number;
+  /** Gives the clients of each region an address that follows the health checks. */
+  readonly hasFront?: boolean;
   /** Further keys of each node's configuration. */
   readonly configuration?: Readonly<Record<string, unknown>>;
   /** Returns keys that differ by node. Called for one node after another, before any starts. */
@@ -62,6 +66,10 @@ export type LabNode = {
   readonly pause: () => void;
   readonly resume: () => void;
   readonly isPaused: () => boolean;
+  /** Makes the node find its disk full, also after a restart, until `free` or `destroy`. */
+  readonly fill: () => Promise<void>;
+  readonly free: () => Promise<void>;
+  readonly isDiskFull: () => boolean;
 };
 
 /** New properties of a line. Those that are left out stay as they are. */
@@ -80,20 +88,34 @@ export type Slowness = {
 export async function startLab(options: LabOptions = {}): Promise<Lab> {
   const topology = parseTopology(options.regions ?? REGIONS_DEFAULT);
   invariant(topology !== undefined, `a lab has 1 to ${LAB_NODES_MAX} nodes in distinct regions`);
-  const { portBase = 0 } = options;
-  const ports = portBase === 0 ? await anyPorts(topology.length) : await defaultPorts(portBase, topology.length);
+  const { portBase = 0, hasFront = false } = options;
+  const frontCount = hasFront ? regionsOf(topology).length : 0;
+  const ports =
+    portBase === 0 ? await anyPorts(topology.length) : await defaultPorts(portBase, topology.length, frontCount);
   const dataDirectory = await makeDataDirectory(options.dataDirectory);
   const addresses = topology.map((node, index): LabAddress => ({ ...node, peerPort: ports.peers[index] ?? 0 }));
 
-  const network = await Network.open(addresses, roundTripsOf(options.latencies ?? "wan"));
+  const roundTrips = roundTripsOf(options.latencies ?? "wan");
+  const network = await Network.open(addresses, roundTrips);
   const nodes: LabNode[] = [];
-  const lab = new Lab({ nodes, network, ports, dataDirectory, isKept: options.dataDirectory !== undefined });
+  const lab = new Lab({
+    nodes,
+    network,
+    roundTrips,
+    ports,
+    dataDirectory,
+    isKept: options.dataDirectory !== undefined,
+  });
   try {
     for (const [index, address] of addresses.entries()) {
       nodes.push(await createNode(address, index, { ports, network, dataDirectory, options }));
     }
     const problems = await Promise.all(nodes.map(async (node) => await node.restart()));
     if (problems.every((problem) => problem === undefined)) await isMeshedWithin(nodes, MESHED_WITHIN_MS);
+    if (hasFront) {
+      await untilCaughtUp(nodes, CAUGHT_UP_WITHIN_MS);
+      await lab.openFront();
+    }
     return lab;
   } catch (cause) {
     await lab.stop();
@@ -124,7 +146,14 @@ async function createNode(address: LabAddress, index: number, context: NodeConte
   const { ports, network, dataDirectory, options } = context;
   const at = (list: readonly number[]): string => `${LOOPBACK}:${list[index] ?? 0}`;
   const [registry, peer, ops] = [at(ports.registries), at(ports.peers), at(ports.ops)];
-  const files = { config: join(dataDirectory, `${name}.yaml`), log: join(dataDirectory, `${name}.log`) };
+  const files = {
+    config: join(dataDirectory, `${name}.yaml`),
+    log: join(dataDirectory, `${name}.log`),
+    fullDiskMarker: join(dataDirectory, `${name}.full`),
+  };
+  const free = async (): Promise<void> => await rm(files.fullDiskMarker, { force: true });
+  // A lab that is kept starts without the faults of the last one.
+  await free();
   const config = {
     node: name,
     region,
@@ -157,6 +186,7 @@ async function createNode(address: LabAddress, index: number, context: NodeConte
       await child.kill();
       whenOff = "destroyed";
       await rm(join(dataDirectory, name), { recursive: true, force: true });
+      await free();
     },
     kill: async () => await child.kill(),
     stop: async () => await child.stop(),
@@ -168,6 +198,9 @@ async function createNode(address: LabAddress, index: number, context: NodeConte
     pause: () => child.pause(),
     resume: () => child.resume(),
     isPaused: () => child.isPaused,
+    fill: async () => await writeFile(files.fullDiskMarker, "", { mode: 0o600 }),
+    free,
+    isDiskFull: () => existsSync(files.fullDiskMarker),
   };
 }
 
@@ -175,6 +208,7 @@ type LabParts = {
   /** Filled while the lab is being built. */
   readonly nodes: readonly LabNode[];
   readonly network: Network;
+  readonly roundTrips: RoundTrips;
   readonly ports: LabPorts;
   readonly dataDirectory: string;
   readonly isKept: boolean;
@@ -190,15 +224,19 @@ export class Lab {
   readonly ports: LabPorts;
   readonly dataDirectory: string;
   readonly #network: Network;
+  readonly #roundTrips: RoundTrips;
   readonly #isKept: boolean;
   readonly #onExit = (): void => this.#abandon();
+  #opening: Promise<Front> | undefined;
+  #front: Front | undefined;
   #stopping: Promise<void> | undefined;
 
-  constructor({ nodes, network, ports, dataDirectory, isKept }: LabParts) {
+  constructor({ nodes, network, roundTrips, ports, dataDirectory, isKept }: LabParts) {
     this.nodes = nodes;
     this.ports = ports;
     this.dataDirectory = dataDirectory;
     this.#network = network;
+    this.#roundTrips = roundTrips;
     this.#isKept = isKept;
     process.once("exit", this.#onExit);
   }
@@ -249,9 +287,23 @@ export class Lab {
     return this.#network.status();
   }
 
-  /** Whether every node runs, none hangs, and no line is cut, silent or refusing. */
+  /** Gives the clients of each region their address, unless they have one. */
+  async openFront(): Promise<void> {
+    this.#opening ??= Front.open({ nodes: this.nodes, roundTrips: this.#roundTrips, ports: this.ports.fronts });
+    this.#front = await this.#opening;
+  }
+
+  /** Returns none before `openFront`. */
+  fronts(): readonly FrontStatus[] {
+    return this.#front?.status() ?? [];
+  }
+
+  /** Whether every node runs, none hangs or is full, and no line is cut, silent or refusing. */
   isWhole(): boolean {
-    return this.#network.isWhole && this.nodes.every(({ pid, isPaused }) => pid() !== undefined && !isPaused());
+    return (
+      this.#network.isWhole &&
+      this.nodes.every(({ pid, isPaused, isDiskFull }) => pid() !== undefined && !isPaused() && !isDiskFull())
+    );
   }
 
   /** Ends every node and frees everything. Further calls do nothing more. */
@@ -261,6 +313,8 @@ export class Lab {
   }
 
   async #stopAll(): Promise<void> {
+    // A front that failed to open has closed itself.
+    await (await this.#opening?.catch(() => undefined))?.close();
     // The network closes first, so that a node which stops does not wait for peers behind a cut line.
     await this.#network.close();
     await Promise.all(this.nodes.map(async (node) => await node.stop()));

@@ -12,22 +12,14 @@
  * The far end sees nothing until the line is healed, as if the SYN had never been answered.
  */
 import { once } from "node:events";
-import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
-import { setTimeout as sleep } from "node:timers/promises";
+import { connect, createServer, type Server, type Socket } from "node:net";
 
 import { invariant } from "../../shared/invariant.ts";
-import type { LinkDirection } from "./link-direction.ts";
-import { Pipe } from "./pipe.ts";
+import { LinkConnection, type LinkDirections } from "./link-connection.ts";
 
 export type LinkMode = "pass" | "refuse" | "silent";
 
-export type LinkEnds = {
-  readonly target: { readonly host: string; readonly port: number };
-  /** Bytes from the dialler to the target. */
-  readonly upstream: LinkDirection;
-  /** Bytes from the target to the dialler. */
-  readonly downstream: LinkDirection;
-};
+export type LinkEnds = LinkDirections & { readonly target: { readonly host: string; readonly port: number } };
 
 const LOOPBACK = "127.0.0.1";
 const CONNECTIONS_MAX = 1_000;
@@ -56,9 +48,7 @@ export class LinkProxy {
 
   /** `host:port` to dial instead of the target. */
   get address(): string {
-    const address = this.#server.address();
-    invariant(isAddressInfo(address), "a listening line has a port");
-    return `${LOOPBACK}:${address.port}`;
+    return addressOf(this.#server);
   }
 
   get mode(): LinkMode {
@@ -96,7 +86,8 @@ export class LinkProxy {
       near.resetAndDestroy();
       return;
     }
-    const connection = new LinkConnection(near, this.#ends);
+    const dial = (): Socket => connect({ ...this.#ends.target, allowHalfOpen: true, noDelay: true });
+    const connection = new LinkConnection(near, dial, this.#ends);
     this.#connections.add(connection);
     near.once("close", () => this.#connections.delete(connection));
     if (this.#mode === "silent") connection.forgetFarEnd();
@@ -104,94 +95,9 @@ export class LinkProxy {
   }
 }
 
-function isAddressInfo(address: AddressInfo | string | null): address is AddressInfo {
-  return typeof address === "object" && address !== null;
-}
-
-class LinkConnection {
-  readonly #near: Socket;
-  readonly #ends: LinkEnds;
-  readonly #over = new AbortController();
-  #far: Socket | undefined;
-
-  constructor(near: Socket, ends: LinkEnds) {
-    this.#near = near;
-    this.#ends = ends;
-  }
-
-  start(): void {
-    this.#run().catch(() => {
-      if (!this.#over.signal.aborted) this.reset();
-    });
-  }
-
-  reset(): void {
-    this.#over.abort();
-    resetSocket(this.#near);
-    resetSocket(this.#far);
-  }
-
-  /** Resets the far end. The near end is not told, and what it sends is lost. */
-  forgetFarEnd(): void {
-    this.#over.abort();
-    resetSocket(this.#far);
-    this.#near.once("end", () => this.#near.destroy());
-    this.#near.resume();
-  }
-
-  async #run(): Promise<void> {
-    const { upstream, downstream } = this.#ends;
-    const { signal } = this.#over;
-    const up = new Pipe(this.#near, upstream, signal);
-    const taken = [up.takeIn()];
-
-    const isHeldBack = upstream.isCut || downstream.isCut;
-    await this.#shakeHands();
-    // A dialler that gave up while the line was cut never reaches the far end: its SYN would not be sent again.
-    if (isHeldBack && up.hasSourceEnded) {
-      this.reset();
-      return;
-    }
-
-    const far = await this.#dial();
-    const down = new Pipe(far, downstream, signal);
-    taken.push(down.takeIn());
-    const endings = await Promise.allSettled([this.#carry(up, far), this.#carry(down, this.#near)]);
-    const isBroken = endings.some(({ status }) => status === "rejected");
-    if (isBroken && !signal.aborted) this.reset();
-    this.#over.abort();
-    await Promise.all(taken);
-  }
-
-  /** SYN there, SYN-ACK back: a connection takes a round trip, over a line that is whole both ways. */
-  async #shakeHands(): Promise<void> {
-    const { upstream, downstream } = this.#ends;
-    const { signal } = this.#over;
-    await upstream.whole(signal);
-    await sleep(upstream.travelMs() + downstream.travelMs(), undefined, { signal });
-    await upstream.whole(signal);
-    await downstream.whole(signal);
-  }
-
-  /** @throws when the target does not listen. */
-  async #dial(): Promise<Socket> {
-    const far = connect({ ...this.#ends.target, allowHalfOpen: true, noDelay: true });
-    far.on("error", () => undefined);
-    this.#far = far;
-    await once(far, "connect", { signal: this.#over.signal });
-    return far;
-  }
-
-  async #carry(pipe: Pipe, target: Socket): Promise<void> {
-    if ((await pipe.deliverTo(target)) === "reset") this.reset();
-  }
-}
-
-/**
- * Breaks a connection, if there is one. Node can't reset a socket while it is sending its FIN: it would never close it,
- * and the process would spin for ever at its exit. Such a socket is only closed.
- */
-export function resetSocket(socket: Socket | undefined): void {
-  if (socket?.writableEnded === true && !socket.writableFinished) socket.destroy();
-  else socket?.resetAndDestroy();
+/** Returns host:port of a server that listens. */
+export function addressOf(server: Server): string {
+  const address = server.address();
+  invariant(typeof address === "object" && address !== null, "a listening server has a port");
+  return `${address.address}:${address.port}`;
 }

@@ -5,11 +5,15 @@
  *
  * Pulls ask for images that the cluster has reported as replicated, and only for every second one: a pull makes a copy,
  * which would hide that the policy has made none.
+ *
+ * Requests go to each node in turn. The clients of a region, if a drill asks for them, make as many again through their
+ * address, also while all their nodes are down.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
+import type { FrontStatus } from "./front/front.ts";
 import type { Lab, LabNode } from "./lab.ts";
-import { type RequestKind, RequestLog } from "./request-log.ts";
+import { type Destination, type RequestKind, RequestLog } from "./request-log.ts";
 
 export type LoadImage = { readonly tag: string; readonly digest: string };
 
@@ -26,6 +30,24 @@ export type LoadClient = {
   readonly pull: (registry: string, image: LoadImage, signal: AbortSignal) => Promise<string>;
   /** Whether the image has all the copies that the policy asks for. */
   readonly isReplicated: (registry: string, tag: string, signal: AbortSignal) => Promise<boolean>;
+  /** Returns a client for one image, with connections and a login of its own, as `docker pull` has them. */
+  readonly connect: () => OneImageClient;
+};
+
+export type OneImageClient = Pick<LoadClient, "push" | "pull"> &
+  AsyncDisposable & {
+    /** The name of the node that answered last. */
+    readonly answeredBy: () => string | undefined;
+  };
+
+type ClientAddress = Pick<FrontStatus, "region" | "address">;
+
+/** The way of one push or pull. */
+type Route = {
+  readonly destination: Destination;
+  /** host:port */
+  readonly registry: string;
+  readonly client: Pick<LoadClient, "push" | "pull">;
 };
 
 export type LoadCounters = {
@@ -43,6 +65,8 @@ export type LoadCounters = {
 };
 
 const REQUESTS_AT_ONCE_MAX = 32;
+/** Of a region's clients. Further ones count as failed, because leaving them out would hide an outage. */
+const CLIENT_REQUESTS_AT_ONCE_MAX = 256;
 /** Pulls choose among so many of the latest images, so that many are the first in their region. */
 const PULLED_IMAGES_MAX = 30;
 const CHECKS_AT_ONCE_MAX = 64;
@@ -65,10 +89,18 @@ type Acknowledged = LoadImage & {
   readonly unseen: Set<LabNode>;
   /** Nodes that were asked for it in vain. */
   readonly missedAt: Set<LabNode>;
-  readonly source: LabNode;
+  readonly source: LabNode | undefined;
 };
 
 type Stream = { perSecond: number; started: number; timer?: NodeJS.Timeout };
+
+const CROWDED: Route["client"] = { push: refuseCrowded, pull: refuseCrowded };
+
+async function refuseCrowded(): Promise<never> {
+  return await Promise.reject(
+    new Error(`not sent: ${CLIENT_REQUESTS_AT_ONCE_MAX} earlier requests have no answer yet`),
+  );
+}
 
 export class Load {
   readonly requests = new RequestLog();
@@ -88,6 +120,8 @@ export class Load {
     push: { perSecond: 0, started: 0 },
     pull: { perSecond: 0, started: 0 },
   };
+  #clients: readonly ClientAddress[] = [];
+  #clientRequestCount = 0;
   #acknowledged = 0;
   #everywhere = 0;
   #failed = 0;
@@ -112,8 +146,13 @@ export class Load {
     clearInterval(stream.timer);
     this.#watching ??= this.#watch();
     if (perSecond === 0 || this.#over.signal.aborted) return;
-    stream.timer = setInterval(() => this.#startRequest(kind), 1000 / perSecond);
-    this.#startRequest(kind);
+    stream.timer = setInterval(() => this.#startRequests(kind), 1000 / perSecond);
+    this.#startRequests(kind);
+  }
+
+  /** From now on, the clients of each of these regions also push and pull at the rates of the load. */
+  setClients(clients: readonly ClientAddress[]): void {
+    this.#clients = clients;
   }
 
   rateOf(kind: RequestKind): number {
@@ -125,7 +164,7 @@ export class Load {
     let oldestMs = Number.POSITIVE_INFINITY;
     for (const { source, unseen, missedAt, acknowledgedMs } of this.#pending) {
       const isMissing = [...unseen.intersection(missedAt)].some((node) => node.name === name);
-      if (isMissing && source.state() === "up") oldestMs = Math.min(oldestMs, acknowledgedMs);
+      if (isMissing && source?.state() === "up") oldestMs = Math.min(oldestMs, acknowledgedMs);
     }
     return Math.max(0, Math.round(performance.now() - oldestMs));
   }
@@ -136,7 +175,7 @@ export class Load {
       everywhere: this.#everywhere,
       pending: this.#pending.size,
       lost: this.#lost,
-      underWay: this.requests.running("push"),
+      underWay: this.requests.underWay("push"),
       failed: this.#failed,
     };
   }
@@ -153,26 +192,46 @@ export class Load {
     await Promise.all(this.#running);
   }
 
+  #startRequests(kind: RequestKind): void {
+    for (const request of [this.#askNode(kind), ...this.#clients.map(async (one) => await this.#askFront(kind, one))]) {
+      const running = request.finally(() => this.#running.delete(running));
+      this.#running.add(running);
+    }
+  }
+
   /** Nodes take turns, so that each is sampled evenly. */
-  #startRequest(kind: RequestKind): void {
+  async #askNode(kind: RequestKind): Promise<void> {
     const nodes = this.#nodesUp();
     const { started } = this.#streams[kind];
     const node = nodes[started % nodes.length];
     if (node === undefined || this.requests.running(kind) >= REQUESTS_AT_ONCE_MAX) return;
     this.#streams[kind].started += 1;
     const isForPulls = Math.floor(started / nodes.length) % 2 === 1;
-    const request = kind === "push" ? this.#push(node, `${this.#prefix}${started}`, isForPulls) : this.#pull(node);
-    const running = request.finally(() => this.#running.delete(running));
-    this.#running.add(running);
+    const route = { destination: { node }, registry: node.registry, client: this.#client };
+    await (kind === "push" ? this.#push(route, `${this.#prefix}${started}`, isForPulls) : this.#pull(route));
   }
 
-  async #push(node: LabNode, tag: string, isForPulls: boolean): Promise<void> {
+  async #askFront(kind: RequestKind, { region, address }: ClientAddress): Promise<void> {
+    const tag = `${this.#prefix}${region}-${this.#clientRequestCount}`;
+    this.#clientRequestCount += 1;
+    await using client = this.#client.connect();
+    const answeredBy = (): LabNode | undefined => this.#lab.nodes.find(({ name }) => name === client.answeredBy());
+    const isCrowded = this.requests.running(kind, region) >= CLIENT_REQUESTS_AT_ONCE_MAX;
+    const route = {
+      destination: { from: region, answeredBy },
+      registry: address,
+      client: isCrowded ? CROWDED : client,
+    };
+    await (kind === "push" ? this.#push(route, tag, false) : this.#pull(route));
+  }
+
+  async #push({ destination, registry, client }: Route, tag: string, isForPulls: boolean): Promise<void> {
     const limit = this.#limit(REQUEST_TIMEOUT_MS);
     const digest = await this.requests.record(
       "push",
-      node,
+      destination,
       tag,
-      async () => await this.#client.push(node.registry, tag, limit),
+      async () => await client.push(registry, tag, limit),
     );
     if (digest === undefined) {
       this.#failed += 1;
@@ -184,22 +243,17 @@ export class Load {
       digest,
       acknowledgedMs: performance.now(),
       isForPulls,
-      source: node,
+      source: destination.from === undefined ? destination.node : destination.answeredBy(),
       missedAt: new Set(),
       unseen: new Set(this.#lab.nodes),
     });
   }
 
-  async #pull(node: LabNode): Promise<void> {
+  async #pull({ destination, registry, client }: Route): Promise<void> {
     const image = anyOf(this.#replicated);
     if (image === undefined) return;
     const limit = this.#limit(REQUEST_TIMEOUT_MS);
-    await this.requests.record(
-      "pull",
-      node,
-      image.tag,
-      async () => await this.#client.pull(node.registry, image, limit),
-    );
+    await this.requests.record("pull", destination, image.tag, async () => await client.pull(registry, image, limit));
   }
 
   async #watch(): Promise<void> {

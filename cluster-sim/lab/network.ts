@@ -42,7 +42,7 @@ export class Network {
   static async open(nodes: readonly LabAddress[], roundTrips: RoundTrips): Promise<Network> {
     const directions = new Map<string, LinkDirection>();
     for (const [source, target] of orderedPairs(nodes)) {
-      directions.set(keyOf(source, target), new LinkDirection(usualToxics(source, target, roundTrips)));
+      directions.set(keyOf(source, target), new LinkDirection(usualToxics(source.region, target.region, roundTrips)));
     }
     const lines: Line[] = [];
     for (const [source, target] of orderedPairs(nodes)) {
@@ -144,7 +144,13 @@ function directionOf(
   return direction;
 }
 
-function usualToxics({ region: one }: LabAddress, { region: other }: LabAddress, roundTrips: RoundTrips): Toxics {
-  const roundTripMs = roundTrips[`${one}-${other}`] ?? roundTrips[`${other}-${one}`] ?? 0;
-  return roundTripMs === 0 ? {} : { latency: { latencyMs: roundTripMs / 2, jitterMs: 0 } };
+/** `one` and `other` are regions. */
+export function roundTripMs(one: string, other: string, roundTrips: RoundTrips): number {
+  return roundTrips[`${one}-${other}`] ?? roundTrips[`${other}-${one}`] ?? 0;
+}
+
+/** Returns what happens to bytes between two regions while there is no fault. */
+export function usualToxics(one: string, other: string, roundTrips: RoundTrips): Toxics {
+  const latencyMs = roundTripMs(one, other, roundTrips) / 2;
+  return latencyMs === 0 ? {} : { latency: { latencyMs, jitterMs: 0 } };
 }

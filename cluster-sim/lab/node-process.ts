@@ -12,7 +12,7 @@ import { closeSync, fstatSync, openSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { START_FILE } from "../../shared/package-files.ts";
+import { packageFile, START_FILE } from "../../shared/package-files.ts";
 import { explainStartFailure, NodeStartError } from "./start-failure.ts";
 
 const MAIN = fileURLToPath(START_FILE);
@@ -23,6 +23,7 @@ const NODE_OPTIONS = [
   "--initial-old-space-size=64",
   "--heap-growing-percent=100",
 ];
+const FULL_DISK = packageFile("cluster-sim/lab/full-disk.mjs").href;
 const POLL_MS = 25;
 const STARTED_WITHIN_MS = 30_000;
 const READY_WITHIN_MS = 5_000;
@@ -31,7 +32,12 @@ const STOP_WITHIN_MS = 30_000;
 /** Beginning of a line in `/readyz` about a check that fails. */
 const FAILING = "[-] ";
 
-export type NodeFiles = { readonly config: string; readonly log: string };
+export type NodeFiles = {
+  readonly config: string;
+  readonly log: string;
+  /** While this file exists, the node finds its disk full. */
+  readonly fullDiskMarker: string;
+};
 
 export class NodeProcess {
   readonly #name: string;
@@ -80,10 +86,10 @@ export class NodeProcess {
     try {
       this.#logOffset = fstatSync(log).size;
       const serve = [MAIN, "serve", "--config", this.#files.config, "--stop-with-input"];
-      this.#child = spawn(process.execPath, [...NODE_OPTIONS, ...serve], {
+      this.#child = spawn(process.execPath, [...NODE_OPTIONS, `--import=${FULL_DISK}`, ...serve], {
         stdio: ["pipe", log, log],
         detached: true,
-        env: { ...environmentOfNode(), NODE_NO_WARNINGS: "1" },
+        env: { ...environmentOfNode(), NODE_NO_WARNINGS: "1", LAB_FULL_DISK_MARKER: this.#files.fullDiskMarker },
       });
     } finally {
       closeSync(log);

@@ -11,6 +11,9 @@ export type RequestKind = "push" | "pull";
 /** One push or pull of a whole image. The log's times are since the epoch; a drill counts them from its start. */
 export type RequestRecord = {
   readonly kind: RequestKind;
+  /** The region of the client, if it used that region's address instead of a node's. */
+  readonly from?: string;
+  /** With `from`, the node that answered last; it and its region are empty if none did. */
   readonly node: string;
   readonly region: string;
   readonly tag: string;
@@ -30,31 +33,48 @@ export type RequestPage = {
   readonly completeUpToMs: number;
 };
 
+/** Where a request goes: to a node, or to the address of a region's clients, behind which some node may answer. */
+export type Destination =
+  | { readonly node: LabNode; readonly from?: undefined }
+  | { readonly from: string; readonly answeredBy: () => LabNode | undefined };
+
 export class RequestLog {
   #records: RequestRecord[] = [];
-  readonly #running = new Set<Pick<RequestRecord, "kind" | "startMs">>();
+  readonly #running = new Set<Pick<RequestRecord, "kind" | "from" | "startMs">>();
 
-  running(kind: RequestKind): number {
+  underWay(kind: RequestKind): number {
     return [...this.#running].filter((request) => request.kind === kind).length;
+  }
+
+  /** Counts the requests of one region's clients; without `from`, those that went straight to a node. */
+  running(kind: RequestKind, from?: string): number {
+    return [...this.#running].filter((request) => request.kind === kind && request.from === from).length;
   }
 
   /** Returns the digest that `send` resolves with; `undefined` when it fails. */
   async record(
     kind: RequestKind,
-    node: LabNode,
+    destination: Destination,
     tag: string,
     send: () => Promise<string>,
   ): Promise<string | undefined> {
-    const request = { kind, node: node.name, region: node.region, tag, startMs: Date.now() };
-    const wasUp = node.state() === "up";
+    const { from } = destination;
+    const request = { kind, ...(from === undefined ? {} : { from }), tag, startMs: Date.now() };
+    // A client's failure always counts: it did not choose the node.
+    const isDown = (): boolean => destination.from === undefined && destination.node.state() !== "up";
+    const wasDown = isDown();
+    const ended = (): RequestRecord => {
+      const node = destination.from === undefined ? destination.node : destination.answeredBy();
+      return { ...request, node: node?.name ?? "", region: node?.region ?? "", endMs: Date.now() };
+    };
     this.#running.add(request);
     try {
       const digest = await send();
-      this.#records.push({ ...request, endMs: Date.now(), digest });
+      this.#records.push({ ...ended(), digest });
       return digest;
     } catch (cause) {
       const error = messageOf(cause).slice(0, ERROR_LENGTH_MAX);
-      this.#records.push({ ...request, endMs: Date.now(), error, isNodeDown: !wasUp || node.state() !== "up" });
+      this.#records.push({ ...ended(), error, isNodeDown: wasDown || isDown() });
       return undefined;
     } finally {
       this.#running.delete(request);

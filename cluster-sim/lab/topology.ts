@@ -22,6 +22,18 @@ export function parseTopology(regions: readonly string[]): readonly NamedNode[] 
   return nodes.length > 0 && nodes.length <= LAB_NODES_MAX ? nodes : undefined;
 }
 
+/** Returns each region once, in the order of the nodes. */
+export function regionsOf(nodes: readonly NamedNode[]): readonly string[] {
+  return [...new Set(nodes.map(({ region }) => region))];
+}
+
+/** @throws {UnknownNodeError} */
+export function expectRegion(name: string, nodes: readonly NamedNode[]): void {
+  const regions = regionsOf(nodes);
+  if (!regions.includes(name))
+    throw new UnknownNodeError(`no region is called ${name}; there are ${regions.join(", ")}`);
+}
+
 /** Returns the node with this name, or all in this region. @throws {UnknownNodeError} */
 export function nodesCalled<Node extends NamedNode>(name: string, nodes: readonly Node[]): readonly [Node, ...Node[]] {
   const [first, ...others] = nodes.filter((node) => node.name === name || node.region === name);

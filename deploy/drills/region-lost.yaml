@@ -1,4 +1,5 @@
 # eu is lost with its disk. Only its last pushes, which had no second copy yet, may be gone.
+# Its clients go on in us.
 name: Region lost
 topology: eu,us,ap
 policy:
@@ -13,5 +14,7 @@ steps:
   - { expect: availability, of: pulls, atLeast: 100% }
   - { expect: availability, of: pushes, atLeast: 100% }
   - { expect: rto, atMost: 5s }
+  - { expect: availability, from: eu, atLeast: 95% }
+  - { expect: rto, from: eu, atMost: 5s }
   - { expect: rpo, atMost: 10s, within: 5s }
   - { expect: convergence }

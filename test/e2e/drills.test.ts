@@ -61,12 +61,43 @@ steps:
   expect(html).not.toMatch(/<b>|<script|src=|href=|NaN/);
 });
 
+test("`from` counts what a region's clients saw while it was dead, apart from the requests at the nodes", async () => {
+  const { exitCode, err, result, html } = await run(`
+topology: eu,us
+steps:
+  - { kill: eu }
+  - { load: 4/s }
+  - { after: 500ms, load: stop }
+  - { expect: availability, from: eu, atLeast: 100% }
+  - { expect: rto, from: eu, atMost: 1h }
+  - { expect: nothing lost }
+  - { kill: us }
+  - { load: 1/s }
+  - { load: stop }
+  - { expect: availability, atLeast: 100% }
+  - { expect: availability, from: eu, atLeast: 100% }
+  - { expect: rto, from: eu, atMost: 1h }
+`);
+
+  const verdicts = result.steps.filter(({ kind }) => kind === "expect");
+  const [clients] = result.clients;
+  expect([exitCode, verdicts.map(({ isMet }) => isMet)]).toEqual([1, [true, true, true, true, false, false]]);
+  expect(verdicts.at(-1)?.text).toMatch(/^RTO from eu never/);
+  expect(new Set(clients?.requests.map(({ from, node }) => `${from}: ${node}`))).toEqual(new Set(["eu: us-1", "eu: "]));
+  expect(result.requests.filter(({ from }) => from !== undefined)).toEqual([]);
+  expect(err).toMatch(/^CLIENTS IN .*\neu .* never +us-1 \(\d+\)$/m);
+  expect(html).toContain("<dt>RTO from eu</dt><dd>never</dd>");
+  expect(html).not.toContain("NaN");
+});
+
 test("an expectation that has examined nothing is not met", async () => {
   const { exitCode, result } = await run(`
 topology: eu,us
 steps:
   - { expect: nothing lost }
   - { expect: rpo, atMost: 1h }
+  - { expect: availability, from: us, atLeast: 0% }
+  - { expect: rto, from: us, atMost: 1h }
   - { kill: us }
   - { load: 10/s }
   - { after: 1s, load: stop }
@@ -78,6 +109,8 @@ steps:
   expect(result.steps.flatMap(({ isMet, text }) => (isMet ? [] : text))).toEqual([
     "cannot check nothing lost: no push was acknowledged",
     "cannot check rpo: no push was acknowledged",
+    "cannot check availability: there were no requests from us",
+    "cannot check rto from us: no request followed a fault",
     "cannot check availability: there were no requests in us",
     "cannot check rto: no request was made during kill eu",
   ]);

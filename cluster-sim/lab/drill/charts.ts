@@ -1,7 +1,8 @@
 /** The charts of a drill's report. They share one time axis, on which numbered lines mark the faults. */
 import { element, text, titled } from "../../report/svg.ts";
+import type { RequestRecord } from "../request-log.ts";
 import { isSuccess, statsOf } from "./measures.ts";
-import { type DrillResult, durationText, successText } from "./result.ts";
+import { type ClientResult, type DrillResult, durationText, successText } from "./result.ts";
 
 const WIDTH = 960;
 const LEFT = 84;
@@ -21,7 +22,8 @@ export class Charts {
 
   constructor(result: DrillResult) {
     this.#result = result;
-    const lastMs = [...result.requests, ...result.faults].reduce((latest, { startMs }) => Math.max(latest, startMs), 1);
+    const events = [...result.requests, ...result.clients.flatMap(({ requests }) => requests), ...result.faults];
+    const lastMs = events.reduce((latest, { startMs }) => Math.max(latest, startMs), 1);
     this.#bucketMs = 1000 * Math.ceil(lastMs / 1000 / BUCKETS_MAX);
     this.#endMs = this.#bucketMs * (Math.floor(lastMs / this.#bucketMs) + 1);
   }
@@ -32,10 +34,43 @@ export class Charts {
 
   /** A row for each region and kind of request; the red part of a cell is the share that failed. */
   successRate(): string {
-    const rows = this.#result.regions.flatMap(({ region }) => ["push", "pull"].map((kind) => ({ region, kind })));
-    const marks = rows.flatMap(({ region, kind }, row) => {
+    const { regions, requests } = this.#result;
+    const groups = regions.map(({ region }) => ({ region, requests: requests.filter((one) => one.region === region) }));
+    return this.#successRows("Success rate per region", groups);
+  }
+
+  /** Like `successRate`, for each region's clients. */
+  clientSuccessRate(): string {
+    const groups = this.#result.clients.map(({ from, requests }) => ({ region: from, requests }));
+    return this.#successRows("Success rate of clients", groups);
+  }
+
+  latency(): string {
+    return this.#scatter("Latency per region", latenciesOf(this.#result.requests));
+  }
+
+  /** A dot has the colour of the region that answered, so the chart shows the clients move. */
+  clientLatency({ from, requests }: ClientResult): string {
+    return this.#scatter(`Latency of clients in ${from}`, latenciesOf(requests));
+  }
+
+  lag(): string {
+    const samples = this.#result.lag.filter(({ atMs }) => atMs <= this.#endMs);
+    return this.#scatter(
+      "Replication lag per region",
+      samples.map(({ atMs, lagMs, region }) => ({ atMs, valueMs: lagMs, region })),
+    );
+  }
+
+  #successRows(
+    name: string,
+    groups: readonly { readonly region: string; readonly requests: readonly RequestRecord[] }[],
+  ): string {
+    const rows = groups.flatMap(({ region, requests }) =>
+      ["push", "pull"].map((kind) => ({ region, kind, requests: requests.filter((one) => one.kind === kind) })),
+    );
+    const marks = rows.flatMap(({ region, kind, requests }, row) => {
       const [y, height, width] = [TOP + row * ROW_HEIGHT, ROW_HEIGHT - 4, this.#x(this.#bucketMs) - LEFT - 2];
-      const requests = this.#result.requests.filter((one) => one.region === region && one.kind === kind);
       const cells = [...Map.groupBy(requests, ({ startMs }) => Math.floor(startMs / this.#bucketMs))].map(
         ([bucket, some]) => {
           const stats = statsOf(some);
@@ -49,25 +84,7 @@ export class Charts {
       const track = element("rect", { x: LEFT, y, width: RIGHT - LEFT, height, rx: 2, class: "idle" });
       return [label(y + height / 2, `${region} ${kind}`), track].concat(cells);
     });
-    return this.#frame("Success rate per region", rows.length * ROW_HEIGHT, marks);
-  }
-
-  latency(): string {
-    const points = this.#result.requests.filter(isSuccess).map(({ startMs, endMs, region, kind }) => ({
-      atMs: startMs,
-      valueMs: endMs - startMs,
-      region,
-      isHollow: kind === "pull",
-    }));
-    return this.#scatter("Latency per region", points);
-  }
-
-  lag(): string {
-    const samples = this.#result.lag.filter(({ atMs }) => atMs <= this.#endMs);
-    return this.#scatter(
-      "Replication lag per region",
-      samples.map(({ atMs, lagMs, region }) => ({ atMs, valueMs: lagMs, region })),
-    );
+    return this.#frame(name, rows.length * ROW_HEIGHT, marks);
   }
 
   #scatter(title: string, points: readonly Point[]): string {
@@ -114,6 +131,15 @@ export class Charts {
   #x(atMs: number): number {
     return LEFT + ((RIGHT - LEFT) * atMs) / this.#endMs;
   }
+}
+
+function latenciesOf(requests: readonly RequestRecord[]): readonly Point[] {
+  return requests.filter(isSuccess).map(({ startMs, endMs, region, kind }) => ({
+    atMs: startMs,
+    valueMs: endMs - startMs,
+    region,
+    isHollow: kind === "pull",
+  }));
 }
 
 function label(y: number, content: string): string {

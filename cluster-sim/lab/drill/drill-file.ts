@@ -46,6 +46,12 @@ export function regionsIn(topology: string): readonly string[] {
   return topology.match(/[^\s,]+/g) ?? [];
 }
 
+/** Returns the regions whose clients the steps measure. */
+export function clientRegionsOf(steps: readonly DrillStep[]): readonly string[] {
+  const expectations = steps.flatMap((step) => (step.kind === "expect" ? [step.expectation] : []));
+  return [...new Set(expectations.flatMap((expectation) => ("from" in expectation ? (expectation.from ?? []) : [])))];
+}
+
 /** @throws {StepError} also when a step names none of `nodes`. */
 export function parseSteps(steps: readonly unknown[], nodes: readonly NamedNode[]): readonly DrillStep[] {
   return steps.map((step, index) => {

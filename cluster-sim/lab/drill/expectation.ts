@@ -5,12 +5,16 @@ import { checkedString, closedObject, durationField, millisecondsOf } from "../.
 import { describeProblem } from "../../../shared/yaml/problem.ts";
 import { LabCommandError } from "../lab-command.ts";
 import type { RequestKind } from "../request-log.ts";
-import { type NamedNode, nodesCalled } from "../topology.ts";
+import { expectRegion, type NamedNode, nodesCalled } from "../topology.ts";
+
+/** The region whose clients are measured, through their address. When undefined, the nodes are. */
+type ClientRegion = string | undefined;
 
 export type Expectation =
   | { readonly kind: "convergence" }
   | { readonly kind: "nothing lost" }
-  | { readonly kind: "rpo" | "rto"; readonly atMostMs: number }
+  | { readonly kind: "rpo"; readonly atMostMs: number }
+  | { readonly kind: "rto"; readonly atMostMs: number; readonly from: ClientRegion }
   | {
       readonly kind: "availability";
       readonly percentMin: number;
@@ -18,14 +22,17 @@ export type Expectation =
       readonly of: RequestKind | undefined;
       /** Names of nodes or regions; all when empty. */
       readonly places: readonly string[];
+      readonly from: ClientRegion;
     };
 
 const KINDS = { pushes: "push", pulls: "pull" } as const;
 const LimitSchema = closedObject({ atMost: durationField() });
+const RtoSchema = closedObject({ atMost: durationField(), from: Type.Optional(Type.String()) });
 const AvailabilitySchema = closedObject({
   atLeast: checkedString((text) => /^(?:100|\d{1,2}(?:\.\d+)?)%$/.test(text), "a percentage such as 99.5%"),
   of: Type.Optional(Type.Enum(["pushes", "pulls"])),
   in: Type.Optional(Type.String()),
+  from: Type.Optional(Type.String()),
 });
 
 /** `settings` are the step's other keys. @throws {LabCommandError | UnknownNodeError} */
@@ -37,13 +44,27 @@ export function parseExpectation(name: unknown, settings: object, nodes: readonl
       checked(closedObject({}), settings);
       return { kind };
     case "rpo":
-    case "rto":
       return { kind, atMostMs: millisecondsOf(checked(LimitSchema, settings).atMost) };
+    case "rto": {
+      const { atMost, from } = checked(RtoSchema, settings);
+      if (from !== undefined) expectRegion(from, nodes);
+      return { kind, atMostMs: millisecondsOf(atMost), from };
+    }
     case "availability": {
-      const { atLeast, of, in: names = "" } = checked(AvailabilitySchema, settings);
+      const { atLeast, of, in: names = "", from } = checked(AvailabilitySchema, settings);
       const places = names.match(/\S+/g) ?? [];
       for (const place of places) nodesCalled(place, nodes);
-      return { kind, percentMin: Number(atLeast.slice(0, -1)), of: of === undefined ? undefined : KINDS[of], places };
+      if (from !== undefined) expectRegion(from, nodes);
+      if (from !== undefined && places.length > 0) {
+        throw new LabCommandError("write in for the requests at some nodes, or from for a region's clients, not both");
+      }
+      return {
+        kind,
+        percentMin: Number(atLeast.slice(0, -1)),
+        of: of === undefined ? undefined : KINDS[of],
+        places,
+        from,
+      };
     }
     default:
       throw new LabCommandError("expect convergence, nothing lost, availability, rpo or rto");

@@ -1,7 +1,17 @@
 /** A drill's result as one page, without scripts or other files, so that it can be attached to a ticket. */
 import { escaped } from "../../report/svg.ts";
 import { Charts } from "./charts.ts";
-import { type DrillResult, durationText, hasExpectations, headlines, REGION_COLUMNS, regionRows } from "./result.ts";
+import {
+  CLIENT_COLUMNS,
+  clientHeadlines,
+  clientRows,
+  type DrillResult,
+  durationText,
+  hasExpectations,
+  headlines,
+  REGION_COLUMNS,
+  regionRows,
+} from "./result.ts";
 
 const STYLE = `
 :root { color-scheme: light dark; --text: light-dark(#1b2330, #e6eaf0); --muted: light-dark(#596577, #9aa6b8);
@@ -16,7 +26,7 @@ h2 { font-size: 15px; margin: 0 0 6px } svg + h2 { margin-top: 10px }
 p, dt, th, small { color: var(--muted); font-size: 13px; font-weight: 400 } p { margin: 4px 0 16px }
 small { margin-left: 14px; white-space: nowrap }
 dl { display: grid; grid-template-columns: repeat(auto-fit, minmax(150px, 1fr)); gap: 12px; margin: 0 }
-dd { font-size: 22px; font-weight: 600; margin: 0 }
+dl + dl { margin-top: 12px } dd { font-size: 22px; font-weight: 600; margin: 0 }
 section, dl div { background: var(--card); border: 1px solid var(--line); border-radius: 10px; padding: 12px 18px }
 section { margin-top: 12px; overflow-x: auto }
 table { border-collapse: collapse; width: 100%; font-variant-numeric: tabular-nums }
@@ -31,7 +41,11 @@ export function htmlReport(result: DrillResult): string {
   const outcome = result.passed ? "passed" : "failed";
   const [style, verdict] =
     result.passed && !hasExpectations(result) ? ["unchecked", "nothing checked"] : [outcome, outcome];
-  const figures = headlines(result).map(([label, value]) => `<div><dt>${label}</dt><dd>${value}</dd></div>`);
+  const { clients } = result;
+  const figures = [headlines(result), ...clients.map(clientHeadlines)].map(
+    (some) =>
+      `<dl>${some.map(([label, value]) => `<div><dt>${escaped(label)}</dt><dd>${value}</dd></div>`).join("")}</dl>`,
+  );
   const expectations = result.steps
     .filter(({ kind }) => kind === "expect")
     .map(({ isMet, text }) => [isMet ? "✓ met" : "✗ not met", text]);
@@ -40,6 +54,7 @@ export function htmlReport(result: DrillResult): string {
     durationText(startMs),
     command,
     durationText(recoveryMs),
+    ...clients.map((client) => durationText(client.faults[index]?.recoveryMs)),
   ]);
   const lost = result.lost.map(({ image, node, acknowledgedMs, error }) => [
     image,
@@ -50,22 +65,53 @@ export function htmlReport(result: DrillResult): string {
   const failures = result.requests.flatMap(({ startMs, kind, node, error, isNodeDown }) =>
     error === undefined || isNodeDown === true ? [] : [[durationText(startMs), kind, node, error]],
   );
+  const clientFailures = clients.flatMap(({ from, requests }) =>
+    requests
+      .toSorted((left, right) => left.startMs - right.startMs)
+      .flatMap(({ startMs, kind, node, error }) =>
+        error === undefined
+          ? []
+          : [[durationText(startMs), `${kind} from ${from}`, node === "" ? "none" : node, error]],
+      ),
+  );
   return `<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
 <title>${name}: ${verdict}</title><style>${STYLE}</style></head>
 <body><main>
 <h1>${name} <span class="${style}">${verdict}</span></h1>
 <p>Meridian drill · ${new Date(result.startedAt).toUTCString()} · ${escaped(result.nodes.map((node) => node.name).join(", "))}</p>
-<dl>${figures.join("")}</dl>
+${figures.join("")}
+${clientTimeline(result)}
 ${timeline(result)}
-${table("Faults", ["Mark", "At", "Step", "Time to recover"], faults)}
+${table("Faults", ["Mark", "At", "Step", "Time to recover", ...clients.map(({ from }) => `For clients in ${from}`)], faults)}
 ${table("Expectations", ["Result", "Measured"], expectations)}
+${table("Clients", CLIENT_COLUMNS, clientRows(result))}
 ${table("Regions", REGION_COLUMNS, regionRows(result))}
 ${table("Images lost", ["Image", "Pushed to", "Acknowledged", "Error of the pull"], lost)}
+${table("Failed requests of clients", ["At", "Request", "Last answer by", "Error"], clientFailures)}
 ${table("Failed requests", ["At", "Request", "Node", "Error"], failures)}
 ${result.policy === undefined ? "" : `<section><h2>Policy</h2><pre>${escaped(result.policy)}</pre></section>`}
 </main></body></html>
 `;
+}
+
+function clientTimeline(result: DrillResult): string {
+  if (result.clients.length === 0) return "";
+  const charts = new Charts(result);
+  const regions = result.regions.map(({ region }) => legend(charts.colourOf(region), `served by ${region}`)).join("");
+  const outcomes = [
+    legend("var(--good)", "succeeded"),
+    legend("var(--bad)", "failed"),
+    legend("var(--line)", "no request"),
+  ];
+  const latencies = result.clients.map(
+    (client) =>
+      `<h2>Latency from ${escaped(client.from)}${regions}<small>● push</small><small>○ pull</small></h2>${charts.clientLatency(client)}`,
+  );
+  return `<section>
+<h2>What clients saw through their address${outcomes.join("")}</h2>${charts.clientSuccessRate()}
+${latencies.join("\n")}
+</section>`;
 }
 
 function timeline(result: DrillResult): string {
@@ -78,7 +124,7 @@ function timeline(result: DrillResult): string {
     legend("var(--line)", "down, or no request"),
   ];
   return `<section>
-<h2>Success rate${outcomes.join("")}</h2>${charts.successRate()}
+<h2>Success rate at the nodes${outcomes.join("")}</h2>${charts.successRate()}
 <h2>Latency${regions}<small>● push</small><small>○ pull</small></h2>${charts.latency()}
 <h2>Replication lag${regions}</h2>${charts.lag()}
 </section>`;

@@ -36,7 +36,8 @@ export function statsOf(requests: readonly RequestRecord[]): RequestStats {
 
 /**
  * Returns the time from a fault until every running node has completed a push and a pull, with no failure after them
- * before the next fault. Infinite if one never did; `undefined` if no request began before the next fault.
+ * before the next fault. Infinite if one never did; `undefined` if no request began before the next fault. The clients
+ * of a region count as one node, whichever answered them.
  */
 export function recoveryMs(
   fault: Fault,
@@ -48,19 +49,21 @@ export function recoveryMs(
       (one) => one.isNodeDown !== true && (isSuccess(one) ? one.startMs >= fault.endMs : one.endMs >= fault.startMs),
     )
     .toSorted((left, right) => left.startMs - right.startMs);
-  const times = [...Map.groupBy(since, ({ node, kind }) => `${node} ${kind}`).values()].flatMap((series) => {
-    const during = series.filter(({ startMs }) => next === undefined || startMs < next.startMs);
-    if (during.length === 0) return [];
-    const recovered = series.slice(during.findLastIndex((one) => !isSuccess(one)) + 1).find(isSuccess);
-    return [recovered === undefined ? Number.POSITIVE_INFINITY : recovered.endMs - fault.endMs];
-  });
+  const times = [...Map.groupBy(since, ({ from, node, kind }) => `${from ?? node} ${kind}`).values()].flatMap(
+    (series) => {
+      const during = series.filter(({ startMs }) => next === undefined || startMs < next.startMs);
+      if (during.length === 0) return [];
+      const recovered = series.slice(during.findLastIndex((one) => !isSuccess(one)) + 1).find(isSuccess);
+      return [recovered === undefined ? Number.POSITIVE_INFINITY : recovered.endMs - fault.endMs];
+    },
+  );
   return times.length === 0 ? undefined : Math.max(...times);
 }
 
 /** Returns a fault that came after the last request, or was undone before the first one after it. */
 export function unobservedFault(faults: readonly Fault[], requests: readonly RequestRecord[]): Fault | undefined {
   return faults.find((fault, index) => {
-    if (/^(?:heal|resume|restart)\b/.test(fault.command)) return false;
+    if (/^(?:heal|resume|restart|free)\b/.test(fault.command)) return false;
     const undoneMs = faults.slice(index + 1).find((later) => undoes(later, fault))?.endMs ?? Number.POSITIVE_INFINITY;
     return !requests.some(
       ({ startMs, endMs, isNodeDown }) => isNodeDown !== true && endMs >= fault.startMs && startMs <= undoneMs,
@@ -70,6 +73,7 @@ export function unobservedFault(faults: readonly Fault[], requests: readonly Req
 
 function undoes({ command }: Fault, fault: Fault): boolean {
   const [verb = "", ...names] = fault.command.split(" ");
+  if (verb === "fill") return command === `free ${names[0]}`;
   if (["kill", "stop", "destroy", "pause"].includes(verb)) {
     return ["restart", "resume"].some((repair) => command === `${repair} ${names[0]}`);
   }

@@ -2,7 +2,7 @@
 import { formatDuration } from "../../../shared/format.ts";
 import type { RequestRecord } from "../request-log.ts";
 import type { NamedNode } from "../topology.ts";
-import type { Fault, RequestStats } from "./measures.ts";
+import { type Fault, isSuccess, type RequestStats } from "./measures.ts";
 import type { StepResult } from "./run-steps.ts";
 
 export type LagSample = { readonly atMs: number; readonly region: string; readonly lagMs: number };
@@ -11,6 +11,17 @@ export type LostImage = {
   readonly node: string;
   readonly acknowledgedMs: number;
   readonly error: string;
+};
+
+/** What the clients of one region saw through their address. Every failure counts. */
+export type ClientResult = {
+  readonly from: string;
+  readonly pushes: RequestStats;
+  readonly pulls: RequestStats;
+  readonly rtoMs: number | undefined;
+  /** One for each of the drill's faults. */
+  readonly faults: readonly { readonly command: string; readonly recoveryMs: number | undefined }[];
+  readonly requests: readonly RequestRecord[];
 };
 
 /** A time to recover is infinite, which is `null` in JSON, if a node never recovered; absent if it was not measured. */
@@ -35,7 +46,10 @@ export type DrillResult = {
   }[];
   readonly faults: readonly (Fault & { readonly recoveryMs: number | undefined })[];
   readonly lag: readonly LagSample[];
+  /** Those that went straight to a node, which all figures above but those of images are about. */
   readonly requests: readonly RequestRecord[];
+  /** For each region that an expectation names with `from`. */
+  readonly clients: readonly ClientResult[];
 };
 
 export function durationText(ms: number | undefined): string {
@@ -60,6 +74,36 @@ export function headlines(result: DrillResult): readonly (readonly [label: strin
     ["Failed pushes", `${result.pushes.failed} of ${result.pushes.total}`],
     ["Failed pulls", `${result.pulls.failed} of ${result.pulls.total}`],
   ];
+}
+
+export function clientHeadlines({ from, rtoMs, pushes, pulls }: ClientResult): ReturnType<typeof headlines> {
+  return [
+    [`RTO from ${from}`, durationText(rtoMs)],
+    [`Failed pushes from ${from}`, `${pushes.failed} of ${pushes.total}`],
+    [`Failed pulls from ${from}`, `${pulls.failed} of ${pulls.total}`],
+  ];
+}
+
+export const CLIENT_COLUMNS = [
+  "Clients in",
+  "Pushes",
+  "OK",
+  "p50",
+  "p99",
+  "Pulls",
+  "OK",
+  "p50",
+  "p99",
+  "RTO",
+  "Served by",
+] as const;
+
+export function clientRows({ clients }: DrillResult): readonly (readonly string[])[] {
+  return clients.map(({ from, pushes, pulls, rtoMs, requests }) => {
+    const served = Map.groupBy(requests.filter(isSuccess), ({ node }) => node);
+    const servedBy = Array.from(served, ([node, some]) => `${node} (${some.length})`).join(", ");
+    return [from, statsCells(pushes), statsCells(pulls), durationText(rtoMs), servedBy === "" ? "-" : servedBy].flat();
+  });
 }
 
 export const REGION_COLUMNS = ["Region", "Pushes", "OK", "p50", "p99", "Pulls", "OK", "p50", "p99", "Max lag"] as const;

@@ -1,10 +1,12 @@
 /** Texts that the lab shows to the user who started it. */
 import { dirname, relative } from "node:path";
 import { fileURLToPath } from "node:url";
+import type { FrontStatus } from "../../../cluster-sim/lab/front/front.ts";
 import { LAB_COMMANDS } from "../../../cluster-sim/lab/lab-command.ts";
 import { WAN } from "../../../cluster-sim/lab/network.ts";
 import { packageFile } from "../../../shared/package-files.ts";
 import { LabAccess } from "./lab-access.ts";
+import { leadsToText } from "./lab-status-text.ts";
 
 const LAUNCHER = fileURLToPath(packageFile("nodes/cli/meridian"));
 
@@ -12,6 +14,7 @@ type Node = { readonly name: string; readonly region: string; readonly registry:
 
 export type Banner = {
   readonly nodes: readonly Node[];
+  readonly fronts?: readonly FrontStatus[];
   readonly dataDirectory: string;
   readonly isKept: boolean;
   readonly latency: "wan" | "none";
@@ -21,11 +24,20 @@ export type Banner = {
   readonly portOffset: number;
 };
 
-export function bannerText({ nodes, dataDirectory, isKept, latency, control, portOffset }: Banner): string {
+export function bannerText({
+  nodes,
+  fronts = [],
+  dataDirectory,
+  isKept,
+  latency,
+  control,
+  portOffset,
+}: Banner): string {
   const access = new LabAccess(dataDirectory);
   const network = Object.entries(WAN).map(([pair, ms]) => `${pair.replace("-", "⇄")} ${ms} ms`);
   return [
     ...nodeLines(nodes, access),
+    ...frontLines(fronts, access),
     "",
     consoleLine(nodes, access),
     `  network  ${latency === "wan" ? network.join(", ") : "no latency"}`,
@@ -34,7 +46,7 @@ export function bannerText({ nodes, dataDirectory, isKept, latency, control, por
     ...(portOffset === 0 ? [] : [`  ports    moved by ${portOffset}, because a default port is in use`]),
     "",
     "Type in another terminal:",
-    ...nextCommands(nodes, access),
+    ...nextCommands(fronts[0]?.address ?? nodes[0]?.registry, access),
     "",
     "Type here: cut eu us, lag, heal, status, load 5/s, help, quit",
     "",
@@ -42,16 +54,21 @@ export function bannerText({ nodes, dataDirectory, isKept, latency, control, por
 }
 
 /** Returns the text for a lab that goes on after the command has returned. */
-export function detachedText({ nodes, dataDirectory }: Pick<Banner, "nodes" | "dataDirectory">): string {
+export function detachedText({
+  nodes,
+  fronts = [],
+  dataDirectory,
+}: Pick<Banner, "nodes" | "fronts" | "dataDirectory">): string {
   const access = new LabAccess(dataDirectory);
   const program = programName();
   return [
     ...nodeLines(nodes, access),
+    ...frontLines(fronts, access),
     "",
     consoleLine(nodes, access),
     "",
     "Try next:",
-    ...nextCommands(nodes, access),
+    ...nextCommands(fronts[0]?.address ?? nodes[0]?.registry, access),
     "",
     `${program} lab status shows more; ${program} lab down stops it`,
     "",
@@ -75,15 +92,22 @@ function nodeLines(nodes: readonly Node[], access: LabAccess): readonly string[]
   );
 }
 
+function frontLines(fronts: readonly FrontStatus[], access: LabAccess): readonly string[] {
+  const lines = fronts.map(
+    (front) => `  clients in ${front.region.padEnd(4)} ${access.urlOf(front.address).origin} → ${leadsToText(front)}`,
+  );
+  return lines.length === 0 ? [] : ["", ...lines];
+}
+
 function consoleLine([first]: readonly Node[], access: LabAccess): string {
   return `  console  ${first === undefined ? "" : access.urlOf(first.registry).href}`;
 }
 
-function nextCommands([first]: readonly Node[], access: LabAccess): readonly string[] {
-  const image = `${first?.registry ?? ""}/hello:v1`;
+function nextCommands(registry: string | undefined, access: LabAccess): readonly string[] {
+  const image = `${registry}/hello:v1`;
   const login = [
     `  export MERIDIAN_CA_FILE=${shellWord(access.caFile)}`,
-    `  ${programName()} login ${first?.registry} -u admin --password-stdin < ${shellWord(access.passwordFile)}`,
+    `  ${programName()} login ${registry} -u admin --password-stdin < ${shellWord(access.passwordFile)}`,
   ];
   return [
     ...(access.isSecure ? login : []),

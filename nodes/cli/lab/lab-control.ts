@@ -55,6 +55,11 @@ export class LabControl {
     throw strange(this.#url("requests"));
   }
 
+  /** Makes the load also go through the addresses of these regions' clients, and of no others. Opens the front. */
+  async setClients(regions: readonly string[], signal: AbortSignal): Promise<void> {
+    await this.#post("clients", { regions }, signal);
+  }
+
   /** Runs a command as the lab's prompt would, and returns what the prompt would show. */
   async perform(words: readonly string[], signal: AbortSignal): Promise<string> {
     const value = await this.#post("command", { words }, signal);

@@ -18,6 +18,7 @@ export async function startDetachedLab(options: UpOptions, session: Session): Pr
   const words = ["--regions", regions, "--latency", latency, "--port-base", portBase];
   if (keep !== undefined) words.push("--keep", keep);
   if (options.secure === true) words.push("--secure");
+  if (options.front === true) words.push("--front");
   if (options.scan === true) words.push("--scan");
   const child = spawn(process.execPath, [MAIN, "lab", "up", "--background", ...words], {
     detached: true,

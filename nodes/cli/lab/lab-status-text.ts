@@ -1,4 +1,5 @@
 import type { LabStatus } from "../../../cluster-sim/lab/control.ts";
+import type { FrontStatus } from "../../../cluster-sim/lab/front/front.ts";
 import { formatDuration, formatSize } from "../../../shared/format.ts";
 import { type Column, formatTable } from "../terminal/table.ts";
 
@@ -17,14 +18,15 @@ const LINK_COLUMNS: readonly Column[] = [
   { title: "BANDWIDTH", align: "right" },
   { title: "STATE" },
 ];
+const FRONT_COLUMNS: readonly Column[] = [{ title: "CLIENTS IN" }, { title: "ADDRESS" }, { title: "LEADS TO" }];
 
 type Link = LabStatus["links"][number];
 
-export function labStatusText({ nodes, links, load }: LabStatus): string {
-  const nodeRows = nodes.map(({ region, name, pid, state, registry, ops, log }) => [
+export function labStatusText({ nodes, links, fronts = [], load }: LabStatus): string {
+  const nodeRows = nodes.map(({ region, name, pid, state, isDiskFull, registry, ops, log }) => [
     region,
     name,
-    String(pid ?? (state === "destroyed" ? state : "down")),
+    `${pid ?? (state === "destroyed" ? state : "down")}${isDiskFull ? " (disk full)" : ""}`,
     registry,
     ops,
     log,
@@ -36,11 +38,18 @@ export function labStatusText({ nodes, links, load }: LabStatus): string {
     link.bytesPerSecond === undefined ? "" : `${formatSize(link.bytesPerSecond)}/s`,
     stateOf(link),
   ]);
+  const frontRows = fronts.map((front) => [front.region, front.address, leadsToText(front)]);
+  const frontText = frontRows.length === 0 ? "" : `${formatTable(FRONT_COLUMNS, frontRows)}\n`;
   const loadText =
     load.acknowledged === 0
       ? ""
       : `\nload: acknowledged ${load.acknowledged}, everywhere ${load.everywhere}, lost ${load.lost}\n`;
-  return `${formatTable(NODE_COLUMNS, nodeRows)}\n${formatTable(LINK_COLUMNS, linkRows)}${loadText}`;
+  return `${formatTable(NODE_COLUMNS, nodeRows)}\n${frontText}${formatTable(LINK_COLUMNS, linkRows)}${loadText}`;
+}
+
+export function leadsToText({ leadsTo, health }: FrontStatus): string {
+  if (health === "silent") return "no node answers";
+  return `${leadsTo.join(", ")}${health === "red" ? " (no check is green)" : ""}`;
 }
 
 function stateOf({ isCut, mode }: Link): string {

@@ -108,10 +108,19 @@ async function runSession(lab: Lab, load: Load, { options, session, control, end
   }
 }
 
-function bannerOf({ nodes, ports, dataDirectory }: Lab, control: Control, { latency, keep }: UpOptions): string {
+function bannerOf(lab: Lab, control: Control, { latency, keep }: UpOptions): string {
+  const { nodes, ports, dataDirectory } = lab;
   const portOffset = ports.offset;
   const isKept = keep !== undefined;
-  return bannerText({ nodes, dataDirectory, isKept, latency, control: control.address, portOffset });
+  return bannerText({
+    nodes,
+    fronts: lab.fronts(),
+    dataDirectory,
+    isKept,
+    latency,
+    control: control.address,
+    portOffset,
+  });
 }
 
 async function performLine(words: readonly string[], lab: Lab, load: Load): Promise<string> {
@@ -159,7 +168,15 @@ async function claim(session: Session): Promise<void> {
   }
 }
 
-function labOptions({ regions, latency, keep, portBase, secure, scan }: UpOptions): Parameters<typeof startLab>[0] {
+function labOptions({
+  regions,
+  latency,
+  keep,
+  portBase,
+  secure,
+  front,
+  scan,
+}: UpOptions): Parameters<typeof startLab>[0] {
   const names = regions.split(",").map((name) => name.trim());
   const base = Number(portBase);
   const [first] = parseTopology(names) ?? [];
@@ -179,6 +196,7 @@ function labOptions({ regions, latency, keep, portBase, secure, scan }: UpOption
     regions: names,
     latencies: latency,
     portBase: base,
+    hasFront: front === true,
     configure: async (node, dataDirectory) => {
       const access = new LabAccess(dataDirectory);
       return {

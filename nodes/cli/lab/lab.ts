@@ -34,6 +34,7 @@ function defineUp(lab: Command, session: Session): void {
       new Option("--latency <kind>", "wan (as between continents) or none").choices(["wan", "none"]).default("wan"),
     )
     .option("--secure", "with TLS, mutual TLS and accounts; prints how to log in")
+    .option("--front", "an address for each region's clients, which follows the health checks: 5201, 5202, …")
     .option("--scan", "the first node scans images with the trivy on PATH, which downloads its database")
     .option("--detach", "return when all are ready")
     .option("--keep <folder>", "keep the data in this folder; otherwise it is deleted at the end")
@@ -43,6 +44,7 @@ function defineUp(lab: Command, session: Session): void {
       "after",
       examples([
         ["meridian lab up", "eu on 5001, us on 5002, ap on 5003"],
+        ["meridian lab up --front", "5201 leads to eu, and to us while eu fails"],
         ["meridian lab up --detach --keep ./lab-data", "for CI, with the logs kept"],
       ]),
     )
@@ -71,7 +73,7 @@ function defineDown(lab: Command, session: Session): void {
 
 function defineStatus(lab: Command, session: Session): void {
   withOutputOptions(lab.command("status"))
-    .description("Show which nodes run where, and the faults on the links between them.")
+    .description("Show which nodes run where, where the clients' addresses lead, and the faults on the links.")
     .addHelpText("after", examples([["meridian lab status --format json", "addresses, process numbers, links"]]))
     .action(async ({ format }: OutputOptions) => {
       const status = await (await runningLab(session)).status(session.signal);
@@ -103,6 +105,7 @@ A drill:
     - { pulls: stop }
     - { expect: availability, of: pulls, in: us ap, atLeast: 99.9% }
     - { expect: rto, atMost: 5s }
+    - { expect: rto, from: eu, atMost: 5s }   # as the clients in eu see it
     - { expect: rpo, atMost: 10s }
     - { expect: convergence, within: 5s }
     - { expect: nothing lost }
@@ -186,6 +189,18 @@ const WORDS: readonly Word[] = [
     form: "<node>",
     summary: "Resume a suspended node.",
     example: ["meridian lab resume us", "after pause"],
+  },
+  {
+    verb: "fill",
+    form: "<node>",
+    summary: "Make a node find its disk full. No real space is taken.",
+    example: ["meridian lab fill eu", "meridian lab free eu ends it"],
+  },
+  {
+    verb: "free",
+    form: "<node>",
+    summary: "Give a node whose disk was filled its space back.",
+    example: ["meridian lab free eu", "after fill"],
   },
   {
     verb: "restart",

@@ -1,8 +1,9 @@
 import { buffer } from "node:stream/consumers";
-import type { LoadClient } from "../../../cluster-sim/lab/load.ts";
+import { Agent } from "undici";
+import type { LoadClient, OneImageClient } from "../../../cluster-sim/lab/load.ts";
 import { REPLICATION_API } from "../../../shared/api/replication.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
-import { HttpClient } from "../../platform/registry-client/client.ts";
+import { HttpClient, type HttpClientOptions } from "../../platform/registry-client/client.ts";
 import type { HttpRequest, HttpResponse } from "../../platform/registry-client/http/message.ts";
 import { byTag, RegistryClient } from "../../platform/registry-client/registry-client.ts";
 import type { ImageReader, ImageWriter } from "../images/image.ts";
@@ -30,9 +31,13 @@ const DISCARDING_WRITER: ImageWriter = {
 /** A retry would hide a refusal from a drill. */
 class SingleAttemptClient extends HttpClient {
   override readonly mayResume = false;
+  /** The name of the node that answered last. */
+  answeredBy: string | undefined;
 
   override async send(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
-    return await super.send({ ...request, attemptsMax: 1 }, signal);
+    const response = await super.send({ ...request, attemptsMax: 1 }, signal);
+    this.answeredBy = response.header("meridian-node") ?? this.answeredBy;
+    return response;
   }
 }
 
@@ -52,11 +57,40 @@ export function loadImageName(tag: string): string {
 /** Returns the client of a lab's nodes. It pushes a different sample image for each tag. */
 export function createLoadClient(access?: LabAccess): LabClient {
   const urlOf = (registry: string): URL => access?.urlOf(registry) ?? new URL(`http://${registry}`);
-  const http = new SingleAttemptClient({ idleMs: IDLE_MS, ...access?.clientOptions() });
+  const options = { idleMs: IDLE_MS, ...access?.clientOptions() };
+  const http = new SingleAttemptClient(options);
   const clientOf = (registry: string): RegistryClient => new RegistryClient(urlOf(registry), http);
   const management = (registry: string): ManagementClient => new ManagementClient(urlOf(registry), http);
   return {
     management,
+    ...imageTransfers(clientOf),
+    connect: () => connect(urlOf, options),
+    digestOf: async (registry, tag, signal) =>
+      (await clientOf(registry).find(REPOSITORY, byTag(parseTag(tag)), signal))?.digest,
+    isReplicated: async (registry, tag, signal) =>
+      (await management(registry).request(REPLICATION_API.status, { query: { image: loadImageName(tag) } }, signal))
+        .copies?.state === "replicated",
+  };
+}
+
+/** A front chooses a node for each connection, so one that is kept alive would never follow the health checks. */
+function connect(urlOf: (registry: string) => URL, options: HttpClientOptions): OneImageClient {
+  const { idleMs, ca } = options;
+  const agent = new Agent({
+    headersTimeout: idleMs,
+    bodyTimeout: idleMs,
+    connect: { ca, timeout: idleMs, allowH2: false },
+  });
+  const http = new SingleAttemptClient({ ...options, dispatcherFor: () => agent });
+  return {
+    ...imageTransfers((registry) => new RegistryClient(urlOf(registry), http)),
+    answeredBy: () => http.answeredBy,
+    [Symbol.asyncDispose]: async () => await agent.destroy(),
+  };
+}
+
+function imageTransfers(clientOf: (registry: string) => RegistryClient): Pick<LoadClient, "push" | "pull"> {
+  return {
     push: async (registry, tag, signal) => {
       const reader = await smallImage(tag, signal);
       const name = { registry, repo: REPOSITORY, tag: parseTag(tag), digest: undefined };
@@ -71,10 +105,5 @@ export function createLoadClient(access?: LabAccess): LabClient {
       await transferImage(reader, DISCARDING_WRITER, SILENT_PROGRESS, signal);
       return digest;
     },
-    digestOf: async (registry, tag, signal) =>
-      (await clientOf(registry).find(REPOSITORY, byTag(parseTag(tag)), signal))?.digest,
-    isReplicated: async (registry, tag, signal) =>
-      (await management(registry).request(REPLICATION_API.status, { query: { image: loadImageName(tag) } }, signal))
-        .copies?.state === "replicated",
   };
 }

@@ -7,6 +7,7 @@ export type UpOptions = OutputOptions & {
   readonly keep?: string;
   readonly portBase: string;
   readonly secure?: true;
+  readonly front?: true;
   readonly scan?: true;
   readonly detach?: true;
   readonly background?: true;

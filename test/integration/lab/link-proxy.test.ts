@@ -4,9 +4,9 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { buffer } from "node:stream/consumers";
 import { setImmediate as turnOfLoop } from "node:timers/promises";
 import { afterEach, expect, test } from "vitest";
-
+import { resetSocket } from "../../../cluster-sim/lab/link-connection.ts";
 import { LinkDirection } from "../../../cluster-sim/lab/link-direction.ts";
-import { LinkProxy, resetSocket } from "../../../cluster-sim/lab/link-proxy.ts";
+import { LinkProxy } from "../../../cluster-sim/lab/link-proxy.ts";
 
 /** Functions that close what a test has opened, called in reverse order after it. */
 const opened: (() => Promise<void> | void)[] = [];

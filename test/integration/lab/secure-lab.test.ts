@@ -11,7 +11,7 @@ import { temporaryFolder } from "../../support/temporary-folder.ts";
 
 const LAUNCHER_FOLDER = fileURLToPath(new URL("../../../nodes/cli", import.meta.url));
 
-test("a secure lab prints commands that log in and push, runs its load, and refuses a stranger", {
+test("a secure lab prints commands that log in and push through its front, runs its load, and refuses a stranger", {
   timeout: 180_000,
 }, async () => {
   const folder = await temporaryFolder();
@@ -29,12 +29,14 @@ test("a secure lab prints commands that log in and push, runs its load, and refu
   });
 
   const banner = await shell(
-    `meridian lab up --secure --detach --regions eu,ap --port-base 0 --keep "${folder.path}/my lab"`,
+    `meridian lab up --secure --front --detach --regions eu,ap --port-base 0 --keep "${folder.path}/my lab"`,
   );
   const printed = await shell(banner.match(/^ {2}(?:export|meridian) .*$/gm)?.join("\n") ?? "");
 
   expect(printed).toContain("/hello:v1@sha256:");
-  const { nodes, dataDirectory } = await status();
+  const { nodes, fronts = [], dataDirectory } = await status();
+  expect(banner).toContain(`clients in ap   https://${fronts[1]?.address} → ap-1\n`);
+  expect(printed).toContain(`${fronts[0]?.address}/hello:v1`);
   const asStranger = {
     environment: { DOCKER_CONFIG: dataDirectory, MERIDIAN_CA_FILE: join(dataDirectory, "certs", "ca.crt") },
   };

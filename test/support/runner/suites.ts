@@ -15,7 +15,7 @@ const BASIC = [
   "integration/cli/{images,policy,tags,undelete}",
   "integration/deploy/systemd",
   "integration/events/webhooks",
-  "integration/lab/link-proxy",
+  "integration/lab/{front,link-proxy}",
   "integration/node/twin",
   "integration/rpc/rpc",
   "integration/security/gate",

@@ -2,6 +2,8 @@ import { appendFile, writeFile } from "node:fs/promises";
 import { startControl } from "../../../../cluster-sim/lab/control.ts";
 import { htmlReport } from "../../../../cluster-sim/lab/drill/html-report.ts";
 import {
+  CLIENT_COLUMNS,
+  clientRows,
   type DrillResult,
   hasExpectations,
   headlines,
@@ -83,16 +85,20 @@ async function startOwnLab(
 }
 
 function summaryOf(result: DrillResult): string {
-  const columns = REGION_COLUMNS.map(
-    (name, index): Column =>
-      index === 0 ? { title: name.toUpperCase() } : { title: name.toUpperCase(), align: "right" },
-  );
+  const clients = result.clients.length === 0 ? "" : `${formatTable(columnsOf(CLIENT_COLUMNS), clientRows(result))}\n`;
   const figures = headlines(result).map(([label, value]) => `${label.padEnd(15)}${value}\n`);
   const lost = imageLines({
     count: result.lost.length,
     images: result.lost.slice(0, LOST_LISTED_MAX).map(({ image }) => image),
   });
-  return `\n${formatTable(columns, regionRows(result))}\n${figures.join("")}${lost === "" ? "" : `Lost:\n${lost}`}`;
+  return `\n${formatTable(columnsOf(REGION_COLUMNS), regionRows(result))}\n${clients}${figures.join("")}${lost === "" ? "" : `Lost:\n${lost}`}`;
+}
+
+/** Columns of figures are aligned to the right. */
+function columnsOf(names: readonly string[]): readonly Column[] {
+  return names.map((name, index) =>
+    index === 0 || name === "Served by" ? { title: name.toUpperCase() } : { title: name.toUpperCase(), align: "right" },
+  );
 }
 
 function namesOf(nodes: readonly NamedNode[]): string {

@@ -40,7 +40,7 @@ export async function check(run: DrillRun, expectation: Expectation, withinMs: n
     case "rpo":
       return await rpo(run, expectation.atMostMs, withinMs);
     case "rto":
-      return rto(run.recorder, expectation.atMostMs);
+      return rto(run.recorder, expectation);
     case "availability":
       return availability(run.recorder, expectation);
     default:
@@ -102,19 +102,21 @@ async function pullUntil(
   return missing;
 }
 
-function rto({ faults, requests }: Recorder, atMostMs: number): Verdict {
+function rto(recorder: Recorder, { atMostMs, from }: Expectation & { readonly kind: "rto" }): Verdict {
+  const [faults, requests] = [recorder.faults, recorder.requestsFrom(from)];
   const measuredMs = rtoMs(faults, requests);
-  if (measuredMs !== undefined) return limited("RTO", measuredMs, atMostMs);
+  if (measuredMs !== undefined) return limited(`RTO${fromText(from)}`, measuredMs, atMostMs);
   const unobserved = unobservedFault(faults, requests);
   const why =
     unobserved === undefined ? "no request followed a fault" : `no request was made during ${unobserved.command}`;
-  return { text: `cannot check rto: ${why}`, isMet: false };
+  return { text: `cannot check rto${fromText(from)}: ${why}`, isMet: false };
 }
 
 function availability(
-  { requests }: Recorder,
-  { percentMin, of, places }: Expectation & { readonly kind: "availability" },
+  recorder: Recorder,
+  { percentMin, of, places, from }: Expectation & { readonly kind: "availability" },
 ): Verdict {
+  const requests = recorder.requestsFrom(from);
   const statsIn = (some: readonly string[]): RequestStats =>
     statsOf(
       requests.filter(
@@ -123,7 +125,7 @@ function availability(
       ),
     );
   const requestsIn = (some: readonly string[]): string =>
-    `${PLURALS[of ?? "any"]}${some.length === 0 ? "" : ` in ${some.join(", ")}`}`;
+    `${PLURALS[of ?? "any"]}${fromText(from)}${some.length === 0 ? "" : ` in ${some.join(", ")}`}`;
   const [stats, what] = [statsIn(places), requestsIn(places)];
   const idle = places.filter((place) => statsIn([place]).total === 0);
   if (stats.total === 0 || idle.length > 0) {
@@ -131,6 +133,10 @@ function availability(
   }
   const isMet = 100 * (stats.total - stats.failed) >= percentMin * stats.total;
   return { text: `${successText(stats)} of ${stats.total} ${what} succeeded (at least ${percentMin}%)`, isMet };
+}
+
+function fromText(region: string | undefined): string {
+  return region === undefined ? "" : ` from ${region}`;
 }
 
 function limited(name: string, measuredMs: number, atMostMs: number): Verdict {

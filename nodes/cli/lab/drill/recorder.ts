@@ -17,10 +17,10 @@ export class Recorder {
   readonly startedAt = new Date();
   readonly faults: Fault[] = [];
   readonly lag: LagSample[] = [];
-  /** Those that began during the drill. */
-  readonly requests: RequestRecord[] = [];
   /** Successful pushes, also those since the previous drill. */
   readonly acknowledged: RequestRecord[] = [];
+  /** Those that began during the drill. */
+  readonly #requests: RequestRecord[] = [];
   readonly #deps: DrillDeps;
   readonly #collecting = new OneAtATime();
 
@@ -30,6 +30,11 @@ export class Recorder {
 
   nowMs(): number {
     return Date.now() - this.startedAt.getTime();
+  }
+
+  /** Returns the requests of a region's clients; without a region, those that went straight to a node. */
+  requestsFrom(region: string | undefined): readonly RequestRecord[] {
+    return this.#requests.filter(({ from }) => from === region);
   }
 
   async survivors(): Promise<LabStatus["nodes"]> {
@@ -77,7 +82,7 @@ export class Recorder {
         const page = await lab.takeRequests(signal);
         for (const record of page.records) {
           const request = { ...record, startMs: record.startMs - zeroMs, endMs: record.endMs - zeroMs };
-          if (request.startMs >= 0) this.requests.push(request);
+          if (request.startMs >= 0) this.#requests.push(request);
           if (request.kind === "push" && isSuccess(request)) this.acknowledged.push(request);
         }
         if (!page.hasMore) return page.completeUpToMs;

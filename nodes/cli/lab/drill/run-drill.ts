@@ -1,7 +1,9 @@
-import { recoveryMs, rtoMs, statsOf } from "../../../../cluster-sim/lab/drill/measures.ts";
-import type { DrillResult } from "../../../../cluster-sim/lab/drill/result.ts";
+import { clientRegionsOf } from "../../../../cluster-sim/lab/drill/drill-file.ts";
+import { type Fault, recoveryMs, rtoMs, statsOf } from "../../../../cluster-sim/lab/drill/measures.ts";
+import type { ClientResult, DrillResult } from "../../../../cluster-sim/lab/drill/result.ts";
 import { type DrillTarget, runSteps, type StepResult } from "../../../../cluster-sim/lab/drill/run-steps.ts";
 import type { RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
+import { regionsOf } from "../../../../cluster-sim/lab/topology.ts";
 import { POLICIES_API } from "../../../../shared/api/policies.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { loadImageName } from "../load-client.ts";
@@ -12,10 +14,20 @@ import { type DrillDeps, Recorder } from "./recorder.ts";
 
 /** How long the result waits for the last requests. */
 const SETTLE_MS = 1_000;
+const CLIENTS_STOP_MS_MAX = 2_000;
 
 export async function runDrill(drill: Drill, deps: DrillDeps, onStep: DrillTarget["onStep"]): Promise<DrillResult> {
   const { lab, signal } = deps;
   if (drill.policy !== undefined) await applyPolicy(drill.policy, deps);
+  await using cleanup = new AsyncDisposableStack();
+  const clientRegions = clientRegionsOf(drill.steps);
+  if (clientRegions.length > 0) {
+    await lab.setClients(clientRegions, signal);
+    // Also after Ctrl-C. A lab that does not answer has no clients to stop, and must not hide why the drill ended.
+    cleanup.defer(
+      async () => await lab.setClients([], AbortSignal.timeout(CLIENTS_STOP_MS_MAX)).catch(() => undefined),
+    );
+  }
   const recorder = new Recorder(deps);
   const run = { ...deps, recorder, images: new ImageCheck(deps, recorder), before: (await lab.status(signal)).load };
   const target: DrillTarget = {
@@ -47,9 +59,10 @@ async function resultOf(
   steps: readonly StepResult[],
   { recorder, images }: DrillRun,
 ): Promise<DrillResult> {
-  const { requests, faults, lag } = recorder;
+  const { faults, lag } = recorder;
+  const requests = recorder.requestsFrom(undefined);
   const lost = (await images.missing()).filter(({ isLost }) => isLost);
-  const regions = [...new Set(drill.nodes.map(({ region }) => region))].map((region) => {
+  const regions = regionsOf(drill.nodes).map((region) => {
     const { pushes, pulls } = statsByKind(requests.filter((request) => request.region === region));
     const lags = lag.filter((sample) => sample.region === region).map(({ lagMs }) => lagMs);
     return { region, pushes, pulls, lagMsMax: lags.length === 0 ? undefined : Math.max(...lags) };
@@ -77,6 +90,20 @@ async function resultOf(
       recoveryMs: recoveryMs(fault, faults[index + 1], requests),
     })),
     lag,
+    requests,
+    clients: clientRegionsOf(drill.steps).map((from) => clientResultOf(from, recorder.requestsFrom(from), faults)),
+  };
+}
+
+function clientResultOf(from: string, requests: readonly RequestRecord[], faults: readonly Fault[]): ClientResult {
+  return {
+    from,
+    ...statsByKind(requests),
+    rtoMs: rtoMs(faults, requests),
+    faults: faults.map((fault, index) => ({
+      command: fault.command,
+      recoveryMs: recoveryMs(fault, faults[index + 1], requests),
+    })),
     requests,
   };
 }

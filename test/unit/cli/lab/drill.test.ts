@@ -18,6 +18,7 @@ describe("a drill", () => {
       { expect: "nothing lost" },
       { expect: "RPO", atMost: "10s" },
       { expect: "availability", of: "pulls", in: "us ap", atLeast: "99.5%" },
+      { expect: "rto", from: "eu", atMost: "5s" },
     ];
 
     expect(parseSteps(steps, NODES)).toEqual([
@@ -33,6 +34,7 @@ describe("a drill", () => {
         expectation: { kind: "availability", percentMin: 99.5, of: "pull", places: ["us", "ap"] },
         withinMs: 30_000,
       },
+      { kind: "expect", expectation: { kind: "rto", atMostMs: 5000, from: "eu" }, withinMs: 30_000 },
     ]);
   });
 
@@ -49,6 +51,13 @@ describe("a drill", () => {
     [{ expect: "convergence", kill: "eu" }, "kill"],
     [{ expect: "availability", atLeast: "101%" }, "atLeast must be a percentage"],
     [{ expect: "availability", atLeast: "1%", in: "mars" }, "no node is called mars"],
+    [{ expect: "rto", atMost: "5s", from: "eu-1" }, "no region is called eu-1; there are eu, us, ap"],
+    [{ expect: "availability", atLeast: "1%", from: "mars" }, "no region is called mars"],
+    [
+      { expect: "availability", atLeast: "1%", from: "eu", in: "us" },
+      "write in for the requests at some nodes, or from",
+    ],
+    [{ expect: "rpo", atMost: "5s", from: "eu" }, "from"],
     [{ heal: null, within: "5s" }, "within belongs to expect"],
     [{ destroy: "mars" }, "no node is called mars; there are eu-1, us-1, ap-1"],
     [{ cut: "eu us mars" }, "no node is called mars"],

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import type { LabNode } from "../../../../cluster-sim/lab/lab.ts";
-import { Load, type LoadClient, type LoadImage } from "../../../../cluster-sim/lab/load.ts";
+import { Load, type LoadClient, type LoadImage, type OneImageClient } from "../../../../cluster-sim/lab/load.ts";
 
 const LOST_AFTER_MS = 300;
 
@@ -23,6 +23,9 @@ function nodeAt(registry: string): LabNode {
     pause: () => undefined,
     resume: () => undefined,
     isPaused: () => false,
+    fill: nothing,
+    free: nothing,
+    isDiskFull: () => false,
   };
 }
 
@@ -44,6 +47,15 @@ class Archive implements LoadClient {
 
   async isReplicated(_: string, tag: string): Promise<boolean> {
     return await Promise.resolve(!tag.endsWith("-2"));
+  }
+
+  connect(): OneImageClient {
+    return {
+      push: async (registry, tag) => await this.push(registry, tag),
+      pull: async (registry, image) => await this.pull(registry, image),
+      answeredBy: () => (this.mayPush ? "us" : undefined),
+      [Symbol.asyncDispose]: async () => await Promise.resolve(),
+    };
   }
 
   async digestOf(registry: string, tag: string): Promise<string | undefined> {
@@ -104,6 +116,25 @@ describe("the record of a load", () => {
     expect(load.counters().lost).toBe(0);
     await load.stop();
   });
+});
+
+test("the clients of a region go on while every node is down, and each of their failures counts", async () => {
+  const archive = new Archive();
+  const down = nodes.map((node): LabNode => Object.assign(nodeAt(node.name), { state: () => "down" as const }));
+  const load = new Load({ nodes: down, isWhole: () => false }, archive);
+  load.setClients([{ region: "eu", address: "front" }]);
+
+  load.setRate(1);
+  load.setRate(0);
+  await expect.poll(() => load.counters().acknowledged).toBe(1);
+  archive.mayPush = false;
+  load.setRate(1);
+  await load.stop();
+
+  expect(load.requests.take().records).toMatchObject([
+    { from: "eu", node: "us", region: "us", digest: expect.any(String) },
+    { from: "eu", node: "", region: "", error: "refused", isNodeDown: false },
+  ]);
 });
 
 test("pulls leave out every second image of each node, and those that are not replicated", async () => {

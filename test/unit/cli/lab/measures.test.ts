@@ -37,6 +37,18 @@ test("the RTO runs on when only the next step ends the outage", () => {
   expect(rtoMs([KILL, restart], [failed(2_000), ok(6_100)])).toBe(5_200);
 });
 
+test("the RTO of a region's clients ends when any node serves them", () => {
+  const requests = [failed(1_100, { from: "eu", node: "eu-1" }), failed(1_500, { from: "eu", node: "" })];
+
+  expect(rtoMs([KILL], [...requests, ok(2_000, { from: "eu" })])).toBe(1_100);
+});
+
+test("the RTO is unknown when a disk was freed before any request", () => {
+  const faults = ["fill eu", "free eu"].map((command) => ({ command, startMs: 1_000, endMs: 1_000, downed: [] }));
+
+  expect(rtoMs(faults, [ok(2_000)])).toBeUndefined();
+});
+
 test("the RPO is the age of the oldest lost image at the fault, and 0 only if none is lost", () => {
   expect([[ok(700), ok(200)], [ok(950)], []].map((lost) => rpoMs(lost, [KILL], 9_000))).toEqual([700, 1, 0]);
 });

@@ -1,0 +1,20 @@
+# eu returns with a new, empty disk, and cannot catch up at first. Its clients stay in us until it has.
+name: Empty disk
+topology: eu,us,ap
+policy:
+  replication:
+    - { match: "**", writeConcern: { regions: 2 } }
+steps:
+  - { load: 3/s }
+  - { pulls: 6/s }
+  - { at: 6s, destroy: eu }
+  - { after: 3s, cut: eu us ap }
+  - { restart: eu }
+  - { after: 5s, heal }
+  - { after: 8s, load: stop }
+  - { pulls: stop }
+  - { expect: availability, in: us ap, atLeast: 100% }
+  - { expect: availability, from: eu, atLeast: 95% }
+  - { expect: rto, from: eu, atMost: 5s }
+  - { expect: convergence }
+  - { expect: nothing lost }
