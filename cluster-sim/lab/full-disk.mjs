@@ -42,50 +42,44 @@ function shrunk(space) {
 }
 
 /**
- * Puts `around` in the place of a method. It gets a function that makes the original call, and the arguments.
- * @template Result
+ * Makes a function that writes fail when its data does not fit.
  * @param {object} owner
  * @param {string} name
- * @param {(call: () => Result, ...given: unknown[]) => Result} around
+ * @param {number} dataIndex Which argument is the data.
  */
-function wrap(owner, name, around) {
-  /** @type {(...given: unknown[]) => Result} */
-  const original = Reflect.get(owner, name);
-  /** @this {unknown} @param {unknown[]} given */
-  function wrapped(...given) {
-    return around(() => original.apply(this, given), ...given);
-  }
-  Reflect.set(owner, name, wrapped);
-}
-
-/** @param {() => Promise<unknown>} call @param {number} bytes */
-async function writing(call, bytes) {
-  take(bytes);
-  return await call();
-}
-
-/** @param {() => Promise<unknown>} call @param {unknown} path */
-async function removing(call, path) {
-  const found = isFull() && typeof path === "string" ? fs.statSync(path, { throwIfNoEntry: false }) : undefined;
-  await call();
-  if (found?.isFile() === true) freeBytes += found.size;
+function limitWrites(owner, name, dataIndex) {
+  /** @type {unknown} */
+  const write = Reflect.get(owner, name);
+  if (typeof write !== "function") throw new Error(`node:fs has no ${name}`);
+  Object.assign(owner, {
+    /** @param {unknown[]} given @returns {Promise<unknown>} */
+    async [name](...given) {
+      take(sizeOf(given[dataIndex]));
+      /** @type {unknown} */
+      const result = await Reflect.apply(write, this, given);
+      return result;
+    },
+  });
 }
 
 if (isMainThread) {
+  const { statfsSync } = fs;
+  const { statfs, rm } = fs.promises;
+  Object.assign(fs, { statfsSync: (/** @type {string} */ path) => shrunk(statfsSync(path)) });
+  Object.assign(fs.promises, {
+    statfs: async (/** @type {string} */ path) => shrunk(await statfs(path)),
+    rm: async (/** @type {string} */ path, /** @type {fs.RmOptions | undefined} */ options) => {
+      const found = isFull() ? fs.lstatSync(path, { throwIfNoEntry: false }) : undefined;
+      await rm(path, options);
+      if (found?.isFile() === true) freeBytes += found.size;
+    },
+  });
+
   // The class of file handles is not exported.
   await using anyFile = await fs.promises.open(import.meta.filename);
   const handles = Reflect.getPrototypeOf(anyFile) ?? {};
-
-  wrap(fs, "statfsSync", (/** @type {() => fs.StatsFs} */ call) => shrunk(call()));
-  wrap(fs.promises, "statfs", async (/** @type {() => Promise<fs.StatsFs>} */ call) => shrunk(await call()));
-  wrap(fs.promises, "rm", removing);
-  wrap(
-    fs.promises,
-    "writeFile",
-    async (/** @type {() => Promise<unknown>} */ call, _, data) => await writing(call, sizeOf(data)),
-  );
-  for (const name of ["write", "writeFile"]) {
-    wrap(handles, name, async (/** @type {() => Promise<unknown>} */ call, data) => await writing(call, sizeOf(data)));
-  }
+  limitWrites(handles, "write", 0);
+  limitWrites(handles, "writeFile", 0);
+  limitWrites(fs.promises, "writeFile", 1);
   syncBuiltinESMExports();
 }

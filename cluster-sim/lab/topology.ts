@@ -30,8 +30,8 @@ export function regionsOf(nodes: readonly NamedNode[]): readonly string[] {
 /** @throws {UnknownNodeError} */
 export function expectRegion(name: string, nodes: readonly NamedNode[]): void {
   const regions = regionsOf(nodes);
-  if (!regions.includes(name))
-    throw new UnknownNodeError(`no region is called ${name}; there are ${regions.join(", ")}`);
+  if (regions.includes(name)) return;
+  throw new UnknownNodeError(`no region is called ${name}; there are ${regions.join(", ")}`);
 }
 
 /** Returns the node with this name, or all in this region. @throws {UnknownNodeError} */

@@ -1,6 +1,6 @@
 /**
- * An address for the clients of each region, which behaves like the HAProxy that `meridian config front` configures: it
- * passes TCP through to the nearest node whose `/healthz/region` is green.
+ * An address for the clients of each region, which passes TCP through to the nearest node whose `/healthz/region` is
+ * green. It checks and moves as the HAProxy does that `meridian config front` configures.
  *
  * A connection to another region has the usual latency between the two. The faults of the lab's lines are between nodes
  * and do not touch it, so a region that is cut off still has its clients.
@@ -17,7 +17,7 @@ import { type NamedNode, regionsOf } from "../topology.ts";
 import { checkRegion, type Health, NodeHealth } from "./node-health.ts";
 
 const LOOPBACK = "127.0.0.1";
-/** From the end of one check to the start of the next, as HAProxy counts it. */
+/** From the end of one check to the start of the next, as HAProxy counts it; half of it while a node is in doubt. */
 const CHECK_INTERVAL_MS = 1_000;
 const CONNECT_TIMEOUT_MS = 1_000;
 const CONNECTIONS_MAX = 4_000;
@@ -89,7 +89,7 @@ export class Front {
   /** Ends every connection and frees the ports. */
   async close(): Promise<void> {
     this.#closed.abort();
-    const closed = Array.from(this.#servers.values(), async (server) => await once(server.close(), "close"));
+    const closed = Array.from(this.#servers.values(), async (server) => void (await once(server.close(), "close")));
     this.#servers.clear();
     for (const backend of this.#backends) resetConnections(backend);
     await Promise.all([...closed, ...this.#watching]);
@@ -100,7 +100,7 @@ export class Front {
     const server = createServer({ allowHalfOpen: true, noDelay: true }, (client) => {
       // A socket's failure reaches the pipe that reads it; without a listener Node would end the process instead.
       client.on("error", () => undefined);
-      void this.#forward(client, region, turn);
+      this.#forward(client, region, turn).catch(() => resetSocket(client));
       turn += 1;
     });
     server.maxConnections = CONNECTIONS_MAX;
@@ -110,7 +110,7 @@ export class Front {
 
   async #watch(backend: Backend, intervalMs: number): Promise<void> {
     const { signal } = this.#closed;
-    while (await sleep(intervalMs, true, { signal }).catch(() => false)) {
+    while (await sleep(backend.checks.isInDoubt ? intervalMs / 2 : intervalMs, true, { signal }).catch(() => false)) {
       backend.checks.record(await checkRegion(backend.ops, signal));
       // Clients of a hung node would wait for their own timeouts. Those of a red one are left to finish.
       if (backend.checks.health === "silent") resetConnections(backend);

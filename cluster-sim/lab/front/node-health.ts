@@ -24,6 +24,11 @@ export class NodeHealth {
     return this.#unansweredCount >= CHECKS_TO_CHANGE ? "silent" : "red";
   }
 
+  /** The last check contradicts the node's health, and the next one decides. */
+  get isInDoubt(): boolean {
+    return this.#contraryCount > 0;
+  }
+
   record(check: Health): void {
     this.#unansweredCount = check === "silent" ? this.#unansweredCount + 1 : 0;
     this.#contraryCount = (check === "green") === this.#isGreen ? 0 : this.#contraryCount + 1;

@@ -58,7 +58,8 @@ export function loadImageName(tag: string): string {
 export function createLoadClient(access?: LabAccess): LabClient {
   const urlOf = (registry: string): URL => access?.urlOf(registry) ?? new URL(`http://${registry}`);
   const options = { idleMs: IDLE_MS, ...access?.clientOptions() };
-  const http = new SingleAttemptClient(options);
+  const agent = agentOf(options);
+  const http = new SingleAttemptClient({ ...options, dispatcherFor: () => agent });
   const clientOf = (registry: string): RegistryClient => new RegistryClient(urlOf(registry), http);
   const management = (registry: string): ManagementClient => new ManagementClient(urlOf(registry), http);
   return {
@@ -75,18 +76,18 @@ export function createLoadClient(access?: LabAccess): LabClient {
 
 /** A front chooses a node for each connection, so one that is kept alive would never follow the health checks. */
 function connect(urlOf: (registry: string) => URL, options: HttpClientOptions): OneImageClient {
-  const { idleMs, ca } = options;
-  const agent = new Agent({
-    headersTimeout: idleMs,
-    bodyTimeout: idleMs,
-    connect: { ca, timeout: idleMs, allowH2: false },
-  });
+  const agent = agentOf(options);
   const http = new SingleAttemptClient({ ...options, dispatcherFor: () => agent });
   return {
     ...imageTransfers((registry) => new RegistryClient(urlOf(registry), http)),
     answeredBy: () => http.answeredBy,
     [Symbol.asyncDispose]: async () => await agent.destroy(),
   };
+}
+
+/** Trusts the lab's authority alone. Loading the system's for each connection would stall the lab's lines and front. */
+function agentOf({ idleMs, ca }: HttpClientOptions): Agent {
+  return new Agent({ headersTimeout: idleMs, bodyTimeout: idleMs, connect: { ca, timeout: idleMs, allowH2: false } });
 }
 
 function imageTransfers(clientOf: (registry: string) => RegistryClient): Pick<LoadClient, "push" | "pull"> {

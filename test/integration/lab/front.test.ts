@@ -17,8 +17,8 @@ async function startNode(name: string) {
     socket.pipe(socket);
   });
   const ops = createHttpServer(({ url }, response) => {
-    if (node.check !== "silent")
-      response.writeHead(node.check === "green" && url === "/healthz/region" ? 200 : 503).end();
+    if (node.check === "silent") return;
+    response.writeHead(node.check === "green" && url === "/healthz/region" ? 200 : 503).end();
   });
   await once(registry.listen(await reservedPort(), LOOPBACK), "listening");
   await once(ops.listen(0, LOOPBACK), "listening");

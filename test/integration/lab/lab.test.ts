@@ -124,6 +124,28 @@ describe("a lab", () => {
     expect(await client.digestOf(registry, "v1", AbortSignal.timeout(30_000))).toBe(digest);
   });
 
+  test("fills the disk of one node, whose clients go to the next region until it is freed", async () => {
+    const { registry, fill, free } = pair.node("eu");
+    onTestFinished(free);
+    await pair.openFront();
+    const front = pair.fronts()[0]?.address ?? "";
+    const limit = AbortSignal.timeout(60_000);
+    const pushThroughFront = async (tag: string): Promise<string | undefined> => {
+      await using client = createLoadClient().connect();
+      await client.push(front, tag, limit);
+      return client.answeredBy();
+    };
+
+    await fill();
+    await eventually(async () => await Promise.resolve(pair.fronts()[0]?.leadsTo.includes("us-1") === true));
+    await expect(createLoadClient().push(registry, "refused", limit)).rejects.toThrow(/disk|space/);
+    expect([await pushThroughFront("while-full"), pair.isWhole()]).toEqual(["us-1", false]);
+
+    await free();
+    await eventually(async () => await Promise.resolve(pair.fronts()[0]?.leadsTo.includes("eu-1") === true));
+    expect([await pushThroughFront("after"), pair.isWhole()]).toEqual(["eu-1", true]);
+  });
+
   test("is not healthy while a node hangs", async () => {
     const lab = single;
     const { pause, resume, restart } = lab.node("eu");
