@@ -17,11 +17,12 @@ import { createEarlyCopy } from "./cluster/early-copy/early-copy.ts";
 import type { FollowThreshold } from "./cluster/early-copy/offer-uploads.ts";
 import { Events } from "./cluster/events/events.ts";
 import { Collector } from "./cluster/gc/collector.ts";
-import { type Health, healthChecks, RESCUE_CHECK } from "./cluster/health/health-checks.ts";
+import { type Health, healthChecks, RESCUE_CHECK, trafficChecks } from "./cluster/health/health-checks.ts";
 import { ScrubBlobs } from "./cluster/health/scrub-blobs.ts";
 import { StartCatchUp } from "./cluster/health/start-catch-up.ts";
 import { WatchClock } from "./cluster/health/watch-clock.ts";
 import { DISK_WATCH_MS, WatchDisk } from "./cluster/health/watch-disk.ts";
+import { WatchImpairments } from "./cluster/health/watch-impairments.ts";
 import { WatchParked } from "./cluster/health/watch-parked.ts";
 import { ImageFeed } from "./cluster/images/image-feed.ts";
 import { Departures } from "./cluster/leaving/departures.ts";
@@ -38,6 +39,8 @@ import { announcePolicy, guardPolicy } from "./cluster/policy/guard-policy.ts";
 import { PullRecorder } from "./cluster/pulls/pull-recorder.ts";
 import { CopyHistories } from "./cluster/replication/copy-histories.ts";
 import { FetchContent } from "./cluster/replication/fetch-content.ts";
+import { guardSolo } from "./cluster/replication/guard-solo.ts";
+import { NewNode } from "./cluster/replication/new-node.ts";
 import { ProbeMiss } from "./cluster/replication/probe-miss.ts";
 import { Replicate } from "./cluster/replication/replicate.ts";
 import { RollbackCheck } from "./cluster/replication/rollback-check.ts";
@@ -89,8 +92,8 @@ export type Node = {
   readonly isEvicted: Membership["isEvicted"];
   /** Starts to look for the other nodes, and the rest of the background work. Requests may come before and after. */
   readonly start: () => void;
-  /** Resolves when no push needs this node any more, or after `shutdownGrace`. */
-  readonly finishPushes: () => Promise<void>;
+  /** Resolves when no push needs this node any more, or after `graceMs`, which is `shutdownGrace` by default. */
+  readonly finishPushes: (graceMs?: number) => Promise<void>;
   /**
    * Ends the background work, then the work with the disk and the store, and closes the store. The caller must have
    * stopped taking requests before. Uploads under way can be resumed after the next start.
@@ -145,8 +148,9 @@ export async function createNode(
       isStarted,
       checks: isRescue ? [RESCUE_CHECK] : [...healthChecks(parts), ...accounts.checks()],
       catchUp: parts.startCatchUp.check(),
+      traffic: trafficChecks(parts),
     }),
-    peerService: accounts.guard(guardPolicy(createPeerService(parts), policy, self())),
+    peerService: accounts.guard(guardPolicy(guardSolo(createPeerService(parts), parts.newNode), policy, self())),
     writes: metadata,
     workers,
     isEvicted: (node) => membership.isEvicted(node),
@@ -156,7 +160,7 @@ export async function createNode(
       if (isRescue) return metadata.fence(new Error("it was started with --rescue"), "info");
       for (const part of [directory, membership, ...background]) part.start();
     },
-    finishPushes: async () => await parts.pushes.finished(),
+    finishPushes: async (graceMs) => await parts.pushes.finished(undefined, graceMs),
     stop: async () => {
       isStarted = false;
       await Promise.all([...background, parts.upstreamCache, membership].map(async (part) => await part.stop()));
@@ -273,8 +277,10 @@ async function openReplication(
     onContradicted: (...evidence) => rollbackCheck.contradicted(...evidence),
   });
   const audit = await AuditState.open({ ...deps, periodMs: tunables.auditPeriodMs });
+  const newNode = await NewNode.open(deps);
   return {
     ...deps,
+    newNode,
     rollbackCheck,
     replicate,
     audit,
@@ -286,7 +292,7 @@ async function openReplication(
     verifyState: new VerifyState({ ...deps, audit }),
     probeMiss: new ProbeMiss(deps),
     drain: await Drain.open(deps),
-    startCatchUp: await StartCatchUp.open(deps),
+    startCatchUp: new StartCatchUp({ ...deps, newNode }),
     pushes: new PushesUnderWay(deps),
     upstreamAccess: new UpstreamAccess(deps),
   };
@@ -306,6 +312,7 @@ async function openCluster(replication: Awaited<ReturnType<typeof openReplicatio
     ...deps,
     placement,
     pulls,
+    impairments: new WatchImpairments(deps),
     departures: new Departures(deps),
     retention: new Retention({ ...deps, pulls }),
     vulnerabilityIndex: await VulnerabilityIndex.open(deps),

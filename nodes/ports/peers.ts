@@ -250,6 +250,10 @@ export type NodeReport = {
   readonly refusesBlobs: boolean;
   /** Whether the node began with an empty directory and has not caught up yet. False before protocol 3. */
   readonly isCatchingUp: boolean;
+  /** Unix time since which the node has served clients without ever having caught up. Absent before protocol 4. */
+  readonly soloSinceMs?: number;
+  /** Whether the node fails some clients, so that others must not send it theirs. Absent before protocol 4. */
+  readonly isImpaired?: true;
   /** Repositories to which clients are uploading at the node. Empty before protocol 3. */
   readonly uploadingTo: readonly string[];
   /** Why the node refuses pushes. Absent in protocol version 1. */

@@ -23,6 +23,8 @@ export type Ports = {
   readonly blobStore?: BlobStore;
   /** Only for a remote `blobStore`. */
   readonly diskCache?: DiskCache | undefined;
+  /** Says why the bucket or the registry's certificate fails clients; `undefined` while neither does. */
+  readonly findOutage?: () => string | undefined;
   readonly kv: Kv;
   /** Called once the node knows who it is; every call carries `self()`, of which only the origin may change. */
   readonly peers: (self: () => NodeInfo) => Peers;

@@ -8,7 +8,6 @@ import type { Copies } from "../cluster/census/copies.ts";
 import type { Events } from "../cluster/events/events.ts";
 import type { Collector } from "../cluster/gc/collector.ts";
 import type { ScrubBlobs } from "../cluster/health/scrub-blobs.ts";
-import type { StartCatchUp } from "../cluster/health/start-catch-up.ts";
 import type { Departures } from "../cluster/leaving/departures.ts";
 import type { PushesUnderWay } from "../cluster/leaving/pushes-under-way.ts";
 import type { Drain } from "../cluster/membership/drain.ts";
@@ -17,6 +16,7 @@ import type { PeerDirectory } from "../cluster/membership/peer-directory.ts";
 import type { Placement } from "../cluster/placement/placement.ts";
 import type { PullRecorder } from "../cluster/pulls/pull-recorder.ts";
 import type { FetchContent } from "../cluster/replication/fetch-content.ts";
+import type { NewNode } from "../cluster/replication/new-node.ts";
 import type { ProbeMiss } from "../cluster/replication/probe-miss.ts";
 import type { Retention } from "../cluster/retention/retention.ts";
 import type { Workers } from "../cluster/runtime/worker.ts";
@@ -103,6 +103,7 @@ import type { UpstreamCache } from "./upstreams/upstream-cache.ts";
  */
 export type Operations = {
   /** Whether the node only serves reads, for `serve --rescue`. */
+  readonly newNode: Pick<NewNode, "isNew" | "awaitCatchUp">;
   readonly isRescue: boolean;
   readonly pullManifest: PullManifest;
   readonly pushManifest: PushManifest;
@@ -159,7 +160,7 @@ export type Operations = {
   readonly releaseOrigin: ReleaseOrigin;
   readonly listUnapplied: ListUnapplied;
   /** How far nodes are behind each other, and how far images have been replicated; asks all nodes at each call. */
-  readonly clusterView: Pick<ClusterView, "lag" | "unheard" | "replication" | "wait" | "stalenessMs">;
+  readonly clusterView: Pick<ClusterView, "members" | "lag" | "unheard" | "replication" | "wait" | "stalenessMs">;
   /** Whether all nodes hold the same; asks all of them, within the time that the client allows. */
   readonly verifyState: Pick<VerifyState, "run">;
   readonly changeMember: ChangeMember;
@@ -217,7 +218,7 @@ export type OperationsDeps = {
   readonly verifyState: VerifyState;
   readonly membership: Membership;
   readonly drain: Drain;
-  readonly startCatchUp: StartCatchUp;
+  readonly newNode: NewNode;
   readonly placement: Placement;
   readonly copies: Copies;
   readonly config: Pick<NodeConfig, "webhooks">;
@@ -247,7 +248,7 @@ export function createOperations(deps: OperationsDeps): Operations {
     expectPushable(deps.policy.current(), repo);
     residency.expectAllowed(repo);
   };
-  const names = { expectAllowed: expectUploadable, awaitPolicy: async () => await deps.startCatchUp.awaitPolicy() };
+  const names = { expectAllowed: expectUploadable };
   const uploads = allowedUploads(pushes.track(deps.uploads), { ...deps, names });
   const { reader } = metadata;
   const self: NodeIdentity = metadata.self;
@@ -294,6 +295,7 @@ export function createOperations(deps: OperationsDeps): Operations {
     placement: deps.placement,
     copies: deps.copies,
     drain: deps.drain,
+    newNode: deps.newNode,
     changeMember: new ChangeMember(deps),
     departures: deps.departures,
 

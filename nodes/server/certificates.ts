@@ -11,6 +11,8 @@ import { StartError } from "./start-error.ts";
 export type Certificates = {
   readonly registry: TlsSource | undefined;
   readonly peer: PeerTls | undefined;
+  /** Says why clients refuse the registry's certificate at this time; `undefined` while they do not. */
+  readonly findOutage: () => string | undefined;
   readonly close: () => void;
 };
 
@@ -38,7 +40,11 @@ export async function openCertificates({ node, tls, peers }: NodeConfig, telemet
       cause,
     });
   }
-  return { registry, peer: peer === undefined ? undefined : new PeerTls(peer, telemetry), close };
+  const findOutage = (): string | undefined => {
+    const problem = registry?.whyInvalid();
+    return problem && `its certificate ${problem}`;
+  };
+  return { registry, peer: peer === undefined ? undefined : new PeerTls(peer, telemetry), findOutage, close };
 }
 
 export function httpTlsOf(

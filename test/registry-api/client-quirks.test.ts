@@ -99,6 +99,7 @@ test("lists say how stale they may be, and warn when a member has not been heard
     region: "eu",
     ports: { registry, peer },
     join: [`127.0.0.1:${silent}`],
+    forceSolo: true,
   });
   for (const one of [client, isolated.client]) await one.pushManifest(repo, "v1", image({}), [EMPTY]);
 

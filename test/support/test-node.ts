@@ -42,6 +42,7 @@ type Place = {
   readonly advertised?: string;
   readonly allowSparse?: boolean;
   readonly refuseDeletes?: boolean;
+  readonly forceSolo?: boolean;
 };
 
 /** Timeouts and limits for clients; by default, those of production. */
@@ -180,6 +181,7 @@ async function configFor({
   advertised,
   refuseDeletes = false,
   allowSparse = false,
+  forceSolo = false,
 }: Place): Promise<NodeConfig> {
   const parsed = parseNodeConfig({
     cluster,
@@ -191,6 +193,7 @@ async function configFor({
     join,
     refuseDeletes,
     allowSparse,
+    forceSolo,
   });
   if (parsed.kind === "invalid") throw new Error(JSON.stringify(parsed.problems));
   return parsed.config;

@@ -4,7 +4,9 @@ import { HOLD_NAMES, type HoldName } from "../../storage/writer/write-gate.ts";
 import type { Departures } from "../leaving/departures.ts";
 import type { Drain } from "../membership/drain.ts";
 import type { Membership } from "../membership/membership.ts";
+import type { NewNode } from "../replication/new-node.ts";
 import type { WatchDisk } from "./watch-disk.ts";
+import type { WatchImpairments } from "./watch-impairments.ts";
 
 export type HealthCheck = {
   /** A word or two, joined by hyphens. */
@@ -22,6 +24,8 @@ export type Health = {
   readonly checks: readonly HealthCheck[];
   /** Counts only for `/healthz/serving`. */
   readonly catchUp: HealthCheck;
+  /** Count only for `/healthz/region`. */
+  readonly traffic: readonly HealthCheck[];
 };
 
 /** The only check in rescue mode: the node is ready, but its state is old, so a region's traffic must not reach it. */
@@ -80,6 +84,16 @@ export function healthChecks({
     checks.push({ name: "policy", isPassing: false, reason: "it cannot read the policy", isTrafficOnly: true });
   }
   return checks;
+}
+
+type TrafficSources = {
+  readonly newNode: Pick<NewNode, "whyWaiting">;
+  readonly impairments: Pick<WatchImpairments, "check">;
+};
+
+export function trafficChecks({ newNode, impairments }: TrafficSources): readonly HealthCheck[] {
+  const reason = newNode.whyWaiting();
+  return [{ name: "catch-up", isPassing: reason === undefined, reason }, impairments.check()];
 }
 
 export function allowsReadiness({ isPassing, isTrafficOnly }: HealthCheck): boolean {

@@ -86,9 +86,8 @@ export class PushesUnderWay {
   }
 
   /** Resolves when no push needs this node, when the grace is over, or when `signal` aborts. */
-  async finished(signal?: AbortSignal): Promise<void> {
-    const { config, timers, telemetry } = this.#deps;
-    const graceMs = config.shutdownGrace.ms;
+  async finished(signal?: AbortSignal, graceMs = this.#deps.config.shutdownGrace.ms): Promise<void> {
+    const { timers, telemetry } = this.#deps;
     const wait = async (limit: AbortSignal): Promise<void> => {
       while (await this.#isNeeded(limit)) {
         telemetry.log("info", "waiting for pushes under way", { graceMs });

@@ -45,10 +45,24 @@ export class FirstCatchUp {
 
   /** Whether a peer answers that has caught up itself, or has yet to say. */
   hasSource(): boolean {
-    return this.#peers().some((peer) => {
-      const report = this.#targets.get(peer.address);
-      return isReachable(peer) && (report === undefined || this.#subject.phaseOf(report) === "ready");
-    });
+    return this.#peers().some((peer) => isReachable(peer) && this.phaseAt(peer.address) !== "pending");
+  }
+
+  /** Whether a peer has said that it has caught up itself, even if it is out of reach now. */
+  hasMetReadyPeer(): boolean {
+    return this.#targets.values().some((report) => this.#subject.phaseOf(report) === "ready");
+  }
+
+  /** Whether there are peers, and each has said that it has yet to catch up. */
+  areAllPending(): boolean {
+    const peers = this.#peers();
+    return peers.length > 0 && peers.every(({ address }) => this.phaseAt(address) === "pending");
+  }
+
+  /** `undefined` until the peer has said. */
+  phaseAt(address: PeerAddress): ReturnType<Subject["phaseOf"]> {
+    const report = this.#targets.get(address);
+    return report && this.#subject.phaseOf(report);
   }
 
   /** Forgets what the peers of another trust domain held. */

@@ -19,14 +19,15 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Events } from "../events/events.ts";
 import { writeRefusal } from "../health/health-checks.ts";
-import type { StartCatchUp } from "../health/start-catch-up.ts";
 import type { WatchDisk } from "../health/watch-disk.ts";
+import type { WatchImpairments } from "../health/watch-impairments.ts";
 import type { PushesUnderWay } from "../leaving/pushes-under-way.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import type { Placement } from "../placement/placement.ts";
+import type { NewNode } from "../replication/new-node.ts";
 import type { Replicate } from "../replication/replicate.ts";
 import { within } from "../runtime/deadline.ts";
 import type { UpstreamCounters } from "../upstreams/upstream-counters.ts";
@@ -45,7 +46,8 @@ export type ClusterViewDeps = {
   readonly directory: PeerDirectory;
   readonly membership: Pick<Membership, "members" | "membersByAddress">;
   readonly replicate: Replicate;
-  readonly startCatchUp: Pick<StartCatchUp, "isFirst">;
+  readonly newNode: Pick<NewNode, "isWaiting" | "soloSinceMs" | "whyRefusing">;
+  readonly impairments: Pick<WatchImpairments, "isImpaired" | "outage">;
   readonly pushes: Pick<PushesUnderWay, "repositories">;
   readonly watchDisk: Pick<WatchDisk, "shortage" | "space">;
   readonly placement: Pick<Placement, "images" | "map" | "fill" | "report">;
@@ -106,7 +108,7 @@ export class ClusterView {
 
   /** Returns this node's report on itself. */
   report(): NodeReport {
-    const { self, metadata, replicate, watchDisk, clock } = this.#deps;
+    const { self, metadata, replicate, watchDisk, newNode, impairments, clock } = this.#deps;
     const roundTrips = new Map<string, number>(
       this.#deps.directory.reachable().map((peer) => [peer.nodeInfo.node, peer.roundTripMs]),
     );
@@ -120,9 +122,11 @@ export class ClusterView {
       parked,
       isLeaving: metadata.writeGate.reason("leaving") !== undefined,
       refusesBlobs: metadata.fenceReason() !== undefined || watchDisk.shortage !== undefined,
-      isCatchingUp: this.#deps.startCatchUp.isFirst,
+      isCatchingUp: newNode.isWaiting,
+      ...(newNode.soloSinceMs === undefined ? {} : { soloSinceMs: newNode.soloSinceMs }),
+      ...(impairments.isImpaired ? { isImpaired: true } : {}),
       uploadingTo: this.#deps.pushes.repositories(),
-      writeRefusal: writeRefusal(this.#deps),
+      writeRefusal: writeRefusal(this.#deps) ?? newNode.whyRefusing() ?? impairments.outage,
       uptimeMs: clock.monotonicMs() - this.#startedMs,
       ...metadata.counts(),
       // Hashes are compared across all members, so they cover only what all of them can apply.

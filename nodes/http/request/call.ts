@@ -12,6 +12,7 @@ import type { Operations } from "../../registry/operations.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { Principal } from "../auth/principal.ts";
 import type { Reply } from "../response/reply.ts";
+import type { RegionChecks } from "../site/region-checks.ts";
 import type { SingleSignOn } from "../sso/single-sign-on.ts";
 import type { Forwarder } from "./forwarder.ts";
 import type { RequestBody } from "./request-body.ts";
@@ -50,6 +51,7 @@ export type HandlerDeps = {
   readonly sso?: SingleSignOn;
   readonly forwarder: Forwarder;
   readonly health: () => Health;
+  readonly regionChecks: RegionChecks;
   /** Where the registry listens. */
   readonly registryAddress: () => HostPort;
   /** `advertise.shared`, if it is set. */

@@ -4,12 +4,15 @@
  *   onRequest    wait for earlier requests of the connection, validate, route, authenticate, authorize, try the cache
  *   parsing      read a JSON body; fastify validates it and the query against the route's schemas
  *   handler      wait for the end of a body that nobody reads, because a malformed request must change nothing;
- *                forward a read that this node is too far behind for, else call the route's handler
+ *                at a new node, wait for its first catch-up; forward a read that this node is too far behind for, else
+ *                call the route's handler
  *
  * `Responder` writes the response instead of `reply.send`, which has no sendfile and no limits for slow readers.
  */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
+import { pathOf } from "../../../shared/api/endpoint.ts";
+import { POLICIES_API } from "../../../shared/api/policies.ts";
 import { clientOf } from "../../../shared/collections/client-connections.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
@@ -181,14 +184,23 @@ export class RequestPipeline {
     const call = { ...admitted, query: request.query, json: request.body };
     const isSkipped = route.readsBody !== true && call.body.isUnread;
     if (isSkipped) await call.body.skip();
+    const hasWaited = deps.operations.newNode.isNew && needsCatchUp(route);
+    if (hasWaited) await deps.operations.newNode.awaitCatchUp(call.signal);
     if (route.repository !== undefined) authorize(call.caller, route.access, route.repository(call));
     // A client can hold its body back until its rights have ended.
-    else if (isSkipped || call.json !== undefined) authorize(call.caller, route.access, call.params.get("name"));
+    else if (isSkipped || hasWaited || call.json !== undefined) {
+      authorize(call.caller, route.access, call.params.get("name"));
+    }
 
     const forwarded = await forwardIfBehind(call, route, { deps, telemetry }, this.responder.budget);
     const reply = forwarded ?? (await runHandler(route, call, deps));
     return withNamespace(withAskedName(reply, exchangeOf(request).renaming), call.target);
   }
+}
+
+/** Whether the answer depends on the cluster's repositories or its policy. */
+function needsCatchUp({ access, path }: Route): boolean {
+  return ["pull", "push", "delete", "catalog"].includes(access) || path.startsWith(pathOf(POLICIES_API.apply));
 }
 
 /** Other bodies are left to the handler, which reads them as a stream. */

@@ -39,6 +39,7 @@ import { RequestSources } from "../request/request-source.ts";
 import { ROUTES } from "../routes.ts";
 import { OPS_ROUTES } from "../site/health.ts";
 import { collectOpenApi } from "../site/open-api.ts";
+import { RegionChecks } from "../site/region-checks.ts";
 import type { SsoSettings } from "../sso/settings.ts";
 import { limitConnections, listenAlso, manageTls, servePeer, trackConnections } from "./connections.ts";
 import { answerMalformed, refuseConnect } from "./malformed-request.ts";
@@ -93,6 +94,8 @@ export type Http = {
   readonly health: () => Health;
   /** Sends clients elsewhere: the probes fail, and each response ends its connection. Requests are still served. */
   readonly announceStop: () => void;
+  /** Returns how much of `noticeMs` a balancer that polls `/healthz/region` still needs to see it red; 0 without one. */
+  readonly noticeLeftMs: (noticeMs: number) => number;
   /** Takes no more connections, gives requests under way `graceMs`, then closes. A second call does nothing. */
   readonly stop: (graceMs?: number) => Promise<void>;
 };
@@ -129,6 +132,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     operations: deps.operations,
     ...(await openLogins(deps)),
     health: () => (isStopping ? stoppingHealth(deps.health()) : deps.health()),
+    regionChecks: new RegionChecks(deps.clock),
     registryAddress: () => registryAddress,
     renderMetrics: deps.renderMetrics,
     labControlPort: deps.labControlPort,
@@ -169,7 +173,9 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     await stopping;
   };
   const serveForwarded = (socket: TLSSocket): void => servePeer(registry.app.server, registry.sources, socket);
-  return { registryAddress, opsAddress: ops.address, serveForwarded, health: handlerDeps.health, announceStop, stop };
+  const { health, regionChecks } = handlerDeps;
+  const noticeLeftMs = (noticeMs: number): number => regionChecks.noticeLeftMs(noticeMs);
+  return { registryAddress, opsAddress: ops.address, serveForwarded, health, announceStop, noticeLeftMs, stop };
 }
 
 async function open(

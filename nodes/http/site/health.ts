@@ -2,7 +2,7 @@
  * Five health checks that look alike but ask different things. *Live*: should the process be kept? A node that cannot
  * write still serves reads, and a restart would not repair its disk. *Started*: has it recovered? *Ready*: is this
  * node in working order? That never depends on another node. *Region*: should a load balancer send it traffic? Not if
- * it is drained or refuses writes. A peer that is down changes neither, or one cut would turn all regions red.
+ * clients would do better at another node. A peer that is down turns neither red, or one cut would do so everywhere.
  * *Serving*: should it get pulls? A node that cannot write still should, and one that has not caught up should not.
  */
 
@@ -61,7 +61,10 @@ function judged(checks: readonly HealthCheck[], allows: (check: HealthCheck) => 
 }
 
 function regionHealth(call: Call, deps: HandlerDeps): Reply {
-  return checksReply(call, checksOf(deps.health()));
+  const health = deps.health();
+  const reply = checksReply(call, [...checksOf(health), ...health.traffic]);
+  deps.regionChecks.note(reply.status === 200);
+  return reply;
 }
 
 /** With `?verbose` each check on a line of its own; one that passes may still say what the node can't do at the moment. */

@@ -18,6 +18,7 @@ import type { CacheFiles } from "../s3/cached-copy.ts";
 import { FileCache, removeCacheFiles } from "../s3/file-cache.ts";
 import { MigratingBlobStore } from "../s3/migrating-blob-store.ts";
 import type { S3BlobStore } from "../s3/s3-blob-store.ts";
+import { WatchBucket } from "../s3/watch-bucket.ts";
 
 const FILE = "blob-store.json";
 const RETRY_MS = 10_000;
@@ -27,6 +28,8 @@ export type BlobStoreConfig = Pick<NodeConfig, "data" | "cluster" | "node" | "st
 export type OpenedBlobStore = {
   readonly blobStore: BlobStore;
   readonly diskCache?: DiskCache | undefined;
+  /** Says why the bucket fails requests; `undefined` while it does not. */
+  readonly findOutage?: () => string | undefined;
   /** Fails all requests to a bucket from now on, so that a stop does not wait for one that is down. */
   readonly disconnect?: () => void;
   readonly close: () => Promise<void>;
@@ -62,6 +65,7 @@ export async function openBlobStore(
   const bytesMax = diskCacheBytesOf(s3);
   const diskCache = bytesMax === 0 ? undefined : new FileCache({ files, bytesMax, telemetry });
 
+  const watch = new WatchBucket(bucket);
   const stopping = new AbortController();
   const maintaining = maintain(bucket, migrating, telemetry, stopping.signal);
   const disconnect = (): void => {
@@ -71,6 +75,7 @@ export async function openBlobStore(
   return {
     blobStore: migrating ?? bucket,
     diskCache,
+    findOutage: () => watch.findOutage(),
     disconnect,
     close: async () => {
       disconnect();

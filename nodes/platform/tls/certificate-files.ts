@@ -45,6 +45,11 @@ export class CertificateFiles implements TlsSource {
 
   readonly onChange = (listener: (options: TlsOptions) => void): void => void this.#listeners.push(listener);
 
+  /** Says why the certificate in use is not valid now, as "has expired at …"; `undefined` while it is. */
+  whyInvalid(): string | undefined {
+    return this.#validity && whyInvalid(this.#validity);
+  }
+
   close(): void {
     clearTimeout(this.#timer);
   }

@@ -9,7 +9,7 @@ import { QuotaExceededError, type Quotas } from "../policy/quotas.ts";
 export type UploadSessions = Pick<Uploads, "start" | "append" | "finish" | "status" | "cancel">;
 
 type AllowedUploadsDeps = {
-  readonly names: Pick<Residency, "expectAllowed"> & { readonly awaitPolicy?: () => Promise<void> };
+  readonly names: Pick<Residency, "expectAllowed">;
   readonly unnamed: Pick<UnnamedBlobs, "pushes" | "add">;
   /** The scanner passes none: a full quota must not keep an image unscanned. */
   readonly quotas?: Pick<Quotas, "meter">;
@@ -46,10 +46,7 @@ export function allowedUploads(
     return await uploads.finish({ ...request, meter, onStored: (blob) => unnamed.add(push, blob) });
   };
   return {
-    start: async (repo, ...rest) => {
-      await names.awaitPolicy?.();
-      return await inPush({ repo }, async () => await uploads.start(repo, ...rest));
-    },
+    start: async (repo, ...rest) => await inPush({ repo }, async () => await uploads.start(repo, ...rest)),
     append: async (request) => await inPush(request, async () => await append(request)),
     finish: async (request) => await inPush(request, async (push) => await finish(request, push)),
     status: async (repo, id) => await uploads.status(repo, id),

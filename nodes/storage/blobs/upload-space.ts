@@ -1,3 +1,4 @@
+import { formatSize } from "../../../shared/format.ts";
 import {
   UPLOAD_FREE_BYTES_MIN,
   UPLOAD_SLOT_BYTES,
@@ -13,6 +14,10 @@ import { diskFull } from "../writer/disk-full.ts";
 export const DISK_SPACE_CACHED_MS_MAX = 100;
 /** What files may have accepted and not yet written, so that no reading of the free space shows it. */
 const UNWRITTEN_BYTES_MAX = UPLOAD_SLOTS_MAX * UPLOAD_SLOT_BYTES;
+/** A refusal of more than this says more about the upload than about the disk. */
+const ORDINARY_BYTES_MAX = 1024 ** 3;
+/** How long a refusal counts while smaller uploads fit. */
+const REFUSAL_KEPT_MS = 5 * 60_000;
 
 /**
  * Free space on the disk without the margin, which the metadata store needs to finish what it has begun. Every staged
@@ -34,6 +39,8 @@ export class UploadSpace {
   /** Of the calls of `append` that have not ended. */
   #appendingBytes = 0;
   #looking: Promise<void> | undefined;
+  /** The last refusal, with the free space that would have avoided it. */
+  #refusal: { readonly neededBytes: number; readonly atMs: number } | undefined;
 
   constructor({ disk, clock }: { readonly disk: Pick<Disk, "freeBytes">; readonly clock: Clock }) {
     this.#disk = disk;
@@ -55,7 +62,7 @@ export class UploadSpace {
     // In this order, so that bytes which are freed meanwhile are not missed.
     const spareBytes = await this.spareBytes();
     await this.#look();
-    if (this.#lackingFor(bytes) > spareBytes) throw diskFull(this.#freeBytes);
+    if (this.#lackingFor(bytes) > spareBytes) throw this.#refuse(bytes);
   }
 
   /** Appends to a staged file if the bytes fit. @throws {RegistryError} as `expect` does. */
@@ -70,13 +77,35 @@ export class UploadSpace {
     }
   }
 
+  /**
+   * Says that a blob of ordinary size was refused, and would be again. Uploads never reach into the margin, so a disk
+   * that they fill stays just above it, and the free space alone would not show that they fail.
+   */
+  async shortage(): Promise<string | undefined> {
+    if (this.#refusal === undefined) return undefined;
+    await this.#look();
+    const { neededBytes, atMs } = this.#refusal;
+    const isOld = this.#clock.monotonicMs() - atMs > REFUSAL_KEPT_MS;
+    if (this.#freeBytes < (isOld ? UPLOAD_FREE_BYTES_MIN : neededBytes)) {
+      return `${formatSize(this.#freeBytes)} free, which was too little for a blob`;
+    }
+    this.#refusal = undefined;
+    return undefined;
+  }
+
+  #refuse(bytes: number): Error {
+    const neededBytes = this.#freeBytes + this.#lackingFor(bytes);
+    if (bytes <= ORDINARY_BYTES_MAX) this.#refusal = { neededBytes, atMs: this.#clock.monotonicMs() };
+    return diskFull(this.#freeBytes);
+  }
+
   async #promise(bytes: number, appendingBytes: number): Promise<void> {
     if (this.#needsLook(bytes)) await this.#look();
     while (this.#lackingFor(bytes) > 0) {
       const wasFreed = await this.makeRoom(this.#lackingFor(bytes));
       // The reading may have shown an append that was still running, which then counts twice.
       if (wasFreed || this.#promisedBytes > 0) await this.#look();
-      if (!wasFreed && this.#lackingFor(bytes) > 0) throw diskFull(this.#freeBytes);
+      if (!wasFreed && this.#lackingFor(bytes) > 0) throw this.#refuse(bytes);
     }
     this.#promisedBytes += bytes;
     this.#appendingBytes += appendingBytes;

@@ -113,5 +113,6 @@ test("a rescue node with a live node's configuration neither takes its peer port
 
   expect((await rescue.client.getManifest(REPO, "later")).status).toBe(404);
   expect((await rescue.client.get("/readyz")).status).toBe(200);
+  expect((await rescue.client.get("/healthz/region")).status).toBe(503);
   await expect(startConfiguredNode({ data: dir, isRescue: true })).rejects.toThrow("no data directory");
 });

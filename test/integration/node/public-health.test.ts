@@ -1,11 +1,14 @@
-/** The health checks of the registry port, as balancers and strangers meet them. */
+/** `/healthz/region` of real nodes, as balancers, their clients and strangers meet it. */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { type } from "../../support/clients/cli-session.ts";
 import { RawConnection } from "../../support/clients/raw-http.ts";
-import { TestAuthority } from "../../support/fixtures/certificates.ts";
+import { eventually } from "../../support/eventually.ts";
+import { requestWith, TestAuthority } from "../../support/fixtures/certificates.ts";
+import { EMPTY, image, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { reservedPort } from "../../support/reserved-port.ts";
-import { startConfiguredNode } from "../../support/servers/configured-node.ts";
+import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
 async function folder(): Promise<string> {
@@ -56,4 +59,85 @@ test("only the ops port says why a node with accounts is red", async () => {
   expect(await answerOf(`http://${node.registry}/healthz/region?verbose`)).toBe("503 not ready\n");
   expect(await answerOf(`http://${node.registry}/readyz?verbose`)).toBe("200 ok\n");
   expect(await answerOf(`http://${node.ops}/healthz/region`)).toContain(`it waits for ${absent}`);
+});
+
+test("a new node that reaches nobody in its join list is red, and answers 503 instead of what it cannot know", async () => {
+  const absent = `127.0.0.1:${await reservedPort()}`;
+  await using node = await startConfiguredNode({ data: await folder(), join: [absent] });
+  const { client } = node;
+
+  const replies = await Promise.all([
+    client.getManifest("app", "v1"),
+    client.getBlob("app", EMPTY.digest),
+    client.get("/v2/app/tags/list"),
+    client.get(`/v2/app/referrers/${EMPTY.digest}`),
+    client.get("/v2/_catalog"),
+    client.post("/v2/app/blobs/uploads/"),
+    client.putManifest("app", "v1", image({})),
+    client.delete("/v2/app/manifests/v1"),
+    client.get("/api/v1/policies"),
+  ]);
+
+  expect(replies.map(({ status }) => status)).toEqual(replies.map(() => 503));
+  expect(replies[0].body.toString()).toContain(`it is new, and waits for ${absent}`);
+  expect(await answerOf(`http://${node.registry}/healthz/region`)).toBe("503 not ready\n");
+  expect(await answerOf(`http://${node.registry}/readyz`)).toBe("200 ok\n");
+  expect(await answerOf(`http://${node.registry}/api/v1/cluster`)).toContain('"writeRefusal":"it is new');
+});
+
+async function startNeighbour({ peer }: ConfiguredNode, keys: object = {}): Promise<ConfiguredNode> {
+  const node = await startConfiguredNode({ node: "us-1", region: "us", data: await folder(), join: [peer], ...keys });
+  await eventually(async () => (await fetch(`http://${node.ops}/healthz/serving`)).ok);
+  return node;
+}
+
+test("the first request at a new node meets the cluster's policy", async () => {
+  await using eu = await startConfiguredNode({ data: await folder() });
+  const text = "replication: [{ match: app, regions: { us: never } }]";
+  const headers = { "content-type": "application/json" };
+  await fetch(`http://${eu.registry}/api/v1/policies`, { method: "PUT", headers, body: JSON.stringify({ text }) });
+
+  await using us = await startConfiguredNode({ node: "us-1", region: "us", data: await folder(), join: [eu.peer] });
+
+  expect((await us.client.post("/v2/app/blobs/uploads/")).status).toBe(403);
+});
+
+test("a node whose certificate has expired is red beside a neighbour", async () => {
+  const authority = await TestAuthority.create(await folder());
+  const { tls } = await authority.configure("us-1", -0.5);
+  await using eu = await startConfiguredNode({ data: await folder() });
+  await using us = await startNeighbour(eu, { tls });
+
+  await expect(requestWith({ ca: authority.ca }, `https://${us.registry}/v2/`)).rejects.toThrow("expired");
+  await expect.poll(async () => await answerOf(`http://${us.ops}/healthz/region`)).toMatch(/^503 .*has expired at/);
+});
+
+test("a drained node is red, and goes on with an upload whose requests come through its neighbour", async () => {
+  await using eu = await startConfiguredNode({ data: await folder() });
+  await using us = await startNeighbour(eu);
+  const content = layer("drained", 100_000);
+  const location = await us.client.startUpload("app");
+
+  expect((await type(["members", "drain", "us-1", "--server", eu.registry])).exitCode).toBe(0);
+
+  expect(await answerOf(`http://${us.registry}/healthz/region`)).toBe("503 not ready\n");
+  expect((await eu.client.sendChunk(location, 0, content.bytes)).status).toBe(202);
+  expect((await eu.client.finishUpload(location, content.digest)).status).toBe(201);
+  await eu.client.pushManifest("app", "v1", image({ layers: [content] }), [EMPTY]);
+  expect((await us.client.getManifest("app", "v1")).status).toBe(200);
+});
+
+test("a node that a balancer polls turns red at a stop, and serves on until the balancer can have seen that", async () => {
+  await using eu = await startConfiguredNode({ data: await folder() });
+  await using us = await startNeighbour(eu, { shutdownGrace: "12s" });
+  const poll = async (): Promise<string> => await answerOf(`http://${us.registry}/healthz/region`);
+  await poll();
+  const firstMs = performance.now();
+  await eventually(async () => performance.now() - firstMs > 1_000 && (await poll()) === "200 ok\n");
+
+  const stopped = us.stop();
+
+  await expect.poll(poll).toBe("503 not ready\n");
+  expect(await answerOf(`http://${us.registry}/v2/`)).toBe("200 {}");
+  await stopped;
 });

@@ -11,6 +11,7 @@ test("a node whose own address leads to another of its name refuses pushes, whic
   await expect
     .poll(async () => (await twin.client.putManifest("shop/app", "v1", index([]))).body.toString())
     .toContain("another node called eu-1 answers at");
+  expect((await twin.client.get("/healthz/region")).status).toBe(503);
 
   expect((await cluster.eu.client.putManifest("shop/app", "v2", index([]))).status).toBe(201);
 });

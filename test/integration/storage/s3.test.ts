@@ -335,6 +335,29 @@ describe("a node on S3", needs("seaweedfs"), () => {
     await expectImages(eu.client, ["kept"]);
   });
 
+  test(
+    "sends clients to a neighbour while its bucket refuses writes, and calls them back by itself",
+    SLOW,
+    async () => {
+      let isRefusing = false;
+      const denied = { status: 403, code: "AccessDenied" };
+      const endpoint = await startFaultyS3(server.config.endpoint, ({ name }) =>
+        isRefusing && name === "put" ? denied : undefined,
+      );
+      await using eu = await startConfiguredNode(setUp({ endpoint }).onS3);
+      await pushImage(eu.client, "before");
+      await using _ = await startAp(eu);
+      const check = async (): Promise<string> => await (await fetch(`http://${eu.ops}/healthz/region`)).text();
+
+      isRefusing = true;
+      await expect(pushImage(eu.client, "during")).rejects.toThrow("503");
+      await expect.poll(check, SLOW).toContain("403 AccessDenied), and ap-1 does better");
+
+      isRefusing = false;
+      await expect.poll(check, SLOW).toBe("ok\n");
+    },
+  );
+
   test("answers 503 while the server is dead, even starts, and has lost nothing when it is back", SLOW, async () => {
     const [{ onS3 }, chunked] = [setUp(), layerOf("chunked")];
     await using first = await startConfiguredNode(onS3);

@@ -20,6 +20,11 @@ async function loseUs(policy: PolicyDocument): Promise<BlobCluster> {
   return cluster;
 }
 
+/** What every request for a repository does first. */
+async function awaitCatchUp(member: Member): Promise<void> {
+  await member.run(async ({ newNode }) => await newNode.awaitCatchUp(SIGNAL));
+}
+
 async function applyAt(member: Member, policy: PolicyDocument) {
   const text = JSON.stringify(policy);
   return await member.run(async ({ applyPolicy }) => {
@@ -76,12 +81,13 @@ test("a region that is barred before it joins neither copies nor takes a layer, 
   cluster.network.set(us.name, eu.name, { latencyMs: 50 });
   await us.start(JOIN_EU);
 
+  await awaitCatchUp(us);
   await expect(us.upload("private/app", Buffer.from("new layer"))).rejects.toMatchObject({ code: "DENIED" });
   await cluster.world.runFor(60_000);
   expect([...us.disk.image().keys()]).toEqual([digestOf(PUBLIC)]);
 });
 
-test("a new node refuses uploads for as long as it is fetching the metadata, but not when nobody answers", async () => {
+test("a new node refuses clients for as long as it is fetching the metadata, and when nobody answers", async () => {
   const cluster = await BlobCluster.start(["eu-1"]);
   const eu = cluster.at("eu-1");
   for (let index = 0; index < 50; index += 1) await eu.putManifest("app", named("x".repeat(4_000 + index)).bytes);
@@ -91,7 +97,12 @@ test("a new node refuses uploads for as long as it is fetching the metadata, but
   await slow.start(JOIN_EU);
   await alone.start({ config: { join: ["absent.test:7000"] } });
 
-  await expect(slow.upload("private/app", PRIVATE)).rejects.toMatchObject({ status: 503 });
-  await alone.upload("app", PUBLIC);
-  expect([slow, alone].map(({ disk }) => disk.image().size)).toEqual([0, 1]);
+  await expect(awaitCatchUp(slow)).rejects.toMatchObject({
+    status: 503,
+    message: expect.stringContaining("is catching up"),
+  });
+  await expect(awaitCatchUp(alone)).rejects.toMatchObject({
+    status: 503,
+    message: expect.stringContaining("waits for absent.test:7000"),
+  });
 });

@@ -26,6 +26,8 @@ export interface NodeReport {
   'isCatchingUp'?: (boolean);
   'uploadingTo'?: (string)[];
   'upstreamsJson'?: (string);
+  'soloSinceMs'?: (number | string | Long);
+  'isImpaired'?: (boolean);
 }
 
 export interface NodeReport__Output {
@@ -48,4 +50,6 @@ export interface NodeReport__Output {
   'isCatchingUp': (boolean);
   'uploadingTo': (string)[];
   'upstreamsJson': (string);
+  'soloSinceMs': (string);
+  'isImpaired': (boolean);
 }

@@ -2,6 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { describe, expect, test } from "vitest";
 import type { PeerLink, PublisherFrame } from "../../../../nodes/ports/peers.ts";
+import { VersionVector } from "../../../../shared/crdt/version-vector.ts";
 import { OCI_IMAGE_INDEX } from "../../../../shared/oci/media-types.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { linkTo } from "../../../support/fixtures/rpc-fixture.ts";
@@ -24,6 +25,10 @@ function tellingNothing(ahead: ListeningNode, registry: string): PeerLink {
   const advertise = { registry, peer: "peer:7000" };
   return linkTo({
     greet: async () => await Promise.resolve({ ...ahead.node.self, advertise }),
+    report: async (signal) => ({
+      ...(await ahead.node.peerService(ahead.node.self).report(signal)),
+      held: new VersionVector(),
+    }),
     replicate: (_, signal) => nothing(signal),
     lookup: async () => await Promise.resolve([]),
   });

@@ -1,0 +1,135 @@
+/**
+ * Watches for impairments: states in which a node fails some requests and serves the rest. They may strike all nodes at
+ * once, as the outage of a shared bucket does, and most balancers serve nothing when every check is red. So an impaired
+ * node turns clients away only while it reaches a member that is in order. A node in order asks nobody.
+ */
+
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { NodeReport } from "../../ports/peers.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { UploadSpace } from "../../storage/blobs/upload-space.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { Drain } from "../membership/drain.ts";
+import type { Membership } from "../membership/membership.ts";
+import { goneMembers } from "../membership/other-members.ts";
+import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import type { Replicate } from "../replication/replicate.ts";
+import { within } from "../runtime/deadline.ts";
+import type { Workers } from "../runtime/worker.ts";
+import type { HealthCheck } from "./health-checks.ts";
+import type { StartCatchUp } from "./start-catch-up.ts";
+import type { WatchDisk } from "./watch-disk.ts";
+
+const PERIOD_MS = 500;
+/** How long the check stays red after its cause, so that neither a lost report nor a disk at its limit makes it flap. */
+export const RED_KEPT_MS = 5_000;
+const ASK_TIMEOUT_MS = 2_000;
+/** Members that are asked in one round. The next round goes on with others. */
+const ASKED_MAX = 3;
+/** After a start, a node that has lacked a reachable member's changes for this long is far behind. */
+const BEHIND_MS = 2_000;
+
+type WatchImpairmentsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "findOutage"> & {
+  readonly metadata: Pick<Metadata, "parked">;
+  readonly blobs: { readonly space: Pick<UploadSpace, "shortage"> };
+  readonly watchDisk: Pick<WatchDisk, "shortage">;
+  readonly replicate: Pick<Replicate, "lag">;
+  readonly startCatchUp: Pick<StartCatchUp, "check">;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly membership: Pick<Membership, "members">;
+  readonly drain: Pick<Drain, "isDrained">;
+  readonly workers: Workers;
+};
+
+export class WatchImpairments {
+  readonly #deps: WatchImpairmentsDeps;
+  #outage: string | undefined;
+  #impairment: string | undefined;
+  #hasCaughtUp = false;
+  #red: { readonly reason: string; readonly untilMs: number } | undefined;
+  /** The member that was last found in order. */
+  #better: NodeId | undefined;
+  #turn = 0;
+
+  constructor(deps: WatchImpairmentsDeps) {
+    this.#deps = deps;
+    deps.workers.every(PERIOD_MS, { name: "watch-impairments", work: async (signal) => await this.#round(signal) });
+  }
+
+  /** Says why the bucket or the certificate fails clients; `undefined` while neither does. */
+  get outage(): string | undefined {
+    return this.#outage;
+  }
+
+  /** Whether other nodes must not count on this one to take their clients. */
+  get isImpaired(): boolean {
+    return this.#impairment !== undefined || this.#red !== undefined || this.#deps.policy.current().isUnknown;
+  }
+
+  /** Reads memory only. */
+  check(): HealthCheck {
+    const name = "impairment";
+    if (this.#red !== undefined) return { name, isPassing: false, reason: this.#red.reason };
+    const reason = this.#impairment && `${this.#impairment}, but it reaches no member that does better`;
+    return { name, isPassing: true, reason };
+  }
+
+  async #round(signal: AbortSignal): Promise<void> {
+    const { findOutage, watchDisk, blobs, clock, telemetry } = this.#deps;
+    this.#outage = findOutage?.();
+    const behind = this.#whyBehind();
+    this.#impairment = this.#outage ?? watchDisk.shortage ?? (await blobs.space.shortage()) ?? behind;
+    this.#better = this.#impairment === undefined ? undefined : await this.#findBetter(signal);
+
+    const nowMs = clock.monotonicMs();
+    if (this.#better !== undefined) {
+      const reason = `${this.#impairment}, and ${this.#better} does better`;
+      if (this.#red === undefined) telemetry.log("warn", "/healthz/region sends clients elsewhere", { reason });
+      this.#red = { reason, untilMs: nowMs + RED_KEPT_MS };
+    } else if (this.#red !== undefined && nowMs >= this.#red.untilMs) {
+      telemetry.log("info", "/healthz/region no longer sends clients elsewhere");
+      this.#red = undefined;
+    }
+  }
+
+  /** Only after a start. Later, a cut that heals leaves both sides behind, and a flood all but the node that takes it. */
+  #whyBehind(): string | undefined {
+    const { replicate, metadata, startCatchUp } = this.#deps;
+    if (this.#hasCaughtUp) return undefined;
+    // Parked changes may wait for hours.
+    const lags = metadata.parked().length > 0 ? [] : replicate.lag();
+    const lag = lags.find(({ isReachable, pendingOps, lagMs }) => isReachable && pendingOps > 0 && lagMs >= BEHIND_MS);
+    if (lag !== undefined) return `it still lacks ${lag.pendingOps} changes of ${lag.source}`;
+    this.#hasCaughtUp = startCatchUp.check().isPassing;
+    return undefined;
+  }
+
+  async #findBetter(signal: AbortSignal): Promise<NodeId | undefined> {
+    const { directory, membership, drain } = this.#deps;
+    const gone = goneMembers(membership);
+    const peers = directory.reachable().filter(({ nodeInfo: { node } }) => !gone.has(node) && !drain.isDrained(node));
+    const known = peers.filter(({ nodeInfo }) => nodeInfo.node === this.#better);
+    if (known.length === 0) this.#turn = this.#turn + ASKED_MAX < peers.length ? this.#turn + ASKED_MAX : 0;
+    const asked = known.length > 0 ? known : peers.slice(this.#turn, this.#turn + ASKED_MAX);
+    const reports = await Promise.all(asked.map(async (peer) => await this.#reportOf(peer, signal)));
+    return reports.find((report) => report !== undefined && isInOrder(report))?.nodeInfo.node;
+  }
+
+  async #reportOf({ link }: ReachablePeer, signal: AbortSignal): Promise<NodeReport | undefined> {
+    try {
+      return await within(this.#deps.timers, ASK_TIMEOUT_MS, async (limit) => await link.report(limit), signal);
+    } catch (cause) {
+      // A member that does not answer would not answer clients either.
+      if (cause instanceof InvariantError) throw cause;
+      return undefined;
+    }
+  }
+}
+
+function isInOrder({ writeRefusal, refusesBlobs, isCatchingUp, isImpaired, nodeInfo }: NodeReport): boolean {
+  const isWhole = writeRefusal === undefined && !refusesBlobs && isImpaired !== true;
+  return isWhole && !isCatchingUp && nodeInfo.accounts !== "pending";
+}

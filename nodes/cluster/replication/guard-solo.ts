@@ -1,0 +1,27 @@
+import { INSPECTING } from "../../../shared/auth/trust-domain.ts";
+import type { PeerService } from "../../ports/peers.ts";
+import type { NewNode } from "./new-node.ts";
+
+/** Holds back every call that hands out changes while the node has run solo, and has yet to catch up. */
+export function guardSolo(service: PeerService, newNode: NewNode): PeerService {
+  return (caller) => {
+    const calls = service(caller);
+    // A peer that inspects this node for admission merges nothing.
+    if (newNode.soloSinceMs === undefined || caller.domain === INSPECTING) return calls;
+    async function* shared<Frame>(open: () => AsyncIterable<Frame>, signal: AbortSignal): AsyncGenerator<Frame> {
+      await newNode.awaitSharing(caller.node, signal);
+      yield* open();
+    }
+
+    return {
+      ...calls,
+      replicate: (acks, signal) => shared(() => calls.replicate(acks, signal), signal),
+      pull: (have, signal) => shared(() => calls.pull(have, signal), signal),
+      auditLane: (lane, known, signal) => shared(() => calls.auditLane(lane, known, signal), signal),
+      lookup: async (repo, reference, signal) => {
+        await newNode.awaitSharing(caller.node, signal);
+        return await calls.lookup(repo, reference, signal);
+      },
+    };
+  };
+}

@@ -1,0 +1,209 @@
+/**
+ * A node from its empty data directory to its first catch-up. Until then it knows neither the images nor the policy: it
+ * would deny that an image exists, serve one that the policy blocks, and let a push replace an immutable tag.
+ *
+ * So with `join` it makes clients wait, however long that takes and through restarts. Without `join`, or with
+ * `forceSolo`, it runs *solo*: it serves, because it may be the first node of its cluster. If it then meets a cluster,
+ * clients wait from then on. It takes the cluster's changes first, writes back each immutable tag that it has replaced,
+ * and only then lets the others have its own changes. Of two solo nodes, the older counts as the cluster.
+ *
+ * A merge rule by which such writes lose was the alternative; nodes of older releases would have disagreed.
+ */
+
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import type { NodeConfig } from "../../../shared/config/config.ts";
+import { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { NodeReport } from "../../ports/peers.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { putMark, readMark } from "../../storage/metadata/node-marks.ts";
+import { writeIfPossible } from "../../storage/metadata/saved-state.ts";
+import type { Membership } from "../membership/membership.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { pause } from "../runtime/deadline.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Progress, Workers } from "../runtime/worker.ts";
+import { FirstCatchUp } from "./first-catch-up.ts";
+import { restoreImmutableTags } from "./restore-immutable-tags.ts";
+
+const POLL_MS = 250;
+/** How long after its start a new node expects a first answer. */
+const FIRST_ANSWER_MS = 2_000;
+const CLIENT_WAIT_MS = 5_000;
+const WAITER_POLL_MS = 50;
+/** How long a solo node keeps its changes from a caller that it cannot call back, and so can learn nothing of. */
+const CALL_BACK_MS = 10_000;
+/** Release 0.2.0 marked the wait with 1, and served clients all the same. */
+const MARK_OF_REFUSING = 2;
+
+type NewNodeDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
+  readonly config: Pick<NodeConfig, "join" | "forceSolo">;
+  readonly isRescue: boolean;
+  readonly metadata: Metadata;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly directory: PeerDirectory;
+  readonly membership: Membership;
+  readonly workers: Workers;
+};
+
+type State = { readonly isNew: boolean; readonly soloSinceMs: number | undefined };
+
+export class NewNode {
+  readonly #deps: NewNodeDeps;
+  readonly #startedMs: number;
+  /** For how long each peer has kept asking for changes while it could not be called back. */
+  readonly #unreachable = new Map<NodeId, { readonly firstMs: number; readonly lastMs: number }>();
+  #catchUp: FirstCatchUp | undefined;
+  #soloSinceMs: number | undefined;
+
+  private constructor(deps: NewNodeDeps, { isNew, soloSinceMs }: State) {
+    this.#deps = deps;
+    this.#startedMs = deps.clock.monotonicMs();
+    this.#soloSinceMs = soloSinceMs;
+    if (!isNew) return;
+    this.#catchUp = new FirstCatchUp(deps, { phaseOf: (report) => this.#phaseOf(report), isExempt: () => false });
+    const peersChanged = new Notifier();
+    deps.directory.onChanged(() => peersChanged.notify());
+    deps.workers.add({
+      name: "first-catch-up",
+      work: async (signal) => await this.#step(signal),
+      waitForWork: async (signal) => {
+        if (deps.directory.peers().length === 0) await peersChanged.next(signal);
+        else await peersChanged.nextWithin(deps.timers, POLL_MS, signal);
+      },
+      retryMs: () => POLL_MS,
+    });
+  }
+
+  static async open(deps: NewNodeDeps): Promise<NewNode> {
+    const { metadata, membership, config, clock, isRescue } = deps;
+    const [waiting, solo] = [await readMark(metadata, "catching-up"), await readMark(metadata, "solo")];
+    // Not `metadata.isNew`: an earlier start may have failed before it came here.
+    const isEmpty = membership.members().length <= 1 && holdsNothing(metadata);
+    if (isRescue || (!isEmpty && waiting === undefined && solo === undefined)) {
+      return new NewNode(deps, { isNew: false, soloSinceMs: undefined });
+    }
+
+    const mustWait = !config.forceSolo && (isEmpty ? config.join.length > 0 : waiting === MARK_OF_REFUSING);
+    // When release 0.2.0 began to serve is not known.
+    const beganMs = isEmpty || waiting === MARK_OF_REFUSING ? Math.max(1, Math.floor(clock.wallMs())) : 1;
+    const marks = mustWait ? { waiting: MARK_OF_REFUSING } : { solo: solo ?? beganMs };
+    if (marks.waiting !== waiting || marks.solo !== solo) await storeMarks(metadata, marks);
+    return new NewNode(deps, { isNew: true, soloSinceMs: marks.solo });
+  }
+
+  /** Whether the first catch-up is still to come. */
+  get isNew(): boolean {
+    return this.#catchUp !== undefined;
+  }
+
+  /** Whether clients have to wait for the first catch-up. */
+  get isWaiting(): boolean {
+    return this.#catchUp !== undefined && (this.#soloSinceMs === undefined || this.#catchUp.hasMetReadyPeer());
+  }
+
+  /** Unix time since which the node has run solo, until it has caught up. */
+  get soloSinceMs(): number | undefined {
+    return this.#soloSinceMs;
+  }
+
+  /** Says what clients wait for; `undefined` when they do not. */
+  whyWaiting(): string | undefined {
+    if (!this.isWaiting) return undefined;
+    const awaited = this.#catchUp?.awaited() ?? [];
+    return `it is new, and ${awaited.length > 0 ? `waits for ${awaited.join(", ")}` : "is catching up"}`;
+  }
+
+  /** Like `whyWaiting`, once the node has had time to reach a peer, and none can help. */
+  whyRefusing(): string | undefined {
+    const isLate = this.#deps.clock.monotonicMs() - this.#startedMs >= FIRST_ANSWER_MS;
+    return isLate && this.#catchUp?.hasSource() === false && this.#catchUp.awaited().length > 0
+      ? this.whyWaiting()
+      : undefined;
+  }
+
+  /**
+   * Resolves when the node knows enough to answer a client about repositories or the policy.
+   * @throws {RegistryError} `UNAVAILABLE` when that takes too long, and at once when no peer can help.
+   */
+  async awaitCatchUp(signal: AbortSignal): Promise<void> {
+    const { clock, timers, workers } = this.#deps;
+    const endMs = clock.monotonicMs() + CLIENT_WAIT_MS;
+    // The changes of a peer may come before its report does.
+    while (this.isWaiting || this.#catchUp?.hasSource() === true) {
+      if (clock.monotonicMs() >= endMs || workers.signal.aborted || this.whyRefusing() !== undefined) break;
+      await timers.sleep(WAITER_POLL_MS, signal);
+    }
+    const reason = this.whyWaiting();
+    if (reason === undefined) return;
+    // No peer will talk to it then, so this is the cause to name.
+    this.#deps.metadata.writeGate.expectNone("name");
+    throw new RegistryError("UNAVAILABLE", undefined, {
+      message: `this node does not know the cluster's images and policy yet: ${reason}`,
+      retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
+    });
+  }
+
+  /** Resolves when `node` may have this node's changes. */
+  async awaitSharing(node: NodeId, signal: AbortSignal): Promise<void> {
+    while (!this.#mayShareWith(node)) {
+      await pause(this.#deps.timers, WAITER_POLL_MS, signal);
+      signal.throwIfAborted();
+      if (this.#deps.workers.signal.aborted) {
+        throw new RegistryError("UNAVAILABLE", undefined, { message: "the node is shutting down" });
+      }
+    }
+  }
+
+  #mayShareWith(node: NodeId): boolean {
+    const { metadata, directory, clock } = this.#deps;
+    if (this.#soloSinceMs === undefined || node === metadata.self.node || holdsNothing(metadata)) return true;
+    if (this.isWaiting) return false;
+    const peer = directory.peer(node);
+    if (peer?.reachability === "reachable") return this.#catchUp?.phaseAt(peer.address) === "pending";
+    const [asked, nowMs] = [this.#unreachable.get(node), clock.monotonicMs()];
+    const firstMs = asked !== undefined && nowMs - asked.lastMs < CALL_BACK_MS ? asked.firstMs : nowMs;
+    this.#unreachable.set(node, { firstMs, lastMs: nowMs });
+    return nowMs - firstMs >= CALL_BACK_MS;
+  }
+
+  #phaseOf({ isCatchingUp, soloSinceMs, nodeInfo }: NodeReport): "pending" | "ready" {
+    if (this.#soloSinceMs === undefined || soloSinceMs === undefined) return isCatchingUp ? "pending" : "ready";
+    const isTie = soloSinceMs === this.#soloSinceMs;
+    const isOlder = isTie ? nodeInfo.node < this.#deps.metadata.self.node : soloSinceMs < this.#soloSinceMs;
+    return isOlder ? "ready" : "pending";
+  }
+
+  async #step(signal: AbortSignal): Promise<Progress> {
+    const [catchUp, soloSinceMs] = [this.#catchUp, this.#soloSinceMs];
+    if (catchUp === undefined) return "done";
+    const sources = await catchUp.sources(signal);
+    if (soloSinceMs === undefined) {
+      if (sources === undefined) return "idle";
+    } else if (catchUp.hasMetReadyPeer()) {
+      if (sources === undefined || sources.length === 0) return "idle";
+      await restoreImmutableTags(this.#deps, soloSinceMs);
+    } else if (!catchUp.areAllPending()) return "idle";
+    await storeMarks(this.#deps.metadata, {});
+    this.#catchUp = undefined;
+    this.#soloSinceMs = undefined;
+    return "done";
+  }
+}
+
+function holdsNothing(metadata: Metadata): boolean {
+  return new VersionVector().covers(metadata.versionVector());
+}
+
+async function storeMarks(
+  metadata: Metadata,
+  { waiting, solo }: { readonly waiting?: number | undefined; readonly solo?: number | undefined },
+): Promise<void> {
+  await writeIfPossible(metadata, async (transaction) => {
+    putMark(transaction, "catching-up", waiting);
+    putMark(transaction, "solo", solo);
+  });
+}

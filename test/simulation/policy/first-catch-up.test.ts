@@ -1,0 +1,120 @@
+/** What a node on an empty disk does to the cluster's immutable tags. */
+import { expect, test } from "vitest";
+import { registerAt } from "../../../cluster-sim/checkers/honesty.ts";
+import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
+import { putMark } from "../../../nodes/storage/metadata/node-marks.ts";
+import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { named, Repository } from "./repository.ts";
+
+const [RELEASE, REBUILD] = [named("release"), named("rebuild")];
+const V1 = { kind: "tag", repo: parseRepositoryName("ci/app"), tag: parseTag("v1") } as const;
+
+async function awaitCatchUp(member: Member): Promise<void> {
+  await member.run(async ({ newNode }) => await newNode.awaitCatchUp(SIGNAL));
+}
+
+/** A cluster with the immutable tag v1, and a new node that cannot reach it until `meet`. */
+async function startApart(names: readonly string[], config: object) {
+  const cluster = await BlobCluster.start(names, { config: names.length === 1 ? { join: [] } : {} });
+  const eu = new Repository(cluster.at("eu-1"));
+  await cluster.apply({ immutable: [{ match: "**", tags: "v*" }] });
+  for (const tag of ["v1", "latest"]) await eu.push(RELEASE, tag);
+  // So that the catch-up takes seconds.
+  for (let index = 0; index < 20; index += 1) await eu.push(named("x".repeat(4_000 + index)));
+  await cluster.world.runFor(5_000);
+  await cluster.members.find(({ name }) => name === "us-1")?.stop();
+  const us = new Repository(new Member(cluster, "us-1"));
+  const heal = cluster.isolate(us.member);
+  await us.member.start({ config });
+  await cluster.world.runFor(3_000);
+
+  /** Returns every image that v1 showed in eu meanwhile. */
+  const meet = async (): Promise<readonly unknown[]> => {
+    heal();
+    cluster.network.set(eu.member.name, us.member.name, { latencyMs: 50, bytesPerSecond: 20_000 });
+    const shown = new Set<unknown>();
+    for (let step = 0; step < 1_500; step += 1) {
+      await cluster.world.runFor(20);
+      const register = await cluster.world.run(registerAt(eu.member.node, V1));
+      shown.add(register && targetOf(winnerOf(register)));
+    }
+    return [...shown];
+  };
+  return { cluster, eu, us, meet };
+}
+
+test.each([
+  ["has no join", ["eu-1", "us-1"], { join: [] }],
+  ["was forced solo", ["eu-1", "us-1"], { forceSolo: true }],
+  ["was forced solo, beside a cluster of one node", ["eu-1"], { forceSolo: true }],
+])("a push at a new node that %s never replaces an immutable tag, also after a restart", async (_, names, config) => {
+  const { eu, us, meet } = await startApart(names, config);
+  await awaitCatchUp(us.member);
+  for (const tag of ["v1", "v2", "latest"]) await us.push(REBUILD, tag);
+  await us.member.crash();
+  await us.member.start({ config: { ...config, forceSolo: false } });
+
+  expect(await meet()).toEqual([RELEASE.digest]);
+
+  for (const region of [eu, us]) {
+    const shown = [await region.resolve("v1"), await region.resolve("v2"), await region.resolve("latest")];
+    expect(shown).toEqual([RELEASE.digest, REBUILD.digest, REBUILD.digest]);
+    expect(await region.conflicts()).toEqual(["latest"]);
+  }
+  await awaitCatchUp(us.member);
+});
+
+test("a delete at such a node does not remove an immutable tag", async () => {
+  const { us, meet } = await startApart(["eu-1", "us-1"], { join: [] });
+  await us.push(REBUILD, "v1");
+  await us.remove("v1");
+
+  expect(await meet()).toEqual([RELEASE.digest]);
+  expect(await us.resolve("v1")).toBe(RELEASE.digest);
+});
+
+test("a new node with join refuses clients through a restart, until it has caught up", async () => {
+  const { cluster, us, meet } = await startApart(["eu-1", "us-1"], {});
+  await expect(awaitCatchUp(us.member)).rejects.toThrow("it is new, and waits for eu-1.test:7000");
+  await us.member.crash();
+  await us.member.start();
+  await expect(awaitCatchUp(us.member)).rejects.toMatchObject({ status: 503 });
+  await cluster.world.runFor(60_000);
+  await expect(awaitCatchUp(us.member)).rejects.toMatchObject({ status: 503 });
+
+  await meet();
+
+  await awaitCatchUp(us.member);
+  await expect(us.push(REBUILD, "v1")).rejects.toThrow("immutable");
+});
+
+test("a node that has served without a catch-up under release 0.2.0 goes on serving", async () => {
+  const { cluster, us, meet } = await startApart(["eu-1", "us-1"], {});
+  await us.push(REBUILD, "v1");
+  await us.member.stop();
+  const { kv, clock, telemetry, node } = us.member;
+  const markAsReleased = async (): Promise<void> => {
+    const metadata = await Metadata.open({ kv, clock, telemetry, random: cluster.world.prngFor("mark") }, node.self);
+    await metadata.transact("test", async (transaction) => putMark(transaction, "catching-up", 1));
+    await metadata.close();
+  };
+  await cluster.world.run(markAsReleased());
+  kv.reopen();
+  await us.member.start();
+
+  await awaitCatchUp(us.member);
+  expect(await meet()).toEqual([RELEASE.digest]);
+});
+
+test("the nodes of a new cluster that start together let their first clients wait, and refuse none", async () => {
+  const cluster = await BlobCluster.start([]);
+  const members = ["eu-1", "us-1", "ap-1"].map((name) => new Member(cluster, name));
+  const config = { join: members.map(({ name }) => `${name}.test:7000`) };
+  for (const member of members) await member.start({ config });
+
+  const waits = members.map(async ({ node }) => await node.operations.newNode.awaitCatchUp(SIGNAL));
+
+  await expect(cluster.world.run(Promise.all(waits))).resolves.toHaveLength(3);
+});
