@@ -76,6 +76,7 @@ export const COMMANDS: readonly CommandEntry[] = [
   ]),
   ...group("Cluster", [
     ["status", "show the cluster at a glance", async () => await import("./commands/cluster/status.ts")],
+    ["probe", "push and pull through a name, as a client would", async () => await import("./probe/probe.ts")],
     ["events", "print or follow what happens in the cluster", async () => await import("./commands/cluster/events.ts")],
     ["gc", "inspect and run garbage collection", async () => await import("./commands/gc/gc.ts")],
     ["members", "list the nodes; evict or readmit one", async () => await import("./commands/cluster/members.ts")],

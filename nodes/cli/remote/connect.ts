@@ -16,13 +16,14 @@ import { type Session, variable } from "../terminal/session.ts";
 import { safeText } from "../terminal/table.ts";
 import { defaultServer, parseServer } from "./server-address.ts";
 
-export type WireSetting = WireOptions & { readonly quiet?: true };
+export type WireSetting = WireOptions & { readonly quiet?: true; readonly closesConnections?: true };
 
 /** Creates a client that logs in with the user's stored credentials, or with `credentials` if they are given. */
 export function httpClientFor(wire: WireSetting, session: Session, credentials?: Credentials | "none"): HttpClient {
   const caFile = caFileOf(wire, session);
   return new HttpClient({
     idleMs: wire.timeout,
+    closesConnections: wire.closesConnections === true,
     ca: caFile === undefined ? undefined : readCertificates(caFile),
     environment: session.environment,
     ...(credentials === "none"
@@ -48,7 +49,7 @@ export async function resolveServer(address: string | undefined, wire: WireOptio
   return url;
 }
 
-async function speaksTls(url: URL, signal: AbortSignal): Promise<boolean> {
+export async function speaksTls(url: URL, signal: AbortSignal): Promise<boolean> {
   const socket = connect({ host: hostnameOf(url), port: url.port === "" ? 443 : Number(url.port) });
   try {
     await once(socket, "secureConnect", { signal });

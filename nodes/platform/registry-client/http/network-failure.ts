@@ -38,7 +38,7 @@ export function networkFailure(cause: unknown, { method, url }: HttpRequest, { i
   });
 }
 
-function describe(cause: unknown, { host, protocol }: URL): readonly [what: string, hint: string] {
+function describe(cause: unknown, { host, hostname, protocol }: URL): readonly [what: string, hint: string] {
   const orTls = protocol === "http:" ? `; if it uses TLS, write https://${host}` : "";
   if (isConnectionReset(cause)) return ["closed the connection", `try again; the node may be restarting${orTls}`];
   if (cause instanceof errors.HTTPParserError) {
@@ -63,6 +63,15 @@ function describe(cause: unknown, { host, protocol }: URL): readonly [what: stri
         `is not trusted: ${messageOf(cause).replace(/;.*/, "")}`,
         "name the certificate of its authority with --ca-file or MERIDIAN_CA_FILE",
       ];
+    case "ERR_TLS_CERT_ALTNAME_INVALID":
+      return [
+        `has a certificate that lacks the name ${hostname}: ${messageOf(cause)}`,
+        `put ${hostname} into the certificate of every node or proxy that answers under it`,
+      ];
+    case "CERT_HAS_EXPIRED":
+      return ["has a certificate that has expired", "renew it, or its authority's; or correct this machine's clock"];
+    case "CERT_NOT_YET_VALID":
+      return ["has a certificate that is not valid yet", "check the clocks of this machine and of the issuer"];
     default:
       return [`cannot be reached: ${messageOf(cause)}`, "check the address and the network"];
   }

@@ -4,7 +4,7 @@
  */
 import { unescape } from "node:querystring";
 import { Readable } from "node:stream";
-import { getCACertificates } from "node:tls";
+import { createSecureContext, getCACertificates } from "node:tls";
 import { LRUCache } from "lru-cache";
 import { Agent, type Dispatcher, ProxyAgent } from "undici";
 import { VERSION } from "../../../../shared/version.ts";
@@ -20,6 +20,8 @@ export type TransportOptions = {
   readonly ca?: string | undefined;
   /** Where the proxy variables are read. */
   readonly environment?: Environment;
+  /** Each request looks the name up and connects anew, and is never sent twice. */
+  readonly closesConnections?: boolean;
   /** Provides the connections in place of the transport, for each request and each redirect. It may refuse by throwing. */
   readonly dispatcherFor?: (url: URL, proxy: URL | undefined) => Dispatcher;
 };
@@ -40,7 +42,7 @@ export class Transport {
   async send(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
     signal.throwIfAborted();
     const { url, method } = request;
-    const { idleMs, environment = {} } = this.#options;
+    const { idleMs, environment = {}, closesConnections = false } = this.#options;
     const proxy = proxyFor(url, environment);
     const explain = (cause: unknown): unknown =>
       signal.aborted ? signal.reason : networkFailure(cause, request, { idleMs, proxy });
@@ -49,12 +51,12 @@ export class Transport {
       this.#dispatchers.getOrInsertComputed(url.origin, () => this.#createDispatcher(url, proxy));
     const target = { origin: url.origin, path: `${url.pathname}${url.search}`, method, headers: headersOf(request) };
     // A server may close an idle connection just as a request is written to it. That is worth one more attempt.
-    const mayBeStale = this.#connected.has(url.origin);
+    const mayBeStale = !closesConnections && this.#connected.has(url.origin);
     for (let isResent = false; ; isResent = true) {
       const body = await openBody(request.body);
       try {
         // Without `reset: false`, undici closes the connection after every HEAD.
-        const data = await dispatcher.request({ ...target, body, signal, reset: false });
+        const data = await dispatcher.request({ ...target, body, signal, reset: closesConnections });
         this.#connected.set(url.origin, true);
         return { ...responseOf(url, data, explain), isResent };
       } catch (cause) {
@@ -66,12 +68,13 @@ export class Transport {
   #createDispatcher(url: URL, proxy: URL | undefined): Dispatcher {
     const { idleMs, ca } = this.#options;
     const needsTls = url.protocol === "https:" || proxy?.protocol === "https:";
-    const tls = needsTls
-      ? {
-          ca: [...getCACertificates(), ...getCACertificates("system"), ...(ca === undefined ? [] : [ca])],
-          allowH2: false,
-        }
-      : {};
+    const authorities = (): string[] => [
+      ...getCACertificates(),
+      ...getCACertificates("system"),
+      ...(ca === undefined ? [] : [ca]),
+    ];
+    // One context for all connections: parsing the authorities takes far longer than a handshake.
+    const tls = needsTls ? { secureContext: createSecureContext({ ca: authorities() }), allowH2: false } : {};
     const timeouts = { connectTimeout: idleMs, headersTimeout: idleMs, bodyTimeout: idleMs };
     if (proxy === undefined) return new Agent({ ...timeouts, connect: tls });
     return new ProxyAgent({ ...timeouts, uri: proxy.href, requestTls: tls, proxyTls: tls });

@@ -1,0 +1,84 @@
+/** Removes what a run has stored, and nothing that somebody else has made of it since. */
+import { TAGS_API } from "../../../shared/api/tags.ts";
+import { counted } from "../../../shared/format.ts";
+import { addressOf } from "../../platform/registry-client/address.ts";
+import type { Sender } from "../../platform/registry-client/client.ts";
+import type { HttpRequest } from "../../platform/registry-client/http/message.ts";
+import { failureOf } from "../../platform/registry-client/http/response-failure.ts";
+import { ManagementClient } from "../remote/management-client.ts";
+import { EXIT, type Explained, hasExitCode, isExplained } from "../terminal/cli-error.ts";
+import type { ProbeImage } from "./probe-image.ts";
+
+/** `command` removes it, unless it goes by itself. */
+export type Leftover = { readonly what: string; readonly cause: Explained; readonly command?: string };
+
+/** Returns what it had to leave. */
+export async function cleanUp(image: ProbeImage, http: Sender, signal: AbortSignal): Promise<readonly Leftover[]> {
+  const stored = image.isManifestSent ? await removeImage(image, http, signal) : await removeBlobs(image, http, signal);
+  const refusals = await Promise.all(
+    [...image.openUploads].map(async (session) => await refusalOf(image.cancelUpload(http, session, signal))),
+  );
+  const cause = refusals.find((refusal) => refusal !== undefined);
+  if (cause === undefined) return stored;
+  return [...stored, { what: `${counted(image.openUploads.size, "open upload")}, to expire`, cause }];
+}
+
+/** The blobs are left to garbage collection: a node that was away may bring the manifest back, which then needs them. */
+async function removeImage(image: ProbeImage, http: Sender, signal: AbortSignal): Promise<readonly Leftover[]> {
+  const { place, tag, manifest } = image;
+  const name = `${addressOf(place.base)}/${place.repo}`;
+  const exact = `${name}@${manifest.digest}`;
+  // Unlike a DELETE by digest, this refuses to take other tags along, and first learns of pushes at other nodes.
+  const call = { params: { name: place.repo, digest: manifest.digest }, json: { tags: [tag] } };
+  const cause = await refusalOf(new ManagementClient(place.base, http).request(TAGS_API.deleteImage, call, signal));
+  if (cause === undefined) return [];
+
+  const isHopeless = hasExitCode(cause, EXIT.denied, EXIT.timedOut);
+  const ofTag = isHopeless
+    ? cause
+    : await refusalOf(remove(image, http, { path: `manifests/${tag}`, ifMatch: manifest.digest }, signal));
+  if (ofTag !== undefined) return [{ what: `${name}:${tag}`, cause: ofTag, command: `meridian rm ${exact}` }];
+  const isThere = !hasExitCode(cause, EXIT.notFound) || !cause.message.includes("MANIFEST_UNKNOWN");
+  return isThere ? [{ what: `${exact}, without the probe's tag`, cause, command: `meridian rm ${exact}` }] : [];
+}
+
+async function removeBlobs(image: ProbeImage, http: Sender, signal: AbortSignal): Promise<readonly Leftover[]> {
+  for (const digest of image.storedBlobs) {
+    const cause = await refusalOf(remove(image, http, { path: `blobs/${digest}` }, signal));
+    if (cause !== undefined) {
+      const what = `${counted(image.storedBlobs.size, "blob")} without a manifest, for garbage collection`;
+      return [{ what, cause }];
+    }
+    image.storedBlobs.delete(digest);
+  }
+  return [];
+}
+
+/** Also resolves when it is not there, or no longer names `ifMatch`. */
+async function remove(
+  image: ProbeImage,
+  http: Sender,
+  { path, ifMatch }: { readonly path: string; readonly ifMatch?: string },
+  signal: AbortSignal,
+): Promise<void> {
+  const request: HttpRequest = {
+    method: "DELETE",
+    url: image.urlOf(path),
+    headers: ifMatch === undefined ? {} : { "if-match": `"${ifMatch}"` },
+    scopes: [`repository:${image.place.repo}:delete`],
+  };
+  const response = await http.send(request, signal);
+  if (![202, 404, 412].includes(response.status)) throw await failureOf(request, response);
+  response.discard();
+}
+
+/** Resolves with the reason for which `action` failed, or with `undefined` if it succeeded. */
+export async function refusalOf(action: Promise<unknown>): Promise<Explained | undefined> {
+  try {
+    await action;
+    return undefined;
+  } catch (cause) {
+    if (isExplained(cause)) return cause;
+    throw cause;
+  }
+}

@@ -1,0 +1,69 @@
+/**
+ * The registry client without what would hide a fault: each request is sent once, after a new lookup and on a new
+ * connection. It looks at every answer, also those of the login.
+ */
+import { Authenticator } from "../../platform/registry-client/auth/authenticator.ts";
+import type { Credentials } from "../../platform/registry-client/auth/credentials.ts";
+import type { Sender } from "../../platform/registry-client/client.ts";
+import type { HttpRequest, HttpResponse } from "../../platform/registry-client/http/message.ts";
+import { expectFromNode, expectSoundChallenge } from "./diagnose.ts";
+
+/** How long a write may go on after Ctrl-C. One that was broken off could take effect after the clean-up. */
+const WRITE_GRACE_MS = 2_000;
+
+export type Responder = { readonly node: string; readonly region: string };
+
+export type Access = {
+  /** It must answer no challenge, and keep no connection. */
+  readonly http: Sender;
+  readonly credentials: Credentials | undefined;
+};
+
+export class ProbeClient implements Sender {
+  readonly mayResume = false;
+  readonly #access: Access;
+  readonly #onAnswer: (responder: Responder) => void;
+  readonly #authenticator: Authenticator;
+
+  constructor(access: Access, onAnswer: (responder: Responder) => void) {
+    this.#access = access;
+    this.#onAnswer = onAnswer;
+    this.#authenticator = new Authenticator({
+      send: async (request, signal) => {
+        const response = await this.sendWithoutLogin(request, signal);
+        expectSoundChallenge(request, response, access.credentials !== undefined);
+        return response;
+      },
+      credentials: async () => await Promise.resolve(access.credentials),
+      onNotice: undefined,
+      loginMsMax: undefined,
+    });
+  }
+
+  /** Resolves with any status of a node. @throws {RemoteError} that names the cause */
+  async send(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
+    return await this.#authenticator.send(request, signal);
+  }
+
+  async sendWithoutLogin(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
+    signal.throwIfAborted();
+    const late = new AbortController();
+    const abortLater = (): void => void setTimeout(() => late.abort(signal.reason), WRITE_GRACE_MS).unref();
+    signal.addEventListener("abort", abortLater);
+    try {
+      const once = { ...request, attemptsMax: 1 };
+      const response = await this.#access.http.send(once, request.method === "GET" ? signal : late.signal);
+      const responder = responderOf(response);
+      if (responder !== undefined) this.#onAnswer(responder);
+      await expectFromNode(request, response);
+      return response;
+    } finally {
+      signal.removeEventListener("abort", abortLater);
+    }
+  }
+}
+
+export function responderOf({ header }: HttpResponse): Responder | undefined {
+  const node = header("meridian-node");
+  return node === undefined ? undefined : { node, region: header("meridian-region") ?? "" };
+}

@@ -1,0 +1,174 @@
+/**
+ * The image that one run pushes and pulls, and the record of what the registry holds of it. Its tag and its content are
+ * random, so neither belongs to anybody else. Uploads are written out here, because the registry client skips a blob
+ * that is there, repeats an upload that fails, and sends no chunks.
+ */
+import { randomBytes } from "node:crypto";
+import { buffer } from "node:stream/consumers";
+import { invariant } from "../../../shared/invariant.ts";
+import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
+import { parseTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import type { Sender } from "../../platform/registry-client/client.ts";
+import type { ManifestContent } from "../../platform/registry-client/content.ts";
+import { displayUrl, type HttpRequest } from "../../platform/registry-client/http/message.ts";
+import { failureOf } from "../../platform/registry-client/http/response-failure.ts";
+import { byTag, RegistryClient } from "../../platform/registry-client/registry-client.ts";
+import { RemoteError } from "../../platform/registry-client/remote-error.ts";
+import type { ImageReader } from "../images/image.ts";
+import { sampleImage } from "../images/sample-image.ts";
+import { manifestIn } from "../images/transfer.ts";
+import { ContentMismatchError, verified } from "../images/verified.ts";
+import { expectOwnLocation } from "./diagnose.ts";
+
+const RANGE = { first: 500, last: 599 };
+const UNCHANGED_HINT = "let the proxy neither cache nor change answers";
+
+export type Place = { readonly base: URL; readonly repo: RepositoryName };
+type Parts = Readonly<Record<"config" | "smallLayer" | "largeLayer", SupportedDescriptor>>;
+type Finish = { readonly session: URL; readonly blob: SupportedDescriptor; readonly isSent?: boolean };
+
+export class ProbeImage {
+  readonly place: Place;
+  readonly tag: Tag;
+  readonly manifest: ManifestContent;
+  readonly parts: Parts;
+  /** Upload sessions that were opened, and neither finished nor cancelled. */
+  readonly openUploads = new Set<URL>();
+  readonly storedBlobs = new Set<Digest>();
+  readonly #sample: ImageReader;
+  /** Without those that were refused. */
+  #manifestPushes = 0;
+
+  private constructor(place: Place, tag: Tag, sample: ImageReader, manifest: ManifestContent) {
+    const [config, smallLayer, largeLayer] = manifestIn(manifest).blobs;
+    invariant(config !== undefined && smallLayer !== undefined && largeLayer !== undefined, "a sample has three blobs");
+    this.place = place;
+    this.tag = tag;
+    this.manifest = manifest;
+    this.parts = { config, smallLayer, largeLayer };
+    this.#sample = sample;
+  }
+
+  static async create(place: Place, layerBytes: number, signal: AbortSignal): Promise<ProbeImage> {
+    const tag = parseTag(`meridian-probe-${randomBytes(8).toString("hex")}`);
+    const sample = await sampleImage(tag, layerBytes);
+    const [platform] = manifestIn(sample.root).children;
+    invariant(platform !== undefined, "a sample has platforms");
+    return new ProbeImage(place, tag, sample, await sample.manifest(platform, signal));
+  }
+
+  /** Whether the registry may hold the manifest: a push that timed out, or missed its write concern, may have stored it. */
+  get isManifestSent(): boolean {
+    return this.#manifestPushes > 0;
+  }
+
+  async uploadWhole(http: Sender, blob: SupportedDescriptor, signal: AbortSignal): Promise<void> {
+    await this.finishUpload(http, { session: await this.startUpload(http, signal), blob }, signal);
+  }
+
+  /** Sends two chunks, and ends the upload without a body. A node keeps the address of a session. */
+  async uploadInChunks(http: Sender, blob: SupportedDescriptor, signal: AbortSignal): Promise<void> {
+    const all = await buffer(this.#sample.blob(blob, signal));
+    const half = Math.ceil(all.length / 2);
+    const session = await this.startUpload(http, signal);
+    for (const start of [0, half]) {
+      const bytes = all.subarray(start, start + half);
+      const headers = { "content-type": OCTET_STREAM, "content-range": `${start}-${start + bytes.length - 1}` };
+      const request = { method: "PATCH", url: session, headers, body: { kind: "bytes", bytes } } as const;
+      const response = await this.#expect(http, request, [202], signal);
+      response.discard();
+      expectOwnLocation(request, response);
+    }
+    await this.finishUpload(http, { session, blob, isSent: true }, signal);
+  }
+
+  async startUpload(http: Sender, signal: AbortSignal): Promise<URL> {
+    const request = { method: "POST", url: this.urlOf("blobs/uploads/") } as const;
+    const response = await this.#expect(http, request, [202], signal);
+    response.discard();
+    // If the proxy has changed `Location`, the upload is cancelled by its identifier.
+    const byId = new URL(`./${response.header("docker-upload-uuid")}`, request.url);
+    const named = URL.parse(response.header("location") ?? byId, request.url);
+    const session = named?.origin === byId.origin ? named : byId;
+    this.openUploads.add(session);
+    expectOwnLocation(request, response);
+    return session;
+  }
+
+  async finishUpload(http: Sender, { session, blob, isSent = false }: Finish, signal: AbortSignal): Promise<void> {
+    const url = new URL(session);
+    url.searchParams.append("digest", blob.digest);
+    const request = { method: "PUT", url, headers: { "content-type": OCTET_STREAM } } as const;
+    const body = { kind: "stream", length: blob.size, open: () => this.#sample.blob(blob, signal) } as const;
+    (await this.#expect(http, isSent ? request : { ...request, body }, [201], signal)).discard();
+    this.openUploads.delete(session);
+    this.storedBlobs.add(blob.digest);
+  }
+
+  async cancelUpload(http: Sender, session: URL, signal: AbortSignal): Promise<void> {
+    (await this.#expect(http, { method: "DELETE", url: session }, [204, 404], signal)).discard();
+    this.openUploads.delete(session);
+  }
+
+  async pushManifest(http: Sender, signal: AbortSignal): Promise<void> {
+    const { base, repo } = this.place;
+    this.#manifestPushes += 1;
+    try {
+      await new RegistryClient(base, http).putManifest(repo, byTag(this.tag), this.manifest, signal);
+    } catch (cause) {
+      const status = cause instanceof RemoteError ? (cause.status ?? 0) : 0;
+      if (status >= 400 && status < 500) this.#manifestPushes -= 1;
+      throw cause;
+    }
+  }
+
+  /** Reads a part of the small layer. */
+  async readRange(http: Sender, signal: AbortSignal): Promise<void> {
+    const { smallLayer } = this.parts;
+    const url = this.urlOf(`blobs/${smallLayer.digest}`);
+    const headers = { range: `bytes=${RANGE.first}-${RANGE.last}` };
+    const response = await this.#expect(http, { method: "GET", url, headers }, [200, 206], signal);
+    if (response.status === 200) {
+      response.discard();
+      const what = "the proxy drops the Range header: the whole blob came back, so a broken pull cannot resume";
+      throw changed(url, what, "let the proxy pass Range on");
+    }
+    const expected = (await buffer(this.#sample.blob(smallLayer, signal))).subarray(RANGE.first, RANGE.last + 1);
+    if (!expected.equals(await response.bytes(smallLayer.size))) throw changed(url, "the range has other bytes");
+  }
+
+  /** Pulls the manifest by its tag, and then `blobs`. Checks every digest. */
+  async pull(http: Sender, blobs: readonly SupportedDescriptor[], signal: AbortSignal): Promise<void> {
+    const { base, repo } = this.place;
+    const client = new RegistryClient(base, http, { explainsMisses: false });
+    const { digest } = await client.manifest(repo, byTag(this.tag), signal, "pull");
+    if (digest !== this.manifest.digest) {
+      throw changed(this.urlOf(`manifests/${this.tag}`), `the tag names ${digest}, which the probe has not pushed`);
+    }
+    for (const blob of blobs) {
+      try {
+        for await (const _ of verified(blob, client.blob(repo, blob, signal))) signal.throwIfAborted();
+      } catch (cause) {
+        throw cause instanceof ContentMismatchError
+          ? changed(this.urlOf(`blobs/${blob.digest}`), cause.message)
+          : cause;
+      }
+    }
+  }
+
+  urlOf(rest: string): URL {
+    return new URL(`/v2/${this.place.repo}/${rest}`, this.place.base);
+  }
+
+  async #expect(http: Sender, request: HttpRequest, statuses: readonly number[], signal: AbortSignal) {
+    const response = await http.send({ ...request, scopes: [`repository:${this.place.repo}:pull,push`] }, signal);
+    if (statuses.includes(response.status)) return response;
+    throw await failureOf(request, response);
+  }
+}
+
+function changed(url: URL, what: string, hint = UNCHANGED_HINT): RemoteError {
+  return new RemoteError({ kind: "failed", what, where: `GET ${displayUrl(url)}`, hint });
+}

@@ -1,0 +1,149 @@
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { counted, formatDuration, formatSize } from "../../../shared/format.ts";
+import { parseSize } from "../../../shared/units.ts";
+import { findCredentials } from "../../platform/registry-client/auth/docker-config.ts";
+import { RemoteError } from "../../platform/registry-client/remote-error.ts";
+import { SAMPLE_BYTES_MAX } from "../images/sample-image.ts";
+import {
+  durationOf,
+  examples,
+  type OutputOptions,
+  type WireOptions,
+  withOutputOptions,
+  withWireOptions,
+} from "../options.ts";
+import { httpClientFor } from "../remote/connect.ts";
+import { findImage } from "../remote/registry-image.ts";
+import { CliError, EXIT, exitCodeOf } from "../terminal/cli-error.ts";
+import { note, printResult, warn } from "../terminal/output.ts";
+import type { Session } from "../terminal/session.ts";
+import type { Access } from "./probe-client.ts";
+import { ProbeImage } from "./probe-image.ts";
+import { stepText } from "./report.ts";
+import { Steps } from "./steps.ts";
+import { Watch, type Watched, watchedText } from "./watch.ts";
+
+/** Durations are in ms, and the size in bytes. */
+type ProbeOptions = OutputOptions &
+  WireOptions & { readonly watch?: number; readonly wait: number; readonly size: number };
+
+/** Longer than a node lets a push wait for the others. */
+const IDLE_MS = 15_000;
+const WAIT_MS = 30_000;
+/** More than nginx takes by default, which is 1 MiB. */
+const LAYER_BYTES = 2 * 1024 * 1024;
+
+export function define(program: Command, session: Session): void {
+  withWireOptions(withOutputOptions(program.command("probe").argument("<repository>", "HOST/REPOSITORY")), IDLE_MS)
+    .description(
+      "Try a name as a client would: TLS, login, uploads, a range, a manifest, its arrival in each region and a pull. Names the node that answered, and the mistakes of proxies and certificates. It pushes one image under a random tag and removes it again, so use a repository of its own.",
+    )
+    .option(
+      "--watch <duration>",
+      "then keep pushing and pulling, and report failed requests and the time to move",
+      durationOf,
+    )
+    .addOption(
+      new Option("--wait <duration>", "longest wait for the image in the regions")
+        .argParser(durationOf)
+        .default(WAIT_MS, formatDuration(WAIT_MS)),
+    )
+    .addOption(
+      new Option("--size <size>", "size of the largest upload")
+        .argParser(sizeOf)
+        .default(LAYER_BYTES, formatSize(LAYER_BYTES)),
+    )
+    .addHelpText(
+      "after",
+      examples([
+        ["meridian probe registry.example.com/probe", "every step once"],
+        ["meridian probe registry.example.com/probe --size 1GiB", "finds a higher limit on bodies"],
+        ["meridian probe registry.example.com/probe --watch 5m", "meanwhile: meridian members drain NODE"],
+      ]),
+    )
+    .action(async (text: string, options: ProbeOptions) => await probe(text, options, session));
+}
+
+function sizeOf(text: string): number {
+  const bytes = parseSize(text) ?? 0;
+  if (bytes > 0 && bytes <= SAMPLE_BYTES_MAX) return bytes;
+  throw new InvalidArgumentError(`Write a size with a unit, such as 200MiB, up to ${formatSize(SAMPLE_BYTES_MAX)}.`);
+}
+
+async function probe(text: string, options: ProbeOptions, session: Session): Promise<void> {
+  const { client, host, repo, hasReference } = await findImage(text, options, session);
+  const name = `${client.address}/${repo}`;
+  if (hasReference) {
+    const what = "a probe makes a tag of its own, and takes no tag or digest";
+    throw new CliError({ exitCode: EXIT.usage, what, where: undefined, hint: `meridian probe ${name}` });
+  }
+  const access = await accessTo(host, options, session);
+  const image = await ProbeImage.create({ base: client.base, repo }, options.size, session.signal);
+  // People read the lines as they come; a program gets one document at the end.
+  const show = (lines: string): void =>
+    options.format === "table" ? session.out.write(lines) : note(session, options.quiet, lines.trimEnd());
+  const steps = new Steps({
+    access,
+    image,
+    timeoutMs: options.timeout,
+    waitMs: options.wait,
+    onStep: (step) => show(stepText(step)),
+  });
+
+  let watched: Watched | undefined;
+  try {
+    await steps.examine(session.signal);
+    if (options.watch !== undefined && steps.hasSucceeded("pull") && !session.signal.aborted) {
+      show(`\nwatching for ${formatDuration(options.watch)}; Ctrl-C ends it sooner\n`);
+      watched = await new Watch({ access, image, onLine: (line) => show(`${line}\n`) }).run(
+        options.watch,
+        session.signal,
+      );
+      show(`\n${watchedText(watched)}\n`);
+    } else if (options.watch !== undefined) show("no watch, because it needs a push and a pull that work\n");
+  } finally {
+    await steps.cleanUp();
+  }
+
+  const failure = failureOf(name, steps, watched);
+  const passed = failure === undefined && !session.signal.aborted;
+  const value = { name, tag: image.tag, passed, steps: steps.done, watch: watched };
+  await printResult(session, options.format, { value, text: "" });
+  const left = steps.done.find(({ result }) => result === "left");
+  if (left !== undefined && options.format !== "table") warn(session, `the probe had to leave ${left.detail}`);
+  session.signal.throwIfAborted();
+  if (failure !== undefined) throw failure;
+}
+
+async function accessTo(host: string, options: ProbeOptions, session: Session): Promise<Access> {
+  const http = httpClientFor({ ...options, closesConnections: true }, session, "none");
+  const credentials = await findCredentials(host, session).catch((cause: unknown) => {
+    // A locked keychain must not stop the probe of a registry that needs no login.
+    if (!(cause instanceof RemoteError)) throw cause;
+    warn(session, `continuing without a login: ${cause.message}`);
+    return undefined;
+  });
+  return { http, credentials };
+}
+
+/** Returns the first failure, which decides the exit code. */
+function failureOf(name: string, { done, failures }: Steps, watched: Watched | undefined): CliError | undefined {
+  const [cause] = failures;
+  const step = done.find(({ result }) => result === (cause === undefined ? "not examined" : "failed"));
+  if (step !== undefined) {
+    return new CliError({
+      exitCode: cause === undefined ? EXIT.failed : exitCodeOf(cause),
+      what: `the step ${step.step} ${cause === undefined ? "was not examined" : "failed"}: ${step.detail}`,
+      where: name,
+      hint: step.hint ?? "run it again",
+    });
+  }
+  const failed = (watched?.pushes.failed ?? 0) + (watched?.pulls.failed ?? 0);
+  if (failed === 0) return undefined;
+  return new CliError({
+    exitCode: EXIT.failed,
+    what: `${counted(failed, "request")} failed during the watch`,
+    where: name,
+    hint: "a drain should fail none; after the loss of a node, more frequent health checks shorten the time to move",
+  });
+}

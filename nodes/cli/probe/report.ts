@@ -1,0 +1,47 @@
+/** The results of a probe, as `--format json` has them, and as lines for people. */
+import { formatDuration } from "../../../shared/format.ts";
+import { safeText } from "../terminal/table.ts";
+
+export type StepName =
+  | "tls"
+  | "node"
+  | "login"
+  | "chunked-upload"
+  | "whole-upload"
+  | "range"
+  | "manifest"
+  | "pull"
+  | "api"
+  | "regions"
+  | "health"
+  | "clean-up";
+
+/** `not used` is for what the cluster does without, such as accounts; `left` for what the clean-up may not remove. */
+export type StepResult = "passed" | "failed" | "not examined" | "not used" | "left";
+
+export type Step = {
+  readonly step: StepName;
+  readonly result: StepResult;
+  /** Those that answered its requests. */
+  readonly nodes: readonly string[];
+  readonly tookMs: number;
+  /** What was seen, or the cause of the failure. */
+  readonly detail: string;
+  readonly where?: string | undefined;
+  readonly hint?: string | undefined;
+};
+
+const RESULT_WIDTH = 14;
+const STEP_WIDTH = 16;
+
+/** Steps are printed as they end, and causes are long, so this is no table. */
+export function stepText({ step, result, nodes, tookMs, detail, where, hint }: Step): string {
+  const by = nodes.length === 0 ? "" : ` [${nodes.join(", ")}; ${formatDuration(tookMs)}]`;
+  const indent = " ".repeat(RESULT_WIDTH + STEP_WIDTH);
+  const lines = [
+    `${result.padEnd(RESULT_WIDTH)}${step.padEnd(STEP_WIDTH)}${detail}${by}`,
+    ...(where === undefined ? [] : [`${indent}where: ${where}`]),
+    ...(hint === undefined ? [] : [`${indent}try:   ${hint}`]),
+  ];
+  return lines.map((line) => `${safeText(line)}\n`).join("");
+}

@@ -1,0 +1,158 @@
+/**
+ * Turns what a watch saw into interruptions and moves. It has no clock: times are milliseconds since the watch began.
+ *
+ * A balancer may give each request to another node, so a change of the answering node is no move yet. Clients have
+ * moved when a node gets no more requests.
+ */
+import type { Responder } from "./probe-client.ts";
+
+/** A node has stopped answering when the others have given this many answers for each node in use. */
+const ANSWERS_PER_TURN = 16;
+/** The first attempt to meet a node's failure begins up to this long after its last answer. */
+const NOTICE_MS = 1_000;
+
+export type Operation = "push" | "pull";
+export type Attempt = {
+  readonly operation: Operation;
+  readonly startedMs: number;
+  readonly endedMs: number;
+  /** Of the request that failed, which ends the attempt. */
+  readonly cause: string | undefined;
+};
+
+/** `tookMs` runs until a push and a pull have succeeded again, and is absent if they never did. */
+export type Interruption = { readonly atMs: number; readonly tookMs: number | undefined; readonly failed: number };
+
+export type Move = {
+  readonly from: string;
+  readonly to: string;
+  /** Of the first answer after the last one of `from`. */
+  readonly atMs: number;
+  /** The first sign of trouble. Without one, as after a change of a DNS record, the client cannot time the move. */
+  readonly after: "red check" | "failed request" | undefined;
+  readonly tookMs: number | undefined;
+};
+
+type Count = { readonly total: number; readonly failed: number };
+
+export type Summary = {
+  readonly pushes: Count;
+  readonly pulls: Count;
+  readonly nodes: readonly (Responder & { readonly answers: number })[];
+  readonly failures: readonly { readonly cause: string; readonly count: number }[];
+  readonly interruptions: readonly Interruption[];
+  readonly moves: readonly Move[];
+};
+
+/** A stretch of time in which one node kept answering. */
+type Stay = {
+  readonly node: string;
+  /** Number of answers of other nodes since its last one, and the first of them. */
+  missed: number;
+  next: { readonly node: string; readonly atMs: number } | undefined;
+  lastMs: number;
+  redSinceMs: number | undefined;
+};
+
+export class Timeline {
+  readonly #attempts: Attempt[] = [];
+  readonly #current = new Map<string, Stay>();
+  readonly #ended: Stay[] = [];
+  readonly #nodes = new Map<string, Responder & { answers: number }>();
+
+  /** Returns a line for each change that the answer shows. */
+  answered(responder: Responder, atMs: number): readonly string[] {
+    const { node, region } = responder;
+    this.#nodes.getOrInsert(node, { ...responder, answers: 0 }).answers += 1;
+    const lines = this.#current.has(node) ? [] : [`${node} in region ${region} answers`];
+    const redSinceMs = this.#current.get(node)?.redSinceMs;
+    this.#current.set(node, { node, missed: 0, next: undefined, lastMs: atMs, redSinceMs });
+    for (const stay of this.#current.values().filter((one) => one.node !== node)) {
+      stay.missed += 1;
+      stay.next ??= { node, atMs };
+      if (stay.missed < ANSWERS_PER_TURN * this.#current.size) continue;
+      this.#current.delete(stay.node);
+      this.#ended.push(stay);
+      lines.push(`${stay.node} no longer answers`);
+    }
+    return lines;
+  }
+
+  /** Notes the health check of a node that has just answered. Returns a line if its colour has changed. */
+  checked(node: string, isGreen: boolean, atMs: number): readonly string[] {
+    const stay = this.#current.get(node);
+    if (stay === undefined || isGreen === (stay.redSinceMs === undefined)) return [];
+    stay.redSinceMs = isGreen ? undefined : atMs;
+    return [`the health check of ${node} is ${isGreen ? "green" : "red"}`];
+  }
+
+  attempted(attempt: Attempt): void {
+    this.#attempts.push(attempt);
+  }
+
+  summary(): Summary {
+    const interruptions = interruptionsIn(this.#attempts);
+    // The watch may end before the others have answered often enough; a node in use would have had its turn by then.
+    const leaving = this.#current
+      .values()
+      .filter(({ missed }) => missed >= (ANSWERS_PER_TURN * this.#current.size) / 4);
+    const causes = Map.groupBy(
+      this.#attempts.flatMap(({ cause }) => cause ?? []),
+      (cause) => cause,
+    );
+    return {
+      pushes: this.#countOf("push"),
+      pulls: this.#countOf("pull"),
+      nodes: [...this.#nodes.values()],
+      failures: [...causes].map(([cause, all]) => ({ cause, count: all.length })),
+      interruptions,
+      moves: [...this.#ended, ...leaving].flatMap((stay) => moveOf(stay, interruptions) ?? []),
+    };
+  }
+
+  #countOf(wanted: Operation): Count {
+    const all = this.#attempts.filter(({ operation }) => operation === wanted);
+    return { total: all.length, failed: all.filter(({ cause }) => cause !== undefined).length };
+  }
+}
+
+/** Goes by when attempts began, because one at a hung node fails long after later ones have succeeded elsewhere. */
+function interruptionsIn(attempts: readonly Attempt[]): readonly Interruption[] {
+  const interruptions: Interruption[] = [];
+  let open: { atMs: number; failed: number } | undefined;
+  const served = new Map<Operation, number>();
+  for (const { operation, startedMs, endedMs, cause } of attempts.toSorted(
+    (left, right) => left.startedMs - right.startedMs,
+  )) {
+    if (cause === undefined) {
+      served.set(operation, Math.min(endedMs, served.get(operation) ?? Infinity));
+      continue;
+    }
+    const servedMs = served.size === 2 ? Math.max(...served.values()) : Infinity;
+    // Beside a dead node that is still in rotation, some attempts succeed.
+    if (open !== undefined && startedMs > servedMs + 2 * NOTICE_MS) {
+      interruptions.push({ ...open, tookMs: servedMs - open.atMs });
+      open = undefined;
+    }
+    open = { atMs: open?.atMs ?? startedMs, failed: (open?.failed ?? 0) + 1 };
+    served.clear();
+  }
+  if (open === undefined) return interruptions;
+  return [
+    ...interruptions,
+    { ...open, tookMs: served.size === 2 ? Math.max(...served.values()) - open.atMs : undefined },
+  ];
+}
+
+function moveOf({ node, next, lastMs, redSinceMs }: Stay, interruptions: readonly Interruption[]): Move | undefined {
+  if (next === undefined) return undefined;
+  const move = { from: node, to: next.node, atMs: next.atMs };
+  const met = interruptions.find(
+    ({ atMs, tookMs = Infinity }) => atMs <= next.atMs + NOTICE_MS && atMs + tookMs >= lastMs,
+  );
+  const sinceMs = Math.min(redSinceMs ?? Infinity, met?.atMs ?? Infinity);
+  if (sinceMs === Infinity) return { ...move, after: undefined, tookMs: undefined };
+  const untilMs = Math.max(next.atMs, met === undefined ? 0 : met.atMs + (met.tookMs ?? Infinity));
+  const after = sinceMs === redSinceMs ? "red check" : "failed request";
+  return { ...move, after, tookMs: untilMs === Infinity ? undefined : untilMs - sinceMs };
+}

@@ -1,0 +1,149 @@
+/**
+ * Keeps pushing and pulling through a name. Attempts begin on a schedule and overlap, so one that hangs delays no other.
+ * Each logs in anew. Every push sends the same layer and the same manifest again, which the node checks and records
+ * anew: so a watch of any length leaves one image, also where it may not delete or move a tag.
+ */
+import { setMaxListeners } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
+import { counted, formatDuration } from "../../../shared/format.ts";
+import { safeText } from "../terminal/table.ts";
+import { refusalOf } from "./clean-up.ts";
+import { HEALTH_PATH } from "./diagnose.ts";
+import { type Access, ProbeClient, responderOf } from "./probe-client.ts";
+import type { ProbeImage } from "./probe-image.ts";
+import { type Move, type Operation, type Summary, Timeline } from "./timeline.ts";
+
+const PERIOD_MS = 500;
+/** A cause is printed again after this long. */
+const REPEAT_MS = 5_000;
+
+export type WatchDeps = {
+  readonly access: Access;
+  readonly image: ProbeImage;
+  readonly onLine: (line: string) => void;
+};
+export type Watched = Summary & {
+  readonly durationMs: number;
+  /** Attempts that Ctrl-C broke off. They count neither as failed nor as served, but may have been at a hung node. */
+  readonly brokenOff: { readonly count: number; readonly longestMs: number };
+};
+
+export class Watch {
+  readonly #deps: WatchDeps;
+  readonly #timeline = new Timeline();
+  readonly #startedMs = performance.now();
+  /** When each cause was last printed. */
+  readonly #printedMs = new Map<string, number>();
+  /** When each attempt began that has not ended. */
+  readonly #open = new Set<{ readonly startedMs: number }>();
+
+  constructor(deps: WatchDeps) {
+    this.#deps = deps;
+  }
+
+  /** Resolves when the time is over or `interrupt` aborts, and the last attempts have ended. */
+  async run(forMs: number, interrupt: AbortSignal): Promise<Watched> {
+    const broken = new AbortController();
+    const signal = AbortSignal.any([interrupt, broken.signal]);
+    setMaxListeners(0, signal);
+    const running = new Set<Promise<void>>();
+    const track = (attempt: Promise<void>): void => {
+      const ended: Promise<void> = attempt
+        .catch((cause: unknown) => {
+          if (!signal.aborted) broken.abort(cause);
+        })
+        .finally(() => running.delete(ended));
+      running.add(ended);
+    };
+    do {
+      for (const attempt of [this.#push(signal), this.#pull(signal), this.#check(signal)]) track(attempt);
+      await sleep(PERIOD_MS, undefined, { signal }).catch(() => undefined);
+    } while (this.#nowMs() < forMs && !signal.aborted);
+    const durationMs = this.#nowMs();
+    await Promise.all(running);
+    broken.signal.throwIfAborted();
+    const [oldest] = this.#open;
+    const brokenOff = { count: this.#open.size, longestMs: durationMs - (oldest?.startedMs ?? durationMs) };
+    return { durationMs, ...this.#timeline.summary(), brokenOff };
+  }
+
+  async #push(signal: AbortSignal): Promise<void> {
+    const { image } = this.#deps;
+    let session: URL | undefined;
+    await this.#attempt("push", async (client) => {
+      session = await image.startUpload(client, signal);
+      await image.finishUpload(client, { session, blob: image.parts.smallLayer }, signal);
+      await image.pushManifest(client, signal);
+    });
+    // Open uploads count against the client's limit, and would make later pushes fail too.
+    if (session !== undefined && image.openUploads.has(session)) {
+      await refusalOf(image.cancelUpload(this.#client(), session, signal));
+    }
+  }
+
+  async #pull(signal: AbortSignal): Promise<void> {
+    const { image } = this.#deps;
+    await this.#attempt("pull", async (client) => await image.pull(client, [image.parts.smallLayer], signal));
+  }
+
+  /** A drain fails no request, so only the check tells when it began. Clients do not ask it, so its failure counts for nothing. */
+  async #check(signal: AbortSignal): Promise<void> {
+    const ask = async (): Promise<void> => {
+      const url = new URL(HEALTH_PATH, this.#deps.image.place.base);
+      const response = await this.#client().sendWithoutLogin({ method: "GET", url }, signal);
+      response.discard();
+      this.#print(this.#timeline.checked(responderOf(response)?.node ?? "", response.status !== 503, this.#nowMs()));
+    };
+    await refusalOf(ask());
+  }
+
+  async #attempt(operation: Operation, act: (client: ProbeClient) => Promise<void>): Promise<void> {
+    const begun = { operation, startedMs: this.#nowMs() };
+    this.#open.add(begun);
+    const cause = (await refusalOf(act(this.#client())))?.message;
+    const endedMs = this.#nowMs();
+    this.#open.delete(begun);
+    this.#timeline.attempted({ ...begun, endedMs, cause });
+    if (cause === undefined || endedMs < (this.#printedMs.get(cause) ?? -Infinity) + REPEAT_MS) return;
+    this.#printedMs.set(cause, endedMs);
+    this.#print([`a ${operation} failed: ${cause}`]);
+  }
+
+  #client(): ProbeClient {
+    return new ProbeClient(this.#deps.access, (responder) =>
+      this.#print(this.#timeline.answered(responder, this.#nowMs())),
+    );
+  }
+
+  #print(lines: readonly string[]): void {
+    for (const line of lines) this.#deps.onLine(`${formatDuration(this.#nowMs()).padStart(7)}  ${safeText(line)}`);
+  }
+
+  #nowMs(): number {
+    return Math.round(performance.now() - this.#startedMs);
+  }
+}
+
+export function watchedText({ durationMs, pushes, pulls, failures, interruptions, moves, brokenOff }: Watched): string {
+  const lines = [
+    `in ${formatDuration(durationMs)}, ${pushes.failed} of ${pushes.total} pushes and ${pulls.failed} of ${counted(pulls.total, "pull")} failed`,
+    ...failures.map(({ cause, count }) => `  ${count} × ${cause}`),
+    ...(brokenOff.count === 0
+      ? []
+      : [`${brokenOff.count} more were broken off, after up to ${formatDuration(brokenOff.longestMs)}`]),
+    ...interruptions.map(({ atMs, tookMs }) => {
+      const end = tookMs === undefined ? "until the end" : `for ${formatDuration(tookMs)}`;
+      return `at ${formatDuration(atMs)}, requests failed ${end}`;
+    }),
+    ...(moves.length === 0 ? ["clients did not move"] : moves.map(moveText)),
+  ];
+  return lines.map((line) => `${safeText(line)}\n`).join("");
+}
+
+function moveText({ from, to, atMs, after, tookMs }: Move): string {
+  const head = `at ${formatDuration(atMs)}, clients moved from ${from} to ${to}`;
+  if (after === undefined) return `${head}, with no red check or failed request before`;
+  return tookMs === undefined
+    ? `${head}, and are not served there`
+    : `${head}; time to move: ${formatDuration(tookMs)} from the first ${after}`;
+}
