@@ -1,6 +1,7 @@
 /** Options that commands share, so that each has the same name, help and parser everywhere. */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { isNodeId } from "../../shared/cluster/identity.ts";
 import { formatDuration } from "../../shared/format.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { parseDuration } from "../../shared/units.ts";
@@ -12,7 +13,7 @@ export const IDLE_MS_DEFAULT = 60_000;
 export type OutputOptions = { readonly format: Format; readonly quiet?: true };
 /** How to connect to a server. */
 export type WireOptions = { readonly plainHttp?: true; readonly caFile?: string; readonly timeout: number };
-export type ServerOptions = OutputOptions & WireOptions & { readonly server?: string };
+export type ServerOptions = OutputOptions & WireOptions & { readonly server?: string; readonly node?: string };
 
 export function withOutputOptions(command: Command): Command {
   return command
@@ -40,6 +41,20 @@ export function withServerOption(command: Command): Command {
     "--server <url>",
     "node to ask; else MERIDIAN_SERVER, else the lab's first node, else http://127.0.0.1:5000",
   );
+}
+
+/** Adds `--node` and `--server`, for a command whose result depends on the node that answers. */
+export function withNodeOptions(command: Command): Command {
+  return withServerOption(command).option(
+    "--node <name>",
+    "the member that must answer; the server passes the request on to it",
+    nodeOf,
+  );
+}
+
+function nodeOf(text: string): string {
+  if (isNodeId(text)) return text;
+  throw new InvalidArgumentError("Write the name of a node, as meridian members lists it.");
 }
 
 /** Returns `--timeout`, whose help shows the default as a user would type it. */

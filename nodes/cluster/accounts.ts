@@ -97,7 +97,8 @@ export class Accounts {
   /** Refuses the peers through which accounts could be bypassed. */
   guard(service: PeerService): PeerService {
     const { config, enforcement } = this.#deps;
-    return guardPeers(guardDomain(service, { ...this.#deps, inspector: this.#inspector }), config, enforcement);
+    const parts = { ...this.#deps, inspector: this.#inspector, admission: this.admission };
+    return guardPeers(guardDomain(service, parts), config, enforcement);
   }
 
   /** @throws {RegistryError} `UNSUPPORTED` (409) while accounts are off, `UNAVAILABLE` before the first catch-up. */

@@ -11,6 +11,7 @@ import { EVENTS_ROUTE } from "./api/events.ts";
 import { GC_ROUTES } from "./api/gc.ts";
 import { IMAGE_ROUTES } from "./api/images.ts";
 import { LAB_ROUTES } from "./api/lab.ts";
+import { MEMBER_ROUTES } from "./api/members.ts";
 import { POLICY_ROUTES } from "./api/policies.ts";
 import { REPLICATION_ROUTES } from "./api/replication.ts";
 import { REPOSITORY_ROUTES } from "./api/repositories.ts";
@@ -31,6 +32,7 @@ import { WELCOME_ROUTES } from "./site/welcome.ts";
 export const ROUTES: readonly Route[] = [
   ...OCI_ROUTES,
   ...CLUSTER_ROUTES,
+  ...MEMBER_ROUTES,
   ...GC_ROUTES,
   ...COPIES_ROUTES,
   ...POLICY_ROUTES,

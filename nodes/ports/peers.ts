@@ -7,6 +7,7 @@
  * and a server never does. So ops come in the *response* of `replicate`, and all but the smallest blobs are read.
  */
 
+import type { UnadmittedJson } from "../../shared/api/admission.ts";
 import type { WebhookStatusJson } from "../../shared/api/events.ts";
 import type { GcAction, GcReport } from "../../shared/api/gc.ts";
 import type { UpstreamReport } from "../../shared/api/upstreams.ts";
@@ -272,6 +273,8 @@ export type NodeReport = {
   readonly webhooks?: readonly WebhookStatusJson[];
   /** Absent if it has used none, and before protocol version 3. */
   readonly upstreams?: readonly UpstreamReport[];
+  /** Nodes that have called it and wait for admission. Absent if there are none, and before protocol version 4. */
+  readonly unadmitted?: readonly UnadmittedJson[];
   /** Only for a stranger that inspects this node. */
   readonly domainReport?: DomainReport;
 };

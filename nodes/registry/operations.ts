@@ -57,11 +57,13 @@ import { DescribeCluster } from "./cluster/describe-cluster.ts";
 import { DescribeScrub } from "./cluster/describe-scrub.ts";
 import { DescribeUpstreams } from "./cluster/describe-upstreams.ts";
 import { ListUnapplied } from "./cluster/list-unapplied.ts";
+import { LocateMember } from "./cluster/locate-member.ts";
 import { ReleaseOrigin } from "./cluster/release-origin.ts";
 import type { AskPeers } from "./consistency/ask-peers.ts";
 import { AwaitFreshness } from "./consistency/await-freshness.ts";
 import { AwaitVersion } from "./consistency/await-version.ts";
 import { NodesAhead } from "./consistency/nodes-ahead.ts";
+import { SpreadChanges } from "./consistency/spread-changes.ts";
 import type { FetchAhead } from "./fetch-ahead/fetch-ahead.ts";
 import { CollectEverywhere } from "./gc/collect-everywhere.ts";
 import { Purge } from "./gc/purge.ts";
@@ -148,6 +150,8 @@ export type Operations = {
   readonly awaitFreshness: AwaitFreshness;
   /** Finds the nodes to forward a read to when either wait was in vain. */
   readonly nodesAhead: NodesAhead;
+  readonly spreadChanges: SpreadChanges;
+  readonly locateMember: LocateMember;
 
   readonly describeCluster: DescribeCluster;
   readonly events: Pick<Events, "stream" | "webhooks">;
@@ -278,6 +282,8 @@ export function createOperations(deps: OperationsDeps): Operations {
     awaitVersion: new AwaitVersion({ metadata, timers }),
     awaitFreshness: new AwaitFreshness({ clusterView, metadata, timers }),
     nodesAhead: new NodesAhead({ directory }),
+    spreadChanges: new SpreadChanges(deps),
+    locateMember: new LocateMember(deps),
 
     describeCluster: new DescribeCluster({ view: clusterView }),
     events: deps.events,
@@ -348,7 +354,7 @@ function imageWrites(deps: OperationsDeps, askPeers: AskPeers) {
   const restoring = { ...deps, residency, askPeers, pushManifest };
   return {
     pushManifest,
-    rollbackTag: new RollbackTag({ reader, policy, pushManifest }),
+    rollbackTag: new RollbackTag({ ...deps, reader, policy, pushManifest }),
     undelete: new Undelete(restoring),
     undeleteRepository: new UndeleteRepository(restoring),
     listDeleted: new ListDeleted(restoring),

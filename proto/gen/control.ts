@@ -17,6 +17,7 @@ import type { ProbeForAnswer as _meridian_v1_ProbeForAnswer, ProbeForAnswer__Out
 import type { ProbeForRequest as _meridian_v1_ProbeForRequest, ProbeForRequest__Output as _meridian_v1_ProbeForRequest__Output } from './meridian/v1/ProbeForRequest.ts';
 import type { ProbeRequest as _meridian_v1_ProbeRequest, ProbeRequest__Output as _meridian_v1_ProbeRequest__Output } from './meridian/v1/ProbeRequest.ts';
 import type { ReportRequest as _meridian_v1_ReportRequest, ReportRequest__Output as _meridian_v1_ReportRequest__Output } from './meridian/v1/ReportRequest.ts';
+import type { UnadmittedNode as _meridian_v1_UnadmittedNode, UnadmittedNode__Output as _meridian_v1_UnadmittedNode__Output } from './meridian/v1/UnadmittedNode.ts';
 import type { WebhookStatus as _meridian_v1_WebhookStatus, WebhookStatus__Output as _meridian_v1_WebhookStatus__Output } from './meridian/v1/WebhookStatus.ts';
 
 type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> = {
@@ -42,6 +43,7 @@ export interface ProtoGrpcType {
       ProbeForRequest: MessageTypeDefinition<_meridian_v1_ProbeForRequest, _meridian_v1_ProbeForRequest__Output>
       ProbeRequest: MessageTypeDefinition<_meridian_v1_ProbeRequest, _meridian_v1_ProbeRequest__Output>
       ReportRequest: MessageTypeDefinition<_meridian_v1_ReportRequest, _meridian_v1_ReportRequest__Output>
+      UnadmittedNode: MessageTypeDefinition<_meridian_v1_UnadmittedNode, _meridian_v1_UnadmittedNode__Output>
       WebhookStatus: MessageTypeDefinition<_meridian_v1_WebhookStatus, _meridian_v1_WebhookStatus__Output>
     }
   }

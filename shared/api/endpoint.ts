@@ -7,6 +7,9 @@ import type { Static, TSchema } from "typebox";
 
 export const API_PREFIX = "/api/v1";
 
+/** In a request, the node that must answer it; in a response, the node that did. */
+export const NODE_HEADER = "meridian-node";
+
 /** Paths that are also needed by commands which start without typebox. */
 export const PATHS = { whoami: "/whoami", members: "/members", verify: "/verify" } as const;
 

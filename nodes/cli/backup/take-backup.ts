@@ -42,16 +42,17 @@ type Written = Gaps & {
 export type BackupResult = Written & Pruned;
 
 export async function takeBackup(run: BackupRun): Promise<BackupResult> {
-  const { client, folder, keep, signal } = run;
+  const { folder, keep, signal } = run;
   await using cleanup = new AsyncDisposableStack();
-  const source = await client.request(BACKUPS_API.begin, {}, signal);
+  const source = await (await clientForFolder(run)).request(BACKUPS_API.begin, {}, signal);
+  const client = run.client.at(source.node);
   cleanup.use(holdLease(client, source.id, signal));
   folder.expectReadable(source);
   await folder.create();
   cleanup.defer(await lockFolder(folder.root));
   await expectSameNode(folder, source);
 
-  const written = await writeSnapshot(run, source);
+  const written = await writeSnapshot({ ...run, client }, source);
   const pruned = keep === undefined ? { removed: [], retained: [] } : await pruneSnapshots(folder, keep, signal);
   return { ...written, ...pruned };
 }
@@ -179,14 +180,29 @@ async function lockFolder(root: string): Promise<() => Promise<void>> {
   }
 }
 
+/** Behind a name of several nodes, the backup goes to the node whose snapshots the folder holds. */
+async function clientForFolder({ client, folder, signal }: BackupRun): Promise<ManagementClient> {
+  const before = client.node === undefined ? await lastSource(folder) : undefined;
+  if (before === undefined) return client;
+  const { cluster, members } = await client.cluster(signal);
+  const isOneNode = members.filter(({ registry = "" }) => URL.parse(registry)?.host === client.host).length === 1;
+  const isMember = cluster === before.cluster && members.some(({ node }) => node === before.node);
+  return isMember && !isOneNode ? client.at(before.node) : client;
+}
+
+async function lastSource(folder: BackupFolder): Promise<BackupJson | undefined> {
+  let source: BackupJson | undefined;
+  for (const name of (await folder.names()).toReversed()) source ??= (await folder.describe(name))?.source;
+  return source;
+}
+
 async function expectSameNode(folder: BackupFolder, { cluster, node }: BackupJson): Promise<void> {
-  let before: BackupJson | undefined;
-  for (const name of (await folder.names()).toReversed()) before ??= (await folder.describe(name))?.source;
+  const before = await lastSource(folder);
   if (before === undefined || (before.cluster === cluster && before.node === node)) return;
   throw new CliError({
     exitCode: EXIT.conflict,
     what: `the folder holds backups of ${before.node} in cluster ${before.cluster}, but this is ${node} in ${cluster}`,
     where: folder.root,
-    hint: "give each node a folder of its own, and name the node with --server",
+    hint: "give each node a folder of its own, and name the node with --node or --server",
   });
 }

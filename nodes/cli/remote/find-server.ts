@@ -6,5 +6,5 @@ import { ManagementClient } from "./management-client.ts";
 /** Returns the management API of the node to ask when a command names no image. */
 export async function findServer(options: ServerOptions, session: Session): Promise<ManagementClient> {
   const base = await resolveServer(options.server, options, session);
-  return new ManagementClient(base, httpClientFor(options, session));
+  return new ManagementClient(base, httpClientFor(options, session), options.node);
 }

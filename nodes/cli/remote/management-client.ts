@@ -13,6 +13,7 @@ import {
   type Input,
   type InputOf,
   type JsonEndpoint,
+  NODE_HEADER,
   pathOf,
   type ResponseOf,
 } from "../../../shared/api/endpoint.ts";
@@ -23,9 +24,12 @@ import { displayUrl, type HttpRequest, type HttpResponse } from "../../platform/
 import { failureOf } from "../../platform/registry-client/http/response-failure.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import type { CountLine } from "../terminal/progress.ts";
+import { safeText } from "../terminal/table.ts";
 import { followProgress } from "./follow-progress.ts";
 
 const ANSWER_BYTES_MAX = 16 * 1024 * 1024;
+const MISDIRECTED = 421;
+const NODES_TRIED_MAX = 10;
 
 type ApiCall<Of extends Endpoint> = InputOf<Of> & CallOptions;
 
@@ -39,11 +43,19 @@ type CallOptions = {
 export class ManagementClient {
   readonly #base: URL;
   readonly #http: Sender;
+  /** The member that must answer; by default, whichever `base` leads to. */
+  readonly node: string | undefined;
 
   /** `base` is scheme, host and port. */
-  constructor(base: URL, http: Sender) {
+  constructor(base: URL, http: Sender, node?: string) {
     this.#base = base;
     this.#http = http;
+    this.node = node;
+  }
+
+  /** Returns a client whose requests `node` answers, whichever member they reach first. */
+  at(node: string): ManagementClient {
+    return new ManagementClient(this.#base, this.#http, node);
   }
 
   get host(): string {
@@ -72,28 +84,46 @@ export class ManagementClient {
     const { params, query = {}, json, progress, ...retries }: Input & CallOptions = call;
     const url = new URL(pathOf(endpoint, params), this.#base);
     for (const [name, value] of Object.entries(query)) if (value !== undefined) url.searchParams.set(name, value);
-    const content: Partial<HttpRequest> =
-      json === undefined
-        ? {}
-        : {
-            headers: { "content-type": "application/json" },
-            body: { kind: "bytes", bytes: Buffer.from(JSON.stringify(json)) },
-          };
     const request: HttpRequest = {
       method: endpoint.method,
       ...retries,
-      ...content,
-      ...(progress === undefined
-        ? {}
-        : { headers: { ...content.headers, accept: `${PROGRESS_TYPE}, application/json` } }),
+      ...(json === undefined ? {} : { body: { kind: "bytes", bytes: Buffer.from(JSON.stringify(json)) } }),
+      headers: {
+        ...(json === undefined ? {} : { "content-type": "application/json" }),
+        ...(progress === undefined ? {} : { accept: `${PROGRESS_TYPE}, application/json` }),
+        ...(this.node === undefined ? {} : { [NODE_HEADER]: this.node }),
+      },
       url,
       hasSecretBody: json !== undefined,
     };
-    const sent = await this.#http.send(request, signal);
+    const sent = await this.#send(request, signal);
     const response =
       progress === undefined ? sent : await followProgress(sent, ANSWER_BYTES_MAX, progress.show).finally(progress.end);
     if (response.status >= 300) throw await failureOf(request, response);
     return response;
+  }
+
+  /** Tries again while a load balancer chooses nodes that cannot pass the request on, or are too old to know how. */
+  async #send(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
+    for (let attempt = 1; ; attempt += 1) {
+      const response = await this.#http.send(request, signal);
+      const { status } = response;
+      const answerer = response.header(NODE_HEADER) ?? this.node;
+      const isFromOther = this.node !== undefined && answerer !== this.node && (status < 300 || status === 404);
+      if (status !== MISDIRECTED && !isFromOther) return response;
+      const hasActed = status < 300 && request.method !== "GET";
+      const isLast = hasActed || attempt >= NODES_TRIED_MAX;
+      if (isLast && status === MISDIRECTED) return response;
+      response.discard();
+      if (isLast) {
+        throw new CliError({
+          exitCode: EXIT.unreachable,
+          what: `${safeText(answerer ?? "")} has ${hasActed ? "carried out" : "answered"} the request in place of ${this.node}`,
+          where: displayUrl(request.url),
+          hint: `upgrade it, so that it passes requests on; or give ${this.node}'s own address as --server`,
+        });
+      }
+    }
   }
 
   async cluster(signal: AbortSignal): Promise<ClusterJson> {

@@ -4,16 +4,24 @@ import type { AcceptedChange, AdmissionReviewJson, UnadmittedJson } from "../../
 import { ACCOUNTS, ADMIN } from "../../../shared/auth/account.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { ADMISSIONS, DOMAIN_NAME, DOMAINS } from "../../../shared/auth/trust-domain.ts";
+import { isNodeId } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { hasLiveVersion } from "../../../shared/crdt/document.ts";
 import { encodeVersionVector } from "../../../shared/crdt/version-vector.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { NodeReport } from "../../ports/peers.ts";
 import type { AuditLog } from "../accounts/audit-log.ts";
+import type { ReachablePeer } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
 import { isAudited, isExpiredAuditEntry } from "./accepted-changes.ts";
-import { changesBeyond, isOlder, opsOf, type Sides } from "./inspector.ts";
+import { changesBeyond, isOlder, opsOf, type Sides, type StrangerPlace } from "./inspector.ts";
 import type { Inspection, JoinDomain, JoinDomainDeps } from "./join-domain.ts";
 
+/** Members of protocol 3 and before do not tell the others who has called them. */
+export const ASK_ITS_SEED =
+  "check the name with meridian status; if the node has joined through a member of an earlier release, add --node with that member";
+
+const ASK_TIMEOUT_MS = 1_000;
 const VISIT_TIMEOUT_MS = 60_000;
 /** For each action, so that many pushes cannot hide one grant. */
 const LISTED_MAX = 1_000;
@@ -28,18 +36,33 @@ export class Admission {
     this.#deps = deps;
   }
 
-  isStranger(node: string): boolean {
-    return this.#deps.strangers.all().some(({ nodeInfo }) => nodeInfo.node === node);
+  /** Finds a node that waits for admission. It knows only its seeds, so the other members are asked too. */
+  async find(node: string, signal: AbortSignal): Promise<StrangerPlace | undefined> {
+    const { strangers, inspector, directory, timers } = this.#deps;
+    const stranger = strangers.all().find(({ nodeInfo }) => nodeInfo.node === node);
+    if (stranger !== undefined) return inspector.placeOf(stranger);
+    const reportOf = async ({ link }: ReachablePeer): Promise<NodeReport | undefined> => {
+      try {
+        return await within(timers, ASK_TIMEOUT_MS, async (limit) => await link.report(limit), signal);
+      } catch (cause) {
+        if (cause instanceof PeerError) return undefined;
+        throw cause;
+      }
+    };
+    const told = this.unadmitted(await Promise.all(directory.reachable().map(reportOf)));
+    const address = told.find((one) => one.node === node)?.address;
+    return address === undefined || !isNodeId(node) ? undefined : inspector.routed({ node, address });
   }
 
-  /** Leaves out the strangers that are joining by themselves. */
-  unadmitted(): UnadmittedJson[] {
+  /** Lists those that have called this node or one of `reports`, except the strangers that are joining by themselves. */
+  unadmitted(reports: readonly (NodeReport | undefined)[] = []): UnadmittedJson[] {
     const { strangers, joinDomain, inspector, metadata } = this.#deps;
-    return strangers.all().flatMap((stranger) => {
-      const { node } = stranger.nodeInfo;
-      const reason = whyKeptOut(node, metadata.self.node, joinDomain.inspectionOf(stranger) ?? {});
-      return reason === undefined ? [] : { node, address: inspector.addressOf(stranger), reason };
+    const own = strangers.all().flatMap((stranger) => {
+      const reason = whyKeptOut(stranger.nodeInfo.node, metadata.self.node, joinDomain.inspectionOf(stranger) ?? {});
+      return reason === undefined ? [] : { ...inspector.placeOf(stranger), reason };
     });
+    const all = [...own, ...reports.flatMap((report) => report?.unadmitted ?? [])];
+    return all.filter(({ node }, index) => all.findIndex((one) => one.node === node) === index);
   }
 
   /** Why a cluster that this node has met does not let it in. */
@@ -68,7 +91,12 @@ export class Admission {
 
   /** Lists what `admit` would merge. @throws {RegistryError} */
   async review(node: string, signal: AbortSignal): Promise<AdmissionReviewJson> {
-    return await this.#visit(node, signal, async ({ own, theirs }) => {
+    const stranger = await this.find(node, signal);
+    if (stranger === undefined) {
+      const message = "no running node of this name waits for admission here";
+      throw new RegistryError("NAME_UNKNOWN", { hint: ASK_ITS_SEED }, { message });
+    }
+    return await this.#visit(stranger, signal, async ({ own, theirs }) => {
       // Whoever knows the first password is an administrator at a new node, and must not read the cluster from there.
       if (isOlderCluster({ own, theirs })) {
         const message = `${node} had accounts before this cluster did; log in there to see what it holds`;
@@ -95,10 +123,10 @@ export class Admission {
   }
 
   /** Lets in what the node holds now, whichever node brings it. Durable when it resolves. @throws {RegistryError} */
-  async admit(node: string, actor: string, signal: AbortSignal): Promise<void> {
+  async admit(stranger: StrangerPlace, actor: string, signal: AbortSignal): Promise<void> {
     const { metadata, enforcement, auditLog } = this.#deps;
     const by = enforcement.domain;
-    await this.#visit(node, signal, async ({ own, theirs }) => {
+    await this.#visit(stranger, signal, async ({ own, theirs }) => {
       await this.#expectAdminKept({ own, theirs });
       const held = Buffer.from(encodeVersionVector(opsOf(theirs).tellable())).toString("base64");
       const admitted = {
@@ -113,7 +141,7 @@ export class Admission {
         await transaction.putDocument(ADMISSIONS, hashSecret(JSON.stringify(admitted)), admitted);
         await auditLog.append(transaction, {
           action: "member.admit",
-          subject: node,
+          subject: stranger.node,
           detail: "with what it accepted before it met the cluster",
         });
       });
@@ -132,26 +160,23 @@ export class Admission {
     }
   }
 
-  async #visit<Result>(node: string, signal: AbortSignal, look: (sides: Sides) => Promise<Result>): Promise<Result> {
-    const { strangers, inspector, timers } = this.#deps;
-    const stranger = strangers.all().find(({ nodeInfo }) => nodeInfo.node === node);
-    if (stranger === undefined) {
-      throw new RegistryError("NAME_UNKNOWN", undefined, {
-        message: "no running node of this name waits for admission here",
-      });
-    }
-    if (stranger.nodeInfo.domain === undefined) {
-      throw new RegistryError(
-        "UNSUPPORTED",
-        { node },
-        { status: 409, message: `${node} is too old to be admitted; upgrade it` },
-      );
-    }
+  async #visit<Result>(
+    stranger: StrangerPlace,
+    signal: AbortSignal,
+    look: (sides: Sides) => Promise<Result>,
+  ): Promise<Result> {
+    const { inspector, timers } = this.#deps;
+    const { node } = stranger;
+    const lookIfUpgraded = async (sides: Sides): Promise<Result> => {
+      if (sides.theirs.nodeInfo.domain !== undefined) return await look(sides);
+      const message = `${node} is too old to be admitted; upgrade it`;
+      throw new RegistryError("UNSUPPORTED", { node }, { status: 409, message });
+    };
     try {
       return await within(
         timers,
         VISIT_TIMEOUT_MS,
-        async (limit) => await inspector.visit(stranger, limit, look),
+        async (limit) => await inspector.visit(stranger, limit, lookIfUpgraded),
         signal,
       );
     } catch (cause) {

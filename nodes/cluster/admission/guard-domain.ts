@@ -1,12 +1,16 @@
 import { INSPECTING } from "../../../shared/auth/trust-domain.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { NodeInfo, PeerCalls, PeerService } from "../../ports/peers.ts";
+import type { Admission } from "./admission.ts";
 import type { JoinDomainDeps } from "./join-domain.ts";
 
-type Deps = Pick<JoinDomainDeps, "metadata" | "enforcement" | "strangers" | "inspector">;
+type Deps = Pick<JoinDomainDeps, "metadata" | "enforcement" | "strangers" | "inspector"> & {
+  readonly admission: Pick<Admission, "unadmitted">;
+};
 
 /** Lets a stranger only greet and inspect this node, and ends the streams of peers that become strangers. */
-export function guardDomain(service: PeerService, { metadata, enforcement, strangers, inspector }: Deps): PeerService {
+export function guardDomain(service: PeerService, deps: Deps): PeerService {
+  const { metadata, enforcement, strangers, inspector, admission } = deps;
   return (caller) => {
     const calls = service(caller);
     // Whoever turns accounts on goes by this report, so it must include the last pushes from before.
@@ -23,11 +27,15 @@ export function guardDomain(service: PeerService, { metadata, enforcement, stran
     }
     if (!strangers.meet(caller)) return greetingOnly(calls, caller);
 
+    const report = enforcement.phase === "pending" ? settledReport : calls.report;
     const { domainLeft } = enforcement;
     const whileInside = (signal: AbortSignal): AbortSignal => AbortSignal.any([signal, domainLeft]);
     return {
       ...calls,
-      report: enforcement.phase === "pending" ? settledReport : calls.report,
+      report: async (signal) => {
+        const [own, unadmitted] = [await report(signal), admission.unadmitted()];
+        return unadmitted.length === 0 ? own : { ...own, unadmitted };
+      },
       replicate: (acks, signal) => calls.replicate(acks, whileInside(signal)),
       pull: (have, signal) => calls.pull(have, whileInside(signal)),
       auditLane: (lane, known, signal) => calls.auditLane(lane, known, whileInside(signal)),

@@ -3,6 +3,7 @@
 import type { AcceptedChange } from "../../../shared/api/admission.ts";
 import { AUDIT_ENTRIES_COMPARED, AUDIT_LOG } from "../../../shared/auth/account.ts";
 import { type Admitted, admittedOps, type DomainReport, INSPECTING } from "../../../shared/auth/trust-domain.ts";
+import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { MemberNews } from "../../../shared/cluster/member.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
@@ -28,6 +29,7 @@ export type Side = Pick<NodeReport, "nodeInfo" | "held" | "parked" | "domainRepo
   readonly members?: readonly MemberNews[] | undefined;
 };
 export type Sides = { readonly own: Side; readonly theirs: Side };
+export type StrangerPlace = { readonly node: NodeId; readonly address: PeerAddress };
 
 export class Inspector {
   readonly #deps: InspectorDeps;
@@ -37,23 +39,28 @@ export class Inspector {
     this.#deps = deps;
   }
 
-  addressOf({ address, nodeInfo }: Stranger): PeerAddress {
-    return address ?? this.#deps.config.routes.get(nodeInfo.node) ?? nodeInfo.advertise.peer;
+  placeOf({ address, nodeInfo: { node, advertise } }: Stranger): StrangerPlace {
+    return address === undefined ? this.routed({ node, address: advertise.peer }) : { node, address };
+  }
+
+  /** Prefers the address that this node's configuration has for the node. */
+  routed({ node, address }: StrangerPlace): StrangerPlace {
+    return { node, address: this.#deps.config.routes.get(node) ?? address };
   }
 
   /** Calls `look` while the link is open. @throws {PeerError} */
   async visit<Result>(
-    stranger: Stranger,
+    stranger: StrangerPlace,
     signal: AbortSignal,
     look: (sides: Sides) => Promise<Result>,
   ): Promise<Result> {
     const { self, peers } = this.#deps;
     const greeting = (): NodeInfo => ({ ...self(), domain: INSPECTING });
     this.#peers ??= peers(greeting);
-    const link = this.#peers.dial(this.addressOf(stranger));
+    const link = this.#peers.dial(stranger.address);
     try {
       const { node, domain } = await link.greet(greeting(), signal);
-      if (node !== stranger.nodeInfo.node) throw new PeerError("failed", `${node} answers at its address`);
+      if (node !== stranger.node) throw new PeerError("failed", `${node} answers at its address`);
       const members =
         domain === undefined ? await link.compareMembers({ digest: new Uint8Array(16), news: [] }, signal) : undefined;
       const theirs: Side = { ...(await link.report(signal)), members, pull: (have) => link.pull(have, signal) };

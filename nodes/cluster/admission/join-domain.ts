@@ -86,7 +86,7 @@ export class JoinDomain {
   async #inspect(stranger: Stranger, signal: AbortSignal): Promise<Inspection> {
     const { inspector, timers, clock } = this.#deps;
     const visit = async (limit: AbortSignal): Promise<Found> =>
-      await inspector.visit(stranger, limit, async (sides) => ({
+      await inspector.visit(inspector.placeOf(stranger), limit, async (sides) => ({
         ...sides,
         meeting: await inspector.meeting(sides),
       }));

@@ -35,6 +35,21 @@ export function apiRoute<Of extends JsonEndpoint>(endpoint: Of, route: ApiRoute<
   });
 }
 
+/** Like `apiRoute`, for a change that the next command must find at any node. */
+export function changeApiRoute<Of extends JsonEndpoint>(
+  endpoint: Of,
+  route: ApiRoute<Of, NoInfer<ResponseOf<Of>>>,
+): Route {
+  return apiRoute<Of>(endpoint, {
+    ...route,
+    handle: async (call, deps) => {
+      const result = await route.handle(call, deps);
+      await deps.operations.spreadChanges.run(call.signal);
+      return result;
+    },
+  });
+}
+
 /** Like `apiRoute`, for a call that may take minutes. A client may ask for its progress. */
 export function longApiRoute<Of extends JsonEndpoint>(
   endpoint: Of,

@@ -6,9 +6,7 @@ import {
   type UnappliedJson,
 } from "../../../shared/api/cluster.ts";
 import type { WorkerJson } from "../../../shared/api/workers.ts";
-import { isNodeId } from "../../../shared/cluster/identity.ts";
 import type { MemberLabels } from "../../../shared/cluster/member.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { MemberDescribed } from "../../registry/cluster/describe-cluster.ts";
 import type { ScrubDescribed } from "../../registry/cluster/describe-scrub.ts";
 import type { UnappliedSum } from "../../registry/cluster/list-unapplied.ts";
@@ -16,7 +14,7 @@ import type { Operations } from "../../registry/operations.ts";
 import type { Parked } from "../../storage/replication/parking.ts";
 import type { Route } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
-import { apiRoute, longApiRoute } from "./api-route.ts";
+import { apiRoute } from "./api-route.ts";
 import { copiesJson } from "./copies.ts";
 
 export const CLUSTER_ROUTES: readonly Route[] = [
@@ -32,7 +30,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       const parked = operations.releaseOrigin.list().map(parkedJson);
       const unapplied = operations.listUnapplied.run().map(unappliedJson);
       const { conflicts } = await operations.policyHistory.state();
-      const unadmitted = operations.accounts.admission.unadmitted();
+      const unadmitted = operations.accounts.admission.unadmitted(members.map(({ report }) => report));
       const expiringRobots = operations.accounts
         .expiringRobots()
         .filter(
@@ -89,27 +87,6 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       }));
       return { entries };
     },
-  }),
-  longApiRoute(CLUSTER_API.changeMember, {
-    access: "manage",
-    summary: "Evict, admit, drain or undrain a member, or let it leave",
-    handle: async ({ json, actor, signal }, { operations }) => {
-      const { node, action } = json;
-      if (!isNodeId(node)) throw new RegistryError("NAME_UNKNOWN", undefined, { message: "no member has this name" });
-      if (action === "drain" || action === "undrain") {
-        const [member, drained] = [operations.changeMember.find(node), action === "drain"];
-        const confirmed = await operations.drain.set(node, drained, actor);
-        await operations.accounts.auditLog.record(actor, { action: `member.${action}`, subject: node });
-        return { node, status: member.status, drained, confirmed };
-      }
-      const status = await operations.changeMember.run(node, action, signal, actor);
-      return { node, status };
-    },
-  }),
-  apiRoute(CLUSTER_API.reviewAdmission, {
-    access: "manage",
-    summary: "What admitting a node would merge",
-    handle: async ({ query, signal }, { operations }) => await operations.accounts.admission.review(query.node, signal),
   }),
   apiRoute(CLUSTER_API.release, {
     access: "manage",

@@ -5,10 +5,10 @@ import { prefixAbove } from "../../registry/policy/cached-names.ts";
 import type { Route } from "../request/call.ts";
 import { pathParam } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
-import { apiRoute } from "./api-route.ts";
+import { apiRoute, changeApiRoute } from "./api-route.ts";
 
 export const TAG_ROUTES: readonly Route[] = [
-  apiRoute(TAGS_API.rollback, {
+  changeApiRoute(TAGS_API.rollback, {
     access: "push",
     summary: "Point a tag back at an earlier manifest, or restore a deleted tag",
     handle: async (call, { operations }) => {
@@ -38,7 +38,7 @@ export const TAG_ROUTES: readonly Route[] = [
       return prefixAbove(operations.policy.current(), repo) === undefined ? uses : { ...uses, isCache: true };
     },
   }),
-  apiRoute(TAGS_API.deleteImage, {
+  changeApiRoute(TAGS_API.deleteImage, {
     access: "delete",
     summary: "Delete a manifest with its tags; 412 unless these are the given ones",
     handle: async (call, { operations }) => {
@@ -49,7 +49,7 @@ export const TAG_ROUTES: readonly Route[] = [
       return { tags: [...tags].toSorted() };
     },
   }),
-  apiRoute(TAGS_API.deleteTag, {
+  changeApiRoute(TAGS_API.deleteTag, {
     access: "delete",
     summary: "Delete a tag; 412 unless it points to the given digest",
     handle: async (call, { operations }) => {

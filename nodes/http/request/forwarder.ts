@@ -59,7 +59,6 @@ export class Forwarder {
     const { method, target, headers, source, signal } = request;
     const { headerNames, idleMs, body = null } = options;
     if (this.#tls?.isEvicted(to.node) === true) throw new Error(`${to.node} was evicted`);
-    const maySendCredentials = this.#tls !== undefined || isConfidential(to.registry);
 
     const pool = await this.#poolOf(to);
     const answer = await pool.request({
@@ -71,7 +70,7 @@ export class Forwarder {
       bodyTimeout: idleMs,
       headers: {
         ...Object.fromEntries(headerNames.map((name) => [name, headers[name]])),
-        authorization: maySendCredentials ? headers["authorization"] : undefined,
+        authorization: this.maySendCredentials(to) ? headers["authorization"] : undefined,
         "x-forwarded-for": source.address,
         "x-forwarded-proto": source.isHttps ? "https" : "http",
         [FORWARDED_BY]: this.#self,
@@ -80,6 +79,10 @@ export class Forwarder {
     if (answer.headers["meridian-node"] !== undefined) return answer;
     answer.body.on("error", () => undefined).destroy();
     throw new Error("the answer is not that of a node");
+  }
+
+  maySendCredentials(to: Destination): boolean {
+    return this.#tls !== undefined || isConfidential(to.registry);
   }
 
   async close(): Promise<void> {

@@ -4,8 +4,8 @@
  *   onRequest    wait for earlier requests of the connection, validate, route, authenticate, authorize, try the cache
  *   parsing      read a JSON body; fastify validates it and the query against the route's schemas
  *   handler      wait for the end of a body that nobody reads, because a malformed request must change nothing;
- *                at a new node, wait for its first catch-up; forward a read that this node is too far behind for, else
- *                call the route's handler
+ *                at a new node, wait for its first catch-up; forward what names another node, or a read that this one
+ *                is too far behind for, else call the route's handler
  *
  * `Responder` writes the response instead of `reply.send`, which has no sendfile and no limits for slow readers.
  */
@@ -19,6 +19,7 @@ import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
 import { authorize } from "../auth/authorize.ts";
 import type { Principal } from "../auth/principal.ts";
 import { UnauthorizedError } from "../auth/unauthorized-error.ts";
+import { forwardToNamedNode } from "../forward/forward-command.ts";
 import { forwardIfBehind } from "../forward/forward-read.ts";
 import type { Call, HandlerDeps, Route } from "../request/call.ts";
 import { challengeHeader } from "../request/challenge.ts";
@@ -192,7 +193,9 @@ export class RequestPipeline {
       authorize(call.caller, route.access, call.params.get("name"));
     }
 
-    const forwarded = await forwardIfBehind(call, route, { deps, telemetry }, this.responder.budget);
+    const forwarded =
+      (await forwardToNamedNode(call, route, deps)) ??
+      (await forwardIfBehind(call, route, { deps, telemetry }, this.responder.budget));
     const reply = forwarded ?? (await runHandler(route, call, deps));
     return withNamespace(withAskedName(reply, exchangeOf(request).renaming), call.target);
   }

@@ -4,6 +4,7 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { ClusterMember, MemberStatus } from "../../../shared/cluster/member.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
+import { ASK_ITS_SEED } from "../../cluster/admission/admission.ts";
 import { type Departures, takesDepartures } from "../../cluster/leaving/departures.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 
@@ -40,10 +41,15 @@ export class ChangeMember {
   ): Promise<MemberStatus> {
     const { membership, departures } = this.#deps;
     const { auditLog, admission } = this.#deps.accounts;
-    if (action === "admit" && admission.isStranger(node)) {
-      await admission.admit(node, actor, signal);
-      if (membership.members().some((one) => one.node === node)) await membership.decide(node, false);
+    const isKnown = (): boolean => membership.members().some((one) => one.node === node);
+    const stranger = action === "admit" ? await admission.find(node, signal) : undefined;
+    if (stranger !== undefined) {
+      await admission.admit(stranger, actor, signal);
+      if (isKnown()) await membership.decide(node, false);
       return "alive";
+    }
+    if (action === "admit" && !isKnown()) {
+      throw new RegistryError("NAME_UNKNOWN", { node, hint: ASK_ITS_SEED }, { message: "no member has this name" });
     }
     const member = this.find(node);
     const entry = { action: `member.${action}`, subject: node };

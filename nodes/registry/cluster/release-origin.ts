@@ -5,9 +5,9 @@ import type { Parked } from "../../storage/replication/parking.ts";
 
 /** Lists the origins whose changes this node has set aside, and releases them when an operator asks for it. */
 export class ReleaseOrigin {
-  readonly #metadata: Pick<Metadata, "parked" | "release">;
+  readonly #metadata: Pick<Metadata, "parked" | "release" | "self">;
 
-  constructor({ metadata }: { readonly metadata: Pick<Metadata, "parked" | "release"> }) {
+  constructor({ metadata }: { readonly metadata: Pick<Metadata, "parked" | "release" | "self"> }) {
     this.#metadata = metadata;
   }
 
@@ -21,6 +21,8 @@ export class ReleaseOrigin {
    */
   async run(name: string): Promise<Origin> {
     if (isOrigin(name) && (await this.#metadata.release(name, true))) return name;
-    throw new RegistryError("NAME_UNKNOWN", { origin: name }, { message: "no changes of this origin are held back" });
+    const message = `no changes of this origin are held back at ${this.#metadata.self.node}`;
+    const hint = "meridian status --node NODE shows what a node holds back; give release the same --node";
+    throw new RegistryError("NAME_UNKNOWN", { origin: name, hint }, { message });
   }
 }

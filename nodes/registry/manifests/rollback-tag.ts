@@ -4,8 +4,10 @@ import { algorithmOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { CheckedMove } from "../../storage/registers/history.ts";
+import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
 import { expectPushable } from "../policy/cached-names.ts";
 import type { Precondition } from "./precondition.ts";
 import type { PushedManifest, PushManifest, PushManifestRequest } from "./push-manifest.ts";
@@ -18,7 +20,7 @@ export type RollbackRequest = TagName & {
 
 export type RolledBack = PushedManifest & { readonly from: Digest | undefined };
 
-type RollbackTagDeps = {
+type RollbackTagDeps = SyncBarrierDeps & {
   readonly reader: MetadataReader;
   readonly policy: Pick<PolicyView, "current">;
   readonly pushManifest: Pick<PushManifest, "run">;
@@ -39,6 +41,8 @@ export class RollbackTag {
   async run({ repo, tag, to, actor }: RollbackRequest, signal: AbortSignal): Promise<RolledBack> {
     const { reader, policy, pushManifest } = this.#deps;
     expectPushable(policy.current(), repo);
+    // The move that is to be undone may have been made at another node a moment ago.
+    await catchUpBriefly(this.#deps, signal);
     const from = (await reader.lastWrittenTo(repo, tag))?.digest;
     const moves = await reader.checkedHistory(repo, tag);
     if (moves.length === 0) throw unknown(`there is no tag ${repo}:${tag}`, "meridian tags lists the tags");

@@ -76,6 +76,7 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
     stateHash,
     lag: lag.map((from) => ({ ...from, roundTripMs: from.roundTripMs ?? 0 })),
     webhooks: [...(report.webhooks ?? [])],
+    unadmitted: [...(report.unadmitted ?? [])],
     diskFreeBytes: report.disk?.freeBytes ?? 0,
     diskTotalBytes: report.disk?.totalBytes ?? 0,
     upstreamsJson: report.upstreams === undefined ? "" : JSON.stringify(report.upstreams),
@@ -115,6 +116,7 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
     lag: message.lag.map((from) => lagFromMessage(from)),
     placement: message.placement === null ? undefined : placementFromMessage(message.placement),
     ...(message.webhooks.length === 0 ? {} : { webhooks: message.webhooks.map(webhookFromMessage) }),
+    ...(message.unadmitted.length === 0 ? {} : { unadmitted: message.unadmitted }),
     ...(message.upstreamsJson === ""
       ? {}
       : { upstreams: present(parseUpstreamReports(message.upstreamsJson), "a report on upstreams is malformed") }),

@@ -24,17 +24,23 @@ export type TypedIn = {
   /** All of standard input; without it, the input stays open and empty. */
   readonly input?: string | Uint8Array;
   readonly signal?: AbortSignal;
+  /** Receives standard output while the command runs. */
+  readonly onOut?: (text: string) => void;
 };
 
 /** Runs `meridian` with `words`. It finds no lab of the machine unless `environment` names one. */
 export async function type(
   words: readonly string[],
-  { environment = {}, isTerminal = false, input, signal }: TypedIn = {},
+  { environment = {}, isTerminal = false, input, signal, onOut }: TypedIn = {},
 ): Promise<Typed> {
   const out: Buffer[] = [];
   const err: Buffer[] = [];
+  const write = (data: string | Uint8Array): void => {
+    out.push(Buffer.from(data));
+    onOut?.(Buffer.from(data).toString("utf8"));
+  };
   const session: Session = {
-    out: { write: (data) => void out.push(Buffer.from(data)), isTerminal, columns: 100 },
+    out: { write, isTerminal, columns: 100 },
     err: { write: (data) => void err.push(Buffer.from(data)), isTerminal, columns: 100 },
     input: input === undefined ? new PassThrough() : Object.assign(new PassThrough().end(input), { isTTY: isTerminal }),
     environment: { MERIDIAN_LAB_STATE: "/nonexistent/lab.json", ...environment },

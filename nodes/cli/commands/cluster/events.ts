@@ -1,10 +1,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
 import { createParser, type EventSourceMessage } from "eventsource-parser";
+import { LRUCache } from "lru-cache";
 import { Check } from "typebox/schema";
 
 import { EVENT_TYPES, EVENTS_API, type EventJson, EventSchema } from "../../../../shared/api/events.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { EXIT, hasExitCode } from "../../terminal/cli-error.ts";
 import { note, printRecord } from "../../terminal/output.ts";
@@ -12,6 +13,7 @@ import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 
 const RECONNECT_MS = 1_000;
+const REMEMBERED_EVENTS_MAX = 100_000;
 const TYPE_WIDTH = Math.max(...EVENT_TYPES.map(({ length }) => length));
 
 type EventsOptions = ServerOptions & {
@@ -23,14 +25,16 @@ type EventsOptions = ServerOptions & {
 };
 
 export function define(program: Command, session: Session): void {
-  withServerOption(withWireOptions(withOutputOptions(program.command("events"))))
+  withNodeOptions(withWireOptions(withOutputOptions(program.command("events"))))
     .description("Print pushes, deletes, tag moves, conflicts, scans and outages, one per line.")
     .option("-f, --follow", "keep printing new events, and reconnect when the node goes away")
     .option("--since <duration>", "begin this long ago (default: 1h, or now with --follow)")
     .addOption(new Option("--type <types...>", "only these").choices(EVENT_TYPES))
     .option("--match <glob>", "only these repositories")
     .addOption(
-      new Option("--rejected", "only those that a webhook of this node has rejected, of any age").conflicts("follow"),
+      new Option("--rejected", "only those that a webhook of the answering node has rejected, of any age").conflicts(
+        "follow",
+      ),
     )
     .addHelpText(
       "after",
@@ -61,6 +65,8 @@ async function printEvents(options: EventsOptions, session: Session): Promise<vo
     follow: `${follow}`,
     rejected: rejected ? "true" : undefined,
   } as const;
+  // At another node, as behind a load balancer, the stream resumes a minute early.
+  const printed = new LRUCache<string, true>({ max: REMEMBERED_EVENTS_MAX });
   let after: string | undefined;
   for (;;) {
     let wasConnected = false;
@@ -72,6 +78,8 @@ async function printEvents(options: EventsOptions, session: Session): Promise<vo
         const event: unknown = JSON.parse(data);
         // A node of an earlier release ignores the parameter.
         if (!Check(EventSchema, event) || (rejected && event.rejectedby === undefined)) continue;
+        if (follow && printed.has(event.id)) continue;
+        printed.set(event.id, true);
         await printRecord(session, format, { value: event, text: eventLine(event) });
       }
     } catch (cause) {

@@ -9,7 +9,7 @@ import {
 } from "../../../../shared/api/cluster.ts";
 import { COPIES_API, type LastCopiesSchema } from "../../../../shared/api/copies.ts";
 import { formatDuration } from "../../../../shared/format.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT, exitCodeOf, isExplained } from "../../terminal/cli-error.ts";
@@ -39,7 +39,7 @@ const COLUMNS: readonly Column[] = [
 const LEAVE_ANSWER_MS_MAX = 90_000;
 
 export function define(program: Command, session: Session): void {
-  withServerOption(withWireOptions(withOutputOptions(program.command("members"))))
+  withNodeOptions(withWireOptions(withOutputOptions(program.command("members"))))
     .description(
       "List every node: its status in the cluster, and whether the queried node reaches it. `evict NODE` gives one up for " +
         "good, `admit NODE` takes it back or merges what it accepted before it met the cluster, " +

@@ -9,7 +9,7 @@ import type {
 } from "../../../../shared/api/cluster.ts";
 import { isOfCluster } from "../../../../shared/cluster/member.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -38,14 +38,14 @@ const COLUMNS: readonly Column[] = [
 ];
 
 export function define(program: Command, session: Session): void {
-  withServerOption(withWireOptions(withOutputOptions(program.command("status"))))
+  withNodeOptions(withWireOptions(withOutputOptions(program.command("status"))))
     .description("The cluster at a glance, as one node sees it. Equal CONTENT means equal tags and manifests.")
     .option("--verbose", "also list the node's background workers: state, backlog and last error")
     .addHelpText(
       "after",
       examples([
         ["meridian status", "the lab's, if one is running"],
-        ["meridian status --server http://127.0.0.1:5002", "as us sees it"],
+        ["meridian status --node us-1", "as us-1 sees it"],
       ]),
     )
     .action(async (options: ServerOptions & { readonly verbose?: true }) => {
@@ -91,7 +91,10 @@ export function statusText(cluster: ClusterJson, lag: LagJson): string {
   ]);
   const unheard = members.filter(({ node }) => node === undefined).map(({ address }) => `\n${unheardLine(address)}`);
   const evicted = members.filter(({ self, status }) => self && status === "evicted").map(evictedLine);
-  const kept = [...(cluster.parked ?? []).map(parkedLine), ...(cluster.unapplied ?? []).map(unappliedLine)];
+  const kept = [
+    ...(cluster.parked ?? []).map((parked) => parkedLine(parked, cluster.node)),
+    ...(cluster.unapplied ?? []).map(unappliedLine),
+  ];
   const webhooks = webhookAlerts(cluster);
   kept.push(...policyAlerts(cluster), ...workerAlerts(cluster), ...robotAlerts(cluster));
   const gc = cluster.gc === undefined ? "" : stateLine(cluster.gc) + uploadsLine(cluster.node, cluster.uploads);
@@ -113,9 +116,9 @@ function evictedLine({ node = "" }: MemberJson): string {
 }
 
 /** An alarm, for an operator who has not read the log. */
-function parkedLine({ origin, reason, kept, until, proof }: ParkedJson): string {
+function parkedLine({ origin, reason, kept, until, proof }: ParkedJson, node: string): string {
   const why = reason === "clock" ? `its clock is far ahead; merged at ${until}` : `it sent two histories, ${proof}`;
-  return `\n! ${kept} changes of origin ${origin} are held back: ${why}; meridian release ${origin} merges them now\n`;
+  return `\n! ${kept} changes of origin ${origin} are held back: ${why}; meridian release ${origin} --node ${safeText(node)} merges them now\n`;
 }
 
 const UNAPPLIED_WHY: Readonly<Record<UnappliedJson["reason"], string>> = {

@@ -1,7 +1,14 @@
 import { type Command, InvalidArgumentError } from "commander";
 import { GC_API } from "../../../../shared/api/gc.ts";
 import { type Digest, isDigest } from "../../../../shared/oci/digest.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import {
+  examples,
+  type ServerOptions,
+  withNodeOptions,
+  withOutputOptions,
+  withServerOption,
+  withWireOptions,
+} from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
@@ -45,7 +52,7 @@ export function define(program: Command, session: Session): void {
   for (const subcommand of SUBCOMMANDS) defineAction(gc, subcommand, session);
   definePurge(gc, CYCLE_TIMEOUT_MS, session);
 
-  withServerOption(withWireOptions(withOutputOptions(gc.command("why"))))
+  withNodeOptions(withWireOptions(withOutputOptions(gc.command("why"))))
     .description("Explain what keeps a blob or manifest on one node, or when it may go.")
     .argument("<digest>", "of a layer, a config or a manifest", digestArgument)
     .addHelpText("after", examples([["meridian gc why $(meridian digest localhost:5001/app:v1)", "a manifest"]]))

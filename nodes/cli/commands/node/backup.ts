@@ -6,7 +6,7 @@ import { backupFailure } from "../../backup/backup-failure.ts";
 import { BackupFolder } from "../../backup/backup-folder.ts";
 import { describeGaps, describeImage } from "../../backup/snapshot-gaps.ts";
 import { type BackupChoices, type BackupResult, takeBackup } from "../../backup/take-backup.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
@@ -16,7 +16,7 @@ import type { Session } from "../../terminal/session.ts";
 type BackupOptions = ServerOptions & BackupChoices;
 
 export function define(program: Command, session: Session): void {
-  withServerOption(withWireOptions(withOutputOptions(program.command("backup"))))
+  withNodeOptions(withWireOptions(withOutputOptions(program.command("backup"))))
     .description(
       "Add a consistent snapshot of a running node to a folder. Blobs that the folder has are not copied again.",
     )
@@ -35,7 +35,7 @@ export function define(program: Command, session: Session): void {
     .addHelpText(
       "after",
       examples([
-        ["meridian backup /backups/eu-1 --server http://127.0.0.1:5001", "what this node holds"],
+        ["meridian backup /backups/eu-1 --node eu-1", "what that node holds"],
         ["meridian backup /backups/all --all --keep 7", "every image; a week of daily runs"],
       ]),
     )

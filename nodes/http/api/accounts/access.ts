@@ -14,7 +14,7 @@ import type { Principal } from "../../auth/principal.ts";
 import type { Call, HandlerDeps, Route } from "../../request/call.ts";
 import { parsePage } from "../../request/page.ts";
 import { authorJson, defined } from "../../response/json-fields.ts";
-import { apiRoute } from "../api-route.ts";
+import { apiRoute, changeApiRoute } from "../api-route.ts";
 
 /** This release's command refuses a whole answer if one `who` is longer, as a group's may be. */
 const EARLIER_CLIENT = { userAgent: "meridian/0.1.0", whoLengthMax: 64 };
@@ -62,7 +62,7 @@ export const ACCESS_ROUTES: readonly Route[] = [
       return fitWho({ who, repository, rights }, headers);
     },
   }),
-  apiRoute(ACCOUNTS_API.rotateKey, {
+  changeApiRoute(ACCOUNTS_API.rotateKey, {
     access: "manage",
     summary: "Replaces the key that signs bearer tokens, which ends all of them",
     handle: async ({ actor }, { operations }) => ({ keyId: await operations.accounts.rotateKey(actor) }),
@@ -89,7 +89,7 @@ export const ACCESS_ROUTES: readonly Route[] = [
 ];
 
 function changeRoute(action: RightsChange["action"], summary: string): Route {
-  return apiRoute(ACCOUNTS_API[action], {
+  return changeApiRoute(ACCOUNTS_API[action], {
     access: "account",
     summary,
     handle: async ({ json, actor, headers }, deps) => {

@@ -12,7 +12,7 @@ import type { Credential } from "../../../cluster/accounts/account-directory.ts"
 import { authorize } from "../../auth/authorize.ts";
 import { type Call, type HandlerDeps, pathParam, type Route } from "../../request/call.ts";
 import { defined } from "../../response/json-fields.ts";
-import { apiRoute } from "../api-route.ts";
+import { apiRoute, changeApiRoute } from "../api-route.ts";
 
 /** Lets secret scanners recognise a leaked token. */
 const ROBOT_TOKEN_PREFIX = "mrt_";
@@ -27,7 +27,7 @@ export const USER_ROUTES: readonly Route[] = [
       return people.length === 0 ? { users } : { users, people };
     },
   }),
-  apiRoute(ACCOUNTS_API.addUser, {
+  changeApiRoute(ACCOUNTS_API.addUser, {
     access: "manage",
     summary: "Adds a user, without rights",
     handle: async ({ json: { name, password }, actor, caller, client }, { operations, authenticator }) => {
@@ -38,7 +38,7 @@ export const USER_ROUTES: readonly Route[] = [
       return accountJson({ name, kind: "user" });
     },
   }),
-  apiRoute(ACCOUNTS_API.setPassword, {
+  changeApiRoute(ACCOUNTS_API.setPassword, {
     access: "account",
     summary: "Sets the caller's password, or anybody's for a cluster administrator",
     handle: async (call, { operations, authenticator }) => {
@@ -60,7 +60,7 @@ export const USER_ROUTES: readonly Route[] = [
       return { robots: robots.filter(({ name }) => deps.operations.manageTeamRobots.manages(actor, name)) };
     },
   }),
-  apiRoute(ACCOUNTS_API.addRobot, {
+  changeApiRoute(ACCOUNTS_API.addRobot, {
     access: "team",
     summary: "Adds a robot, without rights, and returns its token once. A team's robot stays within its glob",
     handle: async ({ json, actor, caller }, { operations, authenticator }) => {
@@ -74,7 +74,7 @@ export const USER_ROUTES: readonly Route[] = [
       return { ...accountJson({ name, ...robot, within }), token };
     },
   }),
-  apiRoute(ACCOUNTS_API.renewRobot, {
+  changeApiRoute(ACCOUNTS_API.renewRobot, {
     access: "team",
     summary: "Gives a robot a new token, and returns it once. The robot keeps its grants",
     handle: async (call, { operations, authenticator }) => {
@@ -101,7 +101,7 @@ function newRobotToken(expiresMs: number) {
 }
 
 function removalRoute(kind: StoredAccount["kind"]): Route {
-  return apiRoute(kind === "user" ? ACCOUNTS_API.removeUser : ACCOUNTS_API.removeRobot, {
+  return changeApiRoute(kind === "user" ? ACCOUNTS_API.removeUser : ACCOUNTS_API.removeRobot, {
     access: kind === "user" ? "manage" : "team",
     summary: `Removes a ${kind}, with its grants and tokens`,
     handle: async (call, { operations }) => {

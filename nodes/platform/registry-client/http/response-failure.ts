@@ -132,6 +132,8 @@ function meaningOf(
     case 409:
     case 412:
       return { kind: "conflict", hint: hintForConflict(request, detail) };
+    case 421:
+      return { kind: "unreachable", hint: `check that ${host} is the name under which the registry is served` };
     case 408:
     case 504:
       return { kind: "timedOut", hint: "try again" };

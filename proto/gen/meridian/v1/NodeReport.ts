@@ -4,6 +4,7 @@ import type { NodeInfo as _meridian_v1_NodeInfo, NodeInfo__Output as _meridian_v
 import type { LagFrom as _meridian_v1_LagFrom, LagFrom__Output as _meridian_v1_LagFrom__Output } from '../../meridian/v1/LagFrom.ts';
 import type { PlacementReport as _meridian_v1_PlacementReport, PlacementReport__Output as _meridian_v1_PlacementReport__Output } from '../../meridian/v1/PlacementReport.ts';
 import type { WebhookStatus as _meridian_v1_WebhookStatus, WebhookStatus__Output as _meridian_v1_WebhookStatus__Output } from '../../meridian/v1/WebhookStatus.ts';
+import type { UnadmittedNode as _meridian_v1_UnadmittedNode, UnadmittedNode__Output as _meridian_v1_UnadmittedNode__Output } from '../../meridian/v1/UnadmittedNode.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface NodeReport {
@@ -28,6 +29,7 @@ export interface NodeReport {
   'upstreamsJson'?: (string);
   'soloSinceMs'?: (number | string | Long);
   'isImpaired'?: (boolean);
+  'unadmitted'?: (_meridian_v1_UnadmittedNode)[];
 }
 
 export interface NodeReport__Output {
@@ -52,4 +54,5 @@ export interface NodeReport__Output {
   'upstreamsJson': (string);
   'soloSinceMs': (string);
   'isImpaired': (boolean);
+  'unadmitted': (_meridian_v1_UnadmittedNode__Output)[];
 }

@@ -1,0 +1,64 @@
+import { CLUSTER_API } from "../../../shared/api/cluster.ts";
+import { NODE_HEADER } from "../../../shared/api/endpoint.ts";
+import { isNodeId } from "../../../shared/cluster/identity.ts";
+import { isJsonObject } from "../../../shared/encoding/json.ts";
+import { hostnameOf, isLoopbackHost } from "../../../shared/host-port.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { forwardCommand, misdirected } from "../forward/forward-command.ts";
+import { type Call, type HandlerDeps, hostOf, type Route } from "../request/call.ts";
+import { apiRoute, longApiRoute } from "./api-route.ts";
+
+const CHANGE_ROUTE = longApiRoute(CLUSTER_API.changeMember, {
+  access: "manage",
+  summary: "Evict, admit, drain or undrain a member, or let it leave",
+  handle: async ({ json, actor, signal }, { operations }) => {
+    const { node, action } = json;
+    if (!isNodeId(node)) throw new RegistryError("NAME_UNKNOWN", undefined, { message: "no member has this name" });
+    if (action === "drain" || action === "undrain") {
+      const [member, drained] = [operations.changeMember.find(node), action === "drain"];
+      const confirmed = await operations.drain.set(node, drained, actor);
+      await operations.accounts.auditLog.record(actor, { action: `member.${action}`, subject: node });
+      if (confirmed) await operations.spreadChanges.run(signal);
+      return { node, status: member.status, drained, confirmed };
+    }
+    const status = await operations.changeMember.run(node, action, signal, actor);
+    return { node, status };
+  },
+});
+
+export const MEMBER_ROUTES: readonly Route[] = [
+  {
+    ...CHANGE_ROUTE,
+    handle: async (call, deps) => {
+      if (!needsOtherMember(call, deps)) return await CHANGE_ROUTE.handle(call, deps);
+      const [other] = deps.operations.locateMember.reachable();
+      const reply = other === undefined ? undefined : await forwardCommand(call, other, deps);
+      // The caller's rights were checked here, so a 403 is for this node: it is evicted, and may not know that yet.
+      if (reply !== undefined && reply.status !== 403) return reply;
+      const message = `${deps.self.node} cannot evict or admit itself, and no other member takes its requests`;
+      throw misdirected(message, "give another node's own address as --server");
+    },
+  },
+  apiRoute(CLUSTER_API.reviewAdmission, {
+    access: "manage",
+    summary: "What admitting a node would merge",
+    handle: async ({ query, signal }, { operations }) => await operations.accounts.admission.review(query.node, signal),
+  }),
+];
+
+/** Whether this node is to be evicted or admitted, which it cannot decide itself, and a load balancer has chosen it. */
+function needsOtherMember(call: Call, deps: HandlerDeps): boolean {
+  const { node, action } = isJsonObject(call.json) ? call.json : {};
+  if (node !== deps.self.node || (action !== "evict" && action !== "admit")) return false;
+  const isOwnReturn = action === "admit" && deps.operations.changeMember.find(deps.self.node).status === "left";
+  return !isOwnReturn && !isAddressed(call, deps);
+}
+
+/** Whether the client has asked for this very node. */
+function isAddressed(call: Call, deps: HandlerDeps): boolean {
+  if (call.headers[NODE_HEADER] !== undefined || call.source.forwardedBy !== undefined) return true;
+  const asked = URL.parse(`${call.source.isHttps ? "https" : "http"}://${hostOf(call, deps)}`);
+  if (asked === null) return false;
+  if (isLoopbackHost(hostnameOf(asked)) && Number(asked.port) === deps.registryAddress().port) return true;
+  return deps.operations.locateMember.isOwnHost(asked.host);
+}

@@ -1,0 +1,97 @@
+/**
+ * Management requests that one particular node must answer. A client behind a load balancer cannot choose the node that
+ * it reaches, so it names the one that it means in `Meridian-Node`, and this node passes the request on.
+ *
+ * A node that cannot do so answers 421 and closes the connection: the client may try again, and the balancer then
+ * chooses anew. Source: RFC 9110, section 15.5.20.
+ */
+
+import { addAbortSignal, Readable } from "node:stream";
+import type { Dispatcher } from "undici";
+import { NODE_HEADER } from "../../../shared/api/endpoint.ts";
+import { PROGRESS_TYPE } from "../../../shared/api/progress.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { type Call, type HandlerDeps, headerOf, type Route } from "../request/call.ts";
+import { withOwnRealm } from "../request/challenge.ts";
+import type { Destination } from "../request/forwarder.ts";
+import { type Body, bytesReply, type Reply } from "../response/reply.ts";
+import { HttpError } from "../response/reply-error.ts";
+import { bytesIn, headersIn } from "./read-answer.ts";
+
+const REQUEST_HEADERS = ["accept", "last-event-id", "user-agent", NODE_HEADER] as const;
+const REPLY_HEADERS: readonly string[] = [
+  "Cache-Control",
+  "Content-Type",
+  "Meridian-Node",
+  "Meridian-Region",
+  "Retry-After",
+  "WWW-Authenticate",
+  "X-Accel-Buffering",
+];
+const REFUSAL_BYTES_MAX = 256 * 1024;
+/** A collection cycle may be silent for long. The request ends earlier when its client gives up. */
+const IDLE_MS = 60 * 60_000;
+
+/**
+ * @returns the answer of the node that the client has named; `undefined` if that is this node, or none.
+ * @throws {RegistryError} `UNAVAILABLE` (421) when that node cannot be asked.
+ */
+export async function forwardToNamedNode(call: Call, route: Route, deps: HandlerDeps): Promise<Reply | undefined> {
+  const name = headerOf(call, NODE_HEADER);
+  if (route.schema === undefined || name === undefined || name === deps.self.node) return undefined;
+  const { locateMember } = deps.operations;
+  if (!locateMember.isKnown(name)) throw misdirected("no member has this name", "meridian members lists them");
+  const target = locateMember.reachable().find(({ node }) => node === name);
+  if (target !== undefined) return await forwardCommand(call, target, deps);
+  throw misdirected(`${deps.self.node} does not reach ${name}`, `see meridian status, or give ${name}'s own address`);
+}
+
+/** @throws {RegistryError} `UNAVAILABLE` (421) when `target` cannot be asked, and (502) when it does not answer. */
+export async function forwardCommand(call: Call, target: Destination, deps: HandlerDeps): Promise<Reply> {
+  const { forwarder, self } = deps;
+  const { node } = target;
+  const failure = (why: string, hint: string): HttpError =>
+    misdirected(`${self.node} cannot pass the request on to ${node}: ${why}`, hint);
+  const ownAddressHint = "give each node an advertise.registry that leads to it alone, or use mutual TLS between nodes";
+  if (call.source.forwardedBy !== undefined) throw failure("it was passed on already", ownAddressHint);
+  if (call.headers.authorization !== undefined && !forwarder.maySendCredentials(target)) {
+    throw failure("the login would travel unencrypted", `use mutual TLS between nodes, or give ${node}'s own address`);
+  }
+
+  const body = call.json === undefined ? null : Readable.from([Buffer.from(JSON.stringify(call.json))]);
+  const unanswered = (cause: unknown): never => {
+    call.signal.throwIfAborted();
+    // Not 421, which invites another attempt: the node may have acted.
+    const message = `${self.node} has passed the request on to ${node}, and got no answer`;
+    const hint = `see meridian status, or give ${node}'s own address`;
+    throw new RegistryError("UNAVAILABLE", { hint }, { status: 502, message, cause });
+  };
+  const options = { headerNames: REQUEST_HEADERS, idleMs: IDLE_MS, body };
+  const answer = await forwarder.send(call, target, options).catch(unanswered);
+  // A body that is never sent ends with the client's request, as an error that nobody else would receive.
+  answer.body.on("error", () => undefined);
+  if (answer.headers[NODE_HEADER] !== node) {
+    answer.body.destroy();
+    throw failure("another node answers at its address", ownAddressHint);
+  }
+  const [status, headers] = [answer.statusCode, headersIn(answer, REPLY_HEADERS)];
+  if (status < 400) return { status, headers, body: bodyOf(answer, call) };
+  const refusal = await bytesIn(answer, REFUSAL_BYTES_MAX).catch(unanswered);
+  return withOwnRealm(bytesReply(status, headers, refusal), call, deps);
+}
+
+export function misdirected(message: string, hint: string): HttpError {
+  return new HttpError("UNAVAILABLE", { hint }, { status: 421, message, headers: { Connection: "close" } });
+}
+
+function bodyOf({ headers, body }: Dispatcher.ResponseData, { method }: Call): Body {
+  const isEndless = method === "GET" && headers["content-type"] === PROGRESS_TYPE;
+  const chunks = async function* passOn(signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    try {
+      yield* addAbortSignal(signal, body);
+    } catch (cause) {
+      throw new RegistryError("UNAVAILABLE", undefined, { message: "the other node's answer broke off", cause });
+    }
+  };
+  return { kind: "chunked", chunks, isEndless };
+}
