@@ -118,7 +118,7 @@ function* ofWebhooks({ members }: ClusterJson): Iterable<Alert> {
       if (rejected === 0) continue;
       yield warn(
         `${name} rejected ${counted(rejected, "event")}`,
-        "meridian events --rejected at that node says which.",
+        `meridian events --rejected --node ${node} says which.`,
       );
     }
   }

@@ -85,7 +85,6 @@ export function misdirected(message: string, hint: string): HttpError {
 }
 
 function bodyOf({ headers, body }: Dispatcher.ResponseData, { method }: Call): Body {
-  const isEndless = method === "GET" && headers["content-type"] === PROGRESS_TYPE;
   const chunks = async function* passOn(signal: AbortSignal): AsyncGenerator<Uint8Array> {
     try {
       yield* addAbortSignal(signal, body);
@@ -93,5 +92,7 @@ function bodyOf({ headers, body }: Dispatcher.ResponseData, { method }: Call): B
       throw new RegistryError("UNAVAILABLE", undefined, { message: "the other node's answer broke off", cause });
     }
   };
-  return { kind: "chunked", chunks, isEndless };
+  const length = Number(headers["content-length"]);
+  if (Number.isSafeInteger(length)) return { kind: "stream", length, chunks, close: async () => void body.destroy() };
+  return { kind: "chunked", chunks, isEndless: method === "GET" && headers["content-type"] === PROGRESS_TYPE };
 }

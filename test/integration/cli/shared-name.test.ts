@@ -55,7 +55,8 @@ async function meridian(line: string, input?: string): Promise<string> {
 async function statusAt(node: (typeof NAMES)[number]): Promise<ClusterJson> {
   const headers = { authorization: `Basic ${btoa(`admin:${PASSWORD}`)}` };
   const text = await (await fetch(`http://${nodes[NAMES.indexOf(node)]?.registry}/api/v1/cluster`, { headers })).text();
-  return { members: [], ...JSON.parse(text) };
+  const status: ClusterJson = { members: [], ...JSON.parse(text) };
+  return status;
 }
 
 async function allMet(): Promise<void> {
@@ -89,7 +90,7 @@ beforeAll(async () => {
   balancer = running.use(await startRoundRobin(nodes.map(({ registry }) => registry)));
   await meridian("login -u admin --password-stdin", PASSWORD);
   // Unlike a password, a robot's token is checked faster than a change crosses the links.
-  const { token } = JSON.parse(await meridian("robot add operator --format json"));
+  const { token }: { token: string } = JSON.parse(await meridian("robot add operator --format json"));
   await meridian("access grant operator admin **");
   await meridian("login -u operator --password-stdin", token);
 }, 120_000);
@@ -150,8 +151,10 @@ test("a deleted repository is restored, collected and verified", async () => {
 
 test("a backup stays with one node, and later ones go to the node of their folder", async () => {
   await meridian("push sample:big:100KiB NAME/saved:v1");
-  const backup = async (words: string): Promise<string> =>
-    JSON.parse(await meridian(`backup ${words} --all --format json`)).node;
+  const backup = async (words: string): Promise<string> => {
+    const { node }: { node: string } = JSON.parse(await meridian(`backup ${words} --all --format json`));
+    return node;
+  };
 
   const [first, ...later] = await fromEachNode(async () => await backup("DIR/any"));
 
@@ -168,7 +171,7 @@ test.for([
 ] as const)("%s --node is answered by that node", async ([line, text]) => {
   const said = await fromEachNode(async () => JSON.stringify(await attempt(`${line} --node us-1`)));
 
-  expect(said).toEqual(NAMES.map(() => expect.stringContaining(text)));
+  for (const output of said) expect(output).toContain(text);
 });
 
 test("--node with a name that no member has is refused", async () => {

@@ -13,7 +13,7 @@ function* problemsOf(cluster: ClusterJson): Iterable<string> {
       const name = node === cluster.node ? `webhook ${endpoint}` : `webhook ${endpoint} of ${node}`;
       if (failures > 0) yield `${name} fails: ${error}; events wait since ${waitingSince} (attempts: ${failures})`;
       if (rejected === 0) continue;
-      yield `${name} rejected ${counted(rejected, "event")}; to see which, run meridian events --rejected against ${node}`;
+      yield `${name} rejected ${counted(rejected, "event")}; to see which, run meridian events --rejected --node ${node}`;
     }
   }
 }
