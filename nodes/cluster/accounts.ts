@@ -18,6 +18,7 @@ import { AuditLog } from "./accounts/audit-log.ts";
 import { type AccountsPhase, domainOfData, type Enforcement } from "./accounts/enforcement.ts";
 import { FailedLogins } from "./accounts/failed-logins.ts";
 import { guardPeers, isPeerListenerOpen, NEEDS_PEER_TLS } from "./accounts/guard-peers.ts";
+import { LoginReplication } from "./accounts/login-replication.ts";
 import { PersonLogins } from "./accounts/person-logins.ts";
 import { expiringRobots, measureRobotExpiry } from "./accounts/robot-expiry.ts";
 import { Admission } from "./admission/admission.ts";
@@ -58,6 +59,7 @@ export class Accounts {
   readonly failedLogins: FailedLogins;
   readonly admission: Admission;
   readonly personLogins: PersonLogins;
+  readonly loginReplication: LoginReplication;
   readonly #inspector: Inspector;
   readonly #joinDomain: JoinDomain;
   readonly #deps: AccountsDeps;
@@ -70,6 +72,7 @@ export class Accounts {
     this.auditLog = new AuditLog(deps);
     this.failedLogins = new FailedLogins({ ...deps, auditLog: this.auditLog });
     this.personLogins = new PersonLogins({ ...deps, directory, auditLog: this.auditLog });
+    this.loginReplication = new LoginReplication({ ...deps, accounts: directory, auditLog: this.auditLog });
     // A peer that is still open has no phase: it may take more pushes.
     this.#catchUp = new FirstCatchUp(deps, { phaseOf: ({ nodeInfo }) => nodeInfo.accounts, isExempt: isTooOld });
     this.#inspector = new Inspector({ ...deps, accounts: directory });

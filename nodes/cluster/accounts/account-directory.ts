@@ -77,6 +77,8 @@ export type AccountSnapshot = {
   readonly keys: readonly SigningKey[];
 };
 
+export type AccountChange = Pick<DocumentVersion<unknown>, "dot" | "hlc">;
+
 /** What the files of this node's `auth` section hold. */
 export type AuthFiles = {
   readonly adminPassword: string | undefined;
@@ -109,6 +111,7 @@ export class AccountDirectory {
   readonly #issuerKeys = new Map<string, readonly IssuerKey[]>();
   #files: AuthFiles = { adminPassword: undefined, htpasswd: [] };
   #snapshot: AccountSnapshot | undefined;
+  #lastOwnChange: AccountChange | undefined;
 
   private constructor(deps: Deps, views: Views) {
     this.#deps = deps;
@@ -117,6 +120,9 @@ export class AccountDirectory {
       this.#snapshot = undefined;
     };
     for (const view of Object.values(views)) view.onChange(invalidate);
+    for (const view of Object.values(views).filter((one) => one !== views.people)) {
+      view.onChange((names) => this.#noteOwnChanges([...names].flatMap((name) => changesIn(view.get(name)))));
+    }
     deps.membership.onChanged(invalidate);
     deps.enforcement.onDomainChanged(invalidate);
   }
@@ -151,6 +157,11 @@ export class AccountDirectory {
   /** Why this node's files are too large to publish, if they are. */
   get overflow(): string | undefined {
     return overflowOf(this.#ownProviders());
+  }
+
+  /** This node's latest write to keys, accounts or rights since it started. Logins by single sign-on do not count. */
+  get lastOwnChange(): AccountChange | undefined {
+    return this.#lastOwnChange;
   }
 
   get current(): AccountSnapshot {
@@ -226,6 +237,13 @@ export class AccountDirectory {
     return this.#views.admissions
       .all()
       .flatMap(({ value }) => (value?.by === this.#deps.enforcement.domain ? value : []));
+  }
+
+  #noteOwnChanges(changes: readonly AccountChange[]): void {
+    for (const { dot, hlc } of changes.filter((one) => one.dot.origin === this.#deps.metadata.self.origin)) {
+      const last = this.#lastOwnChange?.dot;
+      if (last?.origin !== dot.origin || last.seq < dot.seq) this.#lastOwnChange = { dot, hlc };
+    }
   }
 
   /** Leaves out what an admitted node brought along, if the cluster has a version of its own. */
@@ -367,6 +385,10 @@ export class AccountDirectory {
         node === metadata.self.node ? this.#ownProviders() : (this.#views.providers.get(node)?.value ?? []),
       );
   }
+}
+
+function changesIn(document: ClusterDocument<unknown> | undefined): readonly AccountChange[] {
+  return document?.versions ?? [];
 }
 
 /** The first opens nothing. It holds the groups, and keeps the name known between logins. */

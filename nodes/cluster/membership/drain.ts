@@ -4,18 +4,13 @@
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { DRAINED_NODES } from "../../../shared/crdt/drained-nodes.ts";
-import type { Dot } from "../../../shared/crdt/version-vector.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { within } from "../runtime/deadline.ts";
+import { hasReceived } from "./has-received.ts";
 import { expectNoOutdatedMembers, type MemberSources } from "./outdated-members.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
-
-const CONFIRM_WITHIN_MS = 3_000;
-const POLL_MS = 50;
 
 type DrainDeps = MemberSources & {
   readonly metadata: Metadata;
@@ -42,7 +37,7 @@ export class Drain {
 
   /** Returns whether `node` has confirmed the change. If not, it takes effect when replication reaches the node. */
   async set(node: NodeId, isDrained: boolean, actor: string): Promise<boolean> {
-    const { metadata } = this.#deps;
+    const { metadata, directory, timers } = this.#deps;
     // An outdated member must not keep a drained node out of service.
     if (!this.isDrained(node)) expectNoOutdatedMembers(this.#deps, "drain or undrain a node");
     const { result: dots } = await metadata.transact(actor, async (transaction) => {
@@ -50,25 +45,8 @@ export class Drain {
       else await transaction.deleteDocument(DRAINED_NODES, node);
       return transaction.dots;
     });
-    return node === metadata.self.node || (await this.#hasReceived(node, dots));
-  }
-
-  async #hasReceived(node: NodeId, dots: readonly Dot[]): Promise<boolean> {
-    const { directory, timers } = this.#deps;
+    if (node === metadata.self.node) return true;
     const link = directory.peer(node)?.link;
-    if (link === undefined) return false;
-    const poll = async (limit: AbortSignal): Promise<boolean> => {
-      for (;;) {
-        const { held } = await link.report(limit);
-        if (dots.every((dot) => held.includes(dot))) return true;
-        await timers.sleep(POLL_MS);
-      }
-    };
-    try {
-      return await within(timers, CONFIRM_WITHIN_MS, poll);
-    } catch (cause) {
-      if (cause instanceof PeerError) return false;
-      throw cause;
-    }
+    return link !== undefined && (await hasReceived(timers, link, dots));
   }
 }

@@ -80,6 +80,7 @@ async function issue(
   const scopes = requested.length === 0 ? undefined : grantScopes(requested, principal, namesOf);
   const lifetimeMs = Math.max(LIFETIME_MS_MIN, Math.min(LIFETIME_MS, login.expiresMs - context.nowMs));
   const token = await signToken({ ...login, scopes, expiresMs: context.nowMs + lifetimeMs }, context);
+  await operations.accounts.loginReplication.wait();
   const issued = {
     token,
     access_token: token,

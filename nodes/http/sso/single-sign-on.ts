@@ -4,6 +4,7 @@ import { Type } from "typebox";
 import { SSO_RETURN_PATH } from "../../../shared/api/endpoint.ts";
 import type { BrowserFlowJson, BrowserLoginJson, DeviceFlowJson, DevicePolledJson } from "../../../shared/api/sso.ts";
 import type { Vouched } from "../../../shared/auth/person.ts";
+import { parseCausalToken } from "../../../shared/crdt/causal-token.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
@@ -45,7 +46,7 @@ export class SingleSignOn {
       throw refusal(`open the console at ${consoleOrigins.join(" or ")}, or add this address to auth.sso.consoleUrls`);
     }
     const { flow, url } = await this.#provider.startBrowser(origin + SSO_RETURN_PATH);
-    return { flow: await sealFlow(flow, FLOW_MS_MAX, this.#context()), url: url.href };
+    return { flow: await this.#seal(flow, FLOW_MS_MAX), url: url.href };
   }
 
   async finishBrowser({ flow: sealed, url }: BrowserFlowJson, client: string): Promise<BrowserLoginJson> {
@@ -63,7 +64,7 @@ export class SingleSignOn {
     const started = await this.#provider.startDevice();
     const expiresInMs = Math.min(started.expires_in * 1000, FLOW_MS_MAX);
     return {
-      flow: await sealFlow({ deviceCode: started.device_code }, expiresInMs, this.#context()),
+      flow: await this.#seal({ deviceCode: started.device_code }, expiresInMs),
       url: started.verification_uri_complete ?? started.verification_uri,
       userCode: started.user_code,
       intervalMs: (started.interval ?? POLL_SECONDS_DEFAULT) * 1000,
@@ -80,6 +81,13 @@ export class SingleSignOn {
       const { secret, ...login } = await this.#logIn(answer, begunMs, client, signSession);
       return { login: { ...login, password: secret } };
     });
+  }
+
+  /** The node that finishes the login needs the key, which may be new. */
+  async #seal(flow: object, lifetimeMs: number): Promise<string> {
+    const sealed = await sealFlow(flow, lifetimeMs, this.#context());
+    await this.#deps.accounts.loginReplication.wait();
+    return sealed;
   }
 
   async #attempt<Result>(client: string, attempt: () => Promise<Result>): Promise<Result> {
@@ -101,6 +109,7 @@ export class SingleSignOn {
     invariant(key !== undefined, "a ready node has a signing key");
     const expiresMs = context.nowMs + this.#settings.sessionMs;
     const login = await accounts.personLogins.start(vouched, { begunMs, expiresMs, keyId: key.id });
+    await accounts.loginReplication.wait(parseCausalToken(login.write.version));
     telemetry.log("info", "a person logged in", { account: login.name, client, groups: vouched.groups.length });
     return { name: login.name, expires: new Date(expiresMs).toISOString(), secret: await sign(login, context) };
   }

@@ -27,6 +27,7 @@ export const SESSION_ROUTES: readonly Route[] = [
       }
       accounts.expectUpgradedMembers("a session", "log in with the token itself");
       const password = await signSession({ name, credentialId, expiresMs }, context);
+      await accounts.loginReplication.wait();
       return { name, password, expires: new Date(expiresMs).toISOString() };
     },
   }),

@@ -1,0 +1,77 @@
+/**
+ * Lets a login outlive the node that answers it. A token rests on replicated records: the signing key, the account, and
+ * for single sign-on the login itself. Before a node hands one out, it waits until the living members hold what it has
+ * written of those. The wait is bounded and refuses nothing, because a node that is cut off must still log people in.
+ * Only a recent change is waited for, and only once, so the usual token costs no call.
+ */
+
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import type { Dot } from "../../../shared/crdt/version-vector.ts";
+import type { Ports } from "../../ports/ports.ts";
+import { hasReceived } from "../membership/has-received.ts";
+import type { Membership } from "../membership/membership.ts";
+import { otherMembers } from "../membership/other-members.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
+import type { AccountChange, AccountDirectory, AccountSnapshot } from "./account-directory.ts";
+import type { AuditLog } from "./audit-log.ts";
+
+/** The worker of `accounts.ts` publishes once a second. */
+const PUBLICATION_WAIT_MS = 1_500;
+const PUBLICATION_POLL_MS = 50;
+/** An older change has had its time. To ask about it would delay a region's first tokens just when another hangs. */
+const RECENT_MS = 5_000;
+
+type Deps = Pick<Ports, "clock" | "timers"> & {
+  readonly directory: Pick<PeerDirectory, "peer" | "peers">;
+  readonly membership: Pick<Membership, "members">;
+  readonly accounts: Pick<AccountDirectory, "current" | "unpublished" | "lastOwnChange">;
+  readonly auditLog: Pick<AuditLog, "isWritable">;
+};
+
+export class LoginReplication {
+  readonly #deps: Deps;
+  #publication: { readonly of: AccountSnapshot; readonly ended: Promise<void> } | undefined;
+  #delivery: { readonly of: AccountChange; readonly ended: Promise<void> } | undefined;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Choose the signing key before this, so that a `rotate-key` during the wait ends the token.
+   * `record` is the write of a login by single sign-on, for which no other login waits.
+   */
+  async wait(record: readonly Dot[] = []): Promise<void> {
+    await Promise.all([this.#awaitAccounts(), record.length === 0 || this.#awaitPeers(record)]);
+  }
+
+  async #awaitAccounts(): Promise<void> {
+    const { accounts, clock } = this.#deps;
+    const snapshot = accounts.current;
+    if (this.#publication?.of !== snapshot) this.#publication = { of: snapshot, ended: this.#awaitPublication() };
+    await this.#publication.ended;
+
+    const change = accounts.lastOwnChange;
+    if (change === undefined || clock.wallMs() - wallMsOf(change.hlc) > RECENT_MS) return;
+    if (this.#delivery?.of !== change) this.#delivery = { of: change, ended: this.#awaitPeers([change.dot]) };
+    await this.#delivery.ended;
+  }
+
+  /** A node accepts the users of its own files a moment before it has written them for the others. */
+  async #awaitPublication(): Promise<void> {
+    const { accounts, auditLog, timers } = this.#deps;
+    for (let waitedMs = 0; waitedMs < PUBLICATION_WAIT_MS; waitedMs += PUBLICATION_POLL_MS) {
+      if (!auditLog.isWritable || accounts.unpublished() === undefined) return;
+      await timers.sleep(PUBLICATION_POLL_MS);
+    }
+  }
+
+  /** Asks unreachable members too, because one late answer makes a member that. */
+  async #awaitPeers(dots: readonly Dot[]): Promise<void> {
+    const { directory, membership, timers } = this.#deps;
+    const dead = new Set(membership.members().flatMap(({ node, status }) => (status === "dead" ? [node] : [])));
+    const living = otherMembers(directory, membership).filter(({ node }) => !dead.has(node));
+    const links = living.flatMap(({ node }) => directory.peer(node)?.link ?? []);
+    await Promise.all(links.map(async (link) => await hasReceived(timers, link, dots)));
+  }
+}
