@@ -273,7 +273,7 @@ export function createOperations(deps: OperationsDeps): Operations {
     uploads,
     residency,
     policy: deps.policy,
-    locateUpload: new LocateUpload({ self: self.node, directory, membership }),
+    locateUpload: new LocateUpload({ self: self.node, directory, membership, timers }),
 
     ...listings(deps),
     inspectImage: new InspectImage({ reader, pullBlob, gate, timers }),

@@ -30,9 +30,16 @@ const IDLE_MS = 2 * BODY_IDLE_MS_MAX;
 export async function forwardUpload(call: Call, holder: Destination, deps: HandlerDeps): Promise<Reply> {
   const body = call.body.isUnread ? Readable.from(call.body.chunks(), { objectMode: false }) : null;
   const headerNames = REQUEST_HEADERS.filter((name) => body !== null || name !== "content-length");
+  // A holder that hangs closes no connection, and would keep the client from starting again elsewhere.
+  const [loss, watch] = [new AbortController(), new AbortController()];
+  deps.operations.locateUpload.awaitLoss(holder.node, watch.signal).then(
+    () => loss.abort(),
+    () => undefined,
+  );
+  const request = { ...call, signal: AbortSignal.any([call.signal, loss.signal]) };
   try {
     // The other node may answer before it has read everything; then that answer counts and the rest stays unsent.
-    const answer = await deps.forwarder.send(call, holder, { headerNames, idleMs: IDLE_MS, body });
+    const answer = await deps.forwarder.send(request, holder, { headerNames, idleMs: IDLE_MS, body });
     const reply = bytesReply(
       answer.statusCode,
       headersIn(answer, REPLY_HEADERS),
@@ -47,5 +54,7 @@ export async function forwardUpload(call: Call, holder: Destination, deps: Handl
       { holders: [{ node: holder.node }] },
       { retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS, cause },
     );
+  } finally {
+    watch.abort();
   }
 }

@@ -4,7 +4,12 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
 import { isReachable, type PeerDirectory } from "../../cluster/membership/peer-directory.ts";
+import type { Timers } from "../../ports/timers.ts";
 import { nodeOfUpload } from "../../storage/uploads/upload-ids.ts";
+
+/** One late answer makes a node unreachable for a moment, which must not end a long upload. */
+const LOSS_MISSES = 5;
+const LOSS_POLL_MS = 1_000;
 
 /** Where an upload session is: its bytes lie on one node, and any other passes requests on to it. */
 export type UploadPlace =
@@ -15,6 +20,7 @@ export type LocateUploadDeps = {
   readonly self: NodeId;
   readonly directory: Pick<PeerDirectory, "peer" | "peers">;
   readonly membership: Pick<Membership, "members">;
+  readonly timers: Timers;
 };
 
 export class LocateUpload {
@@ -42,5 +48,15 @@ export class LocateUpload {
       { holders: [{ node, region: member.region, reachable: false }] },
       { retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS },
     );
+  }
+
+  /** Resolves once `node` has stayed out of reach for some seconds. Rejects when `signal` aborts. */
+  async awaitLoss(node: NodeId, signal: AbortSignal): Promise<void> {
+    const { directory, timers } = this.#deps;
+    for (let misses = 0; misses < LOSS_MISSES; ) {
+      await timers.sleep(LOSS_POLL_MS, signal);
+      const peer = directory.peer(node);
+      misses = peer !== undefined && isReachable(peer) ? 0 : misses + 1;
+    }
   }
 }
