@@ -8,7 +8,10 @@ reservedNodes: 10
 # How long uploads and pulls under way get when a pod stops. The pod's grace period is 20 seconds longer.
 shutdownGraceSeconds: 60
 
-# Where clients reach this region, for mirror lists. By default the host of the Ingress or HTTPRoute, else each node's.
+# What clients type, the same in all regions, such as https://registry.example.com. The Ingress or HTTPRoute serves it too.
+sharedUrl: ""
+# Where this region alone is reached, by health checks and mirror lists. By default the host of the Ingress or
+# HTTPRoute, else each node's.
 externalUrl: ""
 # [IPv6], or both families with the cluster's primary one first. By default the nodes listen on IPv4.
 ipFamilies: []
@@ -39,11 +42,11 @@ auth:
     session: 8h
     # By default profile, email, and groups if the provider offers it.
     scopes: []
-    # Addresses at which people open the console. By default externalUrl, or that of the Ingress or HTTPRoute.
+    # Addresses at which people open the console. By default sharedUrl and the region's own URL.
     consoleUrls: []
 
 tls:
-  # Secret of type kubernetes.io/tls, with which the nodes serve HTTPS.
+  # Secret of type kubernetes.io/tls, with which the nodes serve HTTPS. It must name the region's host and the shared one.
   secret: ""
 # Subnets of the Ingress controller or another proxy that terminates TLS.
 trustedProxies: []
@@ -76,14 +79,18 @@ service:
 ingress:
   enabled: false
   className: ""
+  # The region's own host.
   host: ""
   tlsSecret: ""
+  # A certificate for the host of sharedUrl. By default tlsSecret must name that host too.
+  sharedTlsSecret: ""
   # These override what the chart sets for ingress-nginx. Traefik needs a setting of its own: see docs/kubernetes.md.
   annotations: {}
 
 # Needs the Gateway API.
 httpRoute:
   enabled: false
+  # The region's own host.
   host: ""
   # The Gateway's HTTPS listener, such as [{ name: public, sectionName: https }].
   parentRefs: []

@@ -51,6 +51,31 @@ describe("the chart's network", needs("helm"), () => {
     });
   });
 
+  test("serves the shared host beside the region's, under one certificate or two", async () => {
+    const sharedUrl = "https://Registry.example.com:8443/";
+    const [own, shared] = ["eu.example.com", "registry.example.com"];
+    const one = await render({ sharedUrl, httpRoute, ingress: { ...ingress, tlsSecret: "both" } });
+    const two = await render({ sharedUrl, ingress: { ...ingress, tlsSecret: "own", sharedTlsSecret: "shared" } });
+    const rules = [own, shared].map((host) => ({ host, http: { paths: [{ path: "/", pathType: "Prefix" }] } }));
+
+    expect(configOf(one).advertise).toMatchObject({ registry: `https://${own}`, shared: `https://${shared}:8443` });
+    expect(ofKind(one, "HTTPRoute")).toHaveProperty("0.spec.hostnames", [own, shared]);
+    expect(ofKind(one, "Ingress")).toMatchObject([{ spec: { rules, tls: [{ hosts: [own, shared] }] } }]);
+    expect(ofKind(two, "Ingress")).toHaveProperty("0.spec.tls", [
+      { hosts: [own], secretName: "own" },
+      { hosts: [shared], secretName: "shared" },
+    ]);
+  });
+
+  test.each([
+    [{ sharedUrl: "registry.example.com" }, "sharedUrl"],
+    [{ sharedUrl: "https://a.example.com", upstreams: { mirrorHost: "a.example.com" } }, "mirrorHost must differ"],
+    [{ ingress: { ...ingress, sharedTlsSecret: "shared" } }, "needs a sharedUrl"],
+    [{ sharedUrl: "https://[::1]", ingress: { ...ingress, sharedTlsSecret: "shared" } }, "needs a sharedUrl"],
+  ])("refuses %j", async (values, why) => {
+    await expect(render(values)).rejects.toThrow(why);
+  });
+
   test("listens on IPv6 and keeps the clients' addresses, if asked to", async () => {
     const service = { type: "LoadBalancer", externalTrafficPolicy: "Local" };
     const ipFamilies = ["IPv6", "IPv4"];

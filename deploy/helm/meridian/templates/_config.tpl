@@ -15,7 +15,10 @@ insecure: {{ $values.insecure }}
 listen: { registry: "{{ $any }}:5000", peer: "{{ $any }}:7000", ops: "{{ $any }}:9000"{{ if ($values.upstreams).mirrorPort }}, mirror: "{{ $any }}:5001"{{ end }} }
 {{- $ownUrl := printf "%s://%s:5000" (include "meridian.scheme" .root) .node.host }}
 advertise:
-  registry: {{ include "meridian.sharedUrl" .root | default $ownUrl | quote }}
+  registry: {{ include "meridian.regionUrl" .root | default $ownUrl | quote }}
+  {{- with $values.sharedUrl }}
+  shared: {{ quote . }}
+  {{- end }}
   peer: "{{ .node.host }}:7000"
 {{- $join := $values.peers.join }}
 {{- range .siblings }}
@@ -80,7 +83,7 @@ auth:
 upstreamAuthFile: /etc/meridian/upstreams/.dockerconfigjson
 {{- end }}
 {{- with ($values.upstreams).mirrorHost }}
-  {{- if has . (list $values.ingress.host ($values.httpRoute).host) }}
+  {{- if has . (list $values.ingress.host ($values.httpRoute).host (include "meridian.sharedHost" $.root)) }}
     {{- fail "upstreams.mirrorHost must differ from the registry's own host" }}
   {{- end }}
 mirrorHosts: [{{ quote . }}]

@@ -14,13 +14,19 @@
 {{- end }}
 {{- end -}}
 
-{{/* The URL that all nodes advertise; empty if each advertises its own. */}}
-{{- define "meridian.sharedUrl" -}}
+{{/* The URL that all nodes of the region advertise; empty if each advertises its own. */}}
+{{- define "meridian.regionUrl" -}}
 {{- if or .Values.peers.tlsSecret .Values.peers.tlsSecrets (.Values.config).peers }}
   {{- include "meridian.externalUrl" . }}
 {{- else if .Values.externalUrl }}
   {{- fail "externalUrl needs peers.tlsSecrets: without it, nodes forward uploads to the URL that each advertises" }}
 {{- end }}
+{{- end -}}
+
+{{/* The host of sharedUrl. Empty for an IP address, by which an Ingress or HTTPRoute cannot route. */}}
+{{- define "meridian.sharedHost" -}}
+{{- $host := regexReplaceAll "^https?://|(:[0-9]+)?/?$" (.Values.sharedUrl | default "") "" | lower }}
+{{- if not (regexMatch "^([0-9.]+$|\\[)" $host) }}{{ $host }}{{ end }}
 {{- end -}}
 
 {{/* Lines for the spec of a Service. */}}

@@ -13,7 +13,7 @@ metadata:
   annotations: {{ $route.annotations | default dict | toJson }}
 spec:
   parentRefs: {{ toJson $route.parentRefs }}
-  hostnames: {{ list $route.host (.Values.upstreams).mirrorHost | compact | toJson }}
+  hostnames: {{ list $route.host (include "meridian.sharedHost" .) (.Values.upstreams).mirrorHost | compact | uniq | toJson }}
   rules:
     - backendRefs:
         - { name: {{ include "meridian.name" . }}, port: {{ .Values.service.port }} }

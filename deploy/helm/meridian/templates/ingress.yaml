@@ -1,6 +1,11 @@
 {{- if .Values.ingress.enabled }}
 {{- $host := required "ingress.enabled needs ingress.host" .Values.ingress.host }}
-{{- $hosts := list $host (.Values.upstreams).mirrorHost | compact }}
+{{- $shared := include "meridian.sharedHost" . }}
+{{- $hosts := list $host $shared (.Values.upstreams).mirrorHost | compact | uniq }}
+{{- $sharedSecret := .Values.ingress.sharedTlsSecret }}
+{{- if and $sharedSecret (or (not $shared) (eq $shared $host)) }}
+  {{- fail "ingress.sharedTlsSecret needs a sharedUrl with another host name than ingress.host" }}
+{{- end }}
 {{- /* The defaults of ingress-nginx do not let layers through. Its class can have any name, so these are always set. */}}
 {{- $nginx := dict "proxy-body-size" "0" "proxy-request-buffering" "off" "proxy-read-timeout" "900" "proxy-send-timeout" "900" }}
 {{- if .Values.tls.secret }}
@@ -22,10 +27,16 @@ spec:
   {{- with .Values.ingress.className }}
   ingressClassName: {{ quote . }}
   {{- end }}
-  {{- with .Values.ingress.tlsSecret }}
+  {{- if or .Values.ingress.tlsSecret $sharedSecret }}
   tls:
-    - hosts: {{ toJson $hosts }}
+    {{- with .Values.ingress.tlsSecret }}
+    - hosts: {{ empty $sharedSecret | ternary $hosts (without $hosts $shared) | toJson }}
       secretName: {{ quote . }}
+    {{- end }}
+    {{- with $sharedSecret }}
+    - hosts: [{{ quote $shared }}]
+      secretName: {{ quote . }}
+    {{- end }}
   {{- end }}
   rules:
     {{- range $hosts }}
