@@ -32,6 +32,7 @@ import { Membership } from "./cluster/membership/membership.ts";
 import { PeerDirectory } from "./cluster/membership/peer-directory.ts";
 import { discoverSeeds } from "./cluster/membership/seed-discovery.ts";
 import { openUpgradeState } from "./cluster/membership/upgrade-state.ts";
+import { warnOfSharedRegistry } from "./cluster/membership/warn-of-shared-registry.ts";
 import { createPeerService } from "./cluster/peer-service.ts";
 import { Placement } from "./cluster/placement/placement.ts";
 import { openPolicyView } from "./cluster/policy/current-policy.ts";
@@ -263,6 +264,7 @@ async function openReplication(
   const deps = { ...local, strangers, directory, membership };
 
   discoverSeeds({ ...deps, join, routes, peers });
+  warnOfSharedRegistry(deps);
   const onNewOrigin = (): void => {
     directory.introduce(self());
     membership.introduce();

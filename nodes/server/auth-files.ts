@@ -67,7 +67,7 @@ export async function loadSso(config: NodeConfig, httpFetch: HttpFetch): Promise
   invariant(sessionMs !== undefined, "the configuration was checked");
   const clientSecret =
     clientSecretFile === undefined ? undefined : await readSecret("sso.clientSecretFile", clientSecretFile);
-  const urls = consoleUrls ?? [advertisedBy(config, config.listen).registry];
+  const urls = consoleUrls ?? [config.advertise.shared ?? [], advertisedBy(config, config.listen).registry].flat();
   return {
     ...client,
     clientSecret,

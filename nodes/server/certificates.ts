@@ -3,8 +3,9 @@ import { messageOf } from "../../shared/oci/errors.ts";
 import type { MutualTls } from "../http/request/forwarder.ts";
 import type { HttpDeps } from "../http/server/server.ts";
 import { CertificateFiles } from "../platform/tls/certificate-files.ts";
+import { sharedNameWarning } from "../platform/tls/shared-name.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
-import type { TlsSource } from "../ports/tls.ts";
+import type { TlsMaterial, TlsSource } from "../ports/tls.ts";
 import { PeerTls } from "../rpc/tls/peer-tls.ts";
 import { StartError } from "./start-error.ts";
 
@@ -17,7 +18,8 @@ export type Certificates = {
 };
 
 /** Loads the configured certificates, and follows their files until `close`. @throws {StartError} */
-export async function openCertificates({ node, tls, peers }: NodeConfig, telemetry: Telemetry): Promise<Certificates> {
+export async function openCertificates(config: NodeConfig, telemetry: Telemetry): Promise<Certificates> {
+  const { node, tls, peers } = config;
   let registry: CertificateFiles | undefined;
   let peer: CertificateFiles | undefined;
   const close = (): void => {
@@ -40,6 +42,12 @@ export async function openCertificates({ node, tls, peers }: NodeConfig, telemet
       cause,
     });
   }
+  const checkSharedName = ({ cert }: TlsMaterial): void => {
+    const warning = sharedNameWarning(config, cert);
+    if (warning !== undefined) telemetry.log("warn", "configuration warning", { warning });
+  };
+  if (registry !== undefined) checkSharedName(registry.current());
+  registry?.onChange(checkSharedName);
   const findOutage = (): string | undefined => {
     const problem = registry?.whyInvalid();
     return problem && `its certificate ${problem}`;

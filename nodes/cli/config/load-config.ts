@@ -6,6 +6,7 @@ import { homedir } from "node:os";
 
 import { type NodeConfig, parseNodeConfig } from "../../../shared/config/config.ts";
 import { applyEnvironment, expandHome } from "../../../shared/config/environment.ts";
+import { configWarnings } from "../../../shared/config/warnings.ts";
 import { describeProblem, formatMistake, type Problem } from "../../../shared/yaml/problem.ts";
 import { parseYaml, type YamlDocument } from "../../../shared/yaml/read-yaml.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
@@ -41,7 +42,7 @@ export async function loadConfig(
       ({ variable: name, nearest }) =>
         `${name} matches no key${nearest === undefined ? "" : `; did you mean ${nearest}?`}`,
     );
-  return { config: parsed.config, path, warnings };
+  return { config: parsed.config, path, warnings: [...warnings, ...configWarnings(parsed.config)] };
 }
 
 /** Variables that the command line reads, and that set no key of a node's configuration. */

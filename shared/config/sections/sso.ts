@@ -49,7 +49,8 @@ export const SSO = closedObject({
   consoleUrls: Type.Optional(
     Type.Array(checkedString(isConsoleUrl, "an https URL without a path", {}), {
       minItems: 1,
-      description: "Addresses at which people open the console. By default `advertise.registry`.",
+      description:
+        "Addresses at which people open the console. By default `advertise.shared` and `advertise.registry`.",
     }),
   ),
 });

@@ -23,11 +23,22 @@ import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
 type CertOptions = OutputOptions & { readonly dir: string; readonly days: number };
-type NodeOptions = CertOptions & { readonly host?: readonly string[]; readonly force?: true };
+type NodeOptions = CertOptions & {
+  readonly host?: readonly string[];
+  readonly addHost?: readonly string[];
+  readonly force?: true;
+};
 
 const LOOPBACK_HOSTS = ["localhost", "127.0.0.1", "::1"];
 const CA_EXAMPLE = ["meridian cert create-ca --dir certs", "once for a cluster"] as const;
-const NODE_EXAMPLE = ["meridian cert create-node eu-1 --dir certs --host eu.example.com", "for each node"] as const;
+const NODE_EXAMPLE = [
+  "meridian cert create-node eu-1 --dir certs --host eu.example.com registry.example.com",
+  "for each node: its own and the shared name",
+] as const;
+const ADD_EXAMPLE = [
+  "meridian cert create-node eu-1 --force --add-host registry.example.com",
+  "one more name",
+] as const;
 
 export function define(program: Command, session: Session): void {
   const cert = program
@@ -47,8 +58,9 @@ export function define(program: Command, session: Session): void {
   withCertOptions(cert.command("create-node").argument("<node>", "the node's name", parseNode), 365)
     .description("Create NODE.crt and NODE.key, signed by the authority in the folder.")
     .option("--host <host...>", "names and IP addresses by which clients reach the node; by default loopback", addHosts)
+    .option("--add-host <host...>", "further ones, besides those that the certificate would get", addHosts)
     .option("--force", "replace the node's certificate, to renew it; without --host it keeps its hosts")
-    .addHelpText("after", examples([NODE_EXAMPLE]))
+    .addHelpText("after", examples([NODE_EXAMPLE, ADD_EXAMPLE]))
     .action(async (node: string, options: NodeOptions) => await createNode(node, options, session));
 }
 
@@ -56,7 +68,8 @@ async function createNode(node: string, options: NodeOptions, session: Session):
   const { dir, days } = options;
   if (options.force !== true) expectNew(dir, node, "add --force to renew it");
   const earlier = await earlierHosts(filesOf(dir, node).certFile, session);
-  const issued = await issue(dir, { node, hosts: options.host ?? earlier ?? LOOPBACK_HOSTS, days });
+  const hosts = [...new Set([...(options.host ?? earlier ?? LOOPBACK_HOSTS), ...(options.addHost ?? [])])];
+  const issued = await issue(dir, { node, hosts, days });
   await save(node, issued, options, session);
 
   const dropped = [...new Set(earlier).difference(new Set(hostsOf(issued.cert)))];

@@ -1,5 +1,8 @@
 import type { Command } from "commander";
-import { configJsonSchema, writtenConfig } from "../../../../shared/config/config.ts";
+import { configJsonSchema, type NodeConfig, writtenConfig } from "../../../../shared/config/config.ts";
+import { messageOf } from "../../../../shared/oci/errors.ts";
+import { readPemFile } from "../../../platform/files/secret-file.ts";
+import { sharedNameWarning } from "../../../platform/tls/shared-name.ts";
 import { loadConfig } from "../../config/load-config.ts";
 import { examples, type OutputOptions, withOutputOptions } from "../../options.ts";
 import { note, printResult } from "../../terminal/output.ts";
@@ -25,7 +28,8 @@ function defineCheck(config: Command, session: Session): void {
       examples([["meridian config check node.yaml", "exit code 1 and every mistake, with its line"]]),
     )
     .action(async (file: string, { format, quiet }: OutputOptions) => {
-      const { config: checked, warnings } = await loadConfig(file, session.environment);
+      const { config: checked, warnings: ofKeys } = await loadConfig(file, session.environment);
+      const warnings = [...ofKeys, ...(await certificateWarnings(checked))];
       for (const warning of warnings) note(session, quiet, `warning: ${warning}`);
       const value = { file, valid: true, node: checked.node, region: checked.region, warnings };
       await printResult(session, format, {
@@ -33,6 +37,16 @@ function defineCheck(config: Command, session: Session): void {
         text: `${file}: valid, for node ${checked.node} in region ${checked.region}\n`,
       });
     });
+}
+
+async function certificateWarnings(config: NodeConfig): Promise<readonly string[]> {
+  if (config.tls === undefined || config.advertise.shared === undefined) return [];
+  try {
+    const warning = sharedNameWarning(config, await readPemFile(config.tls.certFile));
+    return warning === undefined ? [] : [warning];
+  } catch (cause) {
+    return [`cannot tell whether ${config.tls.certFile} is valid for advertise.shared: ${messageOf(cause)}`];
+  }
 }
 
 function defineSchema(config: Command, session: Session): void {
