@@ -50,7 +50,7 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
   registry?.onChange(checkSharedName);
   const findOutage = (): string | undefined => {
     const problem = registry?.whyInvalid();
-    return problem && `its certificate ${problem}`;
+    return problem === undefined ? undefined : `its certificate ${problem}`;
   };
   return { registry, peer: peer === undefined ? undefined : new PeerTls(peer, telemetry), findOutage, close };
 }

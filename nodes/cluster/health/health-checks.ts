@@ -6,7 +6,6 @@ import type { Drain } from "../membership/drain.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { NewNode } from "../replication/new-node.ts";
 import type { WatchDisk } from "./watch-disk.ts";
-import type { WatchImpairments } from "./watch-impairments.ts";
 
 export type HealthCheck = {
   /** A word or two, joined by hyphens. */
@@ -88,7 +87,7 @@ export function healthChecks({
 
 type TrafficSources = {
   readonly newNode: Pick<NewNode, "whyWaiting">;
-  readonly impairments: Pick<WatchImpairments, "check">;
+  readonly impairments: { readonly check: () => HealthCheck };
 };
 
 export function trafficChecks({ newNode, impairments }: TrafficSources): readonly HealthCheck[] {

@@ -73,8 +73,8 @@ export class WatchImpairments {
   check(): HealthCheck {
     const name = "impairment";
     if (this.#red !== undefined) return { name, isPassing: false, reason: this.#red.reason };
-    const reason = this.#impairment && `${this.#impairment}, but it reaches no member that does better`;
-    return { name, isPassing: true, reason };
+    if (this.#impairment === undefined) return { name, isPassing: true };
+    return { name, isPassing: true, reason: `${this.#impairment}, but it reaches no member that does better` };
   }
 
   async #round(signal: AbortSignal): Promise<void> {

@@ -25,20 +25,20 @@ export class WatchBucket {
     if (this.#probingSinceMs !== undefined) {
       if (nowMs - this.#probingSinceMs > PROBE_MS_MAX) this.#outage ??= "its bucket does not answer";
     } else if (nowMs >= this.#nextProbeMs && (this.#bucket.takeDoubt() || this.#outage !== undefined)) {
-      void this.#probe();
+      this.#probingSinceMs = nowMs;
+      this.#bucket.probe().then(
+        () => this.#probed(undefined),
+        (cause: unknown) => {
+          if (cause instanceof InvariantError) throw cause;
+          this.#probed(messageOf(cause));
+        },
+      );
     }
     return this.#outage;
   }
 
-  async #probe(): Promise<void> {
-    this.#probingSinceMs = performance.now();
-    try {
-      await this.#bucket.probe();
-      this.#outage = undefined;
-    } catch (cause) {
-      if (cause instanceof InvariantError) throw cause;
-      this.#outage = messageOf(cause);
-    }
+  #probed(outage: string | undefined): void {
+    this.#outage = outage;
     this.#probingSinceMs = undefined;
     this.#nextProbeMs = performance.now() + PAUSE_MS;
   }
