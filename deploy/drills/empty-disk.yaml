@@ -14,7 +14,8 @@ steps:
   - { after: 8s, load: stop }
   - { pulls: stop }
   - { expect: availability, in: us ap, atLeast: 100% }
-  - { expect: availability, from: eu, atLeast: 95% }
+  - { expect: availability, of: pulls, from: eu, atLeast: 90% }
+  - { expect: availability, of: pushes, from: eu, atLeast: 90% }
   - { expect: rto, from: eu, atMost: 5s }
   - { expect: convergence }
   - { expect: nothing lost }

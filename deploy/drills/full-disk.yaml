@@ -12,7 +12,8 @@ steps:
   - { at: 20s, load: stop }
   - { pulls: stop }
   - { expect: availability, in: us ap, atLeast: 100% }
-  - { expect: availability, from: eu, atLeast: 75% }
+  - { expect: availability, of: pulls, from: eu, atLeast: 75% }
+  - { expect: availability, of: pushes, from: eu, atLeast: 75% }
   - { expect: rto, from: eu, atMost: 5s }
   - { expect: convergence }
   - { expect: nothing lost }

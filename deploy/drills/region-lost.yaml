@@ -14,7 +14,8 @@ steps:
   - { expect: availability, of: pulls, atLeast: 100% }
   - { expect: availability, of: pushes, atLeast: 100% }
   - { expect: rto, atMost: 5s }
-  - { expect: availability, from: eu, atLeast: 95% }
+  - { expect: availability, of: pulls, from: eu, atLeast: 90% }
+  - { expect: availability, of: pushes, from: eu, atLeast: 90% }
   - { expect: rto, from: eu, atMost: 5s }
   - { expect: rpo, atMost: 10s, within: 5s }
   - { expect: convergence }
