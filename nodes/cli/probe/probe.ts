@@ -27,7 +27,7 @@ import { Watch, type Watched, watchedText } from "./watch.ts";
 type ProbeOptions = OutputOptions &
   WireOptions & { readonly watch?: number; readonly wait: number; readonly size: number };
 
-/** Longer than a node lets a push wait for the others. */
+/** Short, because a watch ends only when its requests at a hung node have failed. */
 const IDLE_MS = 15_000;
 const WAIT_MS = 30_000;
 /** More than nginx takes by default, which is 1 MiB. */

@@ -186,7 +186,11 @@ export class Steps {
   };
 
   readonly #manifest: Examine = async (signal) => {
-    await this.#deps.image.pushManifest(this.#client, signal);
+    await this.#deps.image.pushManifest(this.#client, signal).catch((cause: unknown) => {
+      if (!hasExitCode(cause, EXIT.timedOut)) throw cause;
+      const hint = "a write concern may be waiting for a region: see meridian status, or wait longer with --timeout";
+      throw new CliError({ exitCode: EXIT.timedOut, what: cause.message, where: cause.where, hint, cause });
+    });
     return `pushed as ${this.#deps.image.tag}`;
   };
 
