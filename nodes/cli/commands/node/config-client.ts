@@ -1,20 +1,32 @@
 import { Argument, type Command, InvalidArgumentError } from "commander";
+import { POLICIES_API } from "../../../../shared/api/policies.ts";
 import { UPSTREAMS_API } from "../../../../shared/api/upstreams.ts";
+import { isRegion } from "../../../../shared/cluster/identity.ts";
 import { parseHostPort } from "../../../../shared/host-port.ts";
 import { MIRROR_FILES, type Runtime } from "../../config/mirror-files.ts";
-import { nearestFirst, nodeAddresses } from "../../config/nearest-nodes.ts";
+import { neverWarnings, sharedAddressWarnings } from "../../config/mirror-warnings.ts";
+import { type NodeAddress, nearestFirst, nodeAddresses } from "../../config/nearest-nodes.ts";
 import { dockerMirrors, type MirrorAddress, mirroredUpstreams, parseMirrors } from "../../config/upstream-mirrors.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
-import { CliError, EXIT, unlessFailing } from "../../terminal/cli-error.ts";
-import { note, printResult } from "../../terminal/output.ts";
+import type { ManagementClient } from "../../remote/management-client.ts";
+import { CliError, EXIT, hasExitCode, unlessFailing } from "../../terminal/cli-error.ts";
+import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
 type ClientOptions = ServerOptions & {
   readonly region?: string;
+  readonly regions?: readonly string[];
   readonly registry?: string;
   readonly registryCa?: string;
   readonly mirror?: readonly MirrorAddress[];
+};
+
+type MirrorList = {
+  readonly client: ManagementClient;
+  readonly region: string;
+  readonly listed: readonly NodeAddress[];
+  readonly all: readonly NodeAddress[];
 };
 
 export function defineClient(config: Command, session: Session): void {
@@ -22,7 +34,12 @@ export function defineClient(config: Command, session: Session): void {
     .description("Print a container runtime's mirror list: the nearest node first, the others as fallbacks.")
     .addArgument(new Argument("<runtime>", "whose file to print").choices(Object.keys(MIRROR_FILES)))
     .option("--region <name>", "where the clients are (default: the region of --server)")
-    .option("--registry <host>", "the host in image names (default: that of the nearest node)", parseRegistry)
+    .option("--regions <names>", "eu,us: only these regions as fallbacks (default: all)", parseRegions)
+    .option(
+      "--registry <host>",
+      "the host in image names (default: that of advertise.shared, else of the nearest node)",
+      parseRegistry,
+    )
     .option("--registry-ca <path>", "where the clients keep the certificate of a private authority")
     .option(
       "--mirror <addresses>",
@@ -34,6 +51,7 @@ export function defineClient(config: Command, session: Session): void {
       examples([
         ["meridian config client containerd --region eu > hosts.toml", "its first line says where it belongs"],
         ["meridian config client k3s --region us --registry registry.example.com", "one image name in all regions"],
+        ["meridian config client podman --region eu --regions eu,uk", "no fallback outside these regions"],
         ["meridian config client containerd --registry docker.io", "the file for an upstream"],
         ["meridian config client docker --mirror https://hub.example.com", "Docker Hub through the default upstream"],
       ]),
@@ -51,11 +69,17 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
   const rules = status?.upstreams ?? [];
   const region = options.region ?? cluster.region;
   const lag = await client.lag(session.signal);
-  const nearest = nearestFirst(nodeAddresses(cluster, session), region, { cluster, lag }, session);
+  const all = nodeAddresses(cluster, session);
+  const nearest = nearestFirst(inRegions(all, region, options.regions), region, { cluster, lag }, session);
   // The nodes of a region may advertise one load balancer.
   const nodes = [...new Map(nearest.map(({ url }) => [url.origin, url])).values()];
   const endpoints = isDocker ? dockerMirrors(rules, nodes, options.mirror ?? []) : nodes;
-  const registry = isDocker ? "docker.io" : (options.registry ?? endpoints[0]?.host ?? client.host);
+  const sharedHost = URL.parse(cluster.shared ?? "")?.host;
+  const registry = isDocker ? "docker.io" : (options.registry ?? sharedHost ?? endpoints[0]?.host ?? client.host);
+  // Mirrors that are given as URLs are not the nodes' addresses.
+  if (options.mirror?.every((address) => address instanceof URL) !== true) {
+    for (const warning of await warningsOf({ client, region, listed: nearest, all }, session)) warn(session, warning);
+  }
   const upstreams = mirroredUpstreams(rules);
 
   const { path, lines } = MIRROR_FILES[runtime]({ registry, endpoints, caPath: options.registryCa, upstreams });
@@ -70,16 +94,53 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
   }
 }
 
-function expectFitting(isDocker: boolean, { mirror, registry, registryCa }: ClientOptions): void {
+/** The clients' own region is never left out. @throws {CliError} when no node is in one of `regions`. */
+function inRegions(all: readonly NodeAddress[], own: string, regions: readonly string[] | undefined) {
+  if (regions === undefined) return all;
+  const known = new Set(all.map(({ region }) => region));
+  const unknown = regions.find((region) => !known.has(region));
+  if (unknown === undefined) return all.filter(({ region }) => region === own || regions.includes(region));
+  const hint = `use some of ${[...known].toSorted().join(",")}`;
+  throw new CliError({ exitCode: EXIT.notFound, what: `no node is in region ${unknown}`, where: "--regions", hint });
+}
+
+async function warningsOf({ client, region, listed, all }: MirrorList, session: Session): Promise<readonly string[]> {
+  const warnings = [...sharedAddressWarnings(listed, all)];
+  // An address leads to every node that advertises it, listed or not.
+  const reached = all.filter(({ url }) => listed.some((node) => node.url.origin === url.origin));
+  const fallbacks = [...new Set(reached.map((node) => node.region))].filter((other) => other !== region).toSorted();
+  if (fallbacks.length === 0) return warnings;
+  try {
+    const policy = await unlessFailing([EXIT.denied], client.request(POLICIES_API.state, {}, session.signal));
+    return [...warnings, ...neverWarnings(policy, region, fallbacks)];
+  } catch (cause) {
+    // The oldest release has no policies.
+    if (hasExitCode(cause, EXIT.notFound)) return warnings;
+    throw cause;
+  }
+}
+
+function expectFitting(isDocker: boolean, { mirror, regions, registry, registryCa }: ClientOptions): void {
   const refusal = (what: string, hint: string) => new CliError({ exitCode: EXIT.usage, what, where: undefined, hint });
   if (!isDocker) {
     if (mirror !== undefined) throw refusal("only docker takes --mirror", "the others use the registry's own address");
   } else if (mirror === undefined) {
     throw refusal("docker needs --mirror", "give the nodes listen.mirror or mirrorHosts, and name that port or URL");
+  } else if (regions !== undefined && mirror.some((address) => address instanceof URL)) {
+    throw refusal(
+      "--regions does not apply to URLs in --mirror",
+      "name only the URLs of those regions, or give a port",
+    );
   } else if (registry !== undefined || registryCa !== undefined) {
     const hint = "Docker has mirrors for Docker Hub only, and reads authorities from /etc/docker/certs.d/HOST/ca.crt";
     throw refusal("docker takes neither --registry nor --registry-ca", hint);
   }
+}
+
+function parseRegions(text: string): readonly string[] {
+  const regions = text.split(",").map((name) => name.trim());
+  if (regions.every(isRegion)) return regions;
+  throw new InvalidArgumentError("Write names of regions with commas between them, such as eu,us.");
 }
 
 function parseRegistry(text: string): string {

@@ -1,0 +1,52 @@
+/** What a mirror list does that its reader would not expect. */
+import type { PolicyStateJson } from "../../../shared/api/policies.ts";
+import { POLICY_SCHEMA, parsePolicy } from "../../../shared/policy/policy.ts";
+import { modeInRule, type ReplicationRule } from "../../../shared/policy/sections/replication.ts";
+import { readYaml } from "../../../shared/yaml/read-yaml.ts";
+import type { NodeAddress } from "./nearest-nodes.ts";
+
+/** Names the addresses of the list that nodes of several regions advertise: a client cannot choose a region there. */
+export function* sharedAddressWarnings(listed: readonly NodeAddress[], all: readonly NodeAddress[]): Generator<string> {
+  const origins = new Set(listed.map(({ url }) => url.origin));
+  for (const origin of origins) {
+    const nodes = all.filter(({ url }) => url.origin === origin);
+    if (new Set(nodes.map(({ region }) => region)).size === 1) continue;
+    const effect = origins.size === 1 ? "the list has no fallback" : "one is no fallback for another";
+    yield `${nodes.map(({ node }) => node).join(", ")} all advertise ${origin}, so ${effect}; give each region an advertise.registry of its own, and put the common name in advertise.shared`;
+  }
+}
+
+/**
+ * A runtime asks the next mirror after a 403 too, so it gets from a fallback what its own region refuses.
+ * `policy` is `undefined` when the caller may not read it.
+ */
+export function* neverWarnings(
+  policy: PolicyStateJson | undefined,
+  region: string,
+  fallbacks: readonly string[],
+): Generator<string> {
+  const rules = policy === undefined ? undefined : neverRulesOf(policy);
+  if (rules === undefined) {
+    const why =
+      policy === undefined ? "only an administrator may read the policy" : "this version cannot read the policy";
+    yield `not checked whether a fallback serves what \`never\` refuses in ${region}: ${why}`;
+    return;
+  }
+  const refused = rules.filter((rule) => modeInRule(rule, region) === "never").map(({ match }) => match.pattern);
+  for (const pattern of new Set(refused)) {
+    // Rules with other globs may bar a fallback too, but comparing globs could only spare a warning.
+    const covering = rules.filter(({ match }) => match.pattern === pattern || match.pattern === "**");
+    const serving = fallbacks.filter((other) => covering.every((rule) => modeInRule(rule, other) !== "never"));
+    if (serving.length === 0) continue;
+    const others = [region, ...fallbacks.filter((other) => !serving.includes(other))];
+    yield `${pattern} is \`never\` in ${region}, but with this list its clients get it from ${serving.join(", ")}; to prevent that, use --regions ${others.join(",")}`;
+  }
+}
+
+/** The `never` of a version that has lost a conflict holds too. Returns `undefined` if one cannot be read. */
+function neverRulesOf({ current, conflicts }: PolicyStateJson): readonly ReplicationRule[] | undefined {
+  const versions = [...(current === undefined ? [] : [current]), ...conflicts];
+  const read = versions.map(({ text }) => readYaml(text, POLICY_SCHEMA));
+  if (read.some(({ kind }) => kind === "invalid")) return undefined;
+  return read.flatMap((one) => (one.kind === "valid" ? parsePolicy(one.value).neverRules : []));
+}

@@ -1,0 +1,92 @@
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { type Typed, type } from "../../support/clients/cli-session.ts";
+import { eventually } from "../../support/eventually.ts";
+import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
+import { temporaryFolder } from "../../support/temporary-folder.ts";
+import { startSecuredNode } from "../accounts/secured-node.ts";
+
+const SHARED = "https://registry.test";
+const folder = await temporaryFolder();
+const running = new AsyncDisposableStack();
+let eu: ConfiguredNode;
+
+async function awaitAddresses({ client }: ConfiguredNode, count: number): Promise<void> {
+  const addresses = async () => (await client.get("/api/v1/cluster")).body.toString().match(/"registry":/g)?.length;
+  await eventually(async () => (await addresses()) === count, 30_000);
+}
+
+async function startCluster(regions: readonly string[], advertise: (region: string) => object) {
+  const nodes: ConfiguredNode[] = [];
+  for (const region of regions) {
+    const place = { node: `${region}-1`, region, data: join(folder.path, `${regions.length}-${region}`) };
+    const seeds = nodes.slice(0, 1).map(({ peer }) => peer);
+    nodes.push(running.use(await startConfiguredNode({ ...place, advertise: advertise(region), join: seeds })));
+  }
+  const [first = expect.unreachable()] = nodes;
+  await awaitAddresses(first, regions.length);
+  return first;
+}
+
+async function list(flags: string, { registry } = eu): Promise<Typed> {
+  const environment = { DOCKER_CONFIG: folder.path };
+  return await type(`config client containerd --server ${registry} ${flags}`.split(" "), { environment });
+}
+
+function hostsIn({ out }: Typed): readonly string[] {
+  return out.match(/(?<=^\[host\."https:\/\/)\w+/gm) ?? [];
+}
+
+beforeAll(async () => {
+  eu = await startCluster(["eu", "us", "ap"], (region) => ({ registry: `https://${region}.test`, shared: SHARED }));
+  const input = 'replication: [{ match: "eu-only/**", regions: { eu: eager, "*": never } }]';
+  const apply = async () => (await type(["policy", "apply", "-", "--server", eu.registry], { input })).exitCode === 0;
+  await eventually(apply, 30_000);
+}, 90_000);
+
+afterAll(async () => {
+  await running.disposeAsync();
+  await folder.remove();
+});
+
+test("the list is for the shared name, and falls back to each node's own address", async () => {
+  const typed = await list("--region eu");
+
+  expect(typed).toMatchObject({ exitCode: 0, err: "" });
+  expect(typed.out).toContain("# /etc/containerd/certs.d/registry.test/hosts.toml\n");
+  expect(hostsIn(typed).toSorted()).toEqual(["ap", "eu", "us"]);
+});
+
+test("--regions limits the fallbacks, after the clients' own region", async () => {
+  expect(hostsIn(await list("--region eu --regions us"))).toEqual(["eu", "us"]);
+  expect(hostsIn(await list("--region eu --regions eu"))).toEqual(["eu"]);
+  expect(await list("--regions us,mars")).toMatchObject({ exitCode: 3, out: "", err: expect.stringContaining("mars") });
+  expect(await list("--regions us,")).toMatchObject({ exitCode: 2, out: "" });
+});
+
+test("a fallback that serves what `never` refuses gets a warning, whose advice ends it", async () => {
+  expect((await list("--region us")).err).toBe(
+    "warning: eu-only/** is `never` in us, but with this list its clients get it from eu; to prevent that, use --regions us,ap\n",
+  );
+  expect(await list("--region us --regions us,ap")).toMatchObject({ exitCode: 0, err: "" });
+});
+
+test("regions that advertise one address get a warning that the list has no fallback", async () => {
+  const typed = await list("--region eu", await startCluster(["eu", "us"], () => ({ registry: SHARED })));
+
+  expect(hostsIn(typed)).toEqual(["registry"]);
+  expect(typed.err).toContain("eu-1, us-1 all advertise https://registry.test, so the list has no fallback");
+}, 60_000);
+
+test("an account that may not read the policy gets its list, and is told what was not checked", async () => {
+  await using seed = await startSecuredNode();
+  await using other = await startSecuredNode({ seed });
+  const { authorization } = await seed.robot("reader", "pull **");
+  const [, input = ""] = atob(authorization.replace("Basic ", "")).split(":");
+  const environment = { DOCKER_CONFIG: folder.path };
+  await type(["login", other.registry, "-u", "reader", "--password-stdin"], { environment, input });
+
+  const typed = await list("--region ap", other);
+
+  expect(typed).toMatchObject({ exitCode: 0, err: expect.stringContaining("not checked whether a fallback serves") });
+}, 90_000);
