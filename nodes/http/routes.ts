@@ -8,6 +8,7 @@ import { CLUSTER_ROUTES } from "./api/cluster.ts";
 import { COPIES_ROUTES } from "./api/copies.ts";
 import { DELETED_ROUTES } from "./api/deleted.ts";
 import { EVENTS_ROUTE } from "./api/events.ts";
+import { FRESHNESS_ROUTE } from "./api/freshness.ts";
 import { GC_ROUTES } from "./api/gc.ts";
 import { IMAGE_ROUTES } from "./api/images.ts";
 import { LAB_ROUTES } from "./api/lab.ts";
@@ -33,6 +34,7 @@ export const ROUTES: readonly Route[] = [
   ...OCI_ROUTES,
   ...CLUSTER_ROUTES,
   ...MEMBER_ROUTES,
+  FRESHNESS_ROUTE,
   ...GC_ROUTES,
   ...COPIES_ROUTES,
   ...POLICY_ROUTES,

@@ -8,6 +8,7 @@ import type { Copies } from "../cluster/census/copies.ts";
 import type { Events } from "../cluster/events/events.ts";
 import type { Collector } from "../cluster/gc/collector.ts";
 import type { ScrubBlobs } from "../cluster/health/scrub-blobs.ts";
+import type { StartCatchUp } from "../cluster/health/start-catch-up.ts";
 import type { Departures } from "../cluster/leaving/departures.ts";
 import type { PushesUnderWay } from "../cluster/leaving/pushes-under-way.ts";
 import type { Drain } from "../cluster/membership/drain.ts";
@@ -54,6 +55,7 @@ import { SortedTags } from "./browse/sorted-tags.ts";
 import { SummarizeScan } from "./browse/summarize-scan.ts";
 import { ChangeMember } from "./cluster/change-member.ts";
 import { DescribeCluster } from "./cluster/describe-cluster.ts";
+import { DescribeFreshness } from "./cluster/describe-freshness.ts";
 import { DescribeScrub } from "./cluster/describe-scrub.ts";
 import { DescribeUpstreams } from "./cluster/describe-upstreams.ts";
 import { ListUnapplied } from "./cluster/list-unapplied.ts";
@@ -161,6 +163,7 @@ export type Operations = {
   readonly collectEverywhere: CollectEverywhere;
   readonly purge: Pick<Purge, "run">;
   readonly describeScrub: DescribeScrub;
+  readonly describeFreshness: DescribeFreshness;
   readonly releaseOrigin: ReleaseOrigin;
   readonly listUnapplied: ListUnapplied;
   /** How far nodes are behind each other, and how far images have been replicated; asks all nodes at each call. */
@@ -222,6 +225,7 @@ export type OperationsDeps = {
   readonly verifyState: VerifyState;
   readonly membership: Membership;
   readonly drain: Drain;
+  readonly startCatchUp: StartCatchUp;
   readonly newNode: NewNode;
   readonly placement: Placement;
   readonly copies: Copies;
@@ -293,6 +297,7 @@ export function createOperations(deps: OperationsDeps): Operations {
     collectEverywhere: new CollectEverywhere(deps),
     purge: refuseDeletes ? REFUSE_DELETE : new Purge(deps),
     describeScrub: new DescribeScrub(deps),
+    describeFreshness: new DescribeFreshness({ ...deps, listUnapplied: new ListUnapplied({ metadata }) }),
     releaseOrigin: new ReleaseOrigin({ metadata }),
     listUnapplied: new ListUnapplied({ metadata }),
     clusterView,

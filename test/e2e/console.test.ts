@@ -327,9 +327,12 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
     await Promise.all([push(eu, "team/app:v2", "in eu"), push(us, "team/app:v2", "in us")]);
     await sees("us-1 is unreachable", card("Needs attention"));
     await sees("cut off", card("Lag"));
+    await sees("eu-1 does not reach us-1. Changes made there", page.getByRole("note"));
+    expect(await page.getByRole("banner").locator(".badge").innerText()).toBe("May be behind");
     await expectAccessible();
 
     await page.goto("#/repositories/team/web");
+    await sees("This page may be behind.");
     expect(await page.locator('[data-label="Last pull"]').first().innerText()).toBe("unknown");
     await page.goto("#/");
 
@@ -337,6 +340,8 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
 
     await button(/^eu ⇄ us: [\d.]+ m?s/).waitFor();
     await expect.poll(async () => await card("Lag").getByText("in sync").count()).toBe(6);
+    await sees("Live", page.getByRole("banner"));
+    expect(await page.getByRole("note").count()).toBe(0);
     await card("Needs attention").getByRole("listitem").filter({ hasText: "1 tag conflict" }).getByRole("link").click();
     await sees("lost a conflict", card("History"));
     await button("Keep").click();

@@ -16,7 +16,7 @@
 </script>
 
 <div class="row">
-  <Heading title="Access">Accounts and rights, the same in every region</Heading>
+  <Heading title="Access">Accounts and rights, for all regions</Heading>
   {#if me.accounts && !me.admin && !me.sso}
     <PasswordButton name={me.name} />
   {/if}

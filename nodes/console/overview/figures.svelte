@@ -1,11 +1,17 @@
 <script lang="ts">
   import type { ClusterJson } from "../../../shared/api/cluster.ts";
   import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
-  import { isActive, type LagEntry, regionsOf, sum, worstLagMs } from "./topology.ts";
+  import { amongReachable, isActive, type LagEntry, regionsOf, sum, worstLagMs } from "./topology.ts";
 
   const { cluster, lag }: { cluster: ClusterJson; lag: readonly LagEntry[] } = $props();
   const members = $derived(cluster.members.filter(isActive));
   const reachable = $derived(members.filter(({ reachability }) => reachability === "reachable").length);
+  const measured = $derived(amongReachable(lag, members));
+  const isIsolated = $derived(reachable === 1 && members.length > 1);
+  const lagDetail = $derived.by(() => {
+    if (isIsolated) return "no other node reachable";
+    return reachable < members.length ? "of reachable nodes" : `${counted(sum(lag, "pendingOps"), "change")} waiting`;
+  });
   const self = $derived(cluster.members[0]);
   const bytes = $derived(cluster.copies?.pendingBytes);
 </script>
@@ -28,11 +34,7 @@
     self?.repositories?.toLocaleString("en") ?? "–",
     `with ${counted(self?.tags ?? 0, "tag")}`,
   )}
-  {@render figure(
-    "Worst metadata lag",
-    spacedDuration(worstLagMs(lag)),
-    reachable < members.length ? "of reachable nodes" : `${counted(sum(lag, "pendingOps"), "change")} waiting`,
-  )}
+  {@render figure("Worst metadata lag", isIsolated ? "–" : spacedDuration(worstLagMs(measured)), lagDetail)}
   {@render figure("Under way", bytes === undefined ? "–" : spacedSize(bytes), "of layers to copy")}
 </dl>
 

@@ -120,6 +120,12 @@ export function worstLagMs(entries: readonly LagEntry[]): number {
   return entries.reduce((worst, { lagMs = 0 }) => Math.max(worst, lagMs), 0);
 }
 
+/** Leaves out what lies behind the members that the answering node does not reach, which grows for as long as a cut lasts. */
+export function amongReachable(entries: readonly LagEntry[], members: readonly MemberJson[]): readonly LagEntry[] {
+  const reached = new Set(members.flatMap(({ node, reachability }) => (reachability === "reachable" ? [node] : [])));
+  return entries.filter(({ source, target }) => reached.has(source) && reached.has(target));
+}
+
 export function sum(entries: readonly LagEntry[], field: "pendingBytes" | "pendingOps"): number {
   return entries.reduce((total, entry) => total + (entry[field] ?? 0), 0);
 }

@@ -21,7 +21,7 @@
 </script>
 
 <div class="row">
-  <Heading title="Repositories">{me.admin ? "The same in every region" : "Those that you may pull"}</Heading>
+  <Heading title="Repositories">{me.admin ? "Of all regions" : "Those that you may pull"}</Heading>
   <SearchBox label="Search repositories" />
 </div>
 <div class="card">

@@ -1,9 +1,12 @@
 <script lang="ts">
+  import { FRESHNESS_API } from "../../../shared/api/freshness.ts";
+  import { call } from "../api/http.ts";
   import { refreshQueries } from "../api/refresh.ts";
   import { session } from "../api/session.svelte.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
   import Loaded from "../ui/loaded.svelte";
+  import { dataStateOf, offlineState } from "./data-state.ts";
   import Header from "./header.svelte";
   import Overlays from "./overlays.svelte";
   import Pages from "./pages.svelte";
@@ -11,6 +14,13 @@
   // It also tells whether the node can be reached, on every page.
   const identity = new Query(() => session.identify(), 3_000);
   const isOffline = $derived(identity.error !== undefined);
+  const hasToken = $derived(identity.value !== undefined);
+  const freshness = new Query(async () => (hasToken ? await call(FRESHNESS_API.state, {}) : undefined), 2_000);
+  // A node of an earlier release does not say how fresh it is, and then no badge claims anything.
+  const dataState = $derived.by(() => {
+    if (isOffline) return hasToken ? offlineState(location.host) : undefined;
+    return freshness.value === undefined ? undefined : dataStateOf(freshness.value);
+  });
 
   $effect(() => {
     if (!isOffline) refreshQueries();
@@ -25,12 +35,13 @@
 
 <svelte:window onhashchange={followAddress} />
 
-<Header me={identity.value} {isOffline} />
+<Header me={identity.value} {dataState} />
 <main tabindex="-1">
-  {#if isOffline && identity.value}
-    <p class="note bad" role="alert">
-      <strong>{location.host} is out of reach.</strong>
-      What you see may be out of date. The console keeps trying, and every other node serves it too.
+  {#if dataState?.notice}
+    <!-- An alert would be read aloud again whenever the age in the text changes. -->
+    <p class={["note", dataState.tone]} role={isOffline ? "alert" : "note"}>
+      <strong>{dataState.notice.title}</strong>
+      {dataState.notice.text}
     </p>
   {/if}
   <Loaded query={identity}>

@@ -4,11 +4,12 @@
   import logo from "../logo.svg";
   import { address } from "../state/address.svelte.ts";
   import Icon from "../ui/icon.svelte";
+  import type { DataState } from "./data-state.ts";
   import { logOut } from "./log-out.ts";
 
   const THEME_KEY = "meridian.theme";
 
-  const { me, isOffline }: { me: Identity | undefined; isOffline: boolean } = $props();
+  const { me, dataState }: { me: Identity | undefined; dataState: DataState | undefined } = $props();
   const isMember = $derived(me !== undefined && !isGuest(me));
   const section = $derived(address.path.split("/")[1] ?? "");
   const tabs = $derived([
@@ -41,8 +42,8 @@
     {/each}
   </nav>
   <div class="row tools">
-    {#if me}
-      <span class={["badge dot", isOffline ? "bad" : "good"]}>{isOffline ? "Offline" : "Live"}</span>
+    {#if dataState}
+      <span class={["badge dot", dataState.tone]}>{dataState.label}</span>
     {/if}
     <button type="button" class="icon" aria-label="Switch between light and dark" onclick={switchTheme}>
       <Icon name="theme" />

@@ -54,7 +54,10 @@ const TABLE: readonly (readonly [RegExp, Allowed])[] = [
   [/^POST \/api\/v1\/sessions$/, () => EVERYBODY],
   [/ \/(sso\/callback|api\/v1\/sso(\/.+)?)$/, () => EVERYBODY],
   [/ \/v2\/(_catalog|_oci\/ext\/discover|)$/, () => [...ACCOUNTS, "anonymous"]],
-  [/^GET \/api\/v1\/(whoami|search|repositories|conflicts|vulnerabilities|events)$/, () => [...ACCOUNTS, "anonymous"]],
+  [
+    /^GET \/api\/v1\/(whoami|freshness|search|repositories|conflicts|vulnerabilities|events)$/,
+    () => [...ACCOUNTS, "anonymous"],
+  ],
   [/\/blobs\/uploads\/|^PUT \/v2\/|<tag>\/rollback$|\/undelete$|\/scan\/again$/, inTeam("pusher")],
   [/^DELETE (\/v2\/|.*<name>\/images$)|>\/delete$/, inTeam("deleter")],
   [/^(GET|HEAD) .*<name>|\/v1\/(image|replication|wait|scan)$/, readers],

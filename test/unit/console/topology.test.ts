@@ -1,5 +1,11 @@
 import { expect, test } from "vitest";
-import { type LagEntry, linksOf, regionsOf } from "../../../nodes/console/overview/topology.ts";
+import {
+  amongReachable,
+  type LagEntry,
+  linksOf,
+  regionsOf,
+  worstLagMs,
+} from "../../../nodes/console/overview/topology.ts";
 
 const WELL = { reachable: true, pendingOps: 0, lagMs: 0, roundTripMs: 80 };
 
@@ -36,4 +42,17 @@ test("a single region is in the centre, and the labels between four do not coinc
 
   expect(regions("eu")).toMatchObject([{ x: 50, y: 50 }]);
   expect(new Set(labels).size).toBe(6);
+});
+
+test("the lag of reachable nodes leaves out how far they are behind an unreachable one", () => {
+  const members = (["reachable", "reachable", "unreachable"] as const).map((reachability, index) => ({
+    node: `n${index}`,
+    address: "",
+    self: index === 0,
+    reachability,
+    forMs: 0,
+  }));
+  const lag = [entry("n1", "n0", { ...WELL, lagMs: 200 }), entry("n2", "n0", { reachable: false, lagMs: 60_000 })];
+
+  expect(worstLagMs(amongReachable(lag, members))).toBe(200);
 });

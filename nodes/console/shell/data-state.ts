@@ -1,0 +1,35 @@
+import type { FreshnessJson } from "../../../shared/api/freshness.ts";
+import { spacedDuration } from "../../../shared/format.ts";
+
+/** How far every page can be trusted: the header's badge, and the notice above the page. */
+export type DataState = {
+  readonly label: string;
+  readonly tone: "good" | "warn" | "bad";
+  readonly notice?: { readonly title: string; readonly text: string };
+};
+
+const NAMED_MAX = 4;
+
+export function offlineState(host: string): DataState {
+  const text = "What you see may be out of date. The console keeps trying, and every other node serves it too.";
+  return { label: "Offline", tone: "bad", notice: { title: `${host} is out of reach.`, text } };
+}
+
+export function dataStateOf({ node, state, stalenessMs, unreachable = [] }: FreshnessJson): DataState {
+  if (state === "current") return { label: "Live", tone: "good" };
+  if (state === "catching-up") {
+    const text = "Until it has, this page may lack what other nodes show.";
+    return { label: "Catching up", tone: "warn", notice: { title: `${node} is catching up.`, text } };
+  }
+  const when = stalenessMs === undefined ? "" : ` in the last ${spacedDuration(Math.ceil(stalenessMs / 1000) * 1000)}`;
+  const text =
+    unreachable.length === 0
+      ? `${node} may lack changes made at other nodes${when}.`
+      : `${node} does not reach ${namesOf(unreachable)}. Changes made there${when} may be missing, and those made here arrive there later.`;
+  return { label: "May be behind", tone: "warn", notice: { title: "This page may be behind.", text } };
+}
+
+function namesOf(nodes: readonly string[]): string {
+  const named = nodes.toSorted().slice(0, NAMED_MAX).join(", ");
+  return nodes.length > NAMED_MAX ? `${named} and ${nodes.length - NAMED_MAX} more` : named;
+}

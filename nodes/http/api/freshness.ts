@@ -1,0 +1,14 @@
+import { FRESHNESS_API } from "../../../shared/api/freshness.ts";
+import type { Route } from "../request/call.ts";
+import { defined } from "../response/json-fields.ts";
+import { apiRoute } from "./api-route.ts";
+
+export const FRESHNESS_ROUTE: Route = apiRoute(FRESHNESS_API.state, {
+  access: "login",
+  summary: "Whether this node may lack changes that other nodes show",
+  handle: ({ caller }, { operations, self }) => {
+    const { state, stalenessMs, unreachable } = operations.describeFreshness.run();
+    const members = caller.isAuthenticated() ? { unreachable: [...unreachable] } : {};
+    return { node: self.node, state, ...defined({ stalenessMs }), ...members };
+  },
+});
