@@ -44,7 +44,8 @@ export type BackupResult = Written & Pruned;
 export async function takeBackup(run: BackupRun): Promise<BackupResult> {
   const { folder, keep, signal } = run;
   await using cleanup = new AsyncDisposableStack();
-  const source = await (await clientForFolder(run)).request(BACKUPS_API.begin, {}, signal);
+  // A backup that was begun at the wrong node ends by itself.
+  const source = await (await clientForFolder(run)).request(BACKUPS_API.begin, { isHarmless: true }, signal);
   const client = run.client.at(source.node);
   cleanup.use(holdLease(client, source.id, signal));
   folder.expectReadable(source);
@@ -158,7 +159,7 @@ async function copyBlob(
 /** Failures are ignored here: a lease that was not renewed fails the next download, and one that was not ended expires. */
 function holdLease(client: ManagementClient, id: string, signal: AbortSignal): AsyncDisposable {
   const send = async (action: "renew" | "end", until: AbortSignal): Promise<void> => {
-    await client.request(BACKUPS_API[action], { params: { id } }, until).catch(() => undefined);
+    await client.request(BACKUPS_API[action], { params: { id }, isHarmless: true }, until).catch(() => undefined);
   };
   const renewal = setInterval(() => void send("renew", signal), RENEW_EVERY_MS);
   return {

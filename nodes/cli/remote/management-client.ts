@@ -38,6 +38,8 @@ type CallOptions = {
   readonly progress?: CountLine;
   /** 1 turns off the retries after 429 and 503. */
   readonly attemptsMax?: number;
+  /** It does no harm if another node than `node` carries the call out. */
+  readonly isHarmless?: true;
 };
 
 export class ManagementClient {
@@ -81,7 +83,7 @@ export class ManagementClient {
     call: NoInfer<ApiCall<Of>>,
     signal: AbortSignal,
   ): Promise<HttpResponse> {
-    const { params, query = {}, json, progress, ...retries }: Input & CallOptions = call;
+    const { params, query = {}, json, progress, isHarmless, ...retries }: Input & CallOptions = call;
     const url = new URL(pathOf(endpoint, params), this.#base);
     for (const [name, value] of Object.entries(query)) if (value !== undefined) url.searchParams.set(name, value);
     const request: HttpRequest = {
@@ -96,7 +98,7 @@ export class ManagementClient {
       url,
       hasSecretBody: json !== undefined,
     };
-    const sent = await this.#send(request, signal);
+    const sent = await this.#send(request, isHarmless ?? endpoint.method === "GET", signal);
     const response =
       progress === undefined ? sent : await followProgress(sent, ANSWER_BYTES_MAX, progress.show).finally(progress.end);
     if (response.status >= 300) throw await failureOf(request, response);
@@ -104,14 +106,16 @@ export class ManagementClient {
   }
 
   /** Tries again while a load balancer chooses nodes that cannot pass the request on, or are too old to know how. */
-  async #send(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
+  async #send(request: HttpRequest, isHarmless: boolean, signal: AbortSignal): Promise<HttpResponse> {
+    // Some balancers choose once for each connection.
+    const again = { ...request, headers: { ...request.headers, connection: "close" } };
     for (let attempt = 1; ; attempt += 1) {
-      const response = await this.#http.send(request, signal);
+      const response = await this.#http.send(attempt === 1 ? request : again, signal);
       const { status } = response;
       const answerer = response.header(NODE_HEADER) ?? this.node;
       const isFromOther = this.node !== undefined && answerer !== this.node && (status < 300 || status === 404);
       if (status !== MISDIRECTED && !isFromOther) return response;
-      const hasActed = status < 300 && request.method !== "GET";
+      const hasActed = status < 300 && !isHarmless;
       const isLast = hasActed || attempt >= NODES_TRIED_MAX;
       if (isLast && status === MISDIRECTED) return response;
       response.discard();

@@ -12,6 +12,7 @@ import { EMPTY, image } from "../../support/fixtures/oci-fixtures.ts";
 import { reservedPort } from "../../support/reserved-port.ts";
 import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { type RoundRobin, startRoundRobin } from "../../support/servers/round-robin.ts";
+import { startScriptedServer } from "../../support/servers/scripted-server.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
 const NAMES = ["eu-1", "us-1", "ap-1"] as const;
@@ -179,6 +180,20 @@ test("--node with a name that no member has is refused", async () => {
 
   expect(typed).toMatchObject({ exitCode: 8, out: "", err: expect.stringContaining("no member has this name") });
 });
+
+test("a node too old to pass requests on is passed over, and named if it has acted in place of another", async () => {
+  await using old = await startScriptedServer(() => ({ headers: { "Meridian-Node": "old-1" }, json: {} }));
+  await using current = await startConfiguredNode({ data: join(folder.path, "current") });
+  await using mixed = await startRoundRobin([old.host, current.registry]);
+  const flags = `--server ${mixed.address} --node eu-1`;
+
+  expect(await meridian(`backup DIR/mixed ${flags}`)).toContain("of eu-1");
+  mixed.turnTo(0);
+  expect(await attempt(`release 01a00cc2937126aa ${flags}`)).toMatchObject({
+    exitCode: 8,
+    err: expect.stringContaining("old-1 has carried out the request in place of eu-1"),
+  });
+}, 60_000);
 
 test("events --follow prints no event twice when it resumes at another node", async () => {
   const stop = new AbortController();
