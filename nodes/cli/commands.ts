@@ -100,7 +100,11 @@ export const COMMANDS: readonly CommandEntry[] = [
   ...group("Node", [
     ["serve", "run a node", async () => await import("./commands/node/serve.ts")],
     ["cert", "create certificates for TLS", async () => await import("./commands/node/cert.ts")],
-    ["config", "check or print a node's configuration", async () => await import("./commands/node/config.ts")],
+    [
+      "config",
+      "check or print the configuration of a node, client or proxy",
+      async () => await import("./commands/node/config.ts"),
+    ],
     ["backup", "back up a running node into a folder", async () => await import("./commands/node/backup.ts")],
     ["restore", "make a data directory from a backup", async () => await import("./commands/node/restore.ts")],
   ]),

@@ -43,5 +43,5 @@ test("the README's commands work as written", async () => {
 
   expect(stdout).toMatch(/current[^]*lost/);
   const pushed = /prod\/app\S*@(sha256:\w+)/.exec(stdout)?.[1] ?? "no push to prod";
-  expect(await readFile(join(cwd, "app/index.json"), "utf8")).toContain(pushed);
+  expect(await readFile(join(cwd, "release/index.json"), "utf8")).toContain(pushed);
 });

@@ -1,6 +1,6 @@
 /** Orders a cluster's nodes by their distance from a region, for mirror lists and fronts. */
 import type { ClusterJson, LagJson, MemberJson } from "../../../shared/api/cluster.ts";
-import { isGone } from "../commands/cluster/status.ts";
+import { isOfCluster } from "../../../shared/cluster/member.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
@@ -13,7 +13,9 @@ export type Distances = { readonly cluster: ClusterJson; readonly lag: LagJson }
 
 /** Nodes that are down or drained are included, because the files outlive an outage. */
 export function nodeAddresses({ members }: ClusterJson, session: Session): readonly NodeAddress[] {
-  return members.filter((member) => !isGone(member)).flatMap((member) => addressOf(member, session) ?? []);
+  return members
+    .filter(({ status }) => status === undefined || isOfCluster(status))
+    .flatMap((member) => addressOf(member, session) ?? []);
 }
 
 function addressOf({ node, region, address, registry = "" }: MemberJson, session: Session): NodeAddress | undefined {

@@ -29,7 +29,8 @@ export const LISTEN = section({
         {
           registry: Type.Optional(
             checkedString((text) => originOf(text) !== undefined, "http:// or https:// and a host", {
-              description: "URL at which others reach this node's registry, or its region's; by default, where it listens.",
+              description:
+                "URL at which others reach this node's registry, or its region's; by default, where it listens.",
             }),
           ),
           shared: Type.Optional(

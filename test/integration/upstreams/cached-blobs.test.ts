@@ -25,18 +25,18 @@ async function cachePlatform({ registry, client }: ConfiguredNode, hub: HttpUpst
  * any other moment may join an attempt that still gets wrong bytes, or find the layer stored.
  */
 async function duringBackgroundCopy<Answer>(node: ConfiguredNode, hub: HttpUpstream, read: () => Promise<Answer>) {
-  const [asked, joined] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const [asked, joined] = [Promise.withResolvers<undefined>(), Promise.withResolvers<undefined>()];
   const joins = async () => /^meridian_blob_fetches_joined_total (\d+)$/m.exec(await node.metrics())?.[1];
   hub.fault = ({ url }, serve) => {
     if (!url.pathname.endsWith(`/storage/${LAYER.digest}`)) return serve();
-    asked.resolve();
+    asked.resolve(undefined);
     return { ...serve(), after: joined.promise };
   };
   await asked.promise;
   const before = await joins();
   const answer = read();
   await expect.poll(joins).not.toBe(before);
-  joined.resolve();
+  joined.resolve(undefined);
   return await answer;
 }
 

@@ -8,16 +8,18 @@ import { examples, type OutputOptions, withOutputOptions } from "../../options.t
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { defineClient } from "./config-client.ts";
+import { defineFront } from "./config-front.ts";
 
 export function define(program: Command, session: Session): void {
   const config = program
     .command("config")
-    .description("Check or print a node's configuration, or print a client's.")
+    .description("Check or print a node's configuration, or print a client's or a proxy's.")
     .addHelpText("after", examples([["meridian config check node.yaml", "every mistake, with its line"]]));
   defineCheck(config, session);
   defineSchema(config, session);
   definePrint(config, session);
   defineClient(config, session);
+  defineFront(config, session);
 }
 
 function defineCheck(config: Command, session: Session): void {

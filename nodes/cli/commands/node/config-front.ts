@@ -1,0 +1,215 @@
+import { lookup } from "node:dns/promises";
+import { Argument, type Command, InvalidArgumentError } from "commander";
+import type { ClusterJson } from "../../../../shared/api/cluster.ts";
+import { parseSubnet } from "../../../../shared/cluster/subnet.ts";
+import { hostnameOf, parseHostPort } from "../../../../shared/host-port.ts";
+import { messageOf } from "../../../../shared/oci/errors.ts";
+import {
+  expectHostName,
+  type FrontFile,
+  hostPortOf,
+  isTls,
+  type Proxy,
+  portOf,
+  refusal,
+} from "../../config/front/front.ts";
+import { gdnsd, gdnsdZone, type ResolvedNode } from "../../config/front/gdnsd.ts";
+import { haproxy } from "../../config/front/haproxy.ts";
+import { nginx } from "../../config/front/nginx.ts";
+import { type NodeAddress, nearestFirst, nodeAddresses } from "../../config/nearest-nodes.ts";
+import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { findServer } from "../../remote/find-server.ts";
+import { note, printResult, warn } from "../../terminal/output.ts";
+import type { Session } from "../../terminal/session.ts";
+
+const PROXIES = { haproxy, nginx } as const;
+type Program = keyof typeof PROXIES | "gdnsd";
+
+const CERT_PATH = "/etc/meridian/front.pem";
+const SYSTEM_CA_PATH = "/etc/ssl/certs/ca-certificates.crt";
+const OPS_PORT = 9000;
+
+type ClientSubnet = { readonly region: string; readonly subnet: string };
+
+type FrontOptions = ServerOptions & {
+  readonly region?: string;
+  readonly shared?: URL;
+  readonly listen?: string;
+  readonly cert?: string;
+  readonly registryCa?: string;
+  readonly clients?: readonly ClientSubnet[];
+  readonly checkPort?: number;
+  readonly zone?: readonly string[];
+};
+
+/** The cluster as the clients of `region` should see it. */
+type Site = {
+  readonly shared: URL;
+  readonly region: string;
+  readonly nodesFrom: (region: string) => readonly NodeAddress[];
+};
+
+export function defineFront(config: Command, session: Session): void {
+  withServerOption(withWireOptions(withOutputOptions(config.command("front"))))
+    .description("Print the configuration of a proxy or DNS server that leads one name to the nearest working region.")
+    .addArgument(new Argument("<program>", "whose file to print").choices([...Object.keys(PROXIES), "gdnsd"]))
+    .option("--region <name>", "where the clients are (default: the region of the node that answers)")
+    .option("--shared <url>", "what clients type (default: advertise.shared)", parseShared)
+    .option("--listen <address>", "HOST:PORT (default: the name's port, or 53, on all addresses)", parseListen)
+    .option(
+      "--cert <path>",
+      `for a proxy: the name's certificate and key in one file (default: ${CERT_PATH})`,
+      parsePath,
+    )
+    .option("--registry-ca <path>", "for a proxy: the nodes' authority (default: those of the system)", parsePath)
+    .option("--clients <subnets>", "for gdnsd: REGION=SUBNET, with commas between them", parseClients)
+    .option("--check-port <port>", `for gdnsd: a port without TLS (default: the registry's, or ${OPS_PORT})`, parsePort)
+    .option("--zone <servers>", "for gdnsd: print the zone instead, with these name servers", parseNameServers)
+    .addHelpText(
+      "after",
+      examples([
+        ["meridian config front haproxy --region eu > meridian.cfg", "its first line says where it belongs"],
+        [
+          "meridian config front nginx --region us --registry-ca /etc/meridian/ca.crt",
+          "nodes with a private authority",
+        ],
+        ["meridian config front gdnsd --clients eu=10.1.0.0/16,us=10.2.0.0/16", "by the address of the resolver"],
+        ["meridian config front gdnsd --zone ns1.example.com,ns2.example.com", "the zone file for that"],
+      ]),
+    )
+    .action(async (program: Program, options: FrontOptions) => await printFile(program, options, session));
+}
+
+async function printFile(program: Program, options: FrontOptions, session: Session): Promise<void> {
+  expectFitting(program, options);
+  const client = await findServer(options, session);
+  const measured = { cluster: await client.cluster(session.signal), lag: await client.lag(session.signal) };
+  const shared = options.shared ?? sharedOf(measured.cluster);
+  const addresses = distinctAddresses(nodeAddresses(measured.cluster, session), shared);
+  const region = options.region ?? measured.cluster.region;
+  const orders = new Map<string, readonly NodeAddress[]>();
+  const nodesFrom = (from: string): readonly NodeAddress[] =>
+    orders.getOrInsertComputed(from, () => nearestFirst(addresses, from, measured, session));
+  const site = { shared, region, nodesFrom };
+
+  const file = program === "gdnsd" ? await dnsFile(site, options, session) : PROXIES[program](proxyOf(site, options));
+  const { path, lines, movesWithinSeconds } = file;
+  const content = `${[`${options.zone === undefined ? "#" : ";"} ${path}`, ...lines].join("\n")}\n`;
+  const endpoints = nodesFrom(region).map(({ url }) => url.origin);
+  const value = { program, region, shared: shared.origin, endpoints, movesWithinSeconds, path, content };
+  await printResult(session, options.format, { value, text: content });
+  if (movesWithinSeconds === undefined) warn(session, "nginx notices a hung node only if the nodes have TLS");
+  if (program !== "gdnsd") note(session, options.quiet, "add the proxy's address to trustedProxies at every node");
+}
+
+function expectFitting(program: Program, { cert, registryCa, clients, checkPort, zone }: FrontOptions): void {
+  if (program === "gdnsd" && (cert ?? registryCa) !== undefined) {
+    throw refusal("gdnsd takes neither --cert nor --registry-ca", "its clients connect to the nodes themselves");
+  }
+  if (program !== "gdnsd" && (clients ?? checkPort ?? zone) !== undefined) {
+    throw refusal("only gdnsd takes --clients, --check-port and --zone", "a proxy serves the clients of --region");
+  }
+}
+
+function sharedOf({ shared, node }: ClusterJson): URL {
+  if (shared !== undefined) return new URL(shared);
+  throw refusal(`${node} has no shared name`, "set advertise.shared at every node, or give --shared URL");
+}
+
+/** The nodes of a region may advertise one load balancer. @throws {CliError} for an address that a front cannot use. */
+function distinctAddresses(nodes: readonly NodeAddress[], shared: URL): readonly NodeAddress[] {
+  return [...Map.groupBy(nodes, ({ url }) => url.origin).values()].flatMap((alike) => {
+    const names = alike.map(({ node }) => node).join(", ");
+    const hint = "set advertise.registry to an address of the node or its region, and advertise.shared to the one name";
+    for (const { url, region } of alike) {
+      if (url.host === shared.host) throw refusal(`the shared name is also the address of ${names}`, hint);
+      if (region !== alike[0]?.region)
+        throw refusal(`${names} are in different regions, but all at ${url.origin}`, hint);
+      if (parseHostPort(hostPortOf(url)) === undefined) throw refusal(`${url.host} of ${names} is no host name`, hint);
+    }
+    return alike.slice(0, 1);
+  });
+}
+
+function proxyOf({ shared, region, nodesFrom }: Site, { listen, cert, registryCa }: FrontOptions): Proxy {
+  return {
+    shared,
+    nodes: nodesFrom(region),
+    listen: listen ?? String(portOf(shared)),
+    certPath: cert ?? CERT_PATH,
+    caPath: registryCa ?? SYSTEM_CA_PATH,
+  };
+}
+
+async function dnsFile(
+  { shared, region, nodesFrom }: Site,
+  options: FrontOptions,
+  session: Session,
+): Promise<FrontFile> {
+  const name = expectHostName(shared);
+  const nodes = nodesFrom(region);
+  const odd = nodes.find(({ url }) => url.protocol !== shared.protocol || url.port !== shared.port);
+  if (odd !== undefined) {
+    const hint = "DNS changes only the address: give the nodes the scheme and port of the name, or use a proxy";
+    throw refusal(`clients type ${shared.origin}, but ${odd.node} is at ${odd.url.origin}`, hint);
+  }
+  if (options.zone !== undefined) return gdnsdZone(name, options.zone);
+  const { clients = [], listen, checkPort = isTls(shared) ? OPS_PORT : portOf(shared) } = options;
+  const regionsFrom = (from: string): readonly string[] => [...new Set(nodesFrom(from).map((node) => node.region))];
+  const subnets = new Map(clients.map((client) => [client.subnet, regionsFrom(client.region)]));
+  if (subnets.size === 0) warn(session, `without --clients, everybody is sent to ${region} while it is green`);
+  return gdnsd({ name, nodes: await Promise.all(nodes.map(resolve)), subnets, checkPort, listen });
+}
+
+async function resolve(node: NodeAddress): Promise<ResolvedNode> {
+  try {
+    const found = await lookup(hostnameOf(node.url), { all: true });
+    return { ...node, addresses: found.map(({ address }) => address) };
+  } catch (cause) {
+    const hint = "gdnsd needs addresses: run this where the nodes' names resolve as they do for the clients";
+    throw refusal(`cannot look up ${node.node}: ${messageOf(cause)}`, hint);
+  }
+}
+
+function parseShared(text: string): URL {
+  const url = URL.parse(text);
+  const isOrigin = url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`;
+  if (isOrigin && parseHostPort(hostPortOf(url)) !== undefined) return url;
+  throw new InvalidArgumentError("Write a URL without a path, such as https://registry.example.com.");
+}
+
+function parseListen(text: string): string {
+  if ((parseHostPort(text)?.port ?? 0) > 0) return text;
+  throw new InvalidArgumentError("Write HOST:PORT, such as 10.0.0.5:443.");
+}
+
+function parsePort(text: string): number {
+  const port = parseHostPort(`host:${text}`)?.port ?? 0;
+  if (port > 0) return port;
+  throw new InvalidArgumentError("Write a port from 1 to 65535.");
+}
+
+/** The proxies would expand or end the quoted path at these characters. */
+function parsePath(text: string): string {
+  if (/^\/[^"$\\\p{Cc}]*$/u.test(text)) return text;
+  throw new InvalidArgumentError("Write an absolute path on the proxy's machine, without \", $ or \\.");
+}
+
+function parseClients(list: string, earlier: readonly ClientSubnet[] = []): readonly ClientSubnet[] {
+  const clients = [...earlier];
+  for (const text of list.split(",")) {
+    const [, region = "", written = ""] = /^([^=]+)=(.*)$/.exec(text) ?? [];
+    const parsed = parseSubnet(written);
+    if (parsed === undefined) throw new InvalidArgumentError("Write REGION=SUBNET, such as eu=10.1.0.0/16.");
+    const subnet = `${parsed.address}/${parsed.prefix}`;
+    if (clients.some((other) => other.subnet === subnet)) throw new InvalidArgumentError(`${subnet} is given twice.`);
+    clients.push({ region, subnet });
+  }
+  return clients;
+}
+
+function parseNameServers(list: string): readonly string[] {
+  const names = list.split(",").map((name) => name.replace(/\.$/, ""));
+  if (names.every((name) => /[a-z]$/i.test(name) && parseHostPort(`${name}:53`) !== undefined)) return names;
+  throw new InvalidArgumentError("Write host names, such as ns1.example.com,ns2.example.com.");
+}

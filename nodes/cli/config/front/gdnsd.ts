@@ -1,0 +1,87 @@
+/** gdnsd answers the shared name with the nearest region that is green. Source: gdnsd.config(5), gdnsd-plugin-geoip(8). */
+import { isIPv6 } from "node:net";
+import type { NodeAddress } from "../nearest-nodes.ts";
+import { byRegion, CHECK_PATH, type FrontFile, LIVE_PATH } from "./front.ts";
+
+/** The least that gdnsd allows by default. */
+const TTL_SECONDS = 5;
+const CHECK = { intervalSeconds: 2, timeoutSeconds: 1, failures: 2 };
+const MOVES_WITHIN_SECONDS = CHECK.intervalSeconds * CHECK.failures + CHECK.timeoutSeconds + TTL_SECONDS;
+
+export type ResolvedNode = NodeAddress & { readonly addresses: readonly string[] };
+
+export type Dns = {
+  /** The host name that clients type. */
+  readonly name: string;
+  /** In the order for clients that are in no subnet. */
+  readonly nodes: readonly ResolvedNode[];
+  /** For each subnet of clients, the regions by distance. */
+  readonly subnets: ReadonlyMap<string, readonly string[]>;
+  /** A port at which every node answers plain HTTP, because gdnsd's checks have no TLS. */
+  readonly checkPort: number;
+  /** host:port, if not port 53 on all addresses. */
+  readonly listen: string | undefined;
+};
+
+/** Each region is listed twice: as long as it is green, and after all others as long as it answers at all. */
+export function gdnsd({ name, nodes, subnets, checkPort, listen }: Dns): FrontFile {
+  const regions = byRegion(nodes);
+  const order = (names: readonly string[]): string => `[${[...names, ...names.map(whileRed)].join(", ")}]`;
+  const defaultOrder = order(regions.map(([region]) => region));
+  const check = (service: string, path: string): readonly string[] => [
+    `  ${service} => {`,
+    `    plugin => http_status, url_path => ${path}, port => ${checkPort}, vhost => ${name}`,
+    `    interval => ${CHECK.intervalSeconds}, timeout => ${CHECK.timeoutSeconds}`,
+    `    down_thresh => ${CHECK.failures}, up_thresh => 2, ok_thresh => 2`,
+    "  }",
+  ];
+  const lines = [
+    `options => { listen => ${listen ?? "any"} }`,
+    "",
+    "service_types => {",
+    ...check("green", CHECK_PATH),
+    ...check("live", LIVE_PATH),
+    "}",
+    "",
+    "plugins => { geoip => {",
+    "  maps => { regions => {",
+    `    datacenters => ${defaultOrder}`,
+    "    nets => {",
+    ...[...subnets].map(([subnet, nearest]) => `      ${subnet} => ${order(nearest)}`),
+    "    }",
+    "  } }",
+    "  resources => { meridian => {",
+    "    map => regions",
+    "    dcmap => {",
+    ...regions.map(([region, own]) => `      ${region} => ${datacenter(own, "green")}`),
+    ...regions.map(([region, own]) => `      ${whileRed(region)} => ${datacenter(own, "live")}`),
+    "    }",
+    "  } }",
+    "} }",
+  ];
+  return { path: "/etc/gdnsd/config", lines, movesWithinSeconds: MOVES_WITHIN_SECONDS };
+}
+
+/** A region's name has no dot. */
+function whileRed(region: string): string {
+  return `${region}.red`;
+}
+
+/** By default a region counts as down, and all its addresses are answered, once more than half of them fail. */
+function datacenter(nodes: readonly ResolvedNode[], service: string): string {
+  const addresses = [...new Set(nodes.flatMap((node) => node.addresses))];
+  const families = Map.groupBy(addresses, (address) => (isIPv6(address) ? "addrs_v6" : "addrs_v4"));
+  const lists = [...families].map(([key, own]) => `${key} => [${own.join(", ")}]`);
+  return `{ plugin => multifo, service_types => ${service}, up_thresh => 0.001, ${lists.join(", ")} }`;
+}
+
+/** The zone holds only the shared name; its parent delegates it to `nameServers`. */
+export function gdnsdZone(name: string, nameServers: readonly string[]): FrontFile {
+  const lines = [
+    "$TTL 3600",
+    `@ ${TTL_SECONDS} SOA ${nameServers[0]}. hostmaster.${name}. 1 7200 1800 259200 ${TTL_SECONDS}`,
+    ...nameServers.map((server) => `@ NS ${server}.`),
+    `@ ${TTL_SECONDS}/${TTL_SECONDS} DYNA geoip!meridian`,
+  ];
+  return { path: `/etc/gdnsd/zones/${name}`, lines, movesWithinSeconds: MOVES_WITHIN_SECONDS };
+}

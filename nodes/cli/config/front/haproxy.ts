@@ -1,0 +1,95 @@
+/**
+ * HAProxy ends TLS and routes each request anew. If it passed TLS through, a client's open connection would stay at a
+ * node that has turned red, and the nodes would count all clients as one. Source: HAProxy's configuration manual.
+ */
+import type { NodeAddress } from "../nearest-nodes.ts";
+import {
+  byRegion,
+  CHECK_PATH,
+  expectHostName,
+  type FrontFile,
+  hostPortOf,
+  isTls,
+  LIVE_PATH,
+  type Proxy,
+  SILENCE_MAX,
+} from "./front.ts";
+
+/** A hung node takes longest: the interval of 1 s, two checks that time out after 1 s, and the pause between them. */
+const MOVES_WITHIN_SECONDS = 4;
+
+type Backend = {
+  readonly name: string;
+  readonly own: readonly NodeAddress[];
+  readonly backups: readonly NodeAddress[];
+};
+
+export function haproxy(proxy: Proxy): FrontFile {
+  const { shared, nodes, listen, certPath } = proxy;
+  const regions = byRegion(nodes).map(([region, own]): Backend => ({ name: `meridian-${region}`, own, backups: [] }));
+  // A refused connection is tried again only within its backend, so the next region stands in the first one.
+  const backends = regions.flatMap((backend, rank) => {
+    if (rank === 0) return [{ ...backend, backups: regions[1]?.own ?? [] }];
+    return rank === 1 ? [] : [backend];
+  });
+  const lines = [
+    "defaults meridian",
+    "  mode http",
+    "  log global",
+    "  timeout http-request 30s",
+    "  timeout connect 2s",
+    `  timeout client ${SILENCE_MAX}`,
+    `  timeout server ${SILENCE_MAX}`,
+    "  timeout check 1s",
+    "  retries 3",
+    "  option redispatch 1",
+    "",
+    "frontend meridian",
+    `  bind ${listen.includes(":") ? listen : `:${listen}`}${isTls(shared) ? ` ssl crt "${certPath}"` : ""}`,
+    "  option httplog",
+    "  http-request set-header X-Forwarded-For %[src]",
+    `  http-request set-header X-Forwarded-Proto ${shared.protocol.slice(0, -1)}`,
+    "  http-request del-header X-Forwarded-Host",
+    ...backends.map(({ name }) => `  use_backend ${name} if { nbsrv(${name}) gt 0 }`),
+    "  default_backend meridian.all-red",
+    ...backends.flatMap((backend) => backendLines(backend, proxy)),
+    "",
+    "# When every check is red, the nearest node that answers at all gets the requests.",
+    "backend meridian.all-red",
+    "  balance first",
+    ...checkLines(LIVE_PATH, proxy),
+    "  http-check expect status 200",
+    "  default-server check inter 2s fall 2 rise 1 on-marked-down shutdown-sessions init-addr last,libc,none",
+    ...nodes.map((node) => serverLine(node, proxy)),
+  ];
+  return { path: "/etc/haproxy/meridian.cfg", lines, movesWithinSeconds: MOVES_WITHIN_SECONDS };
+}
+
+function backendLines({ name, own, backups }: Backend, proxy: Proxy): readonly string[] {
+  const isOwnRegion = own[0] === proxy.nodes[0];
+  // The interval also limits a check's handshakes, which take several round trips.
+  const distant = "inter 2s fastinter 2s";
+  return [
+    "",
+    `backend ${name}`,
+    "  balance roundrobin",
+    ...(backups.length > 0 ? ["  option allbackups"] : []),
+    ...checkLines(CHECK_PATH, proxy),
+    "  # A red node finishes its requests. One that does not answer loses them, so that their clients try again.",
+    "  http-check expect error-status L7OKC status 200",
+    "  default-server check inter 1s fastinter 500ms fall 2 rise 2 on-marked-down shutdown-sessions init-addr last,libc,none",
+    ...own.map((node) => (isOwnRegion ? serverLine(node, proxy) : `${serverLine(node, proxy)} ${distant}`)),
+    ...backups.map((node) => `${serverLine(node, proxy)} ${distant} backup`),
+  ];
+}
+
+function checkLines(path: string, { shared }: Proxy): readonly string[] {
+  return ["  option httpchk", `  http-check send meth GET uri ${path} ver HTTP/1.1 hdr Host ${shared.host}`];
+}
+
+function serverLine({ node, url }: NodeAddress, { shared, caPath }: Proxy): string {
+  const server = `  server ${node} ${hostPortOf(url)}`;
+  if (!isTls(url)) return server;
+  const name = expectHostName(shared);
+  return `${server} ssl verify required ca-file "${caPath}" verifyhost ${name} sni str(${name}) check-sni ${name}`;
+}

@@ -1,0 +1,76 @@
+/**
+ * nginx has no active checks: it leaves a node when a connection to it fails. So it opens one for each request, and a
+ * hung node fails the TLS handshake. Source: nginx's ngx_http_proxy_module and ngx_http_upstream_module.
+ */
+import {
+  byRegion,
+  expectHostName,
+  type FrontFile,
+  hostPortOf,
+  isTls,
+  type Proxy,
+  refusal,
+  SILENCE_MAX,
+} from "./front.ts";
+
+const CONNECT_SECONDS = 2;
+
+/** nginx has one rank of backups. By these weights the nearest that works gets 99 % of the requests. */
+const BACKUP_WEIGHTS = [1_000_000, 10_000, 100];
+
+/** @throws {CliError} when only some nodes have TLS. */
+export function nginx({ shared, nodes, listen, certPath, caPath }: Proxy): FrontFile {
+  const plain = nodes.filter(({ url }) => !isTls(url)).map(({ node }) => node);
+  const hasTlsNodes = plain.length === 0;
+  if (!hasTlsNodes && plain.length < nodes.length) {
+    throw refusal(`nginx needs TLS at all nodes or at none, and ${plain.join(", ")} lack it`, "give them tls too");
+  }
+  const servers = byRegion(nodes).flatMap(([, own], rank) => {
+    const role = rank === 0 ? "" : ` backup weight=${BACKUP_WEIGHTS[rank - 1] ?? 1}`;
+    return own.map(({ node, url }) => `  server ${hostPortOf(url)} fail_timeout=5s${role}; # ${node}`);
+  });
+  const ownTls = [`  ssl_certificate "${certPath}";`, `  ssl_certificate_key "${certPath}";`];
+  const nodeTls = (): readonly string[] => [
+    "    proxy_ssl_verify on;",
+    "    proxy_ssl_verify_depth 4;",
+    `    proxy_ssl_trusted_certificate "${caPath}";`,
+    "    proxy_ssl_server_name on;",
+    `    proxy_ssl_name ${expectHostName(shared)};`,
+    "    proxy_ssl_protocols TLSv1.2 TLSv1.3;",
+  ];
+  const lines = [
+    "upstream meridian {",
+    "  zone meridian 1m;",
+    ...servers,
+    "}",
+    "",
+    "server {",
+    `  listen ${listen}${isTls(shared) ? " ssl" : ""};`,
+    `  server_name ${shared.hostname};`,
+    ...(isTls(shared) ? ownTls : []),
+    "  client_max_body_size 0;",
+    "",
+    "  location / {",
+    `    proxy_pass ${hasTlsNodes ? "https" : "http"}://meridian;`,
+    "    proxy_http_version 1.1;",
+    "    proxy_set_header Host $http_host;",
+    "    proxy_set_header X-Forwarded-For $remote_addr;",
+    "    proxy_set_header X-Forwarded-Proto $scheme;",
+    '    proxy_set_header X-Forwarded-Host "";',
+    "    proxy_redirect off;",
+    "    proxy_request_buffering off;",
+    "    proxy_buffering off;",
+    "    proxy_buffer_size 16k;",
+    "    proxy_buffers 4 16k;",
+    `    proxy_connect_timeout ${CONNECT_SECONDS}s;`,
+    `    proxy_read_timeout ${SILENCE_MAX};`,
+    ...(hasTlsNodes ? nodeTls() : []),
+    "  }",
+    "}",
+  ];
+  return {
+    path: "/etc/nginx/conf.d/meridian.conf",
+    lines,
+    movesWithinSeconds: hasTlsNodes ? CONNECT_SECONDS : undefined,
+  };
+}

@@ -1,0 +1,240 @@
+/** What `meridian config front` writes for clusters of several shapes, and what the real programs make of it. */
+import { spawn } from "node:child_process";
+import { Resolver } from "node:dns/promises";
+import { once } from "node:events";
+import { mkdir, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { type Typed, type } from "../../support/clients/cli-session.ts";
+import { reservedPort } from "../../support/reserved-port.ts";
+import { needs } from "../../support/runner/requirements.ts";
+import { type ScriptedServer, startScriptedServer } from "../../support/servers/scripted-server.ts";
+import { temporaryFolder } from "../../support/temporary-folder.ts";
+
+const SHARED = "https://registry.example.test";
+const ROUND_TRIPS: Readonly<Record<string, number>> = { "ap eu": 200, "ap us": 150, "eu us": 80 };
+const NAMES = ["ap-1", "us-1", "us-2", "eu-1", "eu-2"];
+const THREE_REGIONS = Object.fromEntries(NAMES.map((node, index) => [node, `https://127.0.${index + 1}.1`]));
+
+const regionOf = (node: string): string => node.slice(0, 2);
+
+/** Runs the command against the first of `registries`, which maps each node to its address. */
+async function configFront(
+  line: string,
+  registries = THREE_REGIONS,
+  more: object = { shared: SHARED },
+): Promise<Typed> {
+  const nodes = Object.keys(registries);
+  const members = nodes.map((node, index) => ({
+    node,
+    region: regionOf(node),
+    address: `${node}:7000`,
+    registry: registries[node],
+    self: index === 0,
+    reachability: "reachable",
+    forMs: 0,
+  }));
+  const entries = members.flatMap((source) =>
+    members.map((target) => ({
+      source: source.node,
+      sourceRegion: source.region,
+      target: target.node,
+      targetRegion: target.region,
+      roundTripMs: ROUND_TRIPS[`${source.region} ${target.region}`],
+    })),
+  );
+  const cluster = { cluster: "meridian", node: nodes[0], region: members[0]?.region, members, ...more };
+  await using api = await startScriptedServer(({ url }) => ({
+    json: url.pathname.endsWith("lag") ? { entries } : cluster,
+  }));
+  return await type(["config", "front", ...line.split(" "), "--server", `http://${api.host}`]);
+}
+
+async function scratchFolder(): Promise<string> {
+  const { path, remove } = await temporaryFolder();
+  onTestFinished(remove);
+  return path;
+}
+
+function startProgram(program: string, words: readonly string[]): void {
+  const child = spawn(program, words, { stdio: "ignore" });
+  const exited = once(child, "exit");
+  onTestFinished(async () => {
+    child.kill("SIGKILL");
+    await exited;
+  });
+}
+
+test.for([
+  { region: "eu", order: ["eu-1", "eu-2", "us-1", "us-2", "ap-1"] },
+  { region: "us", order: ["us-1", "us-2", "eu-1", "eu-2", "ap-1"] },
+  { region: "ap", order: ["ap-1", "us-1", "us-2", "eu-1", "eu-2"] },
+])("the nodes are ordered by their distance from $region, though a node in ap is asked", async ({ region, order }) => {
+  const { out } = await configFront(`haproxy --region ${region} --format json`);
+
+  expect(JSON.parse(out)).toMatchObject({ shared: SHARED, endpoints: order.map((node) => THREE_REGIONS[node]) });
+});
+
+test.for<[line: string, error: string, registries?: Record<string, string>]>([
+  ["haproxy --region mars", "no node is in region mars"],
+  ["gdnsd --clients mars=10.0.0.0/8", "no node is in region mars"],
+  ["gdnsd --clients eu=10.0.0.0/8,us=10.0.0.0/8", "given twice"],
+  ["gdnsd --clients 10.0.0.0/8", "REGION=SUBNET"],
+  ["gdnsd --cert /front.pem", "neither --cert"],
+  ["nginx --zone ns.example.test", "only gdnsd"],
+  ['nginx --cert /a";b', "absolute path"],
+  ["haproxy --shared https://10.0.0.1", "is an address"],
+  ["haproxy", "also the address of eu-1", { "eu-1": SHARED }],
+  ["haproxy", "in different regions", { "eu-1": "https://lb.test", "us-1": "https://lb.test" }],
+  ["nginx", "is no host name", { "eu-1": "https://a;b" }],
+  ["nginx", "us-1 lack it", { "eu-1": "https://eu.test", "us-1": "http://us.test" }],
+  ["gdnsd", "eu-1 is at https://127.0.1.1:5000", { "eu-1": "https://127.0.1.1:5000" }],
+])("%s is refused: %s", async ([line, error, registries]) => {
+  const typed = await configFront(line, registries);
+
+  expect(typed).toMatchObject({ out: "", err: expect.stringContaining(error) });
+  expect(typed.exitCode).not.toBe(0);
+});
+
+test("a cluster without a shared name needs --shared", async () => {
+  expect((await configFront("nginx", THREE_REGIONS, {})).err).toContain("set advertise.shared");
+  expect((await configFront(`nginx --shared ${SHARED}`, THREE_REGIONS, {})).out).toContain("listen 443 ssl;");
+});
+
+/** Servers in place of nodes, which answer with their name, and hold `/slow` back until `release`. */
+async function startProxy(program: "haproxy" | "nginx") {
+  const [red, hung] = [new Set<string>(), new Set<string>()];
+  const slow = Promise.withResolvers<undefined>();
+  const servers = new Map<string, ScriptedServer>();
+  for (const node of NAMES) {
+    const server = await startScriptedServer(({ url }) => ({
+      status: red.has(node) && url.pathname === "/healthz/region" ? 503 : 200,
+      bytes: Buffer.from(node),
+      ...(url.pathname === "/slow" && { after: slow.promise }),
+      ...(hung.has(node) && { after: Promise.withResolvers().promise }),
+    }));
+    servers.set(node, server);
+    onTestFinished(() => server.server.close().closeAllConnections());
+  }
+  const [folder, address] = [await scratchFolder(), `127.0.0.1:${await reservedPort()}`];
+  const registries = Object.fromEntries([...servers].map(([node, { host }]) => [node, `http://${host}`]));
+  const { out } = await configFront(`${program} --region eu --listen ${address}`, registries, {
+    shared: `http://${address}`,
+  });
+  const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${name};`);
+  const main = `daemon off; master_process off; pid pid; events {} http { access_log off; ${temporary.join(" ")}\n${out} }`;
+  await writeFile(join(folder, "conf"), program === "nginx" ? main : out);
+  startProgram(program, program === "nginx" ? ["-p", folder, "-c", "conf"] : ["-f", join(folder, "conf")]);
+
+  const ask = async (path = "/", init: RequestInit = {}): Promise<string> => {
+    const response = await fetch(`http://${address}${path}`, init).catch(() => undefined);
+    return response?.ok === true ? await response.text() : "failed";
+  };
+  const answering = async () => [...new Set([await ask(), await ask(), await ask(), await ask()])].toSorted();
+  const received = (path: string) =>
+    [...servers.values()].flatMap((server) => server.received.filter(({ url }) => url.pathname === path));
+  const kill = (...nodes: string[]) => {
+    for (const node of nodes) servers.get(node)?.server.close().closeAllConnections();
+  };
+  await expect.poll(answering).toEqual(["eu-1", "eu-2"]);
+  return { address, red, hung, release: () => slow.resolve(undefined), ask, answering, received, kill };
+}
+
+for (const program of ["haproxy", "nginx"] as const) {
+  describe(program, needs(program), () => {
+    test("passes on any path and a large body, and lets no client choose its own address or host", async () => {
+      const { address, ask, received } = await startProxy(program);
+      const headers = {
+        "x-forwarded-for": "192.0.2.1",
+        "x-forwarded-host": "other.test",
+        "x-forwarded-proto": "https",
+      };
+
+      await ask("/token/a%2Fb?scope=x", { method: "PUT", headers, body: Buffer.alloc(5_000_000) });
+
+      const [request] = received("/token/a%2Fb");
+      expect([request?.bytes.length, request?.url.search]).toEqual([5_000_000, "?scope=x"]);
+      expect(request?.headers).toMatchObject({
+        host: address,
+        "x-forwarded-for": "127.0.0.1",
+        "x-forwarded-proto": "http",
+      });
+      expect(request?.headers).not.toHaveProperty("x-forwarded-host");
+    });
+
+    test("uses all nodes of the next region when one has died, and then the farthest", async () => {
+      const { answering, kill } = await startProxy(program);
+
+      kill("eu-1", "eu-2");
+      await expect.poll(answering).toEqual(["us-1", "us-2"]);
+      kill("us-1", "us-2");
+      await expect.poll(answering).toEqual(["ap-1"]);
+    });
+  });
+}
+
+describe("haproxy", needs("haproxy"), () => {
+  test("lets a request finish at a node that turns red, and uses the nearest node when all are red", async () => {
+    const { red, release, ask, answering, received } = await startProxy("haproxy");
+    const slow = ask("/slow");
+    await expect.poll(() => received("/slow").length).toBe(1);
+
+    red.add("eu-1").add("eu-2");
+    await expect.poll(answering).toEqual(["us-1", "us-2"]);
+    red.add("us-1").add("us-2");
+    await expect.poll(answering).toEqual(["ap-1"]);
+    red.add("ap-1");
+    await expect.poll(answering).toEqual(["eu-1"]);
+    release();
+
+    expect(await slow).toMatch(/^eu-/);
+  });
+
+  test("ends a request at a node that hangs", async () => {
+    const { hung, ask, received } = await startProxy("haproxy");
+    const slow = ask("/slow");
+    await expect.poll(() => received("/slow").length).toBe(1);
+
+    hung.add("eu-1").add("eu-2");
+
+    expect(await slow).toBe("failed");
+  });
+});
+
+test("gdnsd answers each subnet with the green nodes of its nearest region", needs("gdnsd"), async () => {
+  const [folder, dnsPort, port] = [await scratchFolder(), await reservedPort(), await reservedPort()];
+  const red = new Set<string>();
+  const addressOf = (node: string): string => `127.0.${NAMES.indexOf(node) + 1}.1`;
+  for (const node of NAMES) {
+    const { server } = await startScriptedServer(({ url }) => ({
+      status: red.has(node) && url.pathname === "/healthz/region" ? 503 : 200,
+    }));
+    await once(server.close().listen(port, addressOf(node)), "listening");
+    onTestFinished(() => server.close().closeAllConnections());
+  }
+  const registries = Object.fromEntries(NAMES.map((node) => [node, `http://${addressOf(node)}:${port}`]));
+  const print = async (options: string): Promise<string> =>
+    (await configFront(`gdnsd ${options}`, registries, { shared: `http://registry.example.test:${port}` })).out;
+  const config = await print(`--listen 127.0.53.1:${dnsPort} --clients eu=127.1.0.0/16,us=127.2.0.0/16`);
+  await mkdir(join(folder, "zones"));
+  await writeFile(
+    join(folder, "config"),
+    config.replace("options => {", `$& run_dir => ${folder}, state_dir => ${folder},`),
+  );
+  await writeFile(join(folder, "zones/registry.example.test"), await print("--zone ns1.example.test,ns2.example.test"));
+  startProgram("gdnsd", ["-c", folder, "start"]);
+  const seenFrom = async (client: string): Promise<readonly string[]> => {
+    const resolver = new Resolver();
+    resolver.setServers([`127.0.53.1:${dnsPort}`]);
+    resolver.setLocalAddress(client);
+    const addresses = await resolver.resolve4("registry.example.test");
+    return NAMES.filter((node) => addresses.includes(addressOf(node)));
+  };
+  const answers = async () => await Promise.all(["127.1.0.1", "127.2.0.1", "127.3.0.1"].map(seenFrom));
+
+  await expect.poll(answers).toEqual([["eu-1", "eu-2"], ["us-1", "us-2"], ["ap-1"]]);
+  red.add("eu-1").add("us-1").add("us-2").add("ap-1");
+  await expect.poll(answers).toEqual([["eu-2"], ["eu-2"], ["eu-2"]]);
+  red.add("eu-2");
+  await expect.poll(answers).toEqual([["eu-1", "eu-2"], ["us-1", "us-2"], ["ap-1"]]);
+});
