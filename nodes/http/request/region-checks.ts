@@ -5,11 +5,12 @@ const INTERVAL_MS_MAX = 35_000;
 /** Checks that end sooner come from a script that waits for a start. */
 const POLLED_MS_MIN = 1_000;
 
-/** Remembers the answers to `/healthz/region`, so that a stop knows whether a balancer still takes the node for green. */
+/** Remembers the answers to `/healthz/region`, so that the node knows what balancers and DNS servers take it for. */
 export class RegionChecks {
   readonly #clock: Clock;
   #green: { readonly firstMs: number; readonly lastMs: number } | undefined;
   #redSinceMs: number | undefined;
+  #lastMs = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -19,6 +20,12 @@ export class RegionChecks {
     const nowMs = this.#clock.monotonicMs();
     if (isGreen) this.#green = { firstMs: this.#recentGreen()?.firstMs ?? nowMs, lastMs: nowMs };
     this.#redSinceMs = isGreen ? undefined : (this.#redSinceMs ?? nowMs);
+    this.#lastMs = nowMs;
+  }
+
+  /** Whether the last answer was red, and recent enough to be in effect. */
+  get isSeenRed(): boolean {
+    return this.#redSinceMs !== undefined && this.#clock.monotonicMs() - this.#lastMs <= INTERVAL_MS_MAX;
   }
 
   /** Returns how much of `noticeMs` is left since the check turned red; 0 if nobody polls it. */

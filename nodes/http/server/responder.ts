@@ -55,9 +55,10 @@ export class Responder {
     this.#loopBudget = new LoopBudget(deps.clock);
   }
 
-  /** A load balancer moves a client to another node only with its next connection. */
+  /** DNS or a load balancer moves a client to another node only with its next connection. */
   get isClosing(): boolean {
-    return this.#isClosing || this.#deps.handlerDeps.operations.departures.isLeaving;
+    const { operations, regionChecks } = this.#deps.handlerDeps;
+    return this.#isClosing || operations.departures.isLeaving || regionChecks.isSeenRed;
   }
 
   get isBusy(): boolean {

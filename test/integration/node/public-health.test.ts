@@ -141,3 +141,14 @@ test("a node that a balancer polls turns red at a stop, and serves on until the 
   expect(await answerOf(`http://${us.registry}/v2/`)).toBe("200 {}");
   await stopped;
 });
+
+test("a red node closes its connections, so that their clients look the name up again", async () => {
+  await using node = await startConfiguredNode({ data: await folder() });
+  const connectionAfter = async (action: string): Promise<unknown> => {
+    await type(["members", action, "eu-1", "--server", `http://${node.registry}`]);
+    await answerOf(`http://${node.ops}/healthz/region`);
+    return (await fetch(`http://${node.registry}/v2/`)).headers.get("connection");
+  };
+
+  expect([await connectionAfter("drain"), await connectionAfter("undrain")]).toEqual(["close", "keep-alive"]);
+});
