@@ -1,8 +1,10 @@
-/** What a mirror list does that its reader would not expect. */
-import type { PolicyStateJson } from "../../../shared/api/policies.ts";
+/** What a mirror list or a front does that its reader would not expect. */
+import { POLICIES_API, type PolicyStateJson } from "../../../shared/api/policies.ts";
 import { POLICY_SCHEMA, parsePolicy } from "../../../shared/policy/policy.ts";
 import { modeInRule, type ReplicationRule } from "../../../shared/policy/sections/replication.ts";
 import { readYaml } from "../../../shared/yaml/read-yaml.ts";
+import type { ManagementClient } from "../remote/management-client.ts";
+import { EXIT, hasExitCode, unlessFailing } from "../terminal/cli-error.ts";
 import type { NodeAddress } from "./nearest-nodes.ts";
 
 /** Names the addresses of the list that nodes of several regions advertise: a client cannot choose a region there. */
@@ -17,10 +19,28 @@ export function* sharedAddressWarnings(listed: readonly NodeAddress[], all: read
 }
 
 /**
- * A runtime asks the next mirror after a 403 too, so it gets from a fallback what its own region refuses.
- * `policy` is `undefined` when the caller may not read it.
+ * Names what the clients of `region` get from a fallback although their own region refuses it. A runtime asks the next
+ * mirror after a 403 too; a front sends them there only during a failover.
  */
-export function* neverWarnings(
+export async function neverWarnings(
+  client: ManagementClient,
+  region: string,
+  fallbacks: readonly string[],
+  signal: AbortSignal,
+): Promise<readonly string[]> {
+  if (fallbacks.length === 0) return [];
+  try {
+    const policy = await unlessFailing([EXIT.denied], client.request(POLICIES_API.state, {}, signal));
+    return [...servedDespiteNever(policy, region, fallbacks)];
+  } catch (cause) {
+    // The oldest release has no policies.
+    if (hasExitCode(cause, EXIT.notFound)) return [];
+    throw cause;
+  }
+}
+
+/** `policy` is `undefined` when the caller may not read it. */
+function* servedDespiteNever(
   policy: PolicyStateJson | undefined,
   region: string,
   fallbacks: readonly string[],
@@ -39,7 +59,7 @@ export function* neverWarnings(
     const serving = fallbacks.filter((other) => covering.every((rule) => modeInRule(rule, other) !== "never"));
     if (serving.length === 0) continue;
     const others = [region, ...fallbacks.filter((other) => !serving.includes(other))];
-    yield `${pattern} is \`never\` in ${region}, but with this list its clients get it from ${serving.join(", ")}; to prevent that, use --regions ${others.join(",")}`;
+    yield `${pattern} is \`never\` in ${region}, but with this file its clients can get it from ${serving.join(", ")}; to prevent that, use --regions ${others.join(",")}`;
   }
 }
 

@@ -1,5 +1,7 @@
 /** Orders a cluster's nodes by their distance from a region, for mirror lists and fronts. */
+import { InvalidArgumentError } from "commander";
 import type { ClusterJson, LagJson, MemberJson } from "../../../shared/api/cluster.ts";
+import { isRegion } from "../../../shared/cluster/identity.ts";
 import { isOfCluster } from "../../../shared/cluster/member.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { warn } from "../terminal/output.ts";
@@ -23,6 +25,26 @@ function addressOf({ node, region, address, registry = "" }: MemberJson, session
   if (url !== null && node !== undefined && region !== undefined) return { node, region, url };
   warn(session, `${node ?? address} is left out: it has not answered, so its registry's address is unknown`);
   return undefined;
+}
+
+export function parseRegions(text: string): readonly string[] {
+  const regions = text.split(",").map((name) => name.trim());
+  if (regions.every(isRegion)) return regions;
+  throw new InvalidArgumentError("Write names of regions with commas between them, such as eu,us.");
+}
+
+/** The clients' own region is never left out. @throws {CliError} when no node is in one of `regions`. */
+export function inRegions(
+  all: readonly NodeAddress[],
+  own: string,
+  regions: readonly string[] | undefined,
+): readonly NodeAddress[] {
+  if (regions === undefined) return all;
+  const known = new Set(all.map(({ region }) => region));
+  const unknown = regions.find((region) => !known.has(region));
+  if (unknown === undefined) return all.filter(({ region }) => region === own || regions.includes(region));
+  const hint = `use some of ${[...known].toSorted().join(",")}`;
+  throw new CliError({ exitCode: EXIT.notFound, what: `no node is in region ${unknown}`, where: "--regions", hint });
 }
 
 /**

@@ -66,9 +66,17 @@ test("--regions limits the fallbacks, after the clients' own region", async () =
 
 test("a fallback that serves what `never` refuses gets a warning, whose advice ends it", async () => {
   expect((await list("--region us")).err).toBe(
-    "warning: eu-only/** is `never` in us, but with this list its clients get it from eu; to prevent that, use --regions us,ap\n",
+    "warning: eu-only/** is `never` in us, but with this file its clients can get it from eu; to prevent that, use --regions us,ap\n",
   );
   expect(await list("--region us --regions us,ap")).toMatchObject({ exitCode: 0, err: "" });
+});
+
+test("a front gets the same warning", async () => {
+  const front = async (flags: string) =>
+    await type(`config front haproxy -q --server ${eu.registry} ${flags}`.split(" "));
+
+  expect((await front("--region us")).err).toContain("eu-only/** is `never` in us");
+  expect(await front("--region us --regions us,ap")).toMatchObject({ exitCode: 0, err: "" });
 });
 
 test("regions that advertise one address get a warning that the list has no fallback", async () => {

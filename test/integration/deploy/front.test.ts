@@ -44,9 +44,10 @@ async function configFront(
     })),
   );
   const cluster = { cluster: "meridian", node: nodes[0], region: members[0]?.region, members, ...more };
-  await using api = await startScriptedServer(({ url }) => ({
-    json: url.pathname.endsWith("lag") ? { entries } : cluster,
-  }));
+  const answers: Record<string, object> = { "/api/v1/cluster": cluster, "/api/v1/cluster/lag": { entries } };
+  await using api = await startScriptedServer(({ url }) =>
+    url.pathname in answers ? { json: answers[url.pathname] } : { status: 404, json: {} },
+  );
   return await type(["config", "front", ...line.split(" "), "--server", `http://${api.host}`]);
 }
 
@@ -94,6 +95,12 @@ test.for<[line: string, error: string, registries?: Record<string, string>]>([
 
   expect(typed).toMatchObject({ out: "", err: expect.stringContaining(error) });
   expect(typed.exitCode).not.toBe(0);
+});
+
+test("--regions limits the fallbacks", async () => {
+  const { out } = await configFront("nginx --region eu --regions ap --format json");
+
+  expect(JSON.parse(out)).toMatchObject({ endpoints: ["eu-1", "eu-2", "ap-1"].map((node) => THREE_REGIONS[node]) });
 });
 
 test("a cluster without a shared name needs --shared", async () => {
@@ -215,7 +222,7 @@ test("gdnsd answers each subnet with the green nodes of its nearest region", nee
   const registries = Object.fromEntries(NAMES.map((node) => [node, `http://${addressOf(node)}:${port}`]));
   const print = async (options: string): Promise<string> =>
     (await configFront(`gdnsd ${options}`, registries, { shared: `http://registry.example.test:${port}` })).out;
-  const config = await print(`--listen 127.0.53.1:${dnsPort} --clients eu=127.1.0.0/16,us=127.2.0.0/16`);
+  const config = await print(`--listen 127.0.53.1:${dnsPort} --clients eu=127.1.0.0/16,us=127.2.0.0/16 --regions us`);
   await mkdir(join(folder, "zones"));
   await writeFile(
     join(folder, "config"),
@@ -233,8 +240,9 @@ test("gdnsd answers each subnet with the green nodes of its nearest region", nee
   const answers = async () => await Promise.all(["127.1.0.1", "127.2.0.1", "127.3.0.1"].map(seenFrom));
 
   await expect.poll(answers).toEqual([["eu-1", "eu-2"], ["us-1", "us-2"], ["ap-1"]]);
-  red.add("eu-1").add("us-1").add("us-2").add("ap-1");
-  await expect.poll(answers).toEqual([["eu-2"], ["eu-2"], ["eu-2"]]);
-  red.add("eu-2");
-  await expect.poll(answers).toEqual([["eu-1", "eu-2"], ["us-1", "us-2"], ["ap-1"]]);
+  red.add("eu-1").add("eu-2").add("us-1").add("ap-1");
+  await expect.poll(answers).toEqual([["us-2"], ["us-2"], ["us-2"]]);
+  // eu is no fallback, so the others stay with their own red nodes.
+  red.add("us-2").delete("eu-2");
+  await expect.poll(answers).toEqual([["eu-2"], ["us-1", "us-2"], ["ap-1"]]);
 });

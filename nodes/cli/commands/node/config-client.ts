@@ -1,16 +1,14 @@
 import { Argument, type Command, InvalidArgumentError } from "commander";
-import { POLICIES_API } from "../../../../shared/api/policies.ts";
 import { UPSTREAMS_API } from "../../../../shared/api/upstreams.ts";
-import { isRegion } from "../../../../shared/cluster/identity.ts";
 import { parseHostPort } from "../../../../shared/host-port.ts";
 import { MIRROR_FILES, type Runtime } from "../../config/mirror-files.ts";
 import { neverWarnings, sharedAddressWarnings } from "../../config/mirror-warnings.ts";
-import { type NodeAddress, nearestFirst, nodeAddresses } from "../../config/nearest-nodes.ts";
+import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
 import { dockerMirrors, type MirrorAddress, mirroredUpstreams, parseMirrors } from "../../config/upstream-mirrors.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
-import { CliError, EXIT, hasExitCode, unlessFailing } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, unlessFailing } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
@@ -94,30 +92,12 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
   }
 }
 
-/** The clients' own region is never left out. @throws {CliError} when no node is in one of `regions`. */
-function inRegions(all: readonly NodeAddress[], own: string, regions: readonly string[] | undefined) {
-  if (regions === undefined) return all;
-  const known = new Set(all.map(({ region }) => region));
-  const unknown = regions.find((region) => !known.has(region));
-  if (unknown === undefined) return all.filter(({ region }) => region === own || regions.includes(region));
-  const hint = `use some of ${[...known].toSorted().join(",")}`;
-  throw new CliError({ exitCode: EXIT.notFound, what: `no node is in region ${unknown}`, where: "--regions", hint });
-}
-
 async function warningsOf({ client, region, listed, all }: MirrorList, session: Session): Promise<readonly string[]> {
   const warnings = [...sharedAddressWarnings(listed, all)];
   // An address leads to every node that advertises it, listed or not.
   const reached = all.filter(({ url }) => listed.some((node) => node.url.origin === url.origin));
   const fallbacks = [...new Set(reached.map((node) => node.region))].filter((other) => other !== region).toSorted();
-  if (fallbacks.length === 0) return warnings;
-  try {
-    const policy = await unlessFailing([EXIT.denied], client.request(POLICIES_API.state, {}, session.signal));
-    return [...warnings, ...neverWarnings(policy, region, fallbacks)];
-  } catch (cause) {
-    // The oldest release has no policies.
-    if (hasExitCode(cause, EXIT.notFound)) return warnings;
-    throw cause;
-  }
+  return [...warnings, ...(await neverWarnings(client, region, fallbacks, session.signal))];
 }
 
 function expectFitting(isDocker: boolean, { mirror, regions, registry, registryCa }: ClientOptions): void {
@@ -135,12 +115,6 @@ function expectFitting(isDocker: boolean, { mirror, regions, registry, registryC
     const hint = "Docker has mirrors for Docker Hub only, and reads authorities from /etc/docker/certs.d/HOST/ca.crt";
     throw refusal("docker takes neither --registry nor --registry-ca", hint);
   }
-}
-
-function parseRegions(text: string): readonly string[] {
-  const regions = text.split(",").map((name) => name.trim());
-  if (regions.every(isRegion)) return regions;
-  throw new InvalidArgumentError("Write names of regions with commas between them, such as eu,us.");
 }
 
 function parseRegistry(text: string): string {

@@ -16,7 +16,8 @@ import {
 import { gdnsd, gdnsdZone, type ResolvedNode } from "../../config/front/gdnsd.ts";
 import { haproxy } from "../../config/front/haproxy.ts";
 import { nginx } from "../../config/front/nginx.ts";
-import { type NodeAddress, nearestFirst, nodeAddresses } from "../../config/nearest-nodes.ts";
+import { neverWarnings } from "../../config/mirror-warnings.ts";
+import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
@@ -33,6 +34,7 @@ type ClientSubnet = { readonly region: string; readonly subnet: string };
 
 type FrontOptions = ServerOptions & {
   readonly region?: string;
+  readonly regions?: readonly string[];
   readonly shared?: URL;
   readonly listen?: string;
   readonly cert?: string;
@@ -54,6 +56,7 @@ export function defineFront(config: Command, session: Session): void {
     .description("Print the configuration of a proxy or DNS server that leads one name to the nearest working region.")
     .addArgument(new Argument("<program>", "whose file to print").choices([...Object.keys(PROXIES), "gdnsd"]))
     .option("--region <name>", "where the clients are (default: the region of the node that answers)")
+    .option("--regions <names>", "eu,us: only these regions as fallbacks (default: all)", parseRegions)
     .option("--shared <url>", "what clients type (default: advertise.shared)", parseShared)
     .option("--listen <address>", "HOST:PORT (default: the name's port, or 53, on all addresses)", parseListen)
     .option(
@@ -89,7 +92,9 @@ async function printFile(program: Program, options: FrontOptions, session: Sessi
   const region = options.region ?? measured.cluster.region;
   const orders = new Map<string, readonly NodeAddress[]>();
   const nodesFrom = (from: string): readonly NodeAddress[] =>
-    orders.getOrInsertComputed(from, () => nearestFirst(addresses, from, measured, session));
+    orders.getOrInsertComputed(from, () =>
+      nearestFirst(inRegions(addresses, from, options.regions), from, measured, session),
+    );
   const site = { shared, region, nodesFrom };
 
   const file = program === "gdnsd" ? await dnsFile(site, options, session) : PROXIES[program](proxyOf(site, options));
@@ -98,6 +103,10 @@ async function printFile(program: Program, options: FrontOptions, session: Sessi
   const endpoints = nodesFrom(region).map(({ url }) => url.origin);
   const value = { program, region, shared: shared.origin, endpoints, movesWithinSeconds, path, content };
   await printResult(session, options.format, { value, text: content });
+  for (const [from, nodes] of options.zone === undefined ? orders : []) {
+    const fallbacks = regionsOf(nodes).slice(1);
+    for (const warning of await neverWarnings(client, from, fallbacks, session.signal)) warn(session, warning);
+  }
   if (movesWithinSeconds === undefined) warn(session, "nginx notices a hung node only if the nodes have TLS");
   if (program !== "gdnsd") note(session, options.quiet, "add the proxy's address to trustedProxies at every node");
 }
@@ -123,8 +132,9 @@ function distinctAddresses(nodes: readonly NodeAddress[], shared: URL): readonly
     const hint = "set advertise.registry to an address of the node or its region, and advertise.shared to the one name";
     for (const { url, region } of alike) {
       if (url.host === shared.host) throw refusal(`the shared name is also the address of ${names}`, hint);
-      if (region !== alike[0]?.region)
+      if (region !== alike[0]?.region) {
         throw refusal(`${names} are in different regions, but all at ${url.origin}`, hint);
+      }
       if (parseHostPort(hostPortOf(url)) === undefined) throw refusal(`${url.host} of ${names} is no host name`, hint);
     }
     return alike.slice(0, 1);
@@ -147,18 +157,24 @@ async function dnsFile(
   session: Session,
 ): Promise<FrontFile> {
   const name = expectHostName(shared);
-  const nodes = nodesFrom(region);
+  const { clients = [], listen, checkPort = isTls(shared) ? OPS_PORT : portOf(shared) } = options;
+  const nodes = [...new Set([region, ...clients.map((client) => client.region)].flatMap(nodesFrom))];
   const odd = nodes.find(({ url }) => url.protocol !== shared.protocol || url.port !== shared.port);
   if (odd !== undefined) {
     const hint = "DNS changes only the address: give the nodes the scheme and port of the name, or use a proxy";
     throw refusal(`clients type ${shared.origin}, but ${odd.node} is at ${odd.url.origin}`, hint);
   }
   if (options.zone !== undefined) return gdnsdZone(name, options.zone);
-  const { clients = [], listen, checkPort = isTls(shared) ? OPS_PORT : portOf(shared) } = options;
-  const regionsFrom = (from: string): readonly string[] => [...new Set(nodesFrom(from).map((node) => node.region))];
-  const subnets = new Map(clients.map((client) => [client.subnet, regionsFrom(client.region)]));
-  if (subnets.size === 0) warn(session, `without --clients, everybody is sent to ${region} while it is green`);
+  const everybody = { region, subnet: "::/0" };
+  const subnets = new Map(
+    [everybody, ...clients].map((client) => [client.subnet, regionsOf(nodesFrom(client.region))]),
+  );
+  if (clients.length === 0) warn(session, `without --clients, everybody is sent to ${region} while it is green`);
   return gdnsd({ name, nodes: await Promise.all(nodes.map(resolve)), subnets, checkPort, listen });
+}
+
+function regionsOf(nodes: readonly NodeAddress[]): readonly string[] {
+  return [...new Set(nodes.map(({ region }) => region))];
 }
 
 async function resolve(node: NodeAddress): Promise<ResolvedNode> {

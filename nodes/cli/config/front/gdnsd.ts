@@ -13,9 +13,8 @@ export type ResolvedNode = NodeAddress & { readonly addresses: readonly string[]
 export type Dns = {
   /** The host name that clients type. */
   readonly name: string;
-  /** In the order for clients that are in no subnet. */
   readonly nodes: readonly ResolvedNode[];
-  /** For each subnet of clients, the regions by distance. */
+  /** For each subnet of clients, the regions by distance. The narrowest that matches counts. */
   readonly subnets: ReadonlyMap<string, readonly string[]>;
   /** A port at which every node answers plain HTTP, because gdnsd's checks have no TLS. */
   readonly checkPort: number;
@@ -27,7 +26,6 @@ export type Dns = {
 export function gdnsd({ name, nodes, subnets, checkPort, listen }: Dns): FrontFile {
   const regions = byRegion(nodes);
   const order = (names: readonly string[]): string => `[${[...names, ...names.map(whileRed)].join(", ")}]`;
-  const defaultOrder = order(regions.map(([region]) => region));
   const check = (service: string, path: string): readonly string[] => [
     `  ${service} => {`,
     `    plugin => http_status, url_path => ${path}, port => ${checkPort}, vhost => ${name}`,
@@ -45,7 +43,7 @@ export function gdnsd({ name, nodes, subnets, checkPort, listen }: Dns): FrontFi
     "",
     "plugins => { geoip => {",
     "  maps => { regions => {",
-    `    datacenters => ${defaultOrder}`,
+    `    datacenters => ${order(regions.map(([region]) => region))}`,
     "    nets => {",
     ...[...subnets].map(([subnet, nearest]) => `      ${subnet} => ${order(nearest)}`),
     "    }",
