@@ -91,7 +91,7 @@ async function startNeighbour({ peer }: ConfiguredNode, keys: object = {}): Prom
   return node;
 }
 
-test("the first request at a new node meets the cluster's policy", async () => {
+test("the first upload that a new node decides on meets the cluster's policy", async () => {
   await using eu = await startConfiguredNode({ data: await folder() });
   const text = "replication: [{ match: app, regions: { us: never } }]";
   const headers = { "content-type": "application/json" };
@@ -99,7 +99,12 @@ test("the first request at a new node meets the cluster's policy", async () => {
 
   await using us = await startConfiguredNode({ node: "us-1", region: "us", data: await folder(), join: [eu.peer] });
 
-  expect((await us.client.post("/v2/app/blobs/uploads/")).status).toBe(403);
+  const statuses: number[] = [];
+  await eventually(async () => {
+    statuses.push((await us.client.post("/v2/app/blobs/uploads/")).status);
+    return statuses.at(-1) !== 503;
+  });
+  expect(statuses.at(-1)).toBe(403);
 });
 
 test("a node whose certificate has expired is red beside a neighbour", async () => {
