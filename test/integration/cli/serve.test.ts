@@ -184,7 +184,8 @@ describe("meridian serve", () => {
   test("takes pushes under a new origin after a restart that nobody confirms, with or without --force-solo", async () => {
     const origins = new Set<string>();
     const statusOfPush = async (tag: string, words: readonly string[] = []): Promise<number> => {
-      const child = serve({ MERIDIAN_JOIN: NOBODY }, words);
+      // On an empty directory it would wait for the node that it joins.
+      const child = serve(tag === "first" ? {} : { MERIDIAN_JOIN: NOBODY }, words);
       const { registry } = await readyOf(child);
       const { status, headers } = await fetch(`http://${registry}/v2/hello/manifests/${tag}`, {
         method: "PUT",
