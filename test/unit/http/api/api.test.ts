@@ -164,8 +164,11 @@ describe("the management API", () => {
         errors: [
           {
             code: "NAME_UNKNOWN",
-            message: "no changes of this origin are held back",
-            detail: { origin: "01a00cc2937126aa" },
+            message: "no changes of this origin are held back at eu-1",
+            detail: {
+              origin: "01a00cc2937126aa",
+              hint: "meridian status --node NODE shows what a node holds back; give release the same --node",
+            },
           },
         ],
       },
