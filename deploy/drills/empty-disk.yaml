@@ -5,13 +5,13 @@ policy:
   replication:
     - { match: "**", writeConcern: { regions: 2 } }
 steps:
-  - { load: 3/s }
-  - { pulls: 6/s }
+  - { load: 2/s }
+  - { pulls: 4/s }
   - { at: 6s, destroy: eu }
-  - { after: 3s, cut: eu us ap }
-  - { restart: eu }
+  - { after: 2s, cut: eu us ap }
+  - { after: 1s, restart: eu }
   - { after: 5s, heal }
-  - { after: 8s, load: stop }
+  - { after: 12s, load: stop }
   - { pulls: stop }
   - { expect: availability, in: us ap, atLeast: 100% }
   - { expect: availability, of: pulls, from: eu, atLeast: 90% }
