@@ -99,7 +99,8 @@ async function openMade(root: string, telemetry: Telemetry): Promise<DataDirecto
     await restrictMetadata(root, telemetry);
     // The start itself writes as well.
     if (reserve.freeBytes() < COMMIT_SPACE_BYTES) await reserve.release();
-    await writeJson(root, HOLDER, { pid: process.pid, since: new Date().toISOString() });
+    const holder = { pid: process.pid, since: new Date().toISOString() };
+    await usingDisk("a marker file", async () => await writeJson(root, HOLDER, holder));
     const place = join(root, STORE);
     await usingDisk("a marker file", async () => await noteStart(place));
     await upgrade(root, format, kv, telemetry);
