@@ -117,6 +117,20 @@ steps:
   expect([exitCode, result.rtoMs]).toEqual([1, undefined]);
 });
 
+test("`rto` is not met when pulls were asked for, but there was no image to pull", async () => {
+  const { result } = await run(`
+topology: eu,us
+steps:
+  - { kill: eu }
+  - { load: 4/s }
+  - { pulls: 4/s }
+  - { after: 500ms, load: stop }
+  - { expect: rto, from: eu, atMost: 1h }
+`);
+
+  expect(result.steps.at(-1)).toMatchObject({ isMet: false, text: "cannot check rto from eu: there were no pulls" });
+});
+
 test("the report of a drill without pushes and expectations claims nothing", async () => {
   const { exitCode, err, html } = await run("{ topology: eu, steps: [{ after: 10ms, load: stop }] }");
 

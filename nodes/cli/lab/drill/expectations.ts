@@ -105,7 +105,11 @@ async function pullUntil(
 function rto(recorder: Recorder, { atMostMs, from }: Expectation & { readonly kind: "rto" }): Verdict {
   const [faults, requests] = [recorder.faults, recorder.requestsFrom(from)];
   const measuredMs = rtoMs(faults, requests);
-  if (measuredMs !== undefined) return limited(`RTO${fromText(from)}`, measuredMs, atMostMs);
+  const missing = [...recorder.asked].find((kind) => requests.every((request) => request.kind !== kind));
+  if (measuredMs !== undefined) {
+    if (missing === undefined) return limited(`RTO${fromText(from)}`, measuredMs, atMostMs);
+    return { text: `cannot check rto${fromText(from)}: there were no ${PLURALS[missing]}`, isMet: false };
+  }
   const unobserved = unobservedFault(faults, requests);
   const why =
     unobserved === undefined ? "no request followed a fault" : `no request was made during ${unobserved.command}`;

@@ -3,7 +3,7 @@ import type { LabStatus } from "../../../../cluster-sim/lab/control.ts";
 import { type Fault, isSuccess } from "../../../../cluster-sim/lab/drill/measures.ts";
 import type { LagSample } from "../../../../cluster-sim/lab/drill/result.ts";
 import { timeUntil } from "../../../../cluster-sim/lab/drill/run-steps.ts";
-import type { RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
+import type { RequestKind, RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
 import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
 import type { LabControl } from "../lab-control.ts";
 import type { LabClient } from "../load-client.ts";
@@ -17,6 +17,8 @@ export class Recorder {
   readonly startedAt = new Date();
   readonly faults: Fault[] = [];
   readonly lag: LagSample[] = [];
+  /** The kinds of requests that a step has begun. */
+  readonly asked = new Set<RequestKind>();
   /** Successful pushes, also those since the previous drill. */
   readonly acknowledged: RequestRecord[] = [];
   /** Those that began during the drill. */
@@ -44,7 +46,10 @@ export class Recorder {
 
   async perform(words: readonly string[]): Promise<string> {
     const { lab, signal } = this.#deps;
-    if (words[0] === "load" || words[0] === "pulls") return await lab.perform(words, signal);
+    if (words[0] === "load" || words[0] === "pulls") {
+      if (words[1] !== "stop") this.asked.add(words[0] === "load" ? "push" : "pull");
+      return await lab.perform(words, signal);
+    }
     const before = await this.survivors();
     const startMs = this.nowMs();
     const done = await lab.perform(words, signal);
