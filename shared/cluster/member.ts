@@ -87,6 +87,8 @@ export type MemberNews = {
 export type ClusterMember = NodeIdentity & {
   /** `host:port` of its peer listener, as last announced. It does not identify the node, which may move. */
   readonly address: string;
+  /** URL of its registry, as last announced. */
+  readonly registry: string;
   readonly isSelf: boolean;
   readonly status: MemberStatus;
   /** What the node says about itself with a higher incarnation replaces everything that was said with a lower one. */

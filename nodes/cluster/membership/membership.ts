@@ -153,6 +153,7 @@ export class Membership {
       boot,
       nonce,
       address,
+      registry: advertise.registry,
       incarnation,
       labels,
       protocol,

@@ -306,7 +306,7 @@ function said(
   return {
     node: nodeInfo?.node ?? member?.node,
     region: nodeInfo?.region ?? member?.region,
-    registry: nodeInfo?.advertise.registry,
+    registry: nodeInfo?.advertise.registry ?? member?.registry,
     version: nodeInfo?.version,
   };
 }

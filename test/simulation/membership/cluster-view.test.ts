@@ -86,6 +86,8 @@ test("a member that has been down since before this node started is listed once,
     { node: "n2", address: "n2:7000", reachability: "reachable" },
     { node: "n3", address: "n3:7000", reachability: "unreachable" },
   ]);
+  // Mirror lists and fronts that are written during the outage need it.
+  expect(members[2]?.registry).toContain("n3");
   await cluster.stopAll();
 });
 
