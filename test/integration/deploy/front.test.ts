@@ -110,12 +110,15 @@ test("a cluster without a shared name needs --shared", async () => {
 
 /** Servers in place of nodes, which answer with their name, and hold `/slow` back until `release`. */
 async function startProxy(program: "haproxy" | "nginx") {
-  const [red, hung] = [new Set<string>(), new Set<string>()];
+  const [red, hung, old] = [new Set<string>(), new Set<string>(), new Set<string>()];
   const slow = Promise.withResolvers<undefined>();
   const servers = new Map<string, ScriptedServer>();
   for (const node of NAMES) {
     const server = await startScriptedServer(({ url }) => ({
       status: red.has(node) && url.pathname === "/healthz/region" ? 503 : 200,
+      headers: { "meridian-node": node },
+      ...(old.has(node) && url.pathname === "/healthz/region" && { status: 404 }),
+      ...(url.pathname === "/lost" && { isLost: true }),
       bytes: Buffer.from(node),
       ...(url.pathname === "/slow" && { after: slow.promise }),
       ...(hung.has(node) && { after: Promise.withResolvers().promise }),
@@ -144,7 +147,7 @@ async function startProxy(program: "haproxy" | "nginx") {
     for (const node of nodes) servers.get(node)?.server.close().closeAllConnections();
   };
   await expect.poll(answering).toEqual(["eu-1", "eu-2"]);
-  return { address, red, hung, release: () => slow.resolve(undefined), ask, answering, received, kill };
+  return { address, red, hung, old, release: () => slow.resolve(undefined), ask, answering, received, kill };
 }
 
 for (const program of ["haproxy", "nginx"] as const) {
@@ -167,6 +170,14 @@ for (const program of ["haproxy", "nginx"] as const) {
         "x-forwarded-proto": "http",
       });
       expect(request?.headers).not.toHaveProperty("x-forwarded-host");
+    });
+
+    test("keeps a node that has closed the connection during an upload, as one does after a refusal", async () => {
+      const { ask, answering } = await startProxy(program);
+
+      for (const _ of NAMES) expect(await ask("/lost", { method: "PUT", body: "a layer" })).toBe("failed");
+
+      expect(await answering()).toEqual(["eu-1", "eu-2"]);
     });
 
     test("uses all nodes of the next region when one has died, and then the farthest", async () => {
@@ -195,6 +206,16 @@ describe("haproxy", needs("haproxy"), () => {
     release();
 
     expect(await slow).toMatch(/^eu-/);
+  });
+
+  test("uses a node of a release whose registry port has no /healthz/region", async () => {
+    const { red, old, answering } = await startProxy("haproxy");
+    red.add("eu-1").add("eu-2");
+    await expect.poll(answering).toEqual(["us-1", "us-2"]);
+
+    old.add("eu-1");
+
+    await expect.poll(answering).toEqual(["eu-1"]);
   });
 
   test("ends a request at a node that hangs", async () => {

@@ -2,7 +2,7 @@ import { lookup } from "node:dns/promises";
 import { Argument, type Command, InvalidArgumentError } from "commander";
 import type { ClusterJson } from "../../../../shared/api/cluster.ts";
 import { parseSubnet } from "../../../../shared/cluster/subnet.ts";
-import { hostnameOf, parseHostPort } from "../../../../shared/host-port.ts";
+import { hostnameOf, isLoopbackHost, parseHostPort } from "../../../../shared/host-port.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
 import {
   expectHostName,
@@ -178,13 +178,16 @@ function regionsOf(nodes: readonly NodeAddress[]): readonly string[] {
 }
 
 async function resolve(node: NodeAddress): Promise<ResolvedNode> {
-  try {
-    const found = await lookup(hostnameOf(node.url), { all: true });
-    return { ...node, addresses: found.map(({ address }) => address) };
-  } catch (cause) {
-    const hint = "gdnsd needs addresses: run this where the nodes' names resolve as they do for the clients";
+  const host = hostnameOf(node.url);
+  const hint = "gdnsd needs addresses: run this where the nodes' names resolve as they do for the clients";
+  const found = await lookup(host, { all: true }).catch((cause: unknown) => {
     throw refusal(`cannot look up ${node.node}: ${messageOf(cause)}`, hint);
-  }
+  });
+  const addresses = found.map(({ address }) => address);
+  // A machine's /etc/hosts often gives its own name a loopback address.
+  if (!isLoopbackHost(host) && addresses.some(isLoopbackHost))
+    throw refusal(`${host} is a loopback address here`, hint);
+  return { ...node, addresses };
 }
 
 function parseShared(text: string): URL {

@@ -15,8 +15,11 @@ import {
   SILENCE_MAX,
 } from "./front.ts";
 
-/** A hung node takes longest: the interval of 1 s, two checks that time out after 1 s, and the pause between them. */
-const MOVES_WITHIN_SECONDS = 4;
+/**
+ * A hung node takes longest: the interval of 1 s, two checks that time out, and the pause between them. A TLS handshake
+ * times out after 1 s, an answer after 2 s.
+ */
+const MOVES_WITHIN_SECONDS = { tls: 4, plain: 6 };
 
 type Backend = {
   readonly name: string;
@@ -40,7 +43,7 @@ export function haproxy(proxy: Proxy): FrontFile {
     "  timeout connect 2s",
     `  timeout client ${SILENCE_MAX}`,
     `  timeout server ${SILENCE_MAX}`,
-    "  timeout check 1s",
+    "  timeout check 2s",
     "  retries 3",
     "  option redispatch 1",
     "",
@@ -59,16 +62,18 @@ export function haproxy(proxy: Proxy): FrontFile {
     "  balance first",
     ...checkLines(LIVE_PATH, proxy),
     "  http-check expect status 200",
-    "  default-server check inter 2s fall 2 rise 1 on-marked-down shutdown-sessions init-addr last,libc,none",
+    "  default-server check inter 2s fall 10 rise 1 on-marked-down shutdown-sessions",
     ...nodes.map((node) => serverLine(node, proxy)),
   ];
-  return { path: "/etc/haproxy/meridian.cfg", lines, movesWithinSeconds: MOVES_WITHIN_SECONDS };
+  const movesWithinSeconds = MOVES_WITHIN_SECONDS[nodes.every(({ url }) => isTls(url)) ? "tls" : "plain"];
+  return { path: "/etc/haproxy/meridian.cfg", lines, movesWithinSeconds };
 }
 
 function backendLines({ name, own, backups }: Backend, proxy: Proxy): readonly string[] {
   const isOwnRegion = own[0] === proxy.nodes[0];
-  // The interval also limits a check's handshakes, which take several round trips.
-  const distant = "inter 2s fastinter 2s";
+  // The interval also limits a check's handshakes, which take several round trips. A fallback may be the last region
+  // that works, and slow under its new load.
+  const distant = "inter 2s fastinter 2s fall 3";
   return [
     "",
     `backend ${name}`,
@@ -76,8 +81,10 @@ function backendLines({ name, own, backups }: Backend, proxy: Proxy): readonly s
     ...(backups.length > 0 ? ["  option allbackups"] : []),
     ...checkLines(CHECK_PATH, proxy),
     "  # A red node finishes its requests. One that does not answer loses them, so that their clients try again.",
-    "  http-check expect error-status L7OKC status 200",
-    "  default-server check inter 1s fastinter 500ms fall 2 rise 2 on-marked-down shutdown-sessions init-addr last,libc,none",
+    "  http-check expect error-status L7OKC hdr name Meridian-Node",
+    "  # 404 comes from releases up to 0.2.0, which answer this check only on the ops port.",
+    "  http-check expect error-status L7OKC status 200,404",
+    "  default-server check inter 1s fastinter 500ms fall 2 rise 2 on-marked-down shutdown-sessions",
     ...own.map((node) => (isOwnRegion ? serverLine(node, proxy) : `${serverLine(node, proxy)} ${distant}`)),
     ...backups.map((node) => `${serverLine(node, proxy)} ${distant} backup`),
   ];

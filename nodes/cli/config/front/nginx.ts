@@ -2,6 +2,7 @@
  * nginx has no active checks: it leaves a node when a connection to it fails. So it opens one for each request, and a
  * hung node fails the TLS handshake. Source: nginx's ngx_http_proxy_module and ngx_http_upstream_module.
  */
+import type { NodeAddress } from "../nearest-nodes.ts";
 import {
   byRegion,
   expectHostName,
@@ -25,10 +26,6 @@ export function nginx({ shared, nodes, listen, certPath, caPath }: Proxy): Front
   if (!hasTlsNodes && plain.length < nodes.length) {
     throw refusal(`nginx needs TLS at all nodes or at none, and ${plain.join(", ")} lack it`, "give them tls too");
   }
-  const servers = byRegion(nodes).flatMap(([, own], rank) => {
-    const role = rank === 0 ? "" : ` backup weight=${BACKUP_WEIGHTS[rank - 1] ?? 1}`;
-    return own.map(({ node, url }) => `  server ${hostPortOf(url)} fail_timeout=5s${role}; # ${node}`);
-  });
   const ownTls = [`  ssl_certificate "${certPath}";`, `  ssl_certificate_key "${certPath}";`];
   const nodeTls = (): readonly string[] => [
     "    proxy_ssl_verify on;",
@@ -39,9 +36,13 @@ export function nginx({ shared, nodes, listen, certPath, caPath }: Proxy): Front
     "    proxy_ssl_protocols TLSv1.2 TLSv1.3;",
   ];
   const lines = [
-    "upstream meridian {",
-    "  zone meridian 1m;",
-    ...servers,
+    ...upstream("meridian", nodes, "fail_timeout=5s"),
+    "# A node may close the connection of an upload that it has refused. That must not count as its failure.",
+    ...upstream("meridian-uploads", nodes, "max_fails=0"),
+    "map $http_content_length$http_transfer_encoding $meridian_upstream {",
+    '  "" meridian;',
+    "  0 meridian;",
+    "  default meridian-uploads;",
     "}",
     "",
     "server {",
@@ -51,7 +52,7 @@ export function nginx({ shared, nodes, listen, certPath, caPath }: Proxy): Front
     "  client_max_body_size 0;",
     "",
     "  location / {",
-    `    proxy_pass ${hasTlsNodes ? "https" : "http"}://meridian;`,
+    `    proxy_pass ${hasTlsNodes ? "https" : "http"}://$meridian_upstream;`,
     "    proxy_http_version 1.1;",
     "    proxy_set_header Host $http_host;",
     "    proxy_set_header X-Forwarded-For $remote_addr;",
@@ -73,4 +74,12 @@ export function nginx({ shared, nodes, listen, certPath, caPath }: Proxy): Front
     lines,
     movesWithinSeconds: hasTlsNodes ? CONNECT_SECONDS : undefined,
   };
+}
+
+function upstream(name: string, nodes: readonly NodeAddress[], onFailure: string): readonly string[] {
+  const servers = byRegion(nodes).flatMap(([, own], rank) => {
+    const role = rank === 0 ? "" : ` backup weight=${BACKUP_WEIGHTS[rank - 1] ?? 1}`;
+    return own.map(({ node, url }) => `  server ${hostPortOf(url)} ${onFailure}${role}; # ${node}`);
+  });
+  return [`upstream ${name} {`, `  zone ${name} 1m;`, ...servers, "}", ""];
 }
