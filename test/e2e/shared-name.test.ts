@@ -140,7 +140,7 @@ test("single sign-on returns to the name at which it began, shared or regional",
   expect(field(await send(`GET ${front.url}/api/v1/cluster`, ADMIN), "shared")).toBe(front.url);
 });
 
-test("a request for an upload at a node that hangs is refused once that node is out of reach", async () => {
+test("an upload or a command for a node that hangs is refused once that node is out of reach", async () => {
   const { headers } = await send(`POST ${urlOf(eu)}/v2/app/blobs/uploads/`, ADMIN);
   const upload = `${front.url}${String(headers["location"])}`;
   front.pointAt(us);
@@ -148,9 +148,13 @@ test("a request for an upload at a node that hangs is refused once that node is 
   onTestFinished(eu.resume);
   eu.pause();
 
-  const { statusCode, body } = await send(`PATCH ${upload}`, ADMIN, "second");
+  const [{ statusCode, body }, command] = await Promise.all([
+    send(`PATCH ${upload}`, ADMIN, "second"),
+    send(`GET ${front.url}/api/v1/cluster`, ADMIN, undefined, { "meridian-node": "eu-1" }),
+  ]);
 
   expect([statusCode, jsonIn(body)]).toMatchObject([503, { errors: [{ detail: { holders: [{ node: "eu-1" }] } }] }]);
+  expect(command.statusCode).toBe(502);
 }, 60_000);
 
 describe("a login holds in the next region when its node dies right after it", () => {

@@ -27,7 +27,7 @@ import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import { FirstCatchUp } from "./first-catch-up.ts";
-import { restoreImmutableTags } from "./restore-immutable-tags.ts";
+import { restoreImmutableTags, watchForOlderTags } from "./restore-immutable-tags.ts";
 
 const POLL_MS = 250;
 /** How long after its start a new node expects a first answer. */
@@ -43,11 +43,13 @@ type NewNodeDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly config: Pick<NodeConfig, "join" | "forceSolo">;
   readonly isRescue: boolean;
   readonly metadata: Metadata;
-  readonly policy: Pick<PolicyView, "current">;
+  readonly policy: Pick<PolicyView, "current" | "onChange">;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
   readonly workers: Workers;
 };
+
+type Marks = { readonly [name in "waiting" | "solo" | "createdMs"]?: number | undefined };
 
 type State = { readonly isNew: boolean; readonly soloSinceMs: number | undefined };
 
@@ -83,15 +85,20 @@ export class NewNode {
     const [waiting, solo] = [await readMark(metadata, "catching-up"), await readMark(metadata, "solo")];
     // Not `metadata.isNew`: an earlier start may have failed before it came here.
     const isEmpty = membership.members().length <= 1 && holdsNothing(metadata);
+    const storedMs = await readMark(metadata, "created");
+    const createdMs = storedMs ?? (isEmpty ? markOfNow(clock) : undefined);
+    if (createdMs !== undefined && !isRescue) watchForOlderTags(deps, createdMs);
     if (isRescue || (!isEmpty && waiting === undefined && solo === undefined)) {
       return new NewNode(deps, { isNew: false, soloSinceMs: undefined });
     }
 
     const mustWait = !config.forceSolo && (isEmpty ? config.join.length > 0 : waiting === MARK_OF_REFUSING);
     // When release 0.2.0 began to serve is not known.
-    const beganMs = isEmpty || waiting === MARK_OF_REFUSING ? Math.max(1, Math.floor(clock.wallMs())) : 1;
+    const beganMs = isEmpty || waiting === MARK_OF_REFUSING ? markOfNow(clock) : 1;
     const marks = mustWait ? { waiting: MARK_OF_REFUSING } : { solo: solo ?? beganMs };
-    if (marks.waiting !== waiting || marks.solo !== solo) await storeMarks(metadata, marks);
+    if (marks.waiting !== waiting || marks.solo !== solo || createdMs !== storedMs) {
+      await storeMarks(metadata, { ...marks, createdMs });
+    }
     return new NewNode(deps, { isNew: true, soloSinceMs: marks.solo });
   }
 
@@ -113,6 +120,11 @@ export class NewNode {
   /** Says what clients wait for; `undefined` when they do not. */
   whyWaiting(): string | undefined {
     if (!this.isWaiting) return undefined;
+    const { metadata } = this.#deps;
+    const [parked] = metadata.parked();
+    if (parked !== undefined) {
+      return `it is new, and holds changes back until \`meridian release ${parked.origin} --node ${metadata.self.node}\``;
+    }
     const awaited = this.#catchUp?.awaited() ?? [];
     return `it is new, and ${awaited.length > 0 ? `waits for ${awaited.join(", ")}` : "is catching up"}`;
   }
@@ -183,6 +195,8 @@ export class NewNode {
     const sources = await catchUp.sources(signal);
     if (soloSinceMs === undefined) {
       if (sources === undefined) return "idle";
+      // Its `join` names only itself, so it may be the first node as well as one that has lost its disk.
+      if (sources.length === 0) return await this.#goSolo();
     } else if (catchUp.hasMetReadyPeer()) {
       if (sources === undefined || sources.length === 0) return "idle";
       await restoreImmutableTags(this.#deps, soloSinceMs);
@@ -192,18 +206,28 @@ export class NewNode {
     this.#soloSinceMs = undefined;
     return "done";
   }
+
+  async #goSolo(): Promise<Progress> {
+    const solo = markOfNow(this.#deps.clock);
+    await storeMarks(this.#deps.metadata, { solo });
+    this.#soloSinceMs = solo;
+    return "busy";
+  }
+}
+
+function markOfNow(clock: Ports["clock"]): number {
+  return Math.max(1, Math.floor(clock.wallMs()));
 }
 
 function holdsNothing(metadata: Metadata): boolean {
   return new VersionVector().covers(metadata.versionVector());
 }
 
-async function storeMarks(
-  metadata: Metadata,
-  { waiting, solo }: { readonly waiting?: number | undefined; readonly solo?: number | undefined },
-): Promise<void> {
+/** `createdMs` is never removed. */
+async function storeMarks(metadata: Metadata, { waiting, solo, createdMs }: Marks): Promise<void> {
   await writeIfPossible(metadata, async (transaction) => {
     putMark(transaction, "catching-up", waiting);
     putMark(transaction, "solo", solo);
+    if (createdMs !== undefined) putMark(transaction, "created", createdMs);
   });
 }

@@ -1,48 +1,91 @@
+/** Undoes what a node on an empty disk has done to immutable tags that it did not know. The image that loses stays. */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { latestFirst, targetOf, type Version } from "../../../shared/crdt/register.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
 import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { pause } from "../runtime/deadline.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Workers } from "../runtime/worker.ts";
 
 const ACTOR = "repair: immutable tag";
 const PAGE = 100;
+/** Between two looks at the conflicts while changes keep coming. */
+const REST_MS = 2_000;
 
-type Deps = {
-  readonly metadata: Metadata;
-  readonly policy: Pick<PolicyView, "current">;
-  readonly telemetry: Pick<Telemetry, "log">;
-};
+type Deps = Pick<Ports, "telemetry"> & { readonly metadata: Metadata; readonly policy: Pick<PolicyView, "current"> };
+
+type WatchDeps = Deps &
+  Pick<Ports, "timers"> & { readonly policy: Pick<PolicyView, "onChange">; readonly workers: Workers };
+
+/** Returns the version that should win, of those of a tag with the winner first. */
+type Choice = (versions: readonly Version[]) => Version | undefined;
 
 /**
  * Writes back the cluster's image wherever a write that this node accepted since `sinceMs` has won an immutable tag.
- * The image that loses stays, without the tag.
  * @throws {RegistryError} `UNAVAILABLE` while the node makes no changes, or cannot read the policy.
  */
 export async function restoreImmutableTags(deps: Deps, sinceMs: number): Promise<void> {
+  await restoreAll(deps, (versions) => versions.find((version) => !isOwn(deps, version, sinceMs)));
+}
+
+/**
+ * Nodes that lost their disks together catch up with each other, and cannot know that there is an older cluster. Its
+ * tags show later, as losers of a conflict that are older than this node's data directory, and are then written back.
+ */
+export function watchForOlderTags(deps: WatchDeps, createdMs: number): void {
+  const { metadata, policy, timers, workers } = deps;
+  const changed = new Notifier();
+  const hasRules = (): boolean => !policy.current().isUnknown && policy.current().immutable.length > 0;
+  const notify = (): void => (hasRules() ? changed.notify() : undefined);
+  policy.onChange(notify);
+  metadata.onCommitted(notify);
+  metadata.onReplaced(notify);
+  const older: Choice = ([winner, ...losers]) =>
+    winner !== undefined && isOwn(deps, winner, createdMs)
+      ? losers.find((loser) => !isOwn(deps, loser, createdMs) && wallMsOf(loser.hlc) < createdMs)
+      : undefined;
+  workers.add({
+    name: "restore-immutable-tags",
+    work: async () => {
+      if (hasRules()) await restoreAll(deps, older);
+      return "idle";
+    },
+    waitForWork: async (signal) => {
+      await changed.next(signal);
+      await pause(timers, REST_MS, signal);
+    },
+  });
+}
+
+/** A lost disk may have written under the same name, and this one under several origins. */
+function isOwn({ metadata: { self } }: Deps, { dot, author, hlc }: Version, sinceMs: number): boolean {
+  return dot.origin === self.origin || (author.node === self.node && wallMsOf(hlc) >= sinceMs);
+}
+
+async function restoreAll(deps: Deps, choose: Choice): Promise<void> {
   const { metadata, policy } = deps;
   let after: string | undefined;
   for (;;) {
     const conflicts = await metadata.reader.conflicts({ limit: PAGE, ...(after === undefined ? {} : { after }) });
-    for (const { repo, tag } of conflicts) {
+    for (const { repo, tag, winner, losers } of conflicts) {
       expectKnown(policy.current());
-      if (firstMatch(policy.current().immutable, repo, tag) !== undefined) await restore(deps, { repo, tag }, sinceMs);
+      const isImmutable = firstMatch(policy.current().immutable, repo, tag) !== undefined;
+      const chosen = isImmutable ? choose([winner, ...losers]) : undefined;
+      if (chosen !== undefined && chosen !== winner) await restore(deps, { repo, tag }, choose);
       after = `${repo}:${tag}`;
     }
     if (conflicts.length < PAGE) return;
   }
 }
 
-async function restore({ metadata, telemetry }: Deps, { repo, tag }: TagName, sinceMs: number): Promise<void> {
-  const { node, origin } = metadata.self;
-  // A lost disk may have written under the same name, and this one under several origins.
-  const isOwn = ({ dot, author, hlc }: Version): boolean =>
-    dot.origin === origin || (author.node === node && wallMsOf(hlc) >= sinceMs);
+async function restore({ metadata, telemetry }: Deps, { repo, tag }: TagName, choose: Choice): Promise<void> {
   const key = { kind: "tag", repo, tag } as const;
   const { result } = await metadata.transact(ACTOR, async (transaction) => {
     const versions = latestFirst(await transaction.register(key));
-    const [accepted, digest] = [targetOf(versions[0]), targetOf(versions.find((version) => !isOwn(version)))];
+    const [accepted, digest] = [targetOf(versions[0]), targetOf(choose(versions))];
     if (digest === undefined || digest === accepted) return undefined;
     await transaction.useReserve();
     await transaction.set(key, { kind: "tag", digest }, undefined, true);

@@ -17,6 +17,7 @@ import type { Destination } from "../request/forwarder.ts";
 import { type Body, bytesReply, type Reply } from "../response/reply.ts";
 import { HttpError } from "../response/reply-error.ts";
 import { bytesIn, headersIn } from "./read-answer.ts";
+import { untilLoss } from "./until-loss.ts";
 
 const REQUEST_HEADERS = ["accept", "last-event-id", "user-agent", NODE_HEADER] as const;
 const REPLY_HEADERS: readonly string[] = [
@@ -29,7 +30,7 @@ const REPLY_HEADERS: readonly string[] = [
   "X-Accel-Buffering",
 ];
 const REFUSAL_BYTES_MAX = 256 * 1024;
-/** A collection cycle may be silent for long. The request ends earlier when its client gives up. */
+/** A collection cycle may be silent for long. The request ends earlier when its client gives up, or the node is lost. */
 const IDLE_MS = 60 * 60_000;
 
 /**
@@ -67,7 +68,12 @@ export async function forwardCommand(call: Call, target: Destination, deps: Hand
     throw new RegistryError("UNAVAILABLE", { hint }, { status: 502, message, cause });
   };
   const options = { headerNames: REQUEST_HEADERS, idleMs: IDLE_MS, body };
-  const answer = await forwarder.send(call, target, options).catch(unanswered);
+  const answer = await untilLoss(
+    call,
+    node,
+    deps,
+    async (request) => await forwarder.send(request, target, options),
+  ).catch(unanswered);
   // A body that is never sent ends with the client's request, as an error that nobody else would receive.
   answer.body.on("error", () => undefined);
   if (answer.headers[NODE_HEADER] !== node) {

@@ -6,6 +6,7 @@ import { withOwnRealm } from "../request/challenge.ts";
 import type { Destination } from "../request/forwarder.ts";
 import { bytesReply, type Reply } from "../response/reply.ts";
 import { bytesIn, headersIn } from "./read-answer.ts";
+import { untilLoss } from "./until-loss.ts";
 
 const REQUEST_HEADERS = ["content-type", "content-length", "content-range", "content-encoding"] as const;
 const REPLY_HEADERS: readonly string[] = [
@@ -30,22 +31,13 @@ const IDLE_MS = 2 * BODY_IDLE_MS_MAX;
 export async function forwardUpload(call: Call, holder: Destination, deps: HandlerDeps): Promise<Reply> {
   const body = call.body.isUnread ? Readable.from(call.body.chunks(), { objectMode: false }) : null;
   const headerNames = REQUEST_HEADERS.filter((name) => body !== null || name !== "content-length");
-  // A holder that hangs closes no connection, and would keep the client from starting again elsewhere.
-  const [loss, watch] = [new AbortController(), new AbortController()];
-  deps.operations.locateUpload.awaitLoss(holder.node, watch.signal).then(
-    () => loss.abort(),
-    () => undefined,
-  );
-  const request = { ...call, signal: AbortSignal.any([call.signal, loss.signal]) };
   try {
-    // The other node may answer before it has read everything; then that answer counts and the rest stays unsent.
-    const answer = await deps.forwarder.send(request, holder, { headerNames, idleMs: IDLE_MS, body });
-    const reply = bytesReply(
-      answer.statusCode,
-      headersIn(answer, REPLY_HEADERS),
-      await bytesIn(answer, REPLY_BYTES_MAX),
-    );
-    return withOwnRealm(reply, call, deps);
+    return await untilLoss(call, holder.node, deps, async (request) => {
+      // The other node may answer before it has read everything; then that answer counts and the rest stays unsent.
+      const answer = await deps.forwarder.send(request, holder, { headerNames, idleMs: IDLE_MS, body });
+      const bytes = await bytesIn(answer, REPLY_BYTES_MAX);
+      return withOwnRealm(bytesReply(answer.statusCode, headersIn(answer, REPLY_HEADERS), bytes), call, deps);
+    });
   } catch (cause) {
     call.signal.throwIfAborted();
     if (cause instanceof RegistryError) throw cause;
@@ -54,7 +46,5 @@ export async function forwardUpload(call: Call, holder: Destination, deps: Handl
       { holders: [{ node: holder.node }] },
       { retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS, cause },
     );
-  } finally {
-    watch.abort();
   }
 }

@@ -5,7 +5,7 @@ import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import type { Metadata } from "./metadata.ts";
 
-type MarkName = "catching-up" | "solo" | "left";
+type MarkName = "catching-up" | "solo" | "created" | "left";
 
 export async function readMark({ reader }: Pick<Metadata, "reader">, name: MarkName): Promise<number | undefined> {
   const row = await unlessDamaged(reader.view.get(keys.savedStateRow(name)));

@@ -27,6 +27,7 @@ async function startApart(names: readonly string[], config: object) {
   await cluster.members.find(({ name }) => name === "us-1")?.stop();
   const us = new Repository(new Member(cluster, "us-1"));
   const heal = cluster.isolate(us.member);
+  cluster.network.heal(us.member.name, us.member.name);
   await us.member.start({ config });
   await cluster.world.runFor(3_000);
 
@@ -47,6 +48,7 @@ async function startApart(names: readonly string[], config: object) {
 
 test.each([
   ["has no join", ["eu-1", "us-1"], { join: [] }],
+  ["names only itself in join", ["eu-1", "us-1"], { join: ["us-1.test:7000"] }],
   ["was forced solo", ["eu-1", "us-1"], { forceSolo: true }],
   ["was forced solo, beside a cluster of one node", ["eu-1"], { forceSolo: true }],
 ])("a push at a new node that %s never replaces an immutable tag, also after a restart", async (_, names, config) => {
@@ -65,6 +67,32 @@ test.each([
   }
   await awaitCatchUp(us.member);
 });
+
+test.each(["us-1", "us-2"])(
+  "two new nodes that take themselves for a new cluster give up what %s has put under an immutable tag",
+  async (name) => {
+    const cluster = await BlobCluster.start(["eu-1"], { config: { join: [] } });
+    const eu = new Repository(cluster.at("eu-1"));
+    await cluster.apply({ immutable: [{ match: "**", tags: "v*" }] });
+    for (const tag of ["v1", "latest"]) await eu.push(RELEASE, tag);
+    await cluster.world.runFor(5_000);
+    const [first, second] = [new Member(cluster, "us-1"), new Member(cluster, "us-2")];
+    await first.start({ config: { join: [] } });
+    await second.start({ config: { join: ["us-1.test:7000"] } });
+    await cluster.world.runFor(5_000);
+    const us = new Repository(name === "us-1" ? first : second);
+    await awaitCatchUp(us.member);
+    for (const tag of ["v1", "latest"]) await us.push(REBUILD, tag);
+
+    await first.stop();
+    await first.start({ config: { join: ["eu-1.test:7000"] } });
+    await cluster.world.runFor(30_000);
+
+    for (const region of [eu, us]) {
+      expect([await region.resolve("v1"), await region.resolve("latest")]).toEqual([RELEASE.digest, REBUILD.digest]);
+    }
+  },
+);
 
 test("a delete at such a node does not remove an immutable tag", async () => {
   const { us, meet } = await startApart(["eu-1", "us-1"], { join: [] });

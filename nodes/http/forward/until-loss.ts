@@ -1,0 +1,21 @@
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import type { Call, HandlerDeps } from "../request/call.ts";
+
+/** Gives `forward` the call with a signal that also aborts when `node` stays out of reach: one that hangs closes nothing. */
+export async function untilLoss<Answer>(
+  call: Call,
+  node: NodeId,
+  { operations }: HandlerDeps,
+  forward: (call: Call) => Promise<Answer>,
+): Promise<Answer> {
+  const [loss, watch] = [new AbortController(), new AbortController()];
+  operations.locateUpload.awaitLoss(node, watch.signal).then(
+    () => loss.abort(),
+    () => undefined,
+  );
+  try {
+    return await forward({ ...call, signal: AbortSignal.any([call.signal, loss.signal]) });
+  } finally {
+    watch.abort();
+  }
+}
