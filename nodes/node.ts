@@ -93,6 +93,8 @@ export type Node = {
   readonly isEvicted: Membership["isEvicted"];
   /** Starts to look for the other nodes, and the rest of the background work. Requests may come before and after. */
   readonly start: () => void;
+  /** Tells impaired members that they should keep their clients. */
+  readonly announceStop: () => void;
   /** Resolves when no push needs this node any more, or after `graceMs`, which is `shutdownGrace` by default. */
   readonly finishPushes: (graceMs?: number) => Promise<void>;
   /**
@@ -161,6 +163,7 @@ export async function createNode(
       if (isRescue) return metadata.fence(new Error("it was started with --rescue"), "info");
       for (const part of [directory, membership, ...background]) part.start();
     },
+    announceStop: () => parts.impairments.noteStopping(),
     finishPushes: async (graceMs) => await parts.pushes.finished(undefined, graceMs),
     stop: async () => {
       isStarted = false;

@@ -28,6 +28,7 @@ export async function stopServing({ node, http, peers, store }: Serving, graceMs
   const endMs = performance.now() + graceMs;
   const leftMs = (): number => Math.max(0, Math.ceil(endMs - performance.now()));
   http.announceStop();
+  node.announceStop();
   const hasPeers = node.operations.clusterView
     .members()
     .some(({ isSelf, reachability }) => !isSelf && reachability === "reachable");

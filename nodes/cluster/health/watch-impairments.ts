@@ -53,6 +53,7 @@ export class WatchImpairments {
   /** The member that was last found in order. */
   #better: NodeId | undefined;
   #turn = 0;
+  #isStopping = false;
 
   constructor(deps: WatchImpairmentsDeps) {
     this.#deps = deps;
@@ -66,7 +67,12 @@ export class WatchImpairments {
 
   /** Whether other nodes must not count on this one to take their clients. */
   get isImpaired(): boolean {
-    return this.#impairment !== undefined || this.#red !== undefined || this.#deps.policy.current().isUnknown;
+    const isTroubled = this.#impairment !== undefined || this.#red !== undefined;
+    return isTroubled || this.#isStopping || this.#deps.policy.current().isUnknown;
+  }
+
+  noteStopping(): void {
+    this.#isStopping = true;
   }
 
   /** Reads memory only. */
@@ -82,14 +88,15 @@ export class WatchImpairments {
     this.#outage = findOutage?.();
     const behind = this.#whyBehind();
     this.#impairment = this.#outage ?? watchDisk.shortage ?? (await blobs.space.shortage()) ?? behind;
-    this.#better = this.#impairment === undefined ? undefined : await this.#findBetter(signal);
+    const search = this.#impairment === undefined ? undefined : await this.#findBetter(signal);
+    this.#better = search?.better;
 
     const nowMs = clock.monotonicMs();
     if (this.#better !== undefined) {
       const reason = `${this.#impairment}, and ${this.#better} does better`;
       if (this.#red === undefined) telemetry.log("warn", "/healthz/region sends clients elsewhere", { reason });
       this.#red = { reason, untilMs: nowMs + RED_KEPT_MS };
-    } else if (this.#red !== undefined && nowMs >= this.#red.untilMs) {
+    } else if (this.#red !== undefined && (nowMs >= this.#red.untilMs || search?.isComplete === true)) {
       telemetry.log("info", "/healthz/region no longer sends clients elsewhere");
       this.#red = undefined;
     }
@@ -107,7 +114,8 @@ export class WatchImpairments {
     return undefined;
   }
 
-  async #findBetter(signal: AbortSignal): Promise<NodeId | undefined> {
+  /** The search is complete when every member that could do better has answered. */
+  async #findBetter(signal: AbortSignal): Promise<{ better: NodeId | undefined; isComplete: boolean }> {
     const { directory, membership, drain } = this.#deps;
     const gone = goneMembers(membership);
     const peers = directory.reachable().filter(({ nodeInfo: { node } }) => !gone.has(node) && !drain.isDrained(node));
@@ -115,7 +123,8 @@ export class WatchImpairments {
     if (known.length === 0) this.#turn = this.#turn + ASKED_MAX < peers.length ? this.#turn + ASKED_MAX : 0;
     const asked = known.length > 0 ? known : peers.slice(this.#turn, this.#turn + ASKED_MAX);
     const reports = await Promise.all(asked.map(async (peer) => await this.#reportOf(peer, signal)));
-    return reports.find((report) => report !== undefined && isInOrder(report))?.nodeInfo.node;
+    const answers = reports.filter((report) => report !== undefined);
+    return { better: answers.find(isInOrder)?.nodeInfo.node, isComplete: answers.length === peers.length };
   }
 
   async #reportOf({ link }: ReachablePeer, signal: AbortSignal): Promise<NodeReport | undefined> {

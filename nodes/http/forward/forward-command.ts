@@ -41,9 +41,12 @@ export async function forwardToNamedNode(call: Call, route: Route, deps: Handler
   const name = headerOf(call, NODE_HEADER);
   if (route.schema === undefined || name === undefined || name === deps.self.node) return undefined;
   const { locateMember } = deps.operations;
-  if (!locateMember.isKnown(name)) throw misdirected("no member has this name", "meridian members lists them");
   const target = locateMember.reachable().find(({ node }) => node === name);
   if (target !== undefined) return await forwardCommand(call, target, deps);
+  if (!call.caller.isAuthenticated()) {
+    throw misdirected("the request cannot be passed on to that node", "log in to see why");
+  }
+  if (!locateMember.isKnown(name)) throw misdirected("no member has this name", "meridian members lists them");
   throw misdirected(`${deps.self.node} does not reach ${name}`, `see meridian status, or give ${name}'s own address`);
 }
 

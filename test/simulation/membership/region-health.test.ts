@@ -152,6 +152,22 @@ describe("a node stays green", () => {
   });
 });
 
+test.each<[string, (other: Member) => unknown]>([
+  ["is drained", async (other) => await other.run(async ({ drain }) => await drain.set(other.name, true, "test"))],
+  ["begins to stop", ({ node }) => node.announceStop()],
+])("a short disk turns green at once when the only better node %s", async (_, turnRed) => {
+  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  leaveFree(eu, 100 * MIB);
+  await cluster.world.runFor(5_000);
+  expect(red(eu)).toEqual(["impairment"]);
+
+  await turnRed(us);
+  await cluster.world.runFor(1_500);
+
+  expect(red(eu)).toEqual([]);
+});
+
 test("a disk that hovers around its limit does not make the check flap", async () => {
   const { cluster, world, eu } = await three();
   leaveFree(eu, 100 * MIB);

@@ -33,7 +33,7 @@ const LOOPBACK_HOSTS = ["localhost", "127.0.0.1", "::1"];
 const CA_EXAMPLE = ["meridian cert create-ca --dir certs", "once for a cluster"] as const;
 const NODE_EXAMPLE = [
   "meridian cert create-node eu-1 --dir certs --host eu.example.com registry.example.com",
-  "for each node: its own and the shared name",
+  "its own and the shared name",
 ] as const;
 const ADD_EXAMPLE = [
   "meridian cert create-node eu-1 --force --add-host registry.example.com",

@@ -185,8 +185,9 @@ async function resolve(node: NodeAddress): Promise<ResolvedNode> {
   });
   const addresses = found.map(({ address }) => address);
   // A machine's /etc/hosts often gives its own name a loopback address.
-  if (!isLoopbackHost(host) && addresses.some(isLoopbackHost))
+  if (!isLoopbackHost(host) && addresses.some(isLoopbackHost)) {
     throw refusal(`${host} is a loopback address here`, hint);
+  }
   return { ...node, addresses };
 }
 
