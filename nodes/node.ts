@@ -9,13 +9,13 @@ import { VERSION } from "../shared/version.ts";
 import { Enforcement } from "./cluster/accounts/enforcement.ts";
 import { Accounts } from "./cluster/accounts.ts";
 import { Strangers } from "./cluster/admission/strangers.ts";
-import { AuditState } from "./cluster/audit/audit-state.ts";
-import { VerifyState } from "./cluster/audit/verify-state.ts";
+import { AntiEntropy } from "./cluster/anti-entropy/anti-entropy.ts";
+import { VerifyState } from "./cluster/anti-entropy/verify-state.ts";
 import { Copies } from "./cluster/census/copies.ts";
-import { addChurnWorkers } from "./cluster/churn/churn-workers.ts";
 import { createEarlyCopy } from "./cluster/early-copy/early-copy.ts";
 import type { FollowThreshold } from "./cluster/early-copy/offer-uploads.ts";
 import { Events } from "./cluster/events/events.ts";
+import { addExpiryWorkers } from "./cluster/expiry/expiry-workers.ts";
 import { Collector } from "./cluster/gc/collector.ts";
 import { type Health, healthChecks, RESCUE_CHECK, trafficChecks } from "./cluster/health/health-checks.ts";
 import { ScrubBlobs } from "./cluster/health/scrub-blobs.ts";
@@ -281,7 +281,7 @@ async function openReplication(
     ...deps,
     onContradicted: (...evidence) => rollbackCheck.contradicted(...evidence),
   });
-  const audit = await AuditState.open({ ...deps, periodMs: tunables.auditPeriodMs });
+  const audit = await AntiEntropy.open({ ...deps, periodMs: tunables.auditPeriodMs });
   const newNode = await NewNode.open(deps);
   return {
     ...deps,
@@ -306,7 +306,7 @@ async function openReplication(
 /** Builds the work on images and blobs that the replicated metadata calls for. */
 async function openCluster(replication: Awaited<ReturnType<typeof openReplication>>) {
   const { config } = replication;
-  await addChurnWorkers(replication);
+  await addExpiryWorkers(replication);
   const feed = await ImageFeed.open(replication);
   const accounts = await Accounts.open(replication);
   const transfers = createTransfers(replication);

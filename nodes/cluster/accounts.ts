@@ -11,7 +11,7 @@ import { messageOf, RegistryError } from "../../shared/oci/errors.ts";
 import type { NodeInfo, PeerService } from "../ports/peers.ts";
 import type { Ports } from "../ports/ports.ts";
 import type { Random } from "../ports/random.ts";
-import type { AgeClock } from "../storage/churn/age-clock.ts";
+import type { AgeClock } from "../storage/expiry/age-clock.ts";
 import type { Metadata } from "../storage/metadata/metadata.ts";
 import { AccountDirectory } from "./accounts/account-directory.ts";
 import { AuditLog } from "./accounts/audit-log.ts";

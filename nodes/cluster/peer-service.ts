@@ -7,7 +7,7 @@ import type { Blobs } from "../storage/blobs/blobs.ts";
 import { lastValues } from "../storage/images/deletions.ts";
 import type { Metadata } from "../storage/metadata/metadata.ts";
 import { readHistoriesPage } from "../storage/replication/history-pages.ts";
-import type { AuditState } from "./audit/audit-state.ts";
+import type { AntiEntropy } from "./anti-entropy/anti-entropy.ts";
 import type { EarlyCopy } from "./early-copy/early-copy.ts";
 import { settle } from "./gc/barrier.ts";
 import type { Collector } from "./gc/collector.ts";
@@ -40,7 +40,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly departures: Pick<Departures, "answer">;
   readonly pushes: Pick<PushesUnderWay, "noteFound">;
   readonly placement: Pick<Placement, "keepPromises" | "holdImage">;
-  readonly audit: Pick<AuditState, "answer" | "answerLane">;
+  readonly audit: Pick<AntiEntropy, "answer" | "answerLane">;
   readonly clusterView: Pick<ClusterView, "report" | "describeImage">;
 };
 

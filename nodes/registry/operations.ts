@@ -3,7 +3,7 @@ import type { NodeConfig } from "../../shared/config/config.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";
 import { DEFAULT_POLICY, type PolicyView } from "../../shared/policy/policy.ts";
 import type { Accounts } from "../cluster/accounts.ts";
-import type { VerifyState } from "../cluster/audit/verify-state.ts";
+import type { VerifyState } from "../cluster/anti-entropy/verify-state.ts";
 import type { Copies } from "../cluster/census/copies.ts";
 import type { Events } from "../cluster/events/events.ts";
 import type { Collector } from "../cluster/gc/collector.ts";

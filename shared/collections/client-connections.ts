@@ -7,7 +7,7 @@ type Socket = {
 export type ConnectionLimits = { readonly connections: number; readonly connectionsPerClient: number };
 
 /** A connection that is refused is told why, and stays open for a while. One that is dropped is closed at once. */
-export type Admission = "serve" | "refuse" | "drop";
+export type ConnectionDecision = "serve" | "refuse" | "drop";
 
 /** Refused connections that may be open, as a share of those that may be served. Each holds a file. */
 const REFUSED_SHARE_MAX = 1 / 4;
@@ -32,7 +32,7 @@ export class ClientConnections {
   }
 
   /** Refused connections are counted apart, or a client could take the others' places by being refused. */
-  admit(socket: Socket, isProxy = false): Admission {
+  admit(socket: Socket, isProxy = false): ConnectionDecision {
     const client = clientOf(socket.remoteAddress);
     const held = this.#byClient.get(client) ?? 0;
     const { connections, connectionsPerClient } = this.#limits;
@@ -44,7 +44,7 @@ export class ClientConnections {
     return "serve";
   }
 
-  #refuse(socket: Socket): Admission {
+  #refuse(socket: Socket): ConnectionDecision {
     if (this.#refused >= this.#limits.connections * REFUSED_SHARE_MAX) return "drop";
     this.#refused += 1;
     socket.once("close", () => (this.#refused -= 1));

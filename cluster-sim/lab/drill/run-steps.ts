@@ -4,14 +4,14 @@ import type { Expectation } from "./expectation.ts";
 
 const POLL_MS = 100;
 
-export type Verdict = { readonly text: string; readonly isMet: boolean };
-export type StepResult = Verdict & { readonly kind: DrillStep["kind"]; readonly atMs: number };
+export type CheckResult = { readonly text: string; readonly isMet: boolean };
+export type StepResult = CheckResult & { readonly kind: DrillStep["kind"]; readonly atMs: number };
 
 export type DrillTarget = {
   /** Time since the start of the drill. */
   readonly nowMs: () => number;
   readonly perform: (words: readonly string[]) => Promise<string>;
-  readonly check: (expectation: Expectation, withinMs: number) => Promise<Verdict>;
+  readonly check: (expectation: Expectation, withinMs: number) => Promise<CheckResult>;
   readonly onStep: (result: StepResult) => void;
 };
 

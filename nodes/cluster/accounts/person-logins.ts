@@ -16,7 +16,7 @@ import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { AgeClock } from "../../storage/churn/age-clock.ts";
+import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { AccountDirectory } from "./account-directory.ts";

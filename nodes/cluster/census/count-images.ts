@@ -1,8 +1,8 @@
 /**
  * One count of the census, in steps of a page. The pending set of the feed holds the images that have changed or were not
- * in order, and only those are counted. A sweep finds them anew when the placement or the basis has changed.
+ * in order, and only those are counted. A sweep finds them anew when the placement or the baseline has changed.
  *
- * A member that is away for a moment leaves the basis and the pending set alone, so that its return costs nothing. A count
+ * A member that is away for a moment leaves the baseline and the pending set alone, so that its return costs nothing. A count
  * in that time reads all images.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -17,7 +17,7 @@ import type { Subscription } from "../images/subscription.ts";
 import { Inventory, type InventoryDeps } from "../placement/inventory.ts";
 import type { PlacementMap } from "../placement/placement-map.ts";
 import type { Workers } from "../runtime/worker.ts";
-import { ABSENCE_MS_MAX, Basis, type Reports } from "./basis.ts";
+import { ABSENCE_MS_MAX, CensusBaseline, type Reports } from "./baseline.ts";
 import { Survey } from "./survey.ts";
 import { Tally } from "./tally.ts";
 
@@ -51,7 +51,7 @@ type Judge = (images: readonly Image[]) => Promise<readonly Image[]>;
 export class CountImages {
   readonly subscription: Subscription;
   readonly #deps: CountDeps;
-  readonly #basis: Basis;
+  readonly #baseline: CensusBaseline;
   /** Fixed for a count, like the policy and the ring of its judges. */
   #fingerprint: Fingerprint | "off" = "off";
   #judges: { readonly sweep?: Judge; readonly pending?: Judge } = {};
@@ -61,7 +61,7 @@ export class CountImages {
 
   constructor(deps: CountDeps) {
     this.#deps = deps;
-    this.#basis = new Basis(deps.feed, deps.clock);
+    this.#baseline = new CensusBaseline(deps.feed, deps.clock);
     this.subscription = deps.feed.subscribe({
       name: "census",
       fingerprint: () => this.#fingerprint,
@@ -90,11 +90,11 @@ export class CountImages {
     const askedMs = clock.monotonicMs();
     const reports = await this.#deps.reports(workers.signal);
     workers.signal.throwIfAborted();
-    const absenceMs = this.#basis.absenceMs(reports, membership.members(), askedMs) ?? Number.POSITIVE_INFINITY;
+    const absenceMs = this.#baseline.absenceMs(reports, membership.members(), askedMs) ?? Number.POSITIVE_INFINITY;
     if (absenceMs < RESTART_MS && !isRequested) return undefined;
     if (reports.some(({ report }) => report?.placement?.isComparing === true)) return undefined;
     const isTemporary = absenceMs < ABSENCE_MS_MAX;
-    if (!(isTemporary || this.#basis.adopt(reports)) || this.#isInvalidated) {
+    if (!(isTemporary || this.#baseline.adopt(reports)) || this.#isInvalidated) {
       this.subscription.requestSweep("all");
       [this.#known, this.#isInvalidated] = [undefined, false];
     }

@@ -13,7 +13,7 @@ import { isOfCluster } from "../../../shared/cluster/member.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PullTimes } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { AgeClock } from "../../storage/churn/age-clock.ts";
+import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import {
   type Pull,
   putCheckpoint,

@@ -11,7 +11,7 @@ import { type ExpiringUpstream, expiringUpstreamOf, isExpiring } from "../../../
 import type { Expired, PullFacts, RetentionDecision } from "../../protocol/retention.ts";
 import { decideRetention, NO_PULLS, nameOf, nextExpiryMs, remainingTags } from "../../protocol/retention.ts";
 import { decideUnused } from "../../protocol/unused-images.ts";
-import type { AgeClock } from "../../storage/churn/age-clock.ts";
+import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import { readCacheFacts } from "../../storage/images/cache-facts.ts";
 import { withExemptions } from "../../storage/images/retention-exemptions.ts";
 import type { StoredFacts } from "../../storage/images/retention-facts.ts";

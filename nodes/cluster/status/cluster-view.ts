@@ -33,7 +33,7 @@ import { within } from "../runtime/deadline.ts";
 import type { UpstreamCounters } from "../upstreams/upstream-counters.ts";
 import { describeImage } from "./describe-image.ts";
 import { type PlacedReplication, withPlacement } from "./image-placement.ts";
-import { type Account, replicationOf } from "./image-replication.ts";
+import { type NodeAnswer, replicationOf } from "./image-replication.ts";
 import { type WaitOutcome, type WaitRequest, waitForImage } from "./wait-for-image.ts";
 
 const ASK_TIMEOUT_MS = 1_000;
@@ -190,8 +190,8 @@ export class ClusterView {
   async reports(
     signal?: AbortSignal,
   ): Promise<readonly { readonly node: NodeId; readonly report: NodeReport | undefined }[]> {
-    const accounts = await this.#accounts(undefined, signal);
-    return accounts.map(({ node, report }) => ({ node, report }));
+    const answers = await this.#answers(undefined, signal);
+    return answers.map(({ node, report }) => ({ node, report }));
   }
 
   /**
@@ -206,18 +206,18 @@ export class ClusterView {
 
   /** Returns how far every known node is behind every other. */
   async lag(signal?: AbortSignal): Promise<readonly LagEntry[]> {
-    const accounts = await this.#accounts(undefined, signal);
-    return accounts.flatMap((target) =>
-      accounts
+    const answers = await this.#answers(undefined, signal);
+    return answers.flatMap((target) =>
+      answers
         .filter((source) => source !== target)
-        .map((source) => lagBetween(source, target, headOf(source, accounts))),
+        .map((source) => lagBetween(source, target, headOf(source, answers))),
     );
   }
 
   /** Returns how far the image has come in each region. */
   async replication(repo: RepositoryName, reference: Reference, signal?: AbortSignal): Promise<PlacedReplication> {
-    const accounts = await this.#accounts({ repo, reference }, signal);
-    return await withPlacement(this.#deps, repo, { ...replicationOf(accounts), unheard: this.unheard() }, accounts);
+    const answers = await this.#answers({ repo, reference }, signal);
+    return await withPlacement(this.#deps, repo, { ...replicationOf(answers), unheard: this.unheard() }, answers);
   }
 
   /** Returns the addresses at which no node has ever answered. Members that nobody here knows of may live there. */
@@ -236,14 +236,14 @@ export class ClusterView {
     return await waitForImage({ ...this.#deps, poll }, request, signal);
   }
 
-  /** Asks every other member. Returns all accounts, this node's first. */
-  async #accounts(
+  /** Asks every other member. Returns all answers, this node's first. */
+  async #answers(
     image: { readonly repo: RepositoryName; readonly reference: Reference } | undefined,
     signal: AbortSignal | undefined,
-  ): Promise<readonly Account[]> {
+  ): Promise<readonly NodeAnswer[]> {
     const { directory, membership } = this.#deps;
     const self = this.#deps.self();
-    const own: Account = {
+    const own: NodeAnswer = {
       node: self.node,
       region: self.region,
       origin: self.origin,
@@ -253,7 +253,7 @@ export class ClusterView {
     };
     const reachable = new Map(directory.reachable().map((member) => [member.nodeInfo.node, member]));
     const dead = new Set(membership.members().flatMap(({ node, status }) => (status === "dead" ? [node] : [])));
-    const others = otherMembers(directory, membership).map(async ({ node, region, origin }): Promise<Account> => {
+    const others = otherMembers(directory, membership).map(async ({ node, region, origin }): Promise<NodeAnswer> => {
       const member = reachable.get(node);
       const ask = async <Answer>(call: (calls: PeerCalls, limit: AbortSignal) => Promise<Answer>) =>
         member === undefined ? undefined : await this.#ask(member, call, signal);
@@ -312,11 +312,11 @@ function said(
 }
 
 /** Returns the number of the newest op of `source` that any of the asked nodes has. */
-function headOf({ origin }: Account, accounts: readonly Account[]): number {
-  return Math.max(...accounts.map(({ report }) => report?.held.upto(origin) ?? 0));
+function headOf({ origin }: NodeAnswer, answers: readonly NodeAnswer[]): number {
+  return Math.max(...answers.map(({ report }) => report?.held.upto(origin) ?? 0));
 }
 
-function lagBetween(source: Account, target: Account, head: number): LagEntry {
+function lagBetween(source: NodeAnswer, target: NodeAnswer, head: number): LagEntry {
   const link = target.report?.lag.find((entry) => entry.source === source.node);
   // The target knows less of the present origin than all nodes together, but also counts sealed ones.
   const pendingOps =

@@ -10,7 +10,7 @@ import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { type CopyCount, countCopies } from "../../protocol/image-targets.ts";
 import type { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Placement } from "../placement/placement.ts";
-import { type Account, holdersAmong, type ImageReplication, type RegionReplication } from "./image-replication.ts";
+import { holdersAmong, type ImageReplication, type NodeAnswer, type RegionReplication } from "./image-replication.ts";
 
 export type PlacedRegion = RegionReplication & {
   readonly mode: ReplicationMode;
@@ -33,7 +33,7 @@ export async function withPlacement(
   { policy, placement: { images, map } }: ImagePlacementDeps,
   repo: RepositoryName,
   state: ImageReplication,
-  accounts: readonly Account[],
+  answers: readonly NodeAnswer[],
 ): Promise<PlacedReplication> {
   const { digest } = state;
   const graph = images.graphOf(repo);
@@ -47,18 +47,18 @@ export async function withPlacement(
   const isCached = upstreamOf(policy.current().upstreams, repo) !== undefined;
   // An index stays without platforms when its upstream is removed from the policy.
   const isBare =
-    digest !== undefined && ((await isBareIndex(graph, digest)) ?? (isCached && mostParts(accounts, digest) === 1));
-  const levels = isCached || isBare ? withAllPlatforms(state, accounts, isBare) : state.regions;
+    digest !== undefined && ((await isBareIndex(graph, digest)) ?? (isCached && mostParts(answers, digest) === 1));
+  const levels = isCached || isBare ? withAllPlatforms(state, answers, isBare) : state.regions;
   const regions = levels.map((one): PlacedRegion => {
     if (isNever(policy.current(), repo, one.region)) return barred(one);
     const isTarget = roots.length > 0 && map.isEnforced && targets.regions.includes(one.region);
-    const why = isTarget && one.level === "pullable" ? whyPending(one.region, accounts) : one.why;
+    const why = isTarget && one.level === "pullable" ? whyPending(one.region, answers) : one.why;
     return { ...one, why, mode: targets.eager.includes(one.region) ? "eager" : "lazy", isTarget };
   });
   if (digest === undefined || roots.length === 0 || isBare) return { ...state, regions, copies: undefined };
 
   const { ownBlobs, unserved } = await graph.contentsOf(digest);
-  const holders = ownBlobs.map((blob) => holdersAmong(accounts, digest, blob.digest));
+  const holders = ownBlobs.map((blob) => holdersAmong(answers, digest, blob.digest));
   // No node holds a part that is not served.
   if (unserved.length > 0) holders.push([]);
   return { ...state, regions, copies: { ...countCopies(map.ring, targets, holders), minRegions: targets.minRegions } };
@@ -67,13 +67,13 @@ export async function withPlacement(
 /** A cached index gains its platforms one by one. A region that has not heard of one would seem to lack nothing. */
 function withAllPlatforms(
   { digest, regions }: ImageReplication,
-  accounts: readonly Account[],
+  answers: readonly NodeAnswer[],
   isBare: boolean,
 ): readonly RegionReplication[] {
   return regions.map((one) => {
     if (one.level === "unknown") return one;
-    const here = accounts.filter(({ region }) => region === one.region);
-    if (mostParts(here, digest) < mostParts(accounts, digest)) {
+    const here = answers.filter(({ region }) => region === one.region);
+    if (mostParts(here, digest) < mostParts(answers, digest)) {
       return { ...one, level: "known", why: "one of its platforms has not arrived yet" };
     }
     return isBare
@@ -82,10 +82,10 @@ function withAllPlatforms(
   });
 }
 
-function mostParts(accounts: readonly Account[], digest: Digest | undefined): number {
+function mostParts(answers: readonly NodeAnswer[], digest: Digest | undefined): number {
   return Math.max(
     0,
-    ...accounts.map(({ image }) => (image !== undefined && image.digest === digest ? image.blobsTotal : 0)),
+    ...answers.map(({ image }) => (image !== undefined && image.digest === digest ? image.blobsTotal : 0)),
   );
 }
 
@@ -103,8 +103,8 @@ function barred(one: RegionReplication): PlacedRegion {
   return { ...one, level, why: "the policy does not allow it in this region", mode: "never", isTarget: false };
 }
 
-function whyPending(region: Region, accounts: readonly Account[]): string {
-  for (const { node, report } of accounts.filter((account) => account.region === region)) {
+function whyPending(region: Region, answers: readonly NodeAnswer[]): string {
+  for (const { node, report } of answers.filter((answer) => answer.region === region)) {
     const reason = report?.placement?.pauseReason;
     if (reason !== undefined) return `${node} has paused copying: ${reason}`;
   }

@@ -27,7 +27,7 @@ export type ImageReplication = {
 };
 
 /** What one node said of itself and of the image. */
-export type Account = {
+export type NodeAnswer = {
   readonly node: NodeId;
   readonly region: Region;
   readonly origin: Origin;
@@ -38,16 +38,16 @@ export type Account = {
   readonly image: ImageState | undefined;
 };
 
-type Knowing = Account & { readonly image: ImageState };
+type Knowing = NodeAnswer & { readonly image: ImageState };
 
 /**
- * Judges the accounts. A region knows the image only when all its living nodes do: a client that pulls there may ask
+ * Judges the answers. A region knows the image only when all its living nodes do: a client that pulls there may ask
  * any of them.
  */
-export function replicationOf(accounts: readonly Account[]): Omit<ImageReplication, "unheard"> {
-  const digest = digestMeant(accounts.flatMap(({ image }) => image ?? []));
-  const regions = [...new Set(accounts.map(({ region }) => region))];
-  return { digest, regions: regions.map((region) => evaluateRegion(region, digest, accounts)) };
+export function replicationOf(answers: readonly NodeAnswer[]): Omit<ImageReplication, "unheard"> {
+  const digest = digestMeant(answers.flatMap(({ image }) => image ?? []));
+  const regions = [...new Set(answers.map(({ region }) => region))];
+  return { digest, regions: regions.map((region) => evaluateRegion(region, digest, answers)) };
 }
 
 /**
@@ -86,28 +86,28 @@ function withMostParts(nodes: readonly Knowing[]): readonly Knowing[] {
   return nodes.filter(({ image }) => image.blobsTotal === most);
 }
 
-function evaluateRegion(region: Region, digest: Digest | undefined, accounts: readonly Account[]): RegionReplication {
-  const here = accounts.filter((account) => account.region === region);
-  const knowing = withMostParts(here.filter((account) => knows(account, digest)));
+function evaluateRegion(region: Region, digest: Digest | undefined, answers: readonly NodeAnswer[]): RegionReplication {
+  const here = answers.filter((answer) => answer.region === region);
+  const knowing = withMostParts(here.filter((answer) => knows(answer, digest)));
   const [first] = knowing;
   if (first === undefined) return { ...unknownIn(region), why: whyUnknown(here, digest) };
-  const behind = here.find((account) => !account.isDead && !knows(account, digest));
+  const behind = here.find((answer) => !answer.isDead && !knows(answer, digest));
   if (behind !== undefined) return { ...unknownIn(region), why: whyBehind(behind) };
 
   const missing = missingFromAll(knowing);
   const { blobsTotal, bytesTotal } = first.image;
   const about = { region, partsMissing: missing.parts, bytesMissing: missing.bytes, bytesTotal };
   // Only the holders of a blob know its size, and they may all be in other regions.
-  const [defect] = accounts.flatMap((account) => (knows(account, digest) ? (account.image.defect ?? []) : []));
+  const [defect] = answers.flatMap((answer) => (knows(answer, digest) ? (answer.image.defect ?? []) : []));
   if (defect !== undefined) return { ...about, level: "known", why: defect };
   const [blocked] = knowing.flatMap(({ image }) => image.blocked ?? []);
   if (blocked !== undefined) return { ...about, level: "known", why: blocked };
   if (missing.parts === 0) return { ...about, level: "resident", why: undefined };
 
-  const knowers = withMostParts(accounts.filter((account) => knows(account, digest)));
+  const knowers = withMostParts(answers.filter((answer) => knows(answer, digest)));
   // Clients may pull at any node of the region.
-  const pulledAt = here.filter((account) => knows(account, digest));
-  const [obstacle] = pulledAt.flatMap((account) => whyNotPullable(account, knowers) ?? []);
+  const pulledAt = here.filter((answer) => knows(answer, digest));
+  const [obstacle] = pulledAt.flatMap((answer) => whyNotPullable(answer, knowers) ?? []);
   if (obstacle !== undefined) return { ...about, level: "known", why: obstacle };
   const why = `${missing.parts} of ${blobsTotal} parts come with the first pull in the region`;
   return { ...about, level: "pullable", why };
@@ -132,11 +132,11 @@ function unknownIn(region: Region): Omit<RegionReplication, "why"> {
   return { region, level: "unknown", partsMissing: 0, bytesMissing: 0, bytesTotal: 0 };
 }
 
-function knows(account: Account, digest: Digest | undefined): account is Knowing {
-  return account.image?.isKnown === true && digest !== undefined && account.image.digest === digest;
+function knows(answer: NodeAnswer, digest: Digest | undefined): answer is Knowing {
+  return answer.image?.isKnown === true && digest !== undefined && answer.image.digest === digest;
 }
 
-function whyUnknown(here: readonly Account[], digest: Digest | undefined): string {
+function whyUnknown(here: readonly NodeAnswer[], digest: Digest | undefined): string {
   const asked = here.filter(({ image }) => image !== undefined);
   if (asked.length === 0) return "no node of the region can be reached";
   if (digest === undefined) return "no node that can be reached knows it";
@@ -144,7 +144,7 @@ function whyUnknown(here: readonly Account[], digest: Digest | undefined): strin
   return other === undefined ? "it has not arrived yet" : `it still points to ${other}`;
 }
 
-function whyBehind({ node, image }: Account): string {
+function whyBehind({ node, image }: NodeAnswer): string {
   if (image === undefined) return `${node} cannot be reached`;
   return image.isKnown ? `${node} still points to ${image.digest}` : `it has not arrived at ${node} yet`;
 }
@@ -172,8 +172,8 @@ function missingFromAll(nodes: readonly Knowing[]): Missing {
 }
 
 /** Returns the nodes that certainly hold one part of the image. */
-export function holdersAmong(accounts: readonly Account[], image: Digest, part: Digest): readonly Account[] {
-  return withMostParts(accounts.filter((account) => knows(account, image))).filter((one) => holds(one.image, part));
+export function holdersAmong(answers: readonly NodeAnswer[], image: Digest, part: Digest): readonly NodeAnswer[] {
+  return withMostParts(answers.filter((answer) => knows(answer, image))).filter((one) => holds(one.image, part));
 }
 
 function partsMissingAt({ blobsTotal, blobsHeld }: ImageState): number {

@@ -265,7 +265,7 @@ export class BlobTransfer implements ScheduledTransfer {
    * delivered, and one that can may be farther away.
    */
   async #search(round: number): Promise<void> {
-    const { directory, locations, scouts, timers } = this.#deps;
+    const { directory, locations, holderPrefetch, timers } = this.#deps;
     const { signal } = this.#ending;
     const question = {
       repo: this.#repo,
@@ -277,7 +277,7 @@ export class BlobTransfer implements ScheduledTransfer {
         return true;
       },
     };
-    const report = round === 1 ? scouts.reportOn(this.#repo, this.#digest) : undefined;
+    const report = round === 1 ? holderPrefetch.reportOn(this.#repo, this.#digest) : undefined;
     // The report may be outdated, so the peers count as not asked: if the upstream fails, a second round asks them.
     const peersLeft =
       report !== undefined && !(await report.isHeld)

@@ -19,7 +19,7 @@ import { Residency } from "./residency.ts";
 import { BackgroundFetches } from "./upstream/background-fetches.ts";
 import { CachedBlobs } from "./upstream/cached-blobs.ts";
 import { Fetchers } from "./upstream/fetchers.ts";
-import { Scouts } from "./upstream/scouts.ts";
+import { HolderPrefetch } from "./upstream/holder-prefetch.ts";
 
 export type TransfersDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry"> & {
   readonly metadata: Metadata;
@@ -44,7 +44,7 @@ export type Transfers = {
   readonly followers: Followers;
   readonly cachedBlobs: CachedBlobs;
   readonly fetchers: Fetchers;
-  readonly scouts: Scouts;
+  readonly holderPrefetch: HolderPrefetch;
 };
 
 export function createTransfers(deps: TransfersDeps): Transfers {
@@ -56,8 +56,8 @@ export function createTransfers(deps: TransfersDeps): Transfers {
   const ring = currentRing(deps.membership);
   const cachedBlobs = new CachedBlobs(deps);
   const fetchers = new Fetchers({ ...deps, ring });
-  const scouts = new Scouts({ ...deps, locations, fetchers });
-  const upstream = { cachedBlobs, fetchers, scouts, backgroundFetches: new BackgroundFetches(deps) };
+  const holderPrefetch = new HolderPrefetch({ ...deps, locations, fetchers });
+  const upstream = { cachedBlobs, fetchers, holderPrefetch, backgroundFetches: new BackgroundFetches(deps) };
   const fetchBlob = new FetchBlob({ ...deps, ...upstream, locations, residency, followers, ring });
   const limiter = new BandwidthLimiter({ ...deps, self: deps.metadata.self });
   const pacer = new Pacer({ ...deps, limiter });
@@ -74,6 +74,6 @@ export function createTransfers(deps: TransfersDeps): Transfers {
     followers,
     cachedBlobs,
     fetchers,
-    scouts,
+    holderPrefetch,
   };
 }

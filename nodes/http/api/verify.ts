@@ -3,7 +3,7 @@ import type { RegisterKey, Version } from "../../../shared/crdt/register.ts";
 import { nameInScope, scopeOf } from "../../../shared/crdt/register-kinds.ts";
 import { VERIFY_TIMEOUT_MS_DEFAULT } from "../../../shared/limits.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
-import type { StateDifference } from "../../cluster/audit/compare-state.ts";
+import type { StateDifference } from "../../cluster/anti-entropy/compare-state.ts";
 import type { Route } from "../request/call.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";

@@ -124,9 +124,9 @@ function firstSpanOf(call: Call, digest: Digest, size: number): ByteSpan | undef
 
 function replyWith(blob: PulledBlob, digest: Digest, call: Call): Reply {
   const headers = headersOf(digest, blob.source);
-  const verdict = evaluateConditions(call.headers, digest);
-  if (verdict === "failed") return replyToError(preconditionFailed(digest));
-  if (verdict === "not-modified") return emptyReply(304, headers);
+  const precondition = evaluateConditions(call.headers, digest);
+  if (precondition === "failed") return replyToError(preconditionFailed(digest));
+  if (precondition === "not-modified") return emptyReply(304, headers);
 
   const asked = parseRange(rangeOf(call, digest), blob.size);
   switch (asked.kind) {

@@ -36,10 +36,10 @@ function parseEntityTag(text: string): EntityTag {
   return { value: isQuoted ? opaque.slice(1, -1) : opaque, isWeak };
 }
 
-export type Verdict = "proceed" | "not-modified" | "failed";
+export type PreconditionResult = "proceed" | "not-modified" | "failed";
 
 /** Applies the conditions of a read to content that exists. Source: RFC 9110, section 13.2.2. */
-export function evaluateConditions(headers: IncomingHttpHeaders, digest: Digest): Verdict {
+export function evaluateConditions(headers: IncomingHttpHeaders, digest: Digest): PreconditionResult {
   const ifMatch = parseEntityTags(headers["if-match"]);
   if (ifMatch !== undefined && !isAmong(strongDigestsOf(ifMatch), digest)) return "failed";
   const ifNoneMatch = parseEntityTags(headers["if-none-match"]);

@@ -1,6 +1,6 @@
 /**
  * Probes under way. A probe first calls its target. When that fails or takes too long, three other nodes make the same
- * call. The verdict comes as soon as all of them have answered, and at the end of the period at the latest. A helper
+ * call. The result comes as soon as all of them have answered, and at the end of the period at the latest. A helper
  * that does not even report a failure says more about this node than about the target, so each missing report counts
  * against this node's own health (Lifeguard's nack).
  */
@@ -13,7 +13,7 @@ import type { SwimEffect } from "./swim-io.ts";
 
 /** Weight of a new round trip. Source: RFC 6298, alpha. */
 const SMOOTHING = 1 / 8;
-/** Share of the remaining time that a helper has, so that its answer arrives before the verdict. */
+/** Share of the remaining time that a helper has, so that its answer arrives before the result. */
 const HELPER_SHARE = 0.6;
 
 type Probe = {
@@ -26,13 +26,13 @@ type Probe = {
   helpersHeard: number;
 };
 
-export type Verdict = {
+export type ProbeResult = {
   readonly effects: readonly SwimEffect[];
   /** Nodes that neither this node nor any helper could reach. */
   readonly silent: readonly NodeId[];
 };
 
-const NOTHING: Verdict = { effects: [], silent: [] };
+const NOTHING: ProbeResult = { effects: [], silent: [] };
 
 export class Probes {
   readonly #table: MemberTable;
@@ -91,23 +91,23 @@ export class Probes {
     this.#succeeded(probe);
   }
 
-  failed(number: number, nowMs: number): Verdict {
+  failed(number: number, nowMs: number): ProbeResult {
     const probe = this.#underWay.get(number);
     if (probe === undefined) return NOTHING;
     const effects = probe.helpersAsked === undefined ? this.#askHelpers(probe, nowMs) : [];
-    return { effects, silent: this.#verdictWhenAllSpoke(probe) };
+    return { effects, silent: this.#silentWhenAllSpoke(probe) };
   }
 
-  helped(number: number, isReached: boolean): Verdict {
+  helped(number: number, isReached: boolean): ProbeResult {
     const probe = this.#underWay.get(number);
     if (probe === undefined) return NOTHING;
     probe.helpersHeard += 1;
     if (isReached) this.#succeeded(probe);
-    return { effects: [], silent: isReached ? [] : this.#verdictWhenAllSpoke(probe) };
+    return { effects: [], silent: isReached ? [] : this.#silentWhenAllSpoke(probe) };
   }
 
   /** Returns what follows from probes whose time is up. */
-  due(nowMs: number): Verdict {
+  due(nowMs: number): ProbeResult {
     const effects: SwimEffect[] = [];
     const silent: NodeId[] = [];
     for (const probe of this.#underWay.values()) {
@@ -137,7 +137,7 @@ export class Probes {
     this.#health.note(-1);
   }
 
-  #verdictWhenAllSpoke(probe: Probe): readonly NodeId[] {
+  #silentWhenAllSpoke(probe: Probe): readonly NodeId[] {
     // By then the target has had time for three of its usual round trips.
     return probe.helpersHeard === probe.helpersAsked ? [this.#unreached(probe)] : [];
   }

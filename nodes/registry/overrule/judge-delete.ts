@@ -47,7 +47,7 @@ export type Overruling = {
 };
 
 /** `record`: a later push has won already. `repeat`: a repair has undone a delete that no tag overrules. */
-export type Verdict = Overruling | { readonly kind: "repeat" | "none" };
+export type DeleteDecision = Overruling | { readonly kind: "repeat" | "none" };
 
 type Facts = Knowledge &
   PendingDelete & {
@@ -61,7 +61,7 @@ export async function judgeDelete(
   reader: MetadataReader,
   pending: PendingDelete,
   knowledge: Knowledge,
-): Promise<Verdict> {
+): Promise<DeleteDecision> {
   const register = await reader.register(pending.key);
   const isSettled = register.versions.every(({ dot }) => knowledge.settled.includes(dot));
   const facts = {

@@ -34,7 +34,7 @@ import {
   REPAIR_ACTOR,
 } from "../../storage/registers/pending-deletes.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
-import { Remains, type RemainsDeps } from "../undelete/remains.ts";
+import { DeletedContent, type DeletedContentDeps } from "../undelete/deleted-content.ts";
 import { judgeDelete, type Knowledge } from "./judge-delete.ts";
 import { record } from "./overruled-deletes.ts";
 import { planRelink, type RelinkPlan, relink } from "./relink.ts";
@@ -50,7 +50,7 @@ const PAUSE_MS_PER_DELETE = 5;
 /** A holder that answers late looks like none. */
 const MISSES_MAX = 5;
 
-export type OverruleDeletesDeps = RemainsDeps &
+export type OverruleDeletesDeps = DeletedContentDeps &
   SyncBarrierDeps &
   MemberSources &
   Pick<Ports, "telemetry"> & { readonly policy: Pick<PolicyView, "current">; readonly workers: Workers };
@@ -174,7 +174,7 @@ export class OverruleDeletes {
     signal.throwIfAborted();
     const { kind } = await judgeDelete(metadata.reader, pending, knowledge);
     if (kind === "none") return false;
-    const plan = kind === "restore" ? await planRelink(this.#remains(key), key) : undefined;
+    const plan = kind === "restore" ? await planRelink(this.#content(key), key) : undefined;
     if (kind === "restore" && plan === undefined) return false;
 
     const { token } = await metadata.transact(
@@ -191,14 +191,14 @@ export class OverruleDeletes {
   }
 
   /** A region that is `never` can delete, so it has to repair too. It finds the blobs by inventory, and gets no bytes. */
-  #remains({ repo }: PartKey): Remains {
+  #content({ repo }: PartKey): DeletedContent {
     const { askPeers: peers, policy, metadata } = this.#deps;
     const scope = isNever(policy.current(), repo, metadata.self.region) ? undefined : repo;
-    const askPeers: RemainsDeps["askPeers"] = {
+    const askPeers: DeletedContentDeps["askPeers"] = {
       everybody: async (_, digests, signal) => await peers.everybody(scope, digests, signal),
       withoutPins: peers.withoutPins.bind(peers),
     };
-    return new Remains({ ...this.#deps, askPeers }, repo, this.#deps.workers.signal);
+    return new DeletedContent({ ...this.#deps, askPeers }, repo, this.#deps.workers.signal);
   }
 
   /** Judges again: the tag may have been removed while peers were asked. */
@@ -211,14 +211,14 @@ export class OverruleDeletes {
     const { key } = pending;
     // Collection on every node waits for this repair.
     await transaction.useReserve();
-    const verdict = await judgeDelete(transaction, pending, knowledge);
-    if (verdict.kind === "repeat") await transaction.set(key, { kind: "removed" }, undefined, true);
-    if (!("needs" in verdict) || (verdict.kind === "restore") !== (plan !== undefined)) return;
+    const decision = await judgeDelete(transaction, pending, knowledge);
+    if (decision.kind === "repeat") await transaction.set(key, { kind: "removed" }, undefined, true);
+    if (!("needs" in decision) || (decision.kind === "restore") !== (plan !== undefined)) return;
 
     const below = plan === undefined ? [] : (await relink(transaction, key, plan)).slice(0, -1);
     if (outdatedMembers(this.#deps).some(({ reason }) => reason === "too-old")) return;
-    for (const undone of [...below, { key, tombstone: verdict.tombstone }]) {
-      for (const need of verdict.needs) await record(transaction, need, undone.key, undone.tombstone);
+    for (const undone of [...below, { key, tombstone: decision.tombstone }]) {
+      for (const need of decision.needs) await record(transaction, need, undone.key, undone.tombstone);
     }
   }
 

@@ -6,25 +6,25 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import type { PartKey } from "../../storage/registers/pending-deletes.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
+import type { DeletedContent } from "../undelete/deleted-content.ts";
 import { planRestore, type RestorePlan } from "../undelete/plan-restore.ts";
-import type { Remains } from "../undelete/remains.ts";
 
 export type RelinkPlan = RestorePlan & { readonly root: Digest };
 export type Undone = { readonly key: PartKey; readonly tombstone: Version };
 
 /** Finds and pins the bytes. Returns `undefined` if no node that answers has some of them. */
-export async function planRelink(remains: Remains, key: PartKey): Promise<RelinkPlan | undefined> {
+export async function planRelink(content: DeletedContent, key: PartKey): Promise<RelinkPlan | undefined> {
   if (key.kind === "blob") {
     const { digest } = key;
-    const isHere = (await remains.reader.blobSize(digest)) !== undefined;
-    const holder = isHere ? "here" : (await remains.heldByPeers([digest], "pin")).get(digest);
+    const isHere = (await content.reader.blobSize(digest)) !== undefined;
+    const holder = isHere ? "here" : (await content.heldByPeers([digest], "pin")).get(digest);
     if (holder === undefined) return undefined;
     return { kind: "plan", root: digest, manifests: [], blobs: new Map([[digest, holder]]) };
   }
-  const moves = key.kind === "tag" ? await remains.reader.history(key.repo, key.tag) : [];
+  const moves = key.kind === "tag" ? await content.reader.history(key.repo, key.tag) : [];
   const root = key.kind === "tag" ? moves.find(({ outcome }) => outcome === "current")?.from : key.digest;
   if (root === undefined) return undefined;
-  const plan = await planRestore(remains, root, "pin");
+  const plan = await planRestore(content, root, "pin");
   return plan.kind === "plan" ? { ...plan, root } : undefined;
 }
 

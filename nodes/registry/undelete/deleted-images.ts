@@ -10,7 +10,7 @@ import type { Tag } from "../../../shared/oci/reference.ts";
 import { SCANNER_ACTOR } from "../../../shared/security/verdict.ts";
 import type { TagRemoval } from "../../storage/images/deletions.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
-import { NAMES_ASKED_MAX, type Remains } from "./remains.ts";
+import { type DeletedContent, NAMES_ASKED_MAX } from "./deleted-content.ts";
 
 type Deletion = Pick<Version, "hlc" | "author">;
 export type FormerTag = Omit<TagRemoval, "from"> & NonNullable<TagRemoval["from"]>;
@@ -24,7 +24,7 @@ type Attachment = { readonly digest: Digest; readonly hlc: Hlc; readonly tag?: F
 export const IMAGES_AT_ONCE = 16;
 
 export class DeletedImages {
-  readonly remains: Remains;
+  readonly content: DeletedContent;
   readonly #manifests = new Map<Digest, DeletedImage & { readonly children: readonly Digest[] }>();
   /** Manifests that are still there, and whose last tag was removed. */
   readonly #untagged = new Map<Digest, DeletedImage>();
@@ -33,18 +33,18 @@ export class DeletedImages {
   readonly #lastRemovals = new Map<Tag, FormerTag>();
   readonly #attachments = new Map<string, Attachment[]>();
 
-  private constructor(remains: Remains) {
-    this.remains = remains;
+  private constructor(content: DeletedContent) {
+    this.content = content;
   }
 
   /** Reads every register of the repository. */
-  static async read(remains: Remains): Promise<DeletedImages> {
-    const deleted = new DeletedImages(remains);
+  static async read(content: DeletedContent): Promise<DeletedImages> {
+    const deleted = new DeletedImages(content);
     await deleted.#readTags();
-    const graph = new RepositoryGraph(remains.reader.view, remains.repo);
+    const graph = new RepositoryGraph(content.reader.view, content.repo);
     const page = new Map<Digest, Deletion>();
     for await (const { digest, register } of graph.links()) {
-      remains.signal.throwIfAborted();
+      content.signal.throwIfAborted();
       const winner = winnerOf(register);
       if (winner?.value.kind === "manifest") await deleted.#noteUntagged(digest, winner.hlc);
       // The scanner replaces its own reports, and makes new ones for a restored image.
@@ -96,7 +96,7 @@ export class DeletedImages {
   }
 
   async #readTags(): Promise<void> {
-    const removals = (await this.remains.tagRemovals()).toSorted((left, right) => Number(right.hlc - left.hlc));
+    const removals = (await this.content.tagRemovals()).toSorted((left, right) => Number(right.hlc - left.hlc));
     const seen = new Set<Tag>();
     for (const { from, ...removal } of removals) {
       const isLatest = seen.size < seen.add(removal.tag).size;
@@ -111,7 +111,7 @@ export class DeletedImages {
   }
 
   async #noteUntagged(digest: Digest, pushed: Hlc): Promise<void> {
-    const { reader, repo } = this.remains;
+    const { reader, repo } = this.content;
     const [last] = this.#tags.get(digest) ?? [];
     if (last === undefined || !last.isLast || last.hlc < pushed) return;
     if ((await reader.tagsAt(repo, digest)).length > 0) return;
@@ -119,8 +119,8 @@ export class DeletedImages {
   }
 
   async #readManifests(graph: RepositoryGraph, page: ReadonlyMap<Digest, Deletion>): Promise<void> {
-    await forEachConcurrently(await this.remains.uncollected([...page.keys()]), IMAGES_AT_ONCE, async (digest) => {
-      const manifest = (await this.remains.manifest(digest))?.manifest;
+    await forEachConcurrently(await this.content.uncollected([...page.keys()]), IMAGES_AT_ONCE, async (digest) => {
+      const manifest = (await this.content.manifest(digest))?.manifest;
       const deletion = page.get(digest);
       if (manifest === undefined || deletion === undefined) return;
       const { hlc, author } = deletion;

@@ -1,9 +1,9 @@
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Page } from "../../storage/reader/lists.ts";
+import { DeletedContent } from "./deleted-content.ts";
 import { cursorOf, type DeletedImage, DeletedImages, IMAGES_AT_ONCE } from "./deleted-images.ts";
 import { type FreeTags, freeTags } from "./free-tags.ts";
 import { planRestore } from "./plan-restore.ts";
-import { Remains } from "./remains.ts";
 import type { UndeleteDeps } from "./undelete.ts";
 
 type Restorable = DeletedImage & FreeTags;
@@ -20,11 +20,11 @@ export class ListDeleted {
   /** @throws {RegistryError} `DENIED` in a region that may not have the repository's blobs. */
   async run(repo: RepositoryName, { after, limit }: Page, signal: AbortSignal): Promise<RestorablePage> {
     this.#deps.residency.expectAllowed(repo);
-    const remains = new Remains(this.#deps, repo, signal);
-    const deleted = await DeletedImages.read(remains);
+    const content = new DeletedContent(this.#deps, repo, signal);
+    const deleted = await DeletedImages.read(content);
     const check = async (image: DeletedImage): Promise<readonly Restorable[]> => {
-      if ((await planRestore(remains, image.digest, "look")).kind !== "plan") return [];
-      return [{ ...image, ...(await freeTags(this.#deps, remains.reader, { repo }, deleted.tagsOf(image.digest))) }];
+      if ((await planRestore(content, image.digest, "look")).kind !== "plan") return [];
+      return [{ ...image, ...(await freeTags(this.#deps, content.reader, { repo }, deleted.tagsOf(image.digest))) }];
     };
 
     const roots = deleted.roots(after);

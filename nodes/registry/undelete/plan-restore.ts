@@ -4,7 +4,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { HeldElsewhere } from "../consistency/ask-peers.ts";
-import type { FoundManifest, Remains } from "./remains.ts";
+import type { DeletedContent, FoundManifest } from "./deleted-content.ts";
 
 export type PlannedManifest = FoundManifest & {
   /** `undefined` for one that is not deleted. */
@@ -22,11 +22,11 @@ export type RestorePlan = {
 export type Obstacle = { readonly kind: "gone" | "unproven"; readonly digest: Digest };
 
 export async function planRestore(
-  remains: Remains,
+  content: DeletedContent,
   root: Digest,
   mode: "look" | "pin",
 ): Promise<RestorePlan | Obstacle> {
-  const { reader, repo } = remains;
+  const { reader, repo } = content;
   const graph = new RepositoryGraph(reader.view, repo);
   const manifests = new Map<Digest, PlannedManifest>();
   const blobs = new Set<Digest>();
@@ -36,9 +36,9 @@ export async function planRestore(
     if (manifests.has(digest)) return undefined;
     const winner = winnerOf(await reader.register({ kind: "manifest", repo, digest }));
     if (winner === undefined) return { kind: "unproven", digest };
-    const found = await remains.manifest(digest);
+    const found = await content.manifest(digest);
     if (found === undefined) return { kind: "gone", digest };
-    for (const part of await graph.directPartsOf({ ...found, absent: await absentFrom(remains, found) })) {
+    for (const part of await graph.directPartsOf({ ...found, absent: await absentFrom(content, found) })) {
       if (part.kind === "manifest") {
         const obstacle = await visit(part.digest);
         if (obstacle !== undefined) return obstacle;
@@ -57,9 +57,9 @@ export async function planRestore(
   if (obstacle !== undefined) return obstacle;
 
   const holders = new Map<Digest, HeldElsewhere | "here">();
-  for (const digest of await remains.heldHere([...proven])) holders.set(digest, "here");
+  for (const digest of await content.heldHere([...proven])) holders.set(digest, "here");
   const missing = [...blobs.difference(holders)];
-  const elsewhere = await remains.heldByPeers(missing, mode);
+  const elsewhere = await content.heldByPeers(missing, mode);
   for (const digest of missing) {
     const there = elsewhere.get(digest);
     if (!proven.has(digest) && there?.isLinked !== true) return { kind: "unproven", digest };
@@ -70,7 +70,10 @@ export async function planRestore(
 }
 
 /** A child that a sparse index was pushed without is a part all the same if the repository has had it since. */
-async function absentFrom({ reader, repo }: Remains, { link, manifest }: FoundManifest): Promise<readonly Digest[]> {
+async function absentFrom(
+  { reader, repo }: DeletedContent,
+  { link, manifest }: FoundManifest,
+): Promise<readonly Digest[]> {
   if (link === undefined || manifest.kind !== "index") return link?.absent ?? [];
   const absent: Digest[] = [];
   for (const digest of link.absent) {

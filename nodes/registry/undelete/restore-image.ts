@@ -63,7 +63,7 @@ type Restore = Wanted & {
 
 /** @throws {RegistryError} `MANIFEST_UNKNOWN` once a part is collected; and as a push does. */
 export async function restoreImage(deps: RestoreDeps, deleted: DeletedImages, wanted: Wanted): Promise<Undeleted> {
-  const { repo, reader, signal } = deleted.remains;
+  const { repo, reader, signal } = deleted.content;
   const { digest } = wanted;
   const restore = await gather(deleted, wanted);
   await deps.pushManifest.askForImmutable(repo, [...restore.tags.keys()]);
@@ -92,8 +92,8 @@ export async function restoreImage(deps: RestoreDeps, deleted: DeletedImages, wa
 }
 
 async function gather(deleted: DeletedImages, wanted: Wanted): Promise<Restore> {
-  const { remains } = deleted;
-  const { repo } = remains;
+  const { content } = deleted;
+  const { repo } = content;
   const restore: Restore = { ...wanted, repo, manifests: new Map(), blobs: new Map(), tags: new Map(), warnings: [] };
   const add = ({ manifests, blobs }: RestorePlan, named: FormerTag | undefined): void => {
     if (named !== undefined) restore.tags.getOrInsert(named.tag, named);
@@ -104,8 +104,8 @@ async function gather(deleted: DeletedImages, wanted: Wanted): Promise<Restore> 
       for (const former of deleted.tagsOf(digest)) restore.tags.getOrInsert(former.tag, former);
     }
   };
-  const image = await planRestore(remains, wanted.digest, "pin");
-  if (image.kind !== "plan") throw refusal(restore, image, await remains.unreachable());
+  const image = await planRestore(content, wanted.digest, "pin");
+  if (image.kind !== "plan") throw refusal(restore, image, await content.unreachable());
   add(image, wanted.tag);
   if (restore.tags.size === 0 && restore.manifests.get(wanted.digest)?.link === undefined) {
     restore.warnings.push("no node that answered knows whether the image had tags");
@@ -115,9 +115,9 @@ async function gather(deleted: DeletedImages, wanted: Wanted): Promise<Restore> 
   for (const { digest, tombstone } of restore.manifests.values()) {
     if (tombstone === undefined) continue;
     for (const attachment of deleted.attachmentsOf(digest, tombstone.hlc)) {
-      const plan = await planRestore(remains, attachment.digest, "pin");
+      const plan = await planRestore(content, attachment.digest, "pin");
       if (plan.kind === "plan") add(plan, attachment.tag);
-      else if ((await remains.unreachable()).length > 0) throw refusal(restore, plan, await remains.unreachable());
+      else if ((await content.unreachable()).length > 0) throw refusal(restore, plan, await content.unreachable());
       else restore.warnings.push(`the attachment ${attachment.digest} stays deleted: ${explain(plan)}`);
     }
   }

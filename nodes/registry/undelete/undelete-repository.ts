@@ -11,9 +11,9 @@ import {
 } from "../../storage/images/repository-deletes.ts";
 import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
 import { expectPushable } from "../policy/cached-names.ts";
+import { DeletedContent } from "./deleted-content.ts";
 import { cursorAt, cursorOf, type DeletedImage, DeletedImages, IMAGES_AT_ONCE } from "./deleted-images.ts";
 import { planRestore } from "./plan-restore.ts";
-import { Remains } from "./remains.ts";
 import { restoreImage, type Undeleted } from "./restore-image.ts";
 import type { UndeleteDeps } from "./undelete.ts";
 
@@ -54,7 +54,7 @@ export class UndeleteRepository {
     // An interrupted delete that is undone must not be continued by the next.
     await metadata.transact(actor, async (transaction) => await endRepositoryDelete(transaction, repo));
     const deletes = await repositoryDeletes(metadata.reader, repo);
-    const deleted = await DeletedImages.read(new Remains(this.#deps, repo, signal));
+    const deleted = await DeletedImages.read(new DeletedContent(this.#deps, repo, signal));
     const roots = await rootsToRestore(deleted, deletes, after);
 
     const images: Undeleted[] = [];
@@ -82,14 +82,14 @@ async function rootsToRestore(
   deletes: readonly RepositoryDelete[],
   after: string | undefined,
 ): Promise<readonly DeletedImage[]> {
-  const { remains } = deleted;
+  const { content } = deleted;
   const rootsOf = async (whole: RepositoryDelete | undefined): Promise<readonly DeletedImage[]> => {
     // The latest delete includes the images that were deleted since.
     const until = whole === deletes[0] ? undefined : whole?.ended;
     const roots: DeletedImage[] = [];
     for (const root of deleted.roots(after, whole?.began)) {
       if (until !== undefined && root.hlc > until) continue;
-      if (!(await mayBeRevoked(remains, root, whole?.ended))) roots.push(root);
+      if (!(await mayBeRevoked(content, root, whole?.ended))) roots.push(root);
     }
     return roots;
   };
@@ -103,8 +103,8 @@ async function rootsToRestore(
     const roots = await rootsOf(whole);
     for (const { digest } of roots) {
       // What a member out of reach may have is not given up for an earlier delete.
-      const isRestorable = (await planRestore(remains, digest, "look")).kind === "plan";
-      if (isRestorable || (await remains.unreachable()).length > 0) return roots;
+      const isRestorable = (await planRestore(content, digest, "look")).kind === "plan";
+      if (isRestorable || (await content.unreachable()).length > 0) return roots;
     }
   }
   return await rootsOf(deletes[0]);
@@ -115,7 +115,7 @@ async function rootsToRestore(
  * of the repository may have `ended` weeks later. But that delete takes no attachment before its subject.
  */
 async function mayBeRevoked(
-  { reader, repo }: Remains,
+  { reader, repo }: DeletedContent,
   { subject, hlc }: DeletedImage,
   ended: Hlc | undefined,
 ): Promise<boolean> {

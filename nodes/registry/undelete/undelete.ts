@@ -6,12 +6,12 @@ import type { Residency } from "../../cluster/transfer/residency.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
 import { expectPushable } from "../policy/cached-names.ts";
+import { DeletedContent, type DeletedContentDeps } from "./deleted-content.ts";
 import { DeletedImages, type FormerTag } from "./deleted-images.ts";
-import { Remains, type RemainsDeps } from "./remains.ts";
 import { type RestoreDeps, restoreImage, type Undeleted } from "./restore-image.ts";
 
 export type UndeleteDeps = RestoreDeps &
-  RemainsDeps & {
+  DeletedContentDeps & {
     readonly residency: Pick<Residency, "expectAllowed">;
   };
 export type UndeleteRequest = { readonly repo: RepositoryName; readonly reference: Reference; readonly actor: string };
@@ -39,7 +39,7 @@ export class Undelete {
       const { versions } = await metadata.reader.register({ kind: "manifest", repo, digest: reference.digest });
       if (versions.length === 0) throw unknown(`${repo} never had ${reference.digest}`);
     }
-    const deleted = await DeletedImages.read(new Remains(this.#deps, repo, signal));
+    const deleted = await DeletedImages.read(new DeletedContent(this.#deps, repo, signal));
     const image = reference.kind === "tag" ? await imageOf(deleted, reference.tag) : { digest: reference.digest };
     return await restoreImage(this.#deps, deleted, { ...image, actor });
   }
@@ -47,7 +47,7 @@ export class Undelete {
 
 /** A tag that is in use means its present image, unless that is whole and an earlier one was deleted with the tag. */
 async function imageOf(deleted: DeletedImages, tag: Tag): Promise<{ digest: Digest; tag?: FormerTag }> {
-  const { reader, repo } = deleted.remains;
+  const { reader, repo } = deleted.content;
   const former = deleted.lastRemovalOf(tag);
   const current = targetOf(winnerOf(await reader.register({ kind: "tag", repo, tag })));
   if (current !== undefined) {

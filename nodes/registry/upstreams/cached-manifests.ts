@@ -55,7 +55,7 @@ const MISS: Freshness = { result: "miss" };
 
 export type CachedManifestsDeps = StoreDeps &
   TagMovesDeps &
-  Pick<FetchDeps, "scouts"> &
+  Pick<FetchDeps, "holderPrefetch"> &
   SharedCallsDeps & {
     readonly clock: Clock;
     readonly probeMiss: Pick<ProbeMiss, "manifest">;

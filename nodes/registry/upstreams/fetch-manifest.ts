@@ -14,7 +14,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import { type Manifest, parseManifest } from "../../../shared/oci/manifest.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
-import type { Scouts } from "../../cluster/transfer/upstream/scouts.ts";
+import type { HolderPrefetch } from "../../cluster/transfer/upstream/holder-prefetch.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { UpstreamManifest } from "../../ports/upstreams.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -28,7 +28,7 @@ const UNCONFIRMED_BYTES_MAX = 4 * 1024 * 1024;
 export type FetchDeps = {
   readonly metadata: Pick<Metadata, "reader">;
   readonly upstreamAccess: UpstreamAccess;
-  readonly scouts: Pick<Scouts, "send">;
+  readonly holderPrefetch: Pick<HolderPrefetch, "start">;
   readonly proofs: Pick<BlobProofs, "expect">;
   /** Manifests whose blobs the upstream has yet to confirm. Each retry would otherwise spend a metered GET. */
   readonly unconfirmed: LRUCache<string, UpstreamManifest>;
@@ -66,7 +66,7 @@ export async function fetchManifest(
 
   deps.unconfirmed.set(key, sent);
   const blobs = manifest.blobs.map((blob) => blob.digest);
-  deps.scouts.send(from.repo, blobs, signal);
+  deps.holderPrefetch.start(from.repo, blobs, signal);
   const lacking = await unconfirmed(deps, from, [...manifest.blobs, ...manifest.others], signal);
   if (manifest.kind === "image" && lacking.length > 0) {
     throw unusable(`the upstream has no blob ${lacking[0]} of the size that it names`);

@@ -6,9 +6,9 @@ import type { Socket } from "node:net";
 import { logVerbosity, Server, ServerCredentials, type ServerOptions, setLogVerbosity } from "@grpc/grpc-js";
 import { RPC_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Proto } from "../codec/load-proto.ts";
-import { Admission } from "./admission.ts";
 import { Answers, type AnswersDeps } from "./answers.ts";
 import { blobService } from "./blob-service.ts";
+import { CallLimits } from "./call-limits.ts";
 import { controlService } from "./control-service.ts";
 import { HealthService } from "./health-service.ts";
 import { metadataService } from "./metadata-service.ts";
@@ -46,7 +46,7 @@ export function createGrpcServer({ proto, isReady = () => true, ...deps }: GrpcS
   const answers = new Answers({ ...deps, readNodeInfo });
   const health = new HealthService(["meridian.v1.Control", "meridian.v1.Metadata", "meridian.v1.Blobs"], isReady);
 
-  const server = new Server({ ...OPTIONS, interceptors: [new Admission(deps.telemetry).intercept] });
+  const server = new Server({ ...OPTIONS, interceptors: [new CallLimits(deps.telemetry).intercept] });
   server.addService(proto.control, controlService(answers));
   server.addService(proto.metadata, metadataService(answers));
   server.addService(proto.blobs, blobService(answers));

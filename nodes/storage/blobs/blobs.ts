@@ -28,7 +28,7 @@ import type { StoreCheckPage, StoreCheckRequest } from "../../ports/peers.ts";
 import type { Random } from "../../ports/random.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { AgeClock } from "../churn/age-clock.ts";
+import { AgeClock } from "../expiry/age-clock.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { writesEnded } from "../writer/group-commit.ts";
 import type { Transaction } from "../writer/transaction.ts";

@@ -1,13 +1,13 @@
 /**
  * Pins keep a blob for whoever was told that it is here, and the time of its last use orders evictions.
  *
- * All times of garbage collection are running time (`churn/age-clock.ts`), so neither a jump of the wall clock nor a
+ * All times of garbage collection are running time (`expiry/age-clock.ts`), so neither a jump of the wall clock nor a
  * long downtime expires a pin or a grace period early.
  */
 import { LRUCache } from "lru-cache";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { AgeClock } from "../churn/age-clock.ts";
+import type { AgeClock } from "../expiry/age-clock.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 import type { View } from "../rows/view.ts";

@@ -20,7 +20,7 @@ export type QueryCacheOptions<Answer> = {
   readonly bytesOf: (answer: Answer) => number;
 };
 
-type Kept<Answer> = { readonly answer: Answer; readonly basis: Basis };
+type Kept<Answer> = { readonly answer: Answer; readonly readSet: ReadSet };
 
 /** Approximate size of an answer and its bookkeeping without its bytes. */
 const ENTRY_BYTES = 1_024;
@@ -29,7 +29,7 @@ export class QueryCache<Answer> {
   readonly #view: View;
   readonly #options: QueryCacheOptions<Answer>;
   readonly #answers: LRUCache<string, Kept<Answer>>;
-  readonly #underWay = new Set<Basis>();
+  readonly #underWay = new Set<ReadSet>();
   readonly #byRow = new Map<string, Set<string>>();
   readonly #byGroup = new Map<string, Set<string>>();
 
@@ -38,7 +38,7 @@ export class QueryCache<Answer> {
     this.#options = options;
     this.#answers = new LRUCache({
       maxSize: options.bytesMax,
-      dispose: ({ basis }, name) => this.#dropped(name, basis),
+      dispose: ({ readSet }, name) => this.#dropped(name, readSet),
     });
     source.onWritten((rows) => this.#written(rows));
   }
@@ -56,43 +56,43 @@ export class QueryCache<Answer> {
     const kept = this.peek(name);
     if (kept !== undefined) return kept;
 
-    const basis = new Basis(this.#view);
-    this.#underWay.add(basis);
+    const readSet = new ReadSet(this.#view);
+    this.#underWay.add(readSet);
     try {
-      const answer = await workOut(new MetadataReader(basis));
-      if (answer !== undefined && basis.isValid) this.#keep(name, answer, basis);
+      const answer = await workOut(new MetadataReader(readSet));
+      if (answer !== undefined && readSet.isValid) this.#keep(name, answer, readSet);
       return answer;
     } finally {
-      this.#underWay.delete(basis);
+      this.#underWay.delete(readSet);
     }
   }
 
-  #keep(name: string, answer: Answer, basis: Basis): void {
+  #keep(name: string, answer: Answer, readSet: ReadSet): void {
     const bytes = ENTRY_BYTES + name.length + this.#options.bytesOf(answer);
-    if (!this.#answers.set(name, { answer, basis }, { size: bytes }).has(name)) return;
-    for (const row of basis.rowNames) addTo(this.#byRow, row, name);
-    for (const group of basis.groups) addTo(this.#byGroup, group, name);
+    if (!this.#answers.set(name, { answer, readSet }, { size: bytes }).has(name)) return;
+    for (const row of readSet.rowNames) addTo(this.#byRow, row, name);
+    for (const group of readSet.groups) addTo(this.#byGroup, group, name);
   }
 
   #written(rows: readonly Write[]): void {
     if (this.#byRow.size + this.#byGroup.size + this.#underWay.size === 0) return;
     for (const { key: row } of rows) {
       const group = groupOf(row);
-      for (const basis of this.#underWay) basis.changed(row, group);
+      for (const readSet of this.#underWay) readSet.changed(row, group);
       for (const name of this.#byRow.get(row) ?? []) this.#answers.delete(name);
       if (group === undefined) continue;
       for (const name of this.#byGroup.get(group) ?? []) this.#answers.delete(name);
     }
   }
 
-  #dropped(name: string, basis: Basis): void {
-    for (const row of basis.rowNames) removeFrom(this.#byRow, row, name);
-    for (const group of basis.groups) removeFrom(this.#byGroup, group, name);
+  #dropped(name: string, readSet: ReadSet): void {
+    for (const row of readSet.rowNames) removeFrom(this.#byRow, row, name);
+    for (const group of readSet.groups) removeFrom(this.#byGroup, group, name);
   }
 }
 
 /** A view that notes what it was asked for. */
-class Basis implements View {
+class ReadSet implements View {
   readonly rowNames = new Set<string>();
   readonly groups = new Set<string>();
   readonly #below: View;

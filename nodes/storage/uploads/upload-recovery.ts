@@ -12,7 +12,7 @@ import type { Random } from "../../ports/random.ts";
 import type { Staging, StagingArea } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { isAbandoned } from "../blobs/staging-names.ts";
-import type { AgeClock } from "../churn/age-clock.ts";
+import type { AgeClock } from "../expiry/age-clock.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { UPLOAD_SECRET_BYTES, UploadIds } from "./upload-ids.ts";
 import { nameOf, type Session, type UploadSessions } from "./upload-sessions.ts";

@@ -5,7 +5,7 @@ import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
-import { AuditState } from "../../../nodes/cluster/audit/audit-state.ts";
+import { AntiEntropy } from "../../../nodes/cluster/anti-entropy/anti-entropy.ts";
 import { RollbackCheck } from "../../../nodes/cluster/replication/rollback-check.ts";
 import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
 import type { Kv, KvWrite } from "../../../nodes/ports/kv.ts";
@@ -140,7 +140,7 @@ test("a node that has no room to raise its closed timestamp still tells that not
 test("an audit whose batch is refused by a full disk is repeated later, and stops nothing else", async () => {
   const { world, kv, metadata, deps } = await startNode();
   const workers = new Workers(deps);
-  const audit = await world.run(AuditState.open({ ...deps, workers, random: countingRandom(1) }));
+  const audit = await world.run(AntiEntropy.open({ ...deps, workers, random: countingRandom(1) }));
   workers.start();
 
   // Some of these writes always wait for the batch before theirs, and the audit's read waits with them.

@@ -9,7 +9,7 @@ import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { PENDING_PULLS_MAX, PullRecorder } from "../../../nodes/cluster/pulls/pull-recorder.ts";
 import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
-import { AgeClock } from "../../../nodes/storage/churn/age-clock.ts";
+import { AgeClock } from "../../../nodes/storage/expiry/age-clock.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { StoredView } from "../../../nodes/storage/rows/view.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";

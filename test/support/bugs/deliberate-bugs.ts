@@ -714,7 +714,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "call nodes different while ops are on their way",
     breaks: "reports are true",
-    file: "nodes/cluster/audit/verify-state.ts",
+    file: "nodes/cluster/anti-entropy/verify-state.ts",
     correct: "[] : unexplained(first, now);",
     wrong: "[] : [...now.lanes.keys()];",
     scenario: "releases",

@@ -14,7 +14,7 @@ import { PullBlob } from "../../../nodes/registry/blobs/pull-blob.ts";
 import { AskPeers } from "../../../nodes/registry/consistency/ask-peers.ts";
 import { PushManifest } from "../../../nodes/registry/manifests/push-manifest.ts";
 import { Pins } from "../../../nodes/storage/blobs/pins.ts";
-import { AgeClock } from "../../../nodes/storage/churn/age-clock.ts";
+import { AgeClock } from "../../../nodes/storage/expiry/age-clock.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";

@@ -8,7 +8,7 @@ import {
   unobservedFault,
 } from "../../../../cluster-sim/lab/drill/measures.ts";
 import { durationText, successText } from "../../../../cluster-sim/lab/drill/result.ts";
-import { timeUntil, type Verdict } from "../../../../cluster-sim/lab/drill/run-steps.ts";
+import { type CheckResult, timeUntil } from "../../../../cluster-sim/lab/drill/run-steps.ts";
 import type { LoadCounters } from "../../../../cluster-sim/lab/load.ts";
 import { unreachable } from "../../../../shared/invariant.ts";
 import { isConverged, isGone } from "../../commands/cluster/status.ts";
@@ -26,7 +26,7 @@ export type DrillRun = DrillDeps & {
   readonly before: LoadCounters;
 };
 
-export async function check(run: DrillRun, expectation: Expectation, withinMs: number): Promise<Verdict> {
+export async function check(run: DrillRun, expectation: Expectation, withinMs: number): Promise<CheckResult> {
   if (expectation.kind === "convergence") {
     const tookMs = await timeUntil(async () => await hasConverged(run), withinMs, run.signal);
     if (tookMs === undefined) return { text: `no convergence within ${withinMs} ms`, isMet: false };
@@ -60,7 +60,7 @@ async function gapInRecords(
     : undefined;
 }
 
-async function nothingLost(run: DrillRun, withinMs: number): Promise<Verdict> {
+async function nothingLost(run: DrillRun, withinMs: number): Promise<CheckResult> {
   if (run.recorder.acknowledged.length === 0) {
     return { text: "cannot check nothing lost: no push was acknowledged", isMet: false };
   }
@@ -70,7 +70,7 @@ async function nothingLost(run: DrillRun, withinMs: number): Promise<Verdict> {
   return { text: `not every survivor serves ${namesOf(missing)}`, isMet: false };
 }
 
-async function rpo(run: DrillRun, atMostMs: number, withinMs: number): Promise<Verdict> {
+async function rpo(run: DrillRun, atMostMs: number, withinMs: number): Promise<CheckResult> {
   const { recorder } = run;
   if (recorder.acknowledged.length === 0) return { text: "cannot check rpo: no push was acknowledged", isMet: false };
   const missing = await pullUntil(run, (some) => rpoOf(some, recorder) <= atMostMs, withinMs);
@@ -102,7 +102,7 @@ async function pullUntil(
   return missing;
 }
 
-function rto(recorder: Recorder, { atMostMs, from }: Expectation & { readonly kind: "rto" }): Verdict {
+function rto(recorder: Recorder, { atMostMs, from }: Expectation & { readonly kind: "rto" }): CheckResult {
   const [faults, requests] = [recorder.faults, recorder.requestsFrom(from)];
   const measuredMs = rtoMs(faults, requests);
   const missing = [...recorder.asked].find((kind) => requests.every((request) => request.kind !== kind));
@@ -119,7 +119,7 @@ function rto(recorder: Recorder, { atMostMs, from }: Expectation & { readonly ki
 function availability(
   recorder: Recorder,
   { percentMin, of, places, from }: Expectation & { readonly kind: "availability" },
-): Verdict {
+): CheckResult {
   const requests = recorder.requestsFrom(from);
   const statsIn = (some: readonly string[]): RequestStats =>
     statsOf(
@@ -143,7 +143,7 @@ function fromText(region: string | undefined): string {
   return region === undefined ? "" : ` from ${region}`;
 }
 
-function limited(name: string, measuredMs: number, atMostMs: number): Verdict {
+function limited(name: string, measuredMs: number, atMostMs: number): CheckResult {
   return {
     text: `${name} ${durationText(measuredMs)} (at most ${durationText(atMostMs)})`,
     isMet: measuredMs <= atMostMs,

@@ -19,15 +19,15 @@ import { pause } from "../../runtime/deadline.ts";
 import type { BackgroundFetches } from "./background-fetches.ts";
 import type { CachedBlob } from "./cached-blobs.ts";
 import type { Fetchers } from "./fetchers.ts";
+import type { HolderPrefetch } from "./holder-prefetch.ts";
 import { type Route, RouteAttempt, type RouteAttemptDeps } from "./route-attempt.ts";
-import type { Scouts } from "./scouts.ts";
 
 /** How often a download that broke off is resumed by the same route, without progress in between. */
 const RESUMPTIONS_MAX = 4;
 
 export type UpstreamRoutesDeps = RouteAttemptDeps & {
   readonly fetchers: Fetchers;
-  readonly scouts: Pick<Scouts, "reportOn">;
+  readonly holderPrefetch: Pick<HolderPrefetch, "reportOn">;
   readonly backgroundFetches: BackgroundFetches;
   readonly timers: Timers;
 };
@@ -111,14 +111,14 @@ export class UpstreamRoutes {
 
   /** Finds the upstreams of all who want the blob so far, and returns the first fetcher if there are any. */
   async prepare(): Promise<NodeId | undefined> {
-    const { cachedBlobs, fetchers, scouts } = this.#deps;
+    const { cachedBlobs, fetchers, holderPrefetch } = this.#deps;
     const { digest, ending } = this.#transfer;
     // The loop also visits the repositories that join while it waits.
     for (const repo of this.#repos) {
       if ((this.#blobs.get(repo) ?? []).length === 0) this.#blobs.set(repo, await cachedBlobs.find(repo, digest));
       const [blob] = this.#blobs.get(repo) ?? [];
       if (blob !== undefined) {
-        this.#firstFetcher ??= scouts.reportOn(repo, digest)?.fetcher ?? fetchers.agreeOn(blob, ending);
+        this.#firstFetcher ??= holderPrefetch.reportOn(repo, digest)?.fetcher ?? fetchers.agreeOn(blob, ending);
       }
       await this.#firstFetcher;
     }

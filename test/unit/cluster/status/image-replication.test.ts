@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { type Account, replicationOf } from "../../../../nodes/cluster/status/image-replication.ts";
+import { type NodeAnswer, replicationOf } from "../../../../nodes/cluster/status/image-replication.ts";
 import type { ImageState } from "../../../../nodes/ports/peers.ts";
 import { parseNodeId, parseOrigin, parseRegion } from "../../../../shared/cluster/identity.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
@@ -25,16 +25,16 @@ function stateLacking(from: number, to: number): ImageState {
   };
 }
 
-function account(name: string, image: ImageState): Account {
+function answer(name: string, image: ImageState): NodeAnswer {
   const [region = ""] = name.split("-");
   const origin = parseOrigin("00000000000000f0");
   return { node: parseNodeId(name), region: parseRegion(region), origin, isDead: false, report: undefined, image };
 }
 
 test("parts that two nodes of a region lack count as missing, even if neither node lists all of them", () => {
-  const accounts = [account("eu-1", stateLacking(0, 2_000)), account("eu-2", stateLacking(1_000, 3_000))];
+  const answers = [answer("eu-1", stateLacking(0, 2_000)), answer("eu-2", stateLacking(1_000, 3_000))];
 
-  expect(replicationOf(accounts).regions).toMatchObject([
+  expect(replicationOf(answers).regions).toMatchObject([
     {
       level: "known",
       partsMissing: 2_000,
@@ -44,25 +44,25 @@ test("parts that two nodes of a region lack count as missing, even if neither no
 });
 
 test("a part that one node of a region lacks and another holds is not missing there", () => {
-  const accounts = [account("eu-1", stateLacking(0, 500)), account("eu-2", stateLacking(400, 1_000))];
+  const answers = [answer("eu-1", stateLacking(0, 500)), answer("eu-2", stateLacking(400, 1_000))];
 
-  expect(replicationOf(accounts).regions).toMatchObject([{ partsMissing: 100, bytesMissing: 1_000 }]);
+  expect(replicationOf(answers).regions).toMatchObject([{ partsMissing: 100, bytesMissing: 1_000 }]);
 });
 
-/** The account of a node that reaches `reached`, and has reported so. */
-function reaching(one: Account, reached: readonly string[]): Account {
+/** The answer of a node that reaches `reached`, and has reported so. */
+function reaching(one: NodeAnswer, reached: readonly string[]): NodeAnswer {
   const lag = reached.map((source) => ({ source, region: "", isReachable: true, pendingOps: 0, lagMs: 0 }));
   return { ...one, report: { ...REPORT, refusesBlobs: false, lag } };
 }
 
 test("an image is not pullable in a region while one of its nodes reaches no holder", () => {
-  const accounts = [
-    reaching(account("eu-1", stateLacking(0, 1)), ["eu-2", "us-1"]),
-    reaching(account("eu-2", stateLacking(0, 1)), ["eu-1"]),
-    account("us-1", stateLacking(0, 0)),
+  const answers = [
+    reaching(answer("eu-1", stateLacking(0, 1)), ["eu-2", "us-1"]),
+    reaching(answer("eu-2", stateLacking(0, 1)), ["eu-1"]),
+    answer("us-1", stateLacking(0, 0)),
   ];
 
-  expect(replicationOf(accounts).regions).toMatchObject([
+  expect(replicationOf(answers).regions).toMatchObject([
     { level: "known", why: "1 of 3000 parts are on no node that eu-2 can reach" },
     { level: "resident" },
   ]);

@@ -22,7 +22,7 @@ const SMALL_BYTES = 8 * 1024;
 /** The latest message of a call. `last` is the memory that its latest piece lies in. */
 type Kept = { bytes: number; last: ArrayBufferLike | undefined; isWhole: boolean };
 
-export class Admission {
+export class CallLimits {
   readonly #telemetry: Pick<Telemetry, "count">;
   /** The oldest first. */
   readonly #kept = new Map<ServerHttp2Stream, Kept>();

@@ -11,14 +11,14 @@ import { otherMembers } from "../membership/other-members.ts";
 import { isTooOld } from "../membership/outdated-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
-import type { AuditState } from "./audit-state.ts";
+import type { AntiEntropy } from "./anti-entropy.ts";
 import { compareState, differencesIn, type StateDifference } from "./compare-state.ts";
 
 export type VerifyStateDeps = {
   readonly metadata: Metadata;
   readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
   readonly membership: Pick<Membership, "members">;
-  readonly audit: AuditState;
+  readonly audit: AntiEntropy;
   readonly clock: Clock;
   readonly timers: Timers;
 };
@@ -27,12 +27,12 @@ export type VerifyStateDeps = {
  * `equal`: both hold the same registers. `different`: they do not, and no op on its way explains it. `pending`: they
  * did not, and the time was not enough to find out why. `unprepared`: the other node is still reading its own state.
  */
-export type Verdict = "equal" | "different" | "pending" | "unprepared" | "unreachable";
+export type Comparison = "equal" | "different" | "pending" | "unprepared" | "unreachable";
 
 export type NodeVerified = {
   readonly node: NodeId;
   readonly region: Region;
-  readonly verdict: Verdict;
+  readonly verdict: Comparison;
   /** At most `VERIFY_DIFFERENCES_TOLD_MAX`. */
   readonly differences: readonly StateDifference[];
   /** Whether there may be more. */
@@ -134,6 +134,6 @@ export class VerifyState {
 
 type Outcome = Pick<NodeVerified, "verdict" | "differences" | "hasMore">;
 
-function decided(verdict: Verdict): Outcome {
+function decided(verdict: Comparison): Outcome {
   return { verdict, differences: [], hasMore: false };
 }

@@ -18,7 +18,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { AskPeers, HeldElsewhere } from "../consistency/ask-peers.ts";
 
-export type RemainsDeps = AskMembersDeps & {
+export type DeletedContentDeps = AskMembersDeps & {
   readonly metadata: Metadata;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly timers: Timers;
@@ -40,17 +40,17 @@ export const NAMES_ASKED_MAX = 128;
 const QUESTIONS_AT_ONCE = 4;
 const ANSWER_MS_MAX = 5_000;
 
-export class Remains {
+export class DeletedContent {
   readonly repo: RepositoryName;
   readonly reader: MetadataReader;
   readonly signal: AbortSignal;
-  readonly #deps: RemainsDeps;
+  readonly #deps: DeletedContentDeps;
   readonly #linksOfPeers = new Map<Digest, LastLink>();
   /** Peers that have failed once, or are too old for the question. */
   readonly #silent = new Set<string>();
   #unreachable: Promise<readonly string[]> | undefined;
 
-  constructor(deps: RemainsDeps, repo: RepositoryName, signal: AbortSignal) {
+  constructor(deps: DeletedContentDeps, repo: RepositoryName, signal: AbortSignal) {
     this.#deps = deps;
     this.repo = repo;
     this.reader = deps.metadata.reader;

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { differencesIn } from "../../../nodes/cluster/audit/compare-state.ts";
+import { differencesIn } from "../../../nodes/cluster/anti-entropy/compare-state.ts";
 import type { LaneFrame } from "../../../nodes/ports/peers.ts";
 import { StateSums } from "../../../nodes/storage/repair/state-sums.ts";
 import { bytesOf, registerRow } from "../../../nodes/storage/schema/keys.ts";

@@ -6,12 +6,12 @@ import type { NodeReport } from "../../ports/peers.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
 import { storeVersion } from "../placement/store-report.ts";
 
-/** After this time the basis does without a member. */
+/** After this time the baseline does without a member. */
 export const ABSENCE_MS_MAX = 120_000;
 
 export type Reports = readonly { readonly node: NodeId; readonly report: NodeReport | undefined }[];
 
-export class Basis {
+export class CensusBaseline {
   #versions: ReadonlyMap<string, string>;
   #absentSinceMs: number | undefined;
 
@@ -23,13 +23,13 @@ export class Basis {
     this.#versions = new Map(isRecent ? Object.entries(versions) : []);
   }
 
-  /** Returns for how long some member of the basis has been seen to be away; `undefined` if none is. */
+  /** Returns for how long some member of the baseline has been seen to be away; `undefined` if none is. */
   absenceMs(reports: Reports, members: readonly ClusterMember[], nowMs: number): number | undefined {
     const away = [
       ...reports.filter(({ report }) => report === undefined),
       ...members.filter(({ node, status }) => !isBelievedAlive(status) && reports.some((one) => one.node === node)),
     ];
-    // Without a basis, as just after a crash, the first one should wait for the members that are being greeted.
+    // Without a baseline, as just after a crash, the first one should wait for the members that are being greeted.
     const isMissed = away.some(({ node }) => this.#versions.size === 0 || this.#versions.has(node));
     this.#absentSinceMs = isMissed ? (this.#absentSinceMs ?? nowMs) : undefined;
     return this.#absentSinceMs === undefined ? undefined : nowMs - this.#absentSinceMs;

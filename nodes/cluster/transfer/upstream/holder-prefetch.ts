@@ -16,7 +16,7 @@ import type { Fetchers } from "./fetchers.ts";
 const BLOBS_OF_IMAGE_MAX = 128;
 const REPORTS_MAX = 2_000;
 
-type ScoutsDeps = {
+type HolderPrefetchDeps = {
   readonly metadata: Pick<Metadata, "self">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly locations: Pick<BlobLocations, "locate">;
@@ -26,15 +26,15 @@ type ScoutsDeps = {
 
 type Report = { readonly askedMs: number; readonly isHeld: Promise<boolean>; readonly fetcher: Promise<NodeId> };
 
-export class Scouts {
-  readonly #deps: ScoutsDeps;
+export class HolderPrefetch {
+  readonly #deps: HolderPrefetchDeps;
   readonly #reports = new LRUCache<string, Report>({ maxSize: REPORTS_MAX, sizeCalculation: () => 1 });
 
-  constructor(deps: ScoutsDeps) {
+  constructor(deps: HolderPrefetchDeps) {
     this.#deps = deps;
   }
 
-  send(repo: RepositoryName, digests: readonly Digest[], signal: AbortSignal): void {
+  start(repo: RepositoryName, digests: readonly Digest[], signal: AbortSignal): void {
     const { metadata, directory, locations, fetchers, clock } = this.#deps;
     const peers = directory.reachable().length;
     // `locate` would leave some peers out.

@@ -1,15 +1,15 @@
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { AGE_CLOCK_SAVE_MS } from "../../storage/churn/age-clock.ts";
-import { buildIndexPage } from "../../storage/churn/build-index.ts";
-import { expireAuditLog } from "../../storage/churn/expire-audit-log.ts";
-import { expireHistories } from "../../storage/churn/expire-histories.ts";
+import { AGE_CLOCK_SAVE_MS } from "../../storage/expiry/age-clock.ts";
+import { buildIndexPage } from "../../storage/expiry/build-index.ts";
+import { expireAuditLog } from "../../storage/expiry/expire-audit-log.ts";
+import { expireHistories } from "../../storage/expiry/expire-histories.ts";
 import { Expiry, type ExpiryDeps } from "./expiry.ts";
 
-type ChurnDeps = ExpiryDeps & Pick<Ports, "kv"> & { readonly config: Pick<NodeConfig, "history"> };
+type ExpiryWorkersDeps = ExpiryDeps & Pick<Ports, "kv"> & { readonly config: Pick<NodeConfig, "history"> };
 
 /** Adds the workers that keep what was deleted from weighing on the node. */
-export async function addChurnWorkers(deps: ChurnDeps): Promise<void> {
+export async function addExpiryWorkers(deps: ExpiryWorkersDeps): Promise<void> {
   const { metadata, kv, workers, config, ageClock } = deps;
   workers.every(AGE_CLOCK_SAVE_MS, {
     name: "age-clock",

@@ -1,7 +1,7 @@
 /** A worker that passes over one table now and then, and removes what has reached an age. */
-import type { AgeClock } from "../../storage/churn/age-clock.ts";
-import type { Age } from "../../storage/churn/expire-histories.ts";
-import { type ExpiryPass, putPass, readPass } from "../../storage/churn/expiry-pass.ts";
+import type { AgeClock } from "../../storage/expiry/age-clock.ts";
+import type { Age } from "../../storage/expiry/expire-histories.ts";
+import { type ExpiryPass, putPass, readPass } from "../../storage/expiry/expiry-pass.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../replication/sync-barrier.ts";
 import { pause } from "../runtime/deadline.ts";

@@ -25,7 +25,7 @@ import { compareState } from "./compare-state.ts";
 const AUDIT_REBUILD_MS = 6 * 60 * 60 * 1000;
 const RETRY_FIRST_MS = 5_000;
 
-export type AuditStateDeps = {
+export type AntiEntropyDeps = {
   readonly metadata: Metadata;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly workers: Pick<Workers, "add" | "signal">;
@@ -43,8 +43,8 @@ export type AuditStateDeps = {
  * Compares this node's registers with a peer's once a minute, and repairs what differs without a reason. `Audit`
  * decides when a difference is real. In a correct system the counter of repairs stays 0.
  */
-export class AuditState {
-  readonly #deps: AuditStateDeps;
+export class AntiEntropy {
+  readonly #deps: AntiEntropyDeps;
   readonly #state: StateSums;
   readonly #audit: Audit;
   readonly #asked = new Notifier();
@@ -55,7 +55,7 @@ export class AuditState {
   #areSumsWanted = false;
   #isLaneBeingRead = false;
 
-  private constructor(deps: AuditStateDeps) {
+  private constructor(deps: AntiEntropyDeps) {
     const { periodMs = AUDIT_PERIOD_MS } = deps;
     this.#deps = deps;
     this.#state = new StateSums(deps.metadata, deps.laneRegistersMax);
@@ -75,8 +75,8 @@ export class AuditState {
   }
 
   /** Call it before any register is written, or the sums of the last process are of no use. */
-  static async open(deps: AuditStateDeps): Promise<AuditState> {
-    const audit = new AuditState(deps);
+  static async open(deps: AntiEntropyDeps): Promise<AntiEntropy> {
+    const audit = new AntiEntropy(deps);
     const atMs = await audit.#state.resume();
     if (atMs !== undefined) {
       audit.#summed = {
