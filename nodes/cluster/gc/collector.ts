@@ -21,6 +21,8 @@ import { explain } from "./explain.ts";
 import { type GcDeps, type PassDeps, tableScanOf } from "./gc-deps.ts";
 import { PurgeSteps } from "./purge-steps.ts";
 
+/** For a call that scans a node's tables. */
+export const CYCLE_TIMEOUT_MS = 3_600_000;
 /** For a node that has crashed or never collected. A crash loses the running time since the last cycle. */
 const FIRST_CYCLE_MS_MAX = 5 * 60_000;
 /** Time to meet the other members before a cycle that is overdue. */

@@ -18,8 +18,8 @@ import { namedIn } from "../../storage/gc/references.ts";
 import { storedManifests } from "../../storage/gc/tables.ts";
 import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { StoredView } from "../../storage/rows/view.ts";
+import { askMembers } from "../membership/ask-members.ts";
 import { otherMembers } from "../membership/other-members.ts";
-import { askMembers } from "./ask-members.ts";
 import { collectionState, passBarrier } from "./barrier.ts";
 import { type PassDeps, tableScanOf } from "./gc-deps.ts";
 
@@ -141,20 +141,17 @@ export class PurgeSteps {
   async #revokePins(digests: readonly Digest[], signal: AbortSignal): Promise<string | undefined> {
     const { directory, membership } = this.#deps;
     await this.#notice(digests);
-    const answers = await askMembers(
+    const { answers } = await askMembers(
       this.#deps,
-      NOTICE_TIMEOUT_MS,
+      { timeoutMs: NOTICE_TIMEOUT_MS, signal },
       async (link, limit) => await link.purge({ kind: "notice", digests }, limit),
-      signal,
     );
     const { state, reason = state } = await passBarrier(this.#deps, signal);
     if (state !== "on") return reason;
 
     // Listed again, because a node may have joined since the notices were sent.
     const unaware = new Set(otherMembers(directory, membership).map(({ node }) => node));
-    for (const { node, answer } of answers) {
-      if (answer !== undefined && answer.problem === undefined) unaware.delete(node);
-    }
+    for (const [node, { problem }] of answers) if (problem === undefined) unaware.delete(node);
     return unaware.size === 0 ? undefined : `no confirmation from ${[...unaware].join(", ")}`;
   }
 

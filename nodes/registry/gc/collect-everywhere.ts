@@ -1,7 +1,9 @@
 import type { GcAction, GcCluster, GcReport } from "../../../shared/api/gc.ts";
 import type { OnRead } from "../../../shared/api/progress.ts";
-import { type AskMembersDeps, askMembers, CYCLE_TIMEOUT_MS } from "../../cluster/gc/ask-members.ts";
 import type { Collector } from "../../cluster/gc/collector.ts";
+import { CYCLE_TIMEOUT_MS } from "../../cluster/gc/collector.ts";
+import type { AskMembersDeps } from "../../cluster/membership/ask-members.ts";
+import { askMembers } from "../../cluster/membership/ask-members.ts";
 
 const STATUS_TIMEOUT_MS = 3_000;
 
@@ -17,14 +19,11 @@ export class CollectEverywhere {
 
   async perform(action: GcAction, signal: AbortSignal, onRead?: OnRead): Promise<GcCluster> {
     const timeoutMs = action === "status" ? STATUS_TIMEOUT_MS : CYCLE_TIMEOUT_MS;
-    const [others, own] = await Promise.all([
-      askMembers(this.#deps, timeoutMs, async (link, limit) => await link.collect(action, limit), signal),
+    const [{ answers, unanswered }, own] = await Promise.all([
+      askMembers(this.#deps, { timeoutMs, signal }, async (link, limit) => await link.collect(action, limit)),
       this.#deps.gc.perform(action, onRead),
     ]);
-    return {
-      nodes: [own, ...others.flatMap(({ answer }) => answer ?? [])],
-      unreachable: others.filter(({ answer }) => answer === undefined).map(({ node }) => node),
-    };
+    return { nodes: [own, ...answers.values()], unreachable: [...unanswered.keys()] };
   }
 
   /** Runs retention everywhere before any cycle, so that all cycles see its deletes. */

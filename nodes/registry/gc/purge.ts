@@ -10,8 +10,11 @@ import type { PurgeAnswer, PurgeItem, PurgeStep, PurgeTarget } from "../../../sh
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
-import { type AskMembersDeps, askMembers, CYCLE_TIMEOUT_MS } from "../../cluster/gc/ask-members.ts";
 import type { Collector } from "../../cluster/gc/collector.ts";
+import { CYCLE_TIMEOUT_MS } from "../../cluster/gc/collector.ts";
+import type { AskMembersDeps } from "../../cluster/membership/ask-members.ts";
+import { askMembers } from "../../cluster/membership/ask-members.ts";
+import type { MemberSources } from "../../cluster/membership/outdated-members.ts";
 import { expectNoOutdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { possibleChildren } from "../../storage/gc/served-children.ts";
@@ -30,6 +33,7 @@ const TOO_MANY_UPLOADS = "thousands of uploads wait for a manifest, and other ga
 export type PurgeRequest = { readonly target: PurgeTarget; readonly actor: string };
 
 export type PurgeDeps = AskMembersDeps &
+  MemberSources &
   DeleteOrphansDeps & {
     readonly accounts: Pick<Accounts, "auditLog">;
     readonly gc: Pick<Collector, "purgeStep">;
@@ -198,13 +202,14 @@ class PurgeRun {
 
   async #ask(step: PurgeStep): Promise<readonly (PurgeAnswer & { readonly node: NodeId })[]> {
     const { gc, metadata } = this.#deps;
-    const [own, others] = await Promise.all([
+    const options = { timeoutMs: CYCLE_TIMEOUT_MS, signal: this.#signal };
+    const [own, { answers, unanswered }] = await Promise.all([
       gc.purgeStep(step, this.#signal),
-      askMembers(this.#deps, CYCLE_TIMEOUT_MS, async (link, limit) => await link.purge(step, limit), this.#signal),
+      askMembers(this.#deps, options, async (link, limit) => await link.purge(step, limit)),
     ]);
-    return [{ node: metadata.self.node, answer: own }, ...others].map(({ node, answer }) => ({
+    return [metadata.self.node, ...answers.keys(), ...unanswered.keys()].map((node) => ({
       node,
-      ...(answer ?? { items: [], problem: "did not answer" }),
+      ...(node === metadata.self.node ? own : (answers.get(node) ?? { items: [], problem: "did not answer" })),
     }));
   }
 

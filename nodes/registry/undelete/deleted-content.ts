@@ -6,7 +6,7 @@ import { MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { type Manifest, mediaTypeByShape, readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import { type AskMembersDeps, askMembers } from "../../cluster/gc/ask-members.ts";
+import { type AskMembersDeps, askMembers } from "../../cluster/membership/ask-members.ts";
 import type { PeerDirectory } from "../../cluster/membership/peer-directory.ts";
 import type { FetchContent } from "../../cluster/replication/fetch-content.ts";
 import { within } from "../../cluster/runtime/deadline.ts";
@@ -140,13 +140,13 @@ export class DeletedContent {
   }
 
   async #findUnreachable(): Promise<readonly string[]> {
-    const answers = await askMembers(
+    const options = { timeoutMs: MISS_PROBE_TIMEOUT_MS, signal: this.signal };
+    const { unanswered } = await askMembers(
       this.#deps,
-      MISS_PROBE_TIMEOUT_MS,
+      options,
       async (link, limit) => await link.have(undefined, [], limit),
-      this.signal,
     );
-    return answers.flatMap(({ node, answer }) => (answer === undefined ? node : []));
+    return [...unanswered.keys()];
   }
 
   async #lastValues(digests: readonly Digest[], tags: readonly Tag[]): Promise<readonly LastValues[]> {

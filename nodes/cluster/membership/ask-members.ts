@@ -1,0 +1,99 @@
+/**
+ * The one way to ask other nodes, apart from protocol drivers and streams. It chooses the peers, checks their versions,
+ * sets the deadline, and decides what counts as no answer: a `PeerError`, or a call that was cut short by the deadline
+ * or the caller's signal. Any other error is this node's own and is thrown, an `InvariantError` even after an abort.
+ */
+
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { PeerError, type PeerErrorKind } from "../../../shared/cluster/peer-error.ts";
+import { type ProtocolFeature, supports } from "../../../shared/cluster/protocol-features.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
+import type { PeerLink } from "../../ports/peers.ts";
+import type { Timers } from "../../ports/timers.ts";
+import { within } from "../runtime/deadline.ts";
+import type { Membership } from "./membership.ts";
+import { otherMembers } from "./other-members.ts";
+import type { Peer, PeerDirectory } from "./peer-directory.ts";
+
+export type AskMembersDeps = {
+  readonly directory: Pick<PeerDirectory, "peers" | "reachable">;
+  readonly membership: Pick<Membership, "members">;
+  readonly timers: Timers;
+};
+
+/** `timeoutMs` covers the whole of `call`. It may be left out only where `signal` ends the call. */
+export type AskOptions = { readonly needs?: ProtocolFeature } & (
+  | { readonly timeoutMs: number; readonly signal?: AbortSignal | undefined }
+  | { readonly timeoutMs?: undefined; readonly signal: AbortSignal }
+);
+
+/** May call the peer several times, and wait in between. Everything that waits must be given `limit`. */
+export type PeerCall<Answer> = (link: PeerLink, limit: AbortSignal) => Promise<Answer>;
+
+export type NoAnswer = {
+  /** `late` after the deadline, `cancelled` after an abort of the caller's signal. A `too-old` peer was not called. */
+  readonly reason: PeerErrorKind | "late" | "too-old";
+  /** Has the message for an operator, and the code of a refusal. */
+  readonly error: PeerError;
+};
+
+export type Asked<Answer> =
+  | { readonly answer: Answer; readonly failure?: undefined }
+  | { readonly answer?: undefined; readonly failure: NoAnswer };
+
+/**
+ * Asks one peer, member or not; `undefined` stands for one that the directory cannot reach. An abort of `signal` is no
+ * answer either: a caller that must end then calls `signal.throwIfAborted()`.
+ */
+export async function askPeer<Answer>(
+  { timers }: { readonly timers: Timers },
+  peer: (Pick<Peer, "link"> & Partial<Pick<Peer, "nodeInfo">>) | undefined,
+  { needs, timeoutMs, signal }: AskOptions,
+  call: PeerCall<Answer>,
+): Promise<Asked<Answer>> {
+  if (peer === undefined) return notCalled("unreachable", "it cannot be reached");
+  if (needs !== undefined) {
+    if (peer.nodeInfo === undefined) return notCalled("unreachable", "it has never answered");
+    if (!supports(peer.nodeInfo, needs)) return notCalled("too-old", "its version is too old");
+  }
+
+  const ask = async (limit: AbortSignal): Promise<Asked<Answer>> => {
+    try {
+      return { answer: await call(peer.link, limit) };
+    } catch (cause) {
+      if (cause instanceof PeerError && cause.kind !== "cancelled") return noAnswer(cause.kind, cause);
+      if (cause instanceof InvariantError || !(cause instanceof PeerError || limit.aborted)) throw cause;
+      const error = cause instanceof PeerError ? cause : new PeerError("cancelled", "the call was given up", { cause });
+      return noAnswer(limit.aborted && signal?.aborted !== true ? "late" : "cancelled", error);
+    }
+  };
+  return await (timeoutMs === undefined ? ask(signal) : within(timers, timeoutMs, ask, signal));
+}
+
+/** Asks every other member at once. Each is in exactly one of the two maps, in the order of `otherMembers`. */
+export async function askMembers<Answer>(
+  deps: AskMembersDeps,
+  options: AskOptions,
+  call: (link: PeerLink, limit: AbortSignal, node: NodeId) => Promise<Answer>,
+): Promise<{ readonly answers: ReadonlyMap<NodeId, Answer>; readonly unanswered: ReadonlyMap<NodeId, NoAnswer> }> {
+  const reachable = new Map(deps.directory.reachable().map((peer) => [peer.nodeInfo.node, peer]));
+  const asking = otherMembers(deps.directory, deps.membership).map(async ({ node }) => ({
+    node,
+    asked: await askPeer(deps, reachable.get(node), options, async (link, limit) => await call(link, limit, node)),
+  }));
+  const answers = new Map<NodeId, Answer>();
+  const unanswered = new Map<NodeId, NoAnswer>();
+  for (const { node, asked } of await Promise.all(asking)) {
+    if (asked.failure === undefined) answers.set(node, asked.answer);
+    else unanswered.set(node, asked.failure);
+  }
+  return { answers, unanswered };
+}
+
+function notCalled(reason: "unreachable" | "too-old", message: string): { readonly failure: NoAnswer } {
+  return noAnswer(reason, new PeerError(reason === "too-old" ? "refused" : reason, message));
+}
+
+function noAnswer(reason: NoAnswer["reason"], error: PeerError): { readonly failure: NoAnswer } {
+  return { failure: { reason, error } };
+}

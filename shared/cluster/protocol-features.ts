@@ -1,0 +1,49 @@
+/** What each version of the protocol between nodes can do. Code asks for a feature by name, and never for a number. */
+
+import { invariant } from "../invariant.ts";
+import { PROTOCOL_VERSION_MAX } from "../limits.ts";
+
+/** The first protocol version with each feature. A feature that is one call has the name of that call. */
+export const FIRST_PROTOCOL_WITH = {
+  /** Applies documents, obeys the policy, enforces accounts and pins blobs. */
+  documents: 2,
+  /** Relays blobs within its region, and shares a bandwidth limit. */
+  relay: 2,
+
+  checkStore: 3,
+  depart: 3,
+  lastPulls: 3,
+  offer: 3,
+  purge: 3,
+  readBatch: 3,
+  /** Reads the policy's text under `extended`, where only the text for this version is stored. */
+  extendedPolicy: 3,
+  /** Matches a retention rule's `untagged` by an image's former tags. Older nodes apply the first one to all images. */
+  formerTags: 3,
+  /** Obeys `never` when it hands over unreferenced blobs. */
+  handOverRules: 3,
+  /** Judges the deletes that race with a write. */
+  overrule: 3,
+  /** Its retention reads the marks of an undelete. */
+  restoreMarks: 3,
+  /** Accepts sessions, and robot tokens in their overlap. */
+  sessions: 3,
+  /** Spreads copies over zones, and makes up for missing regions. */
+  spreading: 3,
+  /** Fetches blobs from an upstream for other nodes, and answers `chooseFetcher`. */
+  upstreams: 3,
+
+  /** Keeps the gaps in its tag histories, and answers `historyCoverage` and `histories`. */
+  histories: 4,
+  /** Begins the nonce of each boot with `inheritedDigits`. */
+  inheritedNonce: 4,
+} as const;
+
+invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");
+
+export type ProtocolFeature = keyof typeof FIRST_PROTOCOL_WITH;
+
+/** `node` is a greeting, or a member as gossip describes it. */
+export function supports(node: { readonly protocol: { readonly max: number } }, feature: ProtocolFeature): boolean {
+  return node.protocol.max >= FIRST_PROTOCOL_WITH[feature];
+}
