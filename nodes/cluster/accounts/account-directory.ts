@@ -1,5 +1,11 @@
-/** Who can log in and what they may do, in memory, so that authorization never waits. */
-
+/**
+ * Keeps in memory who can log in and what each account may do, so that authorization never waits for the disk.
+ *
+ * The sources are the replicated documents (users, robots, groups, grants, people from single sign-on) and each
+ * member's *providers*: the htpasswd users and OIDC rules of its own files, which it publishes for its peers. A change
+ * discards the snapshot, and the next reader builds a new one. A name can be removed and used again, so a grant or a
+ * place in a group counts only for the account that it was made for: see `shared/auth/removal.ts`.
+ */
 import type { AccountKind } from "../../../shared/api/accounts.ts";
 import {
   ACCOUNTS,
@@ -51,7 +57,7 @@ import {
 export type Credential = {
   readonly name: string;
   readonly kind: AccountKind;
-  /** Equal on all nodes, and changes with the secret. Tokens name it, and so end with it. */
+  /** The same on all nodes, and changes with the secret. A token names this ID, so a new secret ends the token. */
   readonly id: string;
   readonly hash?: string | undefined;
   readonly expiresMs?: number | undefined;
@@ -60,7 +66,7 @@ export type Credential = {
   /** The glob to which a team's robot is confined. */
   readonly within?: string | undefined;
   readonly oidc?: OidcRule;
-  /** The groups that a provider vouches for. A name has those of all its credentials, expired or not. */
+  /** The groups that a provider reports. An account is in the groups of all its credentials, expired or not. */
   readonly groups?: readonly string[];
 };
 
@@ -69,11 +75,11 @@ export type AccountSnapshot = {
   readonly byName: ReadonlyMap<string, readonly Credential[]>;
   readonly rights: Rights;
   readonly groups: ReadonlyMap<string, Group>;
-  /** By name; without those whose name another account has. */
+  /** By name. A team's robot is left out if another account has its name. */
   readonly teamRobots: ReadonlyMap<string, TeamRobot>;
-  /** Those who have logged in by single sign-on, sorted by name. */
+  /** The people who have logged in by single sign-on, sorted by name. */
   readonly people: ReadonlyMap<string, Person>;
-  /** The one to sign with first. */
+  /** The keys that verify tokens. The first one signs new tokens. */
   readonly keys: readonly SigningKey[];
 };
 
@@ -82,7 +88,7 @@ export type AccountChange = Pick<DocumentVersion<unknown>, "dot" | "hlc">;
 /** What the files of this node's `auth` section hold. */
 export type AuthFiles = {
   readonly adminPassword: string | undefined;
-  /** A slow hash of it, the same at each start. */
+  /** A slow hash of `adminPassword`, the same at each start. */
   readonly adminFingerprint?: string | undefined;
   readonly htpasswd: Providers["htpasswd"];
 };
@@ -154,7 +160,7 @@ export class AccountDirectory {
     this.#snapshot = undefined;
   }
 
-  /** Why this node's files are too large to publish, if they are. */
+  /** Why this node's providers are too large to publish; `undefined` if they fit. */
   get overflow(): string | undefined {
     return overflowOf(this.#ownProviders());
   }
@@ -169,14 +175,14 @@ export class AccountDirectory {
     return this.#snapshot;
   }
 
-  /** Returns this node's providers if the cluster has other ones on record for it. */
+  /** Returns the providers that this node has to publish; `undefined` if the published ones are up to date. */
   unpublished(): Providers | undefined {
     const published = this.#views.providers.get(this.#deps.metadata.self.node)?.value ?? { htpasswd: [], oidc: [] };
     const own = publishable(this.#ownProviders(), published);
     return JSON.stringify(own) === JSON.stringify(published) ? undefined : own;
   }
 
-  /** Returns the IDs of the credentials that this node has on record and `next` lacks. */
+  /** Returns the IDs of the credentials that this node has published and `next` lacks. */
   droppedBy(next: Providers): readonly string[] {
     const published = this.#views.providers.get(this.#deps.metadata.self.node)?.value;
     const kept = new Set(this.#provided(next).map(({ id }) => id));
@@ -195,7 +201,7 @@ export class AccountDirectory {
     return mergePerson(valuesInForce(this.#ownVersions(document), removals));
   }
 
-  /** Returns those of every name that the person has had. */
+  /** Returns the removals of the person's account, under every name that the person has had. */
   removalsOfPerson(id: string): readonly ClusterDocument<Removal>[] {
     return this.#views.removals.all().filter(({ name }) => name.endsWith(`~${id}`));
   }
@@ -226,13 +232,13 @@ export class AccountDirectory {
     return isInForce ? { who, right, match } : undefined;
   }
 
-  /** Returns the htpasswd lines that a removal of the name has to keep hidden. */
+  /** Returns the IDs of htpasswd lines with this name. An account hides such lines, and so must its removal. */
   linesToHide(name: string): string[] {
     const lines = this.#providers().flatMap(({ htpasswd }) => htpasswd.filter((line) => line.name === name));
     return [...new Set([...this.#hiddenLines(name), ...lines.map(({ hash }) => hashSecret(hash))])];
   }
 
-  /** Returns what the administrators of this trust domain have admitted. */
+  /** Returns the records by which administrators of this trust domain have let in nodes of another. */
   admissions(): readonly Admitted[] {
     return this.#views.admissions
       .all()
@@ -246,7 +252,7 @@ export class AccountDirectory {
     }
   }
 
-  /** Leaves out what an admitted node brought along, if the cluster has a version of its own. */
+  /** Leaves out the versions that an admitted node brought along, if this cluster has its own version. */
   #ownVersions<Value>(document: ClusterDocument<Value> | undefined): readonly DocumentVersion<Value>[] {
     const versions = document?.versions ?? [];
     if (versions.length < 2) return versions;
@@ -299,6 +305,7 @@ export class AccountDirectory {
     ];
   }
 
+  /** A credential that was dropped and comes back gets a new ID, so that its old tokens stay invalid. */
   #idOf(secret: string): string {
     const id = hashSecret(secret);
     return this.#views.retired.get(id) === undefined ? id : this.#idOf(id);
@@ -357,7 +364,7 @@ export class AccountDirectory {
     }
     for (const providers of this.#providers()) yield* this.#provided(providers).filter((one) => !this.#isHidden(one));
     if (accounts.get(ADMIN) !== undefined) return;
-    // A node without the file cannot check the password, but accepts the tokens of one that did.
+    // A node without the password file cannot check the password, but accepts the tokens of a node that did.
     const { adminPassword } = this.#files;
     const others = this.#views.providers.all().filter(({ name }) => name !== this.#deps.metadata.self.node);
     yield {
@@ -368,7 +375,7 @@ export class AccountDirectory {
     };
   }
 
-  /** Those of all members, in the same order on every node. What an evicted node added goes with it. */
+  /** Returns the providers of all members, in the same order on every node. Those of an evicted node do not count. */
   #providers(): readonly Providers[] {
     const { membership, metadata } = this.#deps;
     const gone = goneMembers(membership);
@@ -391,7 +398,7 @@ function changesIn(document: ClusterDocument<unknown> | undefined): readonly Acc
   return document?.versions ?? [];
 }
 
-/** The first opens nothing. It holds the groups, and keeps the name known between logins. */
+/** The first credential allows no login. It holds the groups, and keeps the person's name known between logins. */
 function credentialsOfPerson([name, { groups, logins }]: readonly [string, Person]): readonly Credential[] {
   return [
     { name, kind: "sso", id: "", expiresMs: 0, groups },

@@ -1,5 +1,8 @@
-/** The replicated record of who changed accounts, rights, the policy and members. It is kept while accounts are on. */
-
+/**
+ * Writes and lists the audit log: the replicated record of who changed accounts, rights, the policy and members.
+ * Nothing is recorded while accounts are off. An entry is written in the transaction of its change where there is one.
+ * Other entries wait in memory while this node cannot write. The list also has the daily sums of `failed-logins.ts`.
+ */
 import { AUDIT_LOG, type AuditEntry } from "../../../shared/auth/account.ts";
 import { FAILED_LOGINS, type FailedLoginSum } from "../../../shared/auth/failed-logins.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -46,13 +49,13 @@ export class AuditLog {
     await transaction.putDocument(AUDIT_LOG, id, entry);
   }
 
-  /** Records a change that has no transaction. An eviction must work while writes are held, so then the entry waits. */
+  /** Records a change without a transaction. An eviction must work while writes are refused, so its entry may wait. */
   async record(actor: string, entry: AuditEntry): Promise<void> {
     if (this.#deps.enforcement.phase === "off") return;
     if (!(await this.#tryWrite(actor, entry))) this.#postpone(actor, entry);
   }
 
-  /** Records what changes nothing, such as a backup, and so must work at a node that cannot write. */
+  /** Records an action that changes nothing, such as a backup, and so must work at a node that cannot write. */
   async recordRead(actor: string, entry: Omit<AuditEntry, "detail">): Promise<void> {
     const { clock, enforcement } = this.#deps;
     if (enforcement.phase === "off") return;

@@ -1,15 +1,15 @@
 /**
- * Whether this node enforces accounts, and whose. Both are stored, so a restart never reopens a node. A ready node
- * becomes pending again only to join another trust domain.
+ * Tracks whether this node enforces accounts (its phase), and whose (its trust domain: the nodes that share one set of
+ * accounts). Both are stored, so a restart never opens the node to everybody again.
  *
  *   off      everybody may do everything
  *   pending  accounts are on, but revocations may not have arrived yet: nobody may do anything
- *   ready    this node has caught up once, and goes by what it knows
+ *   ready    this node has caught up once, and enforces the accounts that it knows
  *
- * Accounts are on if the configuration, the replicated signing key or a peer's greeting says so. The greeting comes
- * before any data, so a new node never serves what it receives ahead of the key.
+ * A ready node becomes pending again only to join another trust domain. Accounts are on if the configuration, the
+ * replicated signing key or a peer's greeting (the handshake) says so. The greeting comes before any data, so a new
+ * node never serves images that it receives ahead of the key.
  */
-
 import { AUDIT_LOG, SIGNING_KEYS, type SigningKey } from "../../../shared/auth/account.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import { DOMAIN_NAME, DOMAINS, isDomainId, NO_DOMAIN, WAITING } from "../../../shared/auth/trust-domain.ts";
@@ -69,7 +69,7 @@ export class Enforcement {
     return this.#domainLeft.signal;
   }
 
-  /** Whether this process has met a domain that it has to join. */
+  /** Whether this node, since its start, has given up its trust domain in order to join another. */
   get hasGivenWay(): boolean {
     return this.#hasGivenWay;
   }
@@ -87,7 +87,7 @@ export class Enforcement {
     this.#turnedOn.abort(new RegistryError("UNSUPPORTED", undefined, { message: "accounts were turned on" }));
   }
 
-  /** Takes effect once it is durable, together with what `write` adds. */
+  /** Stores the phase and domain in one transaction with `write`. They take effect once they are durable. */
   async store(
     phase = this.phase,
     domain = this.domain,
@@ -102,7 +102,7 @@ export class Enforcement {
     this.#enter(this.#stored);
   }
 
-  /** Stops taking anything from clients and peers, at once. What was under way is durable when it resolves. */
+  /** Refuses all further writes of clients and peers at once. Resolves when the writes under way are durable. */
   async isolate(): Promise<void> {
     this.#hasGivenWay = true;
     this.#enter({ phase: "pending", domain: WAITING });
@@ -119,6 +119,7 @@ export class Enforcement {
     for (const listener of this.#listeners) listener();
   }
 
+  /** Refuses the write of a request that was authorized before accounts came on, or before the node left its domain. */
   #expectAllowed(key: RegisterKey, actor: string): void {
     const { phase } = this;
     if (phase === "off" || (phase === "ready" && actor !== ANONYMOUS)) return;
@@ -142,7 +143,7 @@ export class Enforcement {
   }
 }
 
-/** Returns the domain of data that an older release wrote or passed on. All its holders find the same. */
+/** Derives the trust domain's ID from data that an older release wrote or passed on, alike on every node with it. */
 export async function domainOfData({ reader, self }: Metadata): Promise<string> {
   const [named] = (await reader.document(DOMAINS, DOMAIN_NAME)).versions.flatMap(({ value }) => value ?? []);
   if (named !== undefined) return named.id;

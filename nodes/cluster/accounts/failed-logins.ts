@@ -1,5 +1,7 @@
-/** Counts failed logins in memory, and adds them to this node's sum of the day. A stranger's request never writes. */
-
+/**
+ * Counts failed logins in memory, and adds them once a minute to this node's replicated sum for the day, which the
+ * audit log shows. An entry for each attempt would let an unauthenticated client fill the log.
+ */
 import { FAILED_LOGIN_DAYS, FAILED_LOGINS, type FailedLoginSum } from "../../../shared/auth/failed-logins.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -10,7 +12,7 @@ const DAY_MS = 86_400_000;
 const WRITE_PAUSE_MS = 60_000;
 const ACCOUNTS_STORED_MAX = 50;
 
-/** `undefined` stands for all names that are no account. */
+/** By account. The key `undefined` counts all names that no account has. */
 type Counts = Map<string | undefined, number>;
 
 type Deps = { readonly clock: Clock; readonly metadata: Metadata; readonly auditLog: Pick<AuditLog, "isWritable"> };
@@ -33,7 +35,7 @@ export class FailedLogins {
     if (this.#deps.clock.monotonicMs() >= this.#dueMs) await this.write();
   }
 
-  /** Keeps the counts for later if this node makes no ops now. */
+  /** Keeps the counts for later if this node cannot write now. */
   async write(): Promise<void> {
     const { clock, metadata, auditLog } = this.#deps;
     if (this.#unwritten.size === 0 || !auditLog.isWritable) return;

@@ -1,8 +1,8 @@
 /**
- * Who is in which group. A local group hides a provider's group of its name: at many providers anybody can make a group
- * and name it, and must not get the local one's rights by that.
+ * Works out who is in which group, for `account-directory.ts`. A *local* group is made in the registry. A *provider's*
+ * group is a name that an identity provider reports for an account. A local group hides a provider's group of the same
+ * name: at many providers anybody can create a group and name it, and must not get the local group's rights that way.
  */
-
 import type { Grant, StoredAccount } from "../../../shared/auth/account.ts";
 import { granteeOf, groupIn } from "../../../shared/auth/group.ts";
 import { type GroupMember, identityOf, type StoredGroup } from "../../../shared/auth/local-group.ts";
@@ -30,7 +30,7 @@ export function localGroup({ groups, removals }: GroupViews, name: string): Stor
   return valuesInForce(groups.get(name)?.versions ?? [], removals.get(granteeOf(name)))[0];
 }
 
-/** A grant holds only for the kind of group that it was made for, even if it arrives ahead of a local group. */
+/** A grant holds only for the kind of group that it was made for, even if the local group has not arrived here yet. */
 export function isForGroup(views: GroupViews, name: string, grant: Grant): boolean {
   const local = localGroup(views, name);
   if (grant.isForProvider === true) return local === undefined;
@@ -49,7 +49,7 @@ export function localGroups(views: GroupViews, accountOf: Sources["accountOf"]):
   return groups;
 }
 
-/** Returns the local groups, and those of providers that have a member or a grant, by name. */
+/** Returns, by name, the local groups and the providers' groups that have a member or a grant. */
 export function allGroups(
   local: ReadonlyMap<string, Group>,
   { credentials, grants }: Omit<Sources, "accountOf">,
@@ -64,7 +64,7 @@ export function allGroups(
   return groups;
 }
 
-/** Reads a name's claims only when asked: each login makes a new snapshot, and all claims together may be millions. */
+/** Reads providers' groups on demand: each login makes a new snapshot, and all memberships together may be millions. */
 export function groupsByMember(
   local: ReadonlyMap<string, Group>,
   byName: ReadonlyMap<string, Sources["credentials"]>,
@@ -79,7 +79,7 @@ export function groupsByMember(
   };
 }
 
-/** One and the same version must have seen all removals of the group and of the member. */
+/** A membership counts only if one of its versions has seen all removals of both the group and the member. */
 function memberIn(
   { value, versions }: ClusterDocument<GroupMember>,
   views: GroupViews,

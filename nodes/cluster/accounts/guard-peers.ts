@@ -1,3 +1,8 @@
+/**
+ * Keeps accounts from being bypassed through the peer listener. Once accounts are on, the guard refuses peers of a
+ * release that would not enforce them, and all callers if the listener is open to the network without TLS. Streams that
+ * such callers opened while accounts were off are ended.
+ */
 import type { NodeConfig } from "../../../shared/config/sections.ts";
 import { isLoopbackHost } from "../../../shared/host-port.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -7,12 +12,11 @@ import type { Enforcement } from "./enforcement.ts";
 
 export const NEEDS_PEER_TLS = "accounts are on, so a peer listener beyond loopback needs peers.tls";
 
-/** Whether a stranger could pose as a node, and so read everything. */
+/** Whether anybody on the network could pose as a node, and so read everything. */
 export function isPeerListenerOpen({ listen, peers }: NodeConfig): boolean {
   return peers?.tls === undefined && !isLoopbackHost(listen.peer.host);
 }
 
-/** Once accounts are on, refuses the peers through which they could be bypassed, and ends their streams. */
 export function guardPeers(service: PeerService, config: NodeConfig, { turnedOn }: Enforcement): PeerService {
   const isOpen = isPeerListenerOpen(config);
   return (caller) => {

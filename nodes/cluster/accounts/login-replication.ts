@@ -1,10 +1,10 @@
 /**
- * Lets a login outlive the node that answers it. A token rests on replicated records: the signing key, the account, and
- * for single sign-on the login itself. Before a node hands one out, it waits until the living members hold what it has
- * written of those. The wait is bounded and refuses nothing, because a node that is cut off must still log people in.
- * Only a recent change is waited for, and only once, so the usual token costs no call.
+ * Delays a new token until other nodes would accept it, so that a login survives the failure of the node that answered.
+ * A token depends on replicated records: the signing key, the account, and for single sign-on the login itself. The
+ * node waits until the living members hold its own writes of those records. The wait is bounded and refuses nothing,
+ * because a node that is cut off must still log people in. Only a recent write is waited for, and only once, so the
+ * usual token costs no call to a peer.
  */
-
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Dot } from "../../../shared/crdt/version-vector.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -15,10 +15,10 @@ import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { AccountChange, AccountDirectory, AccountSnapshot } from "./account-directory.ts";
 import type { AuditLog } from "./audit-log.ts";
 
-/** The worker of `accounts.ts` publishes once a second. */
+/** The worker of `../accounts.ts` publishes this node's htpasswd users and OIDC rules once a second. */
 const PUBLICATION_WAIT_MS = 1_500;
 const PUBLICATION_POLL_MS = 50;
-/** An older change has had its time. To ask about it would delay a region's first tokens just when another hangs. */
+/** An older write has had time to spread. Asking about it would delay a region's first tokens while another hangs. */
 const RECENT_MS = 5_000;
 
 type Deps = Pick<Ports, "clock" | "timers"> & {
@@ -38,8 +38,8 @@ export class LoginReplication {
   }
 
   /**
-   * Choose the signing key before this, so that a `rotate-key` during the wait ends the token.
-   * `record` is the write of a login by single sign-on, for which no other login waits.
+   * The caller chooses the signing key before this call, so that a `rotate-key` during the wait ends the token.
+   * `record` is the write of a login by single sign-on. Only that login waits for it.
    */
   async wait(record: readonly Dot[] = []): Promise<void> {
     await Promise.all([this.#awaitAccounts(), record.length === 0 || this.#awaitPeers(record)]);
@@ -57,7 +57,7 @@ export class LoginReplication {
     await this.#delivery.ended;
   }
 
-  /** A node accepts the users of its own files a moment before it has written them for the others. */
+  /** A node accepts the users of its own files a moment before it has published them to its peers. */
   async #awaitPublication(): Promise<void> {
     const { accounts, auditLog, timers } = this.#deps;
     for (let waitedMs = 0; waitedMs < PUBLICATION_WAIT_MS; waitedMs += PUBLICATION_POLL_MS) {
@@ -66,7 +66,7 @@ export class LoginReplication {
     }
   }
 
-  /** Asks unreachable members too, because one late answer makes a member that. */
+  /** Asks unreachable members too, because a member may count as unreachable after a mere delay. */
   async #awaitPeers(dots: readonly Dot[]): Promise<void> {
     const { directory, membership, timers } = this.#deps;
     const dead = new Set(membership.members().flatMap(({ node, status }) => (status === "dead" ? [node] : [])));

@@ -1,5 +1,8 @@
-/** Starts and ends the logins of single sign-on. The provider has no part in this, so any node can do it. */
-
+/**
+ * Records, ends and erases the logins of people who use single sign-on. A login is an entry in the person's replicated
+ * document, so any node can check or end it without asking the identity provider. A client may reach a node ahead of
+ * that entry; the node then waits for the entry, and does not refuse the login.
+ */
 import {
   PEOPLE,
   type Person,
@@ -26,7 +29,7 @@ const ARRIVAL_WAIT_MS = 8_000;
 const ARRIVAL_POLL_MS = 100;
 const EXPIRED_PER_STEP = 100;
 
-/** The write that recorded a login, as a causal token. By it a node tells a login that is on its way from an ended one. */
+/** The write that recorded a login, as a causal token. It tells a login that has not arrived yet from an ended one. */
 export type LoginWrite = { readonly version: string; readonly atMs: number };
 
 export type RecordedLogin = {
@@ -83,7 +86,7 @@ export class PersonLogins {
     return { name, credentialId: id, expiresMs: terms.expiresMs, write: { version: token, atMs: nowMs } };
   }
 
-  /** Reports whether the login still held. @throws {RegistryError} as `awaitArrival` does. */
+  /** Logs out, and reports whether the login was still valid. @throws {RegistryError} as `awaitArrival` does. */
   async end(login: RecordedLogin): Promise<boolean> {
     const { name, credentialId } = login;
     await this.awaitArrival(login);
@@ -98,7 +101,7 @@ export class PersonLogins {
     return true;
   }
 
-  /** Resolves when this node can tell whether the login holds. @throws {RegistryError} `UNAVAILABLE` */
+  /** Resolves when this node can tell whether the login is valid. @throws {RegistryError} `UNAVAILABLE` */
   async awaitArrival(login: RecordedLogin): Promise<void> {
     const { metadata, timers } = this.#deps;
     const dots = parseCausalToken(login.write.version);
@@ -111,7 +114,7 @@ export class PersonLogins {
     throw new RegistryError("UNAVAILABLE", { hint }, { message, retryAfterSeconds: 1 });
   }
 
-  /** Erases some expired logins, and reports whether there are more. If several nodes do it at once, their writes merge. */
+  /** Erases some expired logins, and reports whether there are more. Concurrent erasures by several nodes merge. */
   async eraseExpired(): Promise<boolean> {
     const { metadata, directory } = this.#deps;
     const isExpired = this.#expiryTest();
@@ -125,7 +128,7 @@ export class PersonLogins {
     return due.length > EXPIRED_PER_STEP;
   }
 
-  /** A wrong clock refuses a login until it is corrected, but must not erase it. */
+  /** Uses the age clock: a wrong wall clock may refuse a login until it is corrected, but must not erase the login. */
   #expiryTest(): (login: Person["logins"][number]) => boolean {
     const ages = this.#deps.ageClock.now();
     return ({ startedMs, expiresMs }) => ages.hasAge(startedMs, expiresMs - startedMs);
@@ -147,7 +150,10 @@ export class PersonLogins {
   }
 }
 
-/** A provider may honour a code that was confirmed before it blocked the person, and Dex does so more than once. */
+/**
+ * Refuses a login that began before the person's account was removed. A provider may honour an authorization code that
+ * was confirmed before it blocked the person, and Dex does so more than once.
+ */
 function expectNoneSince(begunMs: number, removals: readonly ClusterDocument<Removal>[]): void {
   if (removals.flatMap(({ versions }) => versions).every(({ hlc }) => wallMsOf(hlc) <= begunMs)) return;
   const message = "your account was removed after this login began";

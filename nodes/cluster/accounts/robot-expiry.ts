@@ -1,9 +1,11 @@
-/** Announces that robots expire. A token in its overlap does not count: it is meant to end. */
-
+/**
+ * Finds the robot accounts whose tokens expire soon or have just expired, for `meridian status` and a metric, so that
+ * an operator renews them in time. A token that a renewal has replaced is left out: that token is meant to expire.
+ */
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { AccountSnapshot } from "./account-directory.ts";
 
-/** Before and after the expiry, as in the alert MeridianRobotExpiring. */
+/** How long before and after its expiry a robot is listed, as in the alert MeridianRobotExpiring. */
 const NOTICE_MS = 14 * 86_400_000;
 
 export type RobotExpiry = { readonly name: string; readonly expiresMs: number };
@@ -21,7 +23,7 @@ export function expiringRobots(accounts: AccountSnapshot, nowMs: number): readon
   return robotExpiries(accounts).filter(({ expiresMs }) => Math.abs(expiresMs - nowMs) < NOTICE_MS);
 }
 
-/** Without names, because metrics need no login. In two series, so that an abandoned robot does not hide the next. */
+/** The metric names no robot, as metrics need no login. It has two series, so an expired robot hides no valid one. */
 export function measureRobotExpiry(accounts: AccountSnapshot, nowMs: number, telemetry: Telemetry): void {
   const seconds = robotExpiries(accounts).map(({ expiresMs }) => expiresMs / 1000);
   const next = seconds.find((at) => at > nowMs / 1000);

@@ -1,7 +1,25 @@
 /**
- * Decides whether a delete and a tag were concurrent. The one with the earlier timestamp had not seen the other, and the
- * node that made the later one knows the rest. Where that node is of an older release, or gone, others conclude what
- * they can from the registers.
+ * Decides whether a tag *overrules* a delete: the tag needs the deleted part, and neither writer had seen the other.
+ *
+ *   time  region eu                    region us
+ *   1     deletes manifest A
+ *   2                                  points the tag v2 at A, which is still there
+ *   3     receives the tag             receives the delete          v2 points at nothing, so A has to come back
+ *
+ * A tag and a manifest are separate registers, so no merge notices the conflict. The write with the earlier timestamp
+ * cannot have seen the later one. Whether the later one had seen the earlier, its own node has noted
+ * (`storage/registers/pending-deletes.ts`). Where that node is gone or too old, other nodes have to presume.
+ *
+ *   case                     who decides  the tag overrules the delete if
+ *   proven    any order      any node     the delete missed a push of the tagged manifest, which came before the tag
+ *             delete first   the tagger   the tag was written before the delete arrived there
+ *             tag first      the deleter  the tag had not arrived when the delete was made
+ *             tag first      other nodes  the delete missed an earlier push of the part from the tag's origin
+ *   presumed  any order      any node     a deleter that saw the tag would have removed the tag, or been refused
+ *             delete first   the deleter  the tagger cannot decide
+ *             tag first      other nodes  the deleter cannot decide, and the tag has overruled another of its deletes
+ *
+ * Proof counts at once; a presumption only when all concurrent writes have arrived. This file only reads.
  */
 import type { NodeIdentity, Origin } from "../../../shared/cluster/identity.ts";
 import {
@@ -31,12 +49,13 @@ import { type Need, tagsNeeding } from "./tags-needing.ts";
 /** One tag is enough to keep a part, and a base layer may have thousands. */
 const TAGS_RECORDED_MAX = 16;
 
+/** What the deciding node knows besides its registers. */
 export type Knowledge = {
   readonly self: Pick<NodeIdentity, "node" | "origin">;
   readonly policy: Policy;
-  /** Writes of which all concurrent ones, and all that they had seen, have arrived. */
+  /** The writes that have passed a barrier: all that they had seen, and all concurrent writes, have arrived here. */
   readonly settled: VersionVector;
-  /** Origins whose nodes judge their own writes. */
+  /** The origins whose nodes can decide about their own writes: this one, and reachable members that are new enough. */
   readonly judging: ReadonlySet<Origin>;
 };
 
@@ -46,7 +65,12 @@ export type Overruling = {
   readonly needs: readonly Need[];
 };
 
-/** `record`: a later push has won already. `repeat`: a repair has undone a delete that no tag overrules. */
+/**
+ * What to do about a delete, if anything.
+ *   restore  tags overrule the delete: write the part again, and record the conflict
+ *   record   tags overrule the delete, but the part is back already: only record the conflict
+ *   repeat   a repair has undone a delete that no tag overrules: delete the part again
+ */
 export type DeleteDecision = Overruling | { readonly kind: "repeat" | "none" };
 
 type Facts = Knowledge &
@@ -75,7 +99,7 @@ export async function judgeDelete(
   const isInForce = winnerOf(register)?.value.kind === "removed";
 
   for (const tombstone of latestFirst(register).filter(isDelete)) {
-    // That retention yields to a push is nothing for an operator to look at.
+    // A push that has won against a delete by retention is no conflict for an operator to look at.
     if (!isInForce && isRetentionDelete(tombstone)) continue;
     const needs = await tagsOverruling(facts, tombstone, isInForce);
     if (isInForce && needs.length > 0) return { kind: "restore", tombstone, needs };
@@ -89,6 +113,7 @@ export async function judgeDelete(
 async function tagsOverruling(facts: Facts, tombstone: Version, isInForce: boolean): Promise<readonly Need[]> {
   const needs = new Map<string, Need>();
   for await (const need of tagsNeeding(facts.reader, facts.key)) {
+    // This node has deleted the part too, knowing the tag. A repair of the other delete would undo this node's.
     if (facts.own !== undefined && facts.own.hlc !== tombstone.hlc && hasSeen(facts.own, need)) continue;
     const isOverruling = isProvenConcurrent(facts, tombstone, need)
       ? await isKeptBy(facts, need)
@@ -101,7 +126,7 @@ async function tagsOverruling(facts: Facts, tombstone: Version, isInForce: boole
 
 function isProvenConcurrent({ self, register, own, arrived }: Facts, tombstone: Version, need: Need): boolean {
   const { dot, hlc } = need.version;
-  // A push writes its manifests just before its tag. Whoever missed those has missed the tag.
+  // A push writes its manifests just before its tag, so a deleter that missed the manifest has missed the tag.
   const hasMissedPush = register.versions.some(
     (link) => link.value.kind === "manifest" && link.dot.origin === dot.origin && link.dot.seq < dot.seq,
   );
@@ -114,19 +139,19 @@ async function isPresumedConcurrent(facts: Facts, tombstone: Version, need: Need
   const { reader, own, judging, self } = facts;
   if (await wouldHavePrevented(facts, tombstone, need)) return true;
   if (tombstone.hlc < need.version.hlc) {
-    // Only the deleter knows that its delete is recent: to a new node, all deletes are.
+    // Only the deleter knows that the delete is recent. To a new node, every delete has just arrived.
     const { author, dot } = need.version;
     if (own?.hlc !== tombstone.hlc || author.node === self.node || judging.has(dot.origin)) return false;
     return need.role !== "attachment" || (await overruledBy(reader, need)).length > 0;
   }
   if (own?.hlc === tombstone.hlc || judging.has(tombstone.dot.origin)) return false;
-  // A clean-up deletes an image piece by piece.
+  // A clean-up deletes an image part by part, so a deleter that missed the tag for one part missed it for the rest.
   return (await overruledBy(reader, need)).some(
     ({ deleted, recorded }) => deleted.node === tombstone.author.node && tombstone.hlc < recorded,
   );
 }
 
-/** A deleter that sees a tag removes it with its manifest, and is refused the parts of an immutable one. */
+/** A delete removes the known tags of its manifest, and is refused for a part of a known immutable tag. */
 async function wouldHavePrevented(facts: Facts, { hlc }: Pick<Version, "hlc">, need: Need): Promise<boolean> {
   if (!need.isWinner || need.role === "attachment") return false;
   if (need.role === "root") return true;
@@ -134,7 +159,7 @@ async function wouldHavePrevented(facts: Facts, { hlc }: Pick<Version, "hlc">, n
   return (await facts.reader.document(ANY_POLICY, POLICY_NAME)).versions.every((edit) => edit.hlc < hlc);
 }
 
-/** A signature that is deleted by itself is revoked, which only an immutable tag forbids. */
+/** To delete a signature without its image revokes the signature, which only an immutable tag forbids. */
 async function isKeptBy(facts: Facts, need: Need): Promise<boolean> {
   return need.role !== "attachment" || isImmutable(facts, need) || (await overruledBy(facts.reader, need)).length > 0;
 }
@@ -143,12 +168,15 @@ function isImmutable({ policy }: Facts, { repo, tag }: Need): boolean {
   return firstMatch(policy.immutable, repo, tag) !== undefined;
 }
 
-/** Whoever deletes what no served manifest names does not know of a tag above it, even if its node holds a hidden one. */
+/** If no served manifest named a deleted part, the deleter saw no tag above the part, even one that had arrived. */
 function hasSeen({ seen, hadParent }: OwnDelete, { version, role }: Need): boolean {
   return seen.includes(version.dot) && (hadParent || role !== "part");
 }
 
-/** The repeated delete has seen the tags and the repairs, so nothing that is here now can overrule it. */
+/**
+ * Reports whether a repair has brought back a part that was also deleted on purpose. Repeating that delete causes no
+ * loop: the new delete has seen the tags and repairs that are here, so none of them can overrule it.
+ */
 async function isWronglyUndone(facts: Facts): Promise<boolean> {
   const { reader, key, register, own } = facts;
   const hasTombstone = register.versions.some((one) => isDelete(one) && !isRetentionDelete(one));
@@ -160,6 +188,7 @@ async function isWronglyUndone(facts: Facts): Promise<boolean> {
   return true;
 }
 
+/** Reports whether the repository has the part only because of repairs, and not because of a client's push. */
 async function isLinkedByRepairOnly({ reader, key, register, settled }: Facts): Promise<boolean> {
   const winner = winnerOf(register);
   const links = winner?.value.kind === "removed" ? [] : register.versions.filter((one) => !isDelete(one));

@@ -1,11 +1,15 @@
 /**
- * Gives a tag its image back when a concurrent delete has taken it, or a part of it. The repair is an ordinary write, so
- * nodes of older releases follow it; a new merge rule would have made them disagree. Several nodes may make the same one.
+ * The worker that gives a tag its image back when a concurrent delete has taken the image, or a part of it.
  *
- * Collection and purges pass two barriers before they remove anything. The first brings the delete and the tag to the
- * collecting node, and no member confirms the second before it holds both and has judged them: see `settle`.
+ * Each delete of a part is *pending* on every node until a run has closed it. A run repairs the conflicts that are
+ * proven (`judge-delete.ts`), exchanges writes with all members, repairs the conflicts that it can then presume, and
+ * closes the deletes. A repair is an ordinary write, so nodes of older releases follow it; a new merge rule would have
+ * made them disagree. Several nodes may make the same repair.
+ *
+ * Collection and purges must leave the bytes that a repair needs, and pass two barriers before they remove anything.
+ * The first brings the delete and the tag to the collecting node. No member confirms the second before it holds both
+ * writes and has judged them: see `settle`.
  */
-
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { nameInScope } from "../../../shared/crdt/register-kinds.ts";
@@ -45,9 +49,9 @@ const OVERRULE_PROTOCOL = 3;
 const BARRIER_TIMEOUT_MS = 3_000;
 const PAUSE_MS_MIN = 500;
 const PAUSE_MS_MAX = 30_000;
-/** Deletes pile up while a member is away, and each run reads them all. */
+/** Pending deletes pile up while a member is away, and each run reads them all, so the pause grows with them. */
 const PAUSE_MS_PER_DELETE = 5;
-/** A holder that answers late looks like none. */
+/** Searches for the bytes of a repair before it is given up. A holder that answers late looks like no holder. */
 const MISSES_MAX = 5;
 
 export type OverruleDeletesDeps = DeletedContentDeps &
@@ -55,6 +59,7 @@ export type OverruleDeletesDeps = DeletedContentDeps &
   MemberSources &
   Pick<Ports, "telemetry"> & { readonly policy: Pick<PolicyView, "current">; readonly workers: Workers };
 
+/** `isDue`: a repair is still owed. `isNeeded`: some tag needs the part, whether or not it overrules the delete. */
 type Judged = { readonly key: PartKey; readonly isDue: boolean; readonly isNeeded: boolean };
 
 export class OverruleDeletes {
@@ -80,7 +85,7 @@ export class OverruleDeletes {
       },
       retryMs: pauseMs,
       backlog: () => (this.#isSettled ? 0 : this.#pendingCount),
-      // A peer may have asked for a run.
+      // Waits for a run that a peer's barrier has started.
       close: async () => await this.#runs.run(async () => {}),
     });
   }
@@ -89,7 +94,7 @@ export class OverruleDeletes {
     return (await pendingDeletes(this.#deps.metadata.reader.view).next()).done !== true;
   }
 
-  /** Judges every delete that is here now. Returns why one of them may still be overruled, if one may. */
+  /** Judges every pending delete. Returns why a tag may still overrule one, or `undefined` if no tag can. */
   async settle(): Promise<string | undefined> {
     return await this.#sharedRun().catch((cause: unknown) => {
       if (cause instanceof InvariantError) throw cause;
@@ -102,13 +107,13 @@ export class OverruleDeletes {
     try {
       this.#isSettled = (await this.#sharedRun()) === undefined;
     } catch (cause) {
-      // A node that refuses writes has reported that itself.
+      // The fence or the write gate has already reported why this node refuses writes.
       if (!(cause instanceof RegistryError)) throw cause;
     }
     return "idle";
   }
 
-  /** All members ask at about the same time, and share one run. */
+  /** The members' barriers call `settle` at about the same time, so callers share the next run that has not begun. */
   async #sharedRun(): Promise<string | undefined> {
     this.#nextRun ??= this.#runs.run(async () => {
       await Promise.resolve();
@@ -154,7 +159,7 @@ export class OverruleDeletes {
     };
   }
 
-  /** Goes on until nothing changes: only a restored image shows that its signatures are needed. */
+  /** Repeats until a pass writes nothing: only a restored image shows that its signatures are needed too. */
   async #repairAll(knowledge: Knowledge): Promise<void> {
     for (let hasWritten = true; hasWritten; ) {
       hasWritten = false;
@@ -166,7 +171,7 @@ export class OverruleDeletes {
     }
   }
 
-  /** Reports whether it has written anything. */
+  /** Acts on the decision about one delete, and reports whether that wrote anything. */
   async #repair(pending: PendingDelete, knowledge: Knowledge): Promise<boolean> {
     const { metadata, telemetry } = this.#deps;
     const { signal } = this.#deps.workers;
@@ -190,7 +195,10 @@ export class OverruleDeletes {
     return true;
   }
 
-  /** A region that is `never` can delete, so it has to repair too. It finds the blobs by inventory, and gets no bytes. */
+  /**
+   * A region that the policy bars from the repository (`never`) can delete, so it has to repair too. There the search
+   * names no repository, so that peers tell which blobs they store. No blob is fetched.
+   */
   #content({ repo }: PartKey): DeletedContent {
     const { askPeers: peers, policy, metadata } = this.#deps;
     const scope = isNever(policy.current(), repo, metadata.self.region) ? undefined : repo;
@@ -201,7 +209,7 @@ export class OverruleDeletes {
     return new DeletedContent({ ...this.#deps, askPeers }, repo, this.#deps.workers.signal);
   }
 
-  /** Judges again: the tag may have been removed while peers were asked. */
+  /** Judges the delete again, because the tag may have been removed while peers were asked for the bytes. */
   async #write(
     transaction: Transaction,
     pending: PendingDelete,
@@ -209,7 +217,7 @@ export class OverruleDeletes {
     plan: RelinkPlan | undefined,
   ): Promise<void> {
     const { key } = pending;
-    // Collection on every node waits for this repair.
+    // Even on a full disk, because collection on every node waits for this repair.
     await transaction.useReserve();
     const decision = await judgeDelete(transaction, pending, knowledge);
     if (decision.kind === "repeat") await transaction.set(key, { kind: "removed" }, undefined, true);
@@ -222,15 +230,15 @@ export class OverruleDeletes {
     }
   }
 
-  /** Reports whether no repair is due. */
+  /** Closes the pending deletes that need nothing more, and reports whether no repair is owed. */
   async #closeAll(knowledge: Knowledge): Promise<boolean> {
     const { metadata } = this.#deps;
     let isDone = true;
-    // What the barrier itself has brought may give the next run work.
+    // Judges as the next run will, because the writes that the barrier has brought may call for another repair.
     const next = { ...knowledge, settled: metadata.versionVector() };
     for await (const page of pendingDeletes(metadata.reader.view)) {
       this.#deps.workers.signal.throwIfAborted();
-      // Judged outside the transaction, so that pushes do not wait for it.
+      // Deletes are judged outside the transaction, so that pushes do not wait.
       const judged: Judged[] = [];
       for (const pending of page) {
         const isNeeded = (await tagsNeeding(metadata.reader, pending.key).next()).done !== true;
@@ -249,12 +257,12 @@ export class OverruleDeletes {
     const register = await transaction.register(key);
     const pending = await pendingDelete(transaction.view, key);
     if (pending === undefined) return;
-    // A push that came during the barrier has not asked for another run.
+    // The register was written during the barrier. A push does not wake the worker, so ask for another run here.
     if (!register.versions.every(({ dot }) => settled.includes(dot))) return this.#wake.notify();
     if (isDue && pending.misses + 1 < MISSES_MAX) return countMiss(transaction, pending);
     if (isDue) this.#deps.telemetry.log("error", "a tag needs a deleted image whose bytes no node has", factsOf(key));
     dropPending(transaction, key);
-    // A delete that breaks a tag on purpose may yet be undone by the repair of another.
+    // A deliberate delete of a needed part keeps its `OwnDelete` row: another delete's repair may yet undo it.
     if (!isNeeded || winnerOf(register)?.value.kind !== "removed") dropOwnDelete(transaction, key);
   }
 }

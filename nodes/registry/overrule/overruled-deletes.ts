@@ -1,4 +1,7 @@
-/** The replicated record of overruled deletes. An entry names one write of a tag, so the next write clears it. */
+/**
+ * Writes and reads the replicated list of deletes that tags have overruled, which `meridian conflicts` shows. An entry
+ * names one write of its tag and counts only while that write is current, so the tag's next write clears the entry.
+ */
 import { type DeletedJson, OVERRULED } from "../../../shared/api/overruled-delete.ts";
 import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
@@ -10,14 +13,14 @@ import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { Need } from "./tags-needing.ts";
 
 export type OverruledDelete = TagName & {
-  /** `repo:tag@reference` */
+  /** The entry's name, `repo:tag@reference`, where the reference names the deleted part. */
   readonly cursor: string;
   readonly tagged: Version;
   readonly deleted: DeletedJson;
   readonly recorded: Hlc;
 };
 
-/** Any current write of the tag will do, or the nodes of two such writes would replace each other's entries. */
+/** An entry for any current write of the tag counts, or concurrent taggers would keep replacing each other's entry. */
 export async function isRecorded(reader: MetadataReader, name: TagName, key: PartKey): Promise<boolean> {
   return (await Array.fromAsync(overruledDeletes(reader, { prefix: prefixOf(name) + nameInScope(key) }))).length > 0;
 }

@@ -1,4 +1,7 @@
-/** Brings back what an overruled delete took, with all below it or not at all. Unlike a push, no policy refuses it. */
+/**
+ * Carries out a repair: writes again the manifest, blob or signature tag that an overruled delete took, with all
+ * deleted parts below it, or writes nothing. Unlike a push or an undelete, a repair is refused by no policy.
+ */
 import { type RegisterValue, type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import { linkValue } from "../../../shared/crdt/sparse.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -12,7 +15,7 @@ import { planRestore, type RestorePlan } from "../undelete/plan-restore.ts";
 export type RelinkPlan = RestorePlan & { readonly root: Digest };
 export type Undone = { readonly key: PartKey; readonly tombstone: Version };
 
-/** Finds and pins the bytes. Returns `undefined` if no node that answers has some of them. */
+/** Finds and pins the bytes that the repair needs. Returns `undefined` if some are on no node that answers. */
 export async function planRelink(content: DeletedContent, key: PartKey): Promise<RelinkPlan | undefined> {
   if (key.kind === "blob") {
     const { digest } = key;
@@ -28,7 +31,10 @@ export async function planRelink(content: DeletedContent, key: PartKey): Promise
   return plan.kind === "plan" ? { ...plan, root } : undefined;
 }
 
-/** Writes only what is deleted: any other write could win against a delete that is still on its way. */
+/**
+ * Returns the deletes that were undone, that of `top` last. Parts that are not deleted are not written, because such a
+ * write could win against a delete that is still on its way.
+ */
 export async function relink(transaction: Transaction, top: PartKey, plan: RelinkPlan): Promise<readonly Undone[]> {
   const { repo } = top;
   const undone: Undone[] = [];

@@ -1,3 +1,7 @@
+/**
+ * Finds the tags that a delete breaks, by walking up from the deleted part: to the manifests that name it, and from a
+ * signature or other attachment to the image that it describes. Only these tags can overrule the delete.
+ */
 import { targetOf, type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
@@ -6,17 +10,16 @@ import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-g
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { PartKey } from "../../storage/registers/pending-deletes.ts";
 
-/** One write of a tag, and what something is to its image. */
+/**
+ * One write of a tag that needs a part. `role` is what the part is to the tag's image; `root` is the tagged manifest.
+ */
 export type Need = TagName & {
   readonly version: Version;
   readonly isWinner: boolean;
   readonly role: "root" | "part" | "attachment";
 };
 
-/**
- * Yields the tags whose images have this part, or would if it were not deleted. The search ends at a deleted manifest
- * above it, whose own repair brings back all its parts.
- */
+/** The walk ends at a deleted manifest above the part, because that manifest's own repair restores all its parts. */
 export async function* tagsNeeding(reader: MetadataReader, key: PartKey): AsyncGenerator<Need, void> {
   const { repo } = key;
   const graph = new RepositoryGraph(reader.view, repo);
@@ -36,14 +39,14 @@ export async function* tagsNeeding(reader: MetadataReader, key: PartKey): AsyncG
   }
 }
 
-/** A write that lost against another push counts, since it can be chosen. One that lost against a removal does not. */
+/** A write that lost against another push counts, because a user can revert to it. A removed tag needs nothing. */
 async function needsOf(
   reader: MetadataReader,
   name: TagName,
   digest: Digest,
   role: Need["role"],
 ): Promise<readonly Need[]> {
-  // A list of referrers may name deleted ones, and is no image by itself.
+  // A tag such as `sha256-<hex>` is no image by itself, and its list of referrers may name deleted manifests.
   if (role !== "root" && subjectOfTag(name.tag) !== undefined) return [];
   const register = await reader.register({ kind: "tag", ...name });
   const winner = winnerOf(register);
@@ -53,7 +56,7 @@ async function needsOf(
     .map((version) => ({ ...name, version, role, isWinner: version === winner }));
 }
 
-/** The graph knows the subjects of served manifests only. */
+/** Reads the subject from the deleted part itself, because the graph knows the subjects of served manifests only. */
 async function subjectsNamedBy(reader: MetadataReader, key: PartKey): Promise<readonly Digest[]> {
   if (key.kind === "tag") return [subjectOfTag(key.tag) ?? []].flat();
   const content = key.kind === "manifest" ? await reader.contentRow(key.digest) : undefined;

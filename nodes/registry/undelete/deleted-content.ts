@@ -1,5 +1,8 @@
-/** Finds what collection has left of one repository's deleted images, on this node or on others. Serves one request. */
-
+/**
+ * Finds what is left of one repository's deleted images: manifests and blobs that are not collected yet, and the values
+ * that tombstones replaced. Each node collects by itself, and a node that joined after a delete has only the tombstone,
+ * so peers are asked for what this node lacks. An instance remembers their answers, and serves one request or repair.
+ */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
@@ -31,7 +34,7 @@ export type FoundManifest = {
   readonly digest: Digest;
   readonly bytes: Uint8Array;
   readonly manifest: Manifest;
-  /** `undefined` if no node remembers it. */
+  /** The manifest's last entry in the repository, with media type and time of push; `undefined` if no node has it. */
   readonly link: LastLink | undefined;
 };
 
@@ -57,11 +60,14 @@ export class DeletedContent {
     this.signal = signal;
   }
 
-  /** A catch-up skips moves without a trace, so the node that saw the latest move before a removal is right. */
+  /**
+   * Returns every removal of a tag, with the manifest that the tag pointed to. A catch-up skips moves of tags, so nodes
+   * may disagree about that manifest. The node that saw the latest move before the removal is right.
+   */
   async tagRemovals(): Promise<readonly TagRemoval[]> {
     const removals = new Map<string, TagRemoval>();
     for await (const one of tagRemovalsIn(this.reader, this.repo)) removals.set(`${one.tag} ${one.hlc}`, one);
-    // The node that removed a tag has seen what it removed.
+    // Peers are not asked about this node's own removals: a node has seen what it removed.
     const doubtful = removals
       .values()
       .filter(({ from, author }) => from === undefined || author.node !== this.#deps.metadata.self.node);
@@ -82,7 +88,7 @@ export class DeletedContent {
     return [...removals.values()];
   }
 
-  /** Returns the manifests whose bytes some node has. Also learns their links from peers, if it must. */
+  /** Returns the manifests whose bytes some node has. Asks peers for the last links that this node lacks. */
   async uncollected(digests: readonly Digest[]): Promise<readonly Digest[]> {
     const missing = new Set<Digest>();
     for (const digest of digests) if ((await this.reader.content(digest)) === undefined) missing.add(digest);
@@ -100,7 +106,7 @@ export class DeletedContent {
     return found;
   }
 
-  /** Only for a digest that the repository has a register of: the bytes of manifests are shared by all repositories. */
+  /** The caller must check that the repository has had `digest`: all repositories share the bytes of manifests. */
   async manifest(digest: Digest): Promise<FoundManifest | undefined> {
     const { reader, repo, signal } = this;
     signal.throwIfAborted();
@@ -112,7 +118,7 @@ export class DeletedContent {
     return manifest && { digest, bytes, manifest, link };
   }
 
-  /** A store that is down confirms nothing, but has lost nothing either. */
+  /** Returns the blobs that this node stores. A blob store that is down confirms none, but has lost none either. */
   async heldHere(blobs: readonly Digest[]): Promise<Iterable<Digest>> {
     const held = new Set(await this.#deps.blobs.confirm(blobs));
     for (const digest of blobs) {
@@ -121,7 +127,7 @@ export class DeletedContent {
     return held;
   }
 
-  /** A list only looks: its pins would keep collection from ever finishing. */
+  /** `pin` is for a restore. A list uses `look`, because its pins would keep collection from ever finishing. */
   async heldByPeers(digests: readonly Digest[], mode: "look" | "pin"): Promise<ReadonlyMap<Digest, HeldElsewhere>> {
     const { askPeers } = this.#deps;
     const held = new Map<Digest, HeldElsewhere>();
@@ -133,7 +139,7 @@ export class DeletedContent {
     return held;
   }
 
-  /** Names the members that do not answer. While there is one, what was not found may still exist. */
+  /** Names the members that do not answer. Content that was not found may still exist on one of them. */
   async unreachable(): Promise<readonly string[]> {
     this.#unreachable ??= this.#findUnreachable();
     return await this.#unreachable;

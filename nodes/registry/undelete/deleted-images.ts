@@ -1,6 +1,7 @@
 /**
- * Groups the tombstones of a repository into images. Clients delete one manifest at a time, so only the order tells what
- * went with an image and what was removed on purpose before it: a tag that was retired, a signature that was revoked.
+ * Groups the tombstones of a repository into deleted images, each with the tags and attachments that went with it.
+ * Clients delete one manifest at a time, so only the order of the deletes tells what went with an image, and what was
+ * removed on purpose before: a retired tag, a revoked signature. Undelete restores the former and leaves the latter.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -16,7 +17,7 @@ type Deletion = Pick<Version, "hlc" | "author">;
 export type FormerTag = Omit<TagRemoval, "from"> & NonNullable<TagRemoval["from"]>;
 export type DeletedImage = Deletion & {
   readonly digest: Digest;
-  /** What it signs or describes. */
+  /** The manifest that this one signs or describes, if it is an attachment. */
   readonly subject: string | undefined;
 };
 type Attachment = { readonly digest: Digest; readonly hlc: Hlc; readonly tag?: FormerTag };
@@ -26,9 +27,9 @@ export const IMAGES_AT_ONCE = 16;
 export class DeletedImages {
   readonly content: DeletedContent;
   readonly #manifests = new Map<Digest, DeletedImage & { readonly children: readonly Digest[] }>();
-  /** Manifests that are still there, and whose last tag was removed. */
+  /** Manifests that are not deleted, but whose last tag was removed. They are listed as deleted images too. */
   readonly #untagged = new Map<Digest, DeletedImage>();
-  /** By manifest, the latest removal first. */
+  /** The removed tags of each manifest, the latest removal first. */
   readonly #tags = new Map<Digest, FormerTag[]>();
   readonly #lastRemovals = new Map<Tag, FormerTag>();
   readonly #attachments = new Map<string, Attachment[]>();
@@ -57,7 +58,10 @@ export class DeletedImages {
     return deleted;
   }
 
-  /** Returns what was deleted since a time and is no part of another such image, the latest first. */
+  /**
+   * Returns the images deleted at or after `since`, the latest first, from the cursor `after` on. A child or attachment
+   * of another such image is left out, unless it had a tag of its own.
+   */
   roots(after: string | undefined, since?: Hlc): readonly DeletedImage[] {
     const isMeant = ({ hlc }: Deletion): boolean => since === undefined || hlc >= since;
     const manifests = [...this.#manifests.values()].filter(isMeant);
@@ -134,18 +138,18 @@ export class DeletedImages {
   }
 }
 
-/** Sorts like the times of deletion. */
+/** Returns the cursor for paging. Cursors sort by the time of the delete. */
 export function cursorOf({ hlc, digest }: DeletedImage): string {
   return `${cursorAt(hlc)}-${digest}`;
 }
 
-/** Sorts before the cursor of every image that was deleted then or later. */
+/** Returns a cursor that sorts before that of every image deleted at or after `hlc`. */
 export function cursorAt(hlc: Hlc): string {
   return hlc.toString(16).padStart(16, "0");
 }
 
 function isSameDeletion(left: Deletion, right: Deletion): boolean {
   if ([left, right].every(({ author }) => author.actor.startsWith(RETENTION_ACTOR_PREFIX))) return true;
-  // A transaction reads the wall clock once.
+  // A transaction reads the wall clock once, so its writes have the same node and millisecond.
   return left.author.node === right.author.node && wallMsOf(left.hlc) === wallMsOf(right.hlc);
 }

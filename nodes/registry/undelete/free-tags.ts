@@ -1,3 +1,7 @@
+/**
+ * Decides which former tags come back with a restored image, and gives the user a reason for each that does not. An
+ * undelete never moves a tag that points to another image now.
+ */
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
@@ -16,7 +20,7 @@ type Scope = { readonly repo: RepositoryName; readonly isOneOfMany?: boolean };
 /** The first protocol version whose retention reads the marks of an undelete. */
 const RESTORE_MARKS_PROTOCOL = 3;
 
-/** Decides which tags can come back. Leaves out those that are back already. */
+/** A tag that is back already is in neither list. */
 export async function freeTags(
   deps: FreeTagsDeps,
   reader: MetadataReader,

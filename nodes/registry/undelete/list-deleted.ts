@@ -1,3 +1,7 @@
+/**
+ * `meridian undelete --list`: pages through the deleted images of a repository, the latest delete first. Lists only
+ * images whose parts are all on nodes that answer, each with the tags that would come back. Writes and pins nothing.
+ */
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Page } from "../../storage/reader/lists.ts";
 import { DeletedContent } from "./deleted-content.ts";
@@ -9,7 +13,6 @@ import type { UndeleteDeps } from "./undelete.ts";
 type Restorable = DeletedImage & FreeTags;
 type RestorablePage = { readonly entries: readonly Restorable[]; readonly next: string | undefined };
 
-/** Lists the deleted images whose parts are all within reach, the latest delete first. */
 export class ListDeleted {
   readonly #deps: UndeleteDeps;
 

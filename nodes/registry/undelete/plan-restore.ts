@@ -1,4 +1,8 @@
-/** Works out what has to be written for an image to be pulled again. Lists use it too, so they promise nothing else. */
+/**
+ * Finds every manifest and blob that a deleted image needs, and a node that holds each, or else the part that is
+ * missing. Undelete and the repairs of `../overrule/` write what the plan says. `ListDeleted` uses the same plan, so it
+ * lists only images whose parts undelete can find.
+ */
 import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
@@ -7,18 +11,18 @@ import type { HeldElsewhere } from "../consistency/ask-peers.ts";
 import type { DeletedContent, FoundManifest } from "./deleted-content.ts";
 
 export type PlannedManifest = FoundManifest & {
-  /** `undefined` for one that is not deleted. */
+  /** `undefined` if the manifest is not deleted. */
   readonly tombstone: Version | undefined;
 };
 
 export type RestorePlan = {
   readonly kind: "plan";
-  /** Each after its children. */
+  /** Children come before their index, as in a push. */
   readonly manifests: readonly PlannedManifest[];
   readonly blobs: ReadonlyMap<Digest, HeldElsewhere | "here">;
 };
 
-/** `gone`: no node that answers has it. `unproven`: nothing shows that the repository ever had it. */
+/** `gone`: no node that answers has the part. `unproven`: nothing shows that the repository ever had the part. */
 export type Obstacle = { readonly kind: "gone" | "unproven"; readonly digest: Digest };
 
 export async function planRestore(
@@ -45,7 +49,7 @@ export async function planRestore(
         continue;
       }
       blobs.add(part.digest);
-      // Without its link, the manifest may have been a sparse one that names blobs of other repositories.
+      // Without its last link, the manifest may have been a sparse one, which can name blobs of other repositories.
       if (found.link !== undefined || (await linkStateOf(reader, repo, part.digest)) !== "unknown") {
         proven.add(part.digest);
       }
@@ -69,7 +73,7 @@ export async function planRestore(
   return { kind: "plan", manifests: [...manifests.values()], blobs: holders };
 }
 
-/** A child that a sparse index was pushed without is a part all the same if the repository has had it since. */
+/** Returns the parts that a sparse manifest was pushed without, except children that the repository has had since. */
 async function absentFrom(
   { reader, repo }: DeletedContent,
   { link, manifest }: FoundManifest,

@@ -1,8 +1,8 @@
 /**
- * Restores one image with its tags and attachments in one transaction. It is a push whose bytes come from the cluster:
- * holders pin what it relies on, and each manifest passes the checks of a push.
+ * Restores one image with its tags and attachments, in one transaction. A restore is a push whose bytes come from the
+ * cluster: the nodes that hold the parts pin them, and each manifest passes the checks of a push, quotas included.
+ * Restore marks tell retention when the image was first pushed, so that an old image does not count as the newest.
  */
-
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { sameDot, winnerOf } from "../../../shared/crdt/register.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
@@ -35,7 +35,7 @@ export type RestoreDeps = MemberSources & {
 
 export type Undeleted = {
   readonly digest: Digest;
-  /** What came back, here and in the next two. Each tag with its manifest, which may be a child or a signature. */
+  /** `tags`, `manifests` and `blobs` list what came back. A tag's manifest may be a child or a signature. */
   readonly tags: readonly { readonly tag: Tag; readonly digest: Digest }[];
   readonly manifests: readonly Digest[];
   readonly blobs: readonly Digest[];
@@ -47,9 +47,9 @@ export type Undeleted = {
 type Wanted = {
   readonly digest: Digest;
   readonly actor: string;
-  /** Comes back however long ago it was removed. */
+  /** The tag that the user named. It comes back even if it was removed long before the image. */
   readonly tag?: FormerTag | undefined;
-  /** Whether other images are restored too. A tag that several of them had then goes to the last. */
+  /** Whether other images are restored too. A tag that several images had then goes to the image that had it last. */
   readonly isOneOfMany?: boolean;
 };
 
@@ -85,12 +85,13 @@ export async function restoreImage(deps: RestoreDeps, deleted: DeletedImages, wa
     const warning = await deps.placement.awaitWriteConcern({ repo, digest: one, tags, token }, signal);
     if (warning === undefined) continue;
     warnings.add(warning);
-    // Each of the others would wait as long.
+    // One warning is enough: each further manifest would wait as long.
     break;
   }
   return { ...result, digest, token, warnings: [...warnings] };
 }
 
+/** Plans and pins the image and the attachments that were deleted with or after it, and collects their tags. */
 async function gather(deleted: DeletedImages, wanted: Wanted): Promise<Restore> {
   const { content } = deleted;
   const { repo } = content;
@@ -111,7 +112,7 @@ async function gather(deleted: DeletedImages, wanted: Wanted): Promise<Restore> 
     restore.warnings.push("no node that answered knows whether the image had tags");
   }
 
-  // Also visits the attachments that it adds: an SBOM may be signed.
+  // The loop also visits the attachments that it adds, because an SBOM may be signed.
   for (const { digest, tombstone } of restore.manifests.values()) {
     if (tombstone === undefined) continue;
     for (const attachment of deleted.attachmentsOf(digest, tombstone.hlc)) {
@@ -163,7 +164,7 @@ async function stillDeleted(transaction: Transaction, { repo, manifests }: Resto
   return deleted;
 }
 
-/** Returns the blobs that were deleted themselves, and for all blobs the proof that a push asks for. */
+/** Undoes the deletes of single blobs, and returns those blobs. `held` proves to the push that every blob exists. */
 async function relinkBlobs(
   { metadata }: RestoreDeps,
   transaction: Transaction,

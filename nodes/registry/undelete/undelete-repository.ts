@@ -1,3 +1,8 @@
+/**
+ * Restores all deleted images of a repository, a page per call. Each image comes back whole or not at all, and one that
+ * fails does not stop the rest. If the repository was deleted as a whole, only one such delete is undone: the latest
+ * from which an image can still come back. Images that were deleted before that delete stay deleted.
+ */
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
@@ -30,14 +35,10 @@ type RestoredPage = {
   readonly next: string | undefined;
 };
 
-/** A call ends after either, so that no proxy gives up on it. */
+/** A call ends at whichever limit comes first, so that no proxy times out. */
 const CALL_IMAGES_MAX = 2_048;
 const CALL_MS_MAX = 15_000;
 
-/**
- * Restores every deleted image, each all or nothing. If the repository was deleted as a whole, it undoes one such delete:
- * the latest of which something can come back.
- */
 export class UndeleteRepository {
   readonly #deps: UndeleteRepositoryDeps;
 
@@ -45,13 +46,13 @@ export class UndeleteRepository {
     this.#deps = deps;
   }
 
-  /** Call it again `after` its `next` until there is none. */
+  /** Restores one page. The caller repeats the call with `after` set to `next`, until `next` is `undefined`. */
   async run({ repo, after, actor }: UndeleteRepositoryRequest, signal: AbortSignal): Promise<RestoredPage> {
     const { metadata, residency, clock } = this.#deps;
     expectPushable(this.#deps.policy.current(), repo);
     residency.expectAllowed(repo);
     await catchUpBriefly(this.#deps, signal);
-    // An interrupted delete that is undone must not be continued by the next.
+    // Ends an interrupted delete of the repository, or the next such delete would count as its continuation.
     await metadata.transact(actor, async (transaction) => await endRepositoryDelete(transaction, repo));
     const deletes = await repositoryDeletes(metadata.reader, repo);
     const deleted = await DeletedImages.read(new DeletedContent(this.#deps, repo, signal));
@@ -84,7 +85,7 @@ async function rootsToRestore(
 ): Promise<readonly DeletedImage[]> {
   const { content } = deleted;
   const rootsOf = async (whole: RepositoryDelete | undefined): Promise<readonly DeletedImage[]> => {
-    // The latest delete includes the images that were deleted since.
+    // Undoing the latest delete of the repository also restores the images that were deleted since.
     const until = whole === deletes[0] ? undefined : whole?.ended;
     const roots: DeletedImage[] = [];
     for (const root of deleted.roots(after, whole?.began)) {
@@ -94,7 +95,7 @@ async function rootsToRestore(
     return roots;
   };
   if (deletes.length < 2) return await rootsOf(deletes[0]);
-  // A further page stays within the delete of the page before it.
+  // A further page belongs to the same delete of the repository as the page before.
   if (after !== undefined && after !== "") {
     return await rootsOf(deletes.find(({ began }) => cursorAt(began) <= after) ?? deletes[0]);
   }
@@ -102,7 +103,7 @@ async function rootsToRestore(
   for (const whole of deletes) {
     const roots = await rootsOf(whole);
     for (const { digest } of roots) {
-      // What a member out of reach may have is not given up for an earlier delete.
+      // An unreachable member may hold the images of this delete, so an earlier delete is not tried instead.
       const isRestorable = (await planRestore(content, digest, "look")).kind === "plan";
       if (isRestorable || (await content.unreachable()).length > 0) return roots;
     }
@@ -111,8 +112,9 @@ async function rootsToRestore(
 }
 
 /**
- * An attachment that was deleted by itself comes back only by name. The time alone does not tell: an interrupted delete
- * of the repository may have `ended` weeks later. But that delete takes no attachment before its subject.
+ * Reports whether an attachment may have been deleted on purpose, and so comes back only when the user names it. The
+ * time alone does not tell, because an interrupted delete of the repository may have `ended` weeks later. But a delete
+ * of the repository takes no attachment before its subject.
  */
 async function mayBeRevoked(
   { reader, repo }: DeletedContent,

@@ -1,3 +1,7 @@
+/**
+ * `meridian undelete NAME:TAG` and `NAME@DIGEST`: works out which image the user means, and has `restore-image.ts`
+ * bring back that image, its removed tag or its deleted parts. Repeating an undelete changes nothing.
+ */
 import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -16,7 +20,6 @@ export type UndeleteDeps = RestoreDeps &
   };
 export type UndeleteRequest = { readonly repo: RepositoryName; readonly reference: Reference; readonly actor: string };
 
-/** Brings back a deleted image, a removed tag, or the deleted parts of an image. Repeating it changes nothing. */
 export class Undelete {
   readonly #deps: UndeleteDeps;
 
@@ -31,7 +34,7 @@ export class Undelete {
    */
   async run({ repo, reference, actor }: UndeleteRequest, signal: AbortSignal): Promise<Undeleted> {
     const { metadata, residency } = this.#deps;
-    // A digest hides nothing of an upstream's, and the cluster may have the last copy.
+    // An upstream's cache refuses only tags: a digest hides no upstream content, and the last copy may be here.
     if (reference.kind === "tag") expectPushable(this.#deps.policy.current(), repo);
     residency.expectAllowed(repo);
     await catchUpBriefly(this.#deps, signal);
@@ -45,7 +48,7 @@ export class Undelete {
   }
 }
 
-/** A tag that is in use means its present image, unless that is whole and an earlier one was deleted with the tag. */
+/** A tag in use means its present image, unless that image is whole and an earlier one was deleted with the tag. */
 async function imageOf(deleted: DeletedImages, tag: Tag): Promise<{ digest: Digest; tag?: FormerTag }> {
   const { reader, repo } = deleted.content;
   const former = deleted.lastRemovalOf(tag);

@@ -1,6 +1,7 @@
 /**
- * A deleted blob stays while a manifest names it, so that the image can be repaired. In a region that is barred from
- * the repository it must not. It has no replicas that could confirm an eviction, so there it counts as garbage.
+ * Finds the deleted blobs that are garbage although a manifest names them. Such a blob normally stays, so that its
+ * image can be repaired. But a region that the policy bars from the repository (`never`) must not keep the blob, and
+ * cannot evict it as a surplus copy either: a deleted blob has no replicas that could confirm the eviction.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -21,7 +22,7 @@ export async function findBarredDeletes(
     if (isBarred(repo) && (await isBarredDelete(reader, digest, isBarred))) found.add(digest);
   }
   if (found.size === 0) return found;
-  // A part that was uploaded after its sparse manifest has no other row.
+  // A blob that was uploaded after its sparse manifest is linked by its upload alone, and must stay.
   for await (const { repo, digest } of uploadLinks(tableScan)) {
     if (found.has(digest) && (await reader.linksBlob(repo, digest))) found.delete(digest);
   }

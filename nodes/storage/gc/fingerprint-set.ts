@@ -1,9 +1,10 @@
+/**
+ * A set of digests in about 10 bytes per entry, so that collection can hold every needed digest in memory. An entry may
+ * have a scope, such as a repository. The set keeps 60 bits of each digest, so it may report one that was never added,
+ * which only keeps some garbage. It never misses a digest that was added.
+ */
 import type { Digest } from "../../../shared/oci/digest.ts";
 
-/**
- * A set of digests, each optionally within a scope, in about 10 bytes per entry. It keeps 60 bits of each, so it may
- * report a digest that was never added, which only keeps garbage; it never misses one.
- */
 export class FingerprintSet {
   readonly #buckets = new Map<number, number[]>();
 

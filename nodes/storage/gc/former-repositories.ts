@@ -1,3 +1,7 @@
+/**
+ * Traces unreferenced blobs to the repositories in which they were uploaded, deleted, or part of a deleted manifest. A
+ * leaving node needs that to hand a blob only to regions that the policy allows.
+ */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -8,10 +12,7 @@ import type { TableScan } from "../rows/table-scan.ts";
 import * as keys from "../schema/keys.ts";
 import { manifestNames, uploadLinks } from "./tables.ts";
 
-/**
- * Returns the repositories that unreferenced blobs came from: they were uploaded there, deleted there, or part of a
- * deleted manifest. None for a blob of which this node has no trace. Reads whole tables, so ask about many at once.
- */
+/** The set is empty for a blob of which this node has no trace. Reads whole tables, so ask about many blobs at once. */
 export async function formerRepositories(
   tableScan: TableScan,
   reader: MetadataReader,

@@ -1,4 +1,4 @@
-/** The last check before garbage is removed, and the rows that go with it. */
+/** The steps that a sweep and a purge share inside a removal's transaction: the last check, and the rows to delete. */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -9,6 +9,7 @@ import * as keys from "../schema/keys.ts";
 import { decodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
+/** Reports whether the digest is still marked as garbage, and no manifest has named it since the scan. */
 export async function isStillGarbage({ view }: Transaction, digest: Digest): Promise<boolean> {
   for await (const { key } of view.rows(keys.manifestsNaming(digest))) {
     if (keys.digestPart(key, 2) !== digest) return false;
@@ -26,7 +27,7 @@ export async function dropContent(transaction: Transaction, digest: Digest): Pro
   }
 }
 
-/** Drops the mark, the pins, and the links that blob registers have made. */
+/** Drops the garbage mark, the pins, and the index rows by which a linked blob names itself. */
 export async function dropGarbageRows(transaction: Transaction, pins: Pins, digest: Digest): Promise<void> {
   for (const { key } of await Array.fromAsync(transaction.view.rows(keys.manifestsNaming(digest)))) {
     if (keys.digestPart(key, 2) === digest) transaction.deleteLocal(keys.keyOf(key));
@@ -35,13 +36,13 @@ export async function dropGarbageRows(transaction: Transaction, pins: Pins, dige
   pins.forget(transaction, digest);
 }
 
-/** Drops what an undelete would have needed, once the manifest's bytes are gone. A node that has them has these rows too. */
+/** Drops the rows that an undelete needs, but only once the manifest's bytes are gone from this node. */
 export async function dropLastLink(transaction: Transaction, repo: RepositoryName, digest: Digest): Promise<void> {
   const { view } = transaction;
   if ((await transaction.contentRow(digest)) !== undefined) return;
   transaction.deleteLocal(keys.lastLinkRow(repo, digest));
   const firstPush = await view.get(keys.firstPushRow(repo, digest));
-  // Should the manifest be pushed again, retention only asks whether it is from before a gap in the histories.
+  // If the manifest is pushed again, retention only asks whether its first push predates a gap in the tag histories.
   if (firstPush !== undefined && decodeNumber(firstPush) > (await movesCompleteSinceMs(view))) {
     transaction.deleteLocal(keys.firstPushRow(repo, digest));
   }

@@ -1,5 +1,7 @@
-/** Lists what a purge of one image would remove, and what keeps the rest. */
-
+/**
+ * Lists the manifests and blobs of one image for `gc purge NAME@DIGEST`, each with its *keepers*: the tags and other
+ * manifests that still need the part. A purge removes the parts without a keeper, and shows the keepers of the rest.
+ */
 import type { PurgeItem } from "../../../shared/cluster/purge-step.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
@@ -12,7 +14,7 @@ import * as keys from "../schema/keys.ts";
 import { eachLiveManifest, namedIn } from "./references.ts";
 import { manifestNames, storedManifests } from "./tables.ts";
 
-/** A base layer has very many. */
+/** Keepers listed for one part. A base layer has very many. */
 const KEEPERS_MAX = 3;
 
 type Scope = {
@@ -80,7 +82,7 @@ async function readTree(scope: Scope, top: Digest): Promise<Tree> {
   return tree;
 }
 
-/** Returns what a sparse manifest was pushed without, and that has not come since. */
+/** Returns the parts that a sparse manifest was pushed without, and that have not been pushed since. */
 async function neverPushed(reader: MetadataReader, name: ManifestName): Promise<readonly Digest[]> {
   const absent: Digest[] = [];
   for (const digest of (await lastLink(reader, name))?.absent ?? []) {
@@ -89,7 +91,7 @@ async function neverPushed(reader: MetadataReader, name: ManifestName): Promise<
   return absent;
 }
 
-/** By subject. */
+/** Returns the deleted manifests that have a subject, by that subject. */
 async function deletedReferrers({ graph, reader, repo }: Scope): Promise<Tree> {
   const referrers = new Map<Digest, Digest[]>();
   for await (const { digest } of graph.links()) {
@@ -121,7 +123,7 @@ async function keepManifestsInUse(scope: Scope, tree: Tree, top: Digest, keep: K
   }
 }
 
-/** Keeps what other manifests name. Deleted ones count, because the purge of one image must leave others restorable. */
+/** Keeps the parts that other manifests name, even deleted ones: a purge must leave other images restorable. */
 async function keepSharedParts({ tableScan, reader }: Scope, tree: Tree, keep: Keep): Promise<void> {
   const namers = new Map<Digest, Digest[]>();
   const counts = new Map<Digest, number>();

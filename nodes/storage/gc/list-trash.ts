@@ -1,3 +1,8 @@
+/**
+ * Lists a batch of this node's garbage for `gc purge --trash`, whether in its grace period or in the trash. Two kinds
+ * are listed as kept. A pinned blob that no deleted manifest names may belong to a push in progress, unless that push
+ * is known to be abandoned. A deleted index whose children are still served is all that leads a purge to them.
+ */
 import { PURGE_LISTED_MAX } from "../../../shared/api/purge.ts";
 import type { PurgeAnswer, PurgeItem } from "../../../shared/cluster/purge-step.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -18,13 +23,7 @@ const BATCH_DIGESTS = 4_000;
 
 type TrashDeps = Pick<Blobs, "pins" | "lost" | "orphaned"> & { readonly isAbandoned: (digest: Digest) => boolean };
 
-/**
- * Lists a batch of this node's garbage, in whatever stage. A pinned blob that no deleted manifest names is listed as kept,
- * unless its push is known to be abandoned. So is a deleted index that has left children behind: only the index leads a
- * purge to them. Only the first of those that are kept are listed.
- *
- * @param among lists nothing but which of these digests are kept, however many.
- */
+/** Lists only the first of the kept items. With `among`, lists all kept items among those digests, and nothing else. */
 export async function listTrash(
   tableScan: TableScan,
   reader: MetadataReader,
@@ -54,7 +53,7 @@ export async function listTrash(
     if (needed.has(digest) || servedChildren.has(digest) || batch.size >= BATCH_DIGESTS) continue;
     batch.add(digest);
     unproven.delete(digest);
-    // Also those that only other nodes hold: every node removes the manifest, after which they would pass for uploads.
+    // Includes parts that only peers hold: once every node has removed the manifest, its parts would pass for uploads.
     for (const part of parts.filter((one) => !batch.has(one))) {
       batch.add(part);
       if (!lost.has(part) && !orphaned.has(part) && (await reader.blob(part)) === undefined) unproven.add(part);
@@ -69,7 +68,7 @@ export async function listTrash(
   }
   if (among !== undefined) return { items: kept };
   const hasMore = hasIndex || batch.size >= BATCH_DIGESTS;
-  // A manifest could not be pushed again after a purge of the parts that it was pushed without.
+  // Leaves out the parts that a sparse manifest was pushed without: their purge would block a new push of it.
   for await (const name of manifestNames(tableScan)) {
     if (unproven.size === 0) break;
     if (!batch.has(name.digest)) continue;

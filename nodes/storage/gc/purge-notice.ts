@@ -1,6 +1,7 @@
 /**
- * The row that says when this node was told that some node purges a digest. A purge does not honour pins, so pushes read
- * this row in their transaction, and distrust what they, or their clients, were told about the digest before.
+ * Stores *purge notices*: when this node was told that some node is purging a digest. A purge does not honour pins. So
+ * a push reads the notice in its transaction, and distrusts every earlier answer that the digest exists, whether this
+ * node or its client got that answer. `cluster/gc/purge-steps.ts` shows why that is enough.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Pins } from "../blobs/pins.ts";
@@ -9,10 +10,10 @@ import * as keys from "../schema/keys.ts";
 import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
-/** A notice outlasts the pins that it revokes, and this long the purge itself. */
+/** A notice stays as long as the pins that it revokes, and at least this long, to outlast the purge itself. */
 const NOTICE_MS_MIN = 3_600_000;
 
-/** Returns the running time of the last notice. */
+/** Returns when the last notice came, in this node's running time (`Pins.nowMs`). */
 export async function purgeNoticedAt(view: View, digest: Digest): Promise<number | undefined> {
   const row = await view.get(keys.purgeNoticeRow(digest));
   return row === undefined ? undefined : decodeNumber(row);
@@ -25,6 +26,6 @@ export function writePurgeNotices(transaction: Transaction, pins: Pins, digests:
 
 export async function dropExpiredNotice(transaction: Transaction, pins: Pins, digest: Digest): Promise<void> {
   const ageMs = pins.nowMs() - ((await purgeNoticedAt(transaction.view, digest)) ?? 0);
-  // The running time begins anew when its row is damaged.
+  // The age is negative if the running time has restarted from zero, after damage to its row.
   if (ageMs < 0 || ageMs > Math.max(pins.remoteMs, NOTICE_MS_MIN)) transaction.deleteLocal(keys.purgeNoticeRow(digest));
 }

@@ -1,6 +1,7 @@
 /**
- * Removes given digests from this node without regard to pins and periods. As in a sweep, a digest goes only if it was
- * marked before a barrier, a scan after that finds it unreferenced, and the mark is still there in the transaction.
+ * Removes given digests from this node for a purge, without waiting for pins, the grace period or the trash. As in
+ * `sweep.ts`, a digest goes only if it was marked before a barrier, a scan after the barrier finds it unreferenced, and
+ * the mark is still there in the removing transaction. The caller passes the barrier between `mark` and the removal.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -23,7 +24,7 @@ export type PurgeSweepDeps = {
   readonly onRemoved: (digest: Digest, bytes: number) => void;
 };
 
-/** No other sweep may run from `mark` until the removal: it could replace a mark that a pin has erased. */
+/** No other sweep may run between `mark` and the removal: that sweep could replace a mark that a pin has erased. */
 export class PurgeSweep {
   readonly #deps: PurgeSweepDeps;
   readonly #digests: ReadonlySet<Digest>;
@@ -44,7 +45,7 @@ export class PurgeSweep {
     });
   }
 
-  /** Also takes blobs without a row: a crash may have left their bytes in the store, or a scrub in the quarantine. */
+  /** Also removes blobs without a row: a crash may have left their bytes in the store, or a scrub in the quarantine. */
   async removeBlobs(mayGo: (digest: Digest) => boolean = () => true): Promise<void> {
     const { blobs, tableScan, onRemoved } = this.#deps;
     const links = new Map((await this.#unreferenced()).map((digest): [Digest, keys.Key[]] => [digest, []]));
@@ -67,7 +68,7 @@ export class PurgeSweep {
     });
   }
 
-  /** In one transaction: an index must not outlast its children, and after a crash only the index leads to them. */
+  /** Uses one transaction: an index must not outlast its children, yet after a crash only the index leads to them. */
   async removeManifests(): Promise<void> {
     const { metadata, blobs, onRemoved } = this.#deps;
     const unreferenced = new Set(await this.#unreferenced());

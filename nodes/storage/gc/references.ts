@@ -1,8 +1,8 @@
 /**
- * Finds everything that live manifests need. It reads both the manifests and the index that is derived from them: the
- * index lacks foreign layers and unknown formats, and one lost row must not cost a layer.
+ * The mark phase of collection: finds every digest that a live (not deleted) manifest needs. Reads both the manifests
+ * and the index rows that are derived from them, because the index lacks foreign layers and unknown formats, and one
+ * lost row must not cost a layer.
  */
-
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
@@ -18,15 +18,15 @@ import { FingerprintSet } from "./fingerprint-set.ts";
 
 const ANY_DIGEST = /sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}/g;
 
-/** The scope of what a manifest of an unknown type mentions. No index tells in which repository, so all links stay. */
+/** The scope for digests in a manifest of an unknown type. No index names their repository, so all their links stay. */
 export const ANY_REPOSITORY = "*";
 
 export type References = {
-  /** Every needed digest; and, with a repository as the scope, what its manifests name. */
+  /** Every needed digest. With a repository as the scope: the digests that manifests of that repository name. */
   readonly needed: FingerprintSet;
   /** Manifests that some repository has. */
   readonly live: FingerprintSet;
-  /** Blobs that only a blob register links, as after a mount from another node. That does not keep them. */
+  /** Blobs that only a blob register links, as after a mount from another node. Such a link does not keep a blob. */
   readonly selfLinked: readonly Digest[];
 };
 
@@ -72,7 +72,7 @@ export async function eachLiveManifest(
   });
 }
 
-/** Returns a live manifest whose bytes, or those of a child, have not arrived. It could name any blob. */
+/** Returns a live manifest whose bytes, or a child's, have not arrived. Such a manifest could name any blob. */
 export async function findIncomplete(view: View): Promise<Digest | undefined> {
   for await (const { key } of view.rows(keys.allWaiters())) {
     if (keys.waiterOf(key).kind === "repository") return keys.digestPart(key, 0);
@@ -80,14 +80,14 @@ export async function findIncomplete(view: View): Promise<Digest | undefined> {
   return undefined;
 }
 
-/** Returns what a stored manifest keeps. */
+/** Returns the digests that a stored manifest keeps from collection. A deleted manifest keeps only its children. */
 export function namedIn(content: ContentRow, isLive: boolean): readonly Digest[] {
   return digestsIn(content, isLive).filter(isDigest);
 }
 
 function digestsIn({ bytes, mediaType }: ContentRow, isLive: boolean): readonly string[] {
   const manifest = readManifest(bytes, mediaType);
-  // A stored index counts as complete for good, so the bytes of its children go after its own.
+  // A stored index is never checked for completeness again, so its children's bytes must stay until its own are gone.
   if (!isLive) return manifest?.children.map(({ digest }) => digest) ?? [];
   if (manifest === undefined || manifest.kind === "opaque") {
     return bufferOf(bytes).toString("latin1").match(ANY_DIGEST) ?? [];

@@ -1,4 +1,4 @@
-/** When retention has to look at each repository again. The rows are ordered by time, so only those that are due are read. */
+/** Stores when retention has to look at each repository again. Rows sort by that time, so only due ones are read. */
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Kv } from "../../ports/kv.ts";
 import { unlessDamaged } from "../feed/change-log.ts";
@@ -20,7 +20,7 @@ export async function readQueue(kv: Kv, fromMs: number, toMs: number): Promise<r
   return (await Array.fromAsync(groups, (group) => group.map(({ key }) => entryOf(key)))).flat();
 }
 
-/** Replaces the entry that the repository has. */
+/** Replaces the repository's entry, if it has one. */
 export async function enqueue(transaction: Transaction, { repo, dueMs }: QueueEntry): Promise<void> {
   if ((await unlessDamaged(transaction.view.get(keys.retentionQueueRow(dueMs, repo)))) !== undefined) return;
   await dequeue(transaction, { repo, dueMs });
@@ -28,7 +28,7 @@ export async function enqueue(transaction: Transaction, { repo, dueMs }: QueueEn
   transaction.putLocal(keys.retentionDueRow(repo), encodeNumber(dueMs));
 }
 
-/** Also removes the entry that has replaced this one, if one has. */
+/** Removes the given entry, and the repository's current entry if that is another. */
 export async function dequeue(transaction: Transaction, { repo, dueMs }: QueueEntry): Promise<void> {
   const row = await unlessDamaged(transaction.view.get(keys.retentionDueRow(repo)));
   if (row !== undefined) transaction.deleteLocal(keys.retentionQueueRow(decodeNumber(row), repo));

@@ -1,4 +1,7 @@
-/** The delete of an index leaves its children. They stay served, with their layers, as images without a tag. */
+/**
+ * Finds the children that a deleted index has left behind. Deleting an index does not delete its children: they stay
+ * served, with their layers, as images without a tag. A purge names them, so that nobody takes their bytes for gone.
+ */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -37,7 +40,7 @@ export async function findServedChildren(
   return served;
 }
 
-/** Returns the served manifests that may have been children of a deleted one whose bytes are gone. */
+/** Guesses the children of a deleted manifest whose bytes are gone: the untagged images from before its delete. */
 export async function possibleChildren(reader: MetadataReader, name: ManifestName): Promise<readonly Digest[]> {
   const tombstone = winnerOf(await reader.register({ kind: "manifest", ...name }));
   if (tombstone?.value.kind !== "removed") return [];

@@ -1,9 +1,10 @@
 /**
- * One pass over this node's blobs and manifests, which moves each unreferenced one on by at most one stage.
+ * One pass of garbage collection over this node's blobs and manifests. The pass moves each unreferenced digest on by at
+ * most one stage (grace period, trash, removed), and then drops the marks, links and notices that are outdated.
  *
- * Writes go on during the pass, so its scan may be outdated. A mark therefore counts only when a later pass finds the
- * digest still unreferenced, and the transaction that acts on it checks that the mark is still there and that no
- * manifest has named the digest since.
+ * Writes go on during the pass, so its scan may be outdated. A garbage mark therefore counts only when a later pass
+ * finds the digest still unreferenced. The transaction that acts on the mark checks that the mark is still there, and
+ * that no manifest has named the digest since.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { type GarbageMark, type GarbagePeriods, type GarbageStage, stageAt } from "../../protocol/garbage.ts";
@@ -25,7 +26,7 @@ export type SweepDeps = {
   readonly blobs: Pick<Blobs, "pins" | "remove">;
   readonly periods: GarbagePeriods;
   readonly tableScan: TableScan;
-  /** See `stageAt`. 0 when the barrier failed: then garbage is only marked. */
+  /** When the last barrier began: see `stageAt`. 0 if the barrier failed, and then garbage is only marked. */
   readonly stableAtMs: number;
   /** Whether the policy keeps the repository out of this region. */
   readonly isBarred: IsBarred;
@@ -57,7 +58,7 @@ export class Sweep {
     await this.#dropLastLinks();
   }
 
-  /** Links to blobs on other nodes age like the blobs, so that this node stops promising them. */
+  /** A link to a blob on another node ages like a blob, so that this node stops telling clients that it exists. */
   async #sweepSelfLinks({ selfLinked, needed }: References): Promise<void> {
     for (const digest of selfLinked) {
       if (!needed.has(digest) && (await this.#deps.metadata.reader.blob(digest)) === undefined) {

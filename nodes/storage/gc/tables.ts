@@ -1,4 +1,4 @@
-/** Reads whole tables for collection, at the pace of a tableScan. */
+/** Iterates over the whole tables that collection and purges read. `TableScan` pauses, so the node keeps answering. */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { SizedBlob } from "../images/repository-graph.ts";
@@ -14,7 +14,7 @@ export async function* storedBlobs(tableScan: TableScan): AsyncGenerator<SizedBl
   }
 }
 
-/** Includes deleted ones. */
+/** Includes deleted manifests whose bytes are not collected yet. */
 export async function* storedManifests(tableScan: TableScan): AsyncGenerator<readonly [Digest, ContentRow], void> {
   for await (const page of tableScan.pages(keys.allContents())) {
     for (const { key, value } of page) yield [keys.digestPart(key, 0), decodeContent(value)];
@@ -26,7 +26,7 @@ export function uploadLinks(tableScan: TableScan): AsyncGenerator<InRepository, 
   return namesIn(tableScan, keys.allBlobLinks());
 }
 
-/** Includes deleted ones. */
+/** Includes deleted manifests. */
 export function manifestNames(tableScan: TableScan): AsyncGenerator<InRepository, void> {
   return namesIn(tableScan, keys.manifestRegisters());
 }
