@@ -1,15 +1,19 @@
-/** A new node is ready before it has met the others. A lab waits for that, so that a cut has something to cut. */
+/**
+ * A new node is ready before it has met the others and caught up with them. A lab waits for both, because a node that is
+ * cut off before its first catch-up refuses every client.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 
 const POLL_MS = 50;
+const STILL_NEW = "[-] catch-up: it is new";
 const REACHABLE = /^meridian_peers\{reachability="reachable"\} (\d+)$/m;
 
-/** Reports whether each node reaches all the others within `withinMs`. `ops` is host:port of a node's ops listener. */
+/** Reports whether each node reaches all the others and has caught up, within `withinMs`. `ops` is host:port. */
 export async function isMeshedWithin(nodes: readonly { readonly ops: string }[], withinMs: number): Promise<boolean> {
   const limit = AbortSignal.timeout(withinMs);
   while (!limit.aborted) {
-    const counts = await Promise.all(nodes.map(async ({ ops }) => await reachablePeers(ops, limit)));
-    if (counts.every((count) => count >= nodes.length - 1)) return true;
+    const answers = await Promise.all(nodes.map(async ({ ops }) => await hasMet(ops, nodes.length - 1, limit)));
+    if (answers.every(Boolean)) return true;
     await sleep(POLL_MS);
   }
   return false;
@@ -27,12 +31,12 @@ export async function untilCaughtUp(nodes: readonly { readonly ops: string }[], 
   }
 }
 
-/** Returns 0 for a node that does not answer. */
-async function reachablePeers(ops: string, signal: AbortSignal): Promise<number> {
+async function hasMet(ops: string, peers: number, signal: AbortSignal): Promise<boolean> {
+  const read = async (path: string): Promise<string> => await (await fetch(`http://${ops}/${path}`, { signal })).text();
   try {
-    const response = await fetch(`http://${ops}/metrics`, { signal });
-    return Number(REACHABLE.exec(await response.text())?.[1] ?? 0);
+    const reachable = Number(REACHABLE.exec(await read("metrics"))?.[1] ?? 0);
+    return reachable >= peers && !(await read("healthz/serving")).includes(STILL_NEW);
   } catch {
-    return 0;
+    return false;
   }
 }
