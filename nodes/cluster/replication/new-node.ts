@@ -137,11 +137,8 @@ export class NewNode {
       : undefined;
   }
 
-  /**
-   * Resolves when the node knows enough to answer a client about repositories or the policy.
-   * @throws {RegistryError} `UNAVAILABLE` when that takes too long, and at once when no peer can help.
-   */
-  async awaitCatchUp(signal: AbortSignal): Promise<void> {
+  /** Gives the first catch-up a few seconds, unless no peer can help. */
+  async giveTime(signal: AbortSignal): Promise<void> {
     const { clock, timers, workers } = this.#deps;
     const endMs = clock.monotonicMs() + CLIENT_WAIT_MS;
     // The changes of a peer may come before its report does.
@@ -149,6 +146,14 @@ export class NewNode {
       if (clock.monotonicMs() >= endMs || workers.signal.aborted || this.whyRefusing() !== undefined) break;
       await timers.sleep(WAITER_POLL_MS, signal);
     }
+  }
+
+  /**
+   * Resolves when the node knows enough to answer a client about repositories or the policy.
+   * @throws {RegistryError} `UNAVAILABLE` when that takes too long, and at once when no peer can help.
+   */
+  async awaitCatchUp(signal: AbortSignal): Promise<void> {
+    await this.giveTime(signal);
     const reason = this.whyWaiting();
     if (reason === undefined) return;
     // No peer will talk to it then, so this is the cause to name.

@@ -43,8 +43,8 @@ export const BACKUP_ROUTES: readonly Route[] = [
     access: "manage",
     summary: "All metadata of this node, as of one moment",
     contentType: OCTET_STREAM,
-    handle: (call, { operations }) => {
-      const dump = operations.backups.metadata(pathParam(call, "id"));
+    handle: async (call, { operations }) => {
+      const dump = await operations.backups.metadata(pathParam(call, "id"), call.signal);
       return streamReply(HEADERS, () => dump);
     },
   }),

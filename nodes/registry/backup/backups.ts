@@ -8,6 +8,7 @@ import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { VERSION } from "../../../shared/version.ts";
+import type { NewNode } from "../../cluster/replication/new-node.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
 import type { FetchedBlob } from "../../cluster/transfer/fetched-blob.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
@@ -25,6 +26,7 @@ const BACKUPS_MAX = 16;
 
 export type BackupsDeps = Pick<Ports, "kv" | "random" | "timers" | "telemetry"> &
   CatchUpDeps & {
+    readonly newNode: Pick<NewNode, "giveTime">;
     readonly residency: Pick<Residency, "allows">;
     readonly metadata: Pick<Metadata, "self" | "reader">;
     readonly blobs: Pick<Blobs, "open" | "suspendRemoval">;
@@ -69,8 +71,10 @@ export class Backups {
     return await catchUp(this.#deps, signal);
   }
 
-  metadata(id: string): AsyncIterable<Uint8Array> {
+  /** A dump from before the first catch-up would restore a node that waits for a cluster which may be gone. */
+  async metadata(id: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
     this.#lease(id);
+    await this.#deps.newNode.giveTime(signal);
     return dumpMetadata(this.#deps.kv);
   }
 

@@ -1,8 +1,10 @@
 /** What a node on an empty disk does to the cluster's immutable tags. */
 import { expect, test } from "vitest";
 import { registerAt } from "../../../cluster-sim/checkers/honesty.ts";
+import { rowsOfDump } from "../../../nodes/storage/backup/metadata-dump.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { putMark } from "../../../nodes/storage/metadata/node-marks.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
@@ -145,4 +147,20 @@ test("the nodes of a new cluster that start together let their first clients wai
   const waits = members.map(async ({ node }) => await node.operations.newNode.awaitCatchUp(SIGNAL));
 
   await expect(cluster.world.run(Promise.all(waits))).resolves.toHaveLength(3);
+});
+
+test("a backup of a node that has just joined waits for its first catch-up, so a restore does not wait for the cluster", async () => {
+  const cluster = await BlobCluster.start(["eu-1"], { config: { join: [] } });
+  await new Repository(cluster.at("eu-1")).push(RELEASE, "v1");
+  const us = new Member(cluster, "us-1");
+  cluster.network.set(cluster.at("eu-1").name, us.name, { latencyMs: 100 });
+  await us.start({ config: { join: ["eu-1.test:7000"] } });
+
+  const rows = await us.run(async ({ backups }) => {
+    const { id } = await backups.begin();
+    return await Array.fromAsync(rowsOfDump(await backups.metadata(id, SIGNAL)), ({ key }) => keys.keyOf(key));
+  });
+
+  expect(rows).toContain(keys.registerRow(V1));
+  expect(rows).not.toContain(keys.savedStateRow("catching-up"));
 });

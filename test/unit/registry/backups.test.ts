@@ -16,6 +16,7 @@ test("no blob is removed until the last backup has ended or is no longer renewed
     metadata,
     blobs,
     ...alone,
+    newNode: { giveTime: async () => await Promise.resolve() },
     random: world.prngFor("ids"),
   });
   const [ended, abandoned] = [await backups.begin(), await backups.begin()];
@@ -28,5 +29,5 @@ test("no blob is removed until the last backup has ended or is no longer renewed
 
   await world.runFor(2);
   expect(blobs.isRemovalSuspended).toBe(false);
-  expect(() => backups.metadata(abandoned.id)).toThrow("it expired");
+  await expect(backups.metadata(abandoned.id, new AbortController().signal)).rejects.toThrow("it expired");
 });
