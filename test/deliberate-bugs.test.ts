@@ -1,25 +1,40 @@
 /** Each deliberate bug replaces a piece of source text. A change to that text must include the bug, too. */
-import { readFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { DELIBERATE_BUGS } from "./support/bugs/deliberate-bugs.ts";
+import { applyChange } from "./support/bugs/source-change.ts";
 import { CHANGES } from "./support/bugs/torture-bugs.ts";
+import { readText } from "./support/tidy/source-file.ts";
 
-const ROOT = new URL("..", import.meta.url);
 const BUGS_MIN = 30;
 
 test("every deliberate bug matches exactly one place in its source file", () => {
-  const misfits = [...DELIBERATE_BUGS, ...CHANGES].flatMap(({ name, also = [], ...first }) =>
-    [first, ...also].flatMap(({ file, correct }) => {
-      const places = readFileSync(fileURLToPath(new URL(file, ROOT)), "utf8").split(correct).length - 1;
-      return places === 1 ? [] : [`${name}: fits ${places} places of ${file}: ${correct}`];
-    }),
-  );
-
-  expect(misfits).toEqual([]);
+  for (const bug of [...DELIBERATE_BUGS, ...CHANGES]) {
+    for (const [file, changes] of Map.groupBy([bug, ...(bug.also ?? [])], (change) => change.file)) {
+      expect.soft(() => changes.reduce(applyChange, readText(file)), bug.name).not.toThrow();
+    }
+  }
 });
 
 test("there are at least thirty of them, each with a unique name", () => {
   expect(new Set(DELIBERATE_BUGS.map(({ name }) => name)).size).toBe(DELIBERATE_BUGS.length);
   expect(DELIBERATE_BUGS.length).toBeGreaterThanOrEqual(BUGS_MIN);
+});
+
+describe("a snippet", () => {
+  const source = "function a() { go(\n  x,\n); } class B { #b() { go(x); } c = () => { undergo(y); }; }";
+  const change = { file: "a.ts", correct: "go(x);", wrong: "stop();" };
+
+  test("matches within the function that it names, however its lines are wrapped", () => {
+    expect(applyChange(source, { ...change, within: "a" })).toBe(source.replace("go(\n  x,\n);", "stop();"));
+    expect(applyChange(source, { ...change, within: "#b" })).toBe(source.replace("go(x);", "stop();"));
+  });
+
+  test.for([
+    { case: "in two places", other: {}, error: "of a.ts, and fits 2" },
+    { case: "only in other functions", other: { within: "c" }, error: "of c in a.ts, and fits 0" },
+    { case: "in a function that is gone", other: { within: "d" }, error: "of d in a.ts, and fits 0" },
+    { case: "as part of a longer name", other: { correct: "go(y);" }, error: "of a.ts, and fits 0" },
+  ])("is refused when it matches $case", ({ other, error }) => {
+    expect(() => applyChange(source, { ...change, ...other })).toThrow(error);
+  });
 });

@@ -139,8 +139,8 @@ export class MemberTable {
     if (!isCounted) this.#recount();
   }
 
-  leave(subject: Subject, incarnation: number, nowMs: number, latest = subject.description): void {
-    subject.description = latest;
+  leave(subject: Subject, incarnation: number, nowMs: number, description = subject.description): void {
+    subject.description = description;
     subject.incarnation = incarnation;
     this.#set(subject, "left", nowMs);
     this.#recount();

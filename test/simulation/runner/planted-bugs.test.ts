@@ -1,26 +1,14 @@
 /** Bugs planted into the production code must be found, each within some seeds, to prove that the simulator would notice. */
 import { describe, expect, test } from "vitest";
 import { DELIBERATE_BUGS } from "../../support/bugs/deliberate-bugs.ts";
-import { CHANGES } from "../../support/bugs/torture-bugs.ts";
 import { sample } from "../../support/runner/effort.ts";
 import { findingsOf, simulate } from "../../support/simulated/simulate.ts";
-import { readText } from "../../support/tidy/source-file.ts";
 
 /** Number of seeds within which a bug must be found. */
 const SEEDS_OF_BUG = 200;
 const SEARCH_MS_MAX = 1_800_000;
 /** A finding of any checker. A crash is none: it may only mean that the bug was planted badly. */
 const ANY_PROMISE = /^ {2}(?:I\d+ |counters agree|staleness as told|reports are true|as the story says)/m;
-
-test("every planted bug fits exactly one place in the sources", () => {
-  const misfits = [...DELIBERATE_BUGS, ...CHANGES].flatMap((bug) =>
-    [bug, ...(bug.also ?? [])]
-      .filter(({ file, correct }) => readText(file).split(correct).length !== 2)
-      .map(({ file }) => `${file}: ${bug.name}`),
-  );
-
-  expect(misfits).toEqual([]);
-});
 
 describe("the simulator finds a planted bug", () => {
   test.for(sample(DELIBERATE_BUGS, 2))("$name", { timeout: SEARCH_MS_MAX }, async (bug) => {

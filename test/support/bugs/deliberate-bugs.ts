@@ -9,14 +9,7 @@ import type { Scenario } from "../../../cluster-sim/model/settings.ts";
 import { ACCOUNT_BUGS } from "./account-bugs.ts";
 import { PLACEMENT_BUGS } from "./placement-bugs.ts";
 import { RELEASE_BUGS } from "./release-bugs.ts";
-
-export type SourceChange = {
-  /** Relative to the project. */
-  readonly file: string;
-  /** Text that occurs in the file exactly once. */
-  readonly correct: string;
-  readonly wrong: string;
-};
+import type { SourceChange } from "./source-change.ts";
 
 export type DeliberateBug = SourceChange & {
   readonly name: string;
@@ -64,9 +57,9 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "send the end of a session before what it vouches for (R1)",
     file: CATCH_UP,
-    correct: "    for (const { origin, from, base, log } of rings) {",
+    correct: "for (const { origin, from, base, log } of rings) {",
     wrong:
-      '    yield { kind: "end", held: VersionVector.from(entries), chains };\n    for (const { origin, from, base, log } of rings) {',
+      'yield { kind: "end", held: VersionVector.from(entries), chains }; for (const { origin, from, base, log } of rings) {',
   },
   {
     name: "keep a version that a known context covers (R4)",
@@ -80,7 +73,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: GROUP_COMMIT,
     correct: "const news = rows.isEmpty ? new VersionVector() : await this.#state.commit(rows, taken.length);",
     wrong:
-      "for (const { answer } of taken) answer();\n      const news = rows.isEmpty ? new VersionVector() : await this.#state.commit(rows, taken.length);",
+      "for (const { answer } of taken) answer(); const news = rows.isEmpty ? new VersionVector() : await this.#state.commit(rows, taken.length);",
   },
   {
     name: "choose the winner by origin and not by clock",
@@ -148,15 +141,15 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "never pull what a stream does not bring",
     file: PULL_SCHEDULER,
-    correct: "    return holders;\n",
-    wrong: "    return new Map();\n",
+    correct: "return holders;",
+    wrong: "return new Map();",
   },
   {
     name: "end a session with what is held then, not when it began",
     file: CATCH_UP,
-    correct: '    yield { kind: "end", held: VersionVector.from(entries), chains };',
+    correct: 'yield { kind: "end", held: VersionVector.from(entries), chains };',
     wrong:
-      '    const late = await readOrigins(source.stored);\n    yield { kind: "end", held: VersionVector.from(late), chains };',
+      'const late = await readOrigins(source.stored); yield { kind: "end", held: VersionVector.from(late), chains };',
     scenario: "story-69",
   },
   {
@@ -165,22 +158,21 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: CATCH_UP,
     correct: "const isInRing = row.logFrom <= from && row.beyond.length === 0;",
     wrong: "const isInRing = row.beyond.length === 0;",
-    also: [{ file: CATCH_UP, correct: "    if (base.length > 0) {\n", wrong: "    if (isInRing) {\n" }],
+    also: [{ file: CATCH_UP, correct: "if (base.length > 0) {", wrong: "if (isInRing) {" }],
     scenario: "story-48",
   },
   {
     name: "send before the batch is synced",
     breaks: "I3 no lost acknowledged op",
     file: COMMITTED_STATE,
-    correct: "    await this.#deps.kv.commit(batch.sealedWrites());\n",
+    correct: "await this.#deps.kv.commit(batch.sealedWrites());",
     wrong: [
-      "    const early = originsWrittenIn(batch).rows;",
-      "    this.#held.merge(VersionVector.from(early));",
-      "    this.stored.early = batch;",
-      "    for (const listener of this.#listeners) listener(VersionVector.from(early));",
-      "    await this.#deps.kv.commit(batch.sealedWrites());",
-      "    this.stored.early = undefined;",
-      "",
+      "const early = originsWrittenIn(batch).rows;",
+      "this.#held.merge(VersionVector.from(early));",
+      "this.stored.early = batch;",
+      "for (const listener of this.#listeners) listener(VersionVector.from(early));",
+      "await this.#deps.kv.commit(batch.sealedWrites());",
+      "this.stored.early = undefined;",
     ].join("\n"),
     also: [
       {
@@ -202,8 +194,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "say a boot counter that is not durable yet",
     breaks: "I18 identity",
     file: IDENTITY,
-    correct: "  await deps.kv.commit(rows.sealedWrites());\n",
-    wrong: "  void deps.kv.commit(rows.sealedWrites());\n",
+    correct: "await deps.kv.commit(rows.sealedWrites());",
+    wrong: "void deps.kv.commit(rows.sealedWrites());",
   },
   {
     name: "start twice with one boot counter",
@@ -240,22 +232,22 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: TRANSACTION,
     correct: "const seen = registerIn(key, rows.at(rowKey));",
     wrong:
-      "const all = registerIn(key, rows.at(rowKey));\n    const best = winnerOf(all);\n    const seen = best === undefined ? all : { versions: [best], context: new Map([[best.dot.origin, best.dot.seq]]) };",
+      "const all = registerIn(key, rows.at(rowKey)); const best = winnerOf(all); const seen = best === undefined ? all : { versions: [best], context: new Map([[best.dot.origin, best.dot.seq]]) };",
   },
   {
     name: "apply past a gap",
     breaks: "I5 vector honesty",
     file: OP_LOG,
-    correct: "    const row = await readOrigin(this.#rows, origin);\n    if (from > row.upto + 1) return;\n",
+    correct: "const row = await readOrigin(this.#rows, origin); if (from > row.upto + 1) return;",
     wrong:
-      "    const row = { ...(await readOrigin(this.#rows, origin)) };\n    if (from > row.upto + 1) Object.assign(row, { upto: from - 1, chain: batch.base });\n",
+      "const row = { ...(await readOrigin(this.#rows, origin)) }; if (from > row.upto + 1) Object.assign(row, { upto: from - 1, chain: batch.base });",
     also: [
       {
         file: OP_LOG,
-        correct: "    const known = await this.#chainToFollow(batch, row.upto);\n",
-        wrong: "    const known = row.upto === from - 1 ? batch.base : await this.#chainToFollow(batch, row.upto);\n",
+        correct: "const known = await this.#chainToFollow(batch, row.upto);",
+        wrong: "const known = row.upto === from - 1 ? batch.base : await this.#chainToFollow(batch, row.upto);",
       },
-      { file: REPLICATION, correct: "    if (from > upto + 1) {\n", wrong: "    if (from < 1) {\n" },
+      { file: REPLICATION, correct: "if (from > upto + 1) {", wrong: "if (from < 1) {" },
       {
         file: PUBLISH,
         correct: "held.upto(wanted) + 1));",
@@ -267,23 +259,23 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "keep the old connections to a peer that is dialled again",
     breaks: "I20 bounds",
     file: "nodes/cluster/membership/peer-directory.ts",
-    correct: "        this.#links.get(effect.address)?.close();\n        this.#links.set(",
-    wrong: "        this.#links.set(",
+    correct: "this.#links.get(effect.address)?.close(); this.#links.set(",
+    wrong: "this.#links.set(",
     scenario: "cuts",
   },
   {
     name: "keep the timer of a call that was answered",
     breaks: "I20 bounds",
     file: "nodes/cluster/runtime/deadline.ts",
-    correct: "    timer.cancel();\n",
+    correct: "timer.cancel();",
     wrong: "",
   },
   {
     name: "close the store while a batch is being written",
     breaks: "I20 bounds",
     file: METADATA,
-    correct: "    await this.#parts.writer.drained();\n    await this.#deps.kv.close();",
-    wrong: "    await this.#deps.kv.close();",
+    correct: "await this.#parts.writer.drained(); await this.#deps.kv.close();",
+    wrong: "await this.#deps.kv.close();",
     // Waiting for the last writes of the workers waits for all earlier ones, too.
     also: [
       {
@@ -305,29 +297,30 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "drop ops of a later version",
     file: MERGE_ARRIVED,
-    correct: "      this.#hold({ dot, bytes }, cause);\n      return undefined;\n",
-    wrong: "      return undefined;\n",
+    within: "#readOp",
+    correct: "this.#hold({ dot, bytes }, cause);",
+    wrong: "",
     scenario: "versions",
     seed: 17,
   },
   {
     name: "refuse a batch over one op that can't be read",
     file: MERGE_ARRIVED,
-    correct: "      this.#hold({ dot, bytes }, cause);\n      return undefined;\n",
-    wrong: "      throw cause;\n",
+    correct: "this.#hold({ dot, bytes }, cause); return undefined;",
+    wrong: "throw cause;",
     scenario: "story-70",
   },
   {
     name: "leave out of a catch-up what was not applied",
     file: "nodes/storage/replication/catch-up.ts",
-    correct: "    for (const rows of unapplied) yield* unappliedFrames(rows, have);\n",
+    correct: "for (const rows of unapplied) yield* unappliedFrames(rows, have);",
     wrong: "",
     scenario: "story-56",
   },
   {
     name: "append to a journal behind its torn end",
     file: "nodes/storage/kv/journal-recovery.ts",
-    correct: "  await tail.cutTorn();\n",
+    correct: "await tail.cutTorn();",
     wrong: "",
     seed: 2,
     scenario: "story-32",
@@ -335,13 +328,12 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "say that a tag is unknown without waiting for the token",
     file: AWAIT_VERSION,
-    correct: "    if (await isHere()) return;\n",
-    wrong:
-      "    if ((await isHere()) || (read.tag && !(await metadata.reader.tag(read.tag.repo, read.tag.tag)))) return;\n",
+    correct: "if (await isHere()) return;",
+    wrong: "if ((await isHere()) || (read.tag && !(await metadata.reader.tag(read.tag.repo, read.tag.tag)))) return;",
     also: [
       {
         file: "nodes/registry/manifests/pull-manifest.ts",
-        correct: "    await this.#deps.probeMiss.manifest(repo, reference);\n",
+        correct: "await this.#deps.probeMiss.manifest(repo, reference);",
         wrong: "",
       },
     ],
@@ -368,14 +360,14 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "pull the ops of a known peer only from that peer",
     breaks: "I1 convergence",
     file: PULL_SCHEDULER,
-    correct: "      for (const origin of peer.missing) {\n",
+    correct: "for (const origin of peer.missing) {",
     wrong:
-      "      for (const origin of peer.missing) {\n        if (this.#state.peers.values().some((one) => one !== peer && one.origin === origin)) continue;\n",
+      "for (const origin of peer.missing) { if (this.#state.peers.values().some((one) => one !== peer && one.origin === origin)) continue;",
   },
   {
     name: "never try again what was not applied",
     file: METADATA,
-    correct: "    await remote.retryUnapplied();\n",
+    correct: "await remote.retryUnapplied();",
     wrong: "",
     scenario: "versions",
     seed: 17,
@@ -408,21 +400,21 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "skip the check of the chain",
     breaks: "I4 dot uniqueness",
     file: HASH_CHAIN,
-    correct: "  if (Buffer.compare(chain, told) === 0) return;\n",
-    wrong: "  if (chain.length === told.length) return;\n",
+    correct: "if (Buffer.compare(chain, told) === 0) return;",
+    wrong: "if (chain.length === told.length) return;",
     scenario: "twists",
   },
   {
     name: "take ops whose sender does not know their chain",
     breaks: "I4 dot uniqueness",
     file: HASH_CHAIN,
-    correct: "  if (base.length === 0 || told.length === 0) throw",
-    wrong: "  if (base.length === 0 || told.length === 0) return;\n  if (base.length === 0 || told.length === 0) throw",
+    correct: "if (base.length === 0 || told.length === 0) throw",
+    wrong: "if (base.length === 0 || told.length === 0) return; if (base.length === 0 || told.length === 0) throw",
     also: [
       {
         file: OP_LOG,
-        correct: "    const told = chainWithin(batch, seq);\n",
-        wrong: "    if (base.length === 0) return held;\n    const told = chainWithin(batch, seq);\n",
+        correct: "const told = chainWithin(batch, seq);",
+        wrong: "if (base.length === 0) return held; const told = chainWithin(batch, seq);",
       },
       {
         file: REPLICATION,
@@ -436,20 +428,20 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "lose the first move of a tag when the second comes",
     breaks: "I3 no lost acknowledged op",
     file: "nodes/storage/registers/history.ts",
-    correct: "  for (const move of implied) rows.put(rowOf(move), encodeMove(move));\n",
+    correct: "for (const move of implied) rows.put(rowOf(move), encodeMove(move));",
     wrong: "",
   },
   {
     name: "name a blob before its bytes are durable",
     breaks: "I9 visibility closure",
     file: BLOBS,
-    correct: "    else await this.#makeDurable(staging, digest);\n    await this.#trustWritten(digest, size);\n",
+    correct: "else await this.#makeDurable(staging, digest); await this.#trustWritten(digest, size);",
     wrong: "",
     also: [
       {
         file: BLOBS,
-        correct: "      if (few !== undefined) this.#state.cache.keepHashed(digest, few);\n",
-        wrong: "      if (few === undefined) await this.#makeDurable(staging, digest);\n",
+        correct: "if (few !== undefined) this.#state.cache.keepHashed(digest, few);",
+        wrong: "if (few === undefined) await this.#makeDurable(staging, digest);",
       },
     ],
     scenario: "crashes",
@@ -458,14 +450,14 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "lose the history of a tag that is written over",
     breaks: "I3 no lost acknowledged op",
     file: "nodes/storage/registers/history.ts",
-    correct: "  if (before.context.size === 0) return undefined;\n",
-    wrong: "  if (before.context.size >= 0) return undefined;\n",
+    correct: "if (before.context.size === 0) return undefined;",
+    wrong: "if (before.context.size >= 0) return undefined;",
   },
   {
     name: "forget that a catch-up has skipped the moves of tags",
     breaks: "I2 strong eventual consistency",
     file: "nodes/storage/replication/merge-remote.ts",
-    correct: "    await recordSkippedOps(this.#deps.rows, claims);\n",
+    correct: "await recordSkippedOps(this.#deps.rows, claims);",
     wrong: "",
     scenario: "sessions",
   },
@@ -473,7 +465,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "go on counting a manifest that was deleted",
     breaks: "I15 collection progress",
     file: MERGE,
-    correct: "    else this.#stopCounting(repo, digest);\n",
+    correct: "else this.#stopCounting(repo, digest);",
     wrong: "",
     scenario: "garbage",
   },
@@ -503,7 +495,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: GROWING,
     correct: "Math.min(this.#readable, span.end - HELD_BACK_BYTES) : at;",
     wrong: "Math.min(this.#readable, span.end) : at;",
-    also: [{ file: GROWING, correct: "    while (true) {\n", wrong: "    while (at < span.end) {\n" }],
+    also: [{ file: GROWING, correct: "while (true) {", wrong: "while (at < span.end) {" }],
     scenario: "story-76",
   },
   {
@@ -540,8 +532,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "answer a read without waiting for what its client has seen",
     breaks: "I7 no resurrection",
     file: AWAIT_VERSION,
-    correct: "    if (await isHere()) return;\n",
-    wrong: "    if (dots.length > 0 || (await isHere())) return;\n",
+    correct: "if (await isHere()) return;",
+    wrong: "if (dots.length > 0 || (await isHere())) return;",
     scenario: "story-60",
   },
   {
@@ -580,7 +572,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "serve any number of bootstraps at once",
     breaks: "I20 bounds",
     file: "nodes/cluster/replication/replicate.ts",
-    correct: '      if (frame.kind === "live") this.#bootstraps.read(session, sizeOfChanges(frame));\n',
+    correct: 'if (frame.kind === "live") this.#bootstraps.read(session, sizeOfChanges(frame));',
     wrong: "",
     scenario: "story-50",
   },
@@ -590,7 +582,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     file: OP_LOG,
     correct: "for (const dot of own) added.add(dot);",
     wrong:
-      "const head = (await readOrigin(this.#rows, origin)).upto;\nfor (const dot of own) if (dot.seq === head + 1) added.add(dot);",
+      "const head = (await readOrigin(this.#rows, origin)).upto; for (const dot of own) if (dot.seq === head + 1) added.add(dot);",
     seed: 4,
     scenario: "sessions",
   },
@@ -606,7 +598,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "show a blob that has rotted on the disk",
     breaks: "I12 blob integrity",
     file: "nodes/storage/blobs/blob-cache.ts",
-    correct: "    if (!hasDigest(bytes, digest)) return undefined;\n",
+    correct: "if (!hasDigest(bytes, digest)) return undefined;",
     wrong: "",
     scenario: "story-35",
   },
@@ -621,7 +613,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "go on writing after a batch has failed",
     breaks: "I3 no lost acknowledged op",
     file: GROUP_COMMIT,
-    correct: "    this.fence(asError(cause));\n",
+    correct: "this.fence(asError(cause));",
     wrong: "",
     scenario: "story-39",
   },
@@ -644,8 +636,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "leave without the blobs that no manifest names yet",
     breaks: "I14 durability",
     file: "nodes/cluster/leaving/hand-over-blobs.ts",
-    correct: "  yield* reader.blobs();",
-    wrong: "  for await (const blob of reader.blobs()) if (await reader.repositoryOfBlob(blob.digest)) yield blob;",
+    correct: "yield* reader.blobs();",
+    wrong: "for await (const blob of reader.blobs()) if (await reader.repositoryOfBlob(blob.digest)) yield blob;",
     scenario: "story-47",
   },
   {
@@ -668,7 +660,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "dial a member that has moved where it was",
     file: "nodes/protocol/membership/member-table.ts",
-    correct: "    subject.description = description;\n",
+    within: "revive",
+    correct: "subject.description = description;",
     wrong: "",
     scenario: "story-18",
   },
@@ -684,7 +677,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "serve a catch-up from rows that were cached before a batch failed",
     breaks: "I5 vector honesty",
     file: COMMITTED_STATE,
-    correct: "    this.stored.forget(written);\n",
+    correct: "this.stored.forget(written);",
     wrong: "",
     also: [
       {

@@ -7,7 +7,8 @@ import path from "node:path";
 import process from "node:process";
 import { pathToFileURL } from "node:url";
 import { isMainThread } from "node:worker_threads";
-import { DELIBERATE_BUGS, type SourceChange } from "./deliberate-bugs.ts";
+import { DELIBERATE_BUGS } from "./deliberate-bugs.ts";
+import { applyChange, type SourceChange } from "./source-change.ts";
 import { CHANGES } from "./torture-bugs.ts";
 
 /** Differs from every exit code of the simulator. */
@@ -41,9 +42,11 @@ process.on("exit", () => {
 });
 
 function planted(text: string, change: SourceChange): string {
-  const parts = text.split(change.correct);
-  if (parts.length !== 2) fail(`"${name}" fits ${parts.length - 1} places of ${change.file}, and must fit one`);
-  return parts.join(change.wrong);
+  try {
+    return applyChange(text, change);
+  } catch (cause) {
+    return fail(`"${name}": ${String(cause)}`);
+  }
 }
 
 function fail(why: string): never {

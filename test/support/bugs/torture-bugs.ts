@@ -3,7 +3,7 @@
  * it. Power cuts on ext4 would not reveal most of them, because there any sync also commits everybody's renames. So
  * `sync-order.ts` finds them by the order of the system calls, which must be right on every file system.
  */
-import type { SourceChange } from "./deliberate-bugs.ts";
+import type { SourceChange } from "./source-change.ts";
 
 export type PlantedBug = SourceChange & {
   readonly name: string;
@@ -46,58 +46,59 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   {
     name: "name a blob whose bytes are not synced",
     file: FILE_STAGING,
-    correct: '        await this.#syncBytes();\n        await usingDisk("the name of a blob"',
-    wrong: '        await usingDisk("the name of a blob"',
+    correct: "await this.#syncBytes();",
+    wrong: "",
     fault: "got its name before its bytes were synced",
   },
   {
     name: "mention a blob whose name is not synced",
     file: FILE_STAGING,
-    correct: "          await syncFolder(this.#folders.folderOf(digest));",
+    correct: "await syncFolder(this.#folders.folderOf(digest));",
     wrong: "",
     fault: "was mentioned before its name was synced",
   },
   {
     name: "mention a blob whose folder's name is not synced",
     file: "nodes/platform/blobs/blob-folders.ts",
-    correct: "    await syncFolder(join(this.#blobs, algorithmOf(digest)));\n",
+    correct: "await syncFolder(join(this.#blobs, algorithmOf(digest)));",
     wrong: "",
     fault: "was mentioned before its name was synced",
   },
   {
     name: "trust that a folder is synced because it exists",
     file: "nodes/platform/blobs/blob-folders.ts",
-    correct: "    await makeFolder(folder);\n",
-    wrong: "    if (await stat(folder).then(() => true, () => false)) return;\n    await makeFolder(folder);\n",
+    correct: "await makeFolder(folder);",
+    wrong: "if (await stat(folder).then(() => true, () => false)) return; await makeFolder(folder);",
     fault: "was mentioned before its name was synced",
   },
   {
     name: "trust that a blob's name is synced because it exists",
     file: "nodes/platform/data-directory/file-disk.ts",
     correct:
-      "    await this.#folders.prepare(digest);\n    await syncFolder(this.#folders.folderOf(digest));\n    return found.size;",
-    wrong: "    return found.size;",
+      "await this.#folders.prepare(digest); await syncFolder(this.#folders.folderOf(digest)); return found.size;",
+    wrong: "return found.size;",
     fault: "was mentioned before its name was synced",
   },
   {
     name: "create the store without a synced write",
     file: LEVEL_STORE,
-    correct: "    ],\n    { sync: true },\n",
-    wrong: "    ],\n    { sync: false },\n",
+    within: "create",
+    correct: "sync: true",
+    wrong: "sync: false",
     fault: "meta got its name before its bytes were synced",
   },
   {
     name: "create the store and not sync its folder",
     file: LEVEL_STORE,
-    correct: "  await syncFolder(draft);\n",
+    correct: "await syncFolder(draft);",
     wrong: "",
     fault: "meta got its name before the names in it were synced",
   },
   {
     name: "create the store and not sync its name",
     file: LEVEL_STORE,
-    correct: "    throw cause;\n  }\n  await syncFolder(dirname(place));\n",
-    wrong: "    throw cause;\n  }\n",
+    correct: "await syncFolder(dirname(place));",
+    wrong: "",
     fault: "the store was written before its name was synced",
   },
   {
@@ -110,7 +111,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   {
     name: "upgrade the format while the backup may go",
     file: "nodes/platform/data-directory/format.ts",
-    correct: "  await syncFolder(root);\n",
+    correct: "await syncFolder(root);",
     wrong: "",
     fault: "the format changed before the name of the backup was synced",
     isOfUpgrade: true,
@@ -118,21 +119,22 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   {
     name: "acknowledge what is in the journal and not synced",
     file: FILE_JOURNAL,
-    correct: "    await sync(this.#handle);\n    this.#size += bytes.length;",
-    wrong: "    this.#size += bytes.length;",
+    correct: "await sync(this.#handle); this.#size += bytes.length;",
+    wrong: "this.#size += bytes.length;",
     fault: "was answered before the journal was synced",
   },
   {
     name: "drop segments of the journal while what replaces them may go",
     file: FILE_JOURNAL,
-    correct: "    await rename(this.#path(from), this.#path(to));\n    await syncFolder(this.#folder);\n",
-    wrong: "    await rename(this.#path(from), this.#path(to));\n",
+    within: "rename",
+    correct: "await syncFolder(this.#folder);",
+    wrong: "",
     also: [
       SHORT_SEGMENTS,
       SHORT_CHECKPOINTS,
       NEEDLESS_CHECKPOINTS,
       // A segment that happens to begin between the rename and the removal would sync the folder, and hide the bug.
-      { file: FILE_JOURNAL, correct: "    try {\n      await syncFolder(this.#folder);\n", wrong: "    try {\n" },
+      { file: FILE_JOURNAL, within: "open", correct: "await syncFolder(this.#folder);", wrong: "" },
     ],
     fault: "went before the name of what replaces it was synced",
   },
@@ -142,8 +144,8 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
 export const UNCAUGHT: PlantedBug = {
   name: "leave a rejection to nobody",
   file: "nodes/server/run-node.ts",
-  correct: "  node.start();\n",
-  wrong: '  node.start();\n  process.once("SIGUSR2", () => void Promise.reject(new Error("left to nobody")));\n',
+  correct: "node.start();",
+  wrong: 'node.start(); process.once("SIGUSR2", () => void Promise.reject(new Error("left to nobody")));',
   fault: "internal error: the node exits at once",
 };
 
