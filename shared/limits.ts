@@ -260,7 +260,6 @@ export const SCRUB_BEHIND_MS = 250;
 export const TRANSACTIONS_PER_COMMIT_MAX = 256;
 /** Ops kept per origin, at least, for cheap catch-up; a node that is further behind is served from the live index. */
 export const OP_LOG_OPS_MAX = 20_000;
-/** Moves kept for each tag. */
 export const TAG_HISTORY_MOVES_MAX = 50;
 
 /**

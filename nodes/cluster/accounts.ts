@@ -73,7 +73,7 @@ export class Accounts {
     this.failedLogins = new FailedLogins({ ...deps, auditLog: this.auditLog });
     this.personLogins = new PersonLogins({ ...deps, directory, auditLog: this.auditLog });
     this.loginReplication = new LoginReplication({ ...deps, accounts: directory, auditLog: this.auditLog });
-    // A peer that is still open has no phase: it may take more pushes.
+    // A peer whose accounts are still off has no phase, and may accept more anonymous pushes.
     this.#catchUp = new FirstCatchUp(deps, { phaseOf: ({ nodeInfo }) => nodeInfo.accounts, isExempt: isTooOld });
     this.#inspector = new Inspector({ ...deps, accounts: directory });
     const parts = { ...deps, inspector: this.#inspector, auditLog: this.auditLog };

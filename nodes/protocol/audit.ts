@@ -90,7 +90,6 @@ type Suspicion = {
 export class Audit implements Machine<AuditInput, AuditEffect> {
   readonly #periodMs: number;
   readonly #recheckMs: number;
-  /** The peer that is being asked. */
   #asked: PeerKey | undefined;
   #suspicion: Suspicion | undefined;
 

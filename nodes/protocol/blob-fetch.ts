@@ -60,7 +60,6 @@ export type BlobFetchInput = { readonly nowMs: number } & (
    * Every peer that was asked has answered or failed to. `peersLeft` more were not asked, because others hold the blob.
    */
   | { readonly kind: "searched"; readonly peersLeft: number; readonly mayFallBack?: boolean }
-  /** The next fallback, if there is one. */
   | { readonly kind: "fallback"; readonly holder: Holder | undefined }
   /** The holder has been asked for more bytes, and owes them after `graceMs`, or at once. */
   | { readonly kind: "asked"; readonly read: number; readonly graceMs?: number }

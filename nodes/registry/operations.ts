@@ -106,8 +106,8 @@ import type { UpstreamCache } from "./upstreams/upstream-cache.ts";
  * have `getCached`, which answers without waiting or not at all.
  */
 export type Operations = {
-  /** Whether the node only serves reads, for `serve --rescue`. */
   readonly newNode: Pick<NewNode, "isNew" | "awaitCatchUp">;
+  /** Whether the node only serves reads, for `serve --rescue`. */
   readonly isRescue: boolean;
   readonly pullManifest: PullManifest;
   readonly pushManifest: PushManifest;
@@ -341,7 +341,7 @@ function securityOperations(deps: OperationsDeps) {
   return { describeScan, requestScan, planGate, searchVulnerabilities: new SearchVulnerabilities(deps) };
 }
 
-/** For the reads that may ask an upstream. A rescue node has none, so that what it holds is the whole answer. */
+/** For the reads that may ask an upstream. A node in rescue mode asks none, and answers only from what it holds. */
 function readDeps(deps: OperationsDeps) {
   return deps.isRescue ? { ...deps, policy: { current: () => DEFAULT_POLICY } } : deps;
 }

@@ -25,7 +25,6 @@ export type SeqRange = { readonly from: number; readonly to: number };
 
 export type VectorEntry = { readonly origin: Origin; readonly upto: number; readonly beyond: readonly SeqRange[] };
 
-/** Orders dots by origin, then by number. */
 export function compareDots(left: Dot, right: Dot): number {
   if (left.origin !== right.origin) return left.origin < right.origin ? -1 : 1;
   return left.seq - right.seq;
@@ -83,7 +82,6 @@ export class VersionVector {
     return true;
   }
 
-  /** Like `covers`, for one origin. */
   coversEntry({ origin, upto, beyond }: VectorEntry): boolean {
     return this.upto(origin) >= upto && beyond.every((range) => this.#includesRange(origin, range));
   }

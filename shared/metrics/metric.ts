@@ -6,7 +6,6 @@ export const REQUEST_SECONDS = [
 export const SYNC_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5] as const;
 /** Buckets in seconds, from one hop between neighbours to a healed partition. */
 export const REPLICATION_SECONDS = [0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800, 7200, 43200] as const;
-/** Buckets for the number of items in a batch. */
 export const BATCH_ITEMS = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512] as const;
 
 export type MetricType = "counter" | "gauge" | "histogram";

@@ -21,7 +21,6 @@ const STORED_POLICY = Type.Object({
   extended: Type.Optional(EXTENSION),
   /** For the protocols after 3, in rising order. */
   later: Type.Optional(Type.Array(EXTENSION)),
-  /** The version that a rollback restored. */
   rollbackOf: Type.Optional(Type.Integer()),
   /** History name of the version that was in force for its author. */
   parent: Type.Optional(Type.String()),

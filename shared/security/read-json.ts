@@ -1,7 +1,6 @@
 import type { Static, TSchema } from "typebox";
 import { Check } from "typebox/schema";
 
-/** Returns `undefined` unless the bytes are JSON that matches the schema. */
 export function readJson<Schema extends TSchema>(schema: Schema, bytes: Uint8Array): Static<Schema> | undefined {
   const matches = (json: unknown): json is Static<Schema> => Check(schema, json);
   try {

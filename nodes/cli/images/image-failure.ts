@@ -1,6 +1,5 @@
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 
-/** Returns the error for an image at `where` that cannot be used as it is. */
 export function damaged(where: string, what: string, cause?: unknown): CliError {
   return new CliError({
     exitCode: EXIT.failed,

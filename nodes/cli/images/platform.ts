@@ -45,7 +45,6 @@ export async function forPlatform(
   });
 }
 
-/** Returns the platform that the config of a single image names. */
 export async function configuredPlatform(reader: ImageReader, signal: AbortSignal): Promise<Platform | undefined> {
   const manifest = manifestIn(reader.root);
   if (manifest.kind !== "image") return undefined;

@@ -2,7 +2,7 @@
  * The part of tar that images need: writing regular files, and an index of an archive's regular files, so that a layer
  * is read where it lies.
  *
- * An archive may come from a stranger. Nothing is extracted here, but another tool may extract the same file, so
+ * An archive may be hostile. Nothing is extracted here, but another tool may extract the same file, so
  * absolute paths, `..` and devices are refused. So is a name that occurs twice with different content, because tools
  * differ in which of the two they take. Links are followed inside the archive only.
  *

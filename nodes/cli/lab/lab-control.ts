@@ -17,7 +17,6 @@ const DOWN_MS_MAX = 60_000;
 const POLL_MS = 50;
 const GONE_POLLS_MAX = 20;
 
-/** `undefined` when no lab runs. */
 export async function findLab(session: Session): Promise<LabControl | undefined> {
   const state = await readLabState(session.environment);
   if (state === undefined) return undefined;

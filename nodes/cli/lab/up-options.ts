@@ -1,6 +1,5 @@
 import type { OutputOptions } from "../options.ts";
 
-/** Options of `meridian lab up`. */
 export type UpOptions = OutputOptions & {
   readonly regions: string;
   readonly latency: "wan" | "none";

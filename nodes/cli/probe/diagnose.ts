@@ -146,7 +146,7 @@ function inChallenge(
   const realm = URL.parse(challenge.realm);
   if (realm?.origin !== url.origin) return wrongRealm(challenge.realm, realm, url);
 
-  // A node says why it refuses a token. It gives no reason if it got none, or a stranger's; `/v2/` takes even that.
+  // A node says why it refuses a token, unless the token is missing or anonymous; `/v2/` accepts an anonymous one.
   const isTokenEnough = hasCredentials || url.pathname === "/v2/";
   if (headers?.["authorization"] === undefined || !isTokenEnough || header.includes(',error="')) return undefined;
   return DROPPED_AUTHORIZATION;

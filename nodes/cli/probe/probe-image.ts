@@ -124,7 +124,6 @@ export class ProbeImage {
     }
   }
 
-  /** Reads a part of the small layer. */
   async readRange(http: Sender, signal: AbortSignal): Promise<void> {
     const { smallLayer } = this.parts;
     const url = this.urlOf(`blobs/${smallLayer.digest}`);

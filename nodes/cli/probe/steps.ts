@@ -154,7 +154,7 @@ export class Steps {
     if (credentials === undefined) {
       return { result: "not used", detail: "no login is stored, so the probe is anonymous" };
     }
-    // A request for a token that has lost its login gets a stranger's token, which passes the ping.
+    // A request for a token that has lost its login gets an anonymous token, which passes the ping.
     const asked = new ManagementClient(this.#base, this.#client).request(ACCOUNTS_API.whoami, {}, signal);
     const { name = credentials.username } = (await unlessFailing([EXIT.failed, EXIT.unreachable], asked)) ?? {};
     if (name !== ANONYMOUS) return `as ${name}`;

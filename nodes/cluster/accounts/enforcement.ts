@@ -78,7 +78,6 @@ export class Enforcement {
     this.#listeners.add(listener);
   }
 
-  /** Aborts when the phase leaves `off`. */
   get turnedOn(): AbortSignal {
     return this.#turnedOn.signal;
   }

@@ -25,7 +25,7 @@ export type InspectorDeps = Pick<Ports, "peers"> & {
 
 export type Side = Pick<NodeReport, "nodeInfo" | "held" | "parked" | "domainReport"> & {
   readonly pull: (have: VersionVector) => AsyncIterable<PullFrame>;
-  /** Only of an older release. */
+  /** Present only for a stranger of an older release. */
   readonly members?: readonly MemberNews[] | undefined;
 };
 export type Sides = { readonly own: Side; readonly theirs: Side };

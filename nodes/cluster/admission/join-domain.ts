@@ -1,5 +1,6 @@
 /**
- * Inspects strangers, and moves this node into another trust domain when `protocol/admission.ts` says so.
+ * Inspects strangers, and moves this node into another trust domain when
+ * `protocol/admission.ts` says so.
  *
  * A node joins in two steps. First it stops taking anything from clients and peers. Only an inspection that began after
  * that shows all that it would bring along, and so may let it in.
@@ -128,7 +129,7 @@ export class JoinDomain {
 
   async #actOnLegacy({ theirs, meeting }: Found): Promise<void> {
     const { enforcement, strangers, inspector } = this.#deps;
-    // It takes anybody's pushes until it has greeted this node.
+    // The stranger accepts anonymous pushes until it has greeted this node, so nothing can be decided yet.
     if (theirs.nodeInfo.accounts === undefined) return;
     const outside = enforcement.domain === WAITING ? "waiting" : undefined;
     const position = enforcement.domain === NO_DOMAIN ? "founding" : (outside ?? "member");
@@ -137,7 +138,7 @@ export class JoinDomain {
     if (verdict !== "trust") return;
     if (position === "waiting") await this.#dropOwnState(theirs);
     strangers.trust(theirs.nodeInfo);
-    // It introduces itself and asks for the members only once, and that call was refused.
+    // The stranger introduces itself and asks for the members only once, and this node refused that call.
     this.#deps.membership.driver.tellWhenMet(theirs.nodeInfo.node);
     this.#deps.membership.hear(theirs.nodeInfo.node, theirs.members ?? []);
   }

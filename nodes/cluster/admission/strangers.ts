@@ -37,7 +37,7 @@ export class Strangers {
   /** Returns whether data may flow to and from the peer. Turns accounts on if it has them. */
   meet(peer: NodeInfo, address?: PeerAddress): boolean {
     const { enforcement, clock, self } = this.#deps;
-    // The protocol check refuses these.
+    // The check of protocol versions refuses a peer that is too old.
     if (isTooOld(peer)) return true;
     if (peer.accounts !== undefined) enforcement.turnOn();
     if (this.#isInside(peer)) {

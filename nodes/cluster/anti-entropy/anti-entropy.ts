@@ -88,7 +88,6 @@ export class AntiEntropy {
     return audit;
   }
 
-  /** The sums that are compared; `VerifyState` uses them as well. */
   get state(): StateSums {
     return this.#state;
   }

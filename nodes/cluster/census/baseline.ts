@@ -29,7 +29,7 @@ export class CensusBaseline {
       ...reports.filter(({ report }) => report === undefined),
       ...members.filter(({ node, status }) => !isBelievedAlive(status) && reports.some((one) => one.node === node)),
     ];
-    // Without a baseline, as just after a crash, the first one should wait for the members that are being greeted.
+    // Without a baseline, as just after a crash, the first count should wait for the members that are being greeted.
     const isMissed = away.some(({ node }) => this.#versions.size === 0 || this.#versions.has(node));
     this.#absentSinceMs = isMissed ? (this.#absentSinceMs ?? nowMs) : undefined;
     return this.#absentSinceMs === undefined ? undefined : nowMs - this.#absentSinceMs;

@@ -30,7 +30,6 @@ export type CensusDeps = CountDeps & {
   readonly telemetry: Telemetry;
 };
 
-/** A stale result is that of an earlier count. */
 export type CensusAnswer = (CensusResult & { readonly isStale: boolean }) | undefined;
 
 type Count = {

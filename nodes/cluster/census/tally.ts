@@ -17,7 +17,6 @@ export type ListedImage = {
   readonly defect: string | undefined;
 };
 
-/** The sums of one census. */
 export class Tally {
   readonly counts = { "under-replicated": 0, unavailable: 0 };
   readonly awaitingRemoval = { blobs: 0, bytes: 0 };

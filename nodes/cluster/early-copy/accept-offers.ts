@@ -195,7 +195,7 @@ export class AcceptOffers {
   }
 }
 
-/** Not the reconciler's: images must not wait for uploads that may never get a manifest. */
+/** A lane apart from the reconciler's: images must not wait for uploads that may never get a manifest. */
 function laneOf(source: Region): string {
   return `offered by ${source}`;
 }

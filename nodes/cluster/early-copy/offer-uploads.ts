@@ -77,7 +77,7 @@ export class OfferUploads implements UploadObserver {
     this.#invite(name, upload);
   }
 
-  /** It is not offered again: each failed request of a client would send all earlier chunks once more. */
+  /** The upload is not offered again: each failed request of a client would send all earlier chunks once more. */
   onRolledBack(id: string): void {
     const upload = this.#large.get(id);
     if (upload === undefined) return;

@@ -45,7 +45,7 @@ export class UploadFollower {
     this.#offer = offer;
   }
 
-  /** From now on others wait for `follow`, so it ends soon. */
+  /** Tells the follower which blob the upload became. Other work waits for `follow` from now on, so that ends soon. */
   name(blob: BlobOffer): void {
     this.#blob = blob;
     this.#named.notify();

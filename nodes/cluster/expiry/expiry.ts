@@ -82,7 +82,7 @@ export class Expiry {
     return next === undefined ? "idle" : "busy";
   }
 
-  /** Begins none while a member may still send an old move, which would land in a history that lacks the later ones. */
+  /** Begins no pass while a member may still send an old move, which would land in a history without the later ones. */
   async #begin(signal: AbortSignal): Promise<ExpiryPass | undefined> {
     this.#membersBehind = (await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal)).length;
     return this.#membersBehind > 0 ? undefined : { runningMs: this.#deps.ageClock.runningMs(), next: undefined };

@@ -49,7 +49,7 @@ export function removalState(deps: GcDeps): GcState {
   return problem === undefined ? ON : waiting(problem);
 }
 
-/** What is known without asking anybody. */
+/** Returns whether collection may run, as far as this node knows without asking a peer. */
 export function collectionState(deps: GcDeps): GcState {
   const state = removalState(deps);
   const reachable = new Set(deps.directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
@@ -104,7 +104,7 @@ function otherNames({ directory, membership }: Pick<GcDeps, "directory" | "membe
     .toSorted();
 }
 
-/** Tells why no node may collect on the strength of this one's version vector. */
+/** Returns why no node may rely on this node's version vector to collect, if there is a reason. */
 function localProblem({ metadata, blobs }: Pick<GcDeps, "metadata" | "blobs">): string | undefined {
   // A backup also reads blobs from other nodes.
   if (blobs.isRemovalSuspended) return "a backup is running";

@@ -74,7 +74,6 @@ export class Collector {
     return { ...(await explain(this.#deps, digest, signal)), collection: this.state() };
   }
 
-  /** Does `action` on this node. */
   async perform(action: GcAction, onRead?: OnRead): Promise<GcReport> {
     const { metadata, config } = this.#deps;
     const outcome = await this.#outcomeOf(action, onRead);
@@ -86,7 +85,6 @@ export class Collector {
     return { node, region, ...outcome, graceMs, trashMs, freedBytes: this.#freedBytes, uploads, ...eviction };
   }
 
-  /** Does this node's part in a purge. */
   async purgeStep(step: PurgeStep, signal: AbortSignal): Promise<PurgeAnswer> {
     return await this.#purgeSteps.run(step, AbortSignal.any([signal, this.#deps.workers.signal]));
   }

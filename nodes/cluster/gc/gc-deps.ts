@@ -41,7 +41,7 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
 
 /** What cycles, evictions and purges share. */
 export type PassDeps = GcDeps & {
-  /** They must not overlap. */
+  /** Cycles, evictions and purges must not overlap. */
   readonly passes: OneAtATime;
   readonly onFreed: (digest: Digest, bytes: number, reason: "garbage" | "cache" | "never") => void;
 };

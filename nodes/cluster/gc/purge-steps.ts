@@ -74,7 +74,7 @@ export class PurgeSteps {
       case "remove-uploads":
         return await this.#removeSessions();
       case "notice":
-        // Not as a pass: all nodes send notices from within theirs.
+        // Outside `passes`: each node sends notices from within its own pass, so waiting here would deadlock.
         return await this.#notice(step.digests);
       case "remove-blobs":
       case "remove-manifests":

@@ -19,7 +19,7 @@ const WINDOW_COPIES = 20_000;
 /** `cacheBytes` counts all lazy copies, also those outside the window. */
 export type SurplusWindow = { readonly copies: readonly SurplusCopy[]; readonly cacheBytes: number };
 
-/** Yields them in the order of eviction, with one scan for each window; lazy copies only `withCache`. */
+/** Yields surplus copies in the order of eviction, with one scan for each window; lazy copies only `withCache`. */
 export async function* findSurplus(
   deps: GcDeps,
   withCache: boolean,

@@ -1,5 +1,6 @@
 /**
- * Hashes every blob on the disk, round after round, so that rot is found while another node still has a good copy.
+ * Hashes every blob on the disk, round after round, so that corruption is found while another node still has a good
+ * copy.
  *
  * A round goes through the blobs in the order of their digests. So the next one is always the one that was verified the
  * longest ago, of those that were here when the round began, and the position fits in one row. A new round begins 25

@@ -20,7 +20,6 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 
-/** How often a node checks the free space on its disk. */
 export const DISK_WATCH_MS = 1_000;
 /** How long after a start a node begins to create its reserve, one part with each check of the free space. */
 export const RESERVE_START_MS = 10_000;

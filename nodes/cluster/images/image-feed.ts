@@ -100,7 +100,7 @@ export class ImageFeed {
     const { kv, metadata, telemetry } = this.#deps;
     this.#loader.clear();
     const kept = stoppedBoot === undefined ? [] : [...this.#kept].map(([name, values]) => [name, values()] as const);
-    // All are taken at one moment, because a subscriber may add to the pending set of another.
+    // All subscribers' states are taken at one moment, because one may add to the pending set of another.
     const states = await Promise.all(
       this.#subscriptions.map(async (one) => ({ name: one.name, cursor: one.cursor, flush: await one.prepareFlush() })),
     );

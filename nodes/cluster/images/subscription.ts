@@ -192,7 +192,7 @@ export class Subscription implements Worker {
       this.#pass = { after: undefined };
     }
     const { names, next } = await this.pending.page(this.#pass.after, PAGE_MANIFESTS);
-    // Another subscriber may have added them for a change that this one has yet to see.
+    // Another subscriber may have added these manifests for a change that this subscriber has yet to see.
     await this.#handle({ source: "pending", changes: [], names }, this.#deps.log.head, signal);
     this.#pass = next === undefined ? undefined : { after: next };
     const { revisitMs = Number.POSITIVE_INFINITY } = this.#subscriber;

@@ -101,7 +101,7 @@ export class HandOverBlobs {
     return barred;
   }
 
-  /** Stops looking for a node that keeps it. */
+  /** Stops looking for a node to keep the blob. */
   drop(digest: Digest): void {
     this.#left.delete(digest);
     this.#deps.rules.forget(digest);

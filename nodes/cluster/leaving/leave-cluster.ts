@@ -47,7 +47,6 @@ export type LeaveClusterDeps = Pick<HandOverPolicyDeps, "policy" | "store"> & {
 
 export class LeaveCluster {
   readonly #deps: LeaveClusterDeps;
-  /** The leave that is under way. */
   #leaving: Promise<void> | undefined;
 
   constructor(deps: LeaveClusterDeps) {
@@ -199,7 +198,7 @@ export class LeaveCluster {
       const note = away.length === 0 ? "" : ` (${away.join(", ")} cannot be reached)`;
       return `not yet verified on any other node: ${counted(blobs, "blob")}, ${formatSize(bytes)}${note}`;
     }
-    // The others do not know of such a delete, and still need a large manifest that it may have hidden.
+    // Peers do not know of a delete in a failed batch, and still need a large manifest that the delete may have hidden.
     const isInDoubt = this.#deps.metadata.failedBatch()?.hasDeletes === true;
     return isInDoubt ? "its disk has failed during a delete, so restart it first" : undefined;
   }

@@ -43,7 +43,9 @@ export class PushesUnderWay {
   readonly #running = new Set<Request>();
   /** By session, the latest last. */
   readonly #uploads = new Map<string, Upload>();
-  /** Apart from the uploads, because most are named by a manifest and are no sign of a push. */
+  /**
+   * Blobs that clients found here. Not among the uploads, as most are named by a manifest and are no sign of a push.
+   */
   readonly #found = new Map<string, Upload>();
 
   constructor(deps: PushesUnderWayDeps) {

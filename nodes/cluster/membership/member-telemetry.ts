@@ -16,7 +16,6 @@ const TROUBLES: Readonly<Record<SwimTrouble, string>> = {
 
 type MemberTelemetryDeps = { readonly clock: Clock; readonly telemetry: Telemetry };
 
-/** The metrics and log lines about members. */
 export class MemberTelemetry {
   readonly #deps: MemberTelemetryDeps;
   readonly #swim: Swim;

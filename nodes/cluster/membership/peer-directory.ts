@@ -36,7 +36,6 @@ export type Peer = {
   readonly sinceMs: number;
 };
 
-/** A peer that can be reached. */
 export type ReachablePeer = Peer & { readonly nodeInfo: NodeInfo; readonly roundTripMs: number };
 
 export type PeerDirectoryDeps = {

@@ -74,7 +74,6 @@ export class SwimDriver {
   readonly #stopping = new AbortController();
   readonly #sampleListeners = new Set<(sample: ProbeSample) => void>();
   readonly #replies = new Map<number, (news: readonly MemberNews[]) => void>();
-  /** Link by which each node was last reached. */
   readonly #links = new Map<NodeId, Peer>();
   readonly #uninformed = new Set<NodeId>();
   readonly #rows: MemberRows;

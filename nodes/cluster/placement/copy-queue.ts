@@ -47,7 +47,6 @@ export type CopyQueueDeps = {
   readonly timers: Timers;
   readonly workers: Workers;
   readonly telemetry: Pick<Telemetry, "log">;
-  /** Failed jobs that are kept for a retry. */
   readonly retriesMax?: number;
 };
 
@@ -105,7 +104,6 @@ export class CopyQueue {
     return Math.max(0, ...this.#lanes.keys().map((lane) => this.backlogOf(lane)));
   }
 
-  /** Calls `listener` after each attempt at a job. */
   onAttempted(listener: () => void): void {
     this.#listeners.push(listener);
   }

@@ -102,7 +102,7 @@ export class Reconciler {
     if (policy.current().upstreams.length > 0) return map.fingerprint;
     const others = membership.members().filter(({ isSelf, status }) => !isSelf && isOfCluster(status));
     if (!map.isEnforced || others.length + directory.reachable().length === 0) return "off";
-    // There is nobody to copy from, and the ring will be the same again when they are back.
+    // While all other members are dead there is nobody to copy from, and their return restores the same ring.
     return others.length > 0 && !others.some(({ status }) => isBelievedAlive(status)) ? "paused" : map.fingerprint;
   }
 

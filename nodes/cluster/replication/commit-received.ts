@@ -30,7 +30,7 @@ export async function refusalOf(deps: Deps, sender: Sender, arrived: Arrived): P
   }
 }
 
-/** Returns a size in bytes. */
+/** In bytes. */
 export function sizeOfChanges(arrived: Arrived): number {
   return changesIn(arrived).reduce((bytes, change) => bytes + change.length, 0);
 }

@@ -82,7 +82,7 @@ export class FollowedStream {
     this.#readAtMs = untilMs;
   }
 
-  /** Commits the batch. @returns whether all of it is durable. */
+  /** @returns whether the whole batch is durable. */
   async apply(batch: OpBatch): Promise<boolean> {
     const { metadata } = this.#deps;
     this.#applying += 1;

@@ -13,7 +13,6 @@ const FOLLOWERS_TOLD_MAX = 16;
 /** Number of periods in which every follower has a turn while the state changes, as far as the maximum allows. */
 const ACTIVE_ROUND_PERIODS = 4;
 
-/** When a follower is told the hash. */
 export type HashDue = "at-once" | "with-next-heartbeat";
 
 /**

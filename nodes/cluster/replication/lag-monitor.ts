@@ -21,7 +21,6 @@ type LagMonitorDeps = {
   readonly telemetry: Telemetry;
 };
 
-/** How long a computed staleness is used. */
 const STALENESS_KEPT_MS = 10;
 
 /** Measures how far this node's metadata is behind that of the other members. */

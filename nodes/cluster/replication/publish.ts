@@ -225,7 +225,7 @@ export class Publish {
         yield frame;
         continue;
       }
-      // A sign may write, and the node may have closed its store while the log was read.
+      // `#sign` may write, and the node may have closed its store while the log was read.
       if (this.#stopping.signal.aborted) return;
       const heartbeatInMs = stream.hashDue === "at-once" ? 0 : heartbeatAtMs - clock.monotonicMs();
       if (heartbeatInMs > 0) {

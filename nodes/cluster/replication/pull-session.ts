@@ -55,7 +55,6 @@ export class PullSession {
   /** Bytes received, and the time for which the peer was waited for, since the pace was last checked. */
   #received = { bytes: 0, waitedMs: 0 };
 
-  /** Aborting `ending` ends the session. */
   constructor(deps: PullSessionDeps, member: ReachablePeer, ending: AbortController) {
     this.#deps = deps;
     this.#member = member;
@@ -153,7 +152,6 @@ export function endOf(
   cause: unknown,
 ): "broken" | "refused" {
   if (cause instanceof InvariantError) throw cause;
-  // The peer has too many sessions at the moment.
   if (cause instanceof PeerError && cause.code === "TOOMANYREQUESTS") return "broken";
   const isPeersFault = cause instanceof PeerError && (cause.kind === "failed" || cause.kind === "refused");
   if (!isPeersFault && refusalReason(cause) === undefined) return "broken";

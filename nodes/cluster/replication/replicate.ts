@@ -47,7 +47,6 @@ const REFRESH_MS_MIN = 100;
 const REFRESH_MS_EACH = 2;
 /** Share by which a distance must change to count as another. */
 const DISTANCE_CHANGE_SHARE = 0.1;
-/** Values of the label `result`. */
 const PULL_RESULTS = { complete: "complete", broken: "failed", refused: "failed" } as const;
 
 /**

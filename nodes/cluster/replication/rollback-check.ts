@@ -125,14 +125,14 @@ export class RollbackCheck {
     const { directory, membership } = this.#deps;
     const gone = goneMembers(membership);
     const others = membership.members().filter(({ isSelf }) => !isSelf);
-    // Nobody knows which of the others an address meant that is not theirs any more, or only leads to theirs.
+    // An address that matches no member may be any member's, so it counts as gone only if all members are gone.
     const areAllGone = others.length > 0 && others.every(({ node }) => gone.has(node));
     const byAddress = membership.membersByAddress();
     const members = directory.peers().map(({ address, reachability, nodeInfo }) => {
       const node = nodeInfo?.node ?? byAddress.get(address)?.node;
       return { peer: address, reachability, isGone: node === undefined ? areAllGone : gone.has(node) };
     });
-    // Those that are gone too: one may have come back, or run on after its eviction, and only the lost state knew it.
+    // Members that are gone count too: one may have come back or outlived its eviction, as only the lost state knew.
     const witnesses = others.map(({ node }) => node);
     this.#give({ kind: "looked", members, witnesses, nowMs: this.#nowMs() });
   }

@@ -158,7 +158,7 @@ async function replace(
     new Set(referrersOf(verdict)),
   );
   if (replaced.size === 0) return;
-  // A promotion may have taken them along.
+  // A promotion may have copied the replaced referrers to other repositories.
   for (const holder of [image, ...(await Array.fromAsync(copiesOf(transaction, image)))]) {
     const kept = new Set(referrersOf(await storedVerdict(transaction, holder)));
     for (const manifest of replaced.difference(kept)) await removeUnlessTagged(transaction, holder.repo, manifest);

@@ -106,7 +106,6 @@ export class ClusterView {
     this.#startedMs = deps.clock.monotonicMs();
   }
 
-  /** Returns this node's report on itself. */
   report(): NodeReport {
     const { self, metadata, replicate, watchDisk, newNode, impairments, clock } = this.#deps;
     const roundTrips = new Map<string, number>(

@@ -171,7 +171,6 @@ function missingFromAll(nodes: readonly Knowing[]): Missing {
   };
 }
 
-/** Returns the nodes that certainly hold one part of the image. */
 export function holdersAmong(answers: readonly NodeAnswer[], image: Digest, part: Digest): readonly NodeAnswer[] {
   return withMostParts(answers.filter((answer) => knows(answer, image))).filter((one) => holds(one.image, part));
 }

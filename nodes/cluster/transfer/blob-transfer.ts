@@ -353,7 +353,7 @@ export class BlobTransfer implements ScheduledTransfer {
   #mustLeave(read: Read): boolean {
     if (this.#members.has(read.node)) return this.#isRelaying && this.#isFromGateway(read);
     const source = this.#routes.sourceNamed(read.node);
-    // One that is unknown was dropped for this reason while its bytes were being hashed.
+    // An unknown source was dropped as circular while its bytes were being hashed.
     return source === undefined || this.#routes.dropIfCircular(source);
   }
 

@@ -28,7 +28,6 @@ type RemoteBlob = HolderFound & { readonly repo: RepositoryName };
 
 export class FetchRange {
   readonly #deps: FetchRangeDeps;
-  /** Bytes of each blob that were read as ranges. */
   readonly #bytesRead = new LRUCache<Digest, number>({ maxSize: TRACKED_BLOBS_MAX, sizeCalculation: () => 1 });
   #largeReads = 0;
 

@@ -20,7 +20,6 @@ export type HolderQuestion = {
   readonly digest: Digest;
   /** In the order in which they are to be asked. */
   readonly peers: readonly ReachablePeer[];
-  /** How many of them are asked at once. */
   readonly askedAtOnce: number;
   /** Called with each positive answer as it comes. Returns whether it is what was looked for. */
   readonly onFound: (holder: HolderFound) => boolean;

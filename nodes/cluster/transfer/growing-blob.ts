@@ -62,7 +62,6 @@ export class GrowingBlob {
     return this.#size;
   }
 
-  /** Appends to the current copy. */
   async append(bytes: Uint8Array): Promise<void> {
     await this.#staging.append(bytes);
     this.#readable += bytes.length;

@@ -9,7 +9,6 @@ const SAMPLE_BYTES_MIN = 256 * 1024;
 export class HolderSpeeds {
   readonly #bytesPerMs = new Map<NodeId, number>();
 
-  /** Records a read from `node` that brought `bytes` in `durationMs`. */
   note(node: NodeId, bytes: number, durationMs: number): void {
     if (bytes < SAMPLE_BYTES_MIN || durationMs <= 0) return;
     const latest = bytes / durationMs;

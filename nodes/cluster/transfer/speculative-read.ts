@@ -28,7 +28,6 @@ export class SpeculativeRead {
     this.#first.catch(() => undefined);
   }
 
-  /** Resolves when the read has ended. */
   get over(): Promise<undefined> {
     return this.#over.promise;
   }

@@ -96,7 +96,7 @@ export class TransferScheduler {
     if (abandoned.length === 0) return;
     const wanted = [...this.#waiting].filter(({ transfer }) => transfer.isWaitedFor);
     const lacking = Math.max(0, wanted.length - (BLOB_FETCHES_MAX - kept.length));
-    // Only its own clients wait for an upstream, which may be silent.
+    // An upstream may be silent, so only clients of the same upstream wait for a download that is nearly complete.
     const movable = abandoned.filter(
       ({ transfer: { isNearlyDownloaded, source } }) =>
         isNearlyDownloaded !== true || wanted.some(({ transfer }) => transfer.source !== source),

@@ -133,7 +133,7 @@ export class UnfinishedUploads {
     if (metadata.fenceReason() !== undefined) return false;
     const sessions = uploads.unfinished();
     if ((await uploads.giveUp(sessions.filter(({ isAbandoned }) => isAbandoned))).length > 0) return true;
-    // Their clients were told to come back, so they go only if that saves another upload.
+    // The client of a refused session was told to come back, so the session goes only if that saves another upload.
     const refused = sessions.find(({ isOutOfSpace, size }) => isOutOfSpace && size >= lackingBytes);
     if (refused !== undefined && (await uploads.giveUp([refused])).length > 0) return true;
     if (Number.isFinite(lackingBytes) && (await fetchBlob.partials.giveUp(lackingBytes))) return true;

@@ -15,12 +15,12 @@ import { readState, saveState } from "../../storage/metadata/saved-state.ts";
 import { type Push, Pushes } from "./pushes.ts";
 
 const BLOBS_MAX = 50_000;
-/** The largest ones. */
+/** Only the largest blobs are saved. */
 const SAVED_MAX = 2_000;
 
 export type UnnamedBlob = SizedBlob & {
   readonly repos: Set<RepositoryName>;
-  /** Those that rely on it. */
+  /** The pushes that rely on the blob. */
   readonly pushes: Set<Push>;
   /** Whether it is about to be removed. Then it counts against no quota, unless a client asks for it again. */
   isGivenUp: boolean;
@@ -57,7 +57,6 @@ export class UnnamedBlobs {
     return unnamed;
   }
 
-  /** Records a blob that has been stored for the push. */
   add(push: Push, { digest, size }: SizedBlob): void {
     const blob = this.#blobs.getOrInsert(digest, {
       digest,

@@ -1,6 +1,6 @@
 /**
  * Slows guessing. The attempts of one client at one name run one after another, with a pause that doubles with each
- * failure. Nobody is locked out: a lockout would let a stranger, or a job with an old password, shut out the owner.
+ * failure. Nobody is locked out: a lockout would let an attacker, or a job with an old password, shut out the owner.
  */
 
 import { LRUCache } from "lru-cache";

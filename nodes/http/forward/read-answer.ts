@@ -3,7 +3,6 @@ import type { Dispatcher } from "undici";
 import type { MemoryBudget } from "../limits/memory-budget.ts";
 import type { Headers } from "../response/reply.ts";
 
-/** The headers of the answer that are called `names`. */
 export function headersIn({ headers }: Dispatcher.ResponseData, names: readonly string[]): Headers {
   return Object.fromEntries(
     names.flatMap((name) => {

@@ -105,7 +105,6 @@ export function getAndHead(route: Omit<Route, "method">): readonly Route[] {
   ];
 }
 
-/** Returns the value of the path parameter `<word>`. */
 export function pathParam(call: Pick<Call, "params">, word: string): string {
   const text = call.params.get(word);
   invariant(text !== undefined, "a handler asks for params of its own path");

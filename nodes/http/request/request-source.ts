@@ -92,7 +92,7 @@ export class RequestSources {
     throw new RegistryError("DENIED", { node }, { message: `${node} was evicted from the cluster` });
   }
 
-  /** Each proxy appends who connected to it. What stands left of the first stranger, that stranger may have written. */
+  /** Each proxy appends its caller. The last hop that is no trusted proxy may have forged all that precedes it. */
   #clientIn(hops: readonly string[]): string | undefined {
     let client: string | undefined;
     for (const hop of hops.toReversed()) {

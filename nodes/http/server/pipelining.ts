@@ -19,7 +19,6 @@ export const PIPELINED_IN_ALL_MAX = 512;
 const ORDINARY_LENGTH = 2;
 
 type Connection = {
-  /** The response to the latest request. */
   latest: ServerResponse;
   isBusy: boolean;
   readonly waiting: (() => void)[];

@@ -57,7 +57,6 @@ export type HttpDeps = {
   readonly self: Pick<NodeIdentity, "node" | "region" | "cluster">;
   readonly operations: Operations;
   readonly health: () => Health;
-  /** What Prometheus reads from `/metrics`. */
   readonly renderMetrics: () => Promise<RenderedMetrics>;
   readonly labControlPort?: number | undefined;
   /** `advertise.shared`, if it is set. */

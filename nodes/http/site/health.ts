@@ -10,7 +10,7 @@ import { allowsReadiness, allowsServing, type Health, type HealthCheck } from ".
 import { type Call, getAndHead, type HandlerDeps, type Route } from "../request/call.ts";
 import { type Reply, textReply } from "../response/reply.ts";
 
-/** Of the registry listener, which strangers reach. The reasons name paths, addresses and other nodes, so they stay out. */
+/** For the registry listener, which anybody can reach. Omits the reasons: they name paths, addresses and nodes. */
 export const PROBE_ROUTES: readonly Route[] = [
   ...getAndHead({ path: "/livez", access: "none", handle: livez }),
   ...getAndHead({ path: "/readyz", access: "none", handle: publicReadyz }),
@@ -19,7 +19,6 @@ export const PROBE_ROUTES: readonly Route[] = [
 
 export const PROBE_PATHS: ReadonlySet<string> = new Set(PROBE_ROUTES.map(({ path }) => path));
 
-/** All routes of the ops listener. */
 export const OPS_ROUTES: readonly Route[] = [
   ...getAndHead({ path: "/livez", access: "none", handle: livez }),
   ...getAndHead({ path: "/readyz", access: "none", handle: readyz }),

@@ -1,5 +1,4 @@
-/** Limits the calls to the provider that strangers can cause. Each step has its own budget, so none starves another. */
-
+/** Limits the provider calls that anonymous clients can cause. Each step has a budget, so none starves another. */
 import { LRUCache } from "lru-cache";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Clock } from "../../ports/clock.ts";

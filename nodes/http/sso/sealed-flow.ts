@@ -1,6 +1,6 @@
 /**
  * The client keeps the state of a login that is under way, encrypted with a key of the cluster. So any node can finish
- * it, only the client that began it can, and no node stores anything for a stranger.
+ * it, only the client that began it can, and no node stores anything for an anonymous client.
  */
 
 import { hkdfSync } from "node:crypto";

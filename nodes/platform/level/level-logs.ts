@@ -94,7 +94,6 @@ export async function validRecords(path: string): Promise<Log> {
   return { records, leading: leading ?? records.length, isWhole };
 }
 
-/** Returns the bytes of a log with these records. */
 export function logOf(records: readonly Uint8Array[]): Uint8Array {
   const log = new ByteWriter();
   for (const record of records) {

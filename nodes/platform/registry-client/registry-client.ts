@@ -39,7 +39,6 @@ const UNKNOWN_ROUTE_STATUSES = [400, 404, 405, 406, 501];
 /** Harbor's answer for a route that it does not know. */
 const REFUSED_ROUTE_STATUS = 401;
 const ACCEPT = [OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST, DOCKER_MANIFEST_LIST, DOCKER_MANIFEST, "*/*"].join(", ");
-/** Keeps Meridian from recording the read as a pull. */
 /** A node records only `pull` as a pull, and asks no upstream for `inspect`. */
 const PURPOSE_HEADERS = { pull: {}, read: { "meridian-purpose": "read" }, inspect: { "meridian-purpose": "inspect" } };
 type Purpose = keyof typeof PURPOSE_HEADERS;

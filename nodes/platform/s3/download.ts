@@ -47,7 +47,6 @@ export class Download {
     });
   }
 
-  /** Whether the next bytes are those of `span`. */
   continuesWith({ start, end }: ByteSpan): boolean {
     return start === this.#at && end <= this.#end;
   }

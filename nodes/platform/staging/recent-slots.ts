@@ -12,7 +12,6 @@ import { invariant } from "../../../shared/invariant.ts";
 import { UPLOAD_SLOTS_MAX } from "../../../shared/limits.ts";
 import type { Slot, SlotPool } from "./slot-pool.ts";
 
-/** Maximum number of written slots that are kept for one file. */
 const KEPT_SLOTS_MAX = 2;
 /** Number of slots in use, for all files, above which none is kept. */
 const BUSY_SLOTS = UPLOAD_SLOTS_MAX / 4;

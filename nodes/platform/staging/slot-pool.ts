@@ -30,7 +30,6 @@ export class SlotPool {
   #inUse = 0;
   #timer: NodeJS.Timeout | undefined;
 
-  /** Number of slots that are in use. */
   get inUse(): number {
     return this.#inUse;
   }

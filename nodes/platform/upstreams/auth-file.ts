@@ -108,7 +108,7 @@ async function readChecked(path: string): Promise<unknown> {
   return config;
 }
 
-/** What Docker would pass over in silence would make the node a stranger to the upstream, with a stranger's limits. */
+/** Finds mistakes that Docker ignores. They would make the node an anonymous client, with lower rate limits. */
 function problemOf(config: JsonObject): string | undefined {
   const { auths = {}, credHelpers = {}, credsStore = "" } = config;
   if (Object.keys(config).length > 0 && !["auths", "credHelpers", "credsStore"].some((key) => key in config)) {

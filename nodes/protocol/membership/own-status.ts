@@ -16,7 +16,6 @@ export type SwimSelf = {
   readonly node: NodeId;
   readonly description: MemberDescription;
   readonly incarnation: number;
-  /** Incarnations up to here are reserved. */
   readonly reservedUpto: number;
   readonly evictions: number;
   /** Whether an earlier process has left the cluster. */

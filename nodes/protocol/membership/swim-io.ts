@@ -52,7 +52,6 @@ export type SwimInput =
   | { readonly kind: "decided"; readonly node: NodeId; readonly isEvicted: boolean; readonly nowMs: number }
   /** This node describes itself differently from now on. */
   | { readonly kind: "renamed"; readonly description: MemberDescription; readonly nowMs: number }
-  /** This node leaves the cluster. */
   | { readonly kind: "leave"; readonly nowMs: number }
   /** This node had left, and returns. */
   | { readonly kind: "rejoin"; readonly nowMs: number };

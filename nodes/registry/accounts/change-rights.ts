@@ -61,7 +61,7 @@ export class ChangeRights {
       if (current.rights.covering(actor, "admin", within) === undefined) throw unknownAccount(who);
       throw conflict(`${who} is a team's robot, and can have rights only within ${within}`);
     }
-    // Its token would keep a former administrator in charge.
+    // With `admin`, the robot's token would keep its creator in charge after that person has lost the right.
     if (within !== undefined && action === "grant" && rights.includes("admin")) {
       throw conflict(`${who} is a team's robot, and cannot be granted admin`);
     }

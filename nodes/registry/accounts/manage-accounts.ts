@@ -34,7 +34,7 @@ export class ManageAccounts {
     await this.#change(actor, { action: `${account.kind}.add`, subject: name }, async (transaction, kind, after) => {
       const isFirstAdmin = kind === "password-file" && account.kind === "user";
       if (kind !== undefined && !isFirstAdmin) throw conflict(`the account ${name} exists already (${kind})`);
-      // A grant may have crossed the removal of an earlier account of this name.
+      // A grant that was concurrent with the removal of an earlier account of this name may still exist.
       await revokeAll(transaction, name);
       await transaction.putDocument(ACCOUNTS, name, { ...account, after });
     });

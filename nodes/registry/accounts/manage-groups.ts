@@ -20,11 +20,11 @@ export class ManageGroups {
     this.#deps = deps;
   }
 
-  /** Makes the group if there is none. Returns those that were no members before. @throws {RegistryError} */
+  /** Creates the group if need be. Returns the accounts that were not members before. @throws {RegistryError} */
   async add(actor: string, group: string, members: readonly string[]): Promise<string[]> {
     const { metadata, accounts } = this.#deps;
     accounts.expectReady();
-    // Such a node also takes a user out of all groups when it sets the password: see `identityOf`.
+    // A node of an older release also takes a user out of all groups when it sets the password: see `identityOf`.
     accounts.expectUpgradedMembers("a group's rights", "grant the rights to each account");
     const { byName, teamRobots, groups } = accounts.directory.current;
     const names = [...new Set(members)];
@@ -49,7 +49,7 @@ export class ManageGroups {
     return names.filter((name) => before?.kind !== "local" || !before.members.has(name));
   }
 
-  /** The group stays, even if it is empty then. Returns those that were members. @throws {RegistryError} */
+  /** Returns the accounts that were members. An empty group stays. @throws {RegistryError} */
   async removeMembers(actor: string, group: string, members: readonly string[]): Promise<string[]> {
     const { metadata, accounts } = this.#deps;
     accounts.expectReady();
@@ -73,7 +73,7 @@ export class ManageGroups {
     return names.filter((name) => before.members.has(name));
   }
 
-  /** Removes a group with its grants; of a provider's group, only those. Returns its members. @throws {RegistryError} */
+  /** Removes a group's grants, and a local group itself. Returns the members. @throws {RegistryError} */
   async remove(actor: string, group: string): Promise<string[]> {
     const { metadata, accounts } = this.#deps;
     accounts.expectReady();

@@ -81,7 +81,7 @@ export class ManageTeamRobots {
     });
   }
 
-  /** @throws {RegistryError} the same for somebody else's account as for none. */
+  /** @throws {RegistryError} the same error for another team's account as for an unknown name. */
   async #managed(transaction: Transaction, actor: string, name: string): Promise<readonly TeamRobot[]> {
     const robots = (await robotsCalled(transaction, name)).filter(({ latest }) => this.#covers(actor, latest.within));
     if (robots.length > 0) return robots;

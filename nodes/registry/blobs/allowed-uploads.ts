@@ -11,7 +11,7 @@ export type UploadSessions = Pick<Uploads, "start" | "append" | "finish" | "stat
 type AllowedUploadsDeps = {
   readonly names: Pick<Residency, "expectAllowed">;
   readonly unnamed: Pick<UnnamedBlobs, "pushes" | "add">;
-  /** The scanner passes none: a full quota must not keep an image unscanned. */
+  /** Absent for the scanner's uploads: a full quota must not keep an image unscanned. */
   readonly quotas?: Pick<Quotas, "meter">;
 };
 

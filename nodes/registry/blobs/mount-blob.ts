@@ -60,9 +60,9 @@ export class MountBlob {
     // A shared base layer must not fail a push because of where the client first saw it.
     if (!residency.allows(from) && !(await residency.isBarred(digest, metadata.self.region, from))) return undefined;
     residency.expectAllowed(from);
-    // The target may have no gate.
+    // The source's gate is checked, or a mount into a repository without security rules would open a blocked blob.
     if (from !== repo && (await this.#deps.gate.check("blob", from, digest)) !== undefined) return undefined;
-    // The link would be here alone.
+    // A leaving node refuses mounts: no other node would have the link.
     if (metadata.writeGate.reason("leaving") !== undefined) return undefined;
     const isHeld = async (reader: MetadataReader): Promise<boolean> =>
       !blobs.lost.has(digest) && (await reader.blobSize(digest)) !== undefined;

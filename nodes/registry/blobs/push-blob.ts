@@ -8,7 +8,6 @@ export type PushBlobRequest = {
   readonly digest: Digest;
   /** A chunk need only be valid until the next is asked for. */
   readonly body: AsyncIterable<Uint8Array>;
-  /** The length of the body, if the client has announced it. */
   readonly declaredBytes?: number | undefined;
   readonly actor: string;
   readonly client?: string;
@@ -28,7 +27,7 @@ export class PushBlob {
     try {
       return await this.#uploads.finish({ repo, id, ...blob, range: undefined, actor, signal });
     } catch (cause) {
-      // A quota has ended the session itself.
+      // After a quota's refusal, `allowed-uploads.ts` has already ended the session.
       if (!(cause instanceof QuotaExceededError)) await this.#uploads.cancel(repo, id);
       throw cause;
     }

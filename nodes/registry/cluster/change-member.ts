@@ -61,7 +61,7 @@ export class ChangeMember {
           { status: 409, message: ASK_THE_NODE },
         );
       }
-      // First, because a node that has left writes nothing.
+      // The audit entry comes first, because a node that has left writes nothing.
       if (member.status !== "left") await auditLog.record(actor, entry);
       await departures.run(member, "leave", signal);
       return this.find(node).status === "evicted" ? "evicted" : "left";

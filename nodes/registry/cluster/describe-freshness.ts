@@ -7,7 +7,6 @@ import type { ListUnapplied } from "./list-unapplied.ts";
 
 export type Freshness = {
   readonly state: "current" | "behind" | "catching-up";
-  /** `undefined` when it is unknown. */
   readonly stalenessMs: number | undefined;
   readonly unreachable: readonly string[];
 };

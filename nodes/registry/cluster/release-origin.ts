@@ -3,7 +3,9 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Parked } from "../../storage/replication/parking.ts";
 
-/** Lists the origins whose changes this node has set aside, and releases them when an operator asks for it. */
+/**
+ * Lists the parked origins, whose changes are stored here but not merged, and releases one at an operator's request.
+ */
 export class ReleaseOrigin {
   readonly #metadata: Pick<Metadata, "parked" | "release" | "self">;
 

@@ -20,7 +20,6 @@ import type { Timers } from "../../ports/timers.ts";
 import type { Pins } from "../../storage/blobs/pins.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 
-/** Content that a peer holds. */
 export type HeldElsewhere = {
   readonly size: number;
   /** Region of the nearest holder. */

@@ -45,7 +45,7 @@ export class AwaitVersion {
     try {
       const wait = async (limit: AbortSignal): Promise<boolean> => {
         while (!limit.aborted) {
-          // It may have come after the first check and before the listener was added.
+          // The version may have arrived between the first check and the adding of the listener.
           if (await isHere()) return true;
           await notifier.next(limit);
         }

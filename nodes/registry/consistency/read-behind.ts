@@ -4,7 +4,6 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 /** What a client reads, as far as it can be out of date. */
 export type Read = {
-  /** The tag that will be read, when it is one. */
   readonly tag: TagName | undefined;
   /** The repository whose content will be listed, when a list is read. */
   readonly listOf?: RepositoryName;

@@ -11,8 +11,8 @@ import { expectDeletable } from "../policy/immutable-tags.ts";
 export type DeleteOrphansDeps = { readonly metadata: Metadata; readonly policy: Pick<PolicyView, "current"> };
 
 /**
- * Deletes those of the manifests that have no tag of their own and nothing above them, and returns them. Like retention's,
- * these deletes lose against every concurrent push. What is below has to wait until it is known that they have not.
+ * Deletes the manifests that have no tag of their own and no parent, and returns them. Like retention's, these deletes
+ * lose against every concurrent push. So the children must wait until it is known that no push has won.
  */
 export async function deleteOrphans(
   { metadata, policy }: DeleteOrphansDeps,

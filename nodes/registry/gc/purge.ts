@@ -131,7 +131,7 @@ class PurgeRun {
     if (target !== "trash" && !digests.includes(target.digest)) throw await this.#refusal(target);
     if (digests.length === 0 && hasMore) throw new IncompleteError([TOO_MANY_UPLOADS]);
     if (digests.length === 0) return "done";
-    // Before anything is removed, because this node may crash before the end.
+    // The audit entry precedes any removal, because this node may crash before the end.
     if (!this.#hasStarted) await this.#audit("started");
     this.#hasStarted = true;
     if (target !== "trash" && (await this.#deleteServed(target, digests))) return "again";
@@ -140,7 +140,7 @@ class PurgeRun {
     return hasMore ? "again" : "done";
   }
 
-  /** A node lists its copy of another's upload as garbage. The pin that keeps it may be beyond the other's list. */
+  /** A node lists its copy of a peer's upload as garbage, while the peer's pin may be missing from a shortened list. */
   async #furtherPinned(lists: readonly PurgeAnswer[]): Promise<readonly PurgeAnswer[]> {
     const isCutShort = ({ items }: PurgeAnswer): boolean =>
       items.filter(({ keptBy }) => keptBy.length > 0).length >= PURGE_LISTED_MAX;
@@ -170,7 +170,7 @@ class PurgeRun {
     return true;
   }
 
-  /** Reports whether all members are free of them afterwards. */
+  /** Reports whether no member stores any of the digests afterwards. */
   async #remove(what: "blobs" | "manifests", digests: readonly Digest[]): Promise<boolean> {
     await this.#everywhere({ kind: `remove-${what}`, digests });
     // A step of its own: until the last node has removed its copy, another can fetch it.
@@ -225,7 +225,7 @@ class PurgeRun {
       keptBy === undefined
         ? notStored(target, await possibleChildren(this.#deps.metadata.reader, target))
         : inUse(formatManifestName(target), keptBy);
-    // Once something has changed, the caller has to learn what.
+    // Once the purge has changed something, it must end with a result that says what, and not with a refusal.
     return this.#deleted.size + this.#freed.size === 0 ? refusal : new IncompleteError([refusal.message]);
   }
 }

@@ -13,7 +13,6 @@ import { digestNow, expectPrecondition, type Precondition } from "./precondition
 export type DeleteManifestRequest = {
   readonly repo: RepositoryName;
   readonly reference: Reference;
-  /** None when left out. */
   readonly precondition?: Precondition;
   /** For a digest: it is deleted only if exactly these tags go with it. */
   readonly expectedTags?: ReadonlySet<Tag>;

@@ -70,7 +70,7 @@ export class PullManifest {
   readonly #deps: PullManifestDeps;
 
   readonly #pulled: QueryCache<PulledManifest>;
-  /** Those of upstreams for which a pull has awaited the gate's evidence. Before that, a pass may only mean "not scanned yet". */
+  /** Cached manifests for which a pull has awaited signatures and scans. Before that, a pass may mean "not scanned". */
   readonly #awaited = new WeakSet<PulledManifest>();
 
   constructor(deps: PullManifestDeps) {
@@ -155,7 +155,7 @@ export class PullManifest {
     const doubt = await upstreamCache.evidence.gather(from, found.digest, result === "miss");
     this.#awaited.add(found);
     try {
-      // A caller who is exempt here would be told at the first layer that there is no signature.
+      // No exemption while the upstream fails, or the first layer would tell the caller that the image is unsigned.
       await gate.expectManifest(repo, found.digest, doubt?.cause instanceof UpstreamError ? {} : puller);
     } catch (cause) {
       throw cause instanceof RegistryError && cause.code === "DENIED" ? (doubt ?? cause) : cause;
@@ -249,7 +249,7 @@ async function readFrom(
     const link = record && (await reader.manifestLink(repo, reference.digest));
     return record && link && { ...record, version: link.version, token: undefined, tag: undefined };
   }
-  // First, so that a write in between makes the answer newer than it says, and not older.
+  // Read before the tag, so that a write in between makes the answer newer than it says, and not older.
   const isBehind = await reader.isBehind(repo, reference.tag);
   const tag = await reader.tag(repo, reference.tag);
   const record = tag === undefined ? undefined : await reader.manifest(repo, tag.digest);

@@ -23,7 +23,7 @@ export class PolicyAlerts {
   readonly #deps: PolicyAlertsDeps;
   /** By the list of grants, which is replaced when one changes. */
   readonly #ofGrants = new WeakMap<object, readonly string[]>();
-  /** Finding them costs the square of the number of rules. */
+  /** Cached, because finding unsatisfiable rules costs the square of the number of rules. */
   #unsatisfiable: { readonly version: string; readonly rules: readonly UnsatisfiableRule[] } | undefined;
 
   constructor(deps: PolicyAlertsDeps) {

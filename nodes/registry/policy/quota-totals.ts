@@ -26,10 +26,10 @@ import { batchesOf } from "../../storage/quotas/quota-parts.ts";
 const HELPED_PAGES_MAX = 4;
 /** A request leaves a longer backlog of changes to the worker. */
 const CATCH_UP_CHANGES_MAX = 4_096;
-/** Sweeps wait for the next checkpoint beyond this. */
+/** With more unsaved rows than this, sweeps wait for the next checkpoint. */
 const UNSAVED_ROWS_MAX = 50_000;
 const BATCH_MS = 250;
-/** Changes with what a manifest counts with, so that totals from before are counted again. */
+/** Raise this when the way of counting a manifest changes, so that stored totals are counted again. */
 const COUNTING_VERSION = 2;
 
 export type QuotaTotalsDeps = {

@@ -90,7 +90,7 @@ export class QuotaUploads {
     return undefined;
   }
 
-  /** From now on its session or its blob stands for the arrival, if there is one. */
+  /** Stops counting the arrival. Its session or its blob, if there is one, counts from now on. */
   release(arrival: Arrival): void {
     this.#arrivals.delete(arrival);
   }

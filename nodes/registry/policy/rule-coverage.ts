@@ -17,7 +17,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 const PAGE_NAMES = 1_000;
 const READS_AT_ONCE = 32;
 const SAMPLE_TAGS_MAX = 200;
-/** Each tries several globs on the names of all repositories. */
+/** Each respelling tries several globs on the names of all repositories. */
 const RESPELLINGS_MAX = 20;
 
 type RuleCoverageDeps = Pick<Ports, "clock" | "timers"> & { readonly metadata: Pick<Metadata, "lists"> };

@@ -57,7 +57,7 @@ export class DescribeScan {
     const results: ScanResult[] = [];
     const leaves = await images.leavesOf(digest);
     for (const leaf of leaves) {
-      // First, so that the end of a request never comes with the result from before it.
+      // Requests are read before results, so that a finished request never shows with the result from before it.
       const requests = await scanRequests(metadata.reader, { repo, digest: leaf.digest });
       const best = await bestResult(metadata.reader, { repo, digest: leaf.digest });
       if (best !== undefined) results.push(best.result);

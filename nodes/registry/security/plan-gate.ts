@@ -107,7 +107,7 @@ async function judge(
   const refusal = await check(rules.filter(({ isEnforced }) => isEnforced));
   const found = refusal ?? (await check(rules.filter(({ isEnforced }) => !isEnforced)));
   if (found === undefined) {
-    // It may pass only for want of a scan.
+    // The image may pass only because it has not been scanned yet.
     const byScan = rules.filter((rule) => rule.blockSeverity !== undefined || rule.blocksUnsupported);
     const open = await check(byScan.map(requiringScan));
     return open && { outcome: "undecided", reason: open.why };

@@ -264,7 +264,7 @@ function stalenessOf({ rule }: UpstreamRepository, { value, failure }: Outcome<F
   return why === undefined ? undefined : { result: "stale", warning: staleWarning(why) };
 }
 
-/** Each retry of these would spend a metered GET. `UpstreamAccess` paces the retries of all other failures. */
+/** Each retry of a lasting failure would spend a metered GET. `UpstreamAccess` paces the retries of other failures. */
 function isLasting(failure: RegistryError | undefined): boolean {
   return (
     failure instanceof QuotaExceededError ||

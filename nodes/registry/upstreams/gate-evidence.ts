@@ -75,7 +75,7 @@ export class GateEvidence {
     while (clock.monotonicMs() < endMs && (await isExpected())) await timers.sleep(SCAN_POLL_MS);
   }
 
-  /** Stops at the first that satisfy the gate, so that a signed image never waits for the upstream. */
+  /** Stops at the first signatures that satisfy the gate, so that a signed image never waits for the upstream. */
   async #fetchSignatures(from: UpstreamRepository, digest: Digest): Promise<RegistryError | undefined> {
     const { gate, metadata } = this.#deps;
     const reason = async (): Promise<string | undefined> =>

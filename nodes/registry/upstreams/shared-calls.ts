@@ -101,7 +101,9 @@ export function staleWarning(why: string): string {
   return `served from the cache, and may be outdated: ${why}`;
 }
 
-/** Docker Hub and GHCR answer alike in both cases. A 404 would report expired credentials as a missing image. */
+/**
+ * Docker Hub and GHCR deny missing and private images alike. A 404 would report an expired login as a missing image.
+ */
 function explained(cause: unknown): unknown {
   if (!(cause instanceof UpstreamError) || cause.kind !== "denied") return cause;
   const message = `${cause.message}; either the repository does not exist, or this node has no valid login for it`;

@@ -18,7 +18,6 @@ const WIRE_FIXED_64 = 1;
 const WIRE_DELIMITED = 2;
 const WIRE_FIXED_32 = 5;
 
-/** Returns the bytes that precede the data in a chunk's message. */
 export function chunkHead(dataBytes: number): Buffer {
   const head = Buffer.alloc(1 + VARINT_BYTES_MAX);
   head[0] = DATA_TAG;

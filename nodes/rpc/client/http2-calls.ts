@@ -135,7 +135,6 @@ export class Http2Calls {
   }
 }
 
-/** Receives the messages of one stream. */
 class MessageReception {
   readonly #stream: ClientHttp2Stream;
   readonly #gathered: MessageAssembler;

@@ -5,7 +5,6 @@
 import type { ServerHttp2Stream } from "node:http2";
 import { Duplex } from "node:stream";
 
-/** Returns the HTTP/2 stream of the call. */
 export function streamBelow(call: object): ServerHttp2Stream | undefined {
   const base = baseOf(call);
   return "stream" in base && isStream(base.stream) ? base.stream : undefined;

@@ -30,7 +30,6 @@ export class IncomingBytes implements Staging {
   #file: Staging | undefined;
   #hasEnded = false;
 
-  /** Up to `fewBytesMax` bytes count as few. */
   constructor(name: StagingName, deps: IncomingDeps, fewBytesMax: number) {
     this.name = name;
     this.#deps = deps;

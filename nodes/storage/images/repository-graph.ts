@@ -376,7 +376,6 @@ export class RepositoryGraph {
   }
 }
 
-/** Returns the manifests that the versions in a tag's row point to. */
 export function targetsIn(tagRow: Uint8Array): readonly Digest[] {
   return decodeTagRow(tagRow).register.versions.flatMap((version) => targetOf(version) ?? []);
 }

@@ -33,7 +33,6 @@ import {
 export type RecoveryReport = {
   /** Number of batches that were written to the store again. */
   readonly replayed: number;
-  /** Why the store was rebuilt. */
   readonly rebuilt: string | undefined;
   /** Why acknowledged rows may be missing. */
   readonly lost: string | undefined;

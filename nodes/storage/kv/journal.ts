@@ -257,7 +257,6 @@ export class Journal {
     return this.#checkpoint === undefined ? this.#segments : [this.#checkpoint, ...this.#segments];
   }
 
-  /** The last one. */
   get #checkpoint(): JournalPart | undefined {
     return this.#parts.findLast(({ kind }) => kind === "checkpoint");
   }

@@ -93,7 +93,6 @@ export class BlobQueries extends ImageQueries {
     return false;
   }
 
-  /** Reports whether a manifest of `repo` names the blob. */
   async namesBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
     // One row may be the blob's link to itself.
     const rows = await Array.fromAsync(this.view.rows(keys.namedBy(digest, repo), { limit: 2 }));

@@ -75,7 +75,6 @@ export class AuditLanes {
     );
   }
 
-  /** Returns the sums of the lanes of `group`, in order. */
   lanesOf(group: number): readonly bigint[] {
     invariant(Number.isInteger(group) && group >= 0 && group < AUDIT_GROUPS, "a group is one of those there are");
     return this.#sums.slice(group * AUDIT_LANES_PER_GROUP, (group + 1) * AUDIT_LANES_PER_GROUP);

@@ -17,7 +17,6 @@ import type { Overlay, Row, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeMove, decodeNumber, decodeTagRow, encodeMove, encodeNumber, type TagRow } from "../schema/rows.ts";
 
-/** Rows that are looked at for one page. */
 const PAGE_ROWS = 2_000;
 /** Size after which a page ends. Clients' writes wait while the caller merges it. */
 const PAGE_BYTES = 64 * 1024;

@@ -240,7 +240,6 @@ export function documentsOf(collection: string, { prefix = "", after, reverse = 
   return reverse ? { from, to: last < to ? last : to } : { from: last < from ? from : justAfter(last), to };
 }
 
-/** Spans every row of a letter. */
 export function allOf(letter: string): KeySpan {
   return under(text(letter));
 }
@@ -254,7 +253,6 @@ export function manifestRegisters(): KeySpan {
   return allOf("m");
 }
 
-/** Returns the key of the register that is in this row. */
 export function registerOfRow(key: Uint8Array): RegisterKey {
   const [scope = "", name = ""] = partsOf(key);
   const register = isRepositoryName(scope) ? KINDS_BY_LETTER.get(key[0] ?? 0)?.keyOf(scope, name) : undefined;
@@ -530,7 +528,6 @@ export function parkedOpRow(dot: Dot): Key {
   return text("p", dot.origin) + number(dot.seq);
 }
 
-/** What is parked of `origin` from `seq` on. */
 export function parkedOps(origin: Origin, seq: number): KeySpan {
   return { from: parkedOpRow({ origin, seq }), to: under(text("p", origin)).to };
 }
@@ -543,7 +540,6 @@ export function unappliedOps(): KeySpan {
   return allOf("y");
 }
 
-/** Spans the unapplied ops of `origin` from `seq` on. */
 export function unappliedFrom(origin: Origin, seq: number): KeySpan {
   return { from: unappliedOpRow({ origin, seq }), to: under(text("y", origin)).to };
 }
@@ -567,7 +563,6 @@ export function logRow(dot: Dot): Key {
   return text("q", dot.origin) + number(dot.seq);
 }
 
-/** The log of `origin` from `seq` on. */
 export function logFrom(origin: Origin, seq: number): KeySpan {
   return { from: logRow({ origin, seq }), to: under(text("q", origin)).to };
 }

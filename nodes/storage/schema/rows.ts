@@ -80,7 +80,6 @@ export function showsTag(row: Uint8Array): boolean {
   return reader.readVarint() === 0 || reader.readVarint() > 0;
 }
 
-/** Decodes the register in the row of `key`. */
 export function registerIn(key: RegisterKey, row: Uint8Array | undefined): Register {
   return row === undefined ? EMPTY_REGISTER : decodeRegister(encodedRegisterIn(key, row));
 }
@@ -105,7 +104,6 @@ export function decodeContent(bytes: Uint8Array): ContentRow {
   return { isComplete: reader.readVarint() === 1, mediaType: reader.readString(), bytes: reader.readBytes() };
 }
 
-/** Reads `isComplete` from the first byte of a content row. */
 export function isCompleteContent(firstByte: number | undefined): boolean {
   return firstByte === 1;
 }

@@ -339,7 +339,6 @@ export class Uploads {
     });
   }
 
-  /** Appends the body to what is there. */
   async #receive(session: Session, request: AppendRequest): Promise<IncomingBytes> {
     const { body, range, signal, declaredBytes = 0, meter } = request;
     const staging = await this.#stagingOf(session);

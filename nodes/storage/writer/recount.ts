@@ -77,7 +77,6 @@ class Tally implements CountersRow {
     return this.rows.size;
   }
 
-  /** Counts the row of a register. */
   add({ key: row, value }: Row): void {
     const key = keys.registerOfRow(row);
     const tag = key.kind === "tag" ? decodeTagRow(value) : undefined;

@@ -69,7 +69,6 @@ export class WriteGate {
     return this.#reasons.size === 0;
   }
 
-  /** Why the named hold is on; `undefined` when it is not. */
   reason(name: HoldName): string | undefined {
     return this.#reasons.get(name);
   }

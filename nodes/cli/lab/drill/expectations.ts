@@ -22,7 +22,6 @@ const PLURALS = { push: "pushes", pull: "pulls", any: "requests" } as const;
 export type DrillRun = DrillDeps & {
   readonly recorder: Recorder;
   readonly images: ImageCheck;
-  /** The load's counters when the drill began. */
   readonly before: LoadCounters;
 };
 

@@ -12,7 +12,7 @@ import { RepositoryGraph } from "../../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../../storage/metadata/metadata.ts";
 import type { UpstreamAccess } from "../../upstreams/upstream-access.ts";
 
-/** A base layer is named by very many of both. */
+/** Very many manifests and repositories name a base layer. */
 const MANIFESTS_READ_MAX = 8;
 const REPOSITORIES_MAX = 8;
 

@@ -1,8 +1,8 @@
 /**
  * Answers Basic and Bearer challenges, and remembers them, so that later requests carry their authorization at once.
  *
- * A user with credentials does not wait to be challenged: a registry may give strangers a shorter list instead of a
- * 401. So `/v2/` is asked first how to log in, as Docker does.
+ * A user with credentials does not wait to be challenged: a registry may give anonymous users a shorter list instead of
+ * a 401. So `/v2/` is asked first how to log in, as Docker does.
  */
 import { LRUCache } from "lru-cache";
 import { unlessAborted } from "../../../cluster/runtime/deadline.ts";

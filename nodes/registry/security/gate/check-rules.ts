@@ -106,7 +106,7 @@ async function checkAsForeignLayer(context: CheckContext, blob: Digest): Promise
   return violations;
 }
 
-/** Returns the first that there are of: images under another label, artifacts, attached files, attachments. */
+/** Returns the parents of the strictest kind present: images in disguise, artifacts, attached files, attachments. */
 async function strictestOf(context: CheckContext, parents: readonly Labelled[]): Promise<readonly Labelled[]> {
   if (parents.length <= 1) return parents;
   const ranks = await Array.fromAsync(parents, async (parent): Promise<number> => {
@@ -123,7 +123,7 @@ function unverified(cause: unknown): Violation {
   throw cause;
 }
 
-/** Its manifest may be deleted, or not have arrived here yet. */
+/** Checks a blob that no manifest names: its manifest may be deleted, or not have arrived here yet. */
 function checkUnreferenced(rules: readonly SecurityRule[]): Violation | undefined {
   if (rules.some(({ keys }) => keys.length > 0)) {
     return violation("unsigned", "the blob is in no image with a signature");

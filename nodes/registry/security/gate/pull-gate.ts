@@ -16,7 +16,7 @@ import type { Gate } from "./gate.ts";
 import type { Violation } from "./violation.ts";
 
 export type Puller = {
-  /** Without one, no exemption applies. */
+  /** Without a caller, no exemption applies. */
   readonly caller?: Caller;
   /** The client looks the manifest up, and is not about to run the image. */
   readonly isLookup?: boolean;
@@ -76,7 +76,7 @@ export class PullGate {
     this.#deps.gate.enforce(violation);
   }
 
-  /** It must be nothing but a config: otherwise a pusher could read a blocked layer by declaring it one. */
+  /** The blob must be only a config: otherwise a pusher could read a blocked layer by declaring it a config. */
   async #isExemptConfig(repo: RepositoryName, blob: Digest): Promise<boolean> {
     const images = new ImageReader(this.#deps.reader, repo);
     let isConfig = false;

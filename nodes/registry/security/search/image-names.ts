@@ -29,7 +29,7 @@ export async function imageNames(reader: MetadataReader, images: ImageReader, di
   };
 }
 
-/** Leaves out those for which the manifest has lost a conflict. */
+/** Leaves out the tags for which the manifest has lost a conflict. */
 export async function shownTags(reader: MetadataReader, repo: RepositoryName, digest: Digest): Promise<Tag[]> {
   const tags: Tag[] = [];
   for (const tag of await reader.tagsAt(repo, digest)) {
