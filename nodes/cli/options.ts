@@ -11,7 +11,6 @@ import { FORMATS, type Format } from "./terminal/output.ts";
 export const IDLE_MS_DEFAULT = 60_000;
 
 export type OutputOptions = { readonly format: Format; readonly quiet?: true };
-/** How to connect to a server. */
 export type WireOptions = { readonly plainHttp?: true; readonly caFile?: string; readonly timeout: number };
 export type ServerOptions = OutputOptions & WireOptions & { readonly server?: string; readonly node?: string };
 

@@ -7,7 +7,6 @@ export type Reserve = {
   readonly freeBytes: () => number;
   /** Size of the file system; 0 if it has none to report. */
   readonly totalBytes: () => number;
-  /** Bytes that the reserve holds. */
   readonly heldBytes: () => number;
   /** Whether all of it is held. */
   readonly isWhole: () => boolean;

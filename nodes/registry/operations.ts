@@ -180,7 +180,6 @@ export type Operations = {
   readonly changeRights: ChangeRights;
   readonly drain: Drain;
   readonly backups: Backups;
-  /** Where the copies of images are. */
   readonly placement: Pick<Placement, "awaitWriteConcern" | "map" | "upgradeState">;
   readonly copies: Copies;
 
@@ -346,7 +345,6 @@ function readDeps(deps: OperationsDeps) {
   return deps.isRescue ? { ...deps, policy: { current: () => DEFAULT_POLICY } } : deps;
 }
 
-/** The operations that change which images a repository has. */
 function imageWrites(deps: OperationsDeps, askPeers: AskPeers) {
   const { metadata, policy, probeMiss, directory, membership, transfers, signatures, refuseDeletes } = deps;
   const { reader } = metadata;

@@ -46,5 +46,4 @@ export type CounterName = NameOf<"counter">;
 export type GaugeName = NameOf<"gauge">;
 export type HistogramName = NameOf<"histogram">;
 
-/** For metrics without labels. */
 export const NO_LABELS: Readonly<Record<string, string>> = Object.freeze({});

@@ -39,7 +39,6 @@ export type Person = Static<typeof PERSON>;
 /** By the person's name. */
 export const PEOPLE = defineCollection("auth/people", PERSON);
 
-/** What a provider has vouched for. */
 export type Vouched = Pick<Person, "issuer" | "subject" | "groups"> & { readonly label: string };
 
 /** 80 bits, so that even somebody who can choose a subject finds none with another person's ID. */

@@ -53,7 +53,6 @@ export function applyEnvironment(
   return { value: result, variables, ignored };
 }
 
-/** Returns the name of the environment variable that sets the key at `path`. */
 export function variableOf(path: readonly string[]): string {
   return ENVIRONMENT_PREFIX + path.join("_").toUpperCase();
 }

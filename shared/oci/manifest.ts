@@ -100,7 +100,6 @@ export type ReferrerDescriptor = {
   readonly annotations?: Annotations | undefined;
 };
 
-/** Returns the entry of `manifest` in the referrers list of its subject. */
 export function referrerDescriptorOf(manifest: Manifest, digest: Digest, size: number): ReferrerDescriptor {
   const { mediaType, artifactType, annotations } = manifest;
   return {

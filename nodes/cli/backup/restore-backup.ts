@@ -47,7 +47,6 @@ export type RestoreResult = Gaps & {
   readonly forgotten: readonly string[];
 };
 
-/** Restores the snapshot `chosen`, or else the latest. */
 export async function restoreBackup(run: RestoreRun, chosen: string | undefined): Promise<RestoreResult> {
   const {
     folder,

@@ -6,7 +6,6 @@ import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import type { BlobArrival, BlobOffer, ManifestContent } from "../../platform/registry-client/content.ts";
 
 export type ImageReader = {
-  /** The manifest or index that is the image. */
   readonly root: ManifestContent;
   /** Returns a manifest whose digest has been checked. */
   readonly manifest: (descriptor: SupportedDescriptor, signal: AbortSignal) => Promise<ManifestContent>;

@@ -93,7 +93,6 @@ export async function readTarIndex(file: FileHandle): Promise<ReadonlyMap<string
   throw new TarError(`the archive holds more than ${ENTRIES_MAX} entries`);
 }
 
-/** Reads `entry` in pieces of at most `chunkBytes`. */
 export async function* readTarEntry(
   file: FileHandle,
   entry: TarEntry,

@@ -12,7 +12,6 @@ import type { ProbeImage } from "./probe-image.ts";
 /** `command` removes it, unless it goes by itself. */
 export type Leftover = { readonly what: string; readonly cause: Explained; readonly command?: string };
 
-/** Returns what it had to leave. */
 export async function cleanUp(image: ProbeImage, http: Sender, signal: AbortSignal): Promise<readonly Leftover[]> {
   const stored = image.isManifestSent ? await removeImage(image, http, signal) : await removeBlobs(image, http, signal);
   const refusals = await Promise.all(

@@ -32,7 +32,6 @@ export class Watch {
   readonly #deps: WatchDeps;
   readonly #timeline = new Timeline();
   readonly #startedMs = performance.now();
-  /** When each cause was last printed. */
   readonly #printedMs = new Map<string, number>();
   /** When each attempt began that has not ended. */
   readonly #open = new Set<{ readonly startedMs: number }>();

@@ -35,7 +35,6 @@ export type NodeVerified = {
   readonly verdict: Comparison;
   /** At most `VERIFY_DIFFERENCES_TOLD_MAX`. */
   readonly differences: readonly StateDifference[];
-  /** Whether there may be more. */
   readonly hasMore: boolean;
 };
 

@@ -59,7 +59,6 @@ export async function evictCopies(
   return dropped;
 }
 
-/** Returns the blobs that have replicas, all of which confirmed. */
 async function confirmAtReplicas(
   { directory, timers }: GcDeps,
   replicas: ReadonlyMap<Digest, readonly NodeId[]>,

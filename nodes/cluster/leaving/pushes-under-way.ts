@@ -52,7 +52,6 @@ export class PushesUnderWay {
     this.#deps = deps;
   }
 
-  /** Returns the sessions for clients to use. */
   track(sessions: Sessions): Sessions {
     return {
       start: async (repo, ...rest) => {

@@ -79,7 +79,6 @@ export class PlacementMap {
     return certainTargetsOf(this.#deps.policy.current(), this.#ring, { repo, authors: [{ region: pushedIn }] });
   }
 
-  /** Reports whether this node keeps the blob for an image with these targets. */
   isReplica(targets: BlobTargets, blob: Digest): boolean {
     const { node, region } = this.#deps.self;
     return replicasOf(this.#ring, targets, region, blob).includes(node);

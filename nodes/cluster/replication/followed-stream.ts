@@ -77,7 +77,6 @@ export class FollowedStream {
     this.#ending.abort(reason);
   }
 
-  /** Reads no more before `untilMs`. */
   slow(untilMs: number): void {
     this.#readAtMs = untilMs;
   }

@@ -60,7 +60,6 @@ function expiryRulesFor({ retention, upstreams }: Policy, repo: RepositoryName):
   return upstream === undefined ? retention.filter(({ match }) => match.matches(repo)) : [upstream];
 }
 
-/** Yields the repositories that some retention rule matches. */
 export async function* repositoriesWithRetention({ lists }: Metadata, policy: Policy): AsyncGenerator<RepositoryName> {
   if (expiryRules(policy).length === 0) return;
   let after: RepositoryName | undefined;

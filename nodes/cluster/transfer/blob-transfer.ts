@@ -153,7 +153,6 @@ export class BlobTransfer implements ScheduledTransfer {
     return this.#source ?? `peer:${this.#deps.self.region}`;
   }
 
-  /** See `FetchedBlob.isUnverified`. */
   get isUnverified(): boolean {
     return this.#current !== undefined && !this.#members.has(this.#current.node);
   }

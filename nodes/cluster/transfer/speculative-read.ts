@@ -14,7 +14,6 @@ import type { ReachablePeer } from "../membership/peer-directory.ts";
 
 export class SpeculativeRead {
   readonly node: NodeId;
-  /** Aborting it ends the read. */
   readonly reading = new AbortController();
   readonly #chunks: AsyncIterator<Uint8Array>;
   readonly #over = Promise.withResolvers<undefined>();

@@ -52,11 +52,9 @@ export type HandlerDeps = {
   readonly forwarder: Forwarder;
   readonly health: () => Health;
   readonly regionChecks: RegionChecks;
-  /** Where the registry listens. */
   readonly registryAddress: () => HostPort;
   /** `advertise.shared`, if it is set. */
   readonly sharedUrl?: string | undefined;
-  /** Returns the page that Prometheus reads. */
   readonly renderMetrics: () => Promise<RenderedMetrics>;
   /** Absent outside a lab. */
   readonly labControlPort?: number | undefined;

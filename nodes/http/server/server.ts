@@ -89,7 +89,6 @@ export type Http = {
   readonly opsAddress: HostPort;
   /** Takes a verified connection of the peer listener, on which another node forwards requests. */
   readonly serveForwarded: (socket: TLSSocket) => void;
-  /** What the probes go by. */
   readonly health: () => Health;
   /** Sends clients elsewhere: the probes fail, and each response ends its connection. Requests are still served. */
   readonly announceStop: () => void;

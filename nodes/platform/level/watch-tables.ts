@@ -17,7 +17,6 @@ const TABLES_WATCH_PAUSE_MS = 100;
 export const TABLES_WATCH_AGAIN_MS = 10 * 1000;
 
 export type WatchTablesDeps = {
-  /** The store's folder. */
   readonly place: string;
   /** Rung when a row could not be read, was not what had been written, or LevelDB failed at its tables on its own. */
   readonly unreadable: Notifier;

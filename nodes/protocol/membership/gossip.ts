@@ -31,7 +31,6 @@ export class Gossip {
     return this.#nextMs;
   }
 
-  /** Begins to spread what is known of the node. */
   spread(node: NodeId): void {
     this.#rumours.tell(node, transmissionsOf(this.#table.members));
   }

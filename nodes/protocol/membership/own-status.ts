@@ -110,7 +110,6 @@ export class OwnStatus {
     return [...told, ...this.#rise(incarnation + 1)];
   }
 
-  /** Takes note that incarnations up to `upto` are reserved. */
   reserved(upto: number): OwnEffects {
     this.#reservedUpto = Math.max(this.#reservedUpto, upto);
     const isDue = this.#wanted > this.#incarnation && this.#wanted <= this.#reservedUpto;

@@ -127,7 +127,6 @@ export class Probes {
     }
   }
 
-  /** Called when the node is forgotten. */
   forget(node: NodeId): void {
     this.#roundTrips.delete(node);
   }

@@ -12,7 +12,6 @@ import { OP_BATCH_BYTES_MAX, OP_CREDIT_BYTES } from "../../../shared/limits.ts";
 export const QUEUE_MS_MAX = 200;
 /** Minimum window: one full batch, or nothing would ever come. */
 export const CREDIT_BYTES_MIN = OP_BATCH_BYTES_MAX;
-/** Bytes that a batch counts in addition to its ops. */
 const BATCH_OVERHEAD_BYTES = 64;
 
 invariant(CREDIT_BYTES_MIN * 4 <= OP_CREDIT_BYTES, "the window can shrink");

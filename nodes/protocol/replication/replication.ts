@@ -91,7 +91,6 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     return [...effects, { kind: "wake", atMs: wakeAtMs }];
   }
 
-  /** The origins whose ops `peer` is asked for. */
   wantedFrom(peer: PeerKey): readonly Origin[] {
     return this.#peers.get(peer)?.wanted ?? [];
   }

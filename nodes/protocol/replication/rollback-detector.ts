@@ -43,7 +43,6 @@ export type RollbackInput =
   | {
       readonly kind: "told";
       readonly peer: ConfirmingPeer;
-      /** Name of the node that has answered. */
       readonly node: string;
       /** The highest number of this node's own ops that it knows; 0 when it knows none. */
       readonly head: number;

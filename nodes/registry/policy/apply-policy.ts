@@ -111,7 +111,6 @@ export class ApplyPolicy {
     return policy;
   }
 
-  /** Lists the protections in force that `draft` lacks. */
   removedBy(draft: Policy): RemovedProtectionJson[] {
     const current = this.#deps.policy.current();
     return draft === current ? [] : removedProtections(current, draft, this.regions());

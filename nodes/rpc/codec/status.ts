@@ -7,9 +7,7 @@ import { unreachable } from "../../../shared/invariant.ts";
 import { REGISTRY_ERRORS, RegistryError, type RegistryErrorCode } from "../../../shared/oci/errors.ts";
 import { MalformedMessageError } from "./fields.ts";
 
-/** Trailer with the registry's error code of a refusal. */
 const ERROR_TRAILER = "meridian-error";
-/** Trailer with the address of an `OriginInUseError`. */
 const COPY_TRAILER = "meridian-copy-address";
 
 const STATUS_OF_REFUSAL = {

@@ -93,7 +93,6 @@ async function readWhole(blob: StoredBlob): Promise<Uint8Array> {
   return bytes;
 }
 
-/** Returns `bytes` as if they were a blob on the disk. */
 export function inMemory(bytes: Uint8Array): StoredBlob {
   return {
     size: bytes.length,

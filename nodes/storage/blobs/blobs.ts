@@ -62,7 +62,6 @@ export type BlobsDeps = {
 const READ_AGAIN_MS = 10_000;
 const CONFIRM_CONCURRENCY = 16;
 
-/** Options of the transaction that writes a blob's row. */
 export type CommitOptions = {
   /** The repository that gets the blob, if any. */
   readonly repo: RepositoryName | undefined;

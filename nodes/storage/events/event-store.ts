@@ -45,7 +45,6 @@ export class EventStore {
     return low;
   }
 
-  /** Returns the regions whose last event is `region.unreachable`. */
   async unreachableRegions(): Promise<readonly string[]> {
     const row = await this.#view.get(keys.UNREACHABLE_REGIONS);
     return row === undefined || row.length === 0 ? [] : Buffer.from(row).toString().split(",");

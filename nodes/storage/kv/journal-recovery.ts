@@ -290,7 +290,6 @@ class Tail {
     await this.replay(store, this.#checkpoint?.number ?? 0);
   }
 
-  /** Writes to `store` every batch after `from`. */
   async replay(store: StoreWriter, from: number): Promise<void> {
     this.#from = from;
     this.#seq = from;

@@ -447,7 +447,6 @@ export class JournaledKv implements Kv {
     this.#space.expectBeside(Math.max(this.#journal.sizes.checkpoint, this.#live.estimate));
   }
 
-  /** Writes a checkpoint of the rows as they are now. */
   async #checkpoint(): Promise<void> {
     const { end, rows } = await this.#turns.run(async () => {
       await Promise.resolve();

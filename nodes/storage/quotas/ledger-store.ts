@@ -43,7 +43,6 @@ export class LedgerStore implements SubscriberRows {
     return this.#ledgers.reduce((sum, { edits }) => sum + edits.size, 0);
   }
 
-  /** Adds an empty ledger. */
   create(scope: string): QuotaLedger {
     this.#created += 1;
     const id = `${this.#nonce}${this.#created}`;

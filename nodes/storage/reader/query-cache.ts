@@ -43,7 +43,6 @@ export class QueryCache<Answer> {
     source.onWritten((rows) => this.#written(rows));
   }
 
-  /** Returns the cached answer of that name, if there is one. */
   peek(name: string): Answer | undefined {
     return this.#answers.get(name)?.answer;
   }

@@ -44,7 +44,6 @@ export class SessionClaims {
   readonly #reader: MetadataReader;
   readonly #read: (bytes: Uint8Array) => Change;
 
-  /** `read` decodes a change, like `decodeChange`. */
   constructor(rows: View, read: (bytes: Uint8Array) => Change) {
     this.#rows = rows;
     this.#reader = new MetadataReader(rows);

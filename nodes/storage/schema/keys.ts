@@ -152,28 +152,24 @@ function partAt(key: Uint8Array, index: number): string {
   return bufferOf(key).toString("latin1", from, key.indexOf(0, from));
 }
 
-/** The repository among the parts of a key that this file made. */
 export function repositoryPart(key: Uint8Array, index: number): RepositoryName {
   const part = partAt(key, index);
   invariant(isRepositoryName(part), "a key names a repository");
   return part;
 }
 
-/** The digest among the parts of a key that this file made. */
 export function digestPart(key: Uint8Array, index: number): Digest {
   const part = partAt(key, index);
   invariant(isDigest(part), "a key names a digest");
   return part;
 }
 
-/** The tag among the parts of a key that this file made. */
 export function tagPart(key: Uint8Array, index: number): Tag {
   const part = partAt(key, index);
   invariant(isTag(part), "a key names a tag");
   return part;
 }
 
-/** The origin among the parts of a key that this file made. */
 export function originPart(key: Uint8Array, index: number): Origin {
   const part = partAt(key, index);
   invariant(isOrigin(part), "a key names an origin");
@@ -244,7 +240,6 @@ export function allOf(letter: string): KeySpan {
   return under(text(letter));
 }
 
-/** Spans every register, kind by kind. */
 export function allRegisters(): readonly KeySpan[] {
   return Object.values(REGISTER_LETTERS).map((letter) => allOf(letter));
 }

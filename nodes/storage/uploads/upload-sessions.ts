@@ -50,7 +50,6 @@ type UploadSessionsDeps = { readonly telemetry: Telemetry; readonly sessionsPerC
 export class UploadSessions {
   readonly #deps: UploadSessionsDeps;
   readonly #sessions = new Map<string, Session>();
-  /** Names under which the bytes of the sessions are staged. */
   readonly #names = new Set<StagingName>();
   /** Number of open sessions by client. */
   readonly #shares = new Map<string, number>();
