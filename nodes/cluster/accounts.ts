@@ -43,7 +43,7 @@ const SESSIONS_PROTOCOL = 3;
 
 export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "peers"> & {
   readonly config: NodeConfig;
-  readonly self: () => NodeInfo;
+  readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
   readonly ageClock: AgeClock;
   readonly enforcement: Enforcement;
@@ -81,7 +81,7 @@ export class Accounts {
     this.admission = new Admission({ ...parts, joinDomain: this.#joinDomain });
     deps.enforcement.onDomainChanged(() => {
       this.#catchUp.reset();
-      deps.directory.introduce(deps.self());
+      deps.directory.introduce(deps.ownInfo());
       deps.directory.reconnect();
     });
     const { turnedOn } = deps.enforcement;
@@ -170,7 +170,7 @@ export class Accounts {
   }
 
   #addWorker(): void {
-    const { workers, timers, directory, strangers, self } = this.#deps;
+    const { workers, timers, directory, strangers, ownInfo } = this.#deps;
     const pollMs = (): number => (this.phase === "ready" ? READY_POLL_MS : PENDING_POLL_MS);
     let isIntroduced = false;
     workers.add({
@@ -178,7 +178,7 @@ export class Accounts {
       work: async (signal) => {
         // Not within the directory's or the writer's callback that turned accounts on.
         await Promise.resolve();
-        if (!isIntroduced) directory.introduce(self());
+        if (!isIntroduced) directory.introduce(ownInfo());
         isIntroduced = true;
         await this.#step(signal).catch((cause: unknown) => {
           this.#problem = messageOf(cause);
@@ -233,7 +233,7 @@ export class Accounts {
 
   /** Nodes that turn accounts on together arrive at the same ID. */
   #newDomain(others: readonly NodeInfo[]): string {
-    const nonces = new Set([this.#deps.self(), ...others].map(({ nonce }) => nonce));
+    const nonces = new Set([this.#deps.ownInfo(), ...others].map(({ nonce }) => nonce));
     return hashSecret([...nonces].toSorted().join());
   }
 

@@ -27,7 +27,7 @@ import type { Transfers } from "./transfer/transfers.ts";
 
 export type PeerServiceDeps = EarlyCopy & {
   /** What this node says of itself. */
-  readonly self: () => NodeInfo;
+  readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
   readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatches" | "limiter" | "fetchers">;
   readonly blobs: Blobs;
@@ -70,7 +70,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
   return {
     greet: async (nodeInfo) => {
       deps.directory.reportHeard(nodeInfo);
-      return await Promise.resolve(deps.self());
+      return await Promise.resolve(deps.ownInfo());
     },
     probe: async (probe) => await membership.driver.answerProbe(caller.node, probe),
     probeFor: async (request, signal) => await membership.driver.probeFor(request, signal),

@@ -24,10 +24,10 @@ export type Ports = {
   /** Only for a remote `blobStore`. */
   readonly diskCache?: DiskCache | undefined;
   /** Says why the bucket or the registry's certificate fails clients; `undefined` while neither does. */
-  readonly findOutage?: () => string | undefined;
+  readonly findOutage?: (() => string | undefined) | undefined;
   readonly kv: Kv;
-  /** Called once the node knows who it is; every call carries `self()`, of which only the origin may change. */
-  readonly peers: (self: () => NodeInfo) => Peers;
+  /** Called once the node knows who it is; every call carries `ownInfo()`, of which only the origin may change. */
+  readonly peers: (ownInfo: () => NodeInfo) => Peers;
   /** Needed only if webhooks are configured. */
   readonly sendWebhook?: SendWebhook | undefined;
   /** Needed only if a scanner is configured. */

@@ -10,7 +10,7 @@ import type { PeerTls } from "./tls/peer-tls.ts";
 export type Grpc = {
   /** Unset when nodes talk in plaintext. */
   readonly tls: PeerTls | undefined;
-  readonly peers: (self: () => NodeInfo) => Peers;
+  readonly peers: (ownInfo: () => NodeInfo) => Peers;
   readonly createServer: (deps: Omit<GrpcServerDeps, "proto" | "isAuthenticated">) => GrpcServer;
 };
 

@@ -18,7 +18,7 @@ import type { Stranger } from "./strangers.ts";
 
 export type InspectorDeps = Pick<Ports, "peers"> & {
   readonly config: Pick<NodeConfig, "routes" | "join">;
-  readonly self: () => NodeInfo;
+  readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
   readonly accounts: Pick<AccountDirectory, "admissions">;
 };
@@ -54,8 +54,8 @@ export class Inspector {
     signal: AbortSignal,
     look: (sides: Sides) => Promise<Result>,
   ): Promise<Result> {
-    const { self, peers } = this.#deps;
-    const greeting = (): NodeInfo => ({ ...self(), domain: INSPECTING });
+    const { ownInfo, peers } = this.#deps;
+    const greeting = (): NodeInfo => ({ ...ownInfo(), domain: INSPECTING });
     this.#peers ??= peers(greeting);
     const link = this.#peers.dial(stranger.address);
     try {
@@ -102,10 +102,10 @@ export class Inspector {
   }
 
   async #ownSide(): Promise<Side> {
-    const { self, metadata } = this.#deps;
+    const { ownInfo, metadata } = this.#deps;
     return {
       domainReport: await this.domainReport(),
-      nodeInfo: self(),
+      nodeInfo: ownInfo(),
       held: metadata.versionVector(),
       parked: VersionVector.upto(metadata.parked().map(({ origin, upto }) => [origin, upto])),
       pull: (have) => metadata.missing(have),

@@ -19,7 +19,7 @@ export type Stranger = {
   readonly heardMs: number;
 };
 
-type Deps = { readonly enforcement: Enforcement; readonly clock: Clock; readonly self: () => NodeInfo };
+type Deps = { readonly enforcement: Enforcement; readonly clock: Clock; readonly ownInfo: () => NodeInfo };
 
 export class Strangers {
   /** Notified when a stranger appears or changes its domain. */
@@ -36,7 +36,7 @@ export class Strangers {
 
   /** Returns whether data may flow to and from the peer. Turns accounts on if it has them. */
   meet(peer: NodeInfo, address?: PeerAddress): boolean {
-    const { enforcement, clock, self } = this.#deps;
+    const { enforcement, clock, ownInfo } = this.#deps;
     // The check of protocol versions refuses a peer that is too old.
     if (isTooOld(peer)) return true;
     if (peer.accounts !== undefined) enforcement.turnOn();
@@ -45,7 +45,7 @@ export class Strangers {
       return true;
     }
     const known = this.#byName.get(peer.node);
-    if (peer.node === self().node) return peer.nonce === self().nonce;
+    if (peer.node === ownInfo().node) return peer.nonce === ownInfo().nonce;
     if (known === undefined && this.all().length >= PEERS_MAX) return false;
     const same = known?.nodeInfo.nonce === peer.nonce ? known : undefined;
     this.#byName.set(peer.node, { nodeInfo: peer, address: address ?? same?.address, heardMs: clock.monotonicMs() });

@@ -23,7 +23,7 @@ const DEPARTURES_PROTOCOL = 3;
 type DeparturesDeps = LeaveClusterDeps &
   Pick<Ports, "peers"> & {
     readonly config: Pick<NodeConfig, "routes">;
-    readonly self: () => NodeInfo;
+    readonly ownInfo: () => NodeInfo;
     readonly membership: Pick<Membership, "rejoin">;
     readonly directory: Pick<PeerDirectory, "peer">;
     readonly pushes: Pick<PushesUnderWay, "finished">;
@@ -92,14 +92,14 @@ export class Departures {
     action: DepartureRequest["action"],
     signal: AbortSignal,
   ): Promise<DepartureRefusal | undefined> {
-    const { peers, self, directory, config, timers } = this.#deps;
+    const { peers, ownInfo, directory, config, timers } = this.#deps;
     const peer = directory.peer(node);
     // A link of its own: the directory closes its link to a member as soon as that has left.
-    const link = peers(self).dial(
+    const link = peers(ownInfo).dial(
       peer !== undefined && isReachable(peer) ? peer.address : (config.routes.get(node) ?? address),
     );
     try {
-      await within(timers, GREET_TIMEOUT_MS, async (limit) => await link.greet(self(), limit), signal);
+      await within(timers, GREET_TIMEOUT_MS, async (limit) => await link.greet(ownInfo(), limit), signal);
       return await link.depart({ node, action }, signal);
     } catch (cause) {
       if (!(cause instanceof PeerError)) throw cause;

@@ -5,14 +5,14 @@ import { within } from "../runtime/deadline.ts";
 
 /** Returns who answers a new connection to `address`; `undefined` when nobody does. */
 export async function greetOnce(
-  { self, peers, timers }: { readonly self: NodeInfo; readonly peers: Peers; readonly timers: Timers },
+  { greeting, peers, timers }: { readonly greeting: NodeInfo; readonly peers: Peers; readonly timers: Timers },
   address: PeerAddress,
   timeoutMs: number,
   signal: AbortSignal,
 ): Promise<NodeInfo | undefined> {
   const link = peers.dial(address);
   try {
-    return await within(timers, timeoutMs, async (limit) => await link.greet(self, limit), signal);
+    return await within(timers, timeoutMs, async (limit) => await link.greet(greeting, limit), signal);
   } catch (cause) {
     if (!(cause instanceof PeerError)) throw cause;
     return undefined;

@@ -34,7 +34,7 @@ export class Membership {
   /** Reads what the store remembers, and reserves incarnations for this run of the process. */
   static async open(deps: MembershipDeps): Promise<Membership> {
     const { metadata, random, clock, telemetry } = deps;
-    const { node } = deps.self();
+    const { node } = deps.ownInfo();
     const { reader } = metadata;
     const onDamaged = (error: Error): void => telemetry.log("warn", "a remembered member is damaged", { error });
     const last = await reader.nodeState.incarnationsReserved(onDamaged);
@@ -71,7 +71,7 @@ export class Membership {
 
   /** Why pushes to this node reach no other, although it takes them; `undefined` when they do, or are refused. */
   get isolation(): string | undefined {
-    return isolationOf(this.#deps.self().node, this.#swim);
+    return isolationOf(this.#deps.ownInfo().node, this.#swim);
   }
 
   /** Returns the other node that lives at each address, as it says itself or as `routes` has it; of two, the first. */
@@ -142,7 +142,7 @@ export class Membership {
   }
 
   #memberOf({ node, description, status, incarnation, sinceMs }: MemberView): ClusterMember {
-    const { cluster, node: own } = this.#deps.self();
+    const { cluster, node: own } = this.#deps.ownInfo();
     const { region, origin, boot, nonce, advertise, labels, protocol, features } = description;
     const [address, isSelf] = [advertise.peer, node === own];
     return {
@@ -165,7 +165,7 @@ export class Membership {
   }
 }
 
-function descriptionOf({ self, labels, features = [] }: MembershipDeps): MemberDescription {
-  const { region, origin, boot, nonce, protocol, advertise, version } = self();
+function descriptionOf({ ownInfo, labels, features = [] }: MembershipDeps): MemberDescription {
+  const { region, origin, boot, nonce, protocol, advertise, version } = ownInfo();
   return { region, origin, boot, nonce, protocol, advertise, version, labels, features };
 }

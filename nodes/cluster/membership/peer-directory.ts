@@ -40,7 +40,7 @@ export type ReachablePeer = Peer & { readonly nodeInfo: NodeInfo; readonly round
 
 export type PeerDirectoryDeps = {
   /** This node's greeting at the start; `introduce` replaces it. */
-  readonly self: NodeInfo;
+  readonly greeting: NodeInfo;
   /** Addresses of other nodes, from which all others are learned; this node's own may be among them. */
   readonly join: readonly PeerAddress[];
   readonly peers: Peers;
@@ -92,8 +92,8 @@ export class PeerDirectory {
 
   constructor(deps: PeerDirectoryDeps) {
     this.#deps = deps;
-    this.#self = deps.self;
-    this.#reachability = new Reachability(deps.self, deps.join, deps.clock.monotonicMs());
+    this.#self = deps.greeting;
+    this.#reachability = new Reachability(deps.greeting, deps.join, deps.clock.monotonicMs());
     this.#driver = new Driver(this.#reachability, (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.#wake());
     this.#roundTrips = new PeerGauge(deps.telemetry, "meridian_peer_round_trip_seconds");
@@ -313,7 +313,7 @@ export class PeerDirectory {
   }
 
   async #seek({ address, timeoutMs }: ReachabilityEffect & { readonly kind: "seek" }): Promise<void> {
-    const said = await greetOnce({ ...this.#deps, self: this.#self }, address, timeoutMs, this.#stopping.signal);
+    const said = await greetOnce({ ...this.#deps, greeting: this.#self }, address, timeoutMs, this.#stopping.signal);
     if (said !== undefined) this.#give({ kind: "found", address, said, nowMs: this.#nowMs() });
   }
 

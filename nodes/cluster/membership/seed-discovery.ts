@@ -23,7 +23,7 @@ const PAUSE_MS_MAX = 30_000;
 const ALONE_PAUSE_MS_MAX = 2_000;
 
 type SeedDiscoveryDeps = {
-  readonly self: () => NodeInfo;
+  readonly ownInfo: () => NodeInfo;
   readonly join: readonly PeerAddress[];
   readonly routes: ReadonlyMap<NodeId, PeerAddress>;
   readonly peers: Peers;
@@ -55,7 +55,7 @@ export function discoverSeeds(deps: SeedDiscoveryDeps): void {
 /** Returns the addresses at which to dial the nodes that answer now. */
 async function findNodes(deps: SeedDiscoveryDeps, signal: AbortSignal): Promise<readonly PeerAddress[]> {
   const { join, routes, peers, membership } = deps;
-  const self = deps.self();
+  const self = deps.ownInfo();
   const members = membership.membersByAddress();
   const isUnknown = (address: PeerAddress): boolean => address !== self.advertise.peer && !members.has(address);
   const resolved = await Promise.all(
@@ -64,7 +64,7 @@ async function findNodes(deps: SeedDiscoveryDeps, signal: AbortSignal): Promise<
   const addresses = [...new Set(resolved.flat())].filter(isUnknown).slice(0, PEERS_MAX);
   const answers = await Promise.all(
     addresses.map(
-      async (address) => await greetOnce({ ...deps, self: deps.self() }, address, GREET_TIMEOUT_MS_MAX, signal),
+      async (address) => await greetOnce({ ...deps, greeting: deps.ownInfo() }, address, GREET_TIMEOUT_MS_MAX, signal),
     ),
   );
   return answers

@@ -40,7 +40,7 @@ const TCP_PROBE_TIMEOUT_MS = 5_000;
 
 export type SwimDriverDeps = {
   /** What this node says of itself. */
-  readonly self: () => NodeInfo;
+  readonly ownInfo: () => NodeInfo;
   /** Addresses at which this node reaches others, where they differ from what those say. */
   readonly routes: ReadonlyMap<NodeId, PeerAddress>;
   /** Whether certificates prove who says what. Then an evicted node is not believed: it could admit itself. */
@@ -89,7 +89,7 @@ export class SwimDriver {
     this.#swim = swim;
     this.#onChanged = onChanged;
     this.#telemetry = new MemberTelemetry(deps, swim);
-    const { node } = deps.self();
+    const { node } = deps.ownInfo();
     this.#rows = new MemberRows({ ...deps, node, tasks: this.#tasks, newsOf: (one) => swim.newsOf(one) });
     this.#driver = new Driver(swim, (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.give({ kind: "woke", nowMs: this.#nowMs() }));
@@ -121,7 +121,7 @@ export class SwimDriver {
   /** @throws {RegistryError} `NAME_UNKNOWN` when another node is meant. */
   async answerProbe(by: NodeId, { target, news }: Probe): Promise<ProbeAnswer> {
     const { clock } = this.#deps;
-    const self = this.#deps.self();
+    const self = this.#deps.ownInfo();
     const receivedWallMs = clock.wallMs();
     if (target !== self.node) {
       throw new RegistryError("NAME_UNKNOWN", { node: target }, { message: `this is ${self.node}, not ${target}` });
@@ -251,15 +251,15 @@ export class SwimDriver {
    */
   #holdWhileUnlisted(theirs: readonly MemberNews[] | undefined): void {
     const { writeGate } = this.#deps.metadata;
-    const own = this.#deps.self().node;
+    const own = this.#deps.ownInfo().node;
     this.#isListed ||= theirs === undefined || theirs.some(({ node }) => node === own);
     if (this.#isListed) return writeGate.lift("peers");
     writeGate.hold("peers", `the cluster is full: no node can have more than ${PEERS_MAX} living peers`);
   }
 
   async #reserve(upto: number): Promise<void> {
-    const { self, metadata, telemetry } = this.#deps;
-    const isReserved = await reserveIncarnations({ node: self().node, metadata, telemetry }, upto);
+    const { ownInfo, metadata, telemetry } = this.#deps;
+    const isReserved = await reserveIncarnations({ node: ownInfo().node, metadata, telemetry }, upto);
     if (isReserved) this.give({ kind: "reserved", upto, nowMs: this.#nowMs() });
   }
 
@@ -286,7 +286,7 @@ export class SwimDriver {
 
   #changed(node: NodeId, from: MemberStatus | undefined): void {
     const status = this.#swim.member(node)?.status;
-    if (node !== this.#deps.self().node && status !== from) this.#telemetry.statusChanged(node, from, status);
+    if (node !== this.#deps.ownInfo().node && status !== from) this.#telemetry.statusChanged(node, from, status);
     if (status === undefined) this.#links.delete(node);
     // A suspicion is refuted or confirmed within a minute, so it is not stored for the next start.
     if (status !== "suspect") this.#rows.save(node);

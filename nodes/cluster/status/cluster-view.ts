@@ -40,7 +40,7 @@ const ASK_TIMEOUT_MS = 1_000;
 
 export type ClusterViewDeps = {
   /** What this node says of itself. */
-  readonly self: () => NodeInfo;
+  readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
   readonly blobs: Pick<Blobs, "confirm">;
   readonly directory: PeerDirectory;
@@ -107,7 +107,7 @@ export class ClusterView {
   }
 
   report(): NodeReport {
-    const { self, metadata, replicate, watchDisk, newNode, impairments, clock } = this.#deps;
+    const { ownInfo, metadata, replicate, watchDisk, newNode, impairments, clock } = this.#deps;
     const roundTrips = new Map<string, number>(
       this.#deps.directory.reachable().map((peer) => [peer.nodeInfo.node, peer.roundTripMs]),
     );
@@ -116,7 +116,7 @@ export class ClusterView {
     const webhooks = this.#deps.events.webhooks();
     const upstreams = this.#deps.upstreamAccess.counters.report();
     return {
-      nodeInfo: self(),
+      nodeInfo: ownInfo(),
       held: metadata.versionVector(),
       parked,
       isLeaving: metadata.writeGate.reason("leaving") !== undefined,
@@ -153,7 +153,7 @@ export class ClusterView {
   /** Returns this node first, then the others in the order of the configuration, then members that are not dialled. */
   members(): readonly MemberSeen[] {
     const { directory, membership, clock } = this.#deps;
-    const self = this.#deps.self();
+    const self = this.#deps.ownInfo();
     const known = new Map(membership.members().map((member) => [member.node, member]));
     const nowMs = clock.monotonicMs();
     const own: MemberSeen = {
@@ -241,7 +241,7 @@ export class ClusterView {
     signal: AbortSignal | undefined,
   ): Promise<readonly NodeAnswer[]> {
     const { directory, membership } = this.#deps;
-    const self = this.#deps.self();
+    const self = this.#deps.ownInfo();
     const own: NodeAnswer = {
       node: self.node,
       region: self.region,

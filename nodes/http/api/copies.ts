@@ -1,7 +1,7 @@
 import { COPIES_API, type CopiesJson } from "../../../shared/api/copies.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Operations } from "../../registry/operations.ts";
+import type { Operations } from "../../wiring/operations.ts";
 import type { Route } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";

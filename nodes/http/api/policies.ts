@@ -9,8 +9,8 @@ import { explainPolicy, withAddedCopies } from "../../../shared/policy/explain.t
 import { upstreamJson } from "../../../shared/policy/sections/upstreams.ts";
 import type { PolicyVersion } from "../../../shared/policy/stored-policy.ts";
 import { targetsOf } from "../../protocol/image-targets.ts";
-import type { Operations } from "../../registry/operations.ts";
 import type { ApplyPolicyRequest } from "../../registry/policy/apply-policy.ts";
+import type { Operations } from "../../wiring/operations.ts";
 import type { Route } from "../request/call.ts";
 import { parseImage } from "../request/parse-image.ts";
 import { authorJson, defined } from "../response/json-fields.ts";

@@ -8,7 +8,7 @@ import { invariant } from "../../../shared/invariant.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
 import type { Health } from "../../node.ts";
-import type { Operations } from "../../registry/operations.ts";
+import type { Operations } from "../../wiring/operations.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { Principal } from "../auth/principal.ts";
 import type { Reply } from "../response/reply.ts";

@@ -30,7 +30,7 @@ import type { HttpGet } from "../../ports/http-get.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { TlsSource } from "../../ports/tls.ts";
-import type { Operations } from "../../registry/operations.ts";
+import type { Operations } from "../../wiring/operations.ts";
 import { Authenticator } from "../auth/authenticator.ts";
 import type { HandlerDeps, Listener, RenderedMetrics } from "../request/call.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";

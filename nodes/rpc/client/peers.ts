@@ -100,13 +100,13 @@ export type GrpcPeersDeps = {
 };
 
 /** Returns a function that creates the port. To be called once for the process, because of `SocketOwners`. */
-export function createGrpcPeers(deps: GrpcPeersDeps): (self: () => NodeInfo) => Peers {
+export function createGrpcPeers(deps: GrpcPeersDeps): (ownInfo: () => NodeInfo) => Peers {
   const owners = new SocketOwners();
   const resolver = new HostResolver();
-  return (self) => {
+  return (ownInfo) => {
     const headers = new Map<string, Metadata>();
     const metadata = (): Metadata => {
-      const info = self();
+      const info = ownInfo();
       return headers.getOrInsertComputed([info.origin, info.protocol.min, info.accounts, info.domain].join(), () =>
         headersOf(deps.proto, info),
       );

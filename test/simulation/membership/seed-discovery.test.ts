@@ -9,7 +9,7 @@ test("a name that led only to the node itself is resolved again, and each of its
   const peers = { ...cluster.network.peers(() => node.self), resolve: async () => [...records] };
   discoverSeeds({
     ...node,
-    self: () => node.self,
+    ownInfo: () => node.self,
     join: ["all:7000"],
     routes: new Map(),
     random: cluster.world.prngFor("discovery"),

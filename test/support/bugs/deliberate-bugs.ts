@@ -343,7 +343,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "take pushes before a peer has said what it remembers",
     breaks: "I18 identity",
-    file: "nodes/node.ts",
+    file: "nodes/wiring/parts.ts",
     correct: "if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.hold();",
     wrong: "if (!isAlone && !metadata.isNew && forceSolo) rollbackCheck.hold();",
     scenario: "story-43",

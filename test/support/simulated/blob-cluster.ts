@@ -10,7 +10,7 @@ import { SimUpstreams } from "../../../cluster-sim/ports/sim-upstreams.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { createNode, type Node, type Tunables } from "../../../nodes/node.ts";
 import type { Scanner } from "../../../nodes/ports/scanner.ts";
-import type { Operations } from "../../../nodes/registry/operations.ts";
+import type { Operations } from "../../../nodes/wiring/operations.ts";
 import { type NodeId, parseNodeId } from "../../../shared/cluster/identity.ts";
 import { parseNodeConfig } from "../../../shared/config/config.ts";
 import { invariant } from "../../../shared/invariant.ts";

@@ -264,7 +264,7 @@ async function startNode(
   const ports = { clock, timers, random, telemetry };
   const blobs = new Blobs({ disk, metadata, ...ports, blobInlineBytesMax: 0 });
   const directory = new PeerDirectory({
-    self,
+    greeting: self,
     join: (seeds === undefined ? names : seeds.flatMap((seed) => names[seed] ?? [])).map((other) => `${other}:7000`),
     peers: wrapPeers(
       network.peers(() => self),
@@ -277,7 +277,7 @@ async function startNode(
   const onContradicted = (): void => metadata.fence(new Error("its data directory was restored from an older copy"));
   const labels = { zone: "", role: "full", capacityBytes: undefined, costClass: "" } as const;
   const membership = await Membership.open({
-    self: () => self,
+    ownInfo: () => self,
     labels,
     routes: new Map(),
     metadata,
@@ -320,7 +320,7 @@ async function startNode(
     pushes: { repositories: () => [] },
     placement,
     policy,
-    self: () => self,
+    ownInfo: () => self,
     metadata,
     blobs,
     directory,
@@ -339,7 +339,7 @@ async function startNode(
   const earlyCopy = { offerUploads: { read: noUploads }, acceptOffers: { run: noUploads } };
   const others = { overrule, clusterView: view, departures: { answer: noClients } };
   const pushes = { noteFound: () => undefined };
-  const service = createPeerService({ self: () => self, pushes, ...answering, ...earlyCopy, ...others });
+  const service = createPeerService({ ownInfo: () => self, pushes, ...answering, ...earlyCopy, ...others });
   const stopListening = network.listen(self, service);
   directory.start();
   membership.start();

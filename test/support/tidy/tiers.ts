@@ -27,7 +27,7 @@ export const MODULES: readonly Module[] = [
   { name: "nodes/storage", holds: ["nodes/storage/"], tier: 2 },
   { name: "nodes/cluster", holds: ["nodes/cluster/"], tier: 3 },
   { name: "nodes/registry", holds: ["nodes/registry/"], tier: 4 },
-  { name: "nodes/node.ts", holds: ["nodes/node.ts"], tier: 5 },
+  { name: "nodes/node.ts", holds: ["nodes/node.ts", "nodes/wiring/"], tier: 5 },
   { name: "nodes/http", holds: ["nodes/http/"], tier: 6 },
   {
     name: "nodes/console",

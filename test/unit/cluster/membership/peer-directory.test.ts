@@ -24,7 +24,7 @@ function directoryWith(greet: (address: string) => Promise<NodeInfo>): {
   const telemetry = new SimTelemetry();
   const writeGate = new WriteGate(telemetry);
   const directory = new PeerDirectory({
-    self: nodeInfo("eu-1"),
+    greeting: nodeInfo("eu-1"),
     join: [ADDRESS],
     peers: { dial: (address) => linkTo({ greet: async () => await greet(address) }) },
     clock: new SimClock(world),

@@ -1,0 +1,287 @@
+/** Builds the parts of a node. One function builds each tier, and returns its parts together with those below it. */
+import type { NodeConfig } from "../../shared/config/config.ts";
+import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from "../../shared/limits.ts";
+import { VERSION } from "../../shared/version.ts";
+import { Enforcement } from "../cluster/accounts/enforcement.ts";
+import { Accounts } from "../cluster/accounts.ts";
+import { Strangers } from "../cluster/admission/strangers.ts";
+import { AntiEntropy } from "../cluster/anti-entropy/anti-entropy.ts";
+import { VerifyState } from "../cluster/anti-entropy/verify-state.ts";
+import { Copies } from "../cluster/census/copies.ts";
+import { createEarlyCopy } from "../cluster/early-copy/early-copy.ts";
+import type { FollowThreshold } from "../cluster/early-copy/offer-uploads.ts";
+import { Events } from "../cluster/events/events.ts";
+import { addExpiryWorkers } from "../cluster/expiry/expiry-workers.ts";
+import { Collector } from "../cluster/gc/collector.ts";
+import { ScrubBlobs } from "../cluster/health/scrub-blobs.ts";
+import { StartCatchUp } from "../cluster/health/start-catch-up.ts";
+import { WatchClock } from "../cluster/health/watch-clock.ts";
+import { DISK_WATCH_MS, WatchDisk } from "../cluster/health/watch-disk.ts";
+import { WatchImpairments } from "../cluster/health/watch-impairments.ts";
+import { WatchParked } from "../cluster/health/watch-parked.ts";
+import { ImageFeed } from "../cluster/images/image-feed.ts";
+import { Departures } from "../cluster/leaving/departures.ts";
+import { PushesUnderWay } from "../cluster/leaving/pushes-under-way.ts";
+import { Drain } from "../cluster/membership/drain.ts";
+import { Membership } from "../cluster/membership/membership.ts";
+import { PeerDirectory } from "../cluster/membership/peer-directory.ts";
+import { discoverSeeds } from "../cluster/membership/seed-discovery.ts";
+import { openUpgradeState } from "../cluster/membership/upgrade-state.ts";
+import { warnOfSharedRegistry } from "../cluster/membership/warn-of-shared-registry.ts";
+import { Placement } from "../cluster/placement/placement.ts";
+import { openPolicyView } from "../cluster/policy/current-policy.ts";
+import { announcePolicy } from "../cluster/policy/guard-policy.ts";
+import { PullRecorder } from "../cluster/pulls/pull-recorder.ts";
+import { CopyHistories } from "../cluster/replication/copy-histories.ts";
+import { FetchContent } from "../cluster/replication/fetch-content.ts";
+import { NewNode } from "../cluster/replication/new-node.ts";
+import { ProbeMiss } from "../cluster/replication/probe-miss.ts";
+import { Replicate } from "../cluster/replication/replicate.ts";
+import { RollbackCheck } from "../cluster/replication/rollback-check.ts";
+import { Retention } from "../cluster/retention/retention.ts";
+import { Workers } from "../cluster/runtime/worker.ts";
+import { BlobContent } from "../cluster/scanning/blob-content.ts";
+import { VulnerabilityIndex } from "../cluster/scanning/vulnerability-index.ts";
+import { ClusterView } from "../cluster/status/cluster-view.ts";
+import { createTransfers } from "../cluster/transfer/transfers.ts";
+import { UnfinishedUploads } from "../cluster/uploads/unfinished-uploads.ts";
+import { UnnamedBlobs } from "../cluster/uploads/unnamed-blobs.ts";
+import { UpstreamAccess } from "../cluster/upstreams/upstream-access.ts";
+import type { NodeInfo } from "../ports/peers.ts";
+import type { Ports } from "../ports/ports.ts";
+import { Backups } from "../registry/backup/backups.ts";
+import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
+import { PushBlob } from "../registry/blobs/push-blob.ts";
+import { AskPeers } from "../registry/consistency/ask-peers.ts";
+import { FetchAhead } from "../registry/fetch-ahead/fetch-ahead.ts";
+import { OverruleDeletes } from "../registry/overrule/overrule-deletes.ts";
+import { PushedImages } from "../registry/policy/pushed-images.ts";
+import { Quotas } from "../registry/policy/quotas.ts";
+import { SignatureGuard } from "../registry/policy/signature-guard.ts";
+import { Security } from "../registry/security/security.ts";
+import { UpstreamCache } from "../registry/upstreams/upstream-cache.ts";
+import { Blobs } from "../storage/blobs/blobs.ts";
+import { Metadata, type MetadataDeps } from "../storage/metadata/metadata.ts";
+import { StoredView } from "../storage/rows/view.ts";
+import { Uploads } from "../storage/uploads/uploads.ts";
+
+/** With `isRescue` the node only serves what it has: see `server/rescue.ts`. */
+export type RunConfig = NodeConfig & { readonly isRescue?: boolean };
+
+/** Where others reach the node: `registry` is a URL, `peer` is `host:port`. */
+export type Advertised = { readonly registry: string; readonly peer: string };
+
+/**
+ * Sizes that production takes from `shared/limits.ts` and a simulation draws at random, so that rare paths become
+ * common; and `protocol` and `read`, which decodes changes: with them a simulation runs nodes of other versions.
+ */
+export type Tunables = Pick<MetadataDeps, "opLogOpsMax" | "read"> & {
+  readonly protocol?: NodeInfo["protocol"];
+  readonly blobInlineBytesMax?: number;
+  readonly auditPeriodMs?: number;
+  readonly evictionWindow?: number;
+  readonly windowScans?: number;
+  readonly followThreshold?: FollowThreshold;
+  /** Makes a new data directory count as one from a release without policies. */
+  readonly isUpgraded?: boolean;
+};
+
+const PROTOCOL = { min: PROTOCOL_VERSION_MIN, max: PROTOCOL_VERSION_MAX };
+
+export type Parts = Awaited<ReturnType<typeof openParts>>;
+
+export async function openParts(config: RunConfig, advertise: Advertised, ports: Ports, tunables: Tunables) {
+  const storageParts = await openStorage(config, ports, tunables);
+  return await openRegistry(await openCluster(await openReplication(storageParts, advertise)));
+}
+
+/** Opens the storage. When it resolves, the node knows what earlier runs acknowledged. */
+async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) {
+  const { node, region, cluster, limits, gc, forceSolo, isRescue = false } = config;
+  const { clock, timers, random, disk, blobStore, diskCache, kv, telemetry } = ports;
+  const writeRate = { perSecond: limits.changesPerSecond, burst: limits.changesBurst };
+  const store = { kv, clock, random, telemetry, writeRate, ...tunables };
+  const metadata = await Metadata.open(store, { cluster, node, region });
+  // Nobody will be asked whether the directory was restored, so it is treated as if it had been.
+  if (forceSolo && !metadata.isNew) {
+    const origin = await metadata.rotateOrigin(metadata.self.origin);
+    telemetry.log("warn", "forceSolo is set: continuing under a new origin, as at every start until it is removed", {
+      origin,
+    });
+  }
+  const openedMs = clock.monotonicMs();
+  const blobs = await Blobs.open({
+    disk,
+    blobStore,
+    diskCache,
+    metadata,
+    clock,
+    random,
+    telemetry,
+    graceMs: gc.graceMs,
+    ...tunables,
+  });
+  const workers = new Workers(ports);
+  if (diskCache !== undefined) workers.every(DISK_WATCH_MS, { name: "disk-cache", work: diskCache.trim });
+  const compareBlobs = async (signal?: AbortSignal): Promise<"done"> => {
+    await blobs.compare(signal);
+    telemetry.log("info", "compared the blobs on disk with the metadata", {
+      tookMs: Math.round(clock.monotonicMs() - openedMs),
+      lost: blobs.lost.size,
+      unnamed: blobs.orphaned.size,
+    });
+    return "done";
+  };
+  if (blobs.isCompared || isRescue) await compareBlobs();
+  else workers.add({ name: "blob-comparison", work: compareBlobs, waitForWork: async () => {} });
+  // A client that will send another chunk keeps a connection.
+  const bounds = { sessionsPerClientMax: limits.uploadsPerClient, idleFilesMax: limits.connections };
+  const uploads = await Uploads.open({ blobs, disk, metadata, clock, timers, random, telemetry, ...bounds }, isRescue);
+  const { ageClock } = blobs;
+  const { writeGate, reader, lists } = metadata;
+  const unnamed = await UnnamedBlobs.open({ metadata, clock });
+  const runtime = { clock, timers, random, telemetry, workers };
+  const stores = { kv, store: new StoredView(kv), disk, blobs, uploads, unnamed };
+  const storage = { metadata, writeGate, reader, lists, ageClock, ...stores };
+  return { config, isRescue, ports, tunables, runtime, storage };
+}
+
+/** Builds what finds the other nodes and keeps the metadata in step with them. */
+async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, advertise: Advertised) {
+  const { config, isRescue, ports, tunables, runtime, storage } = below;
+  const { metadata, writeGate, unnamed } = storage;
+  const { join, forceSolo, labels, routes } = config;
+  const { protocol = PROTOCOL, auditPeriodMs } = tunables;
+  const policy = await openPolicyView(metadata, runtime.telemetry);
+  const enforcement = await Enforcement.open(config, metadata);
+  const baseInfo = (): NodeInfo => enforcement.announce({ ...metadata.self, protocol, advertise, version: VERSION });
+  const ownInfo = (): NodeInfo => announcePolicy(baseInfo(), policy);
+  const peers = ports.peers(ownInfo);
+
+  const strangers = new Strangers({ ...runtime, enforcement, ownInfo });
+  const directory = new PeerDirectory({
+    ...runtime,
+    writeGate,
+    greeting: ownInfo(),
+    join,
+    peers,
+    fence: (cause) => metadata.fence(cause),
+    accepts: (said, address) => strangers.meet(said, address),
+  });
+  policy.onChange(() => directory.introduce(ownInfo()));
+  const features = await openUpgradeState(metadata, tunables.isUpgraded);
+  const isAuthenticated = config.peers?.tls !== undefined;
+  const described = { ownInfo, labels, features };
+  const membership = await Membership.open({ ...runtime, ...described, metadata, directory, routes, isAuthenticated });
+  const members = { directory, membership };
+
+  discoverSeeds({ ...runtime, ...members, ownInfo, join, routes, peers });
+  warnOfSharedRegistry({ ...runtime, directory, config });
+  const onNewOrigin = (): void => {
+    directory.introduce(ownInfo());
+    membership.introduce();
+    replicate.rotateOrigin();
+  };
+  const rollbackCheck = new RollbackCheck({ ...runtime, ...members, metadata, onNewOrigin });
+  const isAlone = isRescue || (join.length === 0 && membership.members().length <= 1);
+  // Before anything can be written. A new origin needs no check: no other node can know more of it than this one.
+  if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.hold();
+  const onContradicted: RollbackCheck["contradicted"] = (...evidence) => rollbackCheck.contradicted(...evidence);
+  const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted });
+  const audit = await AntiEntropy.open({ ...runtime, metadata, directory, periodMs: auditPeriodMs });
+  const newNode = await NewNode.open({ ...runtime, ...members, metadata, policy, config, isRescue });
+  return {
+    ...below,
+    members,
+    policy,
+    core: { ...runtime, ...storage, ...members, policy },
+    baseInfo,
+    ownInfo,
+    access: { enforcement, strangers },
+    newNode,
+    rollbackCheck,
+    replicate,
+    audit,
+    watchParked: new WatchParked({ ...runtime, metadata }),
+    watchDisk: new WatchDisk({ ...runtime, metadata, reserve: storage.disk.reserve }),
+    watchClock: new WatchClock({ ...runtime, writeGate, membership }),
+    fetchContent: new FetchContent({ ...runtime, metadata, directory }),
+    copyHistories: new CopyHistories({ ...runtime, metadata, directory }),
+    verifyState: new VerifyState({ ...runtime, ...members, metadata, audit }),
+    probeMiss: new ProbeMiss({ ...runtime, metadata, directory }),
+    drain: await Drain.open({ ...runtime, ...members, metadata }),
+    startCatchUp: new StartCatchUp({ ...runtime, ...members, metadata, newNode }),
+    pushes: new PushesUnderWay({ ...runtime, ...members, metadata, unnamed, config }),
+    upstreamAccess: new UpstreamAccess({ ...runtime, metadata, policy, isRescue, upstreams: ports.upstreams }),
+  };
+}
+
+/** Builds the work on images and blobs that the replicated metadata calls for. */
+async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
+  const { config, isRescue, ports, runtime, storage, members, core, ownInfo, access } = below;
+  const { rollbackCheck, replicate, watchDisk, drain, startCatchUp, pushes, upstreamAccess } = below;
+  const { peers, findOutage, sendWebhook } = ports;
+  await addExpiryWorkers({ ...runtime, ...storage, ...members, config });
+  const feed = await ImageFeed.open({ ...runtime, ...storage });
+  const accounts = await Accounts.open({ ...runtime, ...storage, ...members, ...access, config, peers, ownInfo });
+  const transfers = createTransfers({ ...core, upstreamAccess, isRescue });
+  const placement = new Placement({ ...core, ...transfers, feed });
+  const pulls = await PullRecorder.open({ ...runtime, ...storage, ...members, rollbackCheck });
+  const watched = { watchDisk, replicate, startCatchUp, drain, findOutage };
+  return {
+    ...below,
+    feed,
+    accounts,
+    transfers,
+    placement,
+    pulls,
+    impairments: new WatchImpairments({ ...core, ...watched }),
+    departures: new Departures({ ...core, config, peers, ownInfo, pushes }),
+    retention: new Retention({ ...core, feed, pulls }),
+    vulnerabilityIndex: await VulnerabilityIndex.open({ ...runtime, ...storage, feed }),
+    scrubBlobs: new ScrubBlobs({ ...runtime, ...storage, ...config.storage }),
+    events: await Events.open({ ...runtime, ...storage, ...members, sendWebhook }, config.webhooks),
+  };
+}
+
+/** Builds the rules that requests must pass, and the parts that report or wait for their outcome. */
+async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
+  const { config, ports, tunables, runtime, storage, members, policy, core, ownInfo } = below;
+  const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = below;
+  const { feed, transfers, placement, impairments, retention, events } = below;
+  const { metadata, blobs, uploads, unnamed } = storage;
+  const { fetchBlob, residency } = transfers;
+  const { windowScans, evictionWindow, followThreshold } = tunables;
+
+  const removeAbandoned: Collector["removeAbandoned"] = async (...asked) => await gc.removeAbandoned(...asked);
+  const unfinished = new UnfinishedUploads({ ...core, fetchBlob, pushes, watchDisk, placement, removeAbandoned });
+  const quotas = await Quotas.open({ ...runtime, ...storage, policy, feed, unfinished });
+  const pushBlob = new PushBlob({ uploads: allowedUploads(uploads, { names: residency, unnamed }) });
+  const security = new Security({ ...core, config, feed, transfers, pushBlob, windowScans, scanner: ports.scanner });
+  const { gate } = security;
+  const askPeers = new AskPeers({ ...runtime, ...storage, ...members, pins: blobs.pins, self: metadata.self });
+  const overrule = new OverruleDeletes({ ...core, askPeers, fetchContent });
+  const signatures = new SignatureGuard({ ...runtime, ...storage, policy, content: new BlobContent(transfers) });
+  const reported = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
+  const clusterView = new ClusterView({ ...core, ...reported, ownInfo });
+  const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal);
+  const claims = { unfinished, placement, overrule, retention, transfers };
+  const gc: Collector = new Collector({ ...core, ...claims, config, feed, evictionWindow });
+  return {
+    ...below,
+    unfinished,
+    quotas,
+    security,
+    askPeers,
+    overrule,
+    signatures,
+    clusterView,
+    gc,
+    earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, followThreshold }),
+    copies: new Copies({ ...core, self: metadata.self, feed, images: feed.images, map: placement.map, reports }),
+    upstreamCache: new UpstreamCache({ ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss, gate }),
+    fetchAhead: new FetchAhead({ ...runtime, ...storage, ...transfers, gate }),
+    backups: new Backups({ ...runtime, ...storage, ...members, ...transfers, newNode }),
+    pushedImages: new PushedImages({ ...core, feed }),
+  };
+}
