@@ -302,6 +302,17 @@ test("commands catch by isExplained, because a test for CliError misses what the
   expect(testing.map(({ path }) => path)).toEqual(["nodes/cli/terminal/cli-error.ts"]);
 });
 
+test("one file builds undici's agents, so that no client has proxies or authorities of its own", () => {
+  const building = sources.filter(
+    ({ path, scan }) =>
+      path.startsWith("nodes/") &&
+      scan.imports.some(({ specifier }) => specifier === "undici") &&
+      /new [\w.]*Agent\(/.test(scan.code),
+  );
+
+  expect(building.map(({ path }) => path)).toEqual(["nodes/platform/outbound/agents.ts"]);
+});
+
 describe("names and places", () => {
   test("no folder or file is called utils, helpers or common", () => {
     expect(

@@ -1,8 +1,8 @@
 import { buffer } from "node:stream/consumers";
-import { Agent } from "undici";
 import type { LoadClient, OneImageClient } from "../../../cluster-sim/lab/load.ts";
 import { REPLICATION_API } from "../../../shared/api/replication.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { Agents } from "../../platform/outbound/agents.ts";
 import { HttpClient, type HttpClientOptions } from "../../platform/registry-client/client.ts";
 import type { HttpRequest, HttpResponse } from "../../platform/registry-client/http/message.ts";
 import { byTag, RegistryClient } from "../../platform/registry-client/registry-client.ts";
@@ -58,8 +58,7 @@ export function loadImageName(tag: string): string {
 export function createLoadClient(access?: LabAccess): LabClient {
   const urlOf = (registry: string): URL => access?.urlOf(registry) ?? new URL(`http://${registry}`);
   const options = { idleMs: IDLE_MS, ...access?.clientOptions() };
-  const agent = agentOf(options);
-  const http = new SingleAttemptClient({ ...options, dispatcherFor: () => agent });
+  const http = new SingleAttemptClient({ ...options, agents: agentsOf(options) });
   const clientOf = (registry: string): RegistryClient => new RegistryClient(urlOf(registry), http);
   const management = (registry: string): ManagementClient => new ManagementClient(urlOf(registry), http);
   return {
@@ -76,18 +75,18 @@ export function createLoadClient(access?: LabAccess): LabClient {
 
 /** A front chooses a node for each connection, so one that is kept alive would never follow the health checks. */
 function connect(urlOf: (registry: string) => URL, options: HttpClientOptions): OneImageClient {
-  const agent = agentOf(options);
-  const http = new SingleAttemptClient({ ...options, dispatcherFor: () => agent });
+  const agents = agentsOf(options);
+  const http = new SingleAttemptClient({ ...options, agents });
   return {
     ...imageTransfers((registry) => new RegistryClient(urlOf(registry), http)),
     answeredBy: () => http.answeredBy,
-    [Symbol.asyncDispose]: async () => await agent.destroy(),
+    [Symbol.asyncDispose]: async () => await agents.close(),
   };
 }
 
 /** Trusts the lab's authority alone. Loading the system's for each connection would stall the lab's lines and front. */
-function agentOf({ idleMs, ca }: HttpClientOptions): Agent {
-  return new Agent({ headersTimeout: idleMs, bodyTimeout: idleMs, connect: { ca, timeout: idleMs, allowH2: false } });
+function agentsOf({ idleMs, ca }: HttpClientOptions): Agents {
+  return new Agents({ idleMs, authorities: ca === undefined ? undefined : () => [ca] });
 }
 
 function imageTransfers(clientOf: (registry: string) => RegistryClient): Pick<LoadClient, "push" | "pull"> {

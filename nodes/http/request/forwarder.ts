@@ -13,6 +13,7 @@ import type { TLSSocket } from "node:tls";
 import type { buildConnector, Dispatcher, Pool } from "undici";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { isLoopbackHost } from "../../../shared/host-port.ts";
+import { LINK_LOCAL_SUBNETS } from "../../../shared/link-local.ts";
 import { FORWARDED_BY, type RequestSource } from "./request-source.ts";
 
 const CONNECT_TIMEOUT_MS = 3_000;
@@ -124,7 +125,6 @@ function isConfidential(url: string): boolean {
 
 export function linkLocalAddresses(): BlockList {
   const addresses = new BlockList();
-  addresses.addSubnet("169.254.0.0", 16);
-  addresses.addSubnet("fe80::", 10, "ipv6");
+  for (const { address, prefix, family } of LINK_LOCAL_SUBNETS) addresses.addSubnet(address, prefix, family);
   return addresses;
 }

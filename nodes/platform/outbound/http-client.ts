@@ -53,14 +53,14 @@ export class HttpClient {
   }
 }
 
-/** Chooses for each request, because a redirect may lead to a host with another route. */
+/** Chooses for each request, because `fetch` follows redirects by itself. */
 async function createDispatcher(environment: Environment): Promise<Dispatcher> {
-  const { Agent, ProxyAgent } = await import("undici");
-  const proxies = new Map<string, Dispatcher>();
-  return new Agent().compose((direct) => (request, handler) => {
-    const proxy = chooseProxy(new URL(request.origin ?? ""), environment);
-    if (proxy === undefined) return direct(request, handler);
-    if ("invalid" in proxy) throw new Error(`${proxy.invalid} is not the address of a proxy`);
-    return proxies.getOrInsertComputed(proxy.href, (uri) => new ProxyAgent(uri)).dispatch(request, handler);
+  const [{ Dispatcher }, { Agents }] = await Promise.all([import("undici"), import("./agents.ts")]);
+  const agents = new Agents({ allowH2: true });
+  return new Dispatcher().compose(() => (request, handler) => {
+    const url = new URL(request.origin ?? "");
+    const proxy = chooseProxy(url, environment);
+    if (proxy !== undefined && "invalid" in proxy) throw new Error(`${proxy.invalid} is not the address of a proxy`);
+    return agents.dispatcherFor(url, proxy).dispatch(request, handler);
   });
 }

@@ -1,10 +1,10 @@
 /** Takes the SDK's HTTPS requests through `HTTPS_PROXY`: those to the bucket, and those to STS, which share its agent. */
 import { Agent, type AgentOptions, type RequestOptions } from "node:https";
-import { BlockList, isIPv6 } from "node:net";
 import type { Duplex } from "node:stream";
 import { formatHostPort, hostnameOf } from "../../../shared/host-port.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { chooseProxy, type Environment } from "../outbound/choose-proxy.ts";
+import { isLinkLocal } from "../outbound/link-local.ts";
 
 const CREDENTIAL_URLS = ["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_EC2_METADATA_SERVICE_ENDPOINT"];
 
@@ -21,11 +21,7 @@ export function chooseS3Proxy(url: URL, environment: Environment): ReturnType<ty
 
 function servesCredentials(url: URL, environment: Environment): boolean {
   if (CREDENTIAL_URLS.some((name) => URL.parse(environment[name] ?? "")?.origin === url.origin)) return true;
-  const local = new BlockList();
-  local.addSubnet("169.254.0.0", 16, "ipv4");
-  local.addSubnet("fd00:ec2::", 32, "ipv6");
-  const host = hostnameOf(url);
-  return local.check(host, isIPv6(host) ? "ipv6" : "ipv4");
+  return isLinkLocal(hostnameOf(url));
 }
 
 type TunnelDeps = { readonly environment: Environment; readonly timeoutMs: number; readonly log: Telemetry["log"] };

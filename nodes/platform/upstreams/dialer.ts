@@ -5,16 +5,14 @@
  */
 import { lookup } from "node:dns";
 import type { LookupFunction } from "node:net";
-import { Agent, buildConnector, type Dispatcher, ProxyAgent } from "undici";
+import { buildConnector, type Dispatcher } from "undici";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { hostnameOf } from "../../../shared/host-port.ts";
-import { isLinkLocal } from "./link-local.ts";
+import { Agents } from "../outbound/agents.ts";
+import { isLinkLocal } from "../outbound/link-local.ts";
 
 /** Longest time without a byte. */
 export const IDLE_MS_MAX = 20_000;
-const TIMEOUTS = { connectTimeout: IDLE_MS_MAX, headersTimeout: IDLE_MS_MAX, bodyTimeout: IDLE_MS_MAX };
-/** Layers on one HTTP/2 connection would share its window. */
-const HTTP_1 = { allowH2: false };
 
 export type Network = {
   readonly lookup: LookupFunction;
@@ -24,27 +22,18 @@ export type Network = {
 
 const SYSTEM_NETWORK: Network = {
   lookup,
-  connector: (resolve) => buildConnector({ ...HTTP_1, timeout: IDLE_MS_MAX, lookup: resolve }),
+  connector: (resolve) => buildConnector({ allowH2: false, timeout: IDLE_MS_MAX, lookup: resolve }),
 };
 
-export class Dialer {
-  readonly #direct: Dispatcher;
-  readonly #proxies = new Map<string, Dispatcher>();
-
+export class Dialer extends Agents {
   constructor(network = SYSTEM_NETWORK) {
-    this.#direct = new Agent({ ...TIMEOUTS, connect: network.connector(checked(network.lookup)) });
+    super({ idleMs: IDLE_MS_MAX, connector: network.connector(checked(network.lookup)) });
   }
 
   /** @throws {UpstreamError} */
-  readonly dispatcherFor = (url: URL, proxy: URL | undefined): Dispatcher => {
+  override dispatcherFor(url: URL, proxy: URL | undefined): Dispatcher {
     if (isLinkLocal(hostnameOf(url))) throw refusal(url.hostname);
-    if (proxy === undefined) return this.#direct;
-    const options = { ...TIMEOUTS, uri: proxy.href, requestTls: HTTP_1, proxyTls: HTTP_1 };
-    return this.#proxies.getOrInsertComputed(proxy.href, () => new ProxyAgent(options));
-  };
-
-  async close(): Promise<void> {
-    await Promise.all([this.#direct, ...this.#proxies.values()].map(async (agent) => await agent.destroy()));
+    return super.dispatcherFor(url, proxy);
   }
 }
 

@@ -77,7 +77,7 @@ export class Session implements Sender {
     const http = new HttpClient({
       credentials: async () => credentials,
       environment: this.#options.environment,
-      dispatcherFor: this.#dialer.dispatcherFor,
+      agents: this.#dialer,
       idleMs: IDLE_MS_MAX,
       loginMsMax: IDLE_MS_MAX,
       attemptsMax: 1,

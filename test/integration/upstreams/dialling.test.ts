@@ -3,8 +3,8 @@ import { createServer, type OutgoingHttpHeaders } from "node:http";
 import { isIP } from "node:net";
 import { duplexPair } from "node:stream";
 import { expect, test } from "vitest";
+import { isLinkLocal } from "../../../nodes/platform/outbound/link-local.ts";
 import { Dialer, type Network } from "../../../nodes/platform/upstreams/dialer.ts";
-import { isLinkLocal } from "../../../nodes/platform/upstreams/link-local.ts";
 import { hostnameOf } from "../../../shared/host-port.ts";
 import { startScriptedServer } from "../../support/servers/scripted-server.ts";
 import { portTo } from "./http-port.ts";
@@ -53,6 +53,7 @@ test("a link-local address is known in every spelling", () => {
   const local = [
     "169.254.7.7 169.254.7.7. 0xa9fe0707 2851997447 0251.0376.7.7 169.254.1799 %31%36%39.254.7.7 [FE80::7] [febf::7]",
     "[::ffff:169.254.7.7] [::169.254.7.7] [::ffff:0:a9fe:707] [64:ff9b::169.254.7.7] [2002:a9fe:707::]",
+    "[fd00:ec2::7] [fd20:ce::254]",
   ].flatMap((line) => line.split(" "));
   const others = ["169.255.0.1", "10.0.0.1", "127.0.0.1", "[::1]", "[fd00::1]", "[64:ff9b::192.0.2.1]", "a.test"];
 
@@ -86,9 +87,9 @@ test("of a name's addresses only the others are dialled", async () => {
 });
 
 test("a proxy is not asked for a link-local address either", () => {
-  const { dispatcherFor } = new Dialer(networkAnswering(404));
+  const dialer = new Dialer(networkAnswering(404));
 
-  expect(() => dispatcherFor(new URL("http://169.254.7.7"), new URL("http://127.0.0.1"))).toThrow(REFUSED);
+  expect(() => dialer.dispatcherFor(new URL("http://169.254.7.7"), new URL("http://127.0.0.1"))).toThrow(REFUSED);
 });
 
 test("an upstream with TLS cannot name a token service without", async () => {

@@ -4,10 +4,11 @@
  */
 import { unescape } from "node:querystring";
 import { Readable } from "node:stream";
-import { createSecureContext, getCACertificates } from "node:tls";
+import { getCACertificates } from "node:tls";
 import { LRUCache } from "lru-cache";
-import { Agent, type Dispatcher, ProxyAgent } from "undici";
+import type { Dispatcher } from "undici";
 import { VERSION } from "../../../../shared/version.ts";
+import { Agents } from "../../outbound/agents.ts";
 import type { Environment } from "../../outbound/choose-proxy.ts";
 import { type Body, basicAuthorization, type HttpRequest, type HttpResponse, protocolFailure } from "./message.ts";
 import { isConnectionReset, networkFailure } from "./network-failure.ts";
@@ -22,20 +23,23 @@ export type TransportOptions = {
   readonly environment?: Environment;
   /** Each request looks the name up and connects anew, and is never sent twice. */
   readonly closesConnections?: boolean;
-  /** Provides the connections in place of the transport, for each request and each redirect. It may refuse by throwing. */
-  readonly dispatcherFor?: (url: URL, proxy: URL | undefined) => Dispatcher;
+  /** Without it, the transport makes its own, which trust Node's authorities, the system's and `ca`. */
+  readonly agents?: Agents;
 };
 
 const ORIGINS_MAX = 256;
 
 export class Transport {
   readonly #options: TransportOptions;
-  readonly #dispatchers = new Map<string, Dispatcher>();
+  readonly #agents: Agents;
   /** Origins that have responded, and to which a connection may have been kept alive. */
   readonly #connected = new LRUCache<string, true>({ max: ORIGINS_MAX });
 
   constructor(options: TransportOptions) {
+    const { agents, idleMs, ca = [] } = options;
+    const authorities = (): string[] => getCACertificates().concat(getCACertificates("system"), ca);
     this.#options = options;
+    this.#agents = agents ?? new Agents({ idleMs, authorities });
   }
 
   /** @throws {RemoteError} when the server cannot be reached or stops responding. */
@@ -46,9 +50,7 @@ export class Transport {
     const proxy = proxyFor(url, environment);
     const explain = (cause: unknown): unknown =>
       signal.aborted ? signal.reason : networkFailure(cause, request, { idleMs, proxy });
-    const dispatcher =
-      this.#options.dispatcherFor?.(url, proxy) ??
-      this.#dispatchers.getOrInsertComputed(url.origin, () => this.#createDispatcher(url, proxy));
+    const dispatcher = this.#agents.dispatcherFor(url, proxy);
     const target = { origin: url.origin, path: `${url.pathname}${url.search}`, method, headers: headersOf(request) };
     // A server may close an idle connection just as a request is written to it. That is worth one more attempt.
     const mayBeStale = !closesConnections && this.#connected.has(url.origin);
@@ -63,21 +65,6 @@ export class Transport {
         if (isResent || !mayBeStale || !isConnectionReset(cause)) throw explain(cause);
       }
     }
-  }
-
-  #createDispatcher(url: URL, proxy: URL | undefined): Dispatcher {
-    const { idleMs, ca } = this.#options;
-    const needsTls = url.protocol === "https:" || proxy?.protocol === "https:";
-    const authorities = (): string[] => [
-      ...getCACertificates(),
-      ...getCACertificates("system"),
-      ...(ca === undefined ? [] : [ca]),
-    ];
-    // One context for all connections: parsing the authorities takes far longer than a handshake.
-    const tls = needsTls ? { secureContext: createSecureContext({ ca: authorities() }), allowH2: false } : {};
-    const timeouts = { connectTimeout: idleMs, headersTimeout: idleMs, bodyTimeout: idleMs };
-    if (proxy === undefined) return new Agent({ ...timeouts, connect: tls });
-    return new ProxyAgent({ ...timeouts, uri: proxy.href, requestTls: tls, proxyTls: tls });
   }
 }
 

@@ -40,12 +40,10 @@ test("without TLS, credentials go only to a host that is known to be this machin
 
 test("Quay CVE-2026-32591, CVE-2026-2377, CVE-2026-85471: link-local addresses are on the block list", () => {
   const list = linkLocalAddresses();
+  const inIpv6 = ["::ffff:169.254.200.1", "fe80::1", "64:ff9b::a9fe:707", "2002:a9fe:707::", "fd00:ec2::7"];
 
-  expect([
-    list.check("169.254.200.1"),
-    list.check("::ffff:169.254.200.1", "ipv6"),
-    list.check("fe80::1", "ipv6"),
-  ]).toEqual([true, true, true]);
+  expect(list.check("169.254.200.1")).toBe(true);
+  expect(inIpv6.filter((address) => list.check(address, "ipv6"))).toEqual(inIpv6);
   expect(list.check("10.0.0.1")).toBe(false);
 });
 

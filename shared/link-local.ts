@@ -1,0 +1,16 @@
+import type { Subnet } from "./cluster/subnet.ts";
+
+/** The addresses at which clouds hand out a machine's credentials, in every form that can lead there. */
+export const LINK_LOCAL_SUBNETS: readonly Subnet[] = [
+  // A BlockList applies this to IPv4-mapped addresses too.
+  { address: "169.254.0.0", prefix: 16, family: "ipv4" },
+  { address: "fe80::", prefix: 10, family: "ipv6" },
+  // The first range within IPv6: compatible (RFC 4291), translated (RFC 2765), NAT64 (RFC 6052) and 6to4 (RFC 3056).
+  { address: "::a9fe:0", prefix: 112, family: "ipv6" },
+  { address: "::ffff:0:a9fe:0", prefix: 112, family: "ipv6" },
+  { address: "64:ff9b::a9fe:0", prefix: 112, family: "ipv6" },
+  { address: "2002:a9fe::", prefix: 32, family: "ipv6" },
+  // Where EC2 and Compute Engine have their link-local services under IPv6.
+  { address: "fd00:ec2::", prefix: 32, family: "ipv6" },
+  { address: "fd20:ce::254", prefix: 128, family: "ipv6" },
+];
