@@ -10,7 +10,7 @@ import { type Digest, digestFromHex, digestOf } from "../../../shared/oci/digest
 import { OCI_IMAGE_CONFIG, OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import type { ManifestContent } from "../../platform/registry-client/content.ts";
 import type { ImageReader } from "./image.ts";
-import { tarEnd, tarHeader, tarPadding } from "./tar.ts";
+import { BLOCK_BYTES, checksumOf } from "./tar.ts";
 
 export const SAMPLE_BYTES_MAX = 4 * 1024 * 1024 * 1024;
 const LAYER_TYPE = "application/vnd.oci.image.layer.v1.tar";
@@ -48,7 +48,8 @@ class Sample {
 
   async addLayer(path: string, size: number, open: () => AsyncIterable<Uint8Array>): Promise<StoredPart> {
     const header = tarHeader(path, size);
-    const tail = Buffer.concat([tarPadding(size), tarEnd()]);
+    // Zeros up to the next block, and the two empty blocks that end an archive.
+    const tail = Buffer.alloc((Math.ceil(size / BLOCK_BYTES) + 2) * BLOCK_BYTES - size);
     const blob = { size: header.length + size + tail.length, open: () => framed(header, open(), tail) };
     const hasher = createHash("sha256");
     for await (const chunk of blob.open()) hasher.update(chunk);
@@ -102,6 +103,20 @@ class Sample {
     invariant(blob !== undefined, "a sample holds every blob it names");
     return blob;
   }
+}
+
+/** For a short name and less than 8 GiB. tar-stream pads its numbers otherwise, which would change every sample's digest. */
+export function tarHeader(path: string, size: number): Buffer {
+  const block = Buffer.alloc(BLOCK_BYTES);
+  const [nobody, octalSize] = ["0000000", size.toString(8).padStart(11, "0")];
+  block.write(path);
+  // Mode, owner, group, size and time.
+  block.write(["0000644", nobody, nobody, octalSize, "00000000000"].join("\0"), 100);
+  block.write("0", 156);
+  block.write("ustar\x0000", 257);
+  block.write("0000000\x000000000", 329);
+  block.write(`${checksumOf(block).toString(8).padStart(6, "0")}\0 `, 148);
+  return block;
 }
 
 function encode(document: unknown): Uint8Array {

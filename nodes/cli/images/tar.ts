@@ -1,6 +1,5 @@
 /**
- * The part of tar that images need: writing regular files, and an index of an archive's regular files, so that a layer
- * is read where it lies.
+ * Indexes the regular files of a tar archive, so that a layer is read where it lies. Libraries only read in sequence.
  *
  * An archive may be hostile. Nothing is extracted here, but another tool may extract the same file, so
  * absolute paths, `..` and devices are refused. So is a name that occurs twice with different content, because tools
@@ -12,13 +11,12 @@ import { createHash } from "node:crypto";
 import type { FileHandle } from "node:fs/promises";
 import { posix } from "node:path";
 
-const BLOCK_BYTES = 512;
+export const BLOCK_BYTES = 512;
 const NAME_BYTES = 100;
 const PREFIX_BYTES = 155;
 const ENTRIES_MAX = 100_000;
 /** Long names and pax headers: metadata, never content. */
 const EXTENSION_BYTES_MAX = 1024 * 1024;
-const OCTAL_SIZE_MAX = 0o77777777777;
 
 /** The archive is damaged, cut short, or holds what no image needs. */
 export class TarError extends Error {
@@ -27,44 +25,6 @@ export class TarError extends Error {
 
 /** A regular file inside an archive, and the offset at which its bytes start. */
 export type TarEntry = { readonly start: number; readonly size: number };
-
-/** Header of a regular file whose `size` bytes follow, padded by {@link tarPadding}. Equal files have equal headers. */
-export function tarHeader(path: string, size: number): Uint8Array {
-  if (Buffer.byteLength(path) <= NAME_BYTES) return headerBlock(path, size, "0");
-  const name = Buffer.from(`${path}\0`);
-  return Buffer.concat([
-    headerBlock("././@LongLink", name.length, "L"),
-    name,
-    tarPadding(name.length),
-    headerBlock(path, size, "0"),
-  ]);
-}
-
-function headerBlock(path: string, size: number, type: string): Uint8Array {
-  const block = Buffer.alloc(BLOCK_BYTES);
-  block.write(path, 0, NAME_BYTES);
-  block.write("0000644\0", 100);
-  block.write("0000000\0", 108);
-  block.write("0000000\0", 116);
-  writeSize(block, size);
-  block.write("00000000000\0", 136);
-  block.write(type, 156);
-  block.write("ustar\x0000", 257);
-  block.write("0000000\0", 329);
-  block.write("0000000\0", 337);
-  block.write(`${checksumOf(block).toString(8).padStart(6, "0")}\0 `, 148);
-  return block;
-}
-
-/** Zeros from the end of a file of `size` bytes to the next block. */
-export function tarPadding(size: number): Uint8Array {
-  return Buffer.alloc((BLOCK_BYTES - (size % BLOCK_BYTES)) % BLOCK_BYTES);
-}
-
-/** Two empty blocks. */
-export function tarEnd(): Uint8Array {
-  return Buffer.alloc(2 * BLOCK_BYTES);
-}
 
 /** The regular files of the archive by name, without a leading `./`. @throws {TarError} */
 export async function readTarIndex(file: FileHandle): Promise<ReadonlyMap<string, TarEntry>> {
@@ -114,17 +74,8 @@ type Index = {
 };
 type Header = { readonly path: string; readonly size: number; readonly type: string; readonly link: string };
 
-function writeSize(block: Buffer, size: number): void {
-  if (size <= OCTAL_SIZE_MAX) {
-    block.write(`${size.toString(8).padStart(11, "0")}\0`, 124);
-    return;
-  }
-  block.writeBigUInt64BE(BigInt(size), 128);
-  block[124] = 0x80;
-}
-
 /** Unsigned sum of the header's bytes, its own field taken as spaces. */
-function checksumOf(block: Uint8Array): number {
+export function checksumOf(block: Uint8Array): number {
   let sum = 0;
   for (const [at, byte] of block.entries()) sum += at >= 148 && at < 156 ? 0x20 : byte;
   return sum;

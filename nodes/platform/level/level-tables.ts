@@ -62,10 +62,7 @@ export async function validEntries(path: string): Promise<readonly Entry[] | "al
   if (await isTable(bytes)) return "all";
   const footer = new Numbers(bytes.subarray(bytes.length - FOOTER_BYTES));
   const [, index] = [handleOf(footer), handleOf(footer)];
-  if (!isValid(bytes, index)) return [];
-  return handlesIn(contentOf(bytes, index))
-    .filter((block) => isValid(bytes, block))
-    .flatMap((block) => entriesIn(contentOf(bytes, block)));
+  return (handlesAt(bytes, index) ?? []).flatMap((block) => entriesAt(bytes, block) ?? []);
 }
 
 /** Leaves the names for the next opening of the store, which may check fewer tables. */
@@ -141,8 +138,9 @@ async function isTable(bytes: Buffer): Promise<boolean> {
   const numbers = new Numbers(footer);
   const tops = [handleOf(numbers), handleOf(numbers)];
   if (!numbers.rest.subarray(0, -8).every((byte) => byte === 0)) return false;
-  if (!tops.every((top) => isValid(bytes, top))) return false;
-  const blocks = [...tops.flatMap((top) => handlesIn(contentOf(bytes, top))), ...tops];
+  const [meta, data] = tops.map((top) => handlesAt(bytes, top));
+  if (meta === undefined || data === undefined) return false;
+  const blocks = [...meta, ...data, ...tops];
   for (const [index, block] of blocks.entries()) {
     if (!isValid(bytes, block)) return false;
     if (index % BLOCKS_PER_YIELD === BLOCKS_PER_YIELD - 1) await nextTurn();
@@ -166,9 +164,15 @@ function isValid(bytes: Buffer, { offset, size }: Handle): boolean {
   return bytes.readUInt32LE(end) === masked(crc32c(bytes.subarray(offset, end)));
 }
 
-function contentOf(bytes: Buffer, { offset, size }: Handle): Buffer {
-  const content = bytes.subarray(offset, offset + size);
-  return bytes[offset + size] === UNCOMPRESSED ? content : decompressSnappy(content);
+/** Returns `undefined` for a damaged block, which may have been malformed before it got its checksum. */
+function entriesAt(bytes: Buffer, block: Handle): readonly Entry[] | undefined {
+  if (!isValid(bytes, block)) return undefined;
+  const content = bytes.subarray(block.offset, block.offset + block.size);
+  try {
+    return entriesIn(bytes[block.offset + block.size] === UNCOMPRESSED ? content : decompressSnappy(content));
+  } catch {
+    return undefined;
+  }
 }
 
 /** A block holds entries, each key without the bytes that it shares with the last, then the offsets of restart points. */
@@ -184,8 +188,8 @@ function entriesIn(block: Buffer): readonly Entry[] {
   return entries;
 }
 
-function handlesIn(index: Buffer): readonly Handle[] {
-  return entriesIn(index).map(({ value }) => handleOf(new Numbers(value)));
+function handlesAt(bytes: Buffer, index: Handle): readonly Handle[] | undefined {
+  return entriesAt(bytes, index)?.map(({ value }) => handleOf(new Numbers(value)));
 }
 
 function handleOf(numbers: Numbers): Handle {

@@ -1,20 +1,26 @@
 /** Images in folders and archives: what the command line writes, what it reads, and what it refuses to touch. */
 import { execFileSync } from "node:child_process";
+import { hash } from "node:crypto";
+import { once } from "node:events";
+import { statSync } from "node:fs";
 import { mkdir, open, readdir, readFile, rename, rm, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { Readable } from "node:stream";
 import { gzipSync } from "node:zlib";
+import { pack } from "tar-stream";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { ImageReader, ImageWriter } from "../../../nodes/cli/images/image.ts";
 import { forPlatform } from "../../../nodes/cli/images/platform.ts";
 import { openImage } from "../../../nodes/cli/images/read/open-image.ts";
 import { sampleImage } from "../../../nodes/cli/images/sample-image.ts";
-import { readTarIndex, TarError, tarHeader } from "../../../nodes/cli/images/tar.ts";
+import { readTarIndex, TarError } from "../../../nodes/cli/images/tar.ts";
 import { transferImage } from "../../../nodes/cli/images/transfer.ts";
 import { createArchive } from "../../../nodes/cli/images/write/archive-writer.ts";
 import { createOciLayout } from "../../../nodes/cli/images/write/layout-writer.ts";
 import { CliError } from "../../../nodes/cli/terminal/cli-error.ts";
 import { SILENT_PROGRESS } from "../../../nodes/cli/terminal/progress.ts";
-import { parseDescriptor } from "../../../shared/oci/descriptor.ts";
+import { invariant } from "../../../shared/invariant.ts";
+import { isSupported, parseDescriptor } from "../../../shared/oci/descriptor.ts";
 import { digestOf, hexOf } from "../../../shared/oci/digest.ts";
 import { parseManifest } from "../../../shared/oci/manifest.ts";
 import { tarOf } from "../../support/fixtures/tar-archive.ts";
@@ -73,6 +79,12 @@ async function indexOf(archive: Uint8Array): Promise<readonly string[]> {
     await file.close();
   }
 }
+
+test("a sample has the digest that it had in earlier releases", async () => {
+  expect((await sampleImage("hello", 1000)).root.digest).toBe(
+    "sha256:7a4d5d81ee95a07929e806553389a020935006c90d7fc96702d14c915beeae92",
+  );
+});
 
 describe("an OCI layout", () => {
   test("returns the same image that was pulled into it", async () => {
@@ -314,6 +326,41 @@ describe("a Docker archive", () => {
     await reader.close();
   });
 
+  test("is written no faster than the disk takes it, and may hold the long name of a SHA-512 blob", async () => {
+    const [path, chunk, count] = [join(folder, "long.tar"), Buffer.alloc(256 * 1024), 32];
+    const hex = hash("sha512", Buffer.alloc(count * chunk.length));
+    const descriptor = parseDescriptor(
+      { mediaType: "a/b", digest: `sha512:${hex}`, size: count * chunk.length },
+      "blob",
+    );
+    invariant(isSupported(descriptor), "SHA-512 is supported");
+    const writer = await createArchive({ kind: "oci-archive", path, reference: "v1" });
+    const [draft = ""] = await readdir(folder);
+    let aheadMax = 0;
+    async function* chunks(): AsyncGenerator<Uint8Array> {
+      for (let sent = 0; sent < count; sent += 1) {
+        aheadMax = Math.max(aheadMax, sent - statSync(join(folder, draft)).size / chunk.length);
+        yield await Promise.resolve(chunk);
+      }
+    }
+
+    await writer.putBlob({ descriptor, open: chunks }, NEVER);
+    await writer.name((await sampleImage("hello")).root, NEVER);
+
+    expect(aheadMax).toBeLessThan(8);
+    expect(execFileSync("tar", ["tf", path], { encoding: "utf8" })).toContain(`blobs/sha512/${hex}\n`);
+    expect(await indexOf(await readFile(path))).toContain(`blobs/sha512/${hex}`);
+  });
+
+  test("is removed when a blob is damaged, and the error names the blob", async () => {
+    const source = await forPlatform(await sampleImage("hello", 5000), "linux/amd64", NEVER);
+    const damaged = { ...source, blob: () => Readable.from([Buffer.from("wrong")]) };
+    const writer = await createDockerArchive(join(folder, "new.tar"), "hello:v1");
+
+    expect((await failureOf(transferImage(damaged, writer, SILENT_PROGRESS, NEVER))).text).toContain("ends after 5 of");
+    expect(await readdir(folder)).toEqual([]);
+  });
+
   test("never overwrites a file, and cannot hold an index", async () => {
     await writeFile(join(folder, "there.tar"), "mine");
     const whole = await sampleImage("hello");
@@ -388,7 +435,10 @@ describe("a tar archive", () => {
     const size = 9 * 1024 ** 3;
     const path = join(folder, "large.tar");
     const file = await open(path, "w+");
-    await file.write(tarHeader("large", size), 0, 512, 0);
+    const tar = pack();
+    tar.entry({ name: "large", size });
+    const [header] = await once(Readable.from(tar), "data");
+    await file.write(header);
     await file.truncate(512 + size + 1024);
 
     expect(await readTarIndex(file)).toEqual(new Map([["large", { start: 512, size }]]));

@@ -63,7 +63,7 @@ const IMPORTERS: Readonly<Record<string, readonly string[]>> = {
 const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: readonly string[] }[] = [
   { packages: /^(?:fastify|@fastify\/.+|jose|openid-client|bcryptjs)$/, paths: ["nodes/http/"] },
   { packages: /^@grpc\/(?:grpc-js|proto-loader)$/, paths: ["nodes/rpc/", "proto/gen/"] },
-  { packages: /^(?:level|classic-level|prom-client|pino|@aws-sdk\/.+)$/, paths: ["nodes/platform/"] },
+  { packages: /^(?:level|classic-level|snappyjs|prom-client|pino|@aws-sdk\/.+)$/, paths: ["nodes/platform/"] },
   { packages: /^@aws-sdk\/client-s3$/, paths: ["test/"] },
   { packages: /^(?:svelte|vite|@sveltejs\/.+|eventsource-parser|typebox)$/, paths: ["nodes/console/"] },
   { packages: /^rolldown$/, paths: ["nodes/bundle/"] },
@@ -79,6 +79,7 @@ const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: rea
   { packages: /^undici$/, paths: ["nodes/cli/", "nodes/http/", "nodes/platform/", "test/"] },
   { packages: /^(?:@peculiar\/x509|reflect-metadata)$/, paths: ["nodes/platform/", "test/"] },
   { packages: /^(?:proper-lockfile|eventsource-parser)$/, paths: ["nodes/cli/"] },
+  { packages: /^tar-stream$/, paths: ["nodes/cli/", "test/"] },
   { packages: /^standardwebhooks$/, paths: ["nodes/platform/", "test/"] },
   // A test reads what the project publishes: compose files, dashboards, schemas.
   { packages: /^yaml$/, paths: ["test/"] },

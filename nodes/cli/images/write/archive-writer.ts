@@ -4,6 +4,9 @@
  */
 import { existsSync } from "node:fs";
 import { type FileHandle, open, rename, rm } from "node:fs/promises";
+import { Readable } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import { pack } from "tar-stream";
 import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
 import type { JsonObject } from "../../../../shared/encoding/json.ts";
 import { type Descriptor, isSupported } from "../../../../shared/oci/descriptor.ts";
@@ -15,7 +18,6 @@ import type { ImageWriter } from "../image.ts";
 import { blobName } from "../read/image-files.ts";
 import { FULL_NAME, REF_NAME } from "../read/oci-layout.ts";
 import type { FilePlace } from "../source-name.ts";
-import { tarEnd, tarHeader, tarPadding } from "../tar.ts";
 import { manifestIn } from "../transfer.ts";
 import { INDEX_HEADER, indexEntry, LAYOUT_MARKER } from "./layout-writer.ts";
 
@@ -31,6 +33,8 @@ class ArchiveWriter implements ImageWriter {
   readonly #place: FilePlace;
   readonly #draft: string;
   readonly #file: FileHandle;
+  readonly #tar = pack();
+  readonly #saved: Promise<void>;
   readonly #written = new Set<string>();
   /** Blobs are offered several at a time, but an archive is one stream. */
   readonly #queue = new OneAtATime();
@@ -39,6 +43,9 @@ class ArchiveWriter implements ImageWriter {
     this.#place = place;
     this.#draft = draft;
     this.#file = file;
+    this.#saved = withFileFailure(place.path, file.writeFile(Readable.from(this.#tar)));
+    // The next call reports a failure.
+    this.#saved.catch(() => undefined);
   }
 
   async putBlob(offer: BlobOffer): Promise<"stored"> {
@@ -60,13 +67,15 @@ class ArchiveWriter implements ImageWriter {
       ...INDEX_HEADER,
       manifests: [indexEntry(root, annotationsFor(this.#place))],
     });
-    await this.#write(tarEnd());
+    this.#tar.finalize();
+    await this.#saved;
     await this.#file.close();
     refuseExisting(path);
     await withFileFailure(path, rename(this.#draft, path));
   }
 
   async discard(): Promise<void> {
+    this.#tar.destroy();
     await this.#file.close().catch(() => undefined);
     await rm(this.#draft, { force: true });
   }
@@ -94,13 +103,14 @@ class ArchiveWriter implements ImageWriter {
   async #append(name: string, size: number, chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): Promise<void> {
     if (this.#written.has(name)) return;
     this.#written.add(name);
-    await this.#write(tarHeader(name, size));
-    for await (const chunk of chunks) await this.#write(chunk);
-    await this.#write(tarPadding(size));
-  }
-
-  async #write(bytes: Uint8Array): Promise<void> {
-    await withFileFailure(this.#place.path, this.#file.writeFile(bytes));
+    try {
+      // Without a time, the same image always gives the same archive.
+      await pipeline(chunks, this.#tar.entry({ name, size, mtime: new Date(0) }));
+    } catch (cause) {
+      // A failure ends both sides. If the disk failed, the entry only knows that it was closed.
+      await this.#saved;
+      throw cause;
+    }
   }
 }
 
