@@ -20,7 +20,7 @@ import { breachesOfRoutes } from "./support/tidy/routes.ts";
 import { scanSource } from "./support/tidy/scan-source.ts";
 import type { SourceFile } from "./support/tidy/source-file.ts";
 import { listFiles, readSources, readText, sourceFile } from "./support/tidy/source-file.ts";
-import { breachesOfImports, MODULES } from "./support/tidy/tiers.ts";
+import { breachesOfImports, importedFile, MODULES } from "./support/tidy/tiers.ts";
 
 const files = listFiles();
 const sources = readSources(files);
@@ -371,6 +371,25 @@ describe("names and places", () => {
       "package-lock.json: node_modules/a/node_modules/protobufjs is 7.5.5, older than 7.5.6 (CVE-2026-44291)",
       "package-lock.json: node_modules/@grpc/grpc-js is 1.9.15, older than 1.14.4 (CVE-2026-48068)",
     ]);
+  });
+});
+
+describe("what is shipped", () => {
+  const shipped: readonly string[] = JSON.parse(readText("package.json")).files;
+  const isShipped = (file: string): boolean => shipped.some((entry) => `${file}/`.startsWith(`${entry}/`));
+  const missingFrom = (all: readonly SourceFile[]): readonly string[] =>
+    all
+      .filter(({ path }) => isShipped(path))
+      .flatMap(({ path, scan }) => scan.imports.flatMap(({ specifier = "" }) => importedFile(path, specifier) ?? []))
+      .filter((file) => !isShipped(file));
+
+  test("includes every file that it imports", () => {
+    expect(missingFrom(fixture({ "cluster-sim/lab/a.ts": 'import "../prng.ts";' }))).toEqual(["cluster-sim/prng.ts"]);
+    expect(missingFrom(sources)).toEqual([]);
+  });
+
+  test.each([".dockerignore", "deploy/image-context"])("by %s has the package's parts of the simulator", (file) => {
+    expect(readText(file).match(/cluster-sim\S*/g)).toEqual(shipped.filter((entry) => entry.startsWith("cluster-sim")));
   });
 });
 
