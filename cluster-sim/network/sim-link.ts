@@ -1,8 +1,9 @@
 /**
  * A link between two simulated nodes. Each kind of traffic has its own connection, over which its methods are called.
  */
-import type { PeerLink } from "../../nodes/ports/peers.ts";
+import type { PeerCalls, PeerLink } from "../../nodes/ports/peers.ts";
 import { mapped } from "../../shared/collections/mapped.ts";
+import { invariant } from "../../shared/invariant.ts";
 import type { Ask, Question } from "./sim-call.ts";
 import type { Wire } from "./sim-message.ts";
 
@@ -28,151 +29,109 @@ export type Connections = {
 
 export function linkOver(connections: Connections, wire: Wire): PeerLink {
   const { tcpProbe, close } = connections;
-  return { ...controlOver(connections, wire), ...dataOver(connections, wire), tcpProbe, close };
-}
-
-type ControlLink = Pick<
-  PeerLink,
-  | "greet"
-  | "probe"
-  | "probeFor"
-  | "tellMembers"
-  | "compareMembers"
-  | "chooseFetcher"
-  | "reserveBandwidth"
-  | "settle"
-  | "collect"
-  | "purge"
-  | "depart"
-  | "offer"
-  | "readUpload"
->;
-
-function controlOver({ ask, stream }: Connections, wire: Wire): ControlLink {
+  const { unary, stream } = callsOver(connections);
   return {
-    greet: async (nodeInfo, signal) =>
-      await ask(
-        "control",
-        async (calls, remote) => wire.nodeInfo(await calls.greet(wire.nodeInfo(nodeInfo), remote)),
-        signal,
-      ),
-    probe: async (probe, signal) =>
-      await ask(
-        "control",
-        async (calls, remote) => wire.probeAnswer(await calls.probe(wire.probe(probe), remote)),
-        signal,
-      ),
-    probeFor: async (request, signal) =>
-      await ask("control", async (calls, remote) => await calls.probeFor(wire.probeFor(request), remote), signal),
-    settle: async (members, signal) =>
-      await ask("metadata", async (calls, remote) => wire.held(await calls.settle([...members], remote)), signal),
-    depart: async (request, signal) =>
-      await ask("metadata", async (calls, remote) => await calls.depart(request, remote), signal),
-    purge: async (step, signal) =>
-      await ask("metadata", async (calls, remote) => structuredClone(await calls.purge(step, remote)), signal),
-    offer: async (offers, signal) =>
-      await ask("metadata", async (calls, remote) => await calls.offer(structuredClone(offers), remote), signal),
-    readUpload: (upload, signal) =>
-      stream("blobs", (calls, _, remote) => mapped(calls.readUpload(upload, remote), wire.bytes), signal, nothing()),
-    collect: async (action, signal) =>
-      await ask("metadata", async (calls, remote) => structuredClone(await calls.collect(action, remote)), signal),
-    chooseFetcher: async (digest, proposed, signal) =>
-      await ask("control", async (calls, remote) => await calls.chooseFetcher(digest, proposed, remote), signal),
-    reserveBandwidth: async (target, signal) =>
-      await ask("control", async (calls, remote) => await calls.reserveBandwidth(target, remote), signal),
-    tellMembers: async (news, signal) =>
-      await ask("control", async (calls, remote) => await calls.tellMembers(wire.news(news), remote), signal),
-    compareMembers: async (compared, signal) =>
-      await ask(
-        "control",
-        async (calls, remote) => {
-          const news = await calls.compareMembers(wire.compared(compared), remote);
-          return news === undefined ? undefined : wire.news(news);
-        },
-        signal,
-      ),
-  };
-}
+    greet: unary("control", (calls) => calls.greet, { request: wire.nodeInfo, answer: wire.nodeInfo }),
+    probe: unary("control", (calls) => calls.probe, { request: wire.probe, answer: wire.probeAnswer }),
+    probeFor: unary("control", (calls) => calls.probeFor, { request: wire.probeFor }),
+    tellMembers: unary("control", (calls) => calls.tellMembers, { request: wire.news }),
+    compareMembers: unary("control", (calls) => calls.compareMembers, {
+      request: wire.compared,
+      answer: (news) => (news === undefined ? undefined : wire.news(news)),
+    }),
+    report: unary("control", (calls) => calls.report, { answer: wire.report }),
+    chooseFetcher: unary("control", (calls) => calls.chooseFetcher),
+    reserveBandwidth: unary("control", (calls) => calls.reserveBandwidth),
 
-function historiesOver(ask: Connections["ask"]): Pick<PeerLink, "lastValues" | "historyCoverage" | "histories"> {
-  return {
-    lastValues: async (question, signal) =>
-      await ask("metadata", async (calls, remote) => await calls.lastValues(question, remote), signal),
-    historyCoverage: async (signal) =>
-      await ask("metadata", async (calls, remote) => await calls.historyCoverage(remote), signal),
-    histories: async (question, signal) =>
-      await ask("metadata", async (calls, remote) => await calls.histories(question, remote), signal),
-  };
-}
-
-function dataOver({ ask, stream }: Connections, wire: Wire): Omit<PeerLink, keyof ControlLink | "tcpProbe" | "close"> {
-  return {
     replicate: (acks, signal) =>
-      stream(
+      connections.stream(
         "metadata",
         (calls, sent, remote) => mapped(calls.replicate(sent, remote), wire.published),
         signal,
         mapped(acks, wire.subscribed),
       ),
-    pull: (have, signal) =>
-      stream(
-        "metadata",
-        (calls, _, remote) => mapped(calls.pull(wire.held(have), remote), wire.pulled),
-        signal,
-        nothing(),
-      ),
-    lookup: async (repo, reference, signal) =>
-      await ask(
-        "metadata",
-        async (calls, remote) => (await calls.lookup(repo, reference, remote)).map(wire.bytes),
-        signal,
-      ),
-    ...historiesOver(ask),
-    describeImage: async (repo, reference, signal) =>
-      await ask(
-        "metadata",
-        async (calls, remote) => wire.imageState(await calls.describeImage(repo, reference, remote)),
-        signal,
-      ),
-    lastPulls: async (repo, names, signal) =>
-      await ask(
-        "metadata",
-        async (calls, remote) => structuredClone(await calls.lastPulls(repo, names, remote)),
-        signal,
-      ),
-    report: async (signal) =>
-      await ask("control", async (calls, remote) => wire.report(await calls.report(remote)), signal),
-    audit: async (question, signal) =>
-      await ask("metadata", async (calls, remote) => wire.audit(await calls.audit(question, remote)), signal),
-    auditLane: (lane, known, signal) =>
-      stream(
-        "metadata",
-        (calls, _, remote) => mapped(calls.auditLane(lane, [...known], remote), wire.lane),
-        signal,
-        nothing(),
-      ),
-    have: async (repo, digests, signal, pinMs) =>
-      await ask(
-        "metadata",
-        async (calls, remote) => wire.found(await calls.have(repo, [...digests], remote, pinMs)),
-        signal,
-      ),
-    keep: async (digests, signal, pinMs) =>
-      await ask("blobs", async (calls, remote) => wire.found(await calls.keep([...digests], remote, pinMs)), signal),
-    checkStore: async (request, signal) =>
-      await ask("metadata", async (calls, remote) => await calls.checkStore(request, remote), signal),
-    hold: async (request, signal) =>
-      await ask("metadata", async (calls, remote) => await calls.hold(request, remote), signal),
-    readBatch: (request, signal) =>
-      stream("blobs", (calls, _, remote) => mapped(calls.readBatch(request, remote), wire.bytes), signal, nothing()),
-    readBlob: (digest, offset, signal, options) =>
-      stream(
-        "blobs",
-        (calls, _, remote) => mapped(calls.readBlob(digest, offset, remote, options), wire.bytes),
-        signal,
-        nothing(),
-      ),
+    pull: stream("metadata", (calls) => calls.pull, { request: wire.held, answer: wire.pulled }),
+    lookup: unary("metadata", (calls) => calls.lookup, { answer: (changes) => changes.map(wire.bytes) }),
+    lastValues: unary("metadata", (calls) => calls.lastValues),
+    historyCoverage: unary("metadata", (calls) => calls.historyCoverage),
+    histories: unary("metadata", (calls) => calls.histories),
+    describeImage: unary("metadata", (calls) => calls.describeImage, { answer: wire.imageState }),
+    lastPulls: unary("metadata", (calls) => calls.lastPulls, { answer: structuredClone }),
+    audit: unary("metadata", (calls) => calls.audit, { answer: wire.audit }),
+    auditLane: stream("metadata", (calls) => calls.auditLane, { answer: wire.lane }),
+    have: unary("metadata", (calls) => calls.have, { answer: wire.found }),
+    hold: unary("metadata", (calls) => calls.hold),
+    settle: unary("metadata", (calls) => calls.settle, { answer: wire.held }),
+    depart: unary("metadata", (calls) => calls.depart),
+    collect: unary("metadata", (calls) => calls.collect, { answer: structuredClone }),
+    purge: unary("metadata", (calls) => calls.purge, { answer: structuredClone }),
+    offer: unary("metadata", (calls) => calls.offer, { request: structuredClone }),
+    checkStore: unary("metadata", (calls) => calls.checkStore),
+
+    keep: unary("blobs", (calls) => calls.keep, { answer: wire.found }),
+    readBlob: stream("blobs", (calls) => calls.readBlob, { answer: wire.bytes }),
+    readBatch: stream("blobs", (calls) => calls.readBatch, { answer: wire.bytes }),
+    readUpload: stream("blobs", (calls) => calls.readUpload, { answer: wire.bytes }),
+    tcpProbe,
+    close,
   };
+}
+
+type Method<Args extends unknown[], Result> = (calls: PeerCalls) => (...args: Args) => Result;
+
+/** What the wire does to the first argument of a call, and to each answer. */
+type Copies<Args extends unknown[], Answer> = NoInfer<{
+  readonly request?: (first: Args[0]) => Args[0];
+  readonly answer?: (answer: Answer) => Answer;
+}>;
+
+function callsOver({ ask, stream }: Connections) {
+  return {
+    unary:
+      <Args extends unknown[], Answer>(
+        plane: Plane,
+        method: Method<Args, Promise<Answer>>,
+        { request = same, answer = same }: Copies<Args, Answer> = {},
+      ) =>
+      async (...args: Args): Promise<Answer> =>
+        await ask(
+          plane,
+          async (calls, remote) => answer(await method(calls)(...received(args, request, remote))),
+          signalIn(args),
+        ),
+    stream:
+      <Args extends unknown[], Answer>(
+        plane: Plane,
+        method: Method<Args, AsyncIterable<Answer>>,
+        { request = same, answer = same }: Copies<Args, Answer>,
+      ) =>
+      (...args: Args): AsyncIterable<Answer> =>
+        stream(
+          plane,
+          (calls, _, remote) => mapped(method(calls)(...received(args, request, remote)), answer),
+          signalIn(args),
+          nothing(),
+        ),
+  };
+}
+
+/** Returns the arguments as the callee gets them: with its own signal, and with copies of lists. */
+function received<Args extends unknown[]>(args: Args, request: (first: Args[0]) => Args[0], remote: AbortSignal): Args {
+  const copies = args.with(0, request(args[0])).map((arg) => {
+    if (arg instanceof AbortSignal) return remote;
+    return Array.isArray(arg) ? Array.from<unknown>(arg) : arg;
+  });
+  return Object.assign([], args, copies);
+}
+
+function signalIn(args: readonly unknown[]): AbortSignal {
+  const signal = args.find((arg) => arg instanceof AbortSignal);
+  invariant(signal !== undefined, "every call has a signal");
+  return signal;
+}
+
+function same<Value>(value: Value): Value {
+  return value;
 }
 
 async function* nothing(): AsyncGenerator<never, void> {}

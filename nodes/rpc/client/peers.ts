@@ -61,7 +61,7 @@ import {
 import { storeCheckPageFromMessage } from "../codec/store-check.ts";
 import { LinkTls, type StartTls } from "../tls/link-tls.ts";
 import type { PeerTls } from "../tls/peer-tls.ts";
-import { Calls } from "./calls.ts";
+import { Calls, type Method } from "./calls.ts";
 import { Connection } from "./connection.ts";
 import { openGrpcTransport, SocketOwners } from "./grpc-transport.ts";
 import { HostResolver } from "./host-resolver.ts";
@@ -176,22 +176,14 @@ type Lines = {
   readonly manifests: Http2Calls;
 };
 
-function offerCallsOver(proto: Proto, { metadata, blobs }: Lines): Pick<PeerLink, "offer" | "readUpload"> {
-  return {
-    offer: async (offers, signal) =>
-      await metadata.ask(proto.blobs.OfferUploads, offersToMessage(offers), () => undefined, signal),
-    readUpload: (upload, signal) =>
-      blobs.stream({ ...proto.blobs.ReadUpload, bytesMax: CHUNK_MESSAGE_BYTES_MAX }, { upload }, chunkData, signal),
-  };
-}
-
-function historyCallsOver(proto: Proto, { metadata }: Lines): Pick<PeerLink, "historyCoverage" | "histories"> {
-  return {
-    historyCoverage: async (signal) =>
-      await metadata.ask(proto.metadata.HistoryCoverage, {}, historyCoverageFromMessage, signal),
-    histories: async (question, signal) =>
-      await metadata.ask(proto.metadata.Histories, historiesQuestionToMessage(question), historiesFromMessage, signal),
-  };
+/** Builds a call with one request and one answer, from the functions that write the one and read the other. */
+function unary<Asked, Request, Response, Answer>(
+  line: Pick<Calls, "ask">,
+  method: Method<Request, Response>,
+  write: (asked: Asked) => NoInfer<Request>,
+  read: (response: Response) => Answer,
+): (asked: Asked, signal: AbortSignal) => Promise<Answer> {
+  return async (asked, signal) => await line.ask(method, write(asked), read, signal);
 }
 
 function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines): Omit<PeerLink, "tcpProbe"> {
@@ -204,14 +196,11 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
       blobs.warm();
       return theirs;
     },
-    probe: async (probe, signal) =>
-      await control.ask(proto.control.Probe, probeToMessage(probe), probeAnswerFromMessage, signal),
+    probe: unary(control, proto.control.Probe, probeToMessage, probeAnswerFromMessage),
     probeFor: async (request, signal) =>
       await control.ask(proto.control.ProbeFor, request, ({ isReached }) => isReached, signal),
-    tellMembers: async (news, signal) =>
-      await control.ask(proto.control.TellMembers, membersToldToMessage(news), () => undefined, signal),
-    compareMembers: async (compared, signal) =>
-      await control.ask(proto.control.CompareMembers, comparedToMessage(compared), compareAnswerFromMessage, signal),
+    tellMembers: unary(control, proto.control.TellMembers, membersToldToMessage, () => undefined),
+    compareMembers: unary(control, proto.control.CompareMembers, comparedToMessage, compareAnswerFromMessage),
     // It has no deadline, so it takes the connection whose pings notice a peer that is gone.
     depart: async (request, signal) => await metadata.ask(proto.control.Depart, request, refusalFromMessage, signal),
     report: async (signal) => await control.ask(proto.control.Report, {}, reportFromMessage, signal),
@@ -231,13 +220,10 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
         ({ changes }) => changes.map((change) => bytes(change)),
         signal,
       ),
-    lastValues: async (question, signal) =>
-      await metadata.ask(
-        proto.metadata.LastValues,
-        lastValuesQuestionToMessage(question),
-        lastValuesFromMessage,
-        signal,
-      ),
+    lastValues: unary(metadata, proto.metadata.LastValues, lastValuesQuestionToMessage, lastValuesFromMessage),
+    historyCoverage: async (signal) =>
+      await metadata.ask(proto.metadata.HistoryCoverage, {}, historyCoverageFromMessage, signal),
+    histories: unary(metadata, proto.metadata.Histories, historiesQuestionToMessage, historiesFromMessage),
     describeImage: async (repo, reference, signal) =>
       await metadata.ask(
         proto.metadata.DescribeImage,
@@ -252,36 +238,17 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
         (answer) => pullTimesFromMessage(answer, names.length),
         signal,
       ),
-    audit: async (question, signal) =>
-      await metadata.ask(proto.metadata.Audit, auditRequestToMessage(question), auditAnswerFromMessage, signal),
+    audit: unary(metadata, proto.metadata.Audit, auditRequestToMessage, auditAnswerFromMessage),
     auditLane: (lane, known, signal) =>
       metadata.stream(proto.metadata.AuditLane, auditLaneRequestToMessage(lane, known), laneFrameFromMessage, signal),
     ...blobCallsOver(proto, lines),
-    ...offerCallsOver(proto, lines),
-    ...historyCallsOver(proto, lines),
     close: () => {
       for (const line of Object.values(lines)) line.close();
     },
   };
 }
 
-function blobCallsOver(
-  proto: Proto,
-  { control, metadata, blobs, manifests }: Lines,
-): Pick<
-  PeerLink,
-  | "have"
-  | "keep"
-  | "hold"
-  | "checkStore"
-  | "readBlob"
-  | "readBatch"
-  | "chooseFetcher"
-  | "reserveBandwidth"
-  | "settle"
-  | "collect"
-  | "purge"
-> {
+function blobCallsOver(proto: Proto, { control, metadata, blobs, manifests }: Lines) {
   return {
     have: async (repo, digests, signal, pinMs) =>
       // Not over the connection for blobs: a client waits for this answer, which would have to wait behind a layer that
@@ -301,8 +268,7 @@ function blobCallsOver(
       ),
     checkStore: async ({ after = "", isDeep }, signal) =>
       await metadata.ask(proto.blobs.CheckStore, { after, isDeep }, storeCheckPageFromMessage, signal),
-    hold: async (request, signal) =>
-      await metadata.ask(proto.blobs.Hold, holdRequestToMessage(request), ({ isHeld }) => isHeld, signal),
+    hold: unary(metadata, proto.blobs.Hold, holdRequestToMessage, ({ isHeld }) => isHeld),
     settle: async (members, signal) =>
       await metadata.ask(
         proto.blobs.Settle,
@@ -310,14 +276,16 @@ function blobCallsOver(
         ({ held }) => decodeVersionVector(held),
         signal,
       ),
-    purge: async (step, signal) =>
-      await metadata.ask(proto.blobs.Purge, purgeStepToMessage(step), purgeAnswerFromMessage, signal),
+    purge: unary(metadata, proto.blobs.Purge, purgeStepToMessage, purgeAnswerFromMessage),
+    offer: unary(metadata, proto.blobs.OfferUploads, offersToMessage, () => undefined),
     collect: async (action, signal) =>
       await metadata.ask(proto.blobs.Collect, { action }, collectAnswerFromMessage, signal),
     chooseFetcher: async (digest, node, signal) =>
       await control.ask(proto.blobs.ChooseFetcher, { digest, node }, fetcherFromMessage, signal),
     reserveBandwidth: async (targetRegion, signal) =>
       await control.ask(proto.blobs.ReserveBandwidth, { targetRegion }, ({ waitMs }) => milliseconds(waitMs), signal),
+    readUpload: (upload, signal) =>
+      blobs.stream({ ...proto.blobs.ReadUpload, bytesMax: CHUNK_MESSAGE_BYTES_MAX }, { upload }, chunkData, signal),
     readBatch: (request, signal) =>
       blobs.stream(
         { ...proto.blobs.ReadBatch, bytesMax: CHUNK_MESSAGE_BYTES_MAX },
@@ -332,5 +300,5 @@ function blobCallsOver(
         chunkData,
         signal,
       ),
-  };
+  } satisfies Partial<PeerLink>;
 }

@@ -34,6 +34,7 @@ import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { DEFAULT_POLICY } from "../../../shared/policy/policy.ts";
 import { imageNamed, openMetadata, push, REPO, sync } from "../fixtures/metadata-fixture.ts";
+import { refusingLink } from "../fixtures/refusing-link.ts";
 
 /** Longer than it takes a directory to greet every peer once. */
 const GREETED_BY_MS = 3_000;
@@ -109,43 +110,14 @@ export class Holder {
   }
 
   link(): PeerLink {
-    return {
+    return refusingLink({
       greet: async (_, signal) => {
         await this.#travel(signal);
         return this.nodeInfo;
       },
       have: async (_, digests, signal) => await this.#have(digests, signal),
       readBlob: (digest, offset, signal) => this.#read(digest, offset, signal),
-      keep: refuse,
-      settle: refuse,
-      collect: refuse,
-      purge: refuse,
-      offer: refuse,
-      readUpload: refuse,
-      chooseFetcher: refuse,
-      reserveBandwidth: refuse,
-      checkStore: refuse,
-      readBatch: refuse,
-      hold: refuse,
-      replicate: refuse,
-      pull: refuse,
-      lookup: refuse,
-      lastValues: refuse,
-      historyCoverage: refuse,
-      histories: refuse,
-      describeImage: refuse,
-      lastPulls: refuse,
-      report: refuse,
-      depart: refuse,
-      probe: refuse,
-      probeFor: refuse,
-      tellMembers: refuse,
-      compareMembers: refuse,
-      audit: refuse,
-      auditLane: refuse,
-      tcpProbe: refuse,
-      close: () => undefined,
-    };
+    });
   }
 
   async #have(digests: readonly Digest[], signal: AbortSignal): Promise<readonly BlobFound[]> {
@@ -210,11 +182,6 @@ export class Holder {
     await this.#timers.sleep(this.#distanceMs, signal);
     if (!this.isReachable) throw new Error("nobody answers");
   }
-}
-
-/** Stands in for the calls that pulling a blob does not need. */
-function refuse(): never {
-  throw new Error("this holder only holds blobs");
 }
 
 /** Records log entries, counters, and the latest value of each gauge, by name and labels. */
@@ -407,7 +374,7 @@ function directoryOf(
       version: "1",
     },
     join: [...links.keys()],
-    peers: { dial: (address) => links.get(address)?.link() ?? refuse() },
+    peers: { dial: (address) => links.get(address)?.link() ?? refusingLink({}) },
     fence: (cause) => {
       throw cause;
     },

@@ -22,7 +22,8 @@ import { OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-t
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { DEFAULT_POLICY } from "../../../shared/policy/policy.ts";
 import { imageNamed, openMetadata, push as pushAt, stillClock, sync } from "../../support/fixtures/metadata-fixture.ts";
-import { linkTo, nodeInfo } from "../../support/fixtures/rpc-fixture.ts";
+import { refusingLink } from "../../support/fixtures/refusing-link.ts";
+import { nodeInfo } from "../../support/fixtures/rpc-fixture.ts";
 import { imageOf, indexOf, REPO } from "./regions.ts";
 
 const residency = { allows: () => true, expectAllowed: () => undefined, isBarred: async () => false };
@@ -249,7 +250,7 @@ function memberThatHolds(name: string, held: readonly Digest[]): ReachablePeer {
   return {
     nodeInfo: nodeInfo(name),
     address: `${name}:7000`,
-    link: linkTo({
+    link: refusingLink({
       have: async () => await Promise.resolve(held.map((one) => ({ digest: one, size: 5, isLinked: true }))),
     }),
     reachability: "reachable",

@@ -9,7 +9,8 @@ import type { NodeInfo } from "../../../../nodes/ports/peers.ts";
 import { NAME_KEPT_MS } from "../../../../nodes/protocol/reachability/reachability.ts";
 import { WriteGate } from "../../../../nodes/storage/writer/write-gate.ts";
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
-import { linkTo, nodeInfo } from "../../../support/fixtures/rpc-fixture.ts";
+import { refusingLink } from "../../../support/fixtures/refusing-link.ts";
+import { nodeInfo } from "../../../support/fixtures/rpc-fixture.ts";
 
 const ADDRESS = "us-1.example:7000";
 const REFUSAL = "us-1 belongs to cluster theirs, eu-1 to ours";
@@ -26,7 +27,7 @@ function directoryWith(greet: (address: string) => Promise<NodeInfo>): {
   const directory = new PeerDirectory({
     greeting: nodeInfo("eu-1"),
     join: [ADDRESS],
-    peers: { dial: (address) => linkTo({ greet: async () => await greet(address) }) },
+    peers: { dial: (address) => refusingLink({ greet: async () => await greet(address) }) },
     clock: new SimClock(world),
     timers: new SimTimers(world),
     random: world.prngFor("random"),

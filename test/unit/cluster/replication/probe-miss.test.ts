@@ -18,7 +18,8 @@ import {
   REPO,
   sync,
 } from "../../../support/fixtures/metadata-fixture.ts";
-import { linkTo, nodeInfo } from "../../../support/fixtures/rpc-fixture.ts";
+import { refusingLink } from "../../../support/fixtures/refusing-link.ts";
+import { nodeInfo } from "../../../support/fixtures/rpc-fixture.ts";
 
 const TAG = { kind: "tag", tag: LATEST } as const;
 
@@ -31,7 +32,7 @@ function probing(
   const peers = lookups.map((lookup, index) => ({
     nodeInfo: nodeInfo(`us-${index + 1}`),
     address: `us-${index + 1}.example:7000`,
-    link: linkTo({ lookup }),
+    link: refusingLink({ lookup }),
     roundTripMs: 9,
     sinceMs: 0,
     reachability: "reachable" as const,
