@@ -38,8 +38,6 @@ const PENDING_POLL_MS = 200;
 const READY_WAIT_MS = 2_000;
 const READY_POLL_MS = 1_000;
 const LOGIN_EXPIRY_PERIOD_MS = 10 * 60_000;
-/** The first protocol version whose nodes accept sessions, and robot tokens in their overlap. */
-const SESSIONS_PROTOCOL = 3;
 
 export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "peers"> & {
   readonly config: NodeConfig;
@@ -134,7 +132,7 @@ export class Accounts {
 
   /** @throws {RegistryError} `UNSUPPORTED` (409) while a member would refuse `credential`. */
   expectUpgradedMembers(credential: string, alternative: string): void {
-    const old = outdatedMembers(this.#deps, SESSIONS_PROTOCOL).filter(({ reason }) => reason === "too-old");
+    const old = outdatedMembers(this.#deps, "sessions").filter(({ reason }) => reason === "too-old");
     if (old.length === 0) return;
     const message = `members of an older release would refuse ${credential}: ${old.map(({ name }) => name).join(", ")}`;
     throw new RegistryError("UNSUPPORTED", { hint: `upgrade them, or ${alternative}` }, { status: 409, message });

@@ -8,14 +8,12 @@
 import HashRing from "hashring";
 import type { NodeId, NodeIdentity, Region } from "../../shared/cluster/identity.ts";
 import { type ClusterMember, isBelievedAlive, isOfCluster } from "../../shared/cluster/member.ts";
+import { supports } from "../../shared/cluster/protocol-features.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";
 
 export type RingMember = Pick<ClusterMember, "node" | "region" | "status" | "labels" | "protocol">;
-
-/** The first protocol version whose nodes spread copies over zones, and make up for missing regions. */
-const SPREADING_PROTOCOL = 3;
 
 /** Virtual nodes of the heaviest entry. Each is four points, which keeps shares within about a tenth of their weight. */
 const VIRTUAL_NODES = 100;
@@ -50,7 +48,7 @@ export class Ring {
     this.#liveNodes = new Set(live.map(({ node }) => node));
     this.#liveRegions = new Set(live.map(({ region }) => region));
     this.regions = [...this.#members.keys()].toSorted();
-    this.isSpreading = storing.every(({ protocol }) => protocol.max >= SPREADING_PROTOCOL);
+    this.isSpreading = storing.every((member) => supports(member, "spreading"));
     const zoned = storing.filter(({ labels }) => this.isSpreading && labels.zone !== "");
     this.#zones = new Map(zoned.map(({ node, labels }) => [node, labels.zone]));
     const described = storing.map(

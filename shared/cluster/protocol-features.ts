@@ -20,12 +20,18 @@ export const FIRST_PROTOCOL_WITH = {
   extendedPolicy: 3,
   /** Matches a retention rule's `untagged` by an image's former tags. Older nodes apply the first one to all images. */
   formerTags: 3,
+  /** Obeys `enforce` and `unsupported` in the policy's security rules. */
+  gateModes: 3,
   /** Obeys `never` when it hands over unreferenced blobs. */
   handOverRules: 3,
   /** Judges the deletes that race with a write. */
   overrule: 3,
   /** Its retention reads the marks of an undelete. */
   restoreMarks: 3,
+  /** Reports the gaps of a scan, and obeys them. */
+  scanGaps: 3,
+  /** Keeps a request for a scan. An older scanner drops it with its next result, which would pass for the answer. */
+  scanRequests: 3,
   /** Accepts sessions, and robot tokens in their overlap. */
   sessions: 3,
   /** Spreads copies over zones, and makes up for missing regions. */
@@ -37,6 +43,8 @@ export const FIRST_PROTOCOL_WITH = {
   histories: 4,
   /** Begins the nonce of each boot with `inheritedDigits`. */
   inheritedNonce: 4,
+  /** Obeys `keepImages` in the policy's retention rules. */
+  keepImages: 4,
 } as const;
 
 invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");

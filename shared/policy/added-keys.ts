@@ -7,9 +7,9 @@
  *   - is stored where they do not look, beside a text for each older protocol (`storedTextOf`). No peer can stop an
  *     older release from being started on a data directory or a backup.
  */
+
+import { FIRST_PROTOCOL_WITH } from "../cluster/protocol-features.ts";
 import { isJsonArray, isJsonObject } from "../encoding/json.ts";
-import { invariant } from "../invariant.ts";
-import { PROTOCOL_VERSION_MAX } from "../limits.ts";
 import type { StoredPolicy } from "./stored-policy.ts";
 
 /**
@@ -17,19 +17,14 @@ import type { StoredPolicy } from "./stored-policy.ts";
  * after a release needs a new `PROTOCOL_VERSION_MAX`.
  */
 export const ADDED_KEYS: Readonly<Record<string, number>> = {
-  "retention[].keepImages": 4,
-  "retention[].keepPulledFor": 3,
-  "security[].enforce": 3,
-  "security[].unsupported": 3,
-  upstreams: 3,
+  "retention[].keepImages": FIRST_PROTOCOL_WITH.keepImages,
+  "retention[].keepPulledFor": FIRST_PROTOCOL_WITH.lastPulls,
+  "security[].enforce": FIRST_PROTOCOL_WITH.gateModes,
+  "security[].unsupported": FIRST_PROTOCOL_WITH.gateModes,
+  upstreams: FIRST_PROTOCOL_WITH.upstreams,
 };
 
-invariant(Math.max(...Object.values(ADDED_KEYS)) <= PROTOCOL_VERSION_MAX, "a node obeys the keys that it accepts");
-
 const REDUCED_NOTE = "# This release is too old for the cluster's policy. These are the rules that it can obey.\n";
-
-/** The only protocol whose text is stored under `extended`. */
-const EXTENDED_PROTOCOL = 3;
 
 /** `document` is what the valid policy `text` says. */
 export function storedTextOf(text: string, document: object): Pick<StoredPolicy, "text" | "extended" | "later"> {
@@ -40,7 +35,7 @@ export function storedTextOf(text: string, document: object): Pick<StoredPolicy,
   const extensions = [...Map.groupBy(dropped, ([, protocol]) => protocol)]
     .map(([protocol, keys]) => ({ text: textFor(protocol), keys: keys.map(([key]) => key), protocol }))
     .toSorted((left, right) => left.protocol - right.protocol);
-  const extended = extensions.find(({ protocol }) => protocol === EXTENDED_PROTOCOL);
+  const extended = extensions.find(({ protocol }) => protocol === FIRST_PROTOCOL_WITH.extendedPolicy);
   const later = extensions.filter((one) => one !== extended);
   return {
     text: textFor(0),

@@ -13,6 +13,7 @@
 import { AUDIT_LOG, SIGNING_KEYS, type SigningKey } from "../../../shared/auth/account.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import { DOMAIN_NAME, DOMAINS, isDomainId, NO_DOMAIN, WAITING } from "../../../shared/auth/trust-domain.ts";
+import { FIRST_PROTOCOL_WITH } from "../../../shared/cluster/protocol-features.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
 import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -20,7 +21,7 @@ import type { NodeInfo } from "../../ports/peers.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
-import { DOCUMENTS_PROTOCOL, isTooOld } from "../membership/outdated-members.ts";
+import { isTooOld } from "../membership/outdated-members.ts";
 
 const PHASES = ["off", "pending", "ready"] as const;
 export type AccountsPhase = (typeof PHASES)[number];
@@ -137,7 +138,7 @@ export class Enforcement {
       ...info,
       accounts: phase,
       domain,
-      protocol: { ...info.protocol, min: Math.max(info.protocol.min, DOCUMENTS_PROTOCOL) },
+      protocol: { ...info.protocol, min: Math.max(info.protocol.min, FIRST_PROTOCOL_WITH.documents) },
     };
   }
 }

@@ -71,7 +71,6 @@ export class LoginReplication {
     const { directory, membership, timers } = this.#deps;
     const dead = new Set(membership.members().flatMap(({ node, status }) => (status === "dead" ? [node] : [])));
     const living = otherMembers(directory, membership).filter(({ node }) => !dead.has(node));
-    const links = living.flatMap(({ node }) => directory.peer(node)?.link ?? []);
-    await Promise.all(links.map(async (link) => await hasReceived(timers, link, dots)));
+    await Promise.all(living.map(async ({ node }) => await hasReceived(timers, directory.peer(node), dots)));
   }
 }

@@ -5,14 +5,13 @@ import { ACCOUNTS, ADMIN } from "../../../shared/auth/account.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { ADMISSIONS, DOMAIN_NAME, DOMAINS } from "../../../shared/auth/trust-domain.ts";
 import { isNodeId } from "../../../shared/cluster/identity.ts";
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { hasLiveVersion } from "../../../shared/crdt/document.ts";
 import { encodeVersionVector } from "../../../shared/crdt/version-vector.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { AuditLog } from "../accounts/audit-log.ts";
+import { askReport } from "../membership/ask-report.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
 import { isAudited, isExpiredAuditEntry } from "./accepted-changes.ts";
 import { changesBeyond, isOlder, opsOf, type Sides, type StrangerPlace } from "./inspector.ts";
 import type { Inspection, JoinDomain, JoinDomainDeps } from "./join-domain.ts";
@@ -38,17 +37,11 @@ export class Admission {
 
   /** Finds a node that waits for admission. It knows only its seeds, so the other members are asked too. */
   async find(node: string, signal: AbortSignal): Promise<StrangerPlace | undefined> {
-    const { strangers, inspector, directory, timers } = this.#deps;
+    const { strangers, inspector, directory } = this.#deps;
     const stranger = strangers.all().find(({ nodeInfo }) => nodeInfo.node === node);
     if (stranger !== undefined) return inspector.placeOf(stranger);
-    const reportOf = async ({ link }: ReachablePeer): Promise<NodeReport | undefined> => {
-      try {
-        return await within(timers, ASK_TIMEOUT_MS, async (limit) => await link.report(limit), signal);
-      } catch (cause) {
-        if (cause instanceof PeerError) return undefined;
-        throw cause;
-      }
-    };
+    const reportOf = async (peer: ReachablePeer) =>
+      await askReport(this.#deps, peer, { timeoutMs: ASK_TIMEOUT_MS, signal });
     const told = this.unadmitted(await Promise.all(directory.reachable().map(reportOf)));
     const address = told.find((one) => one.node === node)?.address;
     return address === undefined || !isNodeId(node) ? undefined : inspector.routed({ node, address });
@@ -165,28 +158,17 @@ export class Admission {
     signal: AbortSignal,
     look: (sides: Sides) => Promise<Result>,
   ): Promise<Result> {
-    const { inspector, timers } = this.#deps;
     const { node } = stranger;
     const lookIfUpgraded = async (sides: Sides): Promise<Result> => {
       if (sides.theirs.nodeInfo.domain !== undefined) return await look(sides);
       const message = `${node} is too old to be admitted; upgrade it`;
       throw new RegistryError("UNSUPPORTED", { node }, { status: 409, message });
     };
-    try {
-      return await within(
-        timers,
-        VISIT_TIMEOUT_MS,
-        async (limit) => await inspector.visit(stranger, limit, lookIfUpgraded),
-        signal,
-      );
-    } catch (cause) {
-      if (!(cause instanceof PeerError)) throw cause;
-      throw new RegistryError(
-        "UNAVAILABLE",
-        { node },
-        { message: `cannot ask ${node} what it holds: ${cause.message}` },
-      );
-    }
+    const options = { timeoutMs: VISIT_TIMEOUT_MS, signal };
+    const { answer, failure } = await this.#deps.inspector.visit(stranger, options, lookIfUpgraded);
+    if (failure === undefined) return answer;
+    const message = `cannot ask ${node} what it holds: ${failure.error.message}`;
+    throw new RegistryError("UNAVAILABLE", { node }, { message });
   }
 }
 

@@ -13,10 +13,12 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Meeting, Party } from "../../protocol/admission.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { AccountDirectory } from "../accounts/account-directory.ts";
+import type { Asked, AskOptions } from "../membership/ask-members.ts";
+import { askPeer } from "../membership/ask-members.ts";
 import { changesIn, evictionsBeyond } from "./accepted-changes.ts";
 import type { Stranger } from "./strangers.ts";
 
-export type InspectorDeps = Pick<Ports, "peers"> & {
+export type InspectorDeps = Pick<Ports, "peers" | "timers"> & {
   readonly config: Pick<NodeConfig, "routes" | "join">;
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
@@ -48,26 +50,24 @@ export class Inspector {
     return { node, address: this.#deps.config.routes.get(node) ?? address };
   }
 
-  /** Calls `look` while the link is open. @throws {PeerError} */
+  /** Calls `look` while the link is open. */
   async visit<Result>(
     stranger: StrangerPlace,
-    signal: AbortSignal,
+    options: AskOptions,
     look: (sides: Sides) => Promise<Result>,
-  ): Promise<Result> {
+  ): Promise<Asked<Result>> {
     const { ownInfo, peers } = this.#deps;
     const greeting = (): NodeInfo => ({ ...ownInfo(), domain: INSPECTING });
     this.#peers ??= peers(greeting);
-    const link = this.#peers.dial(stranger.address);
-    try {
+    const target = { peers: this.#peers, address: stranger.address };
+    return await askPeer(this.#deps, target, options, async (link, signal) => {
       const { node, domain } = await link.greet(greeting(), signal);
       if (node !== stranger.node) throw new PeerError("failed", `${node} answers at its address`);
       const members =
         domain === undefined ? await link.compareMembers({ digest: new Uint8Array(16), news: [] }, signal) : undefined;
       const theirs: Side = { ...(await link.report(signal)), members, pull: (have) => link.pull(have, signal) };
       return await look({ own: await this.#ownSide(), theirs });
-    } finally {
-      link.close();
-    }
+    });
   }
 
   async meeting(sides: Sides): Promise<Meeting> {

@@ -9,7 +9,6 @@
 import { SIGNING_KEY_NAME, SIGNING_KEYS } from "../../../shared/auth/account.ts";
 import { DOMAIN_NAME, DOMAINS, NO_DOMAIN, WAITING } from "../../../shared/auth/trust-domain.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { type Collection, hasLiveVersion } from "../../../shared/crdt/document.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { givesWay, judgeLegacy, type Meeting, mayJoin } from "../../protocol/admission.ts";
@@ -18,7 +17,6 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Enforcement } from "../accounts/enforcement.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
 import { type Inspector, isOlder, type Side, type Sides } from "./inspector.ts";
 import type { Stranger, Strangers } from "./strangers.ts";
 
@@ -85,19 +83,11 @@ export class JoinDomain {
   }
 
   async #inspect(stranger: Stranger, signal: AbortSignal): Promise<Inspection> {
-    const { inspector, timers, clock } = this.#deps;
-    const visit = async (limit: AbortSignal): Promise<Found> =>
-      await inspector.visit(inspector.placeOf(stranger), limit, async (sides) => ({
-        ...sides,
-        meeting: await inspector.meeting(sides),
-      }));
-    let inspection: Inspection;
-    try {
-      inspection = { found: await within(timers, INSPECTION_TIMEOUT_MS, visit, signal) };
-    } catch (cause) {
-      if (!(cause instanceof PeerError)) throw cause;
-      inspection = { problem: cause.message };
-    }
+    const { inspector, clock } = this.#deps;
+    const look = async (sides: Sides): Promise<Found> => ({ ...sides, meeting: await inspector.meeting(sides) });
+    const options = { timeoutMs: INSPECTION_TIMEOUT_MS, signal };
+    const { answer, failure } = await inspector.visit(inspector.placeOf(stranger), options, look);
+    const inspection: Inspection = failure === undefined ? { found: answer } : { problem: failure.error.message };
     this.#inspections.set(stranger.nodeInfo.node, {
       ...inspection,
       state: this.#stateOf(stranger),

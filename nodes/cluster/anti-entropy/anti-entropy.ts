@@ -1,4 +1,3 @@
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { decodeChange } from "../../../shared/crdt/change.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { AUDIT_PERIOD_MS, AUDIT_SCAN_PAUSE_MS, AUDIT_TIMEOUT_MS } from "../../../shared/limits.ts";
@@ -12,9 +11,10 @@ import { Audit, type AuditEffect, type AuditInput, type Observation } from "../.
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { RegisterRow } from "../../storage/metadata/replication-source.ts";
 import { StateSums } from "../../storage/repair/state-sums.ts";
+import type { PeerCall } from "../membership/ask-members.ts";
+import { askPeer } from "../membership/ask-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { commitReceived } from "../replication/commit-received.ts";
-import { within } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { untilDueMs } from "../runtime/schedule.ts";
 import { whileRead } from "../runtime/while-read.ts";
@@ -187,20 +187,14 @@ export class AntiEntropy {
   }
 
   async #compare(peer: string): Promise<void> {
-    const { timers, telemetry } = this.#deps;
-    const member = this.#member(peer);
-    const compare = async (limit: AbortSignal): Promise<Observation | undefined> => {
-      try {
-        return member && (await compareState(this.#state, member.link, limit, { isRoutine: true }));
-      } catch (cause) {
-        // A peer that does not answer is asked again some other time.
-        if (cause instanceof PeerError || limit.aborted) return undefined;
-        throw cause;
-      }
-    };
+    const { workers, telemetry } = this.#deps;
+    const options = { timeoutMs: AUDIT_TIMEOUT_MS, signal: workers.signal };
+    const compare: PeerCall<Observation | undefined> = async (link, limit) =>
+      await compareState(this.#state, link, limit, { isRoutine: true });
     let observation: Observation | undefined;
     try {
-      observation = await within(timers, AUDIT_TIMEOUT_MS, compare, this.#deps.workers.signal);
+      // A peer that does not answer is asked again some other time.
+      observation = (await askPeer(this.#deps, this.#member(peer), options, compare)).answer;
     } finally {
       if (observation === undefined) {
         telemetry.count("meridian_audits_total", { result: "failed" });

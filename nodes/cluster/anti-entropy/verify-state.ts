@@ -3,13 +3,15 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import { AUDIT_TIMEOUT_MS, VERIFY_DIFFERENCES_TOLD_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Clock } from "../../ports/clock.ts";
+import type { PeerLink } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { hasArrived, type Observation, unexplained } from "../../protocol/audit.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { askMembers } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { isTooOld } from "../membership/outdated-members.ts";
-import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
 import type { AntiEntropy } from "./anti-entropy.ts";
 import { compareState, differencesIn, type StateDifference } from "./compare-state.ts";
@@ -61,35 +63,26 @@ export class VerifyState {
     }
     await audit.prepare();
     const endMs = clock.monotonicMs() + timeoutMs;
-    const reachable = new Map(directory.reachable().map((member) => [member.nodeInfo.node, member]));
-    return await Promise.all(
-      otherMembers(directory, membership).map(async ({ node, region }): Promise<NodeVerified> => {
-        const member = reachable.get(node);
-        const outcome = member === undefined ? undefined : await this.#verify(member, endMs, signal);
-        return { node, region, ...(outcome ?? decided("unreachable")) };
-      }),
+    const members = otherMembers(directory, membership);
+    const old = directory.reachable().flatMap(({ nodeInfo }) => (isTooOld(nodeInfo) ? nodeInfo.node : []));
+    const { answers } = await askMembers(
+      this.#deps,
+      { signal },
+      async (link, limit, node) => await this.#look(link, old.includes(node), endMs, limit),
     );
+    return members.map(({ node, region }) => ({ node, region, ...(answers.get(node) ?? decided("unreachable")) }));
   }
 
-  async #verify(member: ReachablePeer, endMs: number, signal: AbortSignal): Promise<Outcome | undefined> {
-    try {
-      return await this.#look(member, endMs, signal);
-    } catch (cause) {
-      if (cause instanceof InvariantError) throw cause;
-      return undefined;
-    }
-  }
-
-  async #look(member: ReachablePeer, endMs: number, signal: AbortSignal): Promise<Outcome> {
+  async #look(link: PeerLink, isOld: boolean, endMs: number, signal: AbortSignal): Promise<Outcome> {
     const { audit, clock, timers } = this.#deps;
     let first: Observation | undefined;
     while (true) {
-      const compare = async (limit: AbortSignal) => await compareState(audit.state, member.link, limit);
+      const compare = async (limit: AbortSignal) => await compareState(audit.state, link, limit);
       const now = await within(timers, AUDIT_TIMEOUT_MS, compare, signal);
       if (now?.lanes.size === 0) return decided("equal");
-      if (now === undefined && (await this.#isOldAndEqual(member, signal))) return decided("equal");
+      if (now === undefined && isOld && (await this.#hasEqualHash(link, signal))) return decided("equal");
       const lanes = first === undefined || now === undefined ? [] : unexplained(first, now);
-      if (lanes.length > 0) return await this.#name(member, lanes, endMs, signal);
+      if (lanes.length > 0) return await this.#name(link, lanes, endMs, signal);
       if (clock.monotonicMs() >= endMs) return decided(now === undefined ? "unprepared" : "pending");
       // The first look is kept until everything that was on its way then has arrived.
       first = first !== undefined && now !== undefined && !hasArrived(first, now) ? first : now;
@@ -98,24 +91,24 @@ export class VerifyState {
   }
 
   /** A node of protocol 1 offers no sums while it holds documents, but it reports a hash of everything else. */
-  async #isOldAndEqual({ nodeInfo, link }: ReachablePeer, signal: AbortSignal): Promise<boolean> {
+  async #hasEqualHash(link: PeerLink, signal: AbortSignal): Promise<boolean> {
     const { metadata, timers } = this.#deps;
     // That hash is a stored counter and misses a lost row, so without documents it is better to wait for the sums.
     const hasDocuments = metadata.stateHash() !== metadata.stateHash({ withDocuments: false });
-    if (!isTooOld(nodeInfo) || !hasDocuments) return false;
+    if (!hasDocuments) return false;
     const { stateHash } = await within(timers, AUDIT_TIMEOUT_MS, async (limit) => await link.report(limit), signal);
     return stateHash === metadata.stateHash({ withDocuments: false });
   }
 
   /** Each lane takes a scan of both stores, so only the first is read whatever the time. */
-  async #name(member: ReachablePeer, lanes: readonly number[], endMs: number, signal: AbortSignal): Promise<Outcome> {
+  async #name(link: PeerLink, lanes: readonly number[], endMs: number, signal: AbortSignal): Promise<Outcome> {
     const { audit, metadata, clock } = this.#deps;
     const deps = { state: audit.state, reader: metadata.reader, pause: audit.pause };
     const found: StateDifference[] = [];
     let hasMore = false;
     try {
       for (const lane of lanes) {
-        const { named, isWhole } = await differencesIn(lane, deps, member.link, signal);
+        const { named, isWhole } = await differencesIn(lane, deps, link, signal);
         found.push(...named);
         const isCutShort =
           found.length > VERIFY_DIFFERENCES_TOLD_MAX || (lane !== lanes.at(-1) && clock.monotonicMs() >= endMs);

@@ -5,11 +5,11 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { StoreCheckPage, StoreCheckRequest } from "../../ports/peers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
+import type { PeerCall } from "../membership/ask-members.ts";
+import { askPeer } from "../membership/ask-members.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { InventoryDeps } from "../placement/inventory.ts";
 import { within } from "../runtime/deadline.ts";
-
-const CHECK_STORE_PROTOCOL = 3;
 
 type CheckStoresDeps = InventoryDeps & { readonly blobs: Pick<Blobs, "checkPage"> };
 
@@ -50,23 +50,22 @@ export class CheckStores {
       throw new RegistryError("NAME_UNKNOWN", { members }, { message: "no member has this name" });
     }
     const peer = directory.reachable().find(({ nodeInfo }) => nodeInfo.node === node);
-    if (peer === undefined && node !== self.node) {
-      throw new RegistryError("UNAVAILABLE", { node }, { message: `${node} cannot be reached` });
-    }
-    if (peer !== undefined && peer.nodeInfo.protocol.max < CHECK_STORE_PROTOCOL) {
-      throw new RegistryError(
-        "UNSUPPORTED",
-        { node },
-        { status: 409, message: `${node} is too old to check its files` },
-      );
-    }
-    try {
-      return await (peer === undefined ? blobs.checkPage(request, signal) : peer.link.checkStore(request, signal));
-    } catch (cause) {
-      if (cause instanceof InvariantError || !(cause instanceof Error)) throw cause;
+    const failed = (cause: Error): RegistryError => {
       const message = `${node} could not check its files${signal.aborted ? " in time" : `: ${cause.message}`}`;
-      throw new RegistryError("UNAVAILABLE", { node }, { message, cause });
+      return new RegistryError("UNAVAILABLE", { node }, { message, cause });
+    };
+    if (peer === undefined && node === self.node) {
+      return await blobs.checkPage(request, signal).catch((cause: unknown) => {
+        throw cause instanceof Error && !(cause instanceof InvariantError) ? failed(cause) : cause;
+      });
     }
+    if (peer === undefined) throw new RegistryError("UNAVAILABLE", { node }, { message: `${node} cannot be reached` });
+
+    const check: PeerCall<StoreCheckPage> = async (link, limit) => await link.checkStore(request, limit);
+    const { answer, failure } = await askPeer(this.#deps, peer, { needs: "checkStore", signal }, check);
+    if (failure === undefined) return answer;
+    if (failure.reason !== "too-old") throw failed(failure.error);
+    throw new RegistryError("UNSUPPORTED", { node }, { status: 409, message: `${node} is too old to check its files` });
   }
 
   #members(): readonly string[] {

@@ -1,11 +1,10 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { InvariantError } from "../../../shared/invariant.ts";
 import { OFFERS_PER_CALL_MAX } from "../../../shared/limits.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Offer } from "../../ports/offers.ts";
 import type { Ports } from "../../ports/ports.ts";
+import { askPeer } from "../membership/ask-members.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
 
 /** To one peer. Further offers wait, and share the next call. */
@@ -38,19 +37,23 @@ export class OfferOutbox {
     if (isUrgent || traffic.calls < CALLS_MAX) this.#deps.workers.begin(async () => await this.#flush(peer, traffic));
   }
 
-  async #flush({ link, nodeInfo: { node } }: ReachablePeer, traffic: Traffic): Promise<void> {
-    const { timers, workers, telemetry } = this.#deps;
+  async #flush(peer: ReachablePeer, traffic: Traffic): Promise<void> {
+    const { workers, telemetry } = this.#deps;
+    const { node } = peer.nodeInfo;
+    const options = { timeoutMs: CALL_TIMEOUT_MS, signal: workers.signal };
     traffic.calls += 1;
     while (traffic.waiting.length > 0 && !workers.signal.aborted) {
       const offers = traffic.waiting.splice(0);
       const inlineBytes = offers.reduce((sum, offer) => sum + inlineBytesOf(offer), 0);
       traffic.inlineBytes += inlineBytes;
-      try {
-        await within(timers, CALL_TIMEOUT_MS, async (limit) => await link.offer(offers, limit), workers.signal);
-      } catch (cause) {
-        if (cause instanceof InvariantError) throw cause;
-        telemetry.log("debug", "could not offer blobs to a peer", { node, problem: messageOf(cause) });
-      }
+      const { failure } = await askPeer(
+        this.#deps,
+        peer,
+        options,
+        async (link, limit) => await link.offer(offers, limit),
+      );
+      if (failure !== undefined)
+        telemetry.log("debug", "could not offer blobs to a peer", { node, problem: messageOf(failure.error) });
       traffic.inlineBytes -= inlineBytes;
     }
     traffic.calls -= 1;

@@ -1,4 +1,5 @@
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
+import { supports } from "../../../shared/cluster/protocol-features.ts";
 import { FOLLOW_TAIL_MS } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -24,7 +25,6 @@ import type { Pacer } from "../transfer/outbound/pacer.ts";
 import { GrowingUpload } from "./growing-upload.ts";
 import { OfferOutbox, type OfferOutboxDeps } from "./offer-outbox.ts";
 
-const OFFERS_PROTOCOL = 3;
 /** An upload is offered when it still grows `delayMs` after it had `bytes`. Any other is over before a follower comes. */
 export type FollowThreshold = { readonly bytes: number; readonly delayMs: number };
 const FOLLOW_THRESHOLD: FollowThreshold = { bytes: 4 * 1024 * 1024, delayMs: 50 };
@@ -168,7 +168,7 @@ export class OfferUploads implements UploadObserver {
   }
 
   #peers(): readonly ReachablePeer[] {
-    return this.#deps.directory.reachable().filter(({ nodeInfo }) => nodeInfo.protocol.max >= OFFERS_PROTOCOL);
+    return this.#deps.directory.reachable().filter(({ nodeInfo }) => supports(nodeInfo, "offer"));
   }
 
   #isLimited(target: Region): boolean {

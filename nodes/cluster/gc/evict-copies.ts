@@ -6,12 +6,12 @@
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { PeerLink } from "../../ports/peers.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { askHave } from "../membership/ask-have.ts";
-import { within } from "../runtime/deadline.ts";
+import { askPeer } from "../membership/ask-members.ts";
+import type { ReachablePeer } from "../membership/peer-directory.ts";
 import type { GcDeps } from "./gc-deps.ts";
 import { type SurplusCopy, sufficientReplicas } from "./surplus.ts";
 
@@ -68,11 +68,12 @@ async function confirmAtReplicas(
   const unconfirmed = new Map(
     [...replicas].filter(([, nodes]) => nodes.length > 0).map(([digest, nodes]) => [digest, new Set(nodes)]),
   );
-  const confirmAt = async (node: NodeId, link: PeerLink, limit: AbortSignal): Promise<void> => {
+  const confirmAt = async (peer: ReachablePeer, link: PeerLink, limit: AbortSignal): Promise<void> => {
+    const { node } = peer.nodeInfo;
     const isOpen = (digest: Digest): boolean => unconfirmed.get(digest)?.has(node) === true;
     const asked = [...unconfirmed.keys()].filter(isOpen);
     // `keep` would fetch what is missing, which is the reconciler's job.
-    const { found: held } = await askHave(timers, link, { digests: asked }, limit);
+    const { found: held } = await askHave(timers, peer, { digests: asked }, limit);
     for (let open = held.map(({ digest }) => digest); open.length > 0; ) {
       const kept = pinMs === undefined ? held : await link.keep(open, limit, pinMs);
       for (const { digest } of kept) unconfirmed.get(digest)?.delete(node);
@@ -80,17 +81,11 @@ async function confirmAtReplicas(
       if (open.length > 0) await timers.sleep(CONFIRM_POLL_MS, limit);
     }
   };
-  const confirmAtAll = async (limit: AbortSignal): Promise<void> => {
-    const asking = directory.reachable().map(async ({ nodeInfo, link }) => {
-      try {
-        await confirmAt(nodeInfo.node, link, limit);
-      } catch (cause) {
-        if (!(cause instanceof PeerError) && !limit.aborted) throw cause;
-      }
-    });
-    await Promise.all(asking);
-  };
-  await within(timers, CONFIRM_TIMEOUT_MS, confirmAtAll, signal);
+  const options = { timeoutMs: CONFIRM_TIMEOUT_MS, signal };
+  // What a replica has not confirmed by the time that it fails stays unconfirmed.
+  const ask = async (peer: ReachablePeer) =>
+    await askPeer({ timers }, peer, options, async (link, limit) => await confirmAt(peer, link, limit));
+  await Promise.all(directory.reachable().map(ask));
   signal.throwIfAborted();
   return new Set([...unconfirmed].filter(([, nodes]) => nodes.size === 0).map(([digest]) => digest));
 }

@@ -5,18 +5,17 @@
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { InvariantError } from "../../../shared/invariant.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { UploadSpace } from "../../storage/blobs/upload-space.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { askReport } from "../membership/ask-report.ts";
 import type { Drain } from "../membership/drain.ts";
 import type { Membership } from "../membership/membership.ts";
 import { goneMembers } from "../membership/other-members.ts";
-import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Replicate } from "../replication/replicate.ts";
-import { within } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { HealthCheck } from "./health-checks.ts";
 import type { StartCatchUp } from "./start-catch-up.ts";
@@ -122,19 +121,11 @@ export class WatchImpairments {
     const known = peers.filter(({ nodeInfo }) => nodeInfo.node === this.#better);
     if (known.length === 0) this.#turn = this.#turn + ASKED_MAX < peers.length ? this.#turn + ASKED_MAX : 0;
     const asked = known.length > 0 ? known : peers.slice(this.#turn, this.#turn + ASKED_MAX);
-    const reports = await Promise.all(asked.map(async (peer) => await this.#reportOf(peer, signal)));
+    const options = { timeoutMs: ASK_TIMEOUT_MS, signal };
+    const reports = await Promise.all(asked.map(async (peer) => await askReport(this.#deps, peer, options)));
+    // A member that does not answer would not answer clients either.
     const answers = reports.filter((report) => report !== undefined);
     return { better: answers.find(isInOrder)?.nodeInfo.node, isComplete: answers.length === peers.length };
-  }
-
-  async #reportOf({ link }: ReachablePeer, signal: AbortSignal): Promise<NodeReport | undefined> {
-    try {
-      return await within(this.#deps.timers, ASK_TIMEOUT_MS, async (limit) => await link.report(limit), signal);
-    } catch (cause) {
-      // A member that does not answer would not answer clients either.
-      if (cause instanceof InvariantError) throw cause;
-      return undefined;
-    }
   }
 }
 

@@ -3,12 +3,14 @@
  * request on over the peer link. Members trust each other: the node that the operator has asked checks the rights.
  */
 import type { ClusterMember } from "../../../shared/cluster/member.ts";
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { supports } from "../../../shared/cluster/protocol-features.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { DepartureRefusal, DepartureRequest, NodeInfo } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { NoAnswer } from "../membership/ask-members.ts";
+import { askPeer } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import { isReachable, type PeerDirectory } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
@@ -18,7 +20,6 @@ import type { PushesUnderWay } from "./pushes-under-way.ts";
 /** How long a leaving node waits for others to hold what it wrote and the blobs that only it had. */
 const LEAVE_MS_MAX = 60_000;
 const GREET_TIMEOUT_MS = 5_000;
-const DEPARTURES_PROTOCOL = 3;
 
 type DeparturesDeps = LeaveClusterDeps &
   Pick<Ports, "peers"> & {
@@ -30,8 +31,8 @@ type DeparturesDeps = LeaveClusterDeps &
   };
 
 /** Whether `Departures.run` can ask this member. */
-export function takesDepartures({ isSelf, protocol }: ClusterMember): boolean {
-  return isSelf || protocol.max >= DEPARTURES_PROTOCOL;
+export function takesDepartures(member: ClusterMember): boolean {
+  return member.isSelf || supports(member, "depart");
 }
 
 export class Departures {
@@ -95,28 +96,26 @@ export class Departures {
     const { peers, ownInfo, directory, config, timers } = this.#deps;
     const peer = directory.peer(node);
     // A link of its own: the directory closes its link to a member as soon as that has left.
-    const link = peers(ownInfo).dial(
-      peer !== undefined && isReachable(peer) ? peer.address : (config.routes.get(node) ?? address),
-    );
-    try {
+    const target = {
+      peers: peers(ownInfo),
+      address: peer !== undefined && isReachable(peer) ? peer.address : (config.routes.get(node) ?? address),
+    };
+    const { answer, failure } = await askPeer(this.#deps, target, { signal }, async (link) => {
       await within(timers, GREET_TIMEOUT_MS, async (limit) => await link.greet(ownInfo(), limit), signal);
       return await link.depart({ node, action }, signal);
-    } catch (cause) {
-      if (!(cause instanceof PeerError)) throw cause;
-      signal.throwIfAborted();
-      return unanswered({ node, status }, action, cause);
-    } finally {
-      link.close();
-    }
+    });
+    if (failure === undefined) return answer;
+    signal.throwIfAborted();
+    return unanswered({ node, status }, action, failure);
   }
 }
 
 function unanswered(
   { node, status }: Pick<ClusterMember, "node" | "status">,
   action: DepartureRequest["action"],
-  cause: PeerError,
+  { reason, error }: NoAnswer,
 ): DepartureRefusal {
-  const problem = cause.kind === "refused" ? `refuses the request: ${cause.message}` : "does not answer";
+  const problem = reason === "refused" ? `refuses the request: ${error.message}` : "does not answer";
   if (action === "rejoin") {
     const detail = {
       node,

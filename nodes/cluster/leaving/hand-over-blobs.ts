@@ -13,7 +13,6 @@
  */
 
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { DIGESTS_ASKED_MAX, KEPT_WAITING_MAX, MANIFEST_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -21,9 +20,10 @@ import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { askHave } from "../membership/ask-have.ts";
+import type { NoAnswer } from "../membership/ask-members.ts";
+import { askPeer } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
 import type { HandOverPolicy } from "./hand-over-policy.ts";
 
 const ASK_TIMEOUT_MS = 2_000;
@@ -127,8 +127,8 @@ export class HandOverBlobs {
 
     const question = { digests: digestsOf(batch), timeoutMs: ASK_TIMEOUT_MS };
     const looking = members.map(async (member) => {
-      const { found, failure } = await askHave(this.#deps.timers, member.link, question, signal);
-      if (failure !== undefined) this.#noteFailure(member, failure);
+      const { found, failure } = await askHave(this.#deps.timers, member, question, signal);
+      this.#noteFailure(member, failure);
       return [member, new Set(digestsOf(found))] as const;
     });
     const held = new Map(await Promise.all(looking));
@@ -174,11 +174,14 @@ export class HandOverBlobs {
 
   async #askToKeep(replica: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<void> {
     const { node } = replica.nodeInfo;
-    const keep = async (limit: AbortSignal) => digestsOf(await replica.link.keep(digests, limit));
-    const promised = await within(this.#deps.timers, ASK_TIMEOUT_MS, keep, signal).catch((cause: unknown) => {
-      this.#noteFailure(replica, cause);
-      return [];
-    });
+    const { answer, failure } = await askPeer(
+      this.#deps,
+      replica,
+      { timeoutMs: ASK_TIMEOUT_MS, signal },
+      async (link, limit) => await link.keep(digests, limit),
+    );
+    this.#noteFailure(replica, failure);
+    const promised = digestsOf(answer ?? []);
     for (const digest of promised) this.drop(digest);
     if (promised.length > 0) this.#deadlines.delete(node);
     else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + REPLICA_PATIENCE_MS);
@@ -194,9 +197,8 @@ export class HandOverBlobs {
   }
 
   /** A node that refuses a call is passed over at once. */
-  #noteFailure({ nodeInfo }: ReachablePeer, cause: unknown): void {
-    if (!(cause instanceof PeerError)) throw cause;
-    if (cause.kind === "refused") this.#deadlines.set(nodeInfo.node, Number.NEGATIVE_INFINITY);
+  #noteFailure({ nodeInfo }: ReachablePeer, failure: NoAnswer | undefined): void {
+    if (failure?.reason === "refused") this.#deadlines.set(nodeInfo.node, Number.NEGATIVE_INFINITY);
   }
 }
 

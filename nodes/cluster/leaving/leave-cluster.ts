@@ -7,7 +7,6 @@
 
 import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts";
 import { type ClusterMember, isBelievedAlive } from "../../../shared/cluster/member.ts";
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { counted, formatSize } from "../../../shared/format.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
@@ -20,6 +19,7 @@ import { Ring } from "../../protocol/placement.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Parked } from "../../storage/replication/parking.ts";
+import { askReport } from "../membership/ask-report.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
@@ -159,7 +159,7 @@ export class LeaveCluster {
   async #whyNot(owed: VersionVector, handOver: HandOverBlobs, signal: AbortSignal): Promise<string | undefined> {
     const asking = this.#staying().map(async (member) => ({
       ...member.nodeInfo,
-      report: await this.#reportOf(member, signal),
+      report: await askReport(this.#deps, member, { timeoutMs: ASK_TIMEOUT_MS, signal }),
     }));
     const reachable = await Promise.all(asking);
     if (reachable.length === 0) return NOBODY_REACHED;
@@ -267,16 +267,6 @@ export class LeaveCluster {
         .map(({ node }) => node),
     );
     return directory.reachable().filter(({ nodeInfo }) => staying.has(nodeInfo.node));
-  }
-
-  /** Returns `undefined` when the node does not answer. */
-  async #reportOf({ link }: ReachablePeer, signal: AbortSignal): Promise<NodeReport | undefined> {
-    try {
-      return await within(this.#deps.timers, ASK_TIMEOUT_MS, async (limit) => await link.report(limit), signal);
-    } catch (cause) {
-      if (!(cause instanceof PeerError)) throw cause;
-      return undefined;
-    }
   }
 }
 

@@ -6,7 +6,6 @@
  * were uploaded or mounted here, by this push or by an earlier one. Clients do not say when they give up, so a push that
  * is silent in the whole region for a part of the grace counts as abandoned.
  */
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -14,6 +13,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Uploads } from "../../storage/uploads/uploads.ts";
+import { askReport } from "../membership/ask-report.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../replication/sync-barrier.ts";
 import { pause, within } from "../runtime/deadline.ts";
@@ -142,14 +142,8 @@ export class PushesUnderWay {
   }
 
   /** Returns the `repositories` of a peer; none if it does not answer. */
-  async repositoriesAt({ link }: ReachablePeer, signal: AbortSignal): Promise<readonly string[]> {
-    const ask = async (limit: AbortSignal) => (await link.report(limit)).uploadingTo;
-    try {
-      return await within(this.#deps.timers, ASK_TIMEOUT_MS, ask, signal);
-    } catch (cause) {
-      if (!(cause instanceof PeerError)) throw cause;
-      return [];
-    }
+  async repositoriesAt(peer: ReachablePeer, signal: AbortSignal): Promise<readonly string[]> {
+    return (await askReport(this.#deps, peer, { timeoutMs: ASK_TIMEOUT_MS, signal }))?.uploadingTo ?? [];
   }
 
   #recent(): readonly Upload[] {

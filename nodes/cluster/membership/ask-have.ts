@@ -1,10 +1,10 @@
-import { InvariantError } from "../../../shared/invariant.ts";
 import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { BlobFound, PeerCalls } from "../../ports/peers.ts";
+import type { BlobFound } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
-import { within } from "../runtime/deadline.ts";
+import type { AskedPeer, NoAnswer, PeerCall } from "./ask-members.ts";
+import { askPeer } from "./ask-members.ts";
 
 const BATCH_TIMEOUT_MS = 15_000;
 
@@ -22,20 +22,17 @@ export type HaveQuestion = {
  */
 export async function askHave(
   timers: Timers,
-  link: Pick<PeerCalls, "have">,
+  peer: AskedPeer,
   { digests, repo, pinMs, timeoutMs = BATCH_TIMEOUT_MS }: HaveQuestion,
   signal: AbortSignal,
-): Promise<{ readonly found: readonly BlobFound[]; readonly failure?: unknown }> {
+): Promise<{ readonly found: readonly BlobFound[]; readonly failure?: NoAnswer }> {
   const found: BlobFound[] = [];
-  try {
-    for (let at = 0; at < digests.length; at += DIGESTS_ASKED_MAX) {
-      const batch = digests.slice(at, at + DIGESTS_ASKED_MAX);
-      const ask = async (limit: AbortSignal) => await link.have(repo, batch, limit, pinMs);
-      found.push(...(await within(timers, timeoutMs, ask, signal)));
-    }
-    return { found };
-  } catch (cause) {
-    if (cause instanceof InvariantError) throw cause;
-    return { found, failure: cause };
+  for (let at = 0; at < digests.length; at += DIGESTS_ASKED_MAX) {
+    const batch = digests.slice(at, at + DIGESTS_ASKED_MAX);
+    const ask: PeerCall<readonly BlobFound[]> = async (link, limit) => await link.have(repo, batch, limit, pinMs);
+    const { answer, failure } = await askPeer({ timers }, peer, { timeoutMs, signal }, ask);
+    if (failure !== undefined) return { found, failure };
+    found.push(...answer);
   }
+  return { found };
 }

@@ -8,7 +8,7 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PeerError, type PeerErrorKind } from "../../../shared/cluster/peer-error.ts";
 import { type ProtocolFeature, supports } from "../../../shared/cluster/protocol-features.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import type { PeerLink } from "../../ports/peers.ts";
+import type { PeerAddress, PeerLink, Peers } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { within } from "../runtime/deadline.ts";
 import type { Membership } from "./membership.ts";
@@ -42,12 +42,18 @@ export type Asked<Answer> =
   | { readonly answer?: undefined; readonly failure: NoAnswer };
 
 /**
- * Asks one peer, member or not; `undefined` stands for one that the directory cannot reach. An abort of `signal` is no
- * answer either: a caller that must end then calls `signal.throwIfAborted()`.
+ * A peer of the directory, member or not; `undefined` for one that the directory lacks or cannot reach; or an address,
+ * to which a link is opened for the length of the call.
  */
+export type AskedPeer =
+  | Pick<Peer, "link" | "nodeInfo">
+  | { readonly peers: Peers; readonly address: PeerAddress; readonly nodeInfo?: undefined }
+  | undefined;
+
+/** An abort of `signal` is no answer either: a caller that must end then calls `signal.throwIfAborted()`. */
 export async function askPeer<Answer>(
   { timers }: { readonly timers: Timers },
-  peer: (Pick<Peer, "link"> & Partial<Pick<Peer, "nodeInfo">>) | undefined,
+  peer: AskedPeer,
   { needs, timeoutMs, signal }: AskOptions,
   call: PeerCall<Answer>,
 ): Promise<Asked<Answer>> {
@@ -58,13 +64,16 @@ export async function askPeer<Answer>(
   }
 
   const ask = async (limit: AbortSignal): Promise<Asked<Answer>> => {
+    const link = "link" in peer ? peer.link : peer.peers.dial(peer.address);
     try {
-      return { answer: await call(peer.link, limit) };
+      return { answer: await call(link, limit) };
     } catch (cause) {
       if (cause instanceof PeerError && cause.kind !== "cancelled") return noAnswer(cause.kind, cause);
       if (cause instanceof InvariantError || !(cause instanceof PeerError || limit.aborted)) throw cause;
       const error = cause instanceof PeerError ? cause : new PeerError("cancelled", "the call was given up", { cause });
-      return noAnswer(limit.aborted && signal?.aborted !== true ? "late" : "cancelled", error);
+      return noAnswer(signal?.aborted === true ? "cancelled" : "late", error);
+    } finally {
+      if (!("link" in peer)) link.close();
     }
   };
   return await (timeoutMs === undefined ? ask(signal) : within(timers, timeoutMs, ask, signal));

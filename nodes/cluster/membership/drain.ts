@@ -46,7 +46,6 @@ export class Drain {
       return transaction.dots;
     });
     if (node === metadata.self.node) return true;
-    const link = directory.peer(node)?.link;
-    return link !== undefined && (await hasReceived(timers, link, dots));
+    return await hasReceived(timers, directory.peer(node), dots);
   }
 }

@@ -1,14 +1,13 @@
 /** Finds the members that keep the cluster from relying on documents: the policy, accounts and pins. */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
+import type { ProtocolFeature } from "../../../shared/cluster/protocol-features.ts";
+import { FIRST_PROTOCOL_WITH, supports } from "../../../shared/cluster/protocol-features.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
 import type { Membership } from "./membership.ts";
 import { goneMembers } from "./other-members.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
-
-/** The first protocol version whose nodes apply documents, obey the policy, enforce accounts and pin blobs. */
-export const DOCUMENTS_PROTOCOL = 2;
 
 export type MemberSources = {
   readonly directory: Pick<PeerDirectory, "peers">;
@@ -21,15 +20,19 @@ export type OutdatedMember = {
   readonly reason: "too-old" | "unknown";
 };
 
-export function isTooOld({ protocol }: Pick<NodeInfo, "protocol">): boolean {
-  return protocol.max < DOCUMENTS_PROTOCOL;
+/** A number is the protocol version that a stored policy names. */
+type Needed = ProtocolFeature | number;
+
+export function isTooOld(node: Pick<NodeInfo, "protocol">): boolean {
+  return !supports(node, "documents");
 }
 
 /** Includes members that are down, with the version that was stored when they were last heard of. */
 export function outdatedMembers(
   { directory, membership }: MemberSources,
-  protocolMin = DOCUMENTS_PROTOCOL,
+  needs: Needed = "documents",
 ): readonly OutdatedMember[] {
+  const protocolMin = typeof needs === "number" ? needs : FIRST_PROTOCOL_WITH[needs];
   const nodes = new Map<NodeId, Pick<NodeInfo, "protocol">>(membership.members().map((one) => [one.node, one]));
   const byAddress = membership.membersByAddress();
   const unknown: OutdatedMember[] = [];
@@ -47,8 +50,8 @@ export function outdatedMembers(
  * `action` completes "cannot …".
  * @throws {RegistryError} `UNSUPPORTED` (409) while a member is outdated.
  */
-export function expectNoOutdatedMembers(sources: MemberSources, action: string, protocolMin?: number): void {
-  const outdated = outdatedMembers(sources, protocolMin);
+export function expectNoOutdatedMembers(sources: MemberSources, action: string, needs?: Needed): void {
+  const outdated = outdatedMembers(sources, needs);
   if (outdated.length === 0) return;
   const reasons = outdated.map(({ name, reason }) =>
     reason === "too-old"

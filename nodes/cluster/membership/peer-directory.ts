@@ -1,6 +1,6 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
-import { invariant, unreachable } from "../../../shared/invariant.ts";
+import { InvariantError, invariant, unreachable } from "../../../shared/invariant.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { NodeInfo, PeerAddress, PeerLink, Peers } from "../../ports/peers.ts";
 import type { Random } from "../../ports/random.ts";
@@ -82,6 +82,8 @@ export class PeerDirectory {
   #self: NodeInfo;
   #memberAddresses: readonly PeerAddress[] = [];
   #discovered: readonly PeerAddress[] = [];
+  /** The result of `reachable`, until the next input or effect of the machine. */
+  #reachable: readonly ReachablePeer[] | undefined;
   /** Whether the listeners have yet to hear of a change. */
   #hasNews = false;
   /** When a peer last refused this node for its name. */
@@ -124,13 +126,15 @@ export class PeerDirectory {
 
   /** Returns each reachable node once: those of the own region first, then the nearest. */
   reachable(): readonly ReachablePeer[] {
+    if (this.#reachable !== undefined) return this.#reachable;
     const { region } = this.#self;
     const sorted = this.peers()
       .filter((member) => isReachable(member))
       .toSorted((left, right) => distanceOf(left, region) - distanceOf(right, region));
     const nearest = new Map<NodeId, ReachablePeer>();
     for (const member of sorted) if (!nearest.has(member.nodeInfo.node)) nearest.set(member.nodeInfo.node, member);
-    return [...nearest.values()];
+    this.#reachable = [...nearest.values()];
+    return this.#reachable;
   }
 
   peer(node: NodeId): Peer | undefined {
@@ -216,6 +220,7 @@ export class PeerDirectory {
   #give(input: ReachabilityInput<NodeInfo>): void {
     if (this.#stopping.signal.aborted) return;
     this.#driver.give(input);
+    this.#reachable = undefined;
     // Listeners are called once for all changes: hundreds of addresses may be learned at once.
     if (!this.#hasNews) return;
     this.#hasNews = false;
@@ -227,6 +232,7 @@ export class PeerDirectory {
   }
 
   #perform(effect: ReachabilityEffect): void {
+    this.#reachable = undefined;
     switch (effect.kind) {
       case "greet":
         this.#tasks.begin(async () => await this.#greet(effect));
@@ -281,6 +287,7 @@ export class PeerDirectory {
     try {
       said = await within(this.#deps.timers, timeoutMs, greet, this.#stopping.signal);
     } catch (cause) {
+      if (cause instanceof InvariantError) throw cause;
       // To the machine all reasons are the same: the peer did not answer.
       this.#tellRefusal(address, cause);
       if (cause instanceof PeerError && cause.copyAddress !== undefined) {

@@ -10,6 +10,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { Membership } from "./membership.ts";
+import { isTooOld } from "./outdated-members.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
 
 const UPGRADED_FEATURE = "upgraded";
@@ -44,11 +45,11 @@ export class UpgradeState {
   current(): ClusterUpgradeState {
     const { membership, directory } = this.#deps;
     const members = membership.members();
-    if (members.some(({ protocol, features }) => protocol.max < 2 || features.includes(UPGRADED_FEATURE))) {
+    if (members.some((member) => isTooOld(member) || member.features.includes(UPGRADED_FEATURE))) {
       return "upgraded";
     }
     const reachable = directory.reachable().map(({ nodeInfo }) => nodeInfo);
-    if (reachable.some(({ protocol }) => protocol.max < 2)) return "upgraded";
+    if (reachable.some(isTooOld)) return "upgraded";
     this.#hasJoined ||=
       members.length > 1 && reachable.every(({ node }) => members.some((member) => member.node === node));
     return this.#hasJoined || directory.peers().length === 0 ? "new" : "unknown";

@@ -51,13 +51,9 @@ export class Inventory {
     return (blob) => answers.filter(({ held }) => held.has(blob)).map(({ replica }) => replica);
   }
 
-  async #ask(
-    { link, nodeInfo }: ReachablePeer,
-    digests: readonly Digest[],
-    signal: AbortSignal,
-  ): Promise<ReadonlySet<Digest>> {
-    const { found, failure } = await askHave(this.#deps.timers, link, { digests }, signal);
-    if (failure !== undefined) this.#peers.delete(nodeInfo.node);
+  async #ask(peer: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<ReadonlySet<Digest>> {
+    const { found, failure } = await askHave(this.#deps.timers, peer, { digests }, signal);
+    if (failure !== undefined) this.#peers.delete(peer.nodeInfo.node);
     return new Set(found.map(({ digest }) => digest));
   }
 }

@@ -4,6 +4,7 @@
  * The leaving node is told neither how they ended nor that the queue was full: it asks again.
  */
 
+import { supports } from "../../../shared/cluster/protocol-features.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { KEPT_WAITING_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -23,8 +24,6 @@ import type { CopyQueue } from "./copy-queue.ts";
 
 /** Time without a question after which hashes are forgotten. Until then they serve the next attempt to leave. */
 const HASHES_KEPT_MS = 60 * 60 * 1000;
-/** The first protocol version whose nodes obey `never` when they hand over unreferenced blobs. */
-const TRACES_BLOBS_PROTOCOL = 3;
 
 export type KeepPromisesDeps = {
   readonly metadata: Pick<Metadata, "self" | "reader" | "fenceReason" | "writeGate">;
@@ -78,7 +77,7 @@ export class KeepPromises {
 
   async #refusedFrom({ region, protocol }: NodeInfo, digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
     const refused = new Set<Digest>();
-    if (protocol.max >= TRACES_BLOBS_PROTOCOL || region === this.#deps.metadata.self.region) return refused;
+    if (supports({ protocol }, "handOverRules") || region === this.#deps.metadata.self.region) return refused;
     for (const digest of digests) if (await this.#mayBeBarred(digest)) refused.add(digest);
     return refused;
   }

@@ -100,8 +100,8 @@ export class MetConcerns {
     const complete = new AbortController();
     const over = AbortSignal.any([signal, complete.signal]);
     const peers = directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === region);
-    const asking = peers.map(async ({ link }) => {
-      const { found, failure } = await askHave(timers, link, { digests: [...missing] }, over);
+    const asking = peers.map(async (peer) => {
+      const { found, failure } = await askHave(timers, peer, { digests: [...missing] }, over);
       for (const { digest } of found) missing.delete(digest);
       if (missing.size === 0) complete.abort();
       return failure === undefined;

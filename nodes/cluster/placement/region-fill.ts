@@ -2,15 +2,18 @@ import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { HoldRequest, PeerCalls } from "../../ports/peers.ts";
+import type { HoldRequest } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Images } from "../../storage/images/images.ts";
-import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { askPeer } from "../membership/ask-members.ts";
+import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
 import { HOLD_ANSWER_MS, type HoldImage } from "./hold-image.ts";
 import type { PlacementMap, Replica } from "./placement-map.ts";
 
 const CALL_TIMEOUT_MS = HOLD_ANSWER_MS + 2_000;
+
+type Holder = ReachablePeer | "self";
 
 export type RegionFillDeps = {
   readonly self: Replica;
@@ -44,32 +47,45 @@ export async function fillRegion(
       const preferred = [...(local.has(digest) ? [self.node] : []), ...map.ring.nodesFor(region, digest)];
       return [...preferred, ...nodes.keys()].find((node) => nodes.has(node));
     });
-    const asking = [...nodes].map(async ([node, hold]) => {
+    const asking = [...nodes].map(async ([node, peer]) => {
       const share = shares.get(node);
       if (share === undefined) return;
       const asked = { ...request, blobs: share.filter((digest) => digest !== request.manifest) };
-      try {
-        const isHeld = await within(deps.timers, CALL_TIMEOUT_MS, async (limit) => await hold(asked, limit), signal);
-        if (isHeld) for (const digest of share) remaining.delete(digest);
-      } catch (cause) {
-        if (cause instanceof InvariantError) throw cause;
-        failed.add(node);
-      }
+      const isHeld = await holdAt(deps, peer, asked, signal);
+      if (isHeld === undefined) failed.add(node);
+      else if (isHeld) for (const digest of share) remaining.delete(digest);
     });
     await Promise.all(asking);
   }
   return true;
 }
 
-function nodesIn(
-  { self, directory, holdImage }: RegionFillDeps,
-  region: Region,
-): readonly (readonly [NodeId, PeerCalls["hold"]])[] {
-  const peers = directory
-    .reachable()
-    .filter(({ nodeInfo }) => nodeInfo.region === region)
-    .map(({ nodeInfo, link }) => [nodeInfo.node, link.hold] as const);
-  return region === self.region
-    ? [[self.node, async (request, signal) => await holdImage.run(request, signal)], ...peers]
-    : peers;
+function nodesIn({ self, directory }: RegionFillDeps, region: Region): readonly (readonly [NodeId, Holder])[] {
+  const peers = directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === region);
+  const others = peers.map((peer) => [peer.nodeInfo.node, peer] as const);
+  return region === self.region ? [[self.node, "self"], ...others] : others;
+}
+
+/** Returns `undefined` when the node refuses, fails or does not answer. */
+async function holdAt(
+  deps: RegionFillDeps,
+  holder: Holder,
+  request: HoldRequest,
+  signal: AbortSignal,
+): Promise<boolean | undefined> {
+  if (holder !== "self") {
+    const options = { timeoutMs: CALL_TIMEOUT_MS, signal };
+    return (await askPeer(deps, holder, options, async (link, limit) => await link.hold(request, limit))).answer;
+  }
+  try {
+    return await within(
+      deps.timers,
+      CALL_TIMEOUT_MS,
+      async (limit) => await deps.holdImage.run(request, limit),
+      signal,
+    );
+  } catch (cause) {
+    if (cause instanceof InvariantError) throw cause;
+    return undefined;
+  }
 }

@@ -6,7 +6,6 @@
  * A sweep checks only recent pushes: an upgrade must not announce every old image.
  */
 
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -16,10 +15,10 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
 import type { FeedPage } from "../images/subscriber.ts";
 import type { Subscription } from "../images/subscription.ts";
+import { askPeer } from "../membership/ask-members.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { owningPeer } from "../membership/owning-peer.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { Inventory, type InventoryDeps } from "./inventory.ts";
 import type { PlacementMap } from "./placement-map.ts";
@@ -129,19 +128,15 @@ export class ResidentEvents {
   }
 
   /** Returns whether the owner was told. */
-  async #passOn({ link }: ReachablePeer, { repo, digest: manifest }: Image): Promise<boolean> {
+  async #passOn(owner: ReachablePeer, { repo, digest: manifest }: Image): Promise<boolean> {
     const request = { repo, manifest, token: undefined, blobs: [], isUrgent: false };
-    try {
-      await within(
-        this.#deps.timers,
-        PROMPT_TIMEOUT_MS,
-        async (limit) => await link.hold(request, limit),
-        this.#deps.workers.signal,
-      );
-      return true;
-    } catch (cause) {
-      if (!(cause instanceof PeerError)) throw cause;
-      return false;
-    }
+    const options = { timeoutMs: PROMPT_TIMEOUT_MS, signal: this.#deps.workers.signal };
+    const { failure } = await askPeer(
+      this.#deps,
+      owner,
+      options,
+      async (link, limit) => await link.hold(request, limit),
+    );
+    return failure === undefined;
   }
 }

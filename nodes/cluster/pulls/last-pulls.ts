@@ -1,27 +1,20 @@
 /** Asks every member when its clients last pulled tags and manifests. */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { InvariantError } from "../../../shared/invariant.ts";
 import { CLOCK_PARKED_MS, DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PeerCalls } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { NO_PULLS, type PullFacts } from "../../protocol/retention.ts";
-import type { Membership } from "../membership/membership.ts";
-import { otherMembers } from "../membership/other-members.ts";
-import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import type { AskMembersDeps } from "../membership/ask-members.ts";
+import { askMembers } from "../membership/ask-members.ts";
 import { within } from "../runtime/deadline.ts";
 import type { PullRecorder } from "./pull-recorder.ts";
 
-const PULLS_PROTOCOL = 3;
 const ASK_TIMEOUT_MS = 2_000;
 
-export type LastPullsDeps = Pick<Ports, "clock" | "timers"> & {
-  readonly pulls: Pick<PullRecorder, "lastPulls">;
-  readonly directory: Pick<PeerDirectory, "peers" | "reachable">;
-  readonly membership: Pick<Membership, "members">;
-};
+export type LastPullsDeps = AskMembersDeps & Pick<Ports, "clock"> & { readonly pulls: Pick<PullRecorder, "lastPulls"> };
 
 export type LastPulls = PullFacts & {
   /** Members whose pulls are missing: they did not answer, or are too old to record any. */
@@ -34,11 +27,12 @@ export type LastPulls = PullFacts & {
 };
 
 export async function askLastPulls(
-  { pulls, directory, membership, clock, timers }: LastPullsDeps,
+  deps: LastPullsDeps,
   repo: RepositoryName,
   wanted: Iterable<Tag | Digest>,
   signal: AbortSignal,
-): Promise<LastPulls> {
+): Promise<LastPulls & { readonly tooOld: readonly NodeId[] }> {
+  const { pulls, clock, timers } = deps;
   const names = [...new Set(wanted)];
   const pulledMs = new Map<Tag | Digest, number>();
   const pushedMs = new Map<Tag | Digest, number>();
@@ -67,22 +61,12 @@ export async function askLastPulls(
     return { behindMs };
   };
 
-  const unanswered = new Set(otherMembers(directory, membership).map(({ node }) => node));
-  const memberCount = unanswered.size + 1;
-  const behind: NodeId[] = [];
-  const askPeer = async ({ link, nodeInfo }: ReachablePeer): Promise<void> => {
-    if (!unanswered.has(nodeInfo.node) || nodeInfo.protocol.max < PULLS_PROTOCOL) return;
-    try {
-      if ((await ask(link)).behindMs > CLOCK_PARKED_MS) behind.push(nodeInfo.node);
-      unanswered.delete(nodeInfo.node);
-    } catch (cause) {
-      if (cause instanceof InvariantError) throw cause;
-    }
-  };
-  await Promise.all(directory.reachable().map(askPeer));
+  const { answers, unanswered } = await askMembers(deps, { needs: "lastPulls", signal }, ask);
   await ask(pulls);
-  const aheadOf = 2 * behind.length >= memberCount ? behind.toSorted() : [];
-  return { pulledMs, pushedMs, completeSinceMs, unanswered: [...unanswered].toSorted(), aheadOf };
+  const behind = [...answers].flatMap(([node, { behindMs }]) => (behindMs > CLOCK_PARKED_MS ? node : []));
+  const aheadOf = 2 * behind.length >= answers.size + unanswered.size + 1 ? behind.toSorted() : [];
+  const tooOld = [...unanswered].flatMap(([node, { reason }]) => (reason === "too-old" ? node : []));
+  return { pulledMs, pushedMs, completeSinceMs, unanswered: [...unanswered.keys()].toSorted(), tooOld, aheadOf };
 }
 
 /** For a rule without `keepPulledFor`, which has no reason to wait for a member that is too old to record anything. */
@@ -92,8 +76,6 @@ export async function askNotedPushes(
   wanted: Iterable<Tag | Digest>,
   signal: AbortSignal,
 ): Promise<LastPulls> {
-  const { pushedMs, unanswered, aheadOf } = await askLastPulls(deps, repo, wanted, signal);
-  const old = deps.directory.reachable().filter(({ nodeInfo }) => nodeInfo.protocol.max < PULLS_PROTOCOL);
-  const missing = unanswered.filter((node) => !old.some(({ nodeInfo }) => nodeInfo.node === node));
-  return { ...NO_PULLS, pushedMs, unanswered: missing, aheadOf };
+  const { pushedMs, unanswered, tooOld, aheadOf } = await askLastPulls(deps, repo, wanted, signal);
+  return { ...NO_PULLS, pushedMs, unanswered: unanswered.filter((node) => !tooOld.includes(node)), aheadOf };
 }

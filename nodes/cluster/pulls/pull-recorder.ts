@@ -10,6 +10,7 @@
 
 import { descendsFrom, TRACED_STARTS } from "../../../shared/cluster/identity.ts";
 import { isOfCluster } from "../../../shared/cluster/member.ts";
+import { supports } from "../../../shared/cluster/protocol-features.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PullTimes } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -29,8 +30,6 @@ import type { RollbackCheck } from "../replication/rollback-check.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 
-/** The first protocol version whose nodes begin each nonce with `inheritedDigits`. */
-const INHERITED_NONCE_PROTOCOL = 4;
 const FLUSH_DELAY_MS = 60_000;
 const FLUSH_AT_PULLS = 10_000;
 export const PENDING_PULLS_MAX = 50_000;
@@ -122,7 +121,7 @@ export class PullRecorder {
     const continues = (known: Start): boolean => {
       const member = byOrigin.get(known.origin);
       if (member === undefined) return starts.some((start) => descendsFrom(start, known));
-      const traced = member.protocol.max >= INHERITED_NONCE_PROTOCOL ? TRACED_STARTS : 0;
+      const traced = supports(member, "inheritedNonce") ? TRACED_STARTS : 0;
       return member.boot > known.boot + traced || member.nonce === known.nonce || descendsFrom(member, known);
     };
     if (!this.#starts.every(continues)) this.#noteLoss();

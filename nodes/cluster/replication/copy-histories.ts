@@ -6,7 +6,7 @@
  * serves without waiting for it.
  */
 import type { Origin } from "../../../shared/cluster/identity.ts";
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { supports } from "../../../shared/cluster/protocol-features.ts";
 import { gapsLeft, type HistoryGaps, hasSkipped } from "../../../shared/crdt/history-gaps.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
@@ -14,14 +14,13 @@ import type { HistoryCoverage } from "../../ports/histories.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { onGapsChanged, readGaps } from "../../storage/registers/history-gaps.ts";
+import { askPeer } from "../membership/ask-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
-import { pause, within } from "../runtime/deadline.ts";
+import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import { refusalOf } from "./commit-received.ts";
 
-/** The first protocol version whose nodes keep their gaps and hand out their histories. */
-const HISTORIES_PROTOCOL = 4;
 const COVERAGE_TIMEOUT_MS = 2_000;
 const PAGE_TIMEOUT_MS = 15_000;
 /** Time for a catch-up to end, and for the peers to receive what this node holds. */
@@ -97,7 +96,7 @@ export class CopyHistories {
 
   /** Takes the nearest peer that narrows the gaps. Failing that, each other once: it may have other moves of the same ops. */
   async #choose(gaps: HistoryGaps, held: VersionVector, signal: AbortSignal): Promise<Copy | undefined> {
-    const peers = this.#deps.directory.reachable().filter(keepsHistories);
+    const peers = this.#deps.directory.reachable();
     const copyOf = (peer: ReachablePeer, left: HistoryGaps): Copy => {
       const copiedFrom = [...new Set<Origin>([...gaps.copiedFrom, peer.nodeInfo.origin])];
       return { peer, left: { ...left, copiedFrom }, from: NO_BYTES };
@@ -116,12 +115,13 @@ export class CopyHistories {
   /** Returns what is left to do. */
   async #copyPage(copy: Copy, { skipped }: HistoryGaps, signal: AbortSignal): Promise<Copy | undefined> {
     const { peer, left, from } = copy;
-    const page = await within(
-      this.#deps.timers,
-      PAGE_TIMEOUT_MS,
-      async (limit) => await peer.link.histories({ skipped, from }, limit),
-      signal,
+    const { answer: page, failure } = await askPeer(
+      this.#deps,
+      peer,
+      { timeoutMs: PAGE_TIMEOUT_MS, signal },
+      async (link, limit) => await link.histories({ skipped, from }, limit),
     );
+    if (failure !== undefined) throw failure.error;
     const refusal = await refusalOf(this.#deps, peer, { kind: "histories", page, left });
     if (refusal !== undefined) throw refusal;
     if (page.next.length > 0) return { ...copy, from: page.next };
@@ -145,7 +145,7 @@ export async function areHistoriesHandedOver(
   peers: readonly ReachablePeer[],
   signal: AbortSignal,
 ): Promise<boolean> {
-  const able = peers.filter(keepsHistories);
+  const able = peers.filter(({ nodeInfo }) => supports(nodeInfo, "histories"));
   for (const peer of able) {
     const gaps = (await coverageAt(deps, peer, signal))?.gaps;
     if (gaps !== undefined && (!hasSkipped(gaps) || gaps.copiedFrom.includes(deps.metadata.self.origin))) return true;
@@ -153,20 +153,12 @@ export async function areHistoriesHandedOver(
   return able.length === 0;
 }
 
-function keepsHistories({ nodeInfo }: ReachablePeer): boolean {
-  return nodeInfo.protocol.max >= HISTORIES_PROTOCOL;
-}
-
 /** Returns `undefined` when the peer does not answer. */
 async function coverageAt(
-  { timers }: Pick<Ports, "timers">,
-  { link }: ReachablePeer,
+  deps: Pick<Ports, "timers">,
+  peer: ReachablePeer,
   signal: AbortSignal,
 ): Promise<HistoryCoverage | undefined> {
-  try {
-    return await within(timers, COVERAGE_TIMEOUT_MS, async (limit) => await link.historyCoverage(limit), signal);
-  } catch (cause) {
-    if (!(cause instanceof PeerError)) throw cause;
-    return undefined;
-  }
+  const options = { needs: "histories", timeoutMs: COVERAGE_TIMEOUT_MS, signal } as const;
+  return (await askPeer(deps, peer, options, async (link, limit) => await link.historyCoverage(limit))).answer;
 }

@@ -146,9 +146,9 @@ export class FetchContent {
     return false;
   }
 
-  async #holds({ link }: ReachablePeer, digest: Digest): Promise<boolean> {
+  async #holds(peer: ReachablePeer, digest: Digest): Promise<boolean> {
     const { timers, workers } = this.#deps;
-    const { found } = await askHave(timers, link, { digests: [digest], timeoutMs: HAVE_TIMEOUT_MS }, workers.signal);
+    const { found } = await askHave(timers, peer, { digests: [digest], timeoutMs: HAVE_TIMEOUT_MS }, workers.signal);
     return found.some((blob) => blob.digest === digest);
   }
 

@@ -7,9 +7,9 @@ import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { askPeer } from "../membership/ask-members.ts";
 import { nearPeers } from "../membership/near-peers.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
 import { refusalOf, refusalReason } from "./commit-received.ts";
 
 export type ProbeMissDeps = {
@@ -58,32 +58,44 @@ export class ProbeMiss {
 
   /** Returns as soon as one peer has found it, without waiting for the others. */
   async #firstAnswer(peers: readonly ReachablePeer[], repo: RepositoryName, reference: Reference): Promise<Result> {
-    const { timers } = this.#deps;
     const decided = new AbortController();
-    const unknownTo: ReachablePeer[] = [];
-    const askOne = async (member: ReachablePeer): Promise<Result> => {
-      const call = async (signal: AbortSignal): Promise<boolean> => await this.#lookUp(member, repo, reference, signal);
-      if (await within(timers, MISS_PROBE_TIMEOUT_MS, call, decided.signal)) return "found";
-      unknownTo.push(member);
-      throw new UnknownThereError();
+    const options = { timeoutMs: MISS_PROBE_TIMEOUT_MS, signal: decided.signal };
+    const found = Promise.withResolvers<true>();
+    const refusals: RegistryError[] = [];
+    let result: Result = "unreachable";
+    const askOne = async (peer: ReachablePeer): Promise<void> => {
+      const { answer } = await askPeer(
+        this.#deps,
+        peer,
+        options,
+        async (link, limit) => await link.lookup(repo, reference, limit),
+      );
+      if (answer === undefined) return;
+      try {
+        if (await this.#merge(peer, repo, reference, answer)) found.resolve(true);
+        else result = "unknown";
+      } catch (cause) {
+        if (cause instanceof InvariantError) throw cause;
+        // Another peer's answer may still do.
+        if (cause instanceof RegistryError) refusals.push(cause);
+      }
     };
     try {
-      return await Promise.any(peers.map(async (member) => await askOne(member)));
-    } catch (cause) {
-      rethrowOwn(cause);
-      return unknownTo.length > 0 ? "unknown" : "unreachable";
+      if ((await Promise.race([found.promise, Promise.all(peers.map(askOne))])) === true) return "found";
     } finally {
       decided.abort(new Error("another peer has answered"));
     }
+    if (refusals[0] !== undefined) throw refusals[0];
+    return result;
   }
 
-  async #lookUp(
+  /** Returns whether the reference shows here afterwards. */
+  async #merge(
     member: ReachablePeer,
     repo: RepositoryName,
     reference: Reference,
-    signal: AbortSignal,
+    changes: readonly Uint8Array[],
   ): Promise<boolean> {
-    const changes = await member.link.lookup(repo, reference, signal);
     if (changes.length === 0) return false;
     // Clients may keep asking for what was deleted, and that must not cost a sync each time.
     const own = await this.#deps.metadata.lookup(repo, reference);
@@ -103,10 +115,6 @@ export class ProbeMiss {
   }
 }
 
-class UnknownThereError extends Error {
-  override readonly name = "UnknownThereError";
-}
-
 /** Reports whether neither the manifest, which comes first, nor the tag is deleted. A child of an index may be. */
 function isStanding(changes: readonly Uint8Array[]): boolean {
   return changes
@@ -118,10 +126,4 @@ function refusedHere({ nodeInfo: { node, region } }: ReachablePeer, refusal: Err
   const retryAfterSeconds = UNAVAILABLE_RETRY_AFTER_SECONDS;
   const options = { message: refusal.message, retryAfterSeconds, cause: refusal };
   return new RegistryError("UNAVAILABLE", { holders: [{ node, region, reachable: true }] }, options);
-}
-
-/** A peer's failure means "no", but a failure of this node must be thrown on. */
-function rethrowOwn(cause: unknown): void {
-  const causes: readonly unknown[] = cause instanceof AggregateError ? cause.errors : [cause];
-  for (const one of causes) if (one instanceof InvariantError || one instanceof RegistryError) throw one;
 }

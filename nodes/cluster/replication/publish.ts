@@ -1,6 +1,6 @@
 import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts";
 import { type VectorEntry, VersionVector, vectorHash } from "../../../shared/crdt/version-vector.ts";
-import { unreachable } from "../../../shared/invariant.ts";
+import { InvariantError, unreachable } from "../../../shared/invariant.ts";
 import { OP_CREDIT_BYTES, VECTOR_RANGES_TOLD_MAX } from "../../../shared/limits.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { NodeInfo, OpBatch, PublisherFrame, SubscriberFrame } from "../../ports/peers.ts";
@@ -352,8 +352,9 @@ export class Publish {
         this.#take(caller, frame, stream);
         stream.notifier.notify();
       }
-    } catch {
+    } catch (cause) {
       // The follower is gone; it will follow anew when it can.
+      if (cause instanceof InvariantError) throw cause;
     } finally {
       stream.ending.abort(new Error("the follower has ended the stream"));
     }

@@ -2,7 +2,6 @@ import type { Origin } from "../../../shared/cluster/identity.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { NodeReport } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 import {
@@ -12,11 +11,11 @@ import {
   type RollbackInput,
 } from "../../protocol/replication/rollback-detector.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { askReport } from "../membership/ask-report.ts";
 import type { Membership } from "../membership/membership.ts";
 import { goneMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { Alarm } from "../runtime/alarm.ts";
-import { within } from "../runtime/deadline.ts";
 import { Driver } from "../runtime/driver.ts";
 import { Tasks } from "../runtime/tasks.ts";
 
@@ -154,16 +153,9 @@ export class RollbackCheck {
   }
 
   async #ask(peer: string): Promise<void> {
-    const { metadata, directory, timers } = this.#deps;
-    const link = directory.peers().find(({ address }) => address === peer)?.link;
-    let report: NodeReport | undefined;
-    try {
-      const ask = async (signal: AbortSignal): Promise<NodeReport | undefined> => await link?.report(signal);
-      report = await within(timers, ASK_TIMEOUT_MS, ask, this.#stopping.signal);
-    } catch (cause) {
-      // To the machine all reasons are the same: the peer did not answer.
-      if (cause instanceof InvariantError) throw cause;
-    }
+    const { metadata, directory } = this.#deps;
+    const asked = directory.peers().find(({ address }) => address === peer);
+    const report = await askReport(this.#deps, asked, { timeoutMs: ASK_TIMEOUT_MS, signal: this.#stopping.signal });
     const nowMs = this.#nowMs();
     if (report === undefined) return this.#give({ kind: "failed", peer, nowMs });
     const head = Math.max(report.held.highest(this.#origin), report.parked.upto(this.#origin));

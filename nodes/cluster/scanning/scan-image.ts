@@ -13,7 +13,6 @@ import { type ObtainResultDeps, obtainResult, type ScanTarget } from "./obtain-r
 import type { VerdictStore } from "./verdict-store.ts";
 
 const CAUSE_LENGTH_MAX = 600;
-export const PROTOCOL_WITH_GAPS = 3;
 
 export type ScanImageDeps = ObtainResultDeps &
   MemberSources &
@@ -68,7 +67,7 @@ async function scan(deps: ScanImageDeps, name: ScanTarget, database: Database, s
   const obtained = await obtainResult({ ...deps, databaseMs: database.builtMs, signal }, name);
   const unread = obtained.summary.gaps?.find(({ kind }) => kind === "partial");
   // An older node would take the result for a whole one, and serve what `unscanned: block` has refused so far.
-  if (unread !== undefined && outdatedMembers(deps, PROTOCOL_WITH_GAPS).length > 0) throw new Error(unread.message);
+  if (unread !== undefined && outdatedMembers(deps, "scanGaps").length > 0) throw new Error(unread.message);
   await verdicts.recordResult(name, obtained, signal);
   telemetry.count("meridian_scans_total", { result: obtained.how });
 }

@@ -15,7 +15,7 @@ import { isStaying } from "../placement/keep-promises.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { Tasks } from "../runtime/tasks.ts";
 import type { Progress, Worker } from "../runtime/worker.ts";
-import { type Database, PROTOCOL_WITH_GAPS, type ScanImageDeps, scanImage } from "./scan-image.ts";
+import { type Database, type ScanImageDeps, scanImage } from "./scan-image.ts";
 import { jobFor, type ScanJob } from "./scan-job.ts";
 import { hasScanner, scannersFor, scanOrder } from "./scan-owner.ts";
 import { Shortlist } from "./shortlist.ts";
@@ -153,7 +153,7 @@ export class ScanQueue implements Worker {
     const { membership, policy } = this.#deps;
     const members = outdatedMembers(this.#deps).length > 0 ? [] : membership.members();
     // What an older release scans has to be scanned again, so its turn is not waited for.
-    const older = new Set(outdatedMembers(this.#deps, PROTOCOL_WITH_GAPS).map(({ name }) => name));
+    const older = new Set(outdatedMembers(this.#deps, "scanGaps").map(({ name }) => name));
     const scanners = members.filter((one) => hasScanner(one) && one.status === "alive" && !older.has(one.node));
     const never = this.#neverHashes.getOrInsertComputed(policy.current(), (one) => fingerprintOf(one.neverRules).hash);
     const inputs = [this.#database.builtMs, never, ...scanners.map(({ node }) => node)].join();

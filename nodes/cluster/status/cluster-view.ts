@@ -12,7 +12,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { ImageState, NodeInfo, NodeReport, PeerCalls } from "../../ports/peers.ts";
+import type { ImageState, NodeInfo, NodeReport } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { LinkState } from "../../protocol/reachability/reachability-io.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -22,14 +22,15 @@ import { writeRefusal } from "../health/health-checks.ts";
 import type { WatchDisk } from "../health/watch-disk.ts";
 import type { WatchImpairments } from "../health/watch-impairments.ts";
 import type { PushesUnderWay } from "../leaving/pushes-under-way.ts";
+import { askPeer } from "../membership/ask-members.ts";
+import { askReport } from "../membership/ask-report.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
-import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Placement } from "../placement/placement.ts";
 import type { NewNode } from "../replication/new-node.ts";
 import type { Replicate } from "../replication/replicate.ts";
-import { within } from "../runtime/deadline.ts";
 import type { UpstreamCounters } from "../upstreams/upstream-counters.ts";
 import { describeImage } from "./describe-image.ts";
 import { type PlacedReplication, withPlacement } from "./image-placement.ts";
@@ -252,32 +253,22 @@ export class ClusterView {
     };
     const reachable = new Map(directory.reachable().map((member) => [member.nodeInfo.node, member]));
     const dead = new Set(membership.members().flatMap(({ node, status }) => (status === "dead" ? [node] : [])));
+    const options = { timeoutMs: ASK_TIMEOUT_MS, signal };
     const others = otherMembers(directory, membership).map(async ({ node, region, origin }): Promise<NodeAnswer> => {
       const member = reachable.get(node);
-      const ask = async <Answer>(call: (calls: PeerCalls, limit: AbortSignal) => Promise<Answer>) =>
-        member === undefined ? undefined : await this.#ask(member, call, signal);
       const [report, state] = await Promise.all([
-        ask(async (calls, limit) => await calls.report(limit)),
-        image === undefined
-          ? undefined
-          : ask(async (calls, limit) => await calls.describeImage(image.repo, image.reference, limit)),
+        askReport(this.#deps, member, options),
+        image &&
+          askPeer(
+            this.#deps,
+            member,
+            options,
+            async (link, limit) => await link.describeImage(image.repo, image.reference, limit),
+          ),
       ]);
-      return { node, region, origin, isDead: dead.has(node), report, image: state };
+      return { node, region, origin, isDead: dead.has(node), report, image: state?.answer };
     });
     return [own, ...(await Promise.all(others))];
-  }
-
-  async #ask<Answer>(
-    { link }: ReachablePeer,
-    call: (calls: PeerCalls, limit: AbortSignal) => Promise<Answer>,
-    signal: AbortSignal | undefined,
-  ): Promise<Answer | undefined> {
-    try {
-      return await within(this.#deps.timers, ASK_TIMEOUT_MS, async (limit) => await call(link, limit), signal);
-    } catch {
-      // A node that does not answer in time is shown as one that could not be asked.
-      return undefined;
-    }
   }
 }
 

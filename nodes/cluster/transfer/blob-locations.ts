@@ -43,10 +43,10 @@ export class BlobLocations {
     const holdersOf = new Map(digests.map((digest) => [digest, new Map<NodeId, BlobFound>()]));
     const peers = directory.reachable().slice(0, HOLDERS_ASKED_MAX);
     const answered = Promise.all(
-      peers.map(async ({ link, nodeInfo }) => {
-        const { found } = await askHave(timers, link, { repo, digests, timeoutMs: HOLDER_SEARCH_TIMEOUT_MS }, signal);
+      peers.map(async (peer) => {
+        const { found } = await askHave(timers, peer, { repo, digests, timeoutMs: HOLDER_SEARCH_TIMEOUT_MS }, signal);
         for (const blob of found) {
-          const holders = holdersOf.get(blob.digest)?.set(nodeInfo.node, blob);
+          const holders = holdersOf.get(blob.digest)?.set(peer.nodeInfo.node, blob);
           if (holders?.size === 1) onFound(blob);
         }
       }),

@@ -9,7 +9,7 @@
 import type { NodeIdentity, Region } from "../../../shared/cluster/identity.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import type { Author } from "../../../shared/crdt/register.ts";
-import { invariant, unreachable } from "../../../shared/invariant.ts";
+import { InvariantError, invariant, unreachable } from "../../../shared/invariant.ts";
 import { HOLDERS_ASKED_MAX } from "../../../shared/limits.ts";
 import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
@@ -463,6 +463,7 @@ export class BlobTransfer implements ScheduledTransfer {
       }
       this.#give({ kind: "ended", read });
     } catch (cause) {
+      if (cause instanceof InvariantError) throw cause;
       if (signal.aborted) return;
       if (this.#members.has(node)) {
         this.#deps.telemetry.log("warn", "a peer broke off the transfer of a blob", {

@@ -3,6 +3,7 @@
  * node relies on the holder, which verifies its copy before it serves it.
  */
 import { LRUCache } from "lru-cache";
+import { InvariantError } from "../../../shared/invariant.ts";
 import { BLOB_FETCH_LAST_STALL_MS, HOLDERS_ASKED_MAX, RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -118,6 +119,7 @@ export class FetchRange {
         if (at === span.end) break;
       }
     } catch (cause) {
+      if (cause instanceof InvariantError) throw cause;
       signal.throwIfAborted();
       const fields = { digest: blob.digest, node: member.nodeInfo.node, problem: messageOf(cause) };
       telemetry.log("warn", "a peer broke off a range; fetching the whole blob", fields);

@@ -82,7 +82,7 @@ async function askAll(
 ): Promise<readonly boolean[]> {
   const question = { repo, digests: [digest], timeoutMs: HOLDER_SEARCH_TIMEOUT_MS };
   const asking = group.map(async (member) => {
-    const { found } = await askHave(timers, member.link, question, signal);
+    const { found } = await askHave(timers, member, question, signal);
     const blob = found.find((answer) => answer.digest === digest);
     return blob !== undefined && !signal.aborted && onFound({ member, blob });
   });

@@ -4,6 +4,7 @@
  */
 import { LRUCache } from "lru-cache";
 import type { NodeId, NodeIdentity, Region } from "../../../shared/cluster/identity.ts";
+import { supports } from "../../../shared/cluster/protocol-features.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Ring } from "../../protocol/placement.ts";
 import { owningPeer } from "../membership/owning-peer.ts";
@@ -25,7 +26,7 @@ export type GatewayDeps = {
 
 /** Returns the reachable peers of `region` whose version can relay blobs and share a bandwidth limit. */
 export function neighbours(directory: GatewayDeps["directory"], region: Region): readonly ReachablePeer[] {
-  return directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === region && nodeInfo.protocol.max >= 2);
+  return directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === region && supports(nodeInfo, "relay"));
 }
 
 /** Returns `undefined` when this node is to fetch the blob itself. */

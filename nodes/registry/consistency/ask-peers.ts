@@ -103,7 +103,7 @@ export class AskPeers {
   ): Promise<readonly (readonly BlobFound[])[]> {
     const { timers } = this.#deps;
     const askAll = async (limit: AbortSignal) =>
-      await Promise.all(peers.map(async ({ link }) => (await askHave(timers, link, question, limit)).found));
+      await Promise.all(peers.map(async (peer) => (await askHave(timers, peer, question, limit)).found));
     // One deadline for all batches, because a client waits.
     return await within(timers, MISS_PROBE_TIMEOUT_MS, askAll, signal);
   }

@@ -22,8 +22,6 @@ import { formatManifestName } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import { type DeleteOrphansDeps, deleteOrphans } from "./delete-orphans.ts";
 
-/** The first protocol version whose nodes take notices. */
-const PURGE_PROTOCOL = 3;
 /** Pushes and pulls can bring a blob back while it is being purged. */
 const SETBACKS_MAX = 3;
 /** Manifests in the message of an error. */
@@ -54,7 +52,7 @@ export class Purge {
    */
   async run(request: PurgeRequest, signal: AbortSignal): Promise<PurgeResult> {
     const { target, actor } = request;
-    expectNoOutdatedMembers(this.#deps, "purge", PURGE_PROTOCOL);
+    expectNoOutdatedMembers(this.#deps, "purge", "purge");
     const result = await new PurgeRun(this.#deps, request, signal).run();
     const subject = subjectOf(target);
     const detail = result.complete ? "complete" : "incomplete";

@@ -10,6 +10,8 @@
  * The first brings the delete and the tag to the collecting node. No member confirms the second before it holds both
  * writes and has judged them: see `settle`.
  */
+
+import { supports } from "../../../shared/cluster/protocol-features.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { nameInScope } from "../../../shared/crdt/register-kinds.ts";
@@ -44,8 +46,6 @@ import { record } from "./overruled-deletes.ts";
 import { planRelink, type RelinkPlan, relink } from "./relink.ts";
 import { tagsNeeding } from "./tags-needing.ts";
 
-/** The first protocol version whose nodes judge deletes. */
-const OVERRULE_PROTOCOL = 3;
 const BARRIER_TIMEOUT_MS = 3_000;
 const PAUSE_MS_MIN = 500;
 const PAUSE_MS_MAX = 30_000;
@@ -149,7 +149,7 @@ export class OverruleDeletes {
     const origins = directory
       .reachable()
       .flatMap(({ nodeInfo: { node, protocol, origin } }) =>
-        members.has(node) && protocol.max >= OVERRULE_PROTOCOL ? origin : [],
+        members.has(node) && supports({ protocol }, "overrule") ? origin : [],
       );
     return {
       self: metadata.self,

@@ -59,8 +59,6 @@ export type ApplyPolicyDeps = MemberSources &
     readonly pushedImages: Pick<PushedImages, "problemsOf">;
   };
 
-/** Older nodes apply the first `untagged` of a repository to all its images. */
-const FORMER_TAGS_PROTOCOL = 3;
 const CONFIRM_TIMEOUT_MS = 3_000;
 
 export class ApplyPolicy {
@@ -120,7 +118,7 @@ export class ApplyPolicy {
   warningsOf(policy: Policy): PolicyWarningJson[] {
     const { retention } = policy;
     const warnings = [...shadowedRules(policy), ...upstreamWarnings(policy), ...regionWarnings(policy, this.regions())];
-    const old = outdatedMembers(this.#deps, FORMER_TAGS_PROTOCOL).map(({ name }) => name);
+    const old = outdatedMembers(this.#deps, "formerTags").map(({ name }) => name);
     const dependsOnTags =
       retention.some(({ tags }) => tags !== undefined) && retention.some(({ untaggedMs }) => untaggedMs !== undefined);
     if (dependsOnTags && old.length > 0) {

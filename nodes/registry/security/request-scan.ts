@@ -9,9 +9,6 @@ import type { Clock } from "../../ports/clock.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
-/** An older scanner drops a request with its next result, which would pass for the answer. */
-const PROTOCOL_WITH_REQUESTS = 3;
-
 type RequestScanDeps = MemberSources & {
   readonly metadata: Metadata;
   readonly policy: Pick<PolicyView, "current">;
@@ -30,7 +27,7 @@ export class RequestScan {
   /** @throws {RegistryError} `UNSUPPORTED` (409) without a scanner, or while a member runs an older release. */
   async run({ repo, digest }: ManifestName): Promise<CausalToken | undefined> {
     const { metadata, membership, policy, verdicts, clock } = this.#deps;
-    expectNoOutdatedMembers(this.#deps, "request a scan", PROTOCOL_WITH_REQUESTS);
+    expectNoOutdatedMembers(this.#deps, "request a scan", "scanRequests");
     if (scannersFor(membership.members(), policy.current(), repo).length === 0) {
       const message = `no node that may hold ${repo} has a scanner`;
       throw new RegistryError("UNSUPPORTED", { hint: "see docs/scanning.md" }, { status: 409, message });

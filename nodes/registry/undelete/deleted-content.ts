@@ -4,15 +4,14 @@
  * so peers are asked for what this node lacks. An instance remembers their answers, and serves one request or repair.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
-import { InvariantError } from "../../../shared/invariant.ts";
 import { MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { type Manifest, mediaTypeByShape, readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import { type AskMembersDeps, askMembers } from "../../cluster/membership/ask-members.ts";
+import type { PeerCall } from "../../cluster/membership/ask-members.ts";
+import { type AskMembersDeps, askMembers, askPeer } from "../../cluster/membership/ask-members.ts";
 import type { PeerDirectory } from "../../cluster/membership/peer-directory.ts";
 import type { FetchContent } from "../../cluster/replication/fetch-content.ts";
-import { within } from "../../cluster/runtime/deadline.ts";
 import type { LastLink, LastValues } from "../../ports/last-values.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -157,23 +156,16 @@ export class DeletedContent {
 
   async #lastValues(digests: readonly Digest[], tags: readonly Tag[]): Promise<readonly LastValues[]> {
     if (digests.length + tags.length === 0) return [];
-    const { directory, timers } = this.#deps;
-    const peers = directory.reachable().filter(({ nodeInfo }) => !this.#silent.has(nodeInfo.node));
-    const answers = peers.map(async ({ link, nodeInfo }) => {
-      try {
-        return [
-          await within(
-            timers,
-            ANSWER_MS_MAX,
-            async (limit) => await link.lastValues({ repo: this.repo, digests, tags }, limit),
-            this.signal,
-          ),
-        ];
-      } catch (cause) {
-        if (cause instanceof InvariantError || this.signal.aborted) throw cause;
-        this.#silent.add(nodeInfo.node);
-        return [];
-      }
+    const peers = this.#deps.directory.reachable().filter(({ nodeInfo }) => !this.#silent.has(nodeInfo.node));
+    const options = { timeoutMs: ANSWER_MS_MAX, signal: this.signal };
+    const ask: PeerCall<LastValues> = async (link, limit) =>
+      await link.lastValues({ repo: this.repo, digests, tags }, limit);
+    const answers = peers.map(async (peer) => {
+      const { answer, failure } = await askPeer(this.#deps, peer, options, ask);
+      if (failure === undefined) return [answer];
+      if (this.signal.aborted) throw failure.error;
+      this.#silent.add(peer.nodeInfo.node);
+      return [];
     });
     return (await Promise.all(answers)).flat();
   }

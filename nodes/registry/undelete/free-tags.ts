@@ -17,9 +17,6 @@ export type FreeTags = { readonly free: readonly FormerTag[]; readonly skippedTa
 type FreeTagsDeps = MemberSources & { readonly policy: Pick<PolicyView, "current"> };
 type Scope = { readonly repo: RepositoryName; readonly isOneOfMany?: boolean };
 
-/** The first protocol version whose retention reads the marks of an undelete. */
-const RESTORE_MARKS_PROTOCOL = 3;
-
 /** A tag that is back already is in neither list. */
 export async function freeTags(
   deps: FreeTagsDeps,
@@ -47,7 +44,7 @@ function reasonToSkip(
   if (prefixAbove(deps.policy.current(), repo) !== undefined) return "only the upstream sets tags here";
   if (isOneOfMany === true && !isLast) return "another image had it later";
   const keepLast = firstMatch(deps.policy.current().retention, repo, tag)?.keep?.last ?? 0;
-  const [old] = outdatedMembers(deps, RESTORE_MARKS_PROTOCOL);
+  const [old] = outdatedMembers(deps, "restoreMarks");
   if (keepLast === 0 || old === undefined || subjectOfTag(tag) !== undefined) return undefined;
   return `${old.name} would count it as the newest for keepLast and delete another; upgrade that node and undelete the tag`;
 }

@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
 import { askHave } from "../../../nodes/cluster/membership/ask-have.ts";
 import type { PeerCalls } from "../../../nodes/ports/peers.ts";
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
@@ -25,9 +24,11 @@ test("a long question goes in batches, ends at the first that is late, and keeps
   };
 
   const question = { digests: [...absent, held.digest, ...absent, ...absent], timeoutMs: 1_000 };
-  const { found, failure } = await world.run(askHave(timers, { have }, question, workers.signal));
+  const { found, failure } = await world.run(
+    askHave(timers, { ...peer, link: { ...peer.link, have } }, question, workers.signal),
+  );
 
   expect(sizes).toEqual([DIGESTS_ASKED_MAX, DIGESTS_ASKED_MAX, DIGESTS_ASKED_MAX]);
   expect(found.map(({ digest }) => digest)).toEqual([held.digest]);
-  expect(failure).toBeInstanceOf(PeerError);
+  expect(failure?.reason).toBe("late");
 });

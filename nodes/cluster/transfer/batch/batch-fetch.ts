@@ -8,6 +8,7 @@
  */
 import PQueue from "p-queue";
 import type { NodeId } from "../../../../shared/cluster/identity.ts";
+import { supports } from "../../../../shared/cluster/protocol-features.ts";
 import { InvariantError } from "../../../../shared/invariant.ts";
 import { BATCH_BLOBS_MAX } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
@@ -21,7 +22,7 @@ import { Tasks } from "../../runtime/tasks.ts";
 import { BatchQueue } from "./batch-queue.ts";
 import type { BatchPart } from "./batch-stream.ts";
 import { type BatchDemand, BatchedBlob, type BatchedBlobDeps } from "./batched-blob.ts";
-import { locateBlobs, sendsBatches } from "./locate-blobs.ts";
+import { locateBlobs } from "./locate-blobs.ts";
 import { type ReadBatchDeps, readBatch } from "./read-batch.ts";
 
 const GATHER_MS = 5;
@@ -171,7 +172,7 @@ export class BatchFetch {
     const canStore = await this.#canStore(bytes);
     const peer = this.#deps.directory.reachable().find(({ nodeInfo }) => nodeInfo.node === node);
     const wanted = batch.filter(({ isReleased }) => !isReleased);
-    if (canStore && wanted.length > 0 && peer !== undefined && sendsBatches(peer)) {
+    if (canStore && wanted.length > 0 && peer !== undefined && supports(peer.nodeInfo, "readBatch")) {
       let receivedBytes = 0;
       await readBatch(this.#deps, peer, wanted, async (part) => {
         if (part.kind === "bytes") receivedBytes += part.bytes.length;

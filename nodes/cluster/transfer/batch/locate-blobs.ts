@@ -1,4 +1,5 @@
 import type { Region } from "../../../../shared/cluster/identity.ts";
+import { supports } from "../../../../shared/cluster/protocol-features.ts";
 import { HOLDER_SEARCH_TIMEOUT_MS, HOLDERS_ASKED_MAX } from "../../../../shared/limits.ts";
 import type { Timers } from "../../../ports/timers.ts";
 import { askHave } from "../../membership/ask-have.ts";
@@ -10,10 +11,6 @@ type LocateDeps = {
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly timers: Timers;
 };
-
-export function sendsBatches({ nodeInfo }: ReachablePeer): boolean {
-  return nodeInfo.protocol.max >= 3;
-}
 
 /**
  * Gives each blob to the first peer that says it holds it, and returns those that are left. Other regions are asked
@@ -30,7 +27,7 @@ export async function locateBlobs(
   const ask = async (peer: ReachablePeer): Promise<void> => {
     const question = { digests: [...left.keys()], timeoutMs: HOLDER_SEARCH_TIMEOUT_MS };
     const held: BatchedBlob[] = [];
-    for (const { digest } of (await askHave(timers, peer.link, question, signal)).found) {
+    for (const { digest } of (await askHave(timers, peer, question, signal)).found) {
       const blob = left.get(digest);
       if (blob !== undefined) held.push(blob);
       left.delete(digest);
@@ -41,7 +38,9 @@ export async function locateBlobs(
 
   const reachable = directory.reachable();
   const near = reachable.filter(({ nodeInfo }) => nodeInfo.region === self.region);
-  const abroad = reachable.filter((peer) => peer.nodeInfo.region !== self.region && sendsBatches(peer));
+  const abroad = reachable.filter(
+    (peer) => peer.nodeInfo.region !== self.region && supports(peer.nodeInfo, "readBatch"),
+  );
   for (const peers of [near, abroad]) {
     while (peers.length > 0 && left.size > 0 && !signal.aborted) {
       await Promise.race([located.promise, Promise.all(peers.splice(0, HOLDERS_ASKED_MAX).map(ask))]);

@@ -12,9 +12,10 @@ import { bandwidthLimitAt } from "../../../../shared/policy/sections/bandwidth.t
 import type { Clock } from "../../../ports/clock.ts";
 import type { Timers } from "../../../ports/timers.ts";
 import { TokenBucket } from "../../../protocol/token-bucket.ts";
+import type { PeerCall } from "../../membership/ask-members.ts";
+import { askPeer } from "../../membership/ask-members.ts";
 import { owningPeer } from "../../membership/owning-peer.ts";
 import type { PeerDirectory } from "../../membership/peer-directory.ts";
-import { within } from "../../runtime/deadline.ts";
 import { neighbours } from "../gateway.ts";
 
 const SLOT_MS = 50;
@@ -71,16 +72,11 @@ export class BandwidthLimiter {
   }
 
   async #reserveAtCoordinator(target: Region, signal: AbortSignal): Promise<number> {
-    const { self, directory, timers } = this.#deps;
+    const { self, directory } = this.#deps;
     const coordinator = owningPeer({ kind: "singleton" }, self, neighbours(directory, self.region));
-    if (coordinator === undefined) return this.reserve(target);
-    try {
-      const reserve = async (limit: AbortSignal): Promise<number> =>
-        await coordinator.link.reserveBandwidth(target, limit);
-      return await within(timers, RESERVE_TIMEOUT_MS, reserve, signal);
-    } catch {
-      // Replication must not stop with one node. The next takes over as soon as this one counts as unreachable.
-      return this.reserve(target);
-    }
+    const reserve: PeerCall<number> = async (link, limit) => await link.reserveBandwidth(target, limit);
+    const { answer } = await askPeer(this.#deps, coordinator, { timeoutMs: RESERVE_TIMEOUT_MS, signal }, reserve);
+    // Replication must not stop with one node. The next takes over as soon as this one counts as unreachable.
+    return answer ?? this.reserve(target);
   }
 }

@@ -8,7 +8,7 @@
  */
 import { LRUCache } from "lru-cache";
 import type { NodeId } from "../../../../shared/cluster/identity.ts";
-import { InvariantError } from "../../../../shared/invariant.ts";
+import { supports } from "../../../../shared/cluster/protocol-features.ts";
 import { HOLDER_SEARCH_TIMEOUT_MS } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { isNever } from "../../../../shared/policy/evaluate.ts";
@@ -16,12 +16,12 @@ import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import { ownersOf, type Ring } from "../../../protocol/placement.ts";
 import type { Metadata } from "../../../storage/metadata/metadata.ts";
+import type { PeerCall } from "../../membership/ask-members.ts";
+import { askPeer } from "../../membership/ask-members.ts";
 import { owningPeer } from "../../membership/owning-peer.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
-import { within } from "../../runtime/deadline.ts";
 import type { CachedBlob } from "./cached-blobs.ts";
 
-const UPSTREAMS_PROTOCOL = 3;
 const CHOICES_MAX = 10_000;
 const CHOICE_KEPT_MS = 60 * 60_000;
 
@@ -60,17 +60,12 @@ export class Fetchers {
   }
 
   async propose(digest: Digest, proposed: NodeId, signal: AbortSignal): Promise<NodeId> {
-    const { metadata, timers } = this.#deps;
-    const arbiter = owningPeer({ kind: "singleton" }, metadata.self, this.#peers());
+    const arbiter = owningPeer({ kind: "singleton" }, this.#deps.metadata.self, this.#peers());
     if (arbiter === undefined) return this.choose(digest, proposed);
-    try {
-      const ask = async (limit: AbortSignal): Promise<NodeId> =>
-        await arbiter.link.chooseFetcher(digest, proposed, limit);
-      return await within(timers, HOLDER_SEARCH_TIMEOUT_MS, ask, signal);
-    } catch (cause) {
-      if (cause instanceof InvariantError) throw cause;
-      return proposed;
-    }
+    const ask: PeerCall<NodeId> = async (link, limit) => await link.chooseFetcher(digest, proposed, limit);
+    return (
+      (await askPeer(this.#deps, arbiter, { timeoutMs: HOLDER_SEARCH_TIMEOUT_MS, signal }, ask)).answer ?? proposed
+    );
   }
 
   /** Returns `first`, then one node of each region, then this one. All nodes move on to the same when one fails. */
@@ -92,6 +87,6 @@ export class Fetchers {
   }
 
   #peers(): readonly ReachablePeer[] {
-    return this.#deps.directory.reachable().filter(({ nodeInfo }) => nodeInfo.protocol.max >= UPSTREAMS_PROTOCOL);
+    return this.#deps.directory.reachable().filter(({ nodeInfo }) => supports(nodeInfo, "upstreams"));
   }
 }

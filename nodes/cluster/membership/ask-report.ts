@@ -1,0 +1,12 @@
+import type { NodeReport } from "../../ports/peers.ts";
+import type { Timers } from "../../ports/timers.ts";
+import { type AskedPeer, type AskOptions, askPeer } from "./ask-members.ts";
+
+/** Returns `undefined` when the peer does not answer. */
+export async function askReport(
+  deps: { readonly timers: Timers },
+  peer: AskedPeer,
+  options: AskOptions,
+): Promise<NodeReport | undefined> {
+  return (await askPeer(deps, peer, options, async (link, limit) => await link.report(limit))).answer;
+}
