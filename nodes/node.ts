@@ -59,7 +59,7 @@ export async function createNode(
   const { metadata, blobs, uploads } = storage;
   const { directory, membership } = members;
   const { workers } = runtime;
-  const background = [replicate, parts.rollbackCheck, workers, parts.fetchAhead, transfers.fetchBlob];
+  const background = [replicate, parts.rollbackCheck, workers, transfers.fetchBlob];
   const checked = { metadata, membership, policy, watchDisk, drain, departures };
   let isStarted = false;
   return {
@@ -88,7 +88,7 @@ export async function createNode(
     finishPushes: async (graceMs) => await pushes.finished(undefined, graceMs),
     stop: async () => {
       isStarted = false;
-      await Promise.all([...background, parts.upstreamCache, membership].map(async (part) => await part.stop()));
+      await Promise.all([...background, membership].map(async (part) => await part.stop()));
       await directory.stop();
       await uploads.close();
       await blobs.close();

@@ -4,7 +4,6 @@
  * All of it is a guess: no request waits for it, and nothing is tried twice. Layers travel as background copies, within
  * the bandwidth limits, or one request could move gigabytes past a limit that nobody then reads.
  */
-import { setMaxListeners } from "node:events";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
@@ -12,7 +11,7 @@ import { type ImageManifest, readManifest } from "../../../shared/oci/manifest.t
 import { isImageConfigMediaType, isImageMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { EVICTION_FREE_BYTES_MIN } from "../../cluster/gc/evictor.ts";
-import { Tasks } from "../../cluster/runtime/tasks.ts";
+import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { FetchedBlob } from "../../cluster/transfer/fetched-blob.ts";
 import type { Transfers } from "../../cluster/transfer/transfers.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -37,6 +36,7 @@ type FetchAheadDeps = Pick<Ports, "disk" | "clock" | "telemetry"> &
   Pick<Transfers, "fetchBlob" | "locations" | "residency"> & {
     readonly metadata: Pick<Metadata, "reader" | "rowSource">;
     readonly gate: Pick<Gate, "check">;
+    readonly workers: Pick<Workers, "signal" | "begin" | "isStarted">;
   };
 
 type ServedManifest = { readonly digest: Digest; readonly mediaType: string; readonly bytes: Uint8Array };
@@ -48,27 +48,12 @@ export class FetchAhead {
   /** By the cached object, which is the cheapest key for a lookup at every read. */
   readonly #examinedMs = new WeakMap<ServedManifest, number>();
   readonly #windows = new Map<RepositoryName, LayerWindow>();
-  readonly #tasks = new Tasks();
-  readonly #stopping = new AbortController();
-  #isRunning = false;
   #admittedBytes = 0;
 
   constructor(deps: FetchAheadDeps) {
     this.#deps = deps;
     this.#recent = new RecentImages(deps.clock);
     this.#examinations = new TokenBucket(EXAMINE_RATE, deps.clock.monotonicMs());
-    setMaxListeners(0, this.#stopping.signal);
-  }
-
-  /** Nothing is fetched before this, and so never in rescue mode. */
-  start(): void {
-    this.#isRunning = true;
-  }
-
-  async stop(): Promise<void> {
-    this.#isRunning = false;
-    this.#stopping.abort(new Error("the node is shutting down"));
-    await this.#tasks.ended();
   }
 
   /** To be called when a pulling client is given the content of a manifest. */
@@ -92,7 +77,7 @@ export class FetchAhead {
     if (arriving !== undefined && window.enter({ digest, size: arriving.size })) {
       this.#occupy(repo, window, digest, async () => {
         // A read ends only with the transfer, however slowly the client takes the bytes.
-        for await (const _ of arriving.read({ start: 0, end: 0 }, this.#stopping.signal));
+        for await (const _ of arriving.read({ start: 0, end: 0 }, this.#deps.workers.signal));
       });
     }
     window.enqueue(later, this.#deps.clock.monotonicMs());
@@ -120,7 +105,7 @@ export class FetchAhead {
     const onFound = (blob: SizedBlob): void => {
       if (isPlainConfig(manifest, blob)) this.#attempt(async () => await this.#fetch(repo, blob, "config"));
     };
-    await locations.locate(repo, wanted, onFound, this.#stopping.signal);
+    await locations.locate(repo, wanted, onFound, this.#deps.workers.signal);
   }
 
   #advance(repo: RepositoryName, window: LayerWindow): void {
@@ -155,15 +140,17 @@ export class FetchAhead {
     try {
       // The client is about to ask for the config, and a background read would then have to begin again.
       const priority = kind === "config" ? "client" : "background";
-      await fetchBlob.prefetch(digest, this.#stopping.signal, priority, { repo });
+      await fetchBlob.prefetch(digest, this.#deps.workers.signal, priority, { repo });
     } finally {
       this.#admittedBytes -= size;
     }
   }
 
   #attempt(work: () => Promise<void>): void {
-    if (!this.#isRunning) return;
-    this.#tasks.begin(async () => {
+    const { workers } = this.#deps;
+    // The workers never start in rescue mode.
+    if (!workers.isStarted || workers.signal.aborted) return;
+    workers.begin(async () => {
       try {
         await work();
       } catch (cause) {

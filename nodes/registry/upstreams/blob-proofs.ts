@@ -5,6 +5,7 @@
 import { createHash } from "node:crypto";
 import { LRUCache } from "lru-cache";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
 import { algorithmOf, type Digest, hexOf } from "../../../shared/oci/digest.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
@@ -29,7 +30,6 @@ export class BlobProofs {
   readonly #deps: BlobProofsDeps;
   readonly #running = new Map<string, Promise<void>>();
   readonly #proven = new LRUCache<string, true>({ maxSize: PROVEN_MAX, sizeCalculation: () => 1 });
-  readonly #stopping = new AbortController();
 
   constructor(deps: BlobProofsDeps) {
     this.#deps = deps;
@@ -40,17 +40,19 @@ export class BlobProofs {
     const key = keyOf(from, blob.digest);
     if (!(await this.#isFromElsewhere(from, blob.digest)) || this.#proven.has(key)) return;
     const download = this.#running.getOrInsertComputed(key, async () => {
-      await this.#download(from, blob).finally(() => this.#running.delete(key));
+      const running = this.#download(from, blob).finally(() => this.#running.delete(key));
+      this.#deps.workers.begin(async () => {
+        await running.catch((cause: unknown) => {
+          // The requests that wait for the download report any other failure.
+          if (cause instanceof InvariantError) throw cause;
+        });
+      });
+      await running;
     });
     const overdue = Promise.withResolvers<never>();
     const message = `${blob.digest} is still being downloaded for verification; try again`;
     const timer = this.#deps.timers.after(WAIT_MS_MAX, () => overdue.reject(new UpstreamError("unreachable", message)));
     await Promise.race([download, overdue.promise]).finally(() => timer.cancel());
-  }
-
-  async stop(): Promise<void> {
-    this.#stopping.abort(new Error("this node is stopping"));
-    await Promise.allSettled(this.#running.values());
   }
 
   async #isFromElsewhere({ rule }: UpstreamRepository, digest: Digest): Promise<boolean> {
@@ -66,7 +68,7 @@ export class BlobProofs {
   async #download(from: UpstreamRepository, { digest, size }: SizedBlob): Promise<void> {
     const { upstreamAccess } = this.#deps;
     const stalled = new AbortController();
-    const signal = AbortSignal.any([stalled.signal, this.#stopping.signal]);
+    const signal = AbortSignal.any([stalled.signal, this.#deps.workers.signal]);
     const idle = new IdleTimeout(this.#deps, SILENCE_MS_MAX, () =>
       stalled.abort(new UpstreamError("unreachable", `the download of ${digest} has stalled`)),
     );

@@ -64,7 +64,6 @@ export type CachedManifestsDeps = StoreDeps &
 
 export class CachedManifests {
   readonly #deps: CachedManifestsDeps & FetchDeps;
-  readonly #proofs: BlobProofs;
   readonly #moves: TagMoves;
   readonly #calls: SharedCalls<Finding>;
   readonly #checks = new LRUCache<string, Remembered>({ maxSize: CHECKS_MAX, sizeCalculation: () => 1 });
@@ -72,8 +71,7 @@ export class CachedManifests {
   readonly #misses = new LRUCache<string, Remembered>({ maxSize: MISSES_MAX, sizeCalculation: () => 1 });
 
   constructor(deps: CachedManifestsDeps) {
-    this.#proofs = new BlobProofs(deps);
-    this.#deps = { ...deps, proofs: this.#proofs, unconfirmed: createUnconfirmed() };
+    this.#deps = { ...deps, proofs: new BlobProofs(deps), unconfirmed: createUnconfirmed() };
     this.#moves = new TagMoves(deps);
     this.#calls = new SharedCalls(deps);
   }
@@ -120,10 +118,6 @@ export class CachedManifests {
     return (
       stalenessOf(from, outcome) ?? this.#moving(from, tag, shown.version) ?? (outcome.value === "fetched" ? MISS : HIT)
     );
-  }
-
-  async stop(): Promise<void> {
-    await Promise.all([this.#calls.stop(), this.#moves.stop(), this.#proofs.stop()]);
   }
 
   #moving(from: UpstreamRepository, tag: Tag, { value }: Version): Freshness | undefined {

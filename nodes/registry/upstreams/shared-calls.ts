@@ -2,12 +2,12 @@
  * Work for an upstream that all requests for the same thing share. It outlives them: a client that has been given the
  * cached answer, or has left, still leaves the next one a fresh answer.
  */
-import { setMaxListeners } from "node:events";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import { unlessAborted } from "../../cluster/runtime/deadline.ts";
+import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Timers } from "../../ports/timers.ts";
 
@@ -30,12 +30,13 @@ export type SharedCall<Value> = {
 export type SharedCallsDeps = {
   readonly timers: Timers;
   readonly upstreamAccess: UpstreamAccess;
+  readonly workers: Pick<Workers, "signal" | "begin">;
 };
 
 export class SharedCalls<Value> {
   readonly #deps: SharedCallsDeps;
   readonly #patienceMs: number;
-  readonly #running = new Map<string, SharedCall<Value> & { readonly limit: AbortController }>();
+  readonly #running = new Map<string, SharedCall<Value>>();
 
   constructor(deps: SharedCallsDeps, patienceMs = PATIENCE_MS) {
     this.#deps = deps;
@@ -54,16 +55,16 @@ export class SharedCalls<Value> {
     onEnded?: (outcome: Outcome<Value>) => void,
   ): SharedCall<Value> {
     return this.#running.getOrInsertComputed(keyOf(from, item), (key) => {
-      const { timers } = this.#deps;
+      const { timers, workers } = this.#deps;
       const limit = new AbortController();
-      setMaxListeners(0, limit.signal);
+      const signal = AbortSignal.any([limit.signal, workers.signal]);
       const overdue = Promise.withResolvers<Outcome<Value>>();
       const deadlines = [
         timers.after(CALL_MS_MAX, () => limit.abort(silence(CALL_MS_MAX))),
         timers.after(this.#patienceMs, () => overdue.resolve(this.failed(from, silence(this.#patienceMs)))),
       ];
       const run = async (): Promise<Outcome<Value>> => {
-        const outcome = await unlessAborted(work(limit.signal), limit.signal).then(
+        const outcome = await unlessAborted(work(signal), signal).then(
           (value): Outcome<Value> => ({ value }),
           (cause: unknown) => this.failed(from, cause),
         );
@@ -73,14 +74,8 @@ export class SharedCalls<Value> {
         return outcome;
       };
       const ended = run();
-      return { limit, ended, timely: Promise.race([ended, overdue.promise]) };
+      return { ended, timely: Promise.race([ended, overdue.promise]) };
     });
-  }
-
-  async stop(): Promise<void> {
-    const calls = [...this.#running.values()];
-    for (const { limit } of calls) limit.abort(new Error("this node is stopping"));
-    await Promise.all(calls.map(async ({ ended }) => await ended));
   }
 
   failed({ rule }: UpstreamRepository, cause: unknown): Outcome<Value> {

@@ -3,13 +3,12 @@
  * upstream fails in between. While they arrive, this node's clients are given the new image already: otherwise a tag that
  * is pulled once a week would always be a week old.
  */
-import { setMaxListeners } from "node:events";
 import { LRUCache } from "lru-cache";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { Tasks } from "../../cluster/runtime/tasks.ts";
+import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 
@@ -18,7 +17,10 @@ const LARGE_BYTES_MIN = 1024 * 1024;
 const BLOBS_AT_ONCE = 8;
 const MOVES_MAX = 5_000;
 
-export type TagMovesDeps = { readonly fetchBlob: Pick<FetchBlob, "open" | "prefetch"> };
+export type TagMovesDeps = {
+  readonly fetchBlob: Pick<FetchBlob, "open" | "prefetch">;
+  readonly workers: Pick<Workers, "signal" | "begin">;
+};
 
 type Plan = {
   readonly repo: RepositoryName;
@@ -34,12 +36,9 @@ type Move = Pick<Plan, "old" | "next"> & { readonly ended: Promise<void>; state:
 export class TagMoves {
   readonly #deps: TagMovesDeps;
   readonly #moves = new LRUCache<string, Move>({ maxSize: MOVES_MAX, sizeCalculation: () => 1 });
-  readonly #tasks = new Tasks();
-  readonly #stopping = new AbortController();
 
   constructor(deps: TagMovesDeps) {
     this.#deps = deps;
-    setMaxListeners(0, this.#stopping.signal);
   }
 
   /** Returns the image to serve in place of the one that the tag shows. */
@@ -61,19 +60,14 @@ export class TagMoves {
     const [largest] = plan.blobs.toSorted((left, right) => right.size - left.size);
     if (isRepeated || largest === undefined || largest.size < LARGE_BYTES_MIN) return await move.ended;
 
-    const sending = await this.#deps.fetchBlob.open(plan.repo, largest.digest, this.#stopping.signal);
+    const sending = await this.#deps.fetchBlob.open(plan.repo, largest.digest, this.#deps.workers.signal);
     await sending.close();
     if (move.state === "failed") return await move.ended;
     move.state = "arriving";
   }
 
-  async stop(): Promise<void> {
-    this.#stopping.abort(new Error("this node is stopping"));
-    await this.#tasks.ended();
-  }
-
   #begin(key: string, { repo, old, next, blobs, write, onFailed }: Plan): Move {
-    const { signal } = this.#stopping;
+    const { signal } = this.#deps.workers;
     const isCurrent = (): boolean => this.#moves.peek(key) === move;
     const complete = async (): Promise<void> => {
       await forEachConcurrently(blobs, BLOBS_AT_ONCE, async ({ digest }) => {
@@ -84,7 +78,7 @@ export class TagMoves {
     };
     const move: Move = { old, next, state: "waiting", ended: complete() };
     this.#moves.set(key, move);
-    this.#tasks.begin(async () => {
+    this.#deps.workers.begin(async () => {
       try {
         await move.ended;
       } catch (cause) {

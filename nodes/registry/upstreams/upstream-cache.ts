@@ -13,8 +13,4 @@ export class UpstreamCache {
     this.lists = new UpstreamLists(deps);
     this.evidence = new GateEvidence({ ...deps, manifests: this.manifests, lists: this.lists });
   }
-
-  async stop(): Promise<void> {
-    await Promise.all([this.manifests.stop(), this.lists.stop()]);
-  }
 }

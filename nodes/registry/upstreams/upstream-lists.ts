@@ -45,19 +45,15 @@ export class UpstreamLists {
       inDigestOrder((await this.#deps.upstreamAccess.referrers(from, subject, signal)).flatMap(asReferrer)),
     );
   }
-
-  async stop(): Promise<void> {
-    await Promise.all([this.#tags.calls.stop(), this.#referrers.calls.stop()]);
-  }
 }
 
 class KeptLists<List> {
-  readonly calls: SharedCalls<List>;
+  readonly #calls: SharedCalls<List>;
   readonly #clock: Clock;
   readonly #kept: LRUCache<string, { readonly value: List; readonly atMs: number }>;
 
   constructor(deps: Deps, sizeOf: (list: List) => number, patienceMs?: number) {
-    this.calls = new SharedCalls(deps, patienceMs);
+    this.#calls = new SharedCalls(deps, patienceMs);
     this.#clock = deps.clock;
     this.#kept = new LRUCache({ maxSize: KEPT_BYTES_MAX, sizeCalculation: ({ value }) => sizeOf(value) });
   }
@@ -69,7 +65,7 @@ class KeptLists<List> {
       const ended = Promise.resolve<Outcome<List>>(kept);
       return { ended, timely: ended };
     }
-    return this.calls.join(from, item, async (signal) => {
+    return this.#calls.join(from, item, async (signal) => {
       const value = await ask(signal);
       this.#kept.set(key, { value, atMs: this.#clock.monotonicMs() });
       return value;
