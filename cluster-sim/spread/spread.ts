@@ -44,7 +44,16 @@ export type Spread = {
   readonly copies: number;
 };
 
+export type ColdStart = {
+  /** From the start of the last node until all pass `/healthz/serving`. */
+  readonly servingMs: number;
+  /** Calls for a report until then, and the rows of lag in their answers. */
+  readonly reports: number;
+  readonly lagRows: number;
+};
+
 export type SpreadFigures = {
+  readonly coldStart: ColdStart;
   readonly fair: Spread;
   readonly faulty: Spread;
   /** Bytes per second that a node sends on its streams of ops while nothing happens. */
@@ -77,6 +86,11 @@ const NO_CONDITION = { oneOf: undefined, noneOf: undefined };
 /** @throws when an op does not become known. */
 export async function measureSpread(options: SpreadOptions): Promise<SpreadFigures> {
   return await new SpreadRun(options).play();
+}
+
+/** Starts new nodes that all name the same seeds. @throws when they do not all come to serve. */
+export async function measureColdStart(seed: number, nodes: number): Promise<ColdStart> {
+  return await new SpreadRun({ seed, nodes, fair: 0, faulty: 0 }).start();
 }
 
 /** The dots of the ops of a push, and when it began. */
@@ -129,14 +143,24 @@ class SpreadRun {
     this.#hosts = this.#places.map((place) => new NodeHost(deps, place, join));
   }
 
-  async play(): Promise<SpreadFigures> {
-    const { fair, faulty } = this.#options;
+  async start(): Promise<ColdStart> {
     this.#setLines(0);
     for (const host of this.#hosts) {
       await this.#world.run(host.start());
       await this.#world.runFor(START_MS);
     }
-    await this.#world.runFor(MEET_MS);
+    let servingMs = 0;
+    for (; !this.#hosts.every(({ node }) => node?.health().catchUp.isPassing === true); servingMs += STEP_MS) {
+      if (servingMs > PUSH_MS_MAX) throw new Error("not all nodes serve");
+      await this.#world.runFor(STEP_MS);
+    }
+    return { servingMs, reports: this.#tally.reports, lagRows: this.#tally.lagRows };
+  }
+
+  async play(): Promise<SpreadFigures> {
+    const { fair, faulty } = this.#options;
+    const coldStart = await this.start();
+    await this.#world.runFor(Math.max(0, MEET_MS - coldStart.servingMs));
     const idleBytesPerSecond = await this.#idle();
     const inFair = await this.#spread(fair, "fair");
     this.#setLines(LOSS);
@@ -144,7 +168,7 @@ class SpreadRun {
     if (faulty > 0) this.#killSome();
     const underFaults = await this.#spread(faulty, "foul");
     const distances = REGION_NAMES.map((region) => latencyMsBetween(HOME, region));
-    return { fair: inFair, faulty: underFaults, idleBytesPerSecond, farthestMs: Math.max(...distances) };
+    return { coldStart, fair: inFair, faulty: underFaults, idleBytesPerSecond, farthestMs: Math.max(...distances) };
   }
 
   async #spread(count: number, weather: string): Promise<Spread> {
@@ -238,9 +262,11 @@ class SpreadRun {
   }
 }
 
-/** Counts what all nodes together send over streams of ops and catch-up sessions. */
+/** Counts what all nodes together send over streams of ops and catch-up sessions, and the reports that they ask for. */
 class Tally {
   bytes = 0;
+  reports = 0;
+  lagRows = 0;
   #received = 0;
   readonly #ops = new Set<string>();
 
@@ -265,6 +291,12 @@ class Tally {
         const link: PeerLink = peers.dial(address);
         return {
           ...link,
+          report: async (...args) => {
+            this.reports += 1;
+            const report = await link.report(...args);
+            this.lagRows += report.lag.length;
+            return report;
+          },
           replicate: (frames, signal) => mapped(link.replicate(mapped(frames, this.#asked), signal), this.#published),
           pull: (have, signal) => {
             this.bytes += FRAME_BYTES + encodeVersionVector(have).length;

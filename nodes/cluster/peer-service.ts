@@ -41,7 +41,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly pushes: Pick<PushesUnderWay, "noteFound">;
   readonly placement: Pick<Placement, "keepPromises" | "holdImage">;
   readonly audit: Pick<AntiEntropy, "answer" | "answerLane">;
-  readonly clusterView: Pick<ClusterView, "report" | "describeImage">;
+  readonly clusterView: Pick<ClusterView, "report" | "briefReport" | "describeImage">;
 };
 
 /** Answers calls from other nodes. Changes, and blobs that are not offered inline, arrive only by calls that this node makes itself. */
@@ -85,7 +85,8 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     describeImage: async (repo, reference) => await deps.clusterView.describeImage(repo, reference),
     lastPulls: async (repo, names) => await deps.pulls.lastPulls(repo, names),
     depart: async (request, signal) => await deps.departures.answer(request, signal),
-    report: async () => await Promise.resolve(deps.clusterView.report()),
+    report: async (_signal, detail) =>
+      await Promise.resolve(detail === "brief" ? deps.clusterView.briefReport(caller.node) : deps.clusterView.report()),
     audit: async (question) => await Promise.resolve(deps.audit.answer(question)),
     auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),
     // While leaving, this node serves blobs but confirms none for a repository: its links are not handed over.

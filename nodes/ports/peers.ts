@@ -255,6 +255,8 @@ export type NodeReport = {
   readonly soloSinceMs?: number;
   /** Whether the node fails some clients, so that others must not send it theirs. Absent before protocol 4. */
   readonly isImpaired?: true;
+  /** Only in a brief report: whether the node can reach the caller. */
+  readonly reachesCaller?: true;
   /** Repositories to which clients are uploading at the node. Empty before protocol 3. */
   readonly uploadingTo: readonly string[];
   /** Why the node refuses pushes. Absent in protocol version 1. */
@@ -376,7 +378,8 @@ export type PeerCalls = {
   ) => Promise<PullTimes>;
   /** Resolves with `undefined` when the callee has left or rejoined, which may take minutes. Since protocol 3. */
   readonly depart: (request: DepartureRequest, signal: AbortSignal) => Promise<DepartureRefusal | undefined>;
-  readonly report: (signal: AbortSignal) => Promise<NodeReport>;
+  /** A brief report lacks `lag` and `stateHash`, whose cost grows with the cluster. Before protocol 4 none is brief. */
+  readonly report: (signal: AbortSignal, detail?: "brief") => Promise<NodeReport>;
   readonly audit: (question: AuditQuestion, signal: AbortSignal) => Promise<AuditAnswer>;
   /**
    * Returns the differences in one lane. The callee reads its whole state for this, so call it only when the sums of

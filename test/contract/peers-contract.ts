@@ -95,6 +95,20 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       expect(asked).toEqual([US, [REPO, tag], [REPO, digest], [REPO, [LAYER, long]], [undefined, []], kept]);
     });
 
+    test("delivers the wish for a brief report, and whether the callee reaches the caller", async () => {
+      const link = await linkTo({
+        report: async (signal, detail) => ({
+          ...(await calls().report(signal)),
+          ...(detail === "brief" ? { reachesCaller: true } : {}),
+        }),
+      });
+
+      await pair.run(async () => {
+        expect((await link.report(NEVER, "brief")).reachesCaller).toBe(true);
+        expect((await link.report(NEVER)).reachesCaller).toBeUndefined();
+      });
+    });
+
     test("delivers the options of reads, pins, and the calls of bandwidth limits and collection", async () => {
       const asked: unknown[] = [];
       const plain = calls();

@@ -14,9 +14,9 @@ export function guardDomain(service: PeerService, deps: Deps): PeerService {
   return (caller) => {
     const calls = service(caller);
     // Whoever turns accounts on goes by this report, so it must include the last pushes from before.
-    const settledReport: PeerCalls["report"] = async (signal) => {
+    const settledReport: PeerCalls["report"] = async (signal, detail) => {
       if (metadata.fenceReason() === undefined) await metadata.settled();
-      return await calls.report(signal);
+      return await calls.report(signal, detail);
     };
     if (caller.domain === INSPECTING) {
       return {
@@ -32,8 +32,8 @@ export function guardDomain(service: PeerService, deps: Deps): PeerService {
     const whileInside = (signal: AbortSignal): AbortSignal => AbortSignal.any([signal, domainLeft]);
     return {
       ...calls,
-      report: async (signal) => {
-        const [own, unadmitted] = [await report(signal), admission.unadmitted()];
+      report: async (signal, detail) => {
+        const [own, unadmitted] = [await report(signal, detail), admission.unadmitted()];
         return unadmitted.length === 0 ? own : { ...own, unadmitted };
       },
       replicate: (acks, signal) => calls.replicate(acks, whileInside(signal)),

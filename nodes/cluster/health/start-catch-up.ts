@@ -6,15 +6,15 @@
  * again, because a rollout stops the next node then.
  */
 
+import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
-import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
-import type { PeerLink } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
+import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { NewNode } from "../replication/new-node.ts";
-import { syncBarrier } from "../replication/sync-barrier.ts";
+import { syncBarrier, type VectorOf } from "../replication/sync-barrier.ts";
 import { pause } from "../runtime/deadline.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { HealthCheck } from "./health-checks.ts";
@@ -32,6 +32,8 @@ type StartCatchUpDeps = Pick<Ports, "clock" | "timers"> & {
 
 export class StartCatchUp {
   readonly #deps: StartCatchUpDeps;
+  /** Members that are not asked again. */
+  readonly #passed = new Set<NodeId>();
   #endMs: number | undefined;
   #isDone: boolean;
 
@@ -56,13 +58,24 @@ export class StartCatchUp {
     if (newNode.isWaiting) return "idle";
     this.#endMs ??= clock.monotonicMs() + MEMBERS_WAIT_MS;
     const leftMs = Math.ceil(this.#endMs - clock.monotonicMs());
-    this.#isDone = leftMs <= 0 || (await syncBarrier(this.#deps, leftMs, signal, this.#vectorOf)).length === 0;
+    this.#isDone = leftMs <= 0 || (await this.#passMembers(leftMs, signal));
     return this.#isDone ? "done" : "idle";
   }
 
-  readonly #vectorOf = async (link: PeerLink, limit: AbortSignal): Promise<VersionVector> => {
-    const { held, lag } = await link.report(limit);
-    if (lag.some(({ source, isReachable }) => source === this.#deps.metadata.self.node && isReachable)) return held;
+  async #passMembers(timeoutMs: number, signal: AbortSignal): Promise<boolean> {
+    const members = otherMembers(this.#deps.directory, this.#deps.membership);
+    const behind = new Set(await syncBarrier(this.#deps, timeoutMs, signal, this.#vectorOf));
+    for (const { node } of members) if (!behind.has(node)) this.#passed.add(node);
+    return behind.isSubsetOf(this.#passed);
+  }
+
+  readonly #vectorOf: VectorOf = async (link, limit, node) => {
+    const { metadata } = this.#deps;
+    if (this.#passed.has(node)) return metadata.versionVector();
+    // An older release answers in full.
+    const { held, lag, reachesCaller } = await link.report(limit, "brief");
+    if (reachesCaller ?? lag.some(({ source, isReachable }) => source === metadata.self.node && isReachable))
+      return held;
     throw new PeerError("unreachable", "the member does not reach this node yet");
   };
 }

@@ -2,20 +2,23 @@
  * Decides when a new node knows enough to answer clients: when it holds all that one ready peer held, or all that every
  * peer held. Any one peer would not do: two new nodes that reach only each other would accept a replaced password, and
  * deny that an image exists.
+ *
+ * One ready peer is enough, so a round asks only a few: the nearest three at first, then the one asked longest ago.
+ * When all nodes are new, one of them must hear from all. The node with the first name does, and the others ask it in
+ * every round. So the calls of a cold start grow with the number of nodes, not with its square.
  */
 
-import { InvariantError } from "../../../shared/invariant.ts";
 import type { NodeInfo, NodeReport, PeerAddress } from "../../ports/peers.ts";
-import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { type AskMembersDeps, askPeer } from "../membership/ask-members.ts";
 import { goneMembers } from "../membership/other-members.ts";
 import type { MemberSources } from "../membership/outdated-members.ts";
-import { isReachable, type Peer } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
+import { isReachable, type Peer, type ReachablePeer } from "../membership/peer-directory.ts";
 
 const REPORT_TIMEOUT_MS = 2_000;
+export const ASKED_AT_FIRST = 3;
 
-type Deps = MemberSources & { readonly metadata: Metadata; readonly timers: Timers };
+type Deps = MemberSources & AskMembersDeps & { readonly metadata: Metadata };
 
 /** What the node catches up on. */
 type Subject = {
@@ -23,6 +26,8 @@ type Subject = {
   readonly phaseOf: (report: NodeReport) => "pending" | "ready" | undefined;
   /** Whether a peer cannot hold any of it. */
   readonly isExempt: (peer: Pick<NodeInfo, "protocol">) => boolean;
+  /** Whether the node needs the phase of every peer, not only one that is ready. */
+  readonly asksAll?: () => boolean;
 };
 
 export class FirstCatchUp {
@@ -30,6 +35,8 @@ export class FirstCatchUp {
   readonly #subject: Subject;
   /** The first report of each peer in each phase. A target that moved with every write might never be reached. */
   readonly #targets = new Map<PeerAddress, NodeReport>();
+  readonly #askedInRound = new Map<PeerAddress, number>();
+  #round = 0;
 
   constructor(deps: Deps, subject: Subject) {
     this.#subject = subject;
@@ -72,11 +79,8 @@ export class FirstCatchUp {
 
   /** Returns the peers that this node has caught up with, once they are enough. */
   async sources(signal: AbortSignal): Promise<readonly NodeInfo[] | undefined> {
-    await Promise.all(
-      this.#peers()
-        .filter(isReachable)
-        .map(async (peer) => await this.#ask(peer, signal)),
-    );
+    this.#round += 1;
+    await Promise.all(this.#toAsk().map(async (peer) => await this.#ask(peer, signal)));
     const held = this.#deps.metadata.versionVector();
     const peers = this.#peers();
     const reached = peers
@@ -98,22 +102,36 @@ export class FirstCatchUp {
     });
   }
 
-  async #ask({ address, link }: Peer, signal: AbortSignal): Promise<void> {
-    const known = this.#targets.get(address);
-    const { phaseOf } = this.#subject;
-    if (known !== undefined && phaseOf(known) === "ready") return;
-    try {
-      const report = await within(
-        this.#deps.timers,
-        REPORT_TIMEOUT_MS,
-        async (limit) => await link.report(limit),
-        signal,
-      );
-      if (phaseOf(report) === undefined) return;
-      if (known === undefined || phaseOf(report) === "ready") this.#targets.set(address, report);
-    } catch (cause) {
-      // A peer that fails is asked again in the next round.
-      if (cause instanceof InvariantError) throw cause;
-    }
+  #toAsk(): readonly ReachablePeer[] {
+    const { directory, metadata } = this.#deps;
+    const ranks = new Map(directory.reachable().map(({ nodeInfo }, rank) => [nodeInfo.node, rank]));
+    const rankOf = ({ nodeInfo }: ReachablePeer): number => ranks.get(nodeInfo.node) ?? 0;
+    const roundOf = ({ address }: Peer): number => this.#askedInRound.get(address) ?? 0;
+    const [first = metadata.self.node] = [...ranks.keys()].toSorted();
+    const peers = this.#peers()
+      .filter(isReachable)
+      .filter(({ address }) => this.phaseAt(address) !== "ready");
+    if (peers.length <= ASKED_AT_FIRST || this.#subject.asksAll?.() === true) return peers;
+    const count = this.#targets.size < ASKED_AT_FIRST ? ASKED_AT_FIRST : 1;
+    const isDue = ({ nodeInfo, address }: ReachablePeer): boolean =>
+      metadata.self.node < first ? !this.#targets.has(address) : nodeInfo.node === first;
+    return peers
+      .toSorted((left, right) => roundOf(left) - roundOf(right) || rankOf(left) - rankOf(right))
+      .filter((peer, index) => index < count || isDue(peer));
+  }
+
+  async #ask(peer: Peer, signal: AbortSignal): Promise<void> {
+    const { address } = peer;
+    this.#askedInRound.set(address, this.#round);
+    const options = { timeoutMs: REPORT_TIMEOUT_MS, signal };
+    const { answer } = await askPeer(
+      this.#deps,
+      peer,
+      options,
+      async (link, limit) => await link.report(limit, "brief"),
+    );
+    if (answer === undefined) return;
+    const phase = this.#subject.phaseOf(answer);
+    if (phase === "ready" || (phase === "pending" && !this.#targets.has(address))) this.#targets.set(address, answer);
   }
 }

@@ -26,7 +26,7 @@ import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
-import { FirstCatchUp } from "./first-catch-up.ts";
+import { ASKED_AT_FIRST, FirstCatchUp } from "./first-catch-up.ts";
 import { restoreImmutableTags, watchForOlderTags } from "./restore-immutable-tags.ts";
 
 const POLL_MS = 250;
@@ -66,9 +66,16 @@ export class NewNode {
     this.#startedMs = deps.clock.monotonicMs();
     this.#soloSinceMs = soloSinceMs;
     if (!isNew) return;
-    this.#catchUp = new FirstCatchUp(deps, { phaseOf: (report) => this.#phaseOf(report), isExempt: () => false });
+    this.#catchUp = new FirstCatchUp(deps, {
+      phaseOf: (report) => this.#phaseOf(report),
+      isExempt: () => false,
+      asksAll: () => this.#soloSinceMs !== undefined,
+    });
     const peersChanged = new Notifier();
-    deps.directory.onChanged(() => peersChanged.notify());
+    // While a large cluster starts, each pair of nodes makes a change.
+    deps.directory.onChanged(() => {
+      if (deps.directory.reachable().length <= ASKED_AT_FIRST) peersChanged.notify();
+    });
     deps.workers.add({
       name: "first-catch-up",
       work: async (signal) => await this.#step(signal),

@@ -108,10 +108,22 @@ export class ClusterView {
   }
 
   report(): NodeReport {
-    const { ownInfo, metadata, replicate, watchDisk, newNode, impairments, clock } = this.#deps;
+    const { metadata, replicate, directory } = this.#deps;
     const roundTrips = new Map<string, number>(
-      this.#deps.directory.reachable().map((peer) => [peer.nodeInfo.node, peer.roundTripMs]),
+      directory.reachable().map((peer) => [peer.nodeInfo.node, peer.roundTripMs]),
     );
+    // Hashes are compared across all members, so they cover only what all of them can apply.
+    const withDocuments = !outdatedMembers(this.#deps).some(({ reason }) => reason === "too-old");
+    return {
+      ...this.briefReport(undefined),
+      stateHash: metadata.stateHash({ withDocuments }),
+      lag: replicate.lag().map((from) => ({ ...from, roundTripMs: roundTrips.get(from.source) })),
+    };
+  }
+
+  /** Returns the report without the parts that take a look at every member. */
+  briefReport(caller: NodeId | undefined): NodeReport {
+    const { ownInfo, metadata, directory, watchDisk, newNode, impairments, clock } = this.#deps;
     const parked = VersionVector.upto(metadata.parked().map(({ origin, upto }) => [origin, upto]));
     parked.merge(metadata.failedBatch()?.ops ?? new VersionVector());
     const webhooks = this.#deps.events.webhooks();
@@ -125,15 +137,13 @@ export class ClusterView {
       isCatchingUp: newNode.isWaiting,
       ...(newNode.soloSinceMs === undefined ? {} : { soloSinceMs: newNode.soloSinceMs }),
       ...(impairments.isImpaired ? { isImpaired: true } : {}),
+      ...(caller !== undefined && directory.peer(caller)?.reachability === "reachable" ? { reachesCaller: true } : {}),
       uploadingTo: this.#deps.pushes.repositories(),
       writeRefusal: writeRefusal(this.#deps) ?? newNode.whyRefusing() ?? impairments.outage,
       uptimeMs: clock.monotonicMs() - this.#startedMs,
       ...metadata.counts(),
-      // Hashes are compared across all members, so they cover only what all of them can apply.
-      stateHash: metadata.stateHash({
-        withDocuments: !outdatedMembers(this.#deps).some(({ reason }) => reason === "too-old"),
-      }),
-      lag: replicate.lag().map((from) => ({ ...from, roundTripMs: roundTrips.get(from.source) })),
+      stateHash: "",
+      lag: [],
       disk: watchDisk.space,
       placement: this.#deps.placement.report(),
       ...(webhooks.length > 0 ? { webhooks } : {}),

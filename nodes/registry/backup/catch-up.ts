@@ -22,7 +22,7 @@ export async function catchUp(deps: CatchUpDeps, signal: AbortSignal): Promise<r
   };
   // Only one direction matters here: a member that takes no changes, as with a full disk, need not have this node's.
   const withOwn = async (link: PeerLink, limit: AbortSignal): Promise<VersionVector> => {
-    const held = (await link.report(limit)).held.clone();
+    const held = (await link.report(limit, "brief")).held.clone();
     held.merge(metadata.versionVector());
     return held;
   };

@@ -203,7 +203,8 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
     compareMembers: unary(control, proto.control.CompareMembers, comparedToMessage, compareAnswerFromMessage),
     // It has no deadline, so it takes the connection whose pings notice a peer that is gone.
     depart: async (request, signal) => await metadata.ask(proto.control.Depart, request, refusalFromMessage, signal),
-    report: async (signal) => await control.ask(proto.control.Report, {}, reportFromMessage, signal),
+    report: async (signal, detail) =>
+      await control.ask(proto.control.Report, { brief: detail === "brief" }, reportFromMessage, signal),
     replicate: (acks, signal) =>
       metadata.exchange(
         proto.metadata.Replicate,

@@ -32,6 +32,8 @@ export function controlService(answers: Answers): ControlHandlers {
     Depart: answers.unary(async (calls, request, signal) =>
       refusalToMessage(await calls.depart(departureFromMessage(request), signal)),
     ),
-    Report: answers.unary(async (calls, _request, signal) => reportToMessage(await calls.report(signal))),
+    Report: answers.unary(async (calls, { brief }, signal) =>
+      reportToMessage(await calls.report(signal, brief ? "brief" : undefined)),
+    ),
   };
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { measureSpread } from "../../../cluster-sim/spread/spread.ts";
+import { measureColdStart, measureSpread } from "../../../cluster-sim/spread/spread.ts";
 
 // `make sim SCENARIO=spread` measures more nodes for longer.
 test("an op reaches all of sixteen nodes in eight regions almost as soon as the speed of light allows, and is sent to each once; within 800 ms when every twentieth message is lost and two nodes have just died", async () => {
@@ -16,4 +16,11 @@ test("an op reaches all of sixteen nodes in eight regions almost as soon as the 
   expect(idleBytesPerSecond).toBeLessThanOrEqual(400);
   expect(Math.max(...faulty.knownMs)).toBeLessThanOrEqual(800);
   expect(faulty.copies).toBeLessThanOrEqual(1.4);
+});
+
+test("the work of a cold start at most quadruples from 20 to 40 nodes", async () => {
+  const [small, large] = [await measureColdStart(2, 20), await measureColdStart(2, 40)];
+
+  expect(small.reports).toBeGreaterThan(20);
+  expect(large.reports + large.lagRows).toBeLessThanOrEqual(4 * (small.reports + small.lagRows));
 });

@@ -30,6 +30,7 @@ export interface NodeReport {
   'soloSinceMs'?: (number | string | Long);
   'isImpaired'?: (boolean);
   'unadmitted'?: (_meridian_v1_UnadmittedNode)[];
+  'reachesCaller'?: (boolean);
 }
 
 export interface NodeReport__Output {
@@ -55,4 +56,5 @@ export interface NodeReport__Output {
   'soloSinceMs': (string);
   'isImpaired': (boolean);
   'unadmitted': (_meridian_v1_UnadmittedNode__Output)[];
+  'reachesCaller': (boolean);
 }

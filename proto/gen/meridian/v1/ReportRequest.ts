@@ -2,7 +2,9 @@
 
 
 export interface ReportRequest {
+  'brief'?: (boolean);
 }
 
 export interface ReportRequest__Output {
+  'brief': (boolean);
 }
