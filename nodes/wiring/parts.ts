@@ -264,7 +264,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const signatures = new SignatureGuard({ ...runtime, ...storage, policy, content: new BlobContent(transfers) });
   const reported = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
   const clusterView = new ClusterView({ ...core, ...reported, ownInfo });
-  const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal);
+  const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const claims = { unfinished, placement, overrule, retention, transfers };
   const gc: Collector = new Collector({ ...core, ...claims, config, feed, evictionWindow });
   return {

@@ -41,7 +41,7 @@ export class Admission {
     const stranger = strangers.all().find(({ nodeInfo }) => nodeInfo.node === node);
     if (stranger !== undefined) return inspector.placeOf(stranger);
     const reportOf = async (peer: ReachablePeer) =>
-      await askReport(this.#deps, peer, { timeoutMs: ASK_TIMEOUT_MS, signal });
+      await askReport(this.#deps, peer, { timeoutMs: ASK_TIMEOUT_MS, signal }, "brief");
     const told = this.unadmitted(await Promise.all(directory.reachable().map(reportOf)));
     const address = told.find((one) => one.node === node)?.address;
     return address === undefined || !isNodeId(node) ? undefined : inspector.routed({ node, address });

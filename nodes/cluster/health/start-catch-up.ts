@@ -74,8 +74,7 @@ export class StartCatchUp {
     if (this.#passed.has(node)) return metadata.versionVector();
     // An older release answers in full.
     const { held, lag, reachesCaller } = await link.report(limit, "brief");
-    if (reachesCaller ?? lag.some(({ source, isReachable }) => source === metadata.self.node && isReachable))
-      return held;
+    if (reachesCaller ?? lag.find(({ source }) => source === metadata.self.node)?.isReachable === true) return held;
     throw new PeerError("unreachable", "the member does not reach this node yet");
   };
 }

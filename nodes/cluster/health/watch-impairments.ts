@@ -122,7 +122,7 @@ export class WatchImpairments {
     if (known.length === 0) this.#turn = this.#turn + ASKED_MAX < peers.length ? this.#turn + ASKED_MAX : 0;
     const asked = known.length > 0 ? known : peers.slice(this.#turn, this.#turn + ASKED_MAX);
     const options = { timeoutMs: ASK_TIMEOUT_MS, signal };
-    const reports = await Promise.all(asked.map(async (peer) => await askReport(this.#deps, peer, options)));
+    const reports = await Promise.all(asked.map(async (peer) => await askReport(this.#deps, peer, options, "brief")));
     // A member that does not answer would not answer clients either.
     const answers = reports.filter((report) => report !== undefined);
     return { better: answers.find(isInOrder)?.nodeInfo.node, isComplete: answers.length === peers.length };

@@ -159,7 +159,7 @@ export class LeaveCluster {
   async #whyNot(owed: VersionVector, handOver: HandOverBlobs, signal: AbortSignal): Promise<string | undefined> {
     const asking = this.#staying().map(async (member) => ({
       ...member.nodeInfo,
-      report: await askReport(this.#deps, member, { timeoutMs: ASK_TIMEOUT_MS, signal }),
+      report: await askReport(this.#deps, member, { timeoutMs: ASK_TIMEOUT_MS, signal }, "brief"),
     }));
     const reachable = await Promise.all(asking);
     if (reachable.length === 0) return NOBODY_REACHED;

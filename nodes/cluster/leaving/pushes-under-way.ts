@@ -143,7 +143,7 @@ export class PushesUnderWay {
 
   /** Returns the `repositories` of a peer; none if it does not answer. */
   async repositoriesAt(peer: ReachablePeer, signal: AbortSignal): Promise<readonly string[]> {
-    return (await askReport(this.#deps, peer, { timeoutMs: ASK_TIMEOUT_MS, signal }))?.uploadingTo ?? [];
+    return (await askReport(this.#deps, peer, { timeoutMs: ASK_TIMEOUT_MS, signal }, "brief"))?.uploadingTo ?? [];
   }
 
   #recent(): readonly Upload[] {

@@ -7,6 +7,7 @@ export async function askReport(
   deps: { readonly timers: Timers },
   peer: AskedPeer,
   options: AskOptions,
+  detail?: "brief",
 ): Promise<NodeReport | undefined> {
-  return (await askPeer(deps, peer, options, async (link, limit) => await link.report(limit))).answer;
+  return (await askPeer(deps, peer, options, async (link, limit) => await link.report(limit, detail))).answer;
 }

@@ -10,7 +10,7 @@ const POLL_MS = 50;
 export async function hasReceived(timers: Timers, peer: AskedPeer, dots: readonly Dot[]): Promise<boolean> {
   const { answer } = await askPeer({ timers }, peer, { timeoutMs: CONFIRM_WITHIN_MS }, async (link, limit) => {
     for (;;) {
-      const { held } = await link.report(limit);
+      const { held } = await link.report(limit, "brief");
       if (dots.every((dot) => held.includes(dot))) return true;
       await timers.sleep(POLL_MS);
     }

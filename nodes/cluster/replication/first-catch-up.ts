@@ -10,7 +10,8 @@
 
 import type { NodeInfo, NodeReport, PeerAddress } from "../../ports/peers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { type AskMembersDeps, askPeer } from "../membership/ask-members.ts";
+import type { AskMembersDeps } from "../membership/ask-members.ts";
+import { askReport } from "../membership/ask-report.ts";
 import { goneMembers } from "../membership/other-members.ts";
 import type { MemberSources } from "../membership/outdated-members.ts";
 import { isReachable, type Peer, type ReachablePeer } from "../membership/peer-directory.ts";
@@ -123,13 +124,7 @@ export class FirstCatchUp {
   async #ask(peer: Peer, signal: AbortSignal): Promise<void> {
     const { address } = peer;
     this.#askedInRound.set(address, this.#round);
-    const options = { timeoutMs: REPORT_TIMEOUT_MS, signal };
-    const { answer } = await askPeer(
-      this.#deps,
-      peer,
-      options,
-      async (link, limit) => await link.report(limit, "brief"),
-    );
+    const answer = await askReport(this.#deps, peer, { timeoutMs: REPORT_TIMEOUT_MS, signal }, "brief");
     if (answer === undefined) return;
     const phase = this.#subject.phaseOf(answer);
     if (phase === "ready" || (phase === "pending" && !this.#targets.has(address))) this.#targets.set(address, answer);

@@ -199,8 +199,9 @@ export class ClusterView {
   /** Returns what each node says of itself, this one first; `undefined` for nodes that can't be asked. */
   async reports(
     signal?: AbortSignal,
+    detail?: "brief",
   ): Promise<readonly { readonly node: NodeId; readonly report: NodeReport | undefined }[]> {
-    const answers = await this.#answers(undefined, signal);
+    const answers = await this.#answers(undefined, signal, detail);
     return answers.map(({ node, report }) => ({ node, report }));
   }
 
@@ -250,6 +251,7 @@ export class ClusterView {
   async #answers(
     image: { readonly repo: RepositoryName; readonly reference: Reference } | undefined,
     signal: AbortSignal | undefined,
+    detail?: "brief",
   ): Promise<readonly NodeAnswer[]> {
     const { directory, membership } = this.#deps;
     const self = this.#deps.ownInfo();
@@ -267,7 +269,7 @@ export class ClusterView {
     const others = otherMembers(directory, membership).map(async ({ node, region, origin }): Promise<NodeAnswer> => {
       const member = reachable.get(node);
       const [report, state] = await Promise.all([
-        askReport(this.#deps, member, options),
+        askReport(this.#deps, member, options, detail),
         image &&
           askPeer(
             this.#deps,
