@@ -39,7 +39,7 @@ for (const nodes of SIZES) {
 
   const knownMs = (of: (figures: SpreadFigures) => Spread): readonly number[] => runs.flatMap((run) => of(run).knownMs);
   const farthestMs = Math.max(...runs.map((run) => run.farthestMs));
-  tell(`all-of-${nodes}-serve-after-ms`, mean(runs.map((run) => run.coldStart.servingMs)), 7_000);
+  tell(`all-of-${nodes}-serve-after-ms`, mean(runs.map((run) => run.coldStart.servingMs)), 5_000);
   tell(`known-at-all-of-${nodes}-mean-ms`, mean(knownMs((run) => run.fair)), 1.15 * farthestMs);
   tell(`copies-per-node-of-${nodes}`, mean(runs.map((run) => run.fair.copies)), 1.4);
   tell(`idle-bytes-per-second-of-${nodes}`, mean(runs.map((run) => run.idleBytesPerSecond)), 400);

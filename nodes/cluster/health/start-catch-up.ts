@@ -70,11 +70,12 @@ export class StartCatchUp {
   }
 
   readonly #vectorOf: VectorOf = async (link, limit, node) => {
-    const { metadata } = this.#deps;
+    const { metadata, membership } = this.#deps;
     if (this.#passed.has(node)) return metadata.versionVector();
     // An older release answers in full.
     const { held, lag, reachesCaller } = await link.report(limit, "brief");
     if (reachesCaller ?? lag.find(({ source }) => source === metadata.self.node)?.isReachable === true) return held;
+    membership.driver.introduceTo(node);
     throw new PeerError("unreachable", "the member does not reach this node yet");
   };
 }

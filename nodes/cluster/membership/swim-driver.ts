@@ -157,6 +157,11 @@ export class SwimDriver {
     this.#uninformed.add(node);
   }
 
+  /** Tells `target` of this node. Gossip misses a few of many nodes that start together, until they next compare. */
+  introduceTo(target: NodeId): void {
+    this.#perform({ kind: "tell", target, news: this.#swim.everything().slice(0, 1) });
+  }
+
   give(input: SwimInput): void {
     if (this.#stopping.signal.aborted) return;
     this.#driver.give(this.#credibleOf(input));

@@ -18,9 +18,10 @@ test("an op reaches all of sixteen nodes in eight regions almost as soon as the 
   expect(faulty.copies).toBeLessThanOrEqual(1.4);
 });
 
-test("the work of a cold start at most quadruples from 20 to 40 nodes", async () => {
+test("the work of a cold start at most quadruples from 20 to 40 nodes, and none waits for a member that has not heard of it", async () => {
   const [small, large] = [await measureColdStart(2, 20), await measureColdStart(2, 40)];
 
   expect(small.reports).toBeGreaterThan(20);
   expect(large.reports + large.lagRows).toBeLessThanOrEqual(4 * (small.reports + small.lagRows));
+  expect(Math.max(small.servingMs, large.servingMs)).toBeLessThan(5_000);
 });
