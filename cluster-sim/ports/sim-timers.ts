@@ -6,6 +6,7 @@ import type { World } from "../world.ts";
 export class SimTimers implements Timers {
   readonly #world: World;
   #pending = 0;
+  #fired = 0;
   #isStopped = false;
   /** Callbacks that have become due while the process is suspended; `undefined` while it runs. */
   #late: (() => void)[] | undefined;
@@ -19,6 +20,10 @@ export class SimTimers implements Timers {
     return this.#pending;
   }
 
+  get fired(): number {
+    return this.#fired;
+  }
+
   readonly after = (delayMs: number, callback: () => void): Timer => {
     let isOver = false;
     const end = (): void => {
@@ -29,6 +34,7 @@ export class SimTimers implements Timers {
       if (this.#late !== undefined) return void this.#late.push(run);
       if (this.#isStopped || isOver) return;
       end();
+      this.#fired += 1;
       callback();
     };
     this.#pending += 1;

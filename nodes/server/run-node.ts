@@ -152,7 +152,7 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
     disk: data.disk,
     blobStore: store.blobStore,
     diskCache: store.diskCache,
-    findOutage: () => certificates.findOutage() ?? store.findOutage?.(),
+    findOutage: config.tls === undefined ? store.findOutage : () => certificates.findOutage() ?? store.findOutage?.(),
     kv: data.kv,
     sendWebhook: await openWebhooks(config, telemetry),
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),

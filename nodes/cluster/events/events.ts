@@ -12,7 +12,6 @@ import { EventStream } from "./event-stream.ts";
 import { RegionWatch, type RegionWatchDeps } from "./region-watch.ts";
 import { STORE_RETRY_MS, WebhookDelivery } from "./webhook-delivery.ts";
 
-const REGION_CHECK_PERIOD_MS = 1_000;
 const EXPIRY_PERIOD_MS = 10 * 60_000;
 /** Mostly nothing has expired, which the oldest few events show. */
 const FIRST_PAGE_EVENTS = 16;
@@ -40,9 +39,13 @@ export class Events {
       invariant(sendWebhook !== undefined, "a node with webhooks can send them");
       return new WebhookDelivery({ ...deps, store, sendWebhook }, webhook, index);
     });
-    const regions = new RegionWatch({ ...deps, store });
-    this.#repeat("region-events", REGION_CHECK_PERIOD_MS, async () => await regions.check());
-    this.#repeat("expire-events", EXPIRY_PERIOD_MS, async (signal) => await this.#expire(signal));
+    deps.workers.add(new RegionWatch({ ...deps, store }));
+    deps.workers.every(EXPIRY_PERIOD_MS, {
+      name: "expire-events",
+      work: async (signal) => await this.#expire(signal),
+      startDelayMs: EXPIRY_PERIOD_MS,
+      retryMs: () => STORE_RETRY_MS,
+    });
   }
 
   static async open(deps: EventsDeps, webhooks: readonly WebhookConfig[]): Promise<Events> {
@@ -63,6 +66,7 @@ export class Events {
 
   async #expire(signal: AbortSignal): Promise<void> {
     const { metadata, ageClock } = this.#deps;
+    if (metadata.fenceReason() !== undefined) return;
     const limitMs = ageClock.now().cutoffMs(EVENT_RETENTION_MS);
     for (let position = 0; !signal.aborted; ) {
       const page = await this.store.after(position, position === 0 ? FIRST_PAGE_EVENTS : undefined);
@@ -75,13 +79,5 @@ export class Events {
       for (const delivery of this.#deliveries) delivery.reportExpired(expired);
       position = last.seq;
     }
-  }
-
-  #repeat(name: string, periodMs: number, write: (signal: AbortSignal) => Promise<void>): void {
-    const { workers, metadata } = this.#deps;
-    const work = async (signal: AbortSignal): Promise<void> => {
-      if (metadata.fenceReason() === undefined) await write(signal);
-    };
-    workers.every(periodMs, { name, work, startDelayMs: periodMs, retryMs: () => STORE_RETRY_MS });
   }
 }

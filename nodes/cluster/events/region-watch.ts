@@ -1,45 +1,63 @@
 /** Records an event when no node of another region has been reachable for a while, and when one is again. */
 import type { Region } from "../../../shared/cluster/identity.ts";
 import type { Clock } from "../../ports/clock.ts";
+import type { Timers } from "../../ports/timers.ts";
 import type { EventStore } from "../../storage/events/event-store.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Worker } from "../runtime/worker.ts";
+import { STORE_RETRY_MS } from "./webhook-delivery.ts";
 
 /** Long enough that a start of this node, or a broken connection, is no outage. */
 const UNREACHABLE_MS_MIN = 5_000;
 
 export type RegionWatchDeps = {
-  readonly metadata: Pick<Metadata, "self" | "transact">;
+  readonly metadata: Pick<Metadata, "self" | "transact" | "fenceReason">;
   readonly store: EventStore;
-  readonly directory: Pick<PeerDirectory, "peers" | "reachable">;
-  readonly membership: Pick<Membership, "members">;
+  readonly directory: Pick<PeerDirectory, "peers" | "reachable" | "onChanged">;
+  readonly membership: Pick<Membership, "members" | "onChanged">;
   readonly clock: Clock;
+  readonly timers: Timers;
 };
 
-export class RegionWatch {
+export class RegionWatch implements Worker {
+  readonly name = "region-events";
+  readonly retryMs = (): number => STORE_RETRY_MS;
   readonly #deps: RegionWatchDeps;
-  readonly #lastSeenMs = new Map<Region, number>();
+  readonly #changed = new Notifier();
+  /** When each region that is out of reach, and not yet reported, counts as down. */
+  #downAtMs = new Map<Region, number>();
   /** Stored with the events, so that an outage which ends while this node is down is still reported as over. */
   #reported: Set<string> | undefined;
 
   constructor(deps: RegionWatchDeps) {
     this.#deps = deps;
+    for (const source of [deps.directory, deps.membership]) source.onChanged(() => this.#changed.notify());
   }
 
-  async check(): Promise<void> {
+  async waitForWork(signal: AbortSignal): Promise<void> {
+    const { clock, timers, metadata } = this.#deps;
+    if (this.#downAtMs.size === 0 || metadata.fenceReason() !== undefined) return await this.#changed.next(signal);
+    await this.#changed.nextWithin(timers, Math.min(...this.#downAtMs.values()) - clock.monotonicMs(), signal);
+  }
+
+  async work(): Promise<"idle"> {
     const { metadata, store, directory, membership, clock } = this.#deps;
+    if (metadata.fenceReason() !== undefined) return "idle";
     this.#reported ??= new Set(await store.unreachableRegions());
     const nowMs = clock.monotonicMs();
     const reachable = new Set(directory.reachable().map(({ nodeInfo }) => nodeInfo.region));
     const regions = new Set(otherMembers(directory, membership).map(({ region }) => region));
     regions.delete(metadata.self.region);
+    const lost = [...regions.difference(reachable).difference(this.#reported)];
+    this.#downAtMs = new Map(lost.map((region) => [region, this.#downAtMs.get(region) ?? nowMs + UNREACHABLE_MS_MIN]));
 
     for (const peerRegion of regions) {
       const isReachable = reachable.has(peerRegion);
-      if (isReachable) this.#lastSeenMs.set(peerRegion, nowMs);
-      const isDown = nowMs - this.#lastSeenMs.getOrInsert(peerRegion, nowMs) >= UNREACHABLE_MS_MIN;
+      const isDown = nowMs >= (this.#downAtMs.get(peerRegion) ?? Number.POSITIVE_INFINITY);
       const hasChanged = this.#reported.has(peerRegion) ? isReachable : isDown;
       if (!hasChanged) continue;
       const reported: Set<string> = this.#reported.symmetricDifference(new Set([peerRegion]));
@@ -48,6 +66,8 @@ export class RegionWatch {
         transaction.events.setUnreachableRegions([...reported]);
       });
       this.#reported = reported;
+      this.#downAtMs.delete(peerRegion);
     }
+    return "idle";
   }
 }

@@ -6,6 +6,7 @@ import { readState, saveState } from "../../storage/metadata/saved-state.ts";
 import type { TableScan } from "../../storage/rows/table-scan.ts";
 import { COPY_FREE_BYTES_MIN } from "../placement/disk-budget.ts";
 import { pause } from "../runtime/deadline.ts";
+import { alignedMs } from "../runtime/schedule.ts";
 import { removalState } from "./barrier.ts";
 import { evictCopies } from "./evict-copies.ts";
 import { type PassDeps, tableScanOf } from "./gc-deps.ts";
@@ -35,7 +36,8 @@ export class Evictor {
       name: "eviction",
       startDelayMs: CHECK_MS,
       work: async (signal) => await deps.passes.run(async () => await this.#runIfDue(signal)),
-      waitForWork: async (signal) => await pause(deps.timers, Math.max(CHECK_MS, REST_FACTOR * this.#tookMs), signal),
+      waitForWork: async (signal) =>
+        await pause(deps.timers, Math.max(alignedMs(deps.clock, CHECK_MS), REST_FACTOR * this.#tookMs), signal),
       close: async () => await this.#save(),
     });
   }

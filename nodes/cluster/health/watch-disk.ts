@@ -34,6 +34,8 @@ export type WatchDiskDeps = {
 };
 
 export class WatchDisk {
+  /** Called when a shortage begins. */
+  onShortage: () => void = () => undefined;
   readonly #deps: WatchDiskDeps;
   readonly #hasRoom = new Notifier();
   #startedMs: number | undefined;
@@ -114,6 +116,7 @@ export class WatchDisk {
     const line = formatSize(UPLOAD_FREE_BYTES_MIN);
     this.#shortage = isShort ? `${formatSize(freeBytes)} free; uploads are refused below ${line}` : undefined;
     if (isShort === wasShort) return;
+    if (isShort) this.onShortage();
     if (isShort) telemetry.log("warn", "uploads are refused: the disk is nearly full", { freeBytes });
     else telemetry.log("info", "uploads are accepted again: the disk has enough free space", { freeBytes });
   }

@@ -16,6 +16,8 @@ import type { Membership } from "../membership/membership.ts";
 import { goneMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Replicate } from "../replication/replicate.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import { alignedMs } from "../runtime/schedule.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { HealthCheck } from "./health-checks.ts";
 import type { StartCatchUp } from "./start-catch-up.ts";
@@ -32,8 +34,8 @@ const BEHIND_MS = 2_000;
 
 type WatchImpairmentsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "findOutage"> & {
   readonly metadata: Pick<Metadata, "parked">;
-  readonly blobs: { readonly space: Pick<UploadSpace, "shortage"> };
-  readonly watchDisk: Pick<WatchDisk, "shortage">;
+  readonly blobs: { readonly space: Pick<UploadSpace, "shortage" | "onShortage"> };
+  readonly watchDisk: Pick<WatchDisk, "shortage" | "onShortage">;
   readonly replicate: Pick<Replicate, "lag">;
   readonly startCatchUp: Pick<StartCatchUp, "check">;
   readonly policy: Pick<PolicyView, "current">;
@@ -45,6 +47,7 @@ type WatchImpairmentsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "find
 
 export class WatchImpairments {
   readonly #deps: WatchImpairmentsDeps;
+  readonly #shortageBegan = new Notifier();
   #outage: string | undefined;
   #impairment: string | undefined;
   #hasCaughtUp = false;
@@ -56,7 +59,12 @@ export class WatchImpairments {
 
   constructor(deps: WatchImpairmentsDeps) {
     this.#deps = deps;
-    deps.workers.every(PERIOD_MS, { name: "watch-impairments", work: async (signal) => await this.#round(signal) });
+    for (const source of [deps.watchDisk, deps.blobs.space]) source.onShortage = () => this.#shortageBegan.notify();
+    deps.workers.add({
+      name: "watch-impairments",
+      work: async (signal) => await this.#round(signal),
+      waitForWork: async (signal) => await this.#wait(signal),
+    });
   }
 
   /** Says why the bucket or the certificate fails clients; `undefined` while neither does. */
@@ -82,7 +90,15 @@ export class WatchImpairments {
     return { name, isPassing: true, reason: `${this.#impairment}, but it reaches no member that does better` };
   }
 
-  async #round(signal: AbortSignal): Promise<void> {
+  /** A bucket and a certificate have to be asked. Without them, only a shortage can impair a node that is in order. */
+  async #wait(signal: AbortSignal): Promise<void> {
+    const { findOutage, clock, timers } = this.#deps;
+    const isWell = this.#hasCaughtUp && this.#impairment === undefined && this.#red === undefined;
+    if (isWell && findOutage === undefined) await this.#shortageBegan.next(signal);
+    else await timers.sleep(isWell ? alignedMs(clock, PERIOD_MS) : PERIOD_MS, signal);
+  }
+
+  async #round(signal: AbortSignal): Promise<"idle"> {
     const { findOutage, watchDisk, blobs, clock, telemetry } = this.#deps;
     this.#outage = findOutage?.();
     const behind = this.#whyBehind();
@@ -99,6 +115,7 @@ export class WatchImpairments {
       telemetry.log("info", "/healthz/region no longer sends clients elsewhere");
       this.#red = undefined;
     }
+    return "idle";
   }
 
   /** Only after a start. Later, a cut that heals leaves both sides behind, and a flood all but the node that takes it. */

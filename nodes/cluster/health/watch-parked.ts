@@ -2,15 +2,19 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { nameOfParked, PARKED_REASONS, type Parked } from "../../storage/replication/parking.ts";
+import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 
+/** Origins are released by the wall clock, which may be set at any time. */
 const LOOK_PERIOD_MS = 1_000;
 
 export type WatchParkedDeps = {
   readonly metadata: Pick<Metadata, "parked" | "onParked" | "release" | "fenceReason">;
   readonly clock: Clock;
+  readonly timers: Timers;
   readonly workers: Workers;
   readonly telemetry: Telemetry;
 };
@@ -19,14 +23,19 @@ export type WatchParkedDeps = {
 export class WatchParked {
   readonly #deps: WatchParkedDeps;
   readonly #told = new Set<string>();
+  readonly #changed = new Notifier();
 
   constructor(deps: WatchParkedDeps) {
     this.#deps = deps;
     deps.metadata.onParked(() => this.#tell());
     this.#tell();
-    deps.workers.every(LOOK_PERIOD_MS, {
+    deps.workers.add({
       name: "release-parked",
       work: async () => await this.#releaseDue(),
+      waitForWork: async (signal) =>
+        deps.metadata.parked().some(({ reason }) => reason === "clock")
+          ? await deps.timers.sleep(LOOK_PERIOD_MS, signal)
+          : await this.#changed.next(signal),
       retryMs: () => LOOK_PERIOD_MS,
       backlog: () => deps.metadata.parked().length,
     });
@@ -42,6 +51,7 @@ export class WatchParked {
     for (const one of parked) if (!this.#told.has(nameOfParked(one)) && !this.#isDue(one)) this.#alarm(one);
     this.#told.clear();
     for (const one of parked) this.#told.add(nameOfParked(one));
+    this.#changed.notify();
   }
 
   #alarm({ origin, reason, at, untilMs, proof }: Parked): void {
@@ -56,9 +66,9 @@ export class WatchParked {
   }
 
   /** An origin that fails stays parked, and does not hold up the others. */
-  async #releaseDue(): Promise<void> {
+  async #releaseDue(): Promise<"idle"> {
     const { metadata } = this.#deps;
-    if (metadata.fenceReason() !== undefined) return;
+    if (metadata.fenceReason() !== undefined) return "idle";
     const problems: string[] = [];
     for (const { origin } of metadata.parked().filter((one) => this.#isDue(one))) {
       await metadata.release(origin, false).catch((cause: unknown) => {
@@ -68,6 +78,7 @@ export class WatchParked {
       });
     }
     if (problems.length > 0) throw new Error(`changes that were held back can't be merged: ${problems.join("; ")}`);
+    return "idle";
   }
 }
 

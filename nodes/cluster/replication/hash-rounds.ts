@@ -1,5 +1,6 @@
 import type { Clock } from "../../ports/clock.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
+import { alignedMs } from "../runtime/schedule.ts";
 
 /** How often a few followers are told the hash of this node's state while it changes. */
 export const HASH_PERIOD_MS = 250;
@@ -68,9 +69,9 @@ export class HashRounds<Follower> {
   }
 
   #set(): void {
-    const nowMs = this.#clock.monotonicMs();
-    const periodMs = this.#isActive() ? HASH_PERIOD_MS : HASH_IDLE_MS;
-    this.#timer = this.#timers.after(Math.ceil(this.#toldAtMs + periodMs - nowMs), () => this.#next());
+    const activeMs = Math.ceil(this.#toldAtMs + HASH_PERIOD_MS - this.#clock.monotonicMs());
+    const waitMs = this.#isActive() ? activeMs : alignedMs(this.#clock, HASH_IDLE_MS);
+    this.#timer = this.#timers.after(waitMs, () => this.#next());
   }
 
   #next(): void {

@@ -17,6 +17,7 @@ import { goneMembers, otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { Alarm } from "../runtime/alarm.ts";
 import { Driver } from "../runtime/driver.ts";
+import { alignedMs } from "../runtime/schedule.ts";
 import { Tasks } from "../runtime/tasks.ts";
 import { whileRead } from "../runtime/while-read.ts";
 import { BootstrapSlots } from "./bootstrap-slots.ts";
@@ -398,14 +399,14 @@ export class Replicate {
 
   /** Runs every second: lag grows while nothing happens, and distances change without any change of reachability. */
   #setGauges(): void {
-    const { timers, directory, membership } = this.#deps;
+    const { clock, timers, directory, membership } = this.#deps;
     this.#lag.setGauges();
     const members = otherMembers(directory, membership);
     const reachable = new Set(directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
     this.#publish.expectFollowers(members.filter(({ node }) => !reachable.has(node)));
     this.#publish.setGauges(goneMembers(membership), reachable);
     this.#refreshPeers();
-    this.#gaugesTimer = timers.after(GAUGES_PERIOD_MS, () => this.#setGauges());
+    this.#gaugesTimer = timers.after(alignedMs(clock, GAUGES_PERIOD_MS), () => this.#setGauges());
   }
 }
 

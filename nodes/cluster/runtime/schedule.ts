@@ -8,3 +8,11 @@ export function untilDueMs(clock: Clock, lastMs: number, periodMs: number): numb
   const ageMs = clock.wallMs() - lastMs;
   return ageMs < 0 ? 0 : Math.max(0, periodMs - ageMs);
 }
+
+/**
+ * Returns `periodMs`, shortened so that it ends on a whole second of the monotonic clock, or on a whole period if that
+ * is shorter. Periodic work then shares one wake-up of the process, which costs more than most of that work does.
+ */
+export function alignedMs(clock: Clock, periodMs: number): number {
+  return Math.ceil(periodMs - (clock.monotonicMs() % Math.min(periodMs, 1_000)));
+}

@@ -7,6 +7,7 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { pause } from "./deadline.ts";
+import { alignedMs } from "./schedule.ts";
 import { Tasks } from "./tasks.ts";
 
 const RETRY: Backoff = { firstMs: 1_000, maxMs: 30_000 };
@@ -84,7 +85,7 @@ export class Workers {
     if (this.#isStarted) this.#tasks.begin(async () => await this.#run(entry));
   }
 
-  /** Adds a worker that pauses for `periodMs` after each step. */
+  /** Adds a worker that pauses for `periodMs` after each step, or up to a second less: see `alignedMs`. */
   every(periodMs: number, worker: PeriodicWorker): void {
     this.add({
       ...worker,
@@ -92,7 +93,7 @@ export class Workers {
         await worker.work(signal);
         return "idle";
       },
-      waitForWork: async (signal) => await pause(this.#deps.timers, periodMs, signal),
+      waitForWork: async (signal) => await pause(this.#deps.timers, alignedMs(this.#deps.clock, periodMs), signal),
     });
   }
 

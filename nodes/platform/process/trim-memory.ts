@@ -4,6 +4,7 @@
  */
 import { performance } from "node:perf_hooks";
 
+import { alignedMs } from "../../cluster/runtime/schedule.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { cFunctions } from "../system/c-library.ts";
 
@@ -12,21 +13,23 @@ const PERIOD_MS = 1_000;
 const IDLE_PERIODS = 10;
 const IDLE_UTILIZATION = 0.1;
 
-type TrimDeps = Pick<Ports, "timers" | "telemetry"> & {
+type TrimDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   /** Frees what is kept only to be faster the next time. */
   readonly onIdle: () => void;
 };
 
 /** Returns a function that stops the trimming. */
-export function startTrimming({ timers, telemetry, onIdle }: TrimDeps): () => void {
+export function startTrimming({ clock, timers, telemetry, onIdle }: TrimDeps): () => void {
   let library: ReturnType<typeof loadLibrary>;
   let last = performance.eventLoopUtilization();
   let idlePeriods = 0;
   const trim = (): void => {
-    timer = timers.after(PERIOD_MS, trim);
+    timer = timers.after(alignedMs(clock, PERIOD_MS), trim);
     idlePeriods = performance.eventLoopUtilization(last).utilization < IDLE_UTILIZATION ? idlePeriods + 1 : 0;
     last = performance.eventLoopUtilization();
     if (idlePeriods > 0 && idlePeriods % IDLE_PERIODS === 0) onIdle();
+    // An idle node frees little, so it trims only after `onIdle`.
+    else if (idlePeriods > IDLE_PERIODS) return;
     try {
       const before = process.memoryUsage.rss();
       library ??= loadLibrary();

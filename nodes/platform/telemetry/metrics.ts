@@ -7,7 +7,11 @@ import type { Labels, Telemetry } from "../../ports/telemetry.ts";
 
 export type Page = { readonly contentType: string; readonly body: string };
 
-const EVENT_LOOP_RESOLUTION_MS = 10;
+/** Each sample wakes the process. At Node's default of 10 ms, that takes an idle node 0.3 s of processor time a minute. */
+const EVENT_LOOP_RESOLUTION_MS = 100;
+/** prom-client's gauges of the loop's delay include its period of sampling, 10 ms by default. Alerts allow for that. */
+const DEFAULT_RESOLUTION_MS = 10;
+const NEVER_MS = 2 ** 31 - 1;
 const NANOSECONDS_PER_MS = 1e6;
 /**
  * Three gauges of prom-client end in `_total`, which Prometheus reserves for counters. Dashboards query these names, so
@@ -51,9 +55,8 @@ export class Metrics implements Omit<Telemetry, "log"> {
   /** Returns the page that Prometheus reads, in its text format. */
   async render(): Promise<Page> {
     // These start observers that cannot be stopped, so a node that nobody scrapes goes without.
-    if (!this.#hasProcessMetrics) collectDefaultMetrics({ register: this.#registry });
-    this.#hasProcessMetrics = true;
-    this.set("meridian_event_loop_lag_seconds", {}, this.#eventLoopLagSeconds());
+    if (!this.#hasProcessMetrics) this.#addProcessMetrics();
+    this.#setEventLoopGauges();
     const body = (await this.#registry.metrics()).replaceAll(MISNAMED_GAUGES, "$1 untyped");
     return { contentType: this.#registry.contentType, body };
   }
@@ -63,12 +66,30 @@ export class Metrics implements Omit<Telemetry, "log"> {
     this.#eventLoop.disable();
   }
 
-  /** Returns the 99th percentile since the last call. */
-  #eventLoopLagSeconds(): number {
-    // The samples are times between two runs of a timer, which equal its interval when nothing is late.
-    const intervalMs = this.#eventLoop.count === 0 ? 0 : this.#eventLoop.percentile(99) / NANOSECONDS_PER_MS;
-    this.#eventLoop.reset();
-    return Math.max(0, intervalMs - EVENT_LOOP_RESOLUTION_MS) / 1000;
+  /** prom-client would sample the event loop a second time. Its gauges are replaced by ones that share our samples. */
+  #addProcessMetrics(): void {
+    this.#hasProcessMetrics = true;
+    collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: NEVER_MS });
+    for (const statistic of ["min", "max", "mean", "stddev", "p50", "p90", "p99"]) {
+      const name = `nodejs_eventloop_lag_${statistic}_seconds`;
+      const help = `Delay of the event loop since the last scrape: ${statistic}.`;
+      this.#registry.removeSingleMetric(name);
+      this.#gauges.set(statistic, new Gauge<string>({ name, help, registers: [this.#registry] }));
+    }
+  }
+
+  /** The samples are times between two runs of a timer, which equal its interval when nothing is late. */
+  #setEventLoopGauges(): void {
+    const loop = this.#eventLoop;
+    const lateMs = (ns: number): number =>
+      loop.count === 0 ? 0 : Math.max(0, ns / NANOSECONDS_PER_MS - EVENT_LOOP_RESOLUTION_MS);
+    const [p50, p90, p99] = [loop.percentile(50), loop.percentile(90), loop.percentile(99)];
+    this.set("meridian_event_loop_lag_seconds", {}, lateMs(p99) / 1000);
+    for (const [statistic, ns] of Object.entries({ min: loop.min, max: loop.max, mean: loop.mean, p50, p90, p99 })) {
+      this.#gauges.get(statistic)?.set((DEFAULT_RESOLUTION_MS + lateMs(ns)) / 1000);
+    }
+    this.#gauges.get("stddev")?.set(loop.stddev / NANOSECONDS_PER_MS / 1000);
+    loop.reset();
   }
 }
 

@@ -36,6 +36,9 @@ type Call = EventEmitter & Pick<ServerUnaryCall<unknown, unknown>, "metadata" | 
 type OutgoingCall<Response> = Call &
   MessageSink<Response> & { readonly sendMetadata: (metadata: Metadata) => void; readonly end: () => unknown };
 
+/** One for all calls: every call ends this way, and to record a stack costs more than to answer a greeting. */
+const CALL_IS_OVER = new StatusError(status.CANCELLED, "the call is over");
+
 export class Answers {
   readonly #deps: AnswersDeps;
   readonly #endless = new Set<AbortController>();
@@ -176,7 +179,7 @@ export class Answers {
  */
 function cancellationOf(call: EventEmitter): AbortController {
   const cancellation = new AbortController();
-  call.once("cancelled", () => cancellation.abort(new StatusError(status.CANCELLED, "the call is over")));
+  call.once("cancelled", () => cancellation.abort(CALL_IS_OVER));
   return cancellation;
 }
 

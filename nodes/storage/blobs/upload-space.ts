@@ -31,6 +31,8 @@ export class UploadSpace {
   makeRoom: (lackingBytes: number) => Promise<boolean> = async () => await Promise.resolve(false);
   /** Returns the most that `makeRoom` can free. */
   spareBytes: () => Promise<number> = async () => await Promise.resolve(0);
+  /** Called at each refusal for lack of space. */
+  onShortage: () => void = () => undefined;
   readonly #disk: Pick<Disk, "freeBytes">;
   readonly #clock: Clock;
   #freeBytes = 0;
@@ -96,6 +98,7 @@ export class UploadSpace {
   #refuse(bytes: number): Error {
     const neededBytes = this.#freeBytes + this.#lackingFor(bytes);
     if (bytes <= ORDINARY_BYTES_MAX) this.#refusal = { neededBytes, atMs: this.#clock.monotonicMs() };
+    this.onShortage();
     return diskFull(this.#freeBytes);
   }
 

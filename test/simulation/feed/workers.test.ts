@@ -47,6 +47,23 @@ test("a busy worker rests for as long as it has worked", async () => {
   expect(startsMs).toEqual([0, 200, 400]);
 });
 
+test("periodic workers wake together, however long their steps take", async () => {
+  const { world, timers, workers } = setUp();
+  const startsMs = { quick: [] as number[], slow: [] as number[] };
+  workers.every(1_000, { name: "quick", work: () => void startsMs.quick.push(world.nowMs) });
+  const work = async () => {
+    startsMs.slow.push(world.nowMs);
+    await timers.sleep(30);
+  };
+  workers.every(2_000, { name: "slow", work });
+  await world.runFor(250);
+  workers.start();
+
+  await world.runFor(4_000);
+
+  expect(startsMs).toEqual({ quick: [250, 1_000, 2_000, 3_000, 4_000], slow: [250, 2_000, 4_000] });
+});
+
 test("a stop waits for every step, and then closes the workers from the last to the first", async () => {
   const { world, timers, workers, waitForWork } = setUp();
   const order: string[] = [];

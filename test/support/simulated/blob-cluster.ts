@@ -126,6 +126,10 @@ export class Member {
     return this.#node;
   }
 
+  get timersFired(): number {
+    return this.#timers?.fired ?? 0;
+  }
+
   async start(settings = this.#settings): Promise<void> {
     await this.open(settings);
     this.#cluster.network.listen(this.node.self, this.node.peerService);

@@ -24,8 +24,9 @@ test("a parked origin is reported at startup, unless its time has come and it is
   const world = new World(1);
   const startAndStop = async (): Promise<readonly string[]> => {
     const telemetry = new SimTelemetry();
-    const workers = new Workers({ clock, timers: new SimTimers(world), telemetry });
-    void new WatchParked({ metadata: us, clock, workers, telemetry });
+    const timers = new SimTimers(world);
+    const workers = new Workers({ clock, timers, telemetry });
+    void new WatchParked({ metadata: us, clock, timers, workers, telemetry });
     workers.start();
     await world.run(workers.stop());
     return telemetry.told.map(({ event }) => event);
@@ -55,8 +56,9 @@ test("an origin stays parked, which is logged once, if it has more ops of a late
   await us.applyRemote({ kind: "ops", batch: batchOf(eu.self.origin, [...early, ofLaterKind]) });
   clock.move(HOUR_MS);
   const [world, telemetry] = [new World(1), new SimTelemetry()];
-  const workers = new Workers({ clock, timers: new SimTimers(world), telemetry });
-  void new WatchParked({ metadata: us, clock, workers, telemetry });
+  const timers = new SimTimers(world);
+  const workers = new Workers({ clock, timers, telemetry });
+  void new WatchParked({ metadata: us, clock, timers, workers, telemetry });
 
   workers.start();
   await world.runFor(3_000);
