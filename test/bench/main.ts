@@ -22,6 +22,7 @@ import { fileURLToPath } from "node:url";
 import { TestAuthority } from "../support/fixtures/certificates.ts";
 import { applyPolicy, LAZY_POLICY } from "../support/fixtures/lazy-policy.ts";
 import { type Cell, chosenCells, isChosen } from "./cells.ts";
+import { judgeFourNodes, judgeTwentyFourNodes } from "./cluster.ts";
 import { type ColdPair, pullCold } from "./cold-pull.ts";
 import { measureConsole } from "./console.ts";
 import { measureGc } from "./gc.ts";
@@ -90,6 +91,8 @@ const SOLO_CELLS = {
   "upstream-miss": judgeUpstreamMiss,
   "upstream-hit": judgeUpstreamHit,
   "upstream-memory": judgeUpstreamMemory,
+  "cluster-4": judgeFourNodes,
+  "cluster-24": judgeTwentyFourNodes,
   placement: judgePlacement,
   gc: measureGc,
   scale: measureScale,

@@ -30,6 +30,8 @@ export type StartedNode = Started & {
   readonly peer: string;
 };
 
+type NodePorts = { readonly registry: number; readonly peer: number; readonly ops: number };
+
 export const OWN = "meridian";
 export const OWN_AGAIN = "meridian-again";
 export const DOCKER_REGISTRY = "docker-registry";
@@ -43,6 +45,8 @@ export function isDuplicate({ name }: { readonly name: string }): boolean {
 const HOST = "127.0.0.1";
 const START_TIMEOUT_MS = 30_000;
 const PROBE_PAUSE_MS = 5;
+const SEEDS = 3;
+const REGIONS_MAX = 6;
 const MERIDIAN = fileURLToPath(new URL("../../../nodes/cli/meridian", import.meta.url));
 const BARE_SERVER = fileURLToPath(new URL("./bare-server.ts", import.meta.url));
 
@@ -57,34 +61,35 @@ export class ServerPool {
 
   /** `joined` has peer addresses of other nodes, `keys` further keys of the configuration. */
   async startNode(name: string, joined: readonly string[] = [], keys: object = {}): Promise<StartedNode> {
-    const folder = join(this.folder, name);
-    await mkdir(folder, { recursive: true });
     const {
       registries: [registry = 0],
       peers: [peer = 0],
       ops: [ops = 0],
     } = await anyPorts(1);
-    const config = {
-      node: name,
-      region: name,
-      data: join(folder, "data"),
-      listen: { registry: `${HOST}:${registry}`, peer: `${HOST}:${peer}`, ops: `${HOST}:${ops}` },
-      join: joined,
-      log: { level: "error" },
-      // So high that the node is measured, and not its limits.
-      limits: { changesPerSecond: 1_000_000, changesBurst: 1_000_000 },
-      ...keys,
-    };
-    const file = join(folder, "config.yaml");
-    await writeFile(file, JSON.stringify(config));
-    const started = await this.#start(name, { port: registry, isTls: "tls" in keys }, "/readyz", [
-      MERIDIAN,
-      "serve",
-      "--config",
-      file,
-    ]);
+    const command = await this.#serveCommand(name, { registry, peer, ops }, { join: joined, ...keys });
+    const started = await this.#start(name, { port: registry, isTls: "tls" in keys }, "/readyz", command);
     nameProfiles(started.pid, name);
     return { ...started, peer: `${HOST}:${peer}` };
+  }
+
+  /** Starts `count` nodes at once. Resolves with their process ids when `/healthz/region` has been green at each. */
+  async startCluster(prefix: string, count: number): Promise<readonly number[]> {
+    const { registries, peers, ops } = await anyPorts(count);
+    const seeds = count === 1 ? [] : peers.slice(0, SEEDS).map((port) => `${HOST}:${port}`);
+    const nodes = await Promise.all(
+      ops.map(async (port, index) => {
+        const name = `${prefix}-${index}`;
+        const ports = { registry: registries[index] ?? 0, peer: peers[index] ?? 0, ops: port };
+        const keys = { region: `region-${index % REGIONS_MAX}`, join: seeds };
+        return { name, port, child: this.#spawn(await this.#serveCommand(name, ports, keys)) };
+      }),
+    );
+    // In turn, so that asking takes little of the processors that the nodes need.
+    for (const { name, port, child } of nodes) {
+      nameProfiles(child.pid, name);
+      await answering({ host: HOST, port }, "/healthz/region", child, count * START_TIMEOUT_MS);
+    }
+    return nodes.map(({ child }) => pidOf(child));
   }
 
   /** With `upstream`, a URL, the registry is a cache in front of that one, and trusts the authority in `caFile`. */
@@ -130,24 +135,48 @@ export class ServerPool {
     await Promise.all(this.#started.filter((child) => pid === undefined || child.pid === pid).map(stopped));
   }
 
+  /** Writes the configuration of a node, and returns the command that runs it. */
+  async #serveCommand(name: string, { registry, peer, ops }: NodePorts, keys: object): Promise<readonly string[]> {
+    const folder = join(this.folder, name);
+    await mkdir(folder, { recursive: true });
+    const config = {
+      node: name,
+      region: name,
+      data: join(folder, "data"),
+      listen: { registry: `${HOST}:${registry}`, peer: `${HOST}:${peer}`, ops: `${HOST}:${ops}` },
+      log: { level: "error" },
+      // So high that the node is measured, and not its limits.
+      limits: { changesPerSecond: 1_000_000, changesBurst: 1_000_000 },
+      ...keys,
+    };
+    const file = join(folder, "config.yaml");
+    await writeFile(file, JSON.stringify(config));
+    return [MERIDIAN, "serve", "--config", file];
+  }
+
   /** Runs a command, and resolves when it answers `path`. */
   async #start(
     name: string,
     listener: Omit<Address, "host">,
     path: string,
-    [command = "", ...words]: readonly string[],
+    command: readonly string[],
   ): Promise<Started> {
-    const env = { ...process.env, NODE_COMPILE_CACHE: join(this.folder, "compile-cache") };
     const startedMs = performance.now();
-    const child = spawn(command, words, { env, stdio: ["ignore", "ignore", "pipe"] });
+    const child = this.#spawn(command);
+    const address = { host: HOST, ...listener };
+    await answering(address, path, child, START_TIMEOUT_MS);
+    return { name, address, pid: pidOf(child), readyMs: performance.now() - startedMs };
+  }
+
+  #spawn([program = "", ...words]: readonly string[]): ChildProcess {
+    const env = { ...process.env, NODE_COMPILE_CACHE: join(this.folder, "compile-cache") };
+    const child = spawn(program, words, { env, stdio: ["ignore", "ignore", "pipe"] });
     createInterface(child.stderr).on("line", (line) => {
       // docker-registry logs an error whenever a client asks whether it has to push a blob.
       if (!line.includes("http.response.status=404")) process.stderr.write(`${line}\n`);
     });
     this.#started.push(child);
-    const address = { host: HOST, ...listener };
-    await answering(address, path, child);
-    return { name, address, pid: pidOf(child), readyMs: performance.now() - startedMs };
+    return child;
   }
 }
 
@@ -188,8 +217,8 @@ function dockerStorageOn({ config: { bucket, region, endpoint } }: S3Server): ob
   return { s3, redirect: { disable: true } };
 }
 
-async function answering(address: Address, path: string, child: ChildProcess): Promise<void> {
-  const untilMs = performance.now() + START_TIMEOUT_MS;
+async function answering(address: Address, path: string, child: ChildProcess, limitMs: number): Promise<void> {
+  const untilMs = performance.now() + limitMs;
   while (performance.now() < untilMs) {
     if (child.exitCode !== null) throw new Error(`${child.spawnfile} ended with ${child.exitCode}`);
     if (await answers(address, path)) return;
