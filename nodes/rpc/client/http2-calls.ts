@@ -180,7 +180,7 @@ class MessageReception {
   #isOver = false;
   #end: IncomingHttpHeaders | undefined;
   /** Why this side has ended the call. */
-  #failure: unknown;
+  #failure: Error | undefined;
   /** Why the stream broke. */
   #cause: unknown;
   #wake: () => void = () => undefined;
@@ -206,8 +206,9 @@ class MessageReception {
     stream.once("response", (head) => {
       const code = head[":status"] ?? 0;
       if (head["grpc-status"] !== undefined) this.#end = head;
-      else if (code !== constants.HTTP_STATUS_OK)
+      else if (code !== constants.HTTP_STATUS_OK) {
         this.cancel(told(STATUS_OF_HTTP[code] ?? status.UNAVAILABLE, `HTTP status ${code}`));
+      }
     });
     // The peer's status ends the call, whatever is left to send.
     stream.once("end", () => {
@@ -229,7 +230,7 @@ class MessageReception {
   }
 
   /** Does not wait for the stream to close, which it does only when the connection takes bytes. */
-  cancel(failure?: unknown): void {
+  cancel(failure?: Error): void {
     this.#failure ??= failure;
     this.#stream.close(constants.NGHTTP2_CANCEL);
     this.#finish();
@@ -262,6 +263,7 @@ class MessageReception {
     try {
       this.#gathered.add(piece);
     } catch (cause) {
+      if (!(cause instanceof MalformedMessageError)) throw cause;
       this.cancel(cause);
     }
     if (this.#gathered.getCached === 0) return;

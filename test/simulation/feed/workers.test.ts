@@ -49,7 +49,7 @@ test("a busy worker rests for as long as it has worked", async () => {
 
 test("periodic workers wake together, however long their steps take", async () => {
   const { world, timers, workers } = setUp();
-  const startsMs = { quick: [] as number[], slow: [] as number[] };
+  const startsMs: Record<"quick" | "slow", number[]> = { quick: [], slow: [] };
   workers.every(1_000, { name: "quick", work: () => void startsMs.quick.push(world.nowMs) });
   const work = async () => {
     startsMs.slow.push(world.nowMs);
