@@ -65,11 +65,9 @@ export class VerifyState {
     const endMs = clock.monotonicMs() + timeoutMs;
     const members = otherMembers(directory, membership);
     const old = directory.reachable().flatMap(({ nodeInfo }) => (isTooOld(nodeInfo) ? nodeInfo.node : []));
-    const { answers } = await askMembers(
-      this.#deps,
-      { signal },
-      async (link, limit, node) => await this.#look(link, old.includes(node), endMs, limit),
-    );
+    const { answers } = await askMembers(this.#deps, { signal }, async (link, limit, node) => {
+      return await this.#look(link, old.includes(node), endMs, limit);
+    });
     return members.map(({ node, region }) => ({ node, region, ...(answers.get(node) ?? decided("unreachable")) }));
   }
 

@@ -3,6 +3,7 @@ import { OFFERS_PER_CALL_MAX } from "../../../shared/limits.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Offer } from "../../ports/offers.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { PeerCall } from "../membership/ask-members.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
 import type { Workers } from "../runtime/worker.ts";
@@ -46,14 +47,9 @@ export class OfferOutbox {
       const offers = traffic.waiting.splice(0);
       const inlineBytes = offers.reduce((sum, offer) => sum + inlineBytesOf(offer), 0);
       traffic.inlineBytes += inlineBytes;
-      const { failure } = await askPeer(
-        this.#deps,
-        peer,
-        options,
-        async (link, limit) => await link.offer(offers, limit),
-      );
-      if (failure !== undefined)
-        telemetry.log("debug", "could not offer blobs to a peer", { node, problem: messageOf(failure.error) });
+      const offer: PeerCall<void> = async (link, limit) => await link.offer(offers, limit);
+      const error = (await askPeer(this.#deps, peer, options, offer)).failure?.error;
+      if (error) telemetry.log("debug", "could not offer blobs to a peer", { node, problem: messageOf(error) });
       traffic.inlineBytes -= inlineBytes;
     }
     traffic.calls -= 1;

@@ -16,11 +16,12 @@ import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { DIGESTS_ASKED_MAX, KEPT_WAITING_MAX, MANIFEST_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Clock } from "../../ports/clock.ts";
+import type { BlobFound } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { askHave } from "../membership/ask-have.ts";
-import type { NoAnswer } from "../membership/ask-members.ts";
+import type { NoAnswer, PeerCall } from "../membership/ask-members.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
@@ -174,12 +175,8 @@ export class HandOverBlobs {
 
   async #askToKeep(replica: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<void> {
     const { node } = replica.nodeInfo;
-    const { answer, failure } = await askPeer(
-      this.#deps,
-      replica,
-      { timeoutMs: ASK_TIMEOUT_MS, signal },
-      async (link, limit) => await link.keep(digests, limit),
-    );
+    const keep: PeerCall<readonly BlobFound[]> = async (link, limit) => await link.keep(digests, limit);
+    const { answer, failure } = await askPeer(this.#deps, replica, { timeoutMs: ASK_TIMEOUT_MS, signal }, keep);
     this.#noteFailure(replica, failure);
     const promised = digestsOf(answer ?? []);
     for (const digest of promised) this.drop(digest);

@@ -15,6 +15,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
 import type { FeedPage } from "../images/subscriber.ts";
 import type { Subscription } from "../images/subscription.ts";
+import type { PeerCall } from "../membership/ask-members.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { owningPeer } from "../membership/owning-peer.ts";
@@ -131,12 +132,7 @@ export class ResidentEvents {
   async #passOn(owner: ReachablePeer, { repo, digest: manifest }: Image): Promise<boolean> {
     const request = { repo, manifest, token: undefined, blobs: [], isUrgent: false };
     const options = { timeoutMs: PROMPT_TIMEOUT_MS, signal: this.#deps.workers.signal };
-    const { failure } = await askPeer(
-      this.#deps,
-      owner,
-      options,
-      async (link, limit) => await link.hold(request, limit),
-    );
-    return failure === undefined;
+    const prompt: PeerCall<boolean> = async (link, limit) => await link.hold(request, limit);
+    return (await askPeer(this.#deps, owner, options, prompt)).failure === undefined;
   }
 }

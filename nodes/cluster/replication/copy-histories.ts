@@ -10,10 +10,11 @@ import { supports } from "../../../shared/cluster/protocol-features.ts";
 import { gapsLeft, type HistoryGaps, hasSkipped } from "../../../shared/crdt/history-gaps.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
-import type { HistoryCoverage } from "../../ports/histories.ts";
+import type { HistoriesPage, HistoryCoverage } from "../../ports/histories.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { onGapsChanged, readGaps } from "../../storage/registers/history-gaps.ts";
+import type { PeerCall } from "../membership/ask-members.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { pause } from "../runtime/deadline.ts";
@@ -115,12 +116,8 @@ export class CopyHistories {
   /** Returns what is left to do. */
   async #copyPage(copy: Copy, { skipped }: HistoryGaps, signal: AbortSignal): Promise<Copy | undefined> {
     const { peer, left, from } = copy;
-    const { answer: page, failure } = await askPeer(
-      this.#deps,
-      peer,
-      { timeoutMs: PAGE_TIMEOUT_MS, signal },
-      async (link, limit) => await link.histories({ skipped, from }, limit),
-    );
+    const read: PeerCall<HistoriesPage> = async (link, limit) => await link.histories({ skipped, from }, limit);
+    const { answer: page, failure } = await askPeer(this.#deps, peer, { timeoutMs: PAGE_TIMEOUT_MS, signal }, read);
     if (failure !== undefined) throw failure.error;
     const refusal = await refusalOf(this.#deps, peer, { kind: "histories", page, left });
     if (refusal !== undefined) throw refusal;

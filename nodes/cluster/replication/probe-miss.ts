@@ -7,6 +7,7 @@ import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { PeerCall } from "../membership/ask-members.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import { nearPeers } from "../membership/near-peers.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
@@ -63,13 +64,9 @@ export class ProbeMiss {
     const found = Promise.withResolvers<true>();
     const refusals: RegistryError[] = [];
     let result: Result = "unreachable";
+    const lookUp: PeerCall<readonly Uint8Array[]> = async (link, limit) => await link.lookup(repo, reference, limit);
     const askOne = async (peer: ReachablePeer): Promise<void> => {
-      const { answer } = await askPeer(
-        this.#deps,
-        peer,
-        options,
-        async (link, limit) => await link.lookup(repo, reference, limit),
-      );
+      const { answer } = await askPeer(this.#deps, peer, options, lookUp);
       if (answer === undefined) return;
       try {
         if (await this.#merge(peer, repo, reference, answer)) found.resolve(true);
