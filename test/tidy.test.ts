@@ -16,6 +16,7 @@ import {
 } from "./support/tidy/conventions.ts";
 import { circlesAmong, circlesAmongFolders } from "./support/tidy/cycles.ts";
 import { breachesOfManifest } from "./support/tidy/manifest.ts";
+import { breachesOfPeerCalls, breachesOfProtocolVersions } from "./support/tidy/peer-calls.ts";
 import { breachesOfRoutes } from "./support/tidy/routes.ts";
 import { scanSource } from "./support/tidy/scan-source.ts";
 import type { SourceFile } from "./support/tidy/source-file.ts";
@@ -240,6 +241,43 @@ describe("below tier 6", () => {
 
     expect(breachesOfPortsAreTypes(running)).toEqual(["nodes/ports/a.ts:2: a port holds types only"]);
     expect(breachesOfPortsAreTypes(sources)).toEqual([]);
+  });
+});
+
+describe("peers", () => {
+  /** The real sources, with a line put before one file or in a new one. */
+  function planted(path: string, line: string): readonly SourceFile[] {
+    const text = sources.find((source) => source.path === path)?.text ?? "";
+    return [...sources.filter((source) => source.path !== path), sourceFile(path, `${line}\n${text}`)];
+  }
+
+  test.each([
+    ["nodes/cluster/a.ts", "await peer.link.report(signal);"],
+    ["nodes/registry/a.ts", "await compare(directory.peer(node)?.link);"],
+    ["nodes/cluster/a.ts", "peers.map(async ({ nodeInfo: { node }, link }) => await link.hold(request, signal));"],
+    ["nodes/http/a.ts", "const { link: calls } = peer;"],
+    ["nodes/node.ts", "await peers.dial(address).greet(self, signal);"],
+    ["nodes/cluster/transfer/fetch-range.ts", "await member.link.have(repo, [], signal);"],
+    ["nodes/registry/undelete/plan-restore.ts", "await peer.link.lastValues(question, signal);"],
+  ])("are not called directly: %s with %s", (path, line) => {
+    expect(breachesOfPeerCalls(planted(path, line))).toEqual([`${path}:1: calls a peer without askPeer or askMembers`]);
+  });
+
+  test("are asked only through askPeer and askMembers, outside protocol drivers and streams", () => {
+    expect(breachesOfPeerCalls([])).toContain("nodes/ports/peers.ts: no calls were found");
+    expect(breachesOfPeerCalls(sources.filter(({ path }) => !path.startsWith("nodes/cluster/")))).toContain(
+      "nodes/cluster/membership/ask-members.ts: is listed as an exception, and takes no link",
+    );
+    expect(breachesOfPeerCalls(sources)).toEqual([]);
+  });
+
+  test("have their versions compared only by the table of features", () => {
+    const bare = fixture({ "nodes/cluster/a.ts": "const PULLS_PROTOCOL = 3;\nif (peer.protocol.max < 2) skip();" });
+
+    expect(breachesOfProtocolVersions(bare)).toEqual(
+      [1, 2].map((line) => `nodes/cluster/a.ts:${line}: names a protocol version, and not a feature`),
+    );
+    expect(breachesOfProtocolVersions(sources)).toEqual([]);
   });
 });
 
