@@ -4,7 +4,7 @@ import { messageOf } from "../../shared/oci/errors.ts";
 import { nearestTo } from "../../shared/yaml/nearest.ts";
 import { COMMANDS, type CommandEntry } from "./commands.ts";
 import { COMPLETE_COMMAND, completions } from "./complete.ts";
-import { CliError, EXIT, type ExitCode, type Explained, exitCodeOf, isExplained } from "./terminal/cli-error.ts";
+import { EXIT, type ExitCode, type Explained, exitCodeOf, isExplained, usageError } from "./terminal/cli-error.ts";
 import { isColourful, type Session, variable } from "./terminal/session.ts";
 import { safeText } from "./terminal/table.ts";
 
@@ -83,12 +83,10 @@ function refuseUnknown(program: Command, words: readonly string[]): void {
     first,
     COMMANDS.map(({ name }) => name),
   );
-  throw new CliError({
-    exitCode: EXIT.usage,
-    what: first.startsWith("-") ? `the command comes before ${safeText(first)}` : `${safeText(first)} is not a command`,
-    where: undefined,
-    hint: nearest === undefined ? "meridian --help lists the commands" : `did you mean meridian ${nearest}?`,
-  });
+  throw usageError(
+    first.startsWith("-") ? `the command comes before ${safeText(first)}` : `${safeText(first)} is not a command`,
+    nearest === undefined ? "meridian --help lists the commands" : `did you mean meridian ${nearest}?`,
+  );
 }
 
 function explain(cause: unknown, command: string | undefined, session: Session): ExitCode {

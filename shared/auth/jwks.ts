@@ -3,6 +3,7 @@
 import { createPublicKey } from "node:crypto";
 import { isJsonArray, isJsonObject, parseJson } from "../encoding/json.ts";
 import { decodeText } from "../encoding/text.ts";
+import { unlessInvalid } from "../unless.ts";
 import type { IssuerKey } from "./oidc-rule.ts";
 
 const DEPTH_MAX = 8;
@@ -28,7 +29,7 @@ export function parseJwks(bytes: Uint8Array): KeySet {
 }
 
 function listIn(bytes: Uint8Array): readonly unknown[] {
-  const json = unlessThrowing(() => parseJson(Buffer.from(decodeText(bytes)), DEPTH_MAX));
+  const json = unlessInvalid(() => parseJson(Buffer.from(decodeText(bytes)), DEPTH_MAX));
   if (json === undefined) throw new Error("it is not JSON");
   const keys = isJsonObject(json) ? json["keys"] : undefined;
   if (isJsonArray(keys)) return keys;
@@ -45,16 +46,8 @@ function publicKeyOf(entry: unknown, position: number): IssuerKey | string | und
     const value = written[field];
     if (typeof value === "string") key[field] = value;
   }
-  const parsed = unlessThrowing(() => createPublicKey({ key, format: "jwk" }));
+  const parsed = unlessInvalid(() => createPublicKey({ key, format: "jwk" }));
   if (parsed === undefined) return `key ${position} is not a valid RSA, EC or OKP key`;
   if ((parsed.asymmetricKeyDetails?.modulusLength ?? RSA_BITS_MIN) >= RSA_BITS_MIN) return key;
   return `key ${position} has fewer than ${RSA_BITS_MIN} bits`;
-}
-
-function unlessThrowing<Value>(parse: () => Value): Value | undefined {
-  try {
-    return parse();
-  } catch {
-    return undefined;
-  }
 }

@@ -7,6 +7,7 @@ import { type Static, Type } from "typebox";
 import { Check } from "typebox/schema";
 import { defineCollection } from "../crdt/document.ts";
 import { decodeVersionVector, VersionVector } from "../crdt/version-vector.ts";
+import { unlessInvalid } from "../unless.ts";
 
 /** In place of an ID: accounts are off, or are being turned on. Such nodes exchange data with each other. */
 export const NO_DOMAIN = "none";
@@ -39,12 +40,7 @@ export type Admitted = Static<typeof ADMITTED>;
 export const ADMISSIONS = defineCollection("auth/admissions", ADMITTED);
 
 function isVersionVector(base64: string): boolean {
-  try {
-    decodeVersionVector(Buffer.from(base64, "base64"));
-    return true;
-  } catch {
-    return false;
-  }
+  return unlessInvalid(() => decodeVersionVector(Buffer.from(base64, "base64"))) !== undefined;
 }
 
 export function admittedOps(admissions: readonly Admitted[]): VersionVector {

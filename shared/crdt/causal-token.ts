@@ -14,6 +14,7 @@ import { sha256 } from "../encoding/sha256.ts";
 import { invariant } from "../invariant.ts";
 import { CAUSAL_TOKEN_DOTS_MAX, CAUSAL_TOKEN_LENGTH_MAX } from "../limits.ts";
 import { RegistryError } from "../oci/errors.ts";
+import { unlessThrows } from "../unless.ts";
 import { compareDots, type Dot, type VersionVector } from "./version-vector.ts";
 
 export type CausalToken = Brand<string, "CausalToken">;
@@ -75,12 +76,7 @@ function decode(text: string): readonly Dot[] | undefined {
   if (bytes.toString("base64url") !== text) return undefined;
   const body = bytes.subarray(0, -CHECKSUM_BYTES);
   if (!bytes.subarray(-CHECKSUM_BYTES).equals(checksumOf(body))) return undefined;
-  try {
-    return readDots(new ByteReader(body));
-  } catch (cause) {
-    if (cause instanceof MalformedBytesError) return undefined;
-    throw cause;
-  }
+  return unlessThrows(MalformedBytesError, () => readDots(new ByteReader(body)));
 }
 
 function readDots(reader: ByteReader): readonly Dot[] | undefined {

@@ -14,6 +14,7 @@ import { ACTOR_LENGTH_MAX, MANIFEST_INLINE_BYTES_MAX } from "../limits.ts";
 import { type Digest, isDigest } from "../oci/digest.ts";
 import { isMediaType } from "../oci/media-types.ts";
 import { isRepositoryName } from "../oci/reference.ts";
+import { unlessThrows } from "../unless.ts";
 import { hlcOf } from "./hlc.ts";
 import {
   type Author,
@@ -189,12 +190,7 @@ export function decodeKey(bytes: Uint8Array): RegisterKey {
 
 /** Returns the key of a change, even if the rest can't be read; `undefined` when the key can't be read either. */
 export function keyOfChange(bytes: Uint8Array): RegisterKey | undefined {
-  try {
-    return readKey(new ByteReader(bytes));
-  } catch (cause) {
-    if (cause instanceof MalformedBytesError) return undefined;
-    throw cause;
-  }
+  return unlessThrows(MalformedBytesError, () => readKey(new ByteReader(bytes)));
 }
 
 function writeKey(writer: ByteWriter, key: RegisterKey): void {

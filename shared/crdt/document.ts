@@ -9,6 +9,7 @@ import { formatSize } from "../format.ts";
 import { invariant } from "../invariant.ts";
 import { RegistryError } from "../oci/errors.ts";
 import { isRepositoryName } from "../oci/reference.ts";
+import { unlessInvalid } from "../unless.ts";
 import type { Register, RegisterKey, RegisterValue, Version } from "./register.ts";
 import { latestFirst } from "./register.ts";
 import { isDocumentName } from "./register-kinds.ts";
@@ -49,18 +50,10 @@ export function documentOf<Value>(
   register: Register,
 ): ClusterDocument<Value> {
   const versions = latestFirst(register).map(({ value, ...version }) => {
-    const json = value.kind === "document" ? parseOrUndefined(value.json) : undefined;
+    const json = value.kind === "document" ? unlessInvalid((): unknown => JSON.parse(value.json)) : undefined;
     return { ...version, value: collection.isValue(json) ? json : undefined };
   });
   return { name, value: versions[0]?.value, versions };
-}
-
-function parseOrUndefined(json: string): unknown {
-  try {
-    return JSON.parse(json);
-  } catch {
-    return undefined;
-  }
 }
 
 export function hasLiveVersion({ versions }: ClusterDocument<unknown>): boolean {

@@ -4,7 +4,7 @@
  */
 import picomatch from "picomatch";
 import type { TString } from "typebox";
-
+import { unlessInvalid } from "../unless.ts";
 import { checkedString } from "../yaml/fields.ts";
 import { BoundedRegex } from "./bounded-regex.ts";
 import { GLOB_CHARACTERS, type GlobKind, globProblem } from "./syntax.ts";
@@ -43,12 +43,7 @@ function matcherOf(pattern: string): Glob["matches"] {
 /** Reports whether any release has accepted the glob, so that it may be stored or in a configuration file. */
 export function isWellFormedGlob(pattern: string, kind: GlobKind): boolean {
   if (!GLOB_CHARACTERS[kind].test(pattern)) return false;
-  try {
-    picomatch.makeRe(pattern, OPTIONS);
-    return true;
-  } catch {
-    return false;
-  }
+  return unlessInvalid(() => picomatch.makeRe(pattern, OPTIONS)) !== undefined;
 }
 
 export function repositoryGlobField(): TString {

@@ -21,6 +21,7 @@ import {
   MANIFEST_JSON_DEPTH_MAX,
   MANIFEST_JSON_VALUES_MAX,
 } from "../limits.ts";
+import { unlessThrows } from "../unless.ts";
 import {
   type Annotations,
   asDescriptor,
@@ -139,12 +140,7 @@ export function parseManifest(bytes: Uint8Array, contentType: string | undefined
  * accepted it, so it is kept.
  */
 export function readManifest(bytes: Uint8Array, mediaType: string): Manifest | undefined {
-  try {
-    return parseManifest(bytes, mediaType === "" ? undefined : mediaType);
-  } catch (cause) {
-    if (cause instanceof RegistryError) return undefined;
-    throw cause;
-  }
+  return unlessThrows(RegistryError, () => parseManifest(bytes, mediaType === "" ? undefined : mediaType));
 }
 
 /**
@@ -154,12 +150,8 @@ export function readManifest(bytes: Uint8Array, mediaType: string): Manifest | u
  */
 export function mediaTypeByShape(bytes: Uint8Array): string | undefined {
   return [OCI_IMAGE_MANIFEST, OCI_IMAGE_INDEX].find((mediaType) => {
-    try {
-      return parseManifest(bytes, mediaType).kind !== "opaque";
-    } catch (cause) {
-      if (cause instanceof RegistryError) return false;
-      throw cause;
-    }
+    const manifest = readManifest(bytes, mediaType);
+    return manifest !== undefined && manifest.kind !== "opaque";
   });
 }
 

@@ -15,7 +15,7 @@ import { algorithmOf, type Digest, digestFromHex, digestOf, hexOf, isDigest } fr
 import { relativeBlobPath } from "../../platform/blobs/blob-folders.ts";
 import { makeDurableFolder, namesIn, syncFolder, writeWhole } from "../../platform/files/folders.ts";
 import { readJson, writeJson } from "../../platform/files/json-files.ts";
-import { codeOf } from "../../platform/system/system-error.ts";
+import { codeOf, unlessMissing } from "../../platform/system/system-error.ts";
 import type { KvEntry } from "../../ports/kv.ts";
 import { DumpView } from "../../storage/backup/dump-view.ts";
 import { DumpedImages } from "../../storage/backup/dumped-images.ts";
@@ -191,12 +191,7 @@ export async function* chunksOf(path: string): AsyncIterable<Buffer> {
 
 /** Returns `undefined` when there is no such file. */
 export async function sizeOf(path: string): Promise<number | undefined> {
-  try {
-    return (await stat(path)).size;
-  } catch (cause) {
-    if (codeOf(cause) === "ENOENT") return undefined;
-    throw cause;
-  }
+  return (await unlessMissing(stat(path)))?.size;
 }
 
 /** Says what is wrong with a file that should have `digest`, if anything. */

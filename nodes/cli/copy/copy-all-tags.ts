@@ -6,7 +6,15 @@ import { RateLimitError } from "../../platform/registry-client/http/rate-limit.t
 import type { ImageReader } from "../images/image.ts";
 import type { OutputOptions } from "../options.ts";
 import { imageIn } from "../remote/registry-image.ts";
-import { CliError, EXIT, type Explained, exitCodeOf, isExplained, unlessFailing } from "../terminal/cli-error.ts";
+import {
+  CliError,
+  EXIT,
+  type Explained,
+  exitCodeOf,
+  isExplained,
+  unlessFailing,
+  usageError,
+} from "../terminal/cli-error.ts";
 import { note, printResult, warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
 import { renewNewerTags } from "./renew-newer-tags.ts";
@@ -221,10 +229,5 @@ export function warnOfLeftReferrers(session: Session, count: number): void {
 
 export function invalidName(name: string): CliError {
   const what = `${JSON.stringify(name)} is not a valid name`;
-  return new CliError({
-    exitCode: EXIT.usage,
-    what,
-    where: undefined,
-    hint: "use lower-case letters, digits, and . _ - between them",
-  });
+  return usageError(what, "use lower-case letters, digits, and . _ - between them");
 }

@@ -4,7 +4,7 @@ import { jsonIn } from "../../../shared/encoding/json-in.ts";
 import { INDEX_DEPTH_MAX, MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
 import { formatPlatform, isRunnable, isSupported, type Platform, platformOf } from "../../../shared/oci/descriptor.ts";
 import { isImageConfigMediaType, isImageMediaType } from "../../../shared/oci/media-types.ts";
-import { CliError, EXIT } from "../terminal/cli-error.ts";
+import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
 import type { ImageReader } from "./image.ts";
 import { platformDistance } from "./platform-match.ts";
 import { manifestIn } from "./transfer.ts";
@@ -81,10 +81,5 @@ export function parsePlatform(text: string): Platform {
   const [, os = "linux", architecture, variant] = /^(?:([\w-]+)\/)?([\w-]+)(?:\/([\w.-]+))?$/.exec(complete) ?? [];
   if (architecture !== undefined) return { os, architecture, variant };
   const hint = "write OS/ARCH or OS/ARCH/VARIANT, such as linux/arm64";
-  throw new CliError({
-    exitCode: EXIT.usage,
-    what: `${JSON.stringify(text)} is not a platform`,
-    where: undefined,
-    hint,
-  });
+  throw usageError(`${JSON.stringify(text)} is not a platform`, hint);
 }

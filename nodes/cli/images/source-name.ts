@@ -2,7 +2,7 @@
 import { existsSync, statSync } from "node:fs";
 
 import { parseSize } from "../../../shared/units.ts";
-import { CliError, EXIT } from "../terminal/cli-error.ts";
+import { type CliError, usageError } from "../terminal/cli-error.ts";
 import { SAMPLE_BYTES_MAX } from "./sample-image.ts";
 
 export const STANDARD_INPUT = "-";
@@ -79,5 +79,5 @@ function parseSample(text: string): SourceName {
 }
 
 function usage(text: string, problem: string, hint: string): CliError {
-  return new CliError({ exitCode: EXIT.usage, what: `${JSON.stringify(text)} ${problem}`, where: undefined, hint });
+  return usageError(`${JSON.stringify(text)} ${problem}`, hint);
 }

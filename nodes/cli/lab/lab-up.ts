@@ -16,7 +16,7 @@ import { LAB_NODES_MAX, parseTopology } from "../../../cluster-sim/lab/topology.
 import { lagText } from "../commands/cluster/lag.ts";
 import { statusText } from "../commands/cluster/status.ts";
 import type { ManagementClient } from "../remote/management-client.ts";
-import { CliError, EXIT } from "../terminal/cli-error.ts";
+import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
 import { note, printResult } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
 import { LabAccess } from "./lab-access.ts";
@@ -210,5 +210,5 @@ function labOptions({
 }
 
 function usage(what: string, hint: string): CliError {
-  return new CliError({ exitCode: EXIT.usage, what: `${what} cannot be used`, where: undefined, hint });
+  return usageError(`${what} cannot be used`, hint);
 }

@@ -14,7 +14,7 @@ import {
 } from "../options.ts";
 import { httpClientFor } from "../remote/connect.ts";
 import { findImage } from "../remote/registry-image.ts";
-import { CliError, EXIT, exitCodeOf } from "../terminal/cli-error.ts";
+import { CliError, EXIT, exitCodeOf, usageError } from "../terminal/cli-error.ts";
 import { note, printResult, warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
 import type { Access } from "./probe-client.ts";
@@ -75,7 +75,7 @@ async function probe(text: string, options: ProbeOptions, session: Session): Pro
   const name = `${client.address}/${repo}`;
   if (hasReference) {
     const what = "a probe makes a tag of its own, and takes no tag or digest";
-    throw new CliError({ exitCode: EXIT.usage, what, where: undefined, hint: `meridian probe ${name}` });
+    throw usageError(what, `meridian probe ${name}`);
   }
   const access = await accessTo(host, options, session);
   const image = await ProbeImage.create({ base: client.base, repo }, options.size, session.signal);

@@ -43,6 +43,11 @@ export class CliError extends Error {
   }
 }
 
+/** A command line or an input that is wrong as a whole, and at no one place. */
+export function usageError(what: string, hint: string): CliError {
+  return new CliError({ exitCode: EXIT.usage, what, where: undefined, hint });
+}
+
 export type Explained = CliError | RemoteError;
 
 /** Anything else that a command throws is our own mistake. */

@@ -1,7 +1,7 @@
 /** Reads a password: all of standard input with `--password-stdin`, else from the terminal without echo. */
 import { buffer } from "node:stream/consumers";
 import { decodeSecret, NOT_TEXT, oddityOf } from "../../platform/files/secret-file.ts";
-import { CliError, EXIT, type Explained, hasExitCode } from "./cli-error.ts";
+import { type CliError, EXIT, type Explained, hasExitCode, usageError } from "./cli-error.ts";
 import { warn } from "./output.ts";
 import { askLine, isInteractive } from "./prompt.ts";
 import type { Session } from "./session.ts";
@@ -9,7 +9,7 @@ import type { Session } from "./session.ts";
 /** @throws {CliError} when there is none, or it is no text. */
 export async function readNewPassword(session: Session, isFromStdin: boolean | undefined): Promise<string> {
   const password = decodeSecret(await readInput(session, isFromStdin));
-  if (password === undefined) throw refusal(`the password ${NOT_TEXT}`, "save it as UTF-8");
+  if (password === undefined) throw usageError(`the password ${NOT_TEXT}`, "save it as UTF-8");
   if (password === "") throw noPassword();
   const oddity = oddityOf(password);
   if (oddity !== undefined) warn(session, `the password ${oddity}; all of it counts`);
@@ -51,9 +51,5 @@ async function readInput(session: Session, isFromStdin: boolean | undefined): Pr
 }
 
 function noPassword(): CliError {
-  return refusal("no password was given", "pipe it into the command, with --password-stdin");
-}
-
-function refusal(what: string, hint: string): CliError {
-  return new CliError({ exitCode: EXIT.usage, what, where: undefined, hint });
+  return usageError("no password was given", "pipe it into the command, with --password-stdin");
 }

@@ -1,5 +1,6 @@
 /** Decides when and how much to evict: barred copies at once, lazy ones beyond the cache size or when the disk is short. */
 
+import { totalSize } from "../../../shared/collections/total-size.ts";
 import { formatSize } from "../../../shared/format.ts";
 import { modeInRule } from "../../../shared/policy/sections/replication.ts";
 import { readState, saveState } from "../../storage/metadata/saved-state.ts";
@@ -93,14 +94,14 @@ export class Evictor {
         onEvicted?.(copy);
         if (!isDryRun) onFreed(copy.digest, copy.size, copy.reason);
       }
-      return bytesOf(evicted);
+      return totalSize(evicted);
     };
 
     let [barredLeft, wanted, freed] = [0, 0, 0];
     let overflow = -(config.storage.cacheBytes ?? Number.POSITIVE_INFINITY);
     for await (const { copies, cacheBytes } of this.#findSurplus(tableScan)) {
       const { never = [], cache = [] } = Object.groupBy(copies, ({ reason }) => reason);
-      barredLeft += bytesOf(never) - (await evictInBatches(never, Number.POSITIVE_INFINITY, evict));
+      barredLeft += totalSize(never) - (await evictInBatches(never, Number.POSITIVE_INFINITY, evict));
       if (cache.length === 0) continue;
       // Decided once, when the barred copies have made their room.
       if (wanted === 0) {
@@ -149,12 +150,8 @@ async function evictInBatches(
   for (const copy of copies) {
     if (freed >= wantedBytes) break;
     batch.push(copy);
-    const isReady = batch.length === BATCH_COPIES || freed + bytesOf(batch) >= wantedBytes || copy === copies.at(-1);
+    const isReady = batch.length === BATCH_COPIES || freed + totalSize(batch) >= wantedBytes || copy === copies.at(-1);
     if (isReady) freed += await evict(batch.splice(0));
   }
   return freed;
-}
-
-function bytesOf(copies: readonly SurplusCopy[]): number {
-  return copies.reduce((sum, { size }) => sum + size, 0);
 }

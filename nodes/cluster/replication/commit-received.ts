@@ -1,6 +1,6 @@
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { InvariantError, unreachable } from "../../../shared/invariant.ts";
-import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+import { asError, messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -26,7 +26,7 @@ export async function refusalOf(deps: Deps, sender: Sender, arrived: Arrived): P
   } catch (cause) {
     if (cause instanceof InvariantError) throw cause;
     tellRefusal(deps, sender, cause);
-    return cause instanceof Error ? cause : new Error(String(cause));
+    return asError(cause);
   }
 }
 

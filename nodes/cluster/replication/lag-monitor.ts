@@ -4,6 +4,7 @@ import { decodeOp } from "../../../shared/crdt/change.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
+import { unlessThrows } from "../../../shared/unless.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { LagFrom, OpBatch } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -118,10 +119,5 @@ export class LagMonitor {
  * Returns the version that an op wrote; `undefined` when it can't be read. Ops that were here already are not checked.
  */
 function versionOf(op: Uint8Array): Version | undefined {
-  try {
-    return decodeOp(op).register.versions[0];
-  } catch (cause) {
-    if (cause instanceof MalformedBytesError) return undefined;
-    throw cause;
-  }
+  return unlessThrows(MalformedBytesError, () => decodeOp(op).register.versions[0]);
 }

@@ -1,3 +1,4 @@
+import { totalSize } from "../../../shared/collections/total-size.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { MANIFEST_DESCRIPTORS_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -49,8 +50,8 @@ async function describeDigest(deps: DescribeImageDeps, repo: RepositoryName, dig
     ...(defect === undefined ? {} : { defect }),
     blobsTotal: all.length,
     blobsHeld: held.length,
-    bytesTotal: sizeOf(all),
-    bytesHeld: sizeOf(held),
+    bytesTotal: totalSize(all),
+    bytesHeld: totalSize(held),
     missing: missing.slice(0, MISSING_TOLD_MAX),
   };
 }
@@ -87,8 +88,4 @@ async function readParts(
     await timers.sleep(0);
   }
   return { parts, defect };
-}
-
-function sizeOf(parts: readonly Part[]): number {
-  return parts.reduce((sum, { size }) => sum + size, 0);
 }

@@ -3,6 +3,7 @@
  * sessions, then the beginnings of interrupted copies, then blobs without a manifest. Each node decides for its own disk.
  */
 import type { UnfinishedUploadsJson } from "../../../shared/api/gc.ts";
+import { totalSize } from "../../../shared/collections/total-size.ts";
 import { UPLOAD_ABANDONED_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -75,8 +76,8 @@ export class UnfinishedUploads {
     const all = [...uploads.unfinished(), ...blobs];
     return {
       count: all.length,
-      bytes: sizeOf(all),
-      abandonedBytes: sizeOf(all.filter(({ isAbandoned }) => isAbandoned)),
+      bytes: totalSize(all),
+      abandonedBytes: totalSize(all.filter(({ isAbandoned }) => isAbandoned)),
     };
   }
 
@@ -117,7 +118,7 @@ export class UnfinishedUploads {
   async #spareBytes(): Promise<number> {
     const { uploads, fetchBlob } = this.#deps;
     const refused = uploads.unfinished().filter(({ isOutOfSpace, isAbandoned }) => isOutOfSpace && !isAbandoned);
-    return (await this.total()).abandonedBytes + sizeOf(refused) + fetchBlob.partials.spareBytes();
+    return (await this.total()).abandonedBytes + totalSize(refused) + fetchBlob.partials.spareBytes();
   }
 
   async #makeRoomOnce(lackingBytes: number): Promise<boolean> {
@@ -160,8 +161,4 @@ export class UnfinishedUploads {
   #givenUp(): readonly Digest[] {
     return this.#deps.unnamed.list().flatMap(({ digest, isGivenUp }) => (isGivenUp ? [digest] : []));
   }
-}
-
-function sizeOf(uploads: readonly { readonly size: number }[]): number {
-  return uploads.reduce((sum, { size }) => sum + size, 0);
 }

@@ -11,6 +11,7 @@
 
 import { REQUEST_TARGET_LENGTH_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { unlessInvalid } from "../../../shared/unless.ts";
 
 export type Target = {
   /** Path and query as they were sent. */
@@ -88,11 +89,7 @@ function decodePercent(text: string): string | undefined {
     bytes.push(Number.parseInt(hex, 16));
     at += 2;
   }
-  try {
-    return UTF8.decode(Uint8Array.from(bytes));
-  } catch {
-    return undefined;
-  }
+  return unlessInvalid(() => UTF8.decode(Uint8Array.from(bytes)));
 }
 
 /**

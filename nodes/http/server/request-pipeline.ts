@@ -15,6 +15,7 @@ import { pathOf } from "../../../shared/api/endpoint.ts";
 import { POLICIES_API } from "../../../shared/api/policies.ts";
 import { clientOf } from "../../../shared/collections/client-connections.ts";
 import { invariant } from "../../../shared/invariant.ts";
+import { asError } from "../../../shared/oci/errors.ts";
 import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
 import { authorize } from "../auth/authorize.ts";
 import type { Principal } from "../auth/principal.ts";
@@ -231,8 +232,4 @@ function admittedOf(request: FastifyRequest): { readonly route: Route; readonly 
   const { route, call } = exchangeOf(request);
   invariant(route !== undefined && call !== undefined, "only an admitted request is parsed and handled");
   return { route, call };
-}
-
-function asError(thrown: unknown): Error {
-  return thrown instanceof Error ? thrown : new Error(String(thrown));
 }

@@ -19,7 +19,7 @@ import { FileSender } from "../sendfile/file-sender.ts";
 import { FileStaging } from "../staging/file-staging.ts";
 import { SlotPool } from "../staging/slot-pool.ts";
 import { WriteLanes } from "../staging/write-lanes.ts";
-import { codeOf } from "../system/system-error.ts";
+import { codeOf, unlessMissing } from "../system/system-error.ts";
 
 export class FileDisk implements Disk {
   readonly isRemote = false;
@@ -118,11 +118,7 @@ export class FileDisk implements Disk {
   readonly remove = async (digest: Digest): Promise<void> => {
     await usingDisk("removing a blob", async () => {
       await rm(this.#folders.blobPath(digest), { force: true });
-      try {
-        await syncFolder(this.#folders.folderOf(digest));
-      } catch (error) {
-        if (codeOf(error) !== "ENOENT") throw error;
-      }
+      await unlessMissing(syncFolder(this.#folders.folderOf(digest)));
     });
   };
 
@@ -172,12 +168,7 @@ export class FileDisk implements Disk {
 }
 
 async function openExisting(path: string, access: number): Promise<FileHandle | undefined> {
-  try {
-    return await open(path, access | constants.O_NOFOLLOW);
-  } catch (error) {
-    if (codeOf(error) === "ENOENT") return undefined;
-    throw failureOf("opening a blob", error);
-  }
+  return await usingDisk("opening a blob", async () => await unlessMissing(open(path, access | constants.O_NOFOLLOW)));
 }
 
 /** Closes the file if it fails: a handle that is left to the garbage collector ends the process. */
@@ -191,10 +182,5 @@ async function statOrClose(handle: FileHandle): Promise<BigIntStats> {
 }
 
 async function statExisting(path: string): Promise<Stats | undefined> {
-  try {
-    return await lstat(path);
-  } catch (error) {
-    if (codeOf(error) === "ENOENT") return undefined;
-    throw failureOf("looking for a blob", error);
-  }
+  return await usingDisk("looking for a blob", async () => await unlessMissing(lstat(path)));
 }

@@ -3,7 +3,7 @@ import { type FileHandle, mkdir, open, readdir, readFile, rename, stat, writeFil
 import { dirname, join } from "node:path";
 
 import { DurabilityError } from "../../../shared/disk-errors.ts";
-import { codeOf } from "../system/system-error.ts";
+import { codeOf, unlessMissing } from "../system/system-error.ts";
 import { withoutDescriptor } from "./disk-failure.ts";
 
 const PRIVATE_FOLDER = 0o700;
@@ -47,22 +47,12 @@ async function syncOpened(path: PathLike, flags: number, change?: (file: FileHan
 }
 
 export async function readIfThere(path: string): Promise<Buffer | undefined> {
-  try {
-    return await readFile(path);
-  } catch (cause) {
-    if (codeOf(cause) === "ENOENT") return undefined;
-    throw cause;
-  }
+  return await unlessMissing(readFile(path));
 }
 
 /** Lists a folder; `undefined` when there is none. */
 export async function namesIn(folder: string): Promise<readonly string[] | undefined> {
-  try {
-    return await readdir(folder);
-  } catch (cause) {
-    if (codeOf(cause) === "ENOENT") return undefined;
-    throw cause;
-  }
+  return await unlessMissing(readdir(folder));
 }
 
 /** Creates `path` and the missing folders above it, durably and for their owner alone. @returns whether it is new. */

@@ -2,18 +2,15 @@
 import { join } from "node:path";
 
 import { isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
+import { unlessInvalid } from "../../../shared/unless.ts";
 import { readIfThere, writeWhole } from "./folders.ts";
 
 /** Returns `undefined` when there is no such file, and `damaged` when it holds no JSON object. */
 export async function readJson(folder: string, name: string): Promise<JsonObject | "damaged" | undefined> {
   const bytes = await readIfThere(join(folder, name));
   if (bytes === undefined) return undefined;
-  try {
-    const value: unknown = JSON.parse(bytes.toString());
-    return isJsonObject(value) ? value : "damaged";
-  } catch {
-    return "damaged";
-  }
+  const value = unlessInvalid((): unknown => JSON.parse(bytes.toString()));
+  return isJsonObject(value) ? value : "damaged";
 }
 
 /** Durable when it resolves, whole or not at all. */

@@ -32,7 +32,7 @@ import type { Remains, RowStore, RowStorePlace } from "../../ports/row-store.ts"
 import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import { usingDisk } from "../files/disk-failure.ts";
 import { makeFolder, PRIVATE_FILE, syncFolder } from "../files/folders.ts";
-import { codeOf } from "../system/system-error.ts";
+import { codeOf, unlessMissing } from "../system/system-error.ts";
 import { checkLogs } from "./level-logs.ts";
 import { copyIntact } from "./level-remains.ts";
 import { damagedTables, hasStarted, notedDamaged } from "./level-tables.ts";
@@ -409,12 +409,7 @@ async function openStore(
 /** Returns none when the store does not exist, or is in use and changes while it is read. */
 async function damagedTablesAt(place: string): Promise<readonly string[]> {
   const bytesMax = (await hasStarted(place)) ? TABLES_CHECKED_BYTES_MAX : Number.POSITIVE_INFINITY;
-  try {
-    return await damagedTables(place, bytesMax);
-  } catch (cause) {
-    if (codeOf(cause) === "ENOENT") return [];
-    throw cause;
-  }
+  return (await unlessMissing(damagedTables(place, bytesMax))) ?? [];
 }
 
 /** Moves the store to the first free name, so that nothing that was put aside before is lost. */
@@ -442,11 +437,5 @@ async function sweepUnfinished(place: string): Promise<void> {
 }
 
 async function exists(path: string): Promise<boolean> {
-  try {
-    await stat(path);
-    return true;
-  } catch (error) {
-    if (codeOf(error) === "ENOENT") return false;
-    throw error;
-  }
+  return (await unlessMissing(stat(path))) !== undefined;
 }

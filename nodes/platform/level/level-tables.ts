@@ -10,11 +10,11 @@
  * An index names the blocks of its table; a file whose index can't be read is damaged as well. `level-logs.ts` checks
  * the other files. Source: LevelDB, doc/table_format.md.
  */
-import { access, type FileHandle, open, readdir, rm, writeFile } from "node:fs/promises";
+import { open, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { PRIVATE_FILE, readIfThere } from "../files/folders.ts";
-import { codeOf } from "../system/system-error.ts";
+import { codeOf, unlessMissing } from "../system/system-error.ts";
 import { crc32c, masked } from "./crc32c.ts";
 import { decompressSnappy } from "./snappy.ts";
 
@@ -81,13 +81,7 @@ export async function noteStarted(place: string): Promise<void> {
 
 /** Reports whether the last start that was noted has come to its end. */
 export async function hasStarted(place: string): Promise<boolean> {
-  try {
-    await access(join(place, STARTING));
-    return false;
-  } catch (cause) {
-    if (codeOf(cause) === "ENOENT") return true;
-    throw cause;
-  }
+  return (await unlessMissing(stat(join(place, STARTING)))) === undefined;
 }
 
 /** Returns the tables that `noteDamaged` has noted, if any. */
@@ -105,13 +99,8 @@ function numberOf(name: string): number {
  * compressed. Returns `undefined` when the disk can't return everything.
  */
 async function readTable(path: string, bytesMax: number): Promise<Buffer | "too long" | "gone" | undefined> {
-  let file: FileHandle;
-  try {
-    file = await open(path, "r");
-  } catch (cause) {
-    if (codeOf(cause) === "ENOENT") return "gone";
-    throw cause;
-  }
+  const file = await unlessMissing(open(path, "r"));
+  if (file === undefined) return "gone";
   try {
     const { size } = await file.stat();
     if (size > bytesMax) return "too long";

@@ -7,6 +7,7 @@
  */
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { totalSize } from "../../../shared/collections/total-size.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { CacheSource, DiskCache } from "../../ports/disk-cache.ts";
@@ -102,7 +103,7 @@ export class FileCache implements DiskCache {
   async #admit(digest: Digest, source: CacheSource): Promise<CachedCopy | undefined> {
     const room = (await this.#budget()) - source.size;
     const { idle, busy } = this.#byUse();
-    const fits = sizeOf(busy) <= room && busy.filter((copy) => !copy.isComplete).length < FILLS_MAX;
+    const fits = totalSize(busy) <= room && busy.filter((copy) => !copy.isComplete).length < FILLS_MAX;
     this.#count(fits ? "filled" : "bypassed");
     if (!fits) return undefined;
 
@@ -123,7 +124,7 @@ export class FileCache implements DiskCache {
     // Taken first, so that bytes which are written meanwhile do not count twice.
     const ownBytes = this.bytes();
     const freeBytes = await this.#deps.files.freeBytes().catch(() => Number.NEGATIVE_INFINITY);
-    return Math.min(this.#bytesMax, (freeBytes + ownBytes - CACHE_FREE_BYTES_MIN) / 2) - sizeOf(this.#dropped);
+    return Math.min(this.#bytesMax, (freeBytes + ownBytes - CACHE_FREE_BYTES_MIN) / 2) - totalSize(this.#dropped);
   }
 
   #byUse(): Record<"idle" | "busy", readonly CachedCopy[]> {
@@ -133,7 +134,7 @@ export class FileCache implements DiskCache {
 
   async #shrink(candidates: readonly CachedCopy[], bytesMax: number, copiesMax: number): Promise<void> {
     for (const copy of candidates) {
-      if (sizeOf(this.#copies.values()) <= bytesMax && this.#copies.size <= copiesMax) return;
+      if (totalSize(this.#copies.values()) <= bytesMax && this.#copies.size <= copiesMax) return;
       await this.#drop(copy);
     }
   }
@@ -163,10 +164,6 @@ export class FileCache implements DiskCache {
   }
 
   #report(): void {
-    this.#deps.telemetry.set("meridian_s3_cache_bytes", NO_LABELS, sizeOf(this.#copies.values()));
+    this.#deps.telemetry.set("meridian_s3_cache_bytes", NO_LABELS, totalSize(this.#copies.values()));
   }
-}
-
-function sizeOf(copies: Iterable<CachedCopy>): number {
-  return Iterator.from(copies).reduce((sum, { size }) => sum + size, 0);
 }

@@ -4,6 +4,16 @@ export function codeOf(error: unknown): string | undefined {
   return typeof error.code === "string" ? error.code : undefined;
 }
 
+/** Resolves with `undefined` when `action` fails because its file or folder does not exist. */
+export async function unlessMissing<Value>(action: Promise<Value>): Promise<Value | undefined> {
+  try {
+    return await action;
+  } catch (cause) {
+    if (codeOf(cause) === "ENOENT") return undefined;
+    throw cause;
+  }
+}
+
 /** An error of the system that a thread has met, put together again: on its way here it would have lost its code. */
 export class ThreadError extends Error {
   override readonly name = "ThreadError";

@@ -5,6 +5,8 @@
  * Most clients name the digest last. Until then an upload may be a blob that counts already, or the same as another
  * upload that begins with the same bytes, and is given the benefit of that doubt. The check at its end is exact.
  */
+
+import { totalSize } from "../../../shared/collections/total-size.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { UnfinishedUploads } from "../../cluster/uploads/unfinished-uploads.ts";
@@ -75,7 +77,7 @@ export class QuotaUploads {
     const { blobs, open } = this.#pending(view, arrival);
     const aheadBytes = others.reduce((sum, { allowedBytes, size }) => sum + Math.max(0, allowedBytes - size), 0);
     const isFar =
-      view.usedBytesMax + sizeOf([...blobs, ...open]) + aheadBytes + check.size + STEP_BYTES <= view.limitBytes;
+      view.usedBytesMax + totalSize([...blobs, ...open]) + aheadBytes + check.size + STEP_BYTES <= view.limitBytes;
     if (!isFar) {
       for (const other of others) other.allowedBytes = 0;
       const refusal = await this.#checkExactly(view, arrival, check);
@@ -105,7 +107,7 @@ export class QuotaUploads {
   /** Gives up the abandoned blobs of a quota that is exceeded, as when the images of other nodes have taken their room. */
   async giveUpExcess(view: QuotaView): Promise<void> {
     const { unnamed, unfinished } = this.#deps;
-    if (view.usedBytesMax + sizeOf(this.#pending(view, undefined).blobs) <= view.limitBytes) return;
+    if (view.usedBytesMax + totalSize(this.#pending(view, undefined).blobs) <= view.limitBytes) return;
     const { pending, counted } = await this.#read(view, undefined);
     if (totalsOf(counted, pending).storedBytes <= view.limitBytes) return;
     unfinished.giveUp(pending.blobs.filter(({ digest }) => unnamed.isAbandoned(digest)));
@@ -198,9 +200,5 @@ function totalsOf(counted: Counted, { blobs, open }: Pending) {
 function stagedBytesOf(open: readonly Open[]): number {
   const largestFirst = open.toSorted((left, right) => right.size - left.size);
   const groups = [...Map.groupBy(largestFirst, ({ beginning }) => beginning).values()];
-  return sizeOf(groups.flatMap((alike) => alike.filter((_, index) => index % ALIKE_MAX === 0)));
-}
-
-function sizeOf(uploads: readonly { readonly size: number }[]): number {
-  return uploads.reduce((sum, { size }) => sum + size, 0);
+  return totalSize(groups.flatMap((alike) => alike.filter((_, index) => index % ALIKE_MAX === 0)));
 }

@@ -20,7 +20,7 @@ import {
 import { InvariantError } from "../../../shared/invariant.ts";
 import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import type { FirstRead, StoredBlob } from "../../ports/blob-store.ts";
-import { DamagedRowError } from "../schema/envelope.ts";
+import { unlessDamaged } from "../schema/envelope.ts";
 import type { BlobRemoval } from "./blob-removal.ts";
 import type { BlobState } from "./blob-state.ts";
 import type { Tally } from "./file-sum.ts";
@@ -157,12 +157,7 @@ export class BlobIntegrity {
 
   /** Returns the bytes of an inline blob; `undefined` also when its row is damaged beyond repair. */
   async readRow(digest: Digest): Promise<Uint8Array | undefined> {
-    try {
-      return await this.#state.metadata.reader.blobBytes(digest);
-    } catch (cause) {
-      if (cause instanceof DamagedRowError) return undefined;
-      throw cause;
-    }
+    return await unlessDamaged(this.#state.metadata.reader.blobBytes(digest));
   }
 
   /** @throws `cause` when it says nothing about this blob. */

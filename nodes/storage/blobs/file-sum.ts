@@ -8,8 +8,8 @@
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { unlessDamaged } from "../feed/change-log.ts";
 import type { Metadata } from "../metadata/metadata.ts";
+import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 
 /** Sums up a listing in the order of digests. */

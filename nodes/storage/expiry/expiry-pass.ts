@@ -1,7 +1,7 @@
 /** The row that says when the last pass of an expiry began, and how far it has got. */
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
-import { unlessDamaged } from "../feed/change-log.ts";
 import type { View } from "../rows/view.ts";
+import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import type { Transaction } from "../writer/transaction.ts";
 

@@ -5,7 +5,7 @@
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Overlay, View } from "../rows/view.ts";
-import { DamagedRowError } from "../schema/envelope.ts";
+import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import { changesIn, type ImageChange } from "./image-changes.ts";
@@ -80,16 +80,6 @@ export async function resumeChangeLog(rows: Overlay, lastBoot: number | undefine
   rows.put(keys.FEED_BOOT, encodeNumber(boot));
   rows.put(keys.FEED_HEAD, encodeNumber(head ?? 0));
   return isResumed;
-}
-
-/** For rows of the feed, which a sweep makes up for. */
-export async function unlessDamaged<Result>(read: Promise<Result>): Promise<Result | undefined> {
-  try {
-    return await read;
-  } catch (cause) {
-    if (cause instanceof DamagedRowError) return undefined;
-    throw cause;
-  }
 }
 
 async function readNumber(view: View, key: keys.Key): Promise<number | undefined> {

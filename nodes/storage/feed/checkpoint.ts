@@ -6,8 +6,8 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Fingerprint, RepositoryScope } from "../../../shared/policy/fingerprint.ts";
 import type { Kv } from "../../ports/kv.ts";
 import type { View } from "../rows/view.ts";
+import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
-import { unlessDamaged } from "./change-log.ts";
 
 const TRIM_ROWS_MAX = 5_000;
 

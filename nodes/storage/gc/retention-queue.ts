@@ -1,7 +1,7 @@
 /** Stores when retention has to look at each repository again. Rows sort by that time, so only due ones are read. */
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Kv } from "../../ports/kv.ts";
-import { unlessDamaged } from "../feed/change-log.ts";
+import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";

@@ -4,6 +4,7 @@
  * older one is found, and more batches are replayed than necessary.
  */
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
+import { unlessThrows } from "../../../shared/unless.ts";
 import type { KvWrite } from "../../ports/kv.ts";
 import type { RowStore } from "../../ports/row-store.ts";
 import { DamagedRowError, seal, unseal } from "../schema/envelope.ts";
@@ -26,11 +27,8 @@ export function markWrite({ id, applied, flushed }: JournalMark): KvWrite {
 export async function readMark(store: RowStore): Promise<JournalMark | undefined> {
   const sealed = await store.get(JOURNAL_MARK);
   if (sealed === undefined) return undefined;
-  try {
+  return unlessThrows(DamagedRowError, () => {
     const reader = new ByteReader(unseal(JOURNAL_MARK, sealed));
     return { id: reader.readBytes(), applied: reader.readVarint(), flushed: reader.readVarint() };
-  } catch (cause) {
-    if (cause instanceof DamagedRowError) return undefined;
-    throw cause;
-  }
+  });
 }

@@ -1,5 +1,6 @@
 /** Numbers that a node keeps about its place in the cluster. Unlike a saved state they outlast a new origin. */
-import { unlessDamaged } from "../feed/change-log.ts";
+
+import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";

@@ -2,9 +2,9 @@
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Kv } from "../../ports/kv.ts";
-import { unlessDamaged } from "../feed/change-log.ts";
 import type { RowsFlush, SubscriberRows } from "../feed/checkpoint.ts";
 import { StoredView } from "../rows/view.ts";
+import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { type LedgerSummary, QuotaLedger } from "./quota-ledger.ts";
 

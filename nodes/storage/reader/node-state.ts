@@ -3,7 +3,7 @@
 import type { MemberNews } from "../../../shared/cluster/member.ts";
 import { decodeMemberNews } from "../../../shared/cluster/member-news.ts";
 import type { Row, View } from "../rows/view.ts";
-import { DamagedRowError } from "../schema/envelope.ts";
+import { DamagedRowError, unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, decodeScrub, decodeUpload, NO_SCRUB, type ScrubRow, type UploadRow } from "../schema/rows.ts";
 
@@ -27,13 +27,8 @@ export class NodeState {
 
   /** Returns `undefined` if the row is absent or damaged. */
   async trustDomain(): Promise<string | undefined> {
-    try {
-      const row = await this.#view.get(keys.TRUST_DOMAIN);
-      return row === undefined ? undefined : Buffer.from(row).toString();
-    } catch (cause) {
-      if (cause instanceof DamagedRowError) return undefined;
-      throw cause;
-    }
+    const row = await unlessDamaged(this.#view.get(keys.TRUST_DOMAIN));
+    return row === undefined ? undefined : Buffer.from(row).toString();
   }
 
   async scrub(): Promise<ScrubRow> {

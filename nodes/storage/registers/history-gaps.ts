@@ -14,9 +14,9 @@ import {
 } from "../../../shared/crdt/history-gaps.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { type Dot, entryWithout, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
-import { unlessDamaged } from "../feed/change-log.ts";
 import { readOrigin, readOrigins } from "../rows/origins.ts";
 import type { Overlay, RowSource, View } from "../rows/view.ts";
+import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeHlc, decodeNumber, encodeNumber } from "../schema/rows.ts";
 

@@ -11,8 +11,8 @@ import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { isTag, type RepositoryName, type Tag, type TagName } from "../../../shared/oci/reference.ts";
-import { unlessDamaged } from "../feed/change-log.ts";
 import type { Overlay, View } from "../rows/view.ts";
+import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeMove, decodeNumber, decodeTagRow, encodeNumber, registerIn, type TagRow } from "../schema/rows.ts";
 

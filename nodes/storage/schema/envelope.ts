@@ -21,6 +21,16 @@ export class DamagedRowError extends Error {
   }
 }
 
+/** Resolves with `undefined` when a row of `read` is damaged. For rows that the node can rebuild or do without. */
+export async function unlessDamaged<Result>(read: Promise<Result>): Promise<Result | undefined> {
+  try {
+    return await read;
+  } catch (cause) {
+    if (cause instanceof DamagedRowError) return undefined;
+    throw cause;
+  }
+}
+
 export function seal(key: Uint8Array, value: Uint8Array): Uint8Array {
   const sealed = Buffer.allocUnsafe(HEADER_BYTES + value.length);
   sealed.writeUInt8(VERSION, 0);

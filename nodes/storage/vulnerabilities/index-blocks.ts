@@ -7,10 +7,10 @@ import { ByteReader, ByteWriter, bufferOf } from "../../../shared/encoding/bytes
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { Kv } from "../../ports/kv.ts";
-import { unlessDamaged } from "../feed/change-log.ts";
 import type { ManifestName } from "../images/repository-graph.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { StoredView } from "../rows/view.ts";
+import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 
 const BLOCK_BYTES = 24 * 1024;

@@ -12,7 +12,7 @@
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { TRANSACTIONS_PER_COMMIT_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { asError, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Kv } from "../../ports/kv.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { Overlay } from "../rows/view.ts";
@@ -199,10 +199,6 @@ export class GroupCommit {
     this.#transactionsUnderWay -= taken.length;
     for (const { transaction } of taken) transaction.refuse(diskFull(undefined, cause));
   }
-}
-
-function asError(cause: unknown): Error {
-  return cause instanceof Error ? cause : new Error(String(cause));
 }
 
 /** Returns the error for a client whose write a fenced node refuses. */

@@ -7,7 +7,7 @@ import { winnerOf } from "../../../shared/crdt/register.ts";
 import { SUM_BITS, sha128 } from "../../../shared/encoding/sha256.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Overlay, Row, View } from "../rows/view.ts";
-import { DamagedRowError } from "../schema/envelope.ts";
+import { DamagedRowError, unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import {
   type CountersRow,
@@ -42,12 +42,7 @@ export async function recount(stored: View, rows: Overlay): Promise<void> {
  * Reads all rows as of one moment, and waits for `pause` often.
  */
 export async function wrongCounters(stored: View, pause: () => Promise<void>): Promise<readonly string[]> {
-  try {
-    return await compare(stored, pause);
-  } catch (cause) {
-    if (cause instanceof DamagedRowError) return [];
-    throw cause;
-  }
+  return (await unlessDamaged(compare(stored, pause))) ?? [];
 }
 
 async function compare(stored: View, pause: () => Promise<void>): Promise<readonly string[]> {

@@ -3,6 +3,7 @@ import { createPublicKey, type KeyObject } from "node:crypto";
 import { type Static, Type } from "typebox";
 import { SEVERITIES, type Severity } from "../../api/scans.ts";
 import { repositoryGlobField } from "../../glob/glob.ts";
+import { unlessInvalid } from "../../unless.ts";
 import { checkedString, closedObject, validated } from "../../yaml/fields.ts";
 import { parseRule, type Rule } from "../rule.ts";
 
@@ -97,10 +98,6 @@ function isDate(text: string): boolean {
 
 function parsePublicKey(pem: string): KeyObject | undefined {
   const der = Buffer.from(PUBLIC_KEY_PEM.exec(pem)?.[1] ?? "", "base64");
-  try {
-    const key = createPublicKey({ key: der, format: "der", type: "spki" });
-    return ["ec", "rsa", "ed25519"].includes(key.asymmetricKeyType ?? "") ? key : undefined;
-  } catch {
-    return undefined;
-  }
+  const key = unlessInvalid(() => createPublicKey({ key: der, format: "der", type: "spki" }));
+  return ["ec", "rsa", "ed25519"].includes(key?.asymmetricKeyType ?? "") ? key : undefined;
 }

@@ -7,7 +7,7 @@ import { findServer } from "../../remote/find-server.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { SHORT_DIGEST } from "../../remote/registry-image.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -82,7 +82,7 @@ async function findTarget(text: string | undefined, options: PurgeOptions, sessi
 function usage(what: string): CliError {
   const hint =
     "write meridian gc purge NAME@DIGEST or meridian gc purge --trash; meridian undelete NAME --list shows digests";
-  return new CliError({ exitCode: EXIT.usage, what, where: undefined, hint });
+  return usageError(what, hint);
 }
 
 function resultText({ complete, nodes, deleted, kept }: PurgeResult): string {

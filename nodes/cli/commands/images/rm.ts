@@ -6,7 +6,7 @@ import type { Digest } from "../../../../shared/oci/digest.ts";
 import { removeManifest } from "../../../platform/registry-client/referrers.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
-import { CliError, EXIT, isExplained, unlessFailing } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, isExplained, unlessFailing, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { confirm, isInteractive } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -150,10 +150,5 @@ function countsOf({ manifests, tags }: { readonly manifests: number; readonly ta
 
 /** `latest` is a fair guess when reading, not when removing. */
 function nothingNamed(told: string): CliError {
-  return new CliError({
-    exitCode: EXIT.usage,
-    what: "no tag and no digest given",
-    where: undefined,
-    hint: `to remove the tag latest, write ${told}`,
-  });
+  return usageError("no tag and no digest given", `to remove the tag latest, write ${told}`);
 }

@@ -5,7 +5,7 @@ import { isTag, type Tag } from "../../../../shared/oci/reference.ts";
 import { byTag } from "../../../platform/registry-client/registry-client.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findImage } from "../../remote/registry-image.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { usageError } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
@@ -30,10 +30,8 @@ export function define(program: Command, session: Session): void {
 
 function parseTagWord(word: string): Tag {
   if (isTag(word)) return word;
-  throw new CliError({
-    exitCode: EXIT.usage,
-    what: `${JSON.stringify(word)} is not a tag`,
-    where: undefined,
-    hint: "a tag has at most 128 letters, digits, _ . or -; give the repository in the first argument only",
-  });
+  throw usageError(
+    `${JSON.stringify(word)} is not a tag`,
+    "a tag has at most 128 letters, digits, _ . or -; give the repository in the first argument only",
+  );
 }

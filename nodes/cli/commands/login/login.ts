@@ -5,7 +5,7 @@ import { httpClientFor, resolveServer } from "../../remote/connect.ts";
 import { ManagementClient } from "../../remote/management-client.ts";
 import { parseServer } from "../../remote/server-address.ts";
 import { storeCredentials } from "../../remote/store-credentials.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { usageError } from "../../terminal/cli-error.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import { readAcceptedPassword } from "../../terminal/password.ts";
 import { askLine, isInteractive } from "../../terminal/prompt.ts";
@@ -84,5 +84,5 @@ async function readUsername({ username, passwordStdin }: LoginOptions, session: 
   const name = username ?? (canAsk ? (await askLine(session, "Username: ")).trim() : "");
   if (name !== "" && !name.includes(":")) return name;
   const what = name === "" ? "no user name was given" : "a user name cannot contain a colon";
-  throw new CliError({ exitCode: EXIT.usage, what, where: undefined, hint: "give the name with -u NAME" });
+  throw usageError(what, "give the name with -u NAME");
 }

@@ -8,7 +8,7 @@ import { dockerMirrors, type MirrorAddress, mirroredUpstreams, parseMirrors } fr
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
-import { CliError, EXIT, unlessFailing } from "../../terminal/cli-error.ts";
+import { EXIT, unlessFailing, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
@@ -101,19 +101,19 @@ async function warningsOf({ client, region, listed, all }: MirrorList, session: 
 }
 
 function expectFitting(isDocker: boolean, { mirror, regions, registry, registryCa }: ClientOptions): void {
-  const refusal = (what: string, hint: string) => new CliError({ exitCode: EXIT.usage, what, where: undefined, hint });
   if (!isDocker) {
-    if (mirror !== undefined) throw refusal("only docker takes --mirror", "the others use the registry's own address");
+    const hint = "the others use the registry's own address";
+    if (mirror !== undefined) throw usageError("only docker takes --mirror", hint);
   } else if (mirror === undefined) {
-    throw refusal("docker needs --mirror", "give the nodes listen.mirror or mirrorHosts, and name that port or URL");
+    throw usageError("docker needs --mirror", "give the nodes listen.mirror or mirrorHosts, and name that port or URL");
   } else if (regions !== undefined && mirror.some((address) => address instanceof URL)) {
-    throw refusal(
+    throw usageError(
       "--regions does not apply to URLs in --mirror",
       "name only the URLs of those regions, or give a port",
     );
   } else if (registry !== undefined || registryCa !== undefined) {
     const hint = "Docker has mirrors for Docker Hub only, and reads authorities from /etc/docker/certs.d/HOST/ca.crt";
-    throw refusal("docker takes neither --registry nor --registry-ca", hint);
+    throw usageError("docker takes neither --registry nor --registry-ca", hint);
   }
 }
 

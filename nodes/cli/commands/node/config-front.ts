@@ -4,15 +4,7 @@ import type { ClusterJson } from "../../../../shared/api/cluster.ts";
 import { parseSubnet } from "../../../../shared/cluster/subnet.ts";
 import { hostnameOf, isLoopbackHost, parseHostPort } from "../../../../shared/host-port.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
-import {
-  expectHostName,
-  type FrontFile,
-  hostPortOf,
-  isTls,
-  type Proxy,
-  portOf,
-  refusal,
-} from "../../config/front/front.ts";
+import { expectHostName, type FrontFile, hostPortOf, isTls, type Proxy, portOf } from "../../config/front/front.ts";
 import { gdnsd, gdnsdZone, type ResolvedNode } from "../../config/front/gdnsd.ts";
 import { haproxy } from "../../config/front/haproxy.ts";
 import { nginx } from "../../config/front/nginx.ts";
@@ -20,6 +12,7 @@ import { neverWarnings } from "../../config/mirror-warnings.ts";
 import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
+import { usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
@@ -113,16 +106,16 @@ async function printFile(program: Program, options: FrontOptions, session: Sessi
 
 function expectFitting(program: Program, { cert, registryCa, clients, checkPort, zone }: FrontOptions): void {
   if (program === "gdnsd" && (cert ?? registryCa) !== undefined) {
-    throw refusal("gdnsd takes neither --cert nor --registry-ca", "its clients connect to the nodes themselves");
+    throw usageError("gdnsd takes neither --cert nor --registry-ca", "its clients connect to the nodes themselves");
   }
   if (program !== "gdnsd" && (clients ?? checkPort ?? zone) !== undefined) {
-    throw refusal("only gdnsd takes --clients, --check-port and --zone", "a proxy serves the clients of --region");
+    throw usageError("only gdnsd takes --clients, --check-port and --zone", "a proxy serves the clients of --region");
   }
 }
 
 function sharedOf({ shared, node }: ClusterJson): URL {
   if (shared !== undefined) return new URL(shared);
-  throw refusal(`${node} has no shared name`, "set advertise.shared at every node, or give --shared URL");
+  throw usageError(`${node} has no shared name`, "set advertise.shared at every node, or give --shared URL");
 }
 
 /** The nodes of a region may advertise one load balancer. @throws {CliError} for an address that a front cannot use. */
@@ -131,11 +124,13 @@ function distinctAddresses(nodes: readonly NodeAddress[], shared: URL): readonly
     const names = alike.map(({ node }) => node).join(", ");
     const hint = "set advertise.registry to an address of the node or its region, and advertise.shared to the one name";
     for (const { url, region } of alike) {
-      if (url.host === shared.host) throw refusal(`the shared name is also the address of ${names}`, hint);
+      if (url.host === shared.host) throw usageError(`the shared name is also the address of ${names}`, hint);
       if (region !== alike[0]?.region) {
-        throw refusal(`${names} are in different regions, but all at ${url.origin}`, hint);
+        throw usageError(`${names} are in different regions, but all at ${url.origin}`, hint);
       }
-      if (parseHostPort(hostPortOf(url)) === undefined) throw refusal(`${url.host} of ${names} is no host name`, hint);
+      if (parseHostPort(hostPortOf(url)) === undefined) {
+        throw usageError(`${url.host} of ${names} is no host name`, hint);
+      }
     }
     return alike.slice(0, 1);
   });
@@ -162,7 +157,7 @@ async function dnsFile(
   const odd = nodes.find(({ url }) => url.protocol !== shared.protocol || url.port !== shared.port);
   if (odd !== undefined) {
     const hint = "DNS changes only the address: give the nodes the scheme and port of the name, or use a proxy";
-    throw refusal(`clients type ${shared.origin}, but ${odd.node} is at ${odd.url.origin}`, hint);
+    throw usageError(`clients type ${shared.origin}, but ${odd.node} is at ${odd.url.origin}`, hint);
   }
   if (options.zone !== undefined) return gdnsdZone(name, options.zone);
   const everybody = { region, subnet: "::/0" };
@@ -181,12 +176,12 @@ async function resolve(node: NodeAddress): Promise<ResolvedNode> {
   const host = hostnameOf(node.url);
   const hint = "gdnsd needs addresses: run this where the nodes' names resolve as they do for the clients";
   const found = await lookup(host, { all: true }).catch((cause: unknown) => {
-    throw refusal(`cannot look up ${node.node}: ${messageOf(cause)}`, hint);
+    throw usageError(`cannot look up ${node.node}: ${messageOf(cause)}`, hint);
   });
   const addresses = found.map(({ address }) => address);
   // A machine's /etc/hosts often gives its own name a loopback address.
   if (!isLoopbackHost(host) && addresses.some(isLoopbackHost)) {
-    throw refusal(`${host} is a loopback address here`, hint);
+    throw usageError(`${host} is a loopback address here`, hint);
   }
   return { ...node, addresses };
 }

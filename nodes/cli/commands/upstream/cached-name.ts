@@ -2,7 +2,7 @@ import type { UpstreamJson } from "../../../../shared/api/upstreams.ts";
 import { type ImageName, ImageNameError, parseImageName } from "../../../../shared/oci/image-name.ts";
 import { isRepositoryName } from "../../../../shared/oci/reference.ts";
 import { canonicalName, upstreamForHost } from "../../../../shared/policy/upstream-names.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { type CliError, usageError } from "../../terminal/cli-error.ts";
 
 /**
  * Returns the name under which the server at `host` caches an image. `text` is that name, with or without the host, or
@@ -34,5 +34,5 @@ function parse(text: string): ImageName {
 
 function usage(what: string): CliError {
   const hint = "write an upstream's image, such as alpine:3 or ghcr.io/team/app:v1, and name the node with --server";
-  return new CliError({ exitCode: EXIT.usage, what, where: undefined, hint });
+  return usageError(what, hint);
 }

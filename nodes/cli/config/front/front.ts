@@ -1,7 +1,7 @@
 /** What the configuration of a proxy or a DNS server before the nodes is made from. */
 import { isIP } from "node:net";
 import { formatHostPort, hostnameOf } from "../../../../shared/host-port.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { usageError } from "../../terminal/cli-error.ts";
 import type { NodeAddress } from "../nearest-nodes.ts";
 
 export const CHECK_PATH = "/healthz/region";
@@ -49,12 +49,8 @@ export function byRegion<Node extends NodeAddress>(nodes: readonly Node[]): read
   return [...Map.groupBy(nodes, ({ region }) => region)];
 }
 
-export function refusal(what: string, hint: string): CliError {
-  return new CliError({ exitCode: EXIT.usage, what, where: undefined, hint });
-}
-
 /** @throws {CliError} for an address, which neither DNS nor the proxies' check of a certificate can use. */
 export function expectHostName(shared: URL): string {
   if (isIP(hostnameOf(shared)) === 0) return shared.hostname;
-  throw refusal(`the shared name ${shared.host} is an address`, "give advertise.shared, or --shared, a host name");
+  throw usageError(`the shared name ${shared.host} is an address`, "give advertise.shared, or --shared, a host name");
 }

@@ -2,17 +2,10 @@
  * nginx has no active checks: it leaves a node when a connection to it fails. So it opens one for each request, and a
  * hung node fails the TLS handshake. Source: nginx's ngx_http_proxy_module and ngx_http_upstream_module.
  */
+
+import { usageError } from "../../terminal/cli-error.ts";
 import type { NodeAddress } from "../nearest-nodes.ts";
-import {
-  byRegion,
-  expectHostName,
-  type FrontFile,
-  hostPortOf,
-  isTls,
-  type Proxy,
-  refusal,
-  SILENCE_MAX,
-} from "./front.ts";
+import { byRegion, expectHostName, type FrontFile, hostPortOf, isTls, type Proxy, SILENCE_MAX } from "./front.ts";
 
 const CONNECT_SECONDS = 2;
 
@@ -24,7 +17,7 @@ export function nginx({ shared, nodes, listen, certPath, caPath }: Proxy): Front
   const plain = nodes.filter(({ url }) => !isTls(url)).map(({ node }) => node);
   const hasTlsNodes = plain.length === 0;
   if (!hasTlsNodes && plain.length < nodes.length) {
-    throw refusal(`nginx needs TLS at all nodes or at none, and ${plain.join(", ")} lack it`, "give them tls too");
+    throw usageError(`nginx needs TLS at all nodes or at none, and ${plain.join(", ")} lack it`, "give them tls too");
   }
   const ownTls = [`  ssl_certificate "${certPath}";`, `  ssl_certificate_key "${certPath}";`];
   const nodeTls = (): readonly string[] => [

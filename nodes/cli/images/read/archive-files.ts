@@ -10,7 +10,7 @@ import { pipeline } from "node:stream/promises";
 import { createGunzip, createZstdDecompress } from "node:zlib";
 import { messageOf } from "../../../../shared/oci/errors.ts";
 import { codeOf } from "../../../platform/system/system-error.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { fileFailure, withFileFailure } from "../../terminal/file-failure.ts";
 import type { Session } from "../../terminal/session.ts";
 import { damaged } from "../image-failure.ts";
@@ -69,7 +69,7 @@ async function openSeekable(path: string, { input, signal }: ArchiveInput): Prom
   if (!isInput && (await stat(path)).isFile()) return await open(path);
   if (isInput && input.isTTY === true) {
     const hint = "pipe an archive into it: docker save NAME | meridian push - IMAGE";
-    throw new CliError({ exitCode: EXIT.usage, what: "standard input is a terminal", where: undefined, hint });
+    throw usageError("standard input is a terminal", hint);
   }
   return await spool(async (sink) => await pipeline(isInput ? input : chunksOf(path), sink, { signal }));
 }

@@ -17,7 +17,7 @@ import { formatDuration } from "../../../../shared/format.ts";
 import { imageLines } from "../../commands/cluster/member-alerts.ts";
 import type { OutputOptions } from "../../options.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
-import { fileFailure } from "../../terminal/file-failure.ts";
+import { withFileFailure } from "../../terminal/file-failure.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
@@ -37,7 +37,7 @@ export async function drillCommand(file: string, options: DrillOptions, session:
   const running = options.fresh === true ? undefined : await findLab(session);
   const drill = await readDrill(file, running?.nodes);
   // A path that cannot be written should not be noticed only after the drill.
-  if (report !== undefined) await writing(report, appendFile(report, ""));
+  if (report !== undefined) await withFileFailure(report, appendFile(report, ""));
 
   await using cleanup = new AsyncDisposableStack();
   const isReused = running !== undefined && namesOf(running.nodes) === namesOf(drill.nodes);
@@ -59,7 +59,7 @@ export async function drillCommand(file: string, options: DrillOptions, session:
   note(session, quiet, summaryOf(result));
   if (!hasExpectations(result)) warn(session, "this drill has no expect step, so it has checked nothing");
   await printResult(session, format, { value: result, text: result.passed ? `${safeText(drill.name)}: passed\n` : "" });
-  if (report !== undefined) await writing(report, writeFile(report, htmlReport(result)));
+  if (report !== undefined) await withFileFailure(report, writeFile(report, htmlReport(result)));
   if (result.passed) return;
   throw new CliError({
     exitCode: EXIT.failed,
@@ -106,12 +106,4 @@ function namesOf(nodes: readonly NamedNode[]): string {
     .map(({ name }) => name)
     .toSorted()
     .join(", ");
-}
-
-async function writing(path: string, write: Promise<void>): Promise<void> {
-  try {
-    await write;
-  } catch (cause) {
-    throw fileFailure(cause, path);
-  }
 }

@@ -14,7 +14,7 @@ import { validated } from "../../../../shared/yaml/fields.ts";
 import { formatMistake, type KeyPath, type Mistake } from "../../../../shared/yaml/problem.ts";
 import { readYaml } from "../../../../shared/yaml/read-yaml.ts";
 import { readYamlSource } from "../../config/read-source.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { type CliError, usageError } from "../../terminal/cli-error.ts";
 
 export type Drill = {
   readonly name: string;
@@ -54,10 +54,5 @@ export async function readDrill(file: string, running: readonly NamedNode[] | un
 
 function invalid(file: string, mistakes: readonly Mistake[]): CliError {
   const what = mistakes.map((mistake) => formatMistake(file, mistake)).join("\n");
-  return new CliError({
-    exitCode: EXIT.usage,
-    what,
-    where: undefined,
-    hint: "meridian lab drill --help shows an example",
-  });
+  return usageError(what, "meridian lab drill --help shows an example");
 }
