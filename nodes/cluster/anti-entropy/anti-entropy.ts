@@ -2,11 +2,8 @@ import { decodeChange } from "../../../shared/crdt/change.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { AUDIT_PERIOD_MS, AUDIT_SCAN_PAUSE_MS, AUDIT_TIMEOUT_MS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { AuditAnswer, AuditQuestion, LaneFrame } from "../../ports/peers.ts";
-import type { Random } from "../../ports/random.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import { Audit, type AuditEffect, type AuditInput, type Observation } from "../../protocol/audit.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { RegisterRow } from "../../storage/metadata/replication-source.ts";
@@ -25,14 +22,10 @@ import { compareState } from "./compare-state.ts";
 const AUDIT_REBUILD_MS = 6 * 60 * 60 * 1000;
 const RETRY_FIRST_MS = 5_000;
 
-export type AntiEntropyDeps = {
+export type AntiEntropyDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
   readonly metadata: Metadata;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly workers: Pick<Workers, "add" | "signal">;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly random: Random;
-  readonly telemetry: Telemetry;
   /** `AUDIT_PERIOD_MS` unless a simulation draws another. */
   readonly periodMs?: number | undefined;
   /** `AUDIT_LANE_REGISTERS_MAX` unless a simulation chooses another. */

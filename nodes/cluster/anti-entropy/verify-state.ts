@@ -2,9 +2,8 @@ import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { AUDIT_TIMEOUT_MS, VERIFY_DIFFERENCES_TOLD_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { PeerLink } from "../../ports/peers.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import { hasArrived, type Observation, unexplained } from "../../protocol/audit.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { askMembers } from "../membership/ask-members.ts";
@@ -16,13 +15,11 @@ import { within } from "../runtime/deadline.ts";
 import type { AntiEntropy } from "./anti-entropy.ts";
 import { compareState, differencesIn, type StateDifference } from "./compare-state.ts";
 
-export type VerifyStateDeps = {
+export type VerifyStateDeps = Pick<Ports, "clock" | "timers"> & {
   readonly metadata: Metadata;
   readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
   readonly membership: Pick<Membership, "members">;
   readonly audit: AntiEntropy;
-  readonly clock: Clock;
-  readonly timers: Timers;
 };
 
 /**

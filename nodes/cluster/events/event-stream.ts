@@ -5,8 +5,7 @@
  */
 import type { EventJson } from "../../../shared/api/events.ts";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { EventRow } from "../../storage/events/event-rows.ts";
 import type { EventStore } from "../../storage/events/event-store.ts";
 import { Notifier } from "../runtime/notifier.ts";
@@ -17,11 +16,9 @@ const KEEP_ALIVE_MS = 15_000;
 const RESUME_OVERLAP_MS = 60_000;
 export const CURSOR_PATTERN = /^([a-z0-9-]+)\.(\d{1,15})\.(\d{1,15})$/;
 
-type EventStreamDeps = {
+type EventStreamDeps = Pick<Ports, "clock" | "timers"> & {
   readonly store: EventStore;
   readonly self: Pick<NodeIdentity, "node" | "cluster">;
-  readonly clock: Clock;
-  readonly timers: Timers;
 };
 
 type StreamRequest = {

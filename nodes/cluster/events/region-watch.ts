@@ -1,7 +1,6 @@
 /** Records an event when no node of another region has been reachable for a while, and when one is again. */
 import type { Region } from "../../../shared/cluster/identity.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { EventStore } from "../../storage/events/event-store.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -14,13 +13,11 @@ import { STORE_RETRY_MS } from "./webhook-delivery.ts";
 /** Long enough that a start of this node, or a broken connection, is no outage. */
 const UNREACHABLE_MS_MIN = 5_000;
 
-export type RegionWatchDeps = {
+export type RegionWatchDeps = Pick<Ports, "clock" | "timers"> & {
   readonly metadata: Pick<Metadata, "self" | "transact" | "fenceReason">;
   readonly store: EventStore;
   readonly directory: Pick<PeerDirectory, "peers" | "reachable" | "onChanged">;
   readonly membership: Pick<Membership, "members" | "onChanged">;
-  readonly clock: Clock;
-  readonly timers: Timers;
 };
 
 export class RegionWatch implements Worker {

@@ -23,9 +23,7 @@ import {
   SCRUB_ROUND_MS,
 } from "../../../shared/limits.ts";
 import { type Digest, positionOf } from "../../../shared/oci/digest.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { BlobCheck } from "../../storage/blobs/verified-blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -54,12 +52,9 @@ const REMAINING_MS_MIN = 24 * 60 * 60 * 1000;
 /** Values of the label `result`, which dashboards rely on. */
 const RESULT_LABELS = { valid: "sound", corrupt: "rotten", unreadable: "unreadable" } as const;
 
-export type ScrubBlobsDeps = {
+export type ScrubBlobsDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "reader" | "transact" | "self" | "fenceReason">;
   readonly blobs: Pick<Blobs, "scrub" | "auditRemote">;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
   readonly workers: Pick<Workers, "add">;
   readonly scrubBytesPerSecond: number;
 };

@@ -1,7 +1,6 @@
 import { isBelievedAlive } from "../../../shared/cluster/member.ts";
 import { unreachable } from "../../../shared/invariant.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Ports } from "../../ports/ports.ts";
 import { ClockWatch, type ClockWatchEffect, type ClockWatchInput } from "../../protocol/clock-watch.ts";
 import type { WriteGate } from "../../storage/writer/write-gate.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -12,12 +11,10 @@ import type { Workers } from "../runtime/worker.ts";
 
 const ROUND_PERIOD_MS = 1_000;
 
-export type WatchClockDeps = {
+export type WatchClockDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly writeGate: WriteGate;
   readonly membership: Pick<Membership, "driver" | "members">;
-  readonly clock: Clock;
   readonly workers: Workers;
-  readonly telemetry: Telemetry;
 };
 
 /** Holds this node's writes while its clock is wrong. `ClockWatch` makes the decisions, and this file performs them. */

@@ -12,10 +12,9 @@ import {
   RESERVE_PARTS_FOR_DELETES,
   UPLOAD_FREE_BYTES_MIN,
 } from "../../../shared/limits.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { DiskSpace } from "../../ports/peers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Reserve } from "../../ports/reserve.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
@@ -25,12 +24,10 @@ export const DISK_WATCH_MS = 1_000;
 export const RESERVE_START_MS = 10_000;
 const ROOM_FOR_DELETES_BYTES = 2 * COMMIT_SPACE_BYTES;
 
-export type WatchDiskDeps = {
+export type WatchDiskDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly reserve: Reserve;
   readonly metadata: Pick<Metadata, "writeGate" | "fence" | "fenceReason">;
-  readonly clock: Clock;
   readonly workers: Workers;
-  readonly telemetry: Telemetry;
 };
 
 export class WatchDisk {

@@ -1,8 +1,6 @@
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { nameOfParked, PARKED_REASONS, type Parked } from "../../storage/replication/parking.ts";
 import { Notifier } from "../runtime/notifier.ts";
@@ -11,12 +9,9 @@ import type { Workers } from "../runtime/worker.ts";
 /** Origins are released by the wall clock, which may be set at any time. */
 const LOOK_PERIOD_MS = 1_000;
 
-export type WatchParkedDeps = {
+export type WatchParkedDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "parked" | "onParked" | "release" | "fenceReason">;
-  readonly clock: Clock;
-  readonly timers: Timers;
   readonly workers: Workers;
-  readonly telemetry: Telemetry;
 };
 
 /** Raises the alarm for each origin that is parked, and releases those whose time has come. */

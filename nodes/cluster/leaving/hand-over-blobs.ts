@@ -15,9 +15,8 @@
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { DIGESTS_ASKED_MAX, KEPT_WAITING_MAX, MANIFEST_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { BlobFound } from "../../ports/peers.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { askHave } from "../membership/ask-have.ts";
@@ -31,14 +30,12 @@ const ASK_TIMEOUT_MS = 2_000;
 /** Time after which a node that has promised nothing is passed over: its disk may be full. */
 const REPLICA_PATIENCE_MS = 20_000;
 
-export type HandOverBlobsDeps = {
+export type HandOverBlobsDeps = Pick<Ports, "clock" | "timers"> & {
   readonly reader: Pick<MetadataReader, "blobs" | "repositoryOfBlob" | "largeManifests">;
   readonly blobs: Pick<Blobs, "compare" | "orphaned" | "readableSize">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly membership: Pick<Membership, "members">;
   readonly rules: HandOverPolicy;
-  readonly clock: Clock;
-  readonly timers: Timers;
 };
 
 type Held = { readonly digest: Digest; readonly size: number; readonly isManifest?: true };

@@ -12,9 +12,8 @@ import { counted, formatSize } from "../../../shared/format.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { describeUnsatisfiable, writeConcernLost } from "../../../shared/policy/unsatisfiable-rules.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { NodeReport } from "../../ports/peers.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import { Ring } from "../../protocol/placement.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -36,14 +35,13 @@ const ASK_PERIOD_MS = 250;
 const LEAVE_NOTICE_MS = 1_000;
 const NOBODY_REACHED = "no other node can be reached";
 
-export type LeaveClusterDeps = Pick<HandOverPolicyDeps, "policy" | "store"> & {
-  readonly metadata: Metadata;
-  readonly blobs: Pick<Blobs, "compare" | "orphaned" | "readableSize">;
-  readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
-  readonly membership: Pick<Membership, "members" | "announceLeave" | "hasLeft">;
-  readonly clock: Clock;
-  readonly timers: Timers;
-};
+export type LeaveClusterDeps = Pick<HandOverPolicyDeps, "policy" | "store"> &
+  Pick<Ports, "clock" | "timers"> & {
+    readonly metadata: Metadata;
+    readonly blobs: Pick<Blobs, "compare" | "orphaned" | "readableSize">;
+    readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
+    readonly membership: Pick<Membership, "members" | "announceLeave" | "hasLeft">;
+  };
 
 export class LeaveCluster {
   readonly #deps: LeaveClusterDeps;

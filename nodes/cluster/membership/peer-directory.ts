@@ -1,11 +1,8 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { InvariantError, invariant, unreachable } from "../../../shared/invariant.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { NodeInfo, PeerAddress, PeerLink, Peers } from "../../ports/peers.ts";
-import type { Random } from "../../ports/random.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import { isOneNode, NAME_KEPT_MS, Reachability } from "../../protocol/reachability/reachability.ts";
 import type {
   AddressView,
@@ -38,16 +35,12 @@ export type Peer = {
 
 export type ReachablePeer = Peer & { readonly nodeInfo: NodeInfo; readonly roundTripMs: number };
 
-export type PeerDirectoryDeps = {
+export type PeerDirectoryDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
   /** This node's greeting at the start; `introduce` replaces it. */
   readonly greeting: NodeInfo;
   /** Addresses of other nodes, from which all others are learned; this node's own may be among them. */
   readonly join: readonly PeerAddress[];
   readonly peers: Peers;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly random: Random;
-  readonly telemetry: Telemetry;
   /** Ends this node's right to write. */
   readonly fence: (cause: Error) => void;
   /** Holds writes while another node has this one's name, because they would reach nobody. */

@@ -7,8 +7,7 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PEERS_MAX } from "../../../shared/limits.ts";
 import type { NodeInfo, PeerAddress, Peers } from "../../ports/peers.ts";
-import type { Random } from "../../ports/random.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import { GREET_TIMEOUT_MS_MAX } from "../../protocol/reachability/address-state.ts";
 import { pause } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
@@ -22,16 +21,14 @@ const PAUSE_MS_MAX = 30_000;
 /** The longest pause of a node that reaches nobody. */
 const ALONE_PAUSE_MS_MAX = 2_000;
 
-type SeedDiscoveryDeps = {
+type SeedDiscoveryDeps = Pick<Ports, "timers" | "random"> & {
   readonly ownInfo: () => NodeInfo;
   readonly join: readonly PeerAddress[];
   readonly routes: ReadonlyMap<NodeId, PeerAddress>;
   readonly peers: Peers;
   readonly directory: Pick<PeerDirectory, "discover" | "reachable">;
   readonly membership: Pick<Membership, "membersByAddress">;
-  readonly timers: Timers;
   readonly workers: Workers;
-  readonly random: Random;
 };
 
 export function discoverSeeds(deps: SeedDiscoveryDeps): void {

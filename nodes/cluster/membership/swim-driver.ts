@@ -9,7 +9,6 @@ import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { PEERS_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type {
   MembersCompared,
   NodeInfo,
@@ -19,9 +18,7 @@ import type {
   ProbeAnswer,
   ProbeFor,
 } from "../../ports/peers.ts";
-import type { Random } from "../../ports/random.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Swim } from "../../protocol/membership/swim.ts";
 import type { SwimEffect, SwimInput } from "../../protocol/membership/swim-io.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -38,7 +35,7 @@ const COMPARE_TIMEOUT_MS = 10_000;
 /** The kernel repeats an unanswered SYN after one second, and again after two more. */
 const TCP_PROBE_TIMEOUT_MS = 5_000;
 
-export type SwimDriverDeps = {
+export type SwimDriverDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
   /** What this node says of itself. */
   readonly ownInfo: () => NodeInfo;
   /** Addresses at which this node reaches others, where they differ from what those say. */
@@ -47,10 +44,6 @@ export type SwimDriverDeps = {
   readonly isAuthenticated?: boolean;
   readonly metadata: Metadata;
   readonly directory: PeerDirectory;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly random: Random;
-  readonly telemetry: Telemetry;
 };
 
 /** The four wall-clock times of one probe, and its round trip by this node's monotonic clock; all in ms. */

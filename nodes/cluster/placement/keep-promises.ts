@@ -11,10 +11,9 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { isRestricted } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { BlobFound, NodeInfo } from "../../ports/peers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { Alarm } from "../runtime/alarm.ts";
@@ -25,14 +24,12 @@ import type { CopyQueue } from "./copy-queue.ts";
 /** Time without a question after which hashes are forgotten. Until then they serve the next attempt to leave. */
 const HASHES_KEPT_MS = 60 * 60 * 1000;
 
-export type KeepPromisesDeps = {
+export type KeepPromisesDeps = Pick<Ports, "clock" | "timers"> & {
   readonly metadata: Pick<Metadata, "self" | "reader" | "fenceReason" | "writeGate">;
   readonly blobs: Pick<Blobs, "scrub" | "stamp" | "lost">;
   readonly fetchBlob: Pick<FetchBlob, "prefetch" | "discard">;
   readonly policy: Pick<PolicyView, "current" | "onChange">;
   readonly queue: CopyQueue;
-  readonly clock: Clock;
-  readonly timers: Timers;
   readonly workers: Workers;
   readonly telemetry: Pick<Telemetry, "log">;
 };

@@ -11,9 +11,7 @@ import { isBelievedAlive, isOfCluster } from "../../../shared/cluster/member.ts"
 import { HOLDERS_ASKED_MAX } from "../../../shared/limits.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { blobsIn, type Images } from "../../storage/images/images.ts";
 import type { ManifestName, SizedBlob } from "../../storage/images/repository-graph.ts";
@@ -39,7 +37,7 @@ const BATCH_MS = 20;
 const BLOB_BATCH_MS = 250;
 const CONFIRM_DELAY_MS = 1_000;
 
-export type ReconcilerDeps = {
+export type ReconcilerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "reader" | "fenceReason" | "writeGate">;
   readonly blobs: Pick<Blobs, "size" | "lost">;
   readonly images: Images;
@@ -52,9 +50,6 @@ export type ReconcilerDeps = {
   readonly fetchBlob: Pick<FetchBlob, "prefetch" | "promote">;
   readonly feed: ImageFeed;
   readonly workers: Workers;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
 };
 
 export class Reconciler {

@@ -2,10 +2,7 @@ import { backoffMs } from "../../../shared/backoff.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { MANIFEST_BYTES_MAX, MANIFEST_PIECE_BYTES } from "../../../shared/limits.ts";
 import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Random } from "../../ports/random.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { WantedContent } from "../../storage/metadata/replication-source.ts";
 import { askHave } from "../membership/ask-have.ts";
@@ -16,14 +13,10 @@ import { Notifier } from "../runtime/notifier.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 
-export type FetchContentDeps = {
+export type FetchContentDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
   readonly metadata: Metadata;
   readonly directory: PeerDirectory;
-  readonly clock: Clock;
-  readonly timers: Timers;
   readonly workers: Workers;
-  readonly random: Random;
-  readonly telemetry: Telemetry;
 };
 
 const FETCHES_MAX = 4;

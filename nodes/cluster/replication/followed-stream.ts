@@ -7,10 +7,8 @@
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { invariant, unreachable } from "../../../shared/invariant.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { OpBatch, PublisherFrame, SubscriberFrame } from "../../ports/peers.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import { Credit, creditOf } from "../../protocol/replication/credit.ts";
 import { FrameAges } from "../../protocol/replication/frame-ages.ts";
 import type { ReplicationInput } from "../../protocol/replication/replication-io.ts";
@@ -34,12 +32,9 @@ const SILENCE_MS_MAX = 15_000;
 
 invariant(HEARTBEAT_PERIOD_MS_MAX * 2 < SILENCE_MS_MAX, "a publisher may be late once");
 
-export type FollowedStreamDeps = {
+export type FollowedStreamDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly directory: Pick<PeerDirectory, "peer">;
   readonly metadata: Metadata;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
   /** Gives an input to the machine, which may call `apply`, `slow` or `end` before this returns. */
   readonly give: (input: ReplicationInput) => void;
   /** Hash of what is durable here. */

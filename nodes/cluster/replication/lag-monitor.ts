@@ -5,21 +5,18 @@ import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { unlessThrows } from "../../../shared/unless.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { LagFrom, OpBatch } from "../../ports/peers.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Replication } from "../../protocol/replication/replication.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { Peer, PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 
-type LagMonitorDeps = {
+type LagMonitorDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "self">;
   readonly directory: PeerDirectory;
   readonly membership: Pick<Membership, "members">;
-  readonly clock: Clock;
-  readonly telemetry: Telemetry;
 };
 
 const STALENESS_KEPT_MS = 10;

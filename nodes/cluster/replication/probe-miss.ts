@@ -4,8 +4,7 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import { MISS_PROBE_TIMEOUT_MS, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PeerCall } from "../membership/ask-members.ts";
 import { askPeer } from "../membership/ask-members.ts";
@@ -13,11 +12,9 @@ import { nearPeers } from "../membership/near-peers.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { refusalOf, refusalReason } from "./commit-received.ts";
 
-export type ProbeMissDeps = {
+export type ProbeMissDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly metadata: Metadata;
   readonly directory: Pick<PeerDirectory, "reachable">;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
 };
 
 type Result = "found" | "unknown" | "unreachable";

@@ -10,10 +10,8 @@
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { InvariantError, unreachable } from "../../../shared/invariant.ts";
 import { OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { PullFrame } from "../../ports/peers.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Arrived } from "../../storage/replication/merge-remote.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
@@ -34,11 +32,8 @@ const PACE_MS = 60_000;
 /** Maximum number of commits under way. Beyond it the peer is not read. */
 const COMMITS_MAX = 2;
 
-export type PullSessionDeps = {
+export type PullSessionDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Metadata;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
   /** Whether another peer could be asked for what the session is to bring. */
   readonly isHeldElsewhere: () => boolean;
 };

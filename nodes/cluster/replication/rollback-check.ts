@@ -1,9 +1,8 @@
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timer, Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Timer } from "../../ports/timers.ts";
 import {
   type Doubt,
   RollbackDetector,
@@ -27,13 +26,10 @@ const SEALED = {
   unconfirmed: "not every member has confirmed that this node's data is up to date: continuing under a new origin",
 } as const satisfies Record<Doubt["kind"], string>;
 
-export type RollbackCheckDeps = {
+export type RollbackCheckDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Metadata;
   readonly directory: Pick<PeerDirectory, "peers" | "onChanged">;
   readonly membership: Pick<Membership, "members" | "membersByAddress" | "onChanged">;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
   /** Called when `metadata.self` has a new origin, before anything is written under it. */
   readonly onNewOrigin: () => void;
 };

@@ -11,9 +11,8 @@ import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { ImageState, NodeInfo, NodeReport } from "../../ports/peers.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { LinkState } from "../../protocol/reachability/reachability-io.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -39,7 +38,7 @@ import { type WaitOutcome, type WaitRequest, waitForImage } from "./wait-for-ima
 
 const ASK_TIMEOUT_MS = 1_000;
 
-export type ClusterViewDeps = {
+export type ClusterViewDeps = Pick<Ports, "clock" | "timers"> & {
   /** What this node says of itself. */
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
@@ -58,8 +57,6 @@ export type ClusterViewDeps = {
   readonly gate: {
     check(part: "manifest", repo: RepositoryName, digest: Digest): Promise<{ readonly message: string } | undefined>;
   };
-  readonly clock: Clock;
-  readonly timers: Timers;
 };
 
 export type MemberSeen = {

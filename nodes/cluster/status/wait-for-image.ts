@@ -1,8 +1,7 @@
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Placement } from "../placement/placement.ts";
 import { pause } from "../runtime/deadline.ts";
 import type { PlacedRegion, PlacedReplication } from "./image-placement.ts";
@@ -21,11 +20,9 @@ export type WaitRequest = {
 
 export type WaitOutcome = PlacedReplication & { readonly isReached: boolean };
 
-export type WaitDeps = {
+export type WaitDeps = Pick<Ports, "clock" | "timers"> & {
   readonly poll: () => Promise<PlacedReplication>;
   readonly placement: Pick<Placement, "fill">;
-  readonly clock: Clock;
-  readonly timers: Timers;
 };
 
 /**

@@ -14,9 +14,7 @@ import { HOLDERS_ASKED_MAX } from "../../../shared/limits.ts";
 import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import { BlobFetch, type BlobFetchEffect, type BlobFetchInput } from "../../protocol/blob-fetch.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
@@ -39,20 +37,18 @@ import { blobUnavailable, type GiveUpReason } from "./unavailable.ts";
 import type { RouteAttempt } from "./upstream/route-attempt.ts";
 import { UpstreamRoutes, type UpstreamRoutesDeps } from "./upstream/upstream-routes.ts";
 
-export type BlobTransferDeps = UpstreamRoutesDeps & {
-  readonly self: Pick<NodeIdentity, "node" | "region">;
-  readonly blobs: Pick<Blobs, "open" | "commit" | "refusalOf">;
-  readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
-  readonly reader: Pick<MetadataReader, "blobAuthors">;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
-  readonly ring: GatewayDeps["ring"];
-  readonly locations: Pick<BlobLocations, "recall">;
-  readonly partials: PartialBlobs;
-  readonly scheduler: TransferScheduler;
-  readonly speeds: HolderSpeeds;
-};
+export type BlobTransferDeps = UpstreamRoutesDeps &
+  Pick<Ports, "clock" | "timers" | "telemetry"> & {
+    readonly self: Pick<NodeIdentity, "node" | "region">;
+    readonly blobs: Pick<Blobs, "open" | "commit" | "refusalOf">;
+    readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
+    readonly reader: Pick<MetadataReader, "blobAuthors">;
+    readonly ring: GatewayDeps["ring"];
+    readonly locations: Pick<BlobLocations, "recall">;
+    readonly partials: PartialBlobs;
+    readonly scheduler: TransferScheduler;
+    readonly speeds: HolderSpeeds;
+  };
 
 /** Each is called once. */
 export type TransferListener = {

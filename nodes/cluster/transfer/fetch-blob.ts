@@ -2,10 +2,8 @@ import { BATCHED_BLOB_BYTES_MAX, HOLDERS_ASKED_MAX } from "../../../shared/limit
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Clock } from "../../ports/clock.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { StagingArea } from "../../ports/staging.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
 import type { Ring } from "../../protocol/placement.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { PartialBlobs } from "../../storage/blobs/partial-blobs.ts";
@@ -24,19 +22,17 @@ import type { Residency } from "./residency.ts";
 import { type Priority, TransferScheduler } from "./transfer-scheduler.ts";
 import type { UpstreamRoutesDeps } from "./upstream/upstream-routes.ts";
 
-export type FetchBlobDeps = UpstreamRoutesDeps & {
-  readonly metadata: Pick<Metadata, "self" | "reader" | "writeGate">;
-  readonly blobs: Pick<Blobs, "open" | "stage" | "incoming" | "resumed" | "commit" | "refusalOf">;
-  readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
-  readonly residency: Pick<Residency, "expectNotBarred" | "isKnownToBeBarred">;
-  readonly locations: Pick<BlobLocations, "recall">;
-  readonly ring: () => Ring;
-  readonly followers?: Followers;
-  readonly disk: StagingArea;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
-};
+export type FetchBlobDeps = UpstreamRoutesDeps &
+  Pick<Ports, "clock" | "timers" | "telemetry"> & {
+    readonly metadata: Pick<Metadata, "self" | "reader" | "writeGate">;
+    readonly blobs: Pick<Blobs, "open" | "stage" | "incoming" | "resumed" | "commit" | "refusalOf">;
+    readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
+    readonly residency: Pick<Residency, "expectNotBarred" | "isKnownToBeBarred">;
+    readonly locations: Pick<BlobLocations, "recall">;
+    readonly ring: () => Ring;
+    readonly followers?: Followers;
+    readonly disk: StagingArea;
+  };
 
 export type PrefetchHints = {
   /** In bytes. It may be a client's claim, so it only decides how the blob travels. */

@@ -14,8 +14,8 @@ import { ByteWriter } from "../../../shared/encoding/bytes.ts";
 import { freeMemory } from "../../../shared/free-memory.ts";
 import { DRAIN_BYTES_MAX, DRAIN_MS_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Timer, Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Timer } from "../../ports/timers.ts";
 import type { LoopBudget } from "../limits/loop-budget.ts";
 import type { MemoryBudget } from "../limits/memory-budget.ts";
 
@@ -27,11 +27,9 @@ export class ClientGoneError extends Error {
   override readonly name = "ClientGoneError";
 }
 
-export type RequestBodyDeps = {
+export type RequestBodyDeps = Pick<Ports, "clock" | "timers"> & {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
-  readonly clock: Clock;
-  readonly timers: Timers;
   /** Milliseconds of waiting for `BODY_PROGRESS_BYTES_MIN` more bytes, or the end. */
   readonly idleMs: number;
   readonly isContinueExpected: boolean;

@@ -7,19 +7,17 @@ import { type TLSSocket, Server as TlsServer } from "node:tls";
 import { certifiedNode } from "../../../shared/cluster/certified-node.ts";
 import { ClientConnections, type ConnectionLimits } from "../../../shared/collections/client-connections.ts";
 import type { HostPort } from "../../../shared/host-port.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
 import type { TlsSource } from "../../ports/tls.ts";
 import type { Listener } from "../request/call.ts";
 import type { RequestSources } from "../request/request-source.ts";
 import { refuseConnection } from "./malformed-request.ts";
 
-type ConnectionsDeps = {
+type ConnectionsDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly listener: Listener;
   readonly limits: ConnectionLimits;
   readonly sources: RequestSources;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
 };
 
 export function limitConnections(

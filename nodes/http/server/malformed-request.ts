@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
 import { DRAIN_MS_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { errorDocument } from "../response/reply-error.ts";
 import type { Pipelining } from "./pipelining.ts";
@@ -44,10 +44,8 @@ const FAILURES: ReadonlyMap<string, ParseFailure> = new Map([
 /** The error of Node's `clientError` event. */
 type ParseError = { readonly code?: string; readonly rawPacket?: unknown; readonly bytesParsed?: number };
 
-export type MalformedDeps = {
+export type MalformedDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly pipelining: Pick<Pipelining, "hasBegunToAnswer" | "isAnswerDue">;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
 };
 
 /**

@@ -6,9 +6,7 @@
 import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { BODY_IDLE_MS_MAX, HELD_BYTES_MAX } from "../../../shared/limits.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import { LoopBudget } from "../limits/loop-budget.ts";
 import { MemoryBudget } from "../limits/memory-budget.ts";
 import { cutOff } from "../limits/stop-parser.ts";
@@ -22,14 +20,11 @@ import type { Exchange } from "./exchange.ts";
 import type { Pipelining } from "./pipelining.ts";
 import { sendReply, type Wire } from "./send-reply.ts";
 
-export type ResponderDeps = {
+export type ResponderDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly listener: Listener;
   readonly accessLog: AccessLog;
   readonly pipelining: Pipelining;
   readonly handlerDeps: HandlerDeps;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
   /** How long a body or a reader may be idle; `BODY_IDLE_MS_MAX` unless a test shortens it. */
   readonly idleMs?: number;
   /** Memory that may wait for clients; `HELD_BYTES_MAX` unless a test lowers it. */

@@ -25,9 +25,8 @@ import {
   STOP_GRACE_MS_MAX,
 } from "../../../shared/limits.ts";
 import type { Health } from "../../node.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { HttpGet } from "../../ports/http-get.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { TlsSource } from "../../ports/tls.ts";
 import type { Operations } from "../../wiring/operations.ts";
@@ -50,7 +49,7 @@ import { Router } from "./router.ts";
 /** Unread bytes of a body at which its socket is paused. One more than a read brings, or each read would pause it. */
 const BODY_BUFFERED_BYTES_MAX = 64 * 1024 + 1;
 
-export type HttpDeps = {
+export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   /** Port 0 asks the system for a free one, except for `mirror`, whose requests are known by their port. */
   readonly listen: { readonly registry: HostPort; readonly ops: HostPort; readonly mirror?: HostPort };
   readonly mirrorHosts?: readonly string[] | undefined;
@@ -63,9 +62,6 @@ export type HttpDeps = {
   readonly sharedUrl?: string | undefined;
   readonly httpGet: HttpGet;
   readonly sso?: SsoSettings | undefined;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
   /** Certificate of the registry's listener. The ops listener is always plain HTTP. */
   readonly tls?: TlsSource | undefined;
   readonly mutualTls?: MutualTls | undefined;

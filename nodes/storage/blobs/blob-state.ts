@@ -2,8 +2,8 @@ import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../../shared/disk-errors.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { BlobStore } from "../../ports/blob-store.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { DiskCache } from "../../ports/disk-cache.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { diskFull, tooManyFiles } from "../writer/disk-full.ts";
@@ -13,10 +13,8 @@ import { BlobCache } from "./blob-cache.ts";
 import { FileSum } from "./file-sum.ts";
 import { VerifiedBlobs } from "./verified-blobs.ts";
 
-type BlobStateDeps = {
+type BlobStateDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly metadata: Metadata;
-  readonly clock: Clock;
-  readonly telemetry: Telemetry;
   readonly diskCache?: DiskCache | undefined;
 };
 

@@ -26,7 +26,7 @@ import {
 } from "../../../shared/limits.ts";
 import type { JournalFiles } from "../../ports/journal-files.ts";
 import type { Kv, KvEntries, KvEntry, KvRange, KvWrite } from "../../ports/kv.ts";
-import type { Random } from "../../ports/random.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Reserve } from "../../ports/reserve.ts";
 import type { Remains, RowStore, RowStorePlace } from "../../ports/row-store.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -50,11 +50,9 @@ const SAMPLED_ROWS = 256;
 type Damage = Uint8Array | DamagedRowError;
 type Search = { readonly damaged: Damage; readonly found: Promise<Damage | undefined> };
 
-export type JournaledKvDeps = {
+export type JournaledKvDeps = Pick<Ports, "random" | "telemetry"> & {
   readonly files: JournalFiles;
   readonly place: RowStorePlace;
-  readonly random: Random;
-  readonly telemetry: Telemetry;
   /** Reserve on the disk that holds both. */
   readonly reserve: Reserve;
   /** Rows that an earlier version kept beside the blobs, to salvage after a loss; not read otherwise. */

@@ -14,10 +14,7 @@ import { EMPTY_REGISTER, winnerOf } from "../../../shared/crdt/register.ts";
 import { OP_LOG_OPS_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Kv } from "../../ports/kv.ts";
-import type { Random } from "../../ports/random.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Rate } from "../../protocol/token-bucket.ts";
 import { Lists } from "../reader/lists.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
@@ -38,11 +35,7 @@ import { WriteRate } from "../writer/write-rate.ts";
 import { RemoteApplier } from "./remote-applier.ts";
 import { ReplicationSource } from "./replication-source.ts";
 
-export type MetadataDeps = {
-  readonly kv: Kv;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly telemetry: Telemetry;
+export type MetadataDeps = Pick<Ports, "kv" | "clock" | "random" | "telemetry"> & {
   /** How many of the latest ops of each origin are kept; `OP_LOG_OPS_MAX` unless a simulation draws another. */
   readonly opLogOpsMax?: number;
   /** Decodes a change; `decodeChange` unless a simulation runs another version. */

@@ -3,8 +3,7 @@
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Change } from "../../../shared/crdt/change.ts";
 import { TRANSACTIONS_PER_COMMIT_MAX } from "../../../shared/limits.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Arrived } from "../replication/merge-remote.ts";
 import { MergeRemote } from "../replication/merge-remote.ts";
 import { EquivocationError, OpLog } from "../replication/op-log.ts";
@@ -18,12 +17,10 @@ import type { CommittedState } from "../writer/committed-state.ts";
 import type { GroupCommit } from "../writer/group-commit.ts";
 import type { StoredIdentity } from "../writer/stored-identity.ts";
 
-type RemoteApplierDeps = {
+type RemoteApplierDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly state: CommittedState;
   readonly writer: GroupCommit;
   readonly identity: StoredIdentity;
-  readonly clock: Clock;
-  readonly telemetry: Telemetry;
   readonly opLogOpsMax: number;
   readonly read: (bytes: Uint8Array) => Change;
 };

@@ -1,16 +1,14 @@
 import { UPLOAD_SESSIONS_MAX } from "../../../shared/limits.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timer, Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Timer } from "../../ports/timers.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 import { closeFile, type Session } from "./upload-sessions.ts";
 
 /** A sweep closes the file of a session that was not used for so long. Whoever comes back has it opened, and hashed, again. */
 const UPLOAD_FILE_IDLE_MS_MAX = 60 * 1000;
 
-type IdleFilesDeps = {
+type IdleFilesDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly blobs: Pick<Blobs, "refusalOf">;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
   readonly idleFilesMax?: number;
 };
 

@@ -7,23 +7,18 @@
 import { LRUCache } from "lru-cache";
 import { UPLOAD_EMPTY_IDLE_MS_MAX, UPLOAD_IDLE_MS_MAX, UPLOAD_SESSIONS_MAX } from "../../../shared/limits.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Random } from "../../ports/random.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Staging, StagingArea } from "../../ports/staging.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
 import { isAbandoned } from "../blobs/staging-names.ts";
 import type { AgeClock } from "../expiry/age-clock.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { UPLOAD_SECRET_BYTES, UploadIds } from "./upload-ids.ts";
 import { nameOf, type Session, type UploadSessions } from "./upload-sessions.ts";
 
-export type UploadRecoveryDeps = {
+export type UploadRecoveryDeps = Pick<Ports, "clock" | "random" | "telemetry"> & {
   readonly disk: StagingArea;
   readonly blobs: { readonly ageClock: AgeClock };
   readonly metadata: Metadata;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly telemetry: Telemetry;
 };
 
 /** Finds the sessions and the staged bytes of earlier processes, and issues ids that later ones will accept. */

@@ -5,19 +5,16 @@ import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { hlcAt, hlcOf, wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { CLOCK_PARKED_MS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Ports } from "../../ports/ports.ts";
 import { ClosedTimestamp } from "../replication/closed-timestamp.ts";
 import * as keys from "../schema/keys.ts";
 import { encodeHlc } from "../schema/rows.ts";
 import type { CommittedState } from "./committed-state.ts";
 import type { GroupCommit } from "./group-commit.ts";
 
-type ClosedClockDeps = {
+type ClosedClockDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly state: CommittedState;
   readonly writer: GroupCommit;
-  readonly clock: Clock;
-  readonly telemetry: Telemetry;
 };
 
 export class ClosedClock {

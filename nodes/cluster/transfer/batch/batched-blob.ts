@@ -2,21 +2,18 @@ import type { Region } from "../../../../shared/cluster/identity.ts";
 import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
 import { algorithmOf, type Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
-import type { Clock } from "../../../ports/clock.ts";
 import type { BatchItem } from "../../../ports/peers.ts";
-import type { Telemetry } from "../../../ports/telemetry.ts";
+import type { Ports } from "../../../ports/ports.ts";
 import type { Blobs } from "../../../storage/blobs/blobs.ts";
 import type { IncomingBytes } from "../../../storage/blobs/incoming-bytes.ts";
 import type { PartialBlobs } from "../../../storage/blobs/partial-blobs.ts";
 import type { Residency } from "../residency.ts";
 
-export type BatchedBlobDeps = {
+export type BatchedBlobDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly self: { readonly region: Region };
   readonly blobs: Pick<Blobs, "commit">;
   readonly partials: PartialBlobs;
   readonly residency: Pick<Residency, "expectNotBarred">;
-  readonly clock: Clock;
-  readonly telemetry: Telemetry;
 };
 
 /** With `isRelay`, a neighbour takes this node for the blob's gateway. */

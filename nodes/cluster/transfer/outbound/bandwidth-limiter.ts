@@ -9,8 +9,7 @@ import type { NodeIdentity, Region } from "../../../../shared/cluster/identity.t
 import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import { bandwidthLimitAt } from "../../../../shared/policy/sections/bandwidth.ts";
-import type { Clock } from "../../../ports/clock.ts";
-import type { Timers } from "../../../ports/timers.ts";
+import type { Ports } from "../../../ports/ports.ts";
 import { TokenBucket } from "../../../protocol/token-bucket.ts";
 import type { PeerCall } from "../../membership/ask-members.ts";
 import { askPeer } from "../../membership/ask-members.ts";
@@ -23,12 +22,10 @@ const SLOT_MS = 50;
 const SLOT_RATE = { perSecond: 1000 / SLOT_MS, burst: 2 };
 const RESERVE_TIMEOUT_MS = 1_000;
 
-export type BandwidthLimiterDeps = {
+export type BandwidthLimiterDeps = Pick<Ports, "clock" | "timers"> & {
   readonly self: Pick<NodeIdentity, "node" | "region">;
   readonly policy: Pick<PolicyView, "current">;
   readonly directory: Pick<PeerDirectory, "reachable">;
-  readonly clock: Clock;
-  readonly timers: Timers;
 };
 
 /** What is left of this node's last slot, and the streams that wait for it. */

@@ -1,7 +1,6 @@
 /** Paces the streams that this node sends to other regions: background copies yield to clients, and obey the limit. */
 import type { Region } from "../../../../shared/cluster/identity.ts";
-import type { Clock } from "../../../ports/clock.ts";
-import type { Timers } from "../../../ports/timers.ts";
+import type { Ports } from "../../../ports/ports.ts";
 import type { BandwidthLimiter } from "./bandwidth-limiter.ts";
 
 /** A yielding stream still sends this much in each pause, or its reader would take it for stalled. */
@@ -10,10 +9,8 @@ const TRICKLE_PAUSE_MS = 200;
 /** Client streams that have moved nothing for this long are not using the link. */
 const CLIENT_IDLE_MS = 2_000;
 
-export type PacerDeps = {
+export type PacerDeps = Pick<Ports, "clock" | "timers"> & {
   readonly limiter: Pick<BandwidthLimiter, "acquire">;
-  readonly clock: Clock;
-  readonly timers: Timers;
 };
 
 export class Pacer {
