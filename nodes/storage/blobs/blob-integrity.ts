@@ -132,7 +132,11 @@ export class BlobIntegrity {
         transaction.forgetLostBlob(digest);
         return true;
       });
-      if (isForgotten) await this.#release(digest);
+      if (!isForgotten) return;
+      const retryAtMs = unreadable.get(digest);
+      await this.#release(digest);
+      // An unreadable blob keeps its row, so `readableSize` must go on doubting it.
+      if (retryAtMs !== undefined) unreadable.set(digest, retryAtMs);
     });
   }
 

@@ -194,7 +194,7 @@ export class Blobs {
   /** Like `size`, for peers that will rely on the answer: a lost blob counts only if it can be opened after all. */
   async readableSize(digest: Digest): Promise<number | undefined> {
     const { lost, unreadable } = this.#state;
-    if (!lost.has(digest)) return await this.size(digest);
+    if (!lost.has(digest) && !unreadable.has(digest)) return await this.size(digest);
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs < (unreadable.get(digest) ?? Number.POSITIVE_INFINITY)) return undefined;
     unreadable.set(digest, nowMs + READ_AGAIN_MS);
