@@ -171,7 +171,7 @@ export class Publish {
 
   /** Ends all streams, so that followers begin anew: this node writes under another origin. */
   endStreams(): void {
-    this.#followers.clear();
+    for (const follower of this.#followers.values()) follower.acked = 0;
     for (const { ending } of this.#streams) ending.abort(new Error("this node goes on under a new origin"));
   }
 
