@@ -53,7 +53,11 @@ export async function createNode(
   ports: Ports,
   tunables: Tunables = {},
 ): Promise<Node> {
-  const parts = await openParts(config, advertise, ports, tunables);
+  return nodeOf(await openParts(config, advertise, ports, tunables));
+}
+
+/** The second half of `createNode`, for tests that also look at the parts. */
+export function nodeOf(parts: Parts): Node {
   const { isRescue, runtime, storage, members, policy, baseInfo, newNode, replicate, watchDisk } = parts;
   const { drain, pushes, accounts, transfers, impairments, departures } = parts;
   const { metadata, blobs, uploads } = storage;

@@ -49,6 +49,7 @@ import { UnnamedBlobs } from "../cluster/uploads/unnamed-blobs.ts";
 import { UpstreamAccess } from "../cluster/upstreams/upstream-access.ts";
 import type { NodeInfo } from "../ports/peers.ts";
 import type { Ports } from "../ports/ports.ts";
+import type { Rate } from "../protocol/token-bucket.ts";
 import { Backups } from "../registry/backup/backups.ts";
 import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
 import { PushBlob } from "../registry/blobs/push-blob.ts";
@@ -79,6 +80,8 @@ export type Tunables = Pick<MetadataDeps, "opLogOpsMax" | "read"> & {
   readonly protocol?: NodeInfo["protocol"];
   readonly blobInlineBytesMax?: number;
   readonly auditPeriodMs?: number;
+  readonly laneRegistersMax?: number;
+  readonly receivedRate?: Rate;
   readonly evictionWindow?: number;
   readonly windowScans?: number;
   readonly followThreshold?: FollowThreshold;
@@ -151,7 +154,7 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
   const { config, isRescue, ports, tunables, runtime, storage } = below;
   const { metadata, writeGate, unnamed } = storage;
   const { join, forceSolo, labels, routes } = config;
-  const { protocol = PROTOCOL, auditPeriodMs } = tunables;
+  const { protocol = PROTOCOL, auditPeriodMs, laneRegistersMax, receivedRate } = tunables;
   const policy = await openPolicyView(metadata, runtime.telemetry);
   const enforcement = await Enforcement.open(config, metadata);
   const baseInfo = (): NodeInfo => enforcement.announce({ ...metadata.self, protocol, advertise, version: VERSION });
@@ -187,8 +190,8 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
   // Before anything can be written. A new origin needs no check: no other node can know more of it than this one.
   if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.hold();
   const onContradicted: RollbackCheck["contradicted"] = (...evidence) => rollbackCheck.contradicted(...evidence);
-  const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted });
-  const audit = await AntiEntropy.open({ ...runtime, metadata, directory, periodMs: auditPeriodMs });
+  const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted, receivedRate });
+  const audit = await AntiEntropy.open({ ...runtime, metadata, directory, periodMs: auditPeriodMs, laneRegistersMax });
   const newNode = await NewNode.open({ ...runtime, ...members, metadata, policy, config, isRescue });
   return {
     ...below,

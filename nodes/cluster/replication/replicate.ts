@@ -36,7 +36,7 @@ export type ReplicateDeps = {
   readonly timers: Timers;
   readonly telemetry: Telemetry;
   /** Maximum rate at which each origin's ops are taken from streams; `RECEIVED_CHANGES_PER_SECOND` by default. */
-  readonly receivedRate?: Rate;
+  readonly receivedRate?: Rate | undefined;
   /** Called when a peer holds `head` ops of `origin`, this node's own, and fewer or other ones are here. */
   readonly onContradicted: (origin: Origin, head: number) => void;
 };

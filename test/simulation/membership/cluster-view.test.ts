@@ -41,7 +41,7 @@ function sizeOf(image: MadeManifest): number {
 
 describe("members", () => {
   test("are listed as this node reaches them, itself first", async () => {
-    const cluster = await ReplicatingCluster.start();
+    const cluster = await ReplicatingCluster.start({ commitMs: 0 });
     const gone = cluster.name(2);
     cluster.crash(gone);
     await cluster.world.runFor(5_000);

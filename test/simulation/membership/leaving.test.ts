@@ -359,7 +359,8 @@ describe("a member that leaves", () => {
 
     const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER)));
 
-    expect([refusal, fetches]).toMatchObject([{ code: "UNAVAILABLE" }, 0]);
+    // Only its repair fetches it: at once, and after pauses of 0.25, 0.5, 1 and 2 seconds.
+    expect([refusal, fetches]).toMatchObject([{ code: "UNAVAILABLE" }, 5]);
     await cluster.stopAll();
   });
 

@@ -1,7 +1,5 @@
 import { describe, expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
-import { WatchClock } from "../../../nodes/cluster/health/watch-clock.ts";
-import { RollbackCheck } from "../../../nodes/cluster/replication/rollback-check.ts";
 import { PATIENCE_MS } from "../../../nodes/protocol/replication/rollback-detector.ts";
 import { MEMBERS_MAX, PEERS_MAX } from "../../../shared/limits.ts";
 import { newsOf } from "../../support/fixtures/members.ts";
@@ -244,9 +242,7 @@ describe("a member", () => {
     async (isEvicted) => {
       const cluster = await ReplicatingCluster.start({ nodes: 3 });
       const [node, gone] = [cluster.node(0), cluster.name(2)];
-      const { membership, workers, telemetry } = node;
-      const clock = new SimClock(cluster.world);
-      void new WatchClock({ writeGate: node.metadata.writeGate, membership, clock, workers, telemetry });
+      const { membership, telemetry } = node;
       const measured = () =>
         (["meridian_clock_offset_seconds", "meridian_peer_round_trip_seconds"] as const).map(
           (metric) => telemetry.valueOf(metric, { peer: gone }) > 0,
@@ -381,13 +377,6 @@ test("the last member keeps its origin after a restart until it takes a push, ev
   await cluster.stop(last);
   const node = await cluster.start(last);
   const { origin } = node.metadata.self;
-  const rollbackCheck = new RollbackCheck({
-    ...node,
-    clock: new SimClock(cluster.world),
-    onNewOrigin: () => undefined,
-  });
-  rollbackCheck.hold();
-  rollbackCheck.start();
 
   await cluster.world.runFor(10 * PATIENCE_MS);
   expect(node.metadata.self.origin).toBe(origin);
@@ -397,6 +386,5 @@ test("the last member keeps its origin after a restart until it takes a push, ev
   await cluster.world.run(push(node.metadata, imageNamed("late")));
   // The member that was lost last may come back with ops that this directory lacks.
   expect(node.metadata.self.origin).not.toBe(origin);
-  await cluster.world.run(rollbackCheck.stop());
   await cluster.stopAll();
 });

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { sampleSeeds } from "../../support/runner/effort.ts";
+import { contradictions } from "../../support/simulated/replicating-cluster.ts";
 import { ReplicationSchedule, visibleTags } from "../../support/simulated/replication-schedule.ts";
 
 // SEED=17 COUNT=1 repeats a single history.
@@ -25,6 +26,7 @@ test.each(SEEDS)(
     const seen = await cluster.world.run(Promise.all(cluster.living.map(visibleTags)));
     expect(new Set(seen.map((tags) => tags.join("\n"))).size).toBe(1);
     expect(cluster.living.map(({ metadata }) => metadata.fenceReason())).toEqual(cluster.names.map(() => undefined));
+    expect(cluster.living.map(contradictions)).toEqual(cluster.names.map(() => 0));
 
     await cluster.stopAll();
     await cluster.world.runUntilIdle();

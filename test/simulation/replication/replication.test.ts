@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import type { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import type { OpBatch, PeerLink, Peers, PublisherFrame } from "../../../nodes/ports/peers.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
@@ -7,7 +8,7 @@ import { OP_CREDIT_BYTES } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { imageNamed, LATEST, type MadeManifest, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
 import { LateKv } from "../../support/simulated/late-kv.ts";
-import { type LivingNode, ReplicatingCluster } from "../../support/simulated/replicating-cluster.ts";
+import { contradictions, type LivingNode, ReplicatingCluster } from "../../support/simulated/replicating-cluster.ts";
 
 /** Sets latencies like those between real regions. */
 function spread(cluster: ReplicatingCluster): void {
@@ -36,10 +37,22 @@ function pullsFrom(node: LivingNode, source: string): number {
   return node.telemetry.valueOf("meridian_replication_pulls_total", { source, result: "complete" });
 }
 
-/** Stops all nodes. Nothing that they have begun may go on after that. */
-async function end(cluster: ReplicatingCluster): Promise<void> {
+/** Stops all nodes, of which `restored` have taken themselves for restored. Nothing that they have begun may go on. */
+async function end(cluster: ReplicatingCluster, restored = 0): Promise<void> {
+  expect(cluster.living.filter((node) => contradictions(node) > 0)).toHaveLength(restored);
   await cluster.stopAll();
   await cluster.world.runUntilIdle();
+}
+
+/** Backs up the first of two nodes before they meet. Restored from that, it asks nobody before it writes. */
+async function backedUpAlone(): Promise<{ readonly cluster: ReplicatingCluster; readonly backup: SimKv }> {
+  const cluster = new ReplicatingCluster({ nodes: 2, seeds: [0] });
+  await cluster.start(cluster.name(0));
+  await cluster.world.runFor(1_000);
+  const backup = await cluster.world.run(cluster.backUp(cluster.name(0)));
+  await cluster.start(cluster.name(1));
+  await cluster.world.runFor(1_000);
+  return { cluster, backup };
 }
 
 /** Wraps the peers of a node, to replace what its streams bring. */
@@ -338,16 +351,21 @@ describe("when a process dies", () => {
   test("a data directory that was restored from a backup is noticed before it can reuse a sequence number", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
     const name = cluster.name(0);
+    const { origin } = cluster.node(0).self;
     await pushAt(cluster, 0, imageNamed("yesterday"));
     const backup = await cluster.world.run(cluster.backUp(name));
     await pushAt(cluster, 0, imageNamed("today"));
     await cluster.world.runFor(1_000);
 
     await cluster.restartOn(name, backup);
+    await pushAt(cluster, 0, imageNamed("tomorrow"));
     await cluster.world.runFor(1_000);
 
-    expect(cluster.node(0).metadata.fenceReason()?.message).toBe("its data directory was restored from an older copy");
-    await end(cluster);
+    const { metadata } = cluster.node(0);
+    expect(contradictions(cluster.node(0))).toBe(1);
+    expect([metadata.upto(origin), metadata.upto(metadata.self.origin)]).toEqual([4, 2]);
+    expect(cluster.isLevel()).toBe(true);
+    await end(cluster, 1);
   });
 
   test.for([
@@ -357,9 +375,8 @@ describe("when a process dies", () => {
   ])(
     "a restored node that has written $many it lost notices when it meets a peer that has those",
     async ({ images }) => {
-      const cluster = await ReplicatingCluster.start({ nodes: 2 });
+      const { cluster, backup } = await backedUpAlone();
       const name = cluster.name(0);
-      const backup = await cluster.world.run(cluster.backUp(name));
       for (const lost of ["y", "z"]) await pushAt(cluster, 0, imageNamed(lost));
       await cluster.world.runFor(1_000);
       cluster.network.cut(name, cluster.name(1));
@@ -369,9 +386,7 @@ describe("when a process dies", () => {
       cluster.healAll();
       await cluster.world.runFor(10_000);
 
-      expect(cluster.node(0).metadata.fenceReason()?.message).toBe(
-        "its data directory was restored from an older copy",
-      );
+      expect(cluster.node(0).metadata.fenceReason()?.message).toMatch(/its data directory was restored or copied$/);
       await end(cluster);
     },
   );
@@ -395,14 +410,13 @@ describe("while a commit stalls", () => {
     await cluster.world.run(pushed);
     await cluster.world.runFor(100);
 
-    expect(cluster.node(0).metadata.fenceReason()).toBeUndefined();
+    expect([contradictions(cluster.node(0)), cluster.node(0).metadata.fenceReason()]).toEqual([0, undefined]);
     await end(cluster);
   });
 
   test("a batch that is then refused explains nothing, and a peer's word is judged before the next write", async () => {
-    const cluster = await ReplicatingCluster.start({ nodes: 2 });
+    const { cluster, backup } = await backedUpAlone();
     const [restored, peer] = [cluster.name(0), cluster.name(1)];
-    const backup = await cluster.world.run(cluster.backUp(restored));
     await pushAt(cluster, 0, imageNamed("forgotten"));
     await cluster.world.runFor(1_000);
     await cluster.stop(restored);
@@ -410,23 +424,25 @@ describe("while a commit stalls", () => {
     kv.restore(backup.image());
     cluster.putBack(restored, kv);
     cluster.network.cut(restored, peer);
-    await cluster.start(restored);
+    const node = await cluster.start(restored);
+    await cluster.world.runFor(1_000);
     const stall = Promise.withResolvers<undefined>();
     kv.stall = stall.promise;
     kv.isFull = true;
     const pushed = push(cluster.node(0).metadata, imageNamed("new")).catch(() => undefined);
     cluster.healAll();
     await cluster.world.runFor(10_000);
-    expect(cluster.node(0).metadata.fenceReason()).toBeUndefined();
+    expect([contradictions(node), node.metadata.fenceReason()]).toEqual([0, undefined]);
 
     kv.isFull = false;
     const next = push(cluster.node(0).metadata, imageNamed("next")).catch(() => undefined);
     stall.resolve(undefined);
     await cluster.world.run(Promise.all([pushed, next]));
 
-    expect(cluster.node(0).metadata.upto(cluster.node(0).self.origin)).toBe(0);
-    expect(cluster.node(0).metadata.fenceReason()?.message).toBe("its data directory was restored from an older copy");
-    await end(cluster);
+    // Had the next write come first, it would have reused a sequence number, and the node would be fenced.
+    expect([contradictions(node), node.metadata.fenceReason()]).toEqual([1, undefined]);
+    expect(node.metadata.upto(node.metadata.self.origin)).toBe(2);
+    await end(cluster, 1);
   });
 });
 

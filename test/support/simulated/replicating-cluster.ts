@@ -1,6 +1,6 @@
 /**
- * Nodes that replicate their metadata in one simulated world: the production store, directory, replication and peer
- * service on simulated ports. There is no HTTP interface; tests write directly to the stores.
+ * Whole nodes in one simulated world, for tests of how they replicate their metadata. Tests write directly to the stores
+ * and look at the parts of a node; `blob-cluster.ts` goes through the operations instead.
  */
 
 import { everyRowOf } from "../../../cluster-sim/host/host-store.ts";
@@ -12,41 +12,20 @@ import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import type { DiskOperation } from "../../../cluster-sim/ports/sim-staging.ts";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
-import { AntiEntropy } from "../../../nodes/cluster/anti-entropy/anti-entropy.ts";
-import { VerifyState } from "../../../nodes/cluster/anti-entropy/verify-state.ts";
-import { ImageFeed } from "../../../nodes/cluster/images/image-feed.ts";
-import { Membership } from "../../../nodes/cluster/membership/membership.ts";
-import { PeerDirectory } from "../../../nodes/cluster/membership/peer-directory.ts";
-import { createPeerService } from "../../../nodes/cluster/peer-service.ts";
-import { Placement } from "../../../nodes/cluster/placement/placement.ts";
-import { openPolicyView } from "../../../nodes/cluster/policy/current-policy.ts";
-import { FetchContent } from "../../../nodes/cluster/replication/fetch-content.ts";
-import { ProbeMiss } from "../../../nodes/cluster/replication/probe-miss.ts";
-import { Replicate } from "../../../nodes/cluster/replication/replicate.ts";
-import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
-import { ClusterView } from "../../../nodes/cluster/status/cluster-view.ts";
-import { createTransfers } from "../../../nodes/cluster/transfer/transfers.ts";
-import { UpstreamAccess } from "../../../nodes/cluster/upstreams/upstream-access.ts";
+import { nodeOf, type Tunables } from "../../../nodes/node.ts";
 import type { Kv, KvWrite } from "../../../nodes/ports/kv.ts";
-import type { NodeInfo, PeerService, Peers } from "../../../nodes/ports/peers.ts";
-import type { Rate } from "../../../nodes/protocol/token-bucket.ts";
-import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
-import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
-import { type NodeId, parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
-import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { NodeInfo, Peers } from "../../../nodes/ports/peers.ts";
+import type { SendWebhook } from "../../../nodes/ports/webhooks.ts";
+import { openParts } from "../../../nodes/wiring/parts.ts";
+import { type NodeId, parseNodeId } from "../../../shared/cluster/identity.ts";
+import { parseNodeConfig } from "../../../shared/config/config.ts";
 import { Recorded } from "./pulling-node.ts";
 
-export type ClusterOptions = {
+export type ClusterOptions = Pick<Tunables, "opLogOpsMax" | "laneRegistersMax" | "receivedRate"> & {
   readonly seed?: string | number;
   readonly nodes?: number;
   /** Number of regions that the nodes are spread over; by default, each has its own. */
   readonly regions?: number;
-  /** Number of ops that the log keeps of each origin. */
-  readonly opLogOpsMax?: number;
-  /** Number of registers that an audit names in one question. */
-  readonly laneRegistersMax?: number;
-  /** Limit on the rate at which a node takes the ops of each origin from streams. */
-  readonly receivedRate?: Rate;
   /** Milliseconds that committing a batch takes. */
   readonly commitMs?: number;
   /** Returns the error with which an operation on a node's disk fails, if it does. */
@@ -55,6 +34,8 @@ export type ClusterOptions = {
   readonly seeds?: readonly number[];
   /** Wraps the port through which a node reaches its peers. */
   readonly wrapPeers?: (peers: Peers, self: NodeInfo) => Peers;
+  /** Gives each node one webhook, and answers what the node sends to it. */
+  readonly webhookOf?: (node: NodeId) => SendWebhook;
   /** Encoding of messages on the network; by default, they are only copied. */
   readonly wire?: Wire;
 };
@@ -63,26 +44,7 @@ export type ClusterOptions = {
 type Machine = { readonly name: NodeId; readonly clock: SimClock; kv: SimKv; readonly disk: SimDisk; address: string };
 
 /** A running process of a node. */
-export type LivingNode = {
-  readonly name: NodeId;
-  readonly self: NodeInfo;
-  readonly kv: Kv;
-  readonly policy: PolicyView;
-  readonly metadata: Metadata;
-  readonly blobs: Blobs;
-  readonly directory: PeerDirectory;
-  readonly replicate: Replicate;
-  readonly fetchContent: FetchContent;
-  readonly workers: Workers;
-  readonly probeMiss: ProbeMiss;
-  readonly membership: Membership;
-  readonly view: ClusterView;
-  readonly verifyState: VerifyState;
-  readonly service: PeerService;
-  readonly telemetry: Recorded;
-  readonly timers: SimTimers;
-  readonly stop: () => Promise<void>;
-};
+export type LivingNode = Awaited<ReturnType<typeof startNode>>;
 
 export class ReplicatingCluster {
   readonly world: World;
@@ -212,6 +174,11 @@ export class ReplicatingCluster {
   }
 }
 
+/** Counts the origins that the node has given up because a peer holds more of their ops. */
+export function contradictions({ telemetry }: LivingNode): number {
+  return telemetry.valueOf("meridian_origins_sealed_total", { reason: "contradicted" });
+}
+
 function regionOf(name: NodeId, names: readonly NodeId[], regions: number | undefined): string {
   return regions === undefined ? `r-${name}` : `region-${names.indexOf(name) % regions}`;
 }
@@ -227,16 +194,8 @@ function newMachine(world: World, name: NodeId, { diskFault }: ClusterOptions): 
 async function startNode(
   { name, clock, kv: stored, disk, address }: Machine,
   { world, network, names }: Pick<ReplicatingCluster, "world" | "network" | "names">,
-  {
-    opLogOpsMax,
-    laneRegistersMax,
-    regions,
-    receivedRate,
-    commitMs = 2,
-    seeds,
-    wrapPeers = (peers) => peers,
-  }: ClusterOptions,
-): Promise<LivingNode> {
+  { regions, commitMs = 2, seeds, wrapPeers = (peers) => peers, webhookOf, ...tunables }: ClusterOptions,
+) {
   const timers = new SimTimers(world);
   const kv: Kv = {
     get: stored.get,
@@ -249,133 +208,46 @@ async function startNode(
       await stored.commit(writes);
     },
   };
+  const join = (seeds === undefined ? names : seeds.flatMap((seed) => names[seed] ?? [])).map((one) => `${one}:7000`);
+  const webhooks = webhookOf === undefined ? [] : [{ url: "http://127.0.0.1/" }];
+  const parsed = parseNodeConfig({
+    cluster: "test",
+    node: name,
+    region: regionOf(name, names, regions),
+    join,
+    webhooks,
+  });
+  if (parsed.kind === "invalid") throw new Error(JSON.stringify(parsed.problems));
   const telemetry = new Recorded();
   const random = world.prngFor(`${name} from ${world.nowMs}`);
-  const metadata = await Metadata.open(
-    { kv, clock, random, telemetry, ...(opLogOpsMax === undefined ? {} : { opLogOpsMax }) },
-    { cluster: parseClusterId("test"), node: name, region: parseRegion(regionOf(name, names, regions)) },
+  const peers = (ownInfo: () => NodeInfo): Peers => wrapPeers(network.peers(ownInfo), ownInfo());
+  const parts = await openParts(
+    parsed.config,
+    { registry: `http://${name}:5000`, peer: address },
+    { clock, timers, random, telemetry, disk, kv, peers, sendWebhook: webhookOf?.(name) },
+    // An upgraded cluster without a policy copies no blobs by itself, so they move only when a test asks for that.
+    { isUpgraded: true, blobInlineBytesMax: 0, ...tunables },
   );
-  const self: NodeInfo = {
-    ...metadata.self,
-    protocol: { min: 1, max: 1 },
-    advertise: { registry: `http://${name}:5000`, peer: address },
-    version: "1",
-  };
-  const ports = { clock, timers, random, telemetry };
-  const blobs = new Blobs({ disk, metadata, ...ports, blobInlineBytesMax: 0 });
-  const directory = new PeerDirectory({
-    greeting: self,
-    join: (seeds === undefined ? names : seeds.flatMap((seed) => names[seed] ?? [])).map((other) => `${other}:7000`),
-    peers: wrapPeers(
-      network.peers(() => self),
-      self,
-    ),
-    fence: (cause) => metadata.fence(cause),
-    writeGate: metadata.writeGate,
-    ...ports,
-  });
-  const onContradicted = (): void => metadata.fence(new Error("its data directory was restored from an older copy"));
-  const labels = { zone: "", role: "full", capacityBytes: undefined, costClass: "" } as const;
-  const membership = await Membership.open({
-    ownInfo: () => self,
-    labels,
-    routes: new Map(),
-    metadata,
-    directory,
-    ...ports,
-  });
-  const rate = receivedRate === undefined ? {} : { receivedRate };
-  const replicate = new Replicate({ metadata, directory, membership, onContradicted, ...rate, ...ports });
-  const workers = new Workers(ports);
-  const fetchContent = new FetchContent({ metadata, directory, workers, ...ports });
-  const probeMiss = new ProbeMiss({ metadata, directory, ...ports });
-  const watchDisk = { shortage: undefined, space: undefined };
-  const audit = await AntiEntropy.open({ workers, metadata, directory, laneRegistersMax, ...ports });
-  const verifyState = new VerifyState({ metadata, directory, membership, audit, clock, timers });
-  const policy = await openPolicyView(metadata, telemetry);
-  const upstreamAccess = new UpstreamAccess({ ...ports, metadata, policy, isRescue: false });
-  const transfers = createTransfers({ upstreamAccess, metadata, blobs, directory, membership, policy, disk, ...ports });
-  const { fetchBlob } = transfers;
-  const idleWorkers = new Workers(ports);
-  const feed = await ImageFeed.open({ kv, metadata, workers: idleWorkers, ...ports });
-  // It is not started, so blobs move only when a test asks for that.
-  const placement = new Placement({
-    metadata,
-    blobs,
-    policy,
-    directory,
-    membership,
-    fetchBlob,
-    feed,
-    workers: idleWorkers,
-    disk,
-    ...ports,
-  });
-  const view = new ClusterView({
-    upstreamAccess: { counters: { report: () => [] } },
-    events: { webhooks: () => [] },
-    gate: { check: async () => undefined },
-    newNode: { isWaiting: false, soloSinceMs: undefined, whyRefusing: () => undefined },
-    impairments: { isImpaired: false, outage: undefined },
-    pushes: { repositories: () => [] },
-    placement,
-    policy,
-    ownInfo: () => self,
-    metadata,
-    blobs,
-    directory,
-    membership,
-    replicate,
-    watchDisk,
-    ...ports,
-  });
-  const gc = {
-    perform: async () => await Promise.reject(new Error("this node collects no garbage")),
-    purgeStep: async () => await Promise.reject(new Error("this node collects no garbage")),
-  };
-  const pulls = { lastPulls: noClients };
-  const answering = { metadata, pulls, blobs, gc, transfers, directory, membership, replicate, audit, placement };
-  const overrule = { settle: async () => undefined };
-  const earlyCopy = { offerUploads: { read: noUploads }, acceptOffers: { run: noUploads } };
-  const others = { overrule, clusterView: view, departures: { answer: noClients } };
-  const pushes = { noteFound: () => undefined };
-  const service = createPeerService({ ownInfo: () => self, pushes, ...answering, ...earlyCopy, ...others });
-  const stopListening = network.listen(self, service);
-  directory.start();
-  membership.start();
-  replicate.start();
-  workers.start();
-  const stop = async (): Promise<void> => {
-    await Promise.all([idleWorkers.stop(), fetchBlob.stop()]);
-    await Promise.all([workers.stop(), replicate.stop(), membership.stop(), directory.stop()]);
-    stopListening();
-  };
+  const node = nodeOf(parts);
+  const stopListening = network.listen(node.self, node.peerService);
+  node.start();
+  const { core, events, replicate, probeMiss, verifyState, clusterView: view } = parts;
   return {
+    ...core,
     name,
-    self,
-    kv,
-    policy,
-    metadata,
-    blobs,
-    directory,
-    replicate,
-    fetchContent,
-    workers,
-    probeMiss,
-    membership,
-    view,
-    verifyState,
-    service,
+    self: node.self,
     telemetry,
     timers,
-    stop,
+    events,
+    replicate,
+    probeMiss,
+    verifyState,
+    view,
+    service: node.peerService,
+    stop: async (): Promise<void> => {
+      await node.stop();
+      stopListening();
+      stored.reopen();
+    },
   };
-}
-
-function noUploads(): never {
-  throw new Error("these nodes take no uploads");
-}
-
-function noClients(): never {
-  throw new Error("this node serves no clients");
 }

@@ -109,7 +109,11 @@ export class ReplicationSchedule {
   }
 
   async #write(node: LivingNode): Promise<void> {
-    await this.cluster.world.run(this.#writeSomething(node.metadata));
+    const writing = this.#writeSomething(node.metadata).catch((cause: unknown) => {
+      // The node may notice its clock in the middle of the write.
+      if (node.metadata.writeGate.reason("clock") === undefined) throw cause;
+    });
+    await this.cluster.world.run(writing);
     const { origin } = node.metadata.self;
     this.acknowledged.advance(origin, node.metadata.versionVector().upto(origin));
     await this.#capture(node.metadata);
@@ -125,6 +129,8 @@ export class ReplicationSchedule {
   }
 
   async #writeSomething(metadata: Metadata): Promise<void> {
+    // Replication must not rely on a node noticing that its clock is wrong.
+    metadata.writeGate.lift("clock");
     const prng = this.#prng;
     const repo = prng.pick(REPOS);
     const tag = prng.pick(TAGS);
