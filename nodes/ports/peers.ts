@@ -3,7 +3,7 @@
  * make, and `PeerService` answers the same calls for a given caller. Production connects the two by gRPC (`nodes/rpc`),
  * the simulator by its own network.
  *
- * Bulk data is always pulled by the node that wants it, because a client can widen its flow-control window
+ * Bulk data is always pulled by the node that wants it, because a client of grpc-js can widen its flow-control window
  * and a server never does. So ops come in the *response* of `replicate`, and all but the smallest blobs are read.
  */
 

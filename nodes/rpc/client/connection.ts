@@ -1,8 +1,11 @@
 /**
- * One HTTP/2 connection to a peer, opened when a call needs it and opened again after it was lost.
+ * One HTTP/2 connection to a peer, opened when a call needs it and opened again after it was lost. It is carried by
+ * grpc-js, or by Node's own HTTP/2 where grpc-js is too slow.
  *
- * Left to the kernel, an attempt lasts two minutes when its packets vanish, so here it has a deadline. The pause after a
- * failed one is short and does not grow: the link may heal at any time, and the callers have pauses of their own.
+ * grpc-js also reconnects by itself, but not in the way that a wide-area network needs. Calls wait for as long as an
+ * attempt lasts, which is two minutes when its packets vanish. After a failure it refuses calls for a growing pause,
+ * however soon the link heals. So an attempt here has a deadline, and the pause after a failed one is short and does
+ * not grow, because the callers have pauses of their own.
  */
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { PeerAddress } from "../../ports/peers.ts";

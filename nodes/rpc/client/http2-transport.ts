@@ -19,14 +19,7 @@ export const FAR_WINDOW_BYTES = 2 * RPC_WINDOW_BYTES;
 
 export type Http2Transport = Transport & { readonly session: ClientHttp2Session };
 
-export type Traffic = "control" | "metadata" | "blobs";
-
-export function openHttp2Transport(
-  address: PeerAddress,
-  resolved = address,
-  startTls?: StartTls,
-  traffic: Traffic = "blobs",
-): Http2Transport {
+export function openHttp2Transport(address: PeerAddress, resolved = address, startTls?: StartTls): Http2Transport {
   const target = parseHostPort(resolved);
   if (target === undefined) throw new TypeError(`${address} is not a host and a port`);
   const plain = connect({ host: target.host, port: target.port, noDelay: true });
@@ -44,9 +37,8 @@ export function openHttp2Transport(
     // The setting above widens only the windows of the streams. The connection has one of its own, for everything that
     // its streams have not read.
     session.setLocalWindowSize(RPC_WINDOW_BYTES);
-    if (traffic === "blobs") widenIfFar(session, FAR_PINGS);
-    // Regular greetings do the same as pings.
-    if (traffic !== "control") keepAlive(session, socket);
+    widenIfFar(session, FAR_PINGS);
+    keepAlive(session, socket);
   });
   return {
     session,

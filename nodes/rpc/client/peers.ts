@@ -3,17 +3,19 @@
  *
  * There are three connections to each peer, because the HTTP/2 streams of one connection share its bandwidth: behind a
  * layer of a gigabyte a probe would wait for seconds, and the peer would look dead. A fourth is opened when a manifest
- * is too large for its op, because a tag waits for it.
+ * is too large for its op, because a tag waits for it. grpc-js joins channels of equal address and options into one
+ * connection unless each has its own subchannel pool.
  *
  * The connections for bulk data announce a flow-control window as large as what is in transit on a long line. The
  * window belongs to the connection as well as to each stream, so a stream that nobody reads takes it from the others: a
  * caller that pulls must keep reading, or cancel.
  */
 
-import type { OutgoingHttpHeaders } from "node:http2";
+import { type ClientOptions, Metadata } from "@grpc/grpc-js";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { mapped } from "../../../shared/collections/mapped.ts";
 import { decodeVersionVector } from "../../../shared/crdt/version-vector.ts";
+import { RPC_MESSAGE_BYTES_MAX, RPC_WINDOW_BYTES } from "../../../shared/limits.ts";
 import type { NodeInfo, PeerAddress, PeerLink, Peers } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { CHUNK_MESSAGE_BYTES_MAX, chunkData } from "../blob-stream/chunk-message.ts";
@@ -57,13 +59,39 @@ import {
   subscriberFrameToMessage,
 } from "../codec/replication.ts";
 import { storeCheckPageFromMessage } from "../codec/store-check.ts";
-import { LinkTls } from "../tls/link-tls.ts";
+import { LinkTls, type StartTls } from "../tls/link-tls.ts";
 import type { PeerTls } from "../tls/peer-tls.ts";
+import { Calls, type Method } from "./calls.ts";
 import { Connection } from "./connection.ts";
+import { openGrpcTransport, SocketOwners } from "./grpc-transport.ts";
 import { HostResolver } from "./host-resolver.ts";
-import { Http2Calls, type Method } from "./http2-calls.ts";
-import { openHttp2Transport, type Traffic } from "./http2-transport.ts";
+import { Http2Calls } from "./http2-calls.ts";
+import { openHttp2Transport } from "./http2-transport.ts";
 import { tcpProbe } from "./tcp-probe.ts";
+
+const OPTIONS: ClientOptions = {
+  "grpc.use_local_subchannel_pool": 1,
+  "grpc.max_receive_message_length": RPC_MESSAGE_BYTES_MAX,
+  "grpc.max_send_message_length": RPC_MESSAGE_BYTES_MAX,
+  // The caller decides whether and when to try again.
+  "grpc.enable_retries": 0,
+  // Ignores HTTP proxies from the environment and options from DNS.
+  "grpc.enable_http_proxy": 0,
+  "grpc.service_config_disable_resolution": 1,
+  "grpc.enable_channelz": 0,
+};
+
+/**
+ * Options of the connection for metadata. The control connection needs no keepalive pings, because regular greetings do
+ * the same.
+ */
+const BULK_OPTIONS: ClientOptions = {
+  ...OPTIONS,
+  "grpc-node.flow_control_window": RPC_WINDOW_BYTES,
+  "grpc.keepalive_time_ms": 10_000,
+  "grpc.keepalive_timeout_ms": 5_000,
+  "grpc.keepalive_permit_without_calls": 1,
+};
 
 export type GrpcPeersDeps = {
   readonly proto: Proto;
@@ -71,30 +99,32 @@ export type GrpcPeersDeps = {
   readonly tls?: PeerTls | undefined;
 };
 
-/** Returns a function that creates the port. */
+/** Returns a function that creates the port. To be called once for the process, because of `SocketOwners`. */
 export function createGrpcPeers(deps: GrpcPeersDeps): (ownInfo: () => NodeInfo) => Peers {
+  const owners = new SocketOwners();
   const resolver = new HostResolver();
   return (ownInfo) => {
-    const known = new Map<string, OutgoingHttpHeaders>();
-    const headers = (): OutgoingHttpHeaders => {
+    const headers = new Map<string, Metadata>();
+    const metadata = (): Metadata => {
       const info = ownInfo();
-      return known.getOrInsertComputed([info.origin, info.protocol.min, info.accounts, info.domain].join(), () => ({
-        [NODE_INFO_HEADER]: deps.proto.control.Greet.requestSerialize(nodeInfoToMessage(info)).toString("base64"),
-      }));
+      return headers.getOrInsertComputed([info.origin, info.protocol.min, info.accounts, info.domain].join(), () =>
+        headersOf(deps.proto, info),
+      );
     };
     return {
-      dial: (address) => dial({ ...deps, resolver, headers }, address),
+      dial: (address) => dial({ ...deps, owners, resolver, metadata }, address),
       resolve: async (address) => await resolver.all(address),
     };
   };
 }
 
 type DialDeps = GrpcPeersDeps & {
+  readonly owners: SocketOwners;
   readonly resolver: HostResolver;
-  readonly headers: () => OutgoingHttpHeaders;
+  readonly metadata: () => Metadata;
 };
 
-function dial({ proto, telemetry, tls, resolver, headers }: DialDeps, address: PeerAddress): PeerLink {
+function dial({ proto, telemetry, tls, owners, resolver, metadata }: DialDeps, address: PeerAddress): PeerLink {
   const secure = tls === undefined ? undefined : new LinkTls(tls, address);
   // The control connection finds out who is there; calls on the others are only for that node.
   let callee: NodeId | undefined;
@@ -102,23 +132,28 @@ function dial({ proto, telemetry, tls, resolver, headers }: DialDeps, address: P
     secure?.expectNode(node);
     callee = node;
   };
-  const withCallee = (): OutgoingHttpHeaders =>
-    callee === undefined ? headers() : { ...headers(), [CALLEE_HEADER]: callee };
+  const withCallee = (): Metadata => {
+    const headers = metadata().clone();
+    if (callee !== undefined) headers.set(CALLEE_HEADER, callee);
+    return headers;
+  };
 
   const resolve = async (): Promise<PeerAddress> => await resolver.one(address);
-  const callsFor = (traffic: Traffic): Http2Calls => {
-    const isControl = traffic === "control";
-    const open = (resolved: PeerAddress) =>
-      openHttp2Transport(address, resolved, isControl ? secure?.control : secure?.data, traffic);
-    const connection = new Connection({ address, resolve, open });
-    return new Http2Calls({ connection, headers: isControl ? headers : withCallee, telemetry });
+  const overGrpc = (common: ClientOptions, headers: () => Metadata, startTls?: StartTls): Calls => {
+    const options = { ...common, "grpc.default_authority": address };
+    const open = (resolved: PeerAddress) => openGrpcTransport({ address: resolved, owners, options, startTls });
+    return new Calls({ connection: new Connection({ address, resolve, open }), metadata: headers, telemetry });
+  };
+  const overHttp2 = (): Http2Calls => {
+    const open = (resolved: PeerAddress) => openHttp2Transport(address, resolved, secure?.data);
+    return new Http2Calls({ connection: new Connection({ address, resolve, open }), metadata: withCallee, telemetry });
   };
   return {
     ...linkOver(proto, onGreeted, {
-      control: callsFor("control"),
-      metadata: callsFor("metadata"),
-      blobs: callsFor("blobs"),
-      manifests: callsFor("blobs"),
+      control: overGrpc(OPTIONS, metadata, secure?.control),
+      metadata: overGrpc(BULK_OPTIONS, withCallee, secure?.data),
+      blobs: overHttp2(),
+      manifests: overHttp2(),
     }),
     tcpProbe: async (signal) =>
       await resolve().then(
@@ -128,11 +163,22 @@ function dial({ proto, telemetry, tls, resolver, headers }: DialDeps, address: P
   };
 }
 
-type Lines = Readonly<Record<Traffic | "manifests", Http2Calls>>;
+function headersOf(proto: Proto, self: NodeInfo): Metadata {
+  const metadata = new Metadata();
+  metadata.set(NODE_INFO_HEADER, proto.control.Greet.requestType.serialize(nodeInfoToMessage(self)));
+  return metadata;
+}
+
+type Lines = {
+  readonly control: Calls;
+  readonly metadata: Calls;
+  readonly blobs: Http2Calls;
+  readonly manifests: Http2Calls;
+};
 
 /** Builds a call with one request and one answer, from the functions that write the one and read the other. */
 function unary<Asked, Request, Response, Answer>(
-  line: Http2Calls,
+  line: Pick<Calls, "ask">,
   method: Method<Request, Response>,
   write: (asked: Asked) => NoInfer<Request>,
   read: (response: Response) => Answer,
@@ -240,16 +286,16 @@ function blobCallsOver(proto: Proto, { control, metadata, blobs, manifests }: Li
     reserveBandwidth: async (targetRegion, signal) =>
       await control.ask(proto.blobs.ReserveBandwidth, { targetRegion }, ({ waitMs }) => milliseconds(waitMs), signal),
     readUpload: (upload, signal) =>
-      blobs.bytes({ ...proto.blobs.ReadUpload, bytesMax: CHUNK_MESSAGE_BYTES_MAX }, { upload }, chunkData, signal),
+      blobs.stream({ ...proto.blobs.ReadUpload, bytesMax: CHUNK_MESSAGE_BYTES_MAX }, { upload }, chunkData, signal),
     readBatch: (request, signal) =>
-      blobs.bytes(
+      blobs.stream(
         { ...proto.blobs.ReadBatch, bytesMax: CHUNK_MESSAGE_BYTES_MAX },
         batchRequestToMessage(request),
         chunkData,
         signal,
       ),
     readBlob: (digest, offset, signal, options = {}) =>
-      (options.isManifest === true ? manifests : blobs).bytes(
+      (options.isManifest === true ? manifests : blobs).stream(
         { ...proto.blobs.Read, bytesMax: CHUNK_MESSAGE_BYTES_MAX },
         readRequestToMessage(digest, offset, options),
         chunkData,

@@ -58,10 +58,8 @@ test.each([
       stream.respond({ ":status": 502, "content-type": "text/html" });
       stream.end("<html>");
     },
-    "unreachable",
+    "failed",
   ],
-  ["HTTP's 403", (stream: ServerHttp2Stream): void => stream.respond({ ":status": 403 }), "refused"],
-  ["a reset for lack of memory", (stream: ServerHttp2Stream): void => stream.close(11), "failed"],
   [
     "a reset",
     (stream: ServerHttp2Stream): void => {

@@ -1,0 +1,181 @@
+/** Calls over one connection: each ends with an answer or with a `PeerError`, and is counted. */
+import type { Client, ClientReadableStream, Metadata } from "@grpc/grpc-js";
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
+import { received, send } from "../codec/messages.ts";
+import { type Connection, readyUnlessAborted } from "./connection.ts";
+import type { GrpcTransport } from "./grpc-transport.ts";
+import { Outcomes } from "./outcomes.ts";
+
+/** The caller's half of a method of the generated service definitions. */
+export type Method<Request, Response> = {
+  readonly path: string;
+  readonly requestSerialize: (message: Request) => Buffer;
+  readonly responseDeserialize: (bytes: Buffer) => Response;
+};
+
+export type CallsDeps = {
+  readonly connection: Connection<GrpcTransport>;
+  /** Sent with every call. */
+  readonly metadata: () => Metadata;
+  readonly telemetry: Telemetry;
+};
+
+type Running = { readonly cancel: () => void };
+
+export class Calls {
+  readonly #deps: CallsDeps;
+  readonly #outcomes: Outcomes;
+  readonly #running = new Set<Running>();
+
+  constructor(deps: CallsDeps) {
+    this.#deps = deps;
+    this.#outcomes = new Outcomes(deps.connection.address, deps.telemetry);
+  }
+
+  /** One request, one answer. `read` parses the answer; an error that it throws counts as the peer's failure. */
+  async ask<Request, Response, Answer>(
+    method: Method<Request, Response>,
+    request: Request,
+    read: (response: Response) => Answer,
+    signal: AbortSignal,
+  ): Promise<Answer> {
+    return await this.#outcomes.one(method, signal, async () => {
+      const { client } = await readyUnlessAborted(this.#deps.connection, signal);
+      return read(await this.#answerOf(client, method, request, signal));
+    });
+  }
+
+  /**
+   * One request, many answers. Nothing is sent before the first answer is asked for; leaving the iteration cancels the
+   * call.
+   */
+  stream<Request, Response, Answer>(
+    method: Method<Request, Response>,
+    request: Request,
+    read: (response: Response) => Answer,
+    signal: AbortSignal,
+  ): AsyncIterable<Answer> {
+    return this.#outcomes.many(method, signal, this.#streamed(method, request, read, signal));
+  }
+
+  /**
+   * Many requests, many answers. `requests` is closed when the call ends, whoever ended it; when `requests` fails, so
+   * does the call.
+   */
+  exchange<Request, Response, Answer>(
+    method: Method<Request, Response>,
+    requests: AsyncIterable<Request>,
+    read: (response: Response) => Answer,
+    signal: AbortSignal,
+  ): AsyncIterable<Answer> {
+    return this.#outcomes.many(method, signal, this.#exchanged(method, requests, read, signal));
+  }
+
+  /** Ends all running calls, as if the connection had broken. */
+  close(): void {
+    this.#deps.connection.close();
+    for (const call of this.#running) call.cancel();
+  }
+
+  async #answerOf<Request, Response>(
+    client: Client,
+    method: Method<Request, Response>,
+    request: Request,
+    signal: AbortSignal,
+  ): Promise<Response> {
+    const answer = Promise.withResolvers<Response>();
+    const { path, requestSerialize, responseDeserialize } = method;
+    const metadata = this.#deps.metadata();
+    const call = client.makeUnaryRequest(
+      path,
+      requestSerialize,
+      responseDeserialize,
+      request,
+      metadata,
+      (error, response) => {
+        if (response === undefined) answer.reject(error ?? new Error("the call ended without an answer"));
+        else answer.resolve(response);
+      },
+    );
+    const release = this.#cancelOn(signal, call);
+    try {
+      return await answer.promise;
+    } finally {
+      release();
+    }
+  }
+
+  async *#streamed<Request, Response, Answer>(
+    { path, requestSerialize, responseDeserialize }: Method<Request, Response>,
+    request: Request,
+    read: (response: Response) => Answer,
+    signal: AbortSignal,
+  ): AsyncGenerator<Answer, void> {
+    const { client } = await readyUnlessAborted(this.#deps.connection, signal);
+    const metadata = this.#deps.metadata();
+    const call = client.makeServerStreamRequest(path, requestSerialize, responseDeserialize, request, metadata);
+    yield* this.#received(call, read, signal);
+  }
+
+  async *#exchanged<Request, Response, Answer>(
+    { path, requestSerialize, responseDeserialize }: Method<Request, Response>,
+    requests: AsyncIterable<Request>,
+    read: (response: Response) => Answer,
+    signal: AbortSignal,
+  ): AsyncGenerator<Answer, void> {
+    const { client } = await readyUnlessAborted(this.#deps.connection, signal);
+    const call = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, this.#deps.metadata());
+    const over = new AbortController();
+    const failures: PeerError[] = [];
+    send(requests, call, over.signal).then(
+      () => call.end(),
+      (cause: unknown) => {
+        failures.push(new PeerError("failed", "the request ended early", { cause }));
+        call.cancel();
+      },
+    );
+    try {
+      yield* this.#received(call, read, signal);
+    } catch (cause) {
+      throw failures[0] ?? cause;
+    } finally {
+      over.abort();
+    }
+  }
+
+  async *#received<Response, Answer>(
+    call: ClientReadableStream<Response>,
+    read: (response: Response) => Answer,
+    signal: AbortSignal,
+  ): AsyncGenerator<Answer, void> {
+    // Once the iteration is left, nothing else listens for the call's last error, and an `error` event without a
+    // listener ends the process.
+    call.on("error", ignore);
+    const release = this.#cancelOn(signal, call);
+    try {
+      for await (const response of received<Response>(call)) {
+        signal.throwIfAborted();
+        yield read(response);
+      }
+    } finally {
+      release();
+      call.cancel();
+    }
+  }
+
+  /** Cancels `call` when `signal` aborts or the connection is closed. Returns a function that stops this. */
+  #cancelOn(signal: AbortSignal, call: Running): () => void {
+    const cancel = (): void => call.cancel();
+    this.#running.add(call);
+    signal.addEventListener("abort", cancel, { once: true });
+    // It may have aborted since the connection was ready.
+    if (signal.aborted) cancel();
+    return () => {
+      this.#running.delete(call);
+      signal.removeEventListener("abort", cancel);
+    };
+  }
+}
+
+function ignore(): void {}

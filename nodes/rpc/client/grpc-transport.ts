@@ -1,0 +1,91 @@
+/**
+ * A connection that grpc-js carries. When a channel is closed, grpc-js does not close a socket that is still
+ * connecting. So each connection keeps track of the sockets that it has caused, and destroys them when it is given up.
+ */
+import { AsyncLocalStorage } from "node:async_hooks";
+import { subscribe } from "node:diagnostics_channel";
+import { Socket } from "node:net";
+import { Client, type ClientOptions, connectivityState, credentials } from "@grpc/grpc-js";
+import type { PeerAddress } from "../../ports/peers.ts";
+import { GrpcCredentials } from "../tls/grpc-credentials.ts";
+import type { StartTls } from "../tls/link-tls.ts";
+import { OPEN_TIMEOUT_MS, type Transport } from "./connection.ts";
+
+/**
+ * Finds out which connection has caused each new socket. There must be only one for the process, because it listens to
+ * the creation of sockets for ever.
+ */
+export class SocketOwners {
+  readonly #owner = new AsyncLocalStorage<Set<Socket>>();
+
+  constructor() {
+    subscribe("net.client.socket", (message) => {
+      const sockets = this.#owner.getStore();
+      const socket = socketIn(message);
+      if (sockets === undefined || socket === undefined) return;
+      sockets.add(socket);
+      socket.once("close", () => sockets.delete(socket));
+    });
+  }
+
+  /** Runs `act`, and keeps every socket that it causes, at once or later, in `sockets` until the socket closes. */
+  attribute<Result>(sockets: Set<Socket>, act: () => Result): Result {
+    return this.#owner.run(sockets, act);
+  }
+}
+
+function socketIn(message: unknown): Socket | undefined {
+  if (typeof message !== "object" || message === null || !("socket" in message)) return undefined;
+  return message.socket instanceof Socket ? message.socket : undefined;
+}
+
+export type GrpcTransport = Transport & { readonly client: Client };
+
+export type GrpcTransportDeps = {
+  readonly address: PeerAddress;
+  readonly owners: SocketOwners;
+  readonly options: ClientOptions;
+  readonly startTls?: StartTls | undefined;
+};
+
+export function openGrpcTransport({ address, owners, options, startTls }: GrpcTransportDeps): GrpcTransport {
+  const sockets = new Set<Socket>();
+  const security = startTls === undefined ? credentials.createInsecure() : new GrpcCredentials(startTls);
+  const client = new Client(address, security, options);
+  return {
+    client,
+    opened: owners.attribute(sockets, async () => await connected(client)),
+    isReady: () => stateOf(client) === connectivityState.READY,
+    retire: () => client.close(),
+    abandon: () => {
+      client.close();
+      for (const socket of sockets) socket.destroy();
+    },
+  };
+}
+
+function stateOf(client: Client): connectivityState {
+  return client.getChannel().getConnectivityState(false);
+}
+
+/** Resolves when the first attempt of `client` succeeded, rejects when it failed, was given up, or took too long. */
+async function connected(client: Client): Promise<void> {
+  const deadlineMs = Date.now() + OPEN_TIMEOUT_MS;
+  let state = client.getChannel().getConnectivityState(true);
+  while (state === connectivityState.IDLE || state === connectivityState.CONNECTING) {
+    const last = state;
+    await changed(client, last, deadlineMs);
+    state = stateOf(client);
+    if (state === connectivityState.IDLE) break;
+  }
+  if (state !== connectivityState.READY) throw new Error(`the attempt ended in state ${connectivityState[state]}`);
+}
+
+async function changed(client: Client, from: connectivityState, deadlineMs: number): Promise<void> {
+  const change = Promise.withResolvers<undefined>();
+  client.getChannel().watchConnectivityState(from, deadlineMs, (error) => {
+    if (error === undefined) change.resolve(undefined);
+    else change.reject(error);
+  });
+  await change.promise;
+}
