@@ -413,7 +413,7 @@ describe("names and places", () => {
 });
 
 describe("what is shipped", () => {
-  const shipped: readonly string[] = JSON.parse(readText("package.json")).files;
+  const { files: shipped }: { files: readonly string[] } = JSON.parse(readText("package.json"));
   const isShipped = (file: string): boolean => shipped.some((entry) => `${file}/`.startsWith(`${entry}/`));
   const missingFrom = (all: readonly SourceFile[]): readonly string[] =>
     all

@@ -66,7 +66,7 @@ const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: rea
   { packages: /^(?:level|classic-level|snappyjs|prom-client|pino|@aws-sdk\/.+)$/, paths: ["nodes/platform/"] },
   { packages: /^@aws-sdk\/client-s3$/, paths: ["test/"] },
   { packages: /^(?:svelte|vite|@sveltejs\/.+|eventsource-parser|typebox)$/, paths: ["nodes/console/"] },
-  { packages: /^rolldown$/, paths: ["nodes/bundle/"] },
+  { packages: /^rolldown$/, paths: ["nodes/bundle/", "test/support/bugs/"] },
   { packages: /^p-queue$/, paths: ["nodes/cluster/", "nodes/registry/"] },
   { packages: /^@noble\/curves$/, paths: ["shared/security/"] },
   { packages: /^hashring$/, paths: ["nodes/protocol/placement.ts"] },
