@@ -117,7 +117,8 @@ export class FirstCatchUp {
     const isDue = ({ nodeInfo, address }: ReachablePeer): boolean =>
       metadata.self.node < first ? !this.#targets.has(address) : nodeInfo.node === first;
     return peers
-      .toSorted((left, right) => roundOf(left) - roundOf(right) || rankOf(left) - rankOf(right))
+      .toSorted((left, right) => rankOf(left) - rankOf(right))
+      .toSorted((left, right) => roundOf(left) - roundOf(right))
       .filter((peer, index) => index < count || isDue(peer));
   }
 

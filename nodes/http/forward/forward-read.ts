@@ -10,6 +10,7 @@
  * stored here.
  */
 
+import { InvariantError } from "../../../shared/invariant.ts";
 import { FORWARDED_READ_BYTES_MAX, READ_FORWARD_MS_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { isRepositoryName, isTag } from "../../../shared/oci/reference.ts";
@@ -89,7 +90,10 @@ async function firstAnswer(
 ): Promise<Reply | undefined> {
   for (const place of operations.nodesAhead.run(headerOf(call, MIN_VERSION))) {
     // It may be gone, or as far behind: then the next is asked.
-    const reply = await askedOf(place, call, forwarder, budget).catch(() => undefined);
+    const reply = await askedOf(place, call, forwarder, budget).catch((cause: unknown) => {
+      if (cause instanceof InvariantError) throw cause;
+      return undefined;
+    });
     call.signal.throwIfAborted();
     if (reply !== undefined && reply.status !== CANNOT_TELL) return reply;
   }

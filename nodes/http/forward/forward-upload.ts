@@ -1,4 +1,5 @@
 import { Readable } from "node:stream";
+import { InvariantError } from "../../../shared/invariant.ts";
 import { BODY_IDLE_MS_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Call, HandlerDeps } from "../request/call.ts";
@@ -40,7 +41,7 @@ export async function forwardUpload(call: Call, holder: Destination, deps: Handl
     });
   } catch (cause) {
     call.signal.throwIfAborted();
-    if (cause instanceof RegistryError) throw cause;
+    if (cause instanceof RegistryError || cause instanceof InvariantError) throw cause;
     throw new RegistryError(
       "UNAVAILABLE",
       { holders: [{ node: holder.node }] },

@@ -7,10 +7,8 @@ import type { Labels, Telemetry } from "../../ports/telemetry.ts";
 
 export type Page = { readonly contentType: string; readonly body: string };
 
-/** Each sample wakes the process. At Node's default of 10 ms, that takes an idle node 0.3 s of processor time a minute. */
-const EVENT_LOOP_RESOLUTION_MS = 100;
-/** prom-client's gauges of the loop's delay include its period of sampling, 10 ms by default. Alerts allow for that. */
-const DEFAULT_RESOLUTION_MS = 10;
+/** Each sample wakes the process, which takes 0.3 s of processor time a minute. Rarer samples would miss short pauses. */
+const EVENT_LOOP_RESOLUTION_MS = 10;
 const NEVER_MS = 2 ** 31 - 1;
 const NANOSECONDS_PER_MS = 1e6;
 /**
@@ -35,7 +33,6 @@ export class Metrics implements Omit<Telemetry, "log"> {
       else if (metric.type === "gauge") this.#gauges.set(name, new Gauge<string>(options));
       else this.#histograms.set(name, new Histogram<string>({ ...options, buckets: [...metric.buckets] }));
     }
-    this.#eventLoop.enable();
   }
 
   readonly count = (metric: CounterName, labels: Labels, amount = 1): void => {
@@ -69,6 +66,7 @@ export class Metrics implements Omit<Telemetry, "log"> {
   /** prom-client would sample the event loop a second time. Its gauges are replaced by ones that share our samples. */
   #addProcessMetrics(): void {
     this.#hasProcessMetrics = true;
+    this.#eventLoop.enable();
     collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: NEVER_MS });
     for (const statistic of ["min", "max", "mean", "stddev", "p50", "p90", "p99"]) {
       const name = `nodejs_eventloop_lag_${statistic}_seconds`;
@@ -86,7 +84,7 @@ export class Metrics implements Omit<Telemetry, "log"> {
     const [p50, p90, p99] = [loop.percentile(50), loop.percentile(90), loop.percentile(99)];
     this.set("meridian_event_loop_lag_seconds", {}, lateMs(p99) / 1000);
     for (const [statistic, ns] of Object.entries({ min: loop.min, max: loop.max, mean: loop.mean, p50, p90, p99 })) {
-      this.#gauges.get(statistic)?.set((DEFAULT_RESOLUTION_MS + lateMs(ns)) / 1000);
+      this.#gauges.get(statistic)?.set((EVENT_LOOP_RESOLUTION_MS + lateMs(ns)) / 1000);
     }
     this.#gauges.get("stddev")?.set(loop.stddev / NANOSECONDS_PER_MS / 1000);
     loop.reset();
