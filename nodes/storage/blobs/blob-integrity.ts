@@ -143,7 +143,7 @@ export class BlobIntegrity {
   /** Must be called when valid bytes have been stored under `digest`. */
   async recovered(digest: Digest): Promise<void> {
     this.#leftInPlace.delete(digest);
-    if (!this.#state.lost.has(digest)) return;
+    if (!this.#state.isDoubted(digest)) return;
     await this.#release(digest);
     this.#state.telemetry.log("info", "a lost blob was recovered", { digest });
   }

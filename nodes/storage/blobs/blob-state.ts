@@ -93,6 +93,11 @@ export class BlobState {
     this.addLost(digest);
   }
 
+  /** Whether the blob is lost, or is unreadable and was given up because no repository has it. */
+  isDoubted(digest: Digest): boolean {
+    return this.lost.has(digest) || this.unreadable.has(digest);
+  }
+
   addLost(digest: Digest): void {
     this.cache.forget(digest);
     // The cache reports a failure itself, and tries again.

@@ -193,8 +193,8 @@ export class Blobs {
 
   /** Like `size`, for peers that will rely on the answer: a lost blob counts only if it can be opened after all. */
   async readableSize(digest: Digest): Promise<number | undefined> {
-    const { lost, unreadable } = this.#state;
-    if (!lost.has(digest) && !unreadable.has(digest)) return await this.size(digest);
+    const { unreadable } = this.#state;
+    if (!this.#state.isDoubted(digest)) return await this.size(digest);
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs < (unreadable.get(digest) ?? Number.POSITIVE_INFINITY)) return undefined;
     unreadable.set(digest, nowMs + READ_AGAIN_MS);
@@ -210,7 +210,7 @@ export class Blobs {
   async confirm(digests: readonly Digest[], depth: ConfirmDepth = "size"): Promise<ReadonlySet<Digest>> {
     const confirmed = new Set<Digest>();
     const confirming = forEachConcurrently(digests, Math.min(digests.length, CONFIRM_CONCURRENCY), async (digest) => {
-      if (this.lost.has(digest) && (await this.readableSize(digest)) === undefined) return;
+      if (this.#state.isDoubted(digest) && (await this.readableSize(digest)) === undefined) return;
       if (await this.#reader.confirm(digest, depth)) confirmed.add(digest);
     });
     await confirming.catch((cause: unknown) => {

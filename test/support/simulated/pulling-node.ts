@@ -29,6 +29,7 @@ import {
   parseOrigin,
   parseRegion,
 } from "../../../shared/cluster/identity.ts";
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
@@ -180,7 +181,7 @@ export class Holder {
   /** Waits for a round trip. */
   async #travel(signal: AbortSignal): Promise<void> {
     await this.#timers.sleep(this.#distanceMs, signal);
-    if (!this.isReachable) throw new Error("nobody answers");
+    if (!this.isReachable) throw new PeerError("unreachable", "nobody answers");
   }
 }
 
