@@ -71,6 +71,8 @@ test("a node that no peer can tell the moves that it missed keeps the images of 
   await owner.member.stop();
   await other.push(release, "stable");
   for (let move = 0; move < 40; move += 1) await other.push(named(`${move % 2}`), "stable");
+  // A peer that still lacked the last move would send the one before it, too.
+  await cluster.world.runFor(2_000);
   await owner.member.start();
   await cluster.world.runFor(12_000);
   expect(await owner.history("stable")).toHaveLength(1);
