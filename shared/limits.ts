@@ -157,6 +157,8 @@ export const MANIFEST_MEMORY_BYTES_MAX = 32 * MIB;
  */
 export const SMALL_BLOB_BYTES_MAX = 64 * KIB;
 export const MEDIUM_BLOB_BYTES_MAX = MIB;
+/** Maximum size of a file that is hashed before its first byte is sent, in a few milliseconds. */
+export const HASHED_FIRST_BYTES_MAX = 4 * MIB;
 /**
  * Maximum size of blobs that are stored as rows of the metadata store, durable in the batch that names them: nearly
  * every config and attestation. Compactions of the store and checkpoints of the journal copy such rows, which would
@@ -244,7 +246,7 @@ export const METADATA_CHECK_MS = 24 * 60 * 60 * 1000;
 export const TABLES_WATCH_START_MS = 10 * 1000;
 export const TABLES_WATCH_MS = 24 * 60 * 60 * 1000;
 /**
- * How long a blob counts as verified. After that it is hashed again before it is served; the scrubber comes round
+ * How long a blob counts as verified. After that it is hashed again when it is served; the scrubber comes round
  * within the same time.
  */
 export const BLOB_VERIFIED_MS_MAX = 30 * 24 * 60 * 60 * 1000;
@@ -410,6 +412,7 @@ invariant(
   "a batch of inline blobs fits in the reserve",
 );
 invariant(UPLOAD_SLOTS_EACH_MAX * 2 < UPLOAD_SLOTS_MAX, "one upload leaves room for others");
+invariant(BATCHED_BLOB_BYTES_MAX <= HASHED_FIRST_BYTES_MAX, "a corrupt blob breaks off no batch");
 invariant(SCRUB_ROUND_MS < BLOB_VERIFIED_MS_MAX, "the scrubber comes round before a blob counts as unverified");
 invariant(PAGE_ENTRIES_DEFAULT <= PAGE_ENTRIES_MAX, "the default page is within the largest");
 // A dot takes at most 16 bytes of a token; format, count and checksum another 6; base64 four characters for three

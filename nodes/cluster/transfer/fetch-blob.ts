@@ -224,9 +224,10 @@ export class FetchBlob {
     }
   }
 
-  async #openStored(digest: Digest): ReturnType<Blobs["open"]> {
+  /** A copy has to know at once whether the stored bytes are valid; a reader learns it while it reads. */
+  async #openStored(digest: Digest, isRead = false): ReturnType<Blobs["open"]> {
     await this.partials.arrival(digest);
-    return await this.#deps.blobs.open(digest);
+    return await this.#deps.blobs.open(digest, isRead ? { firstSpan: () => undefined } : undefined);
   }
 
   #isUnderWay(digest: Digest): boolean {
@@ -239,7 +240,7 @@ export class FetchBlob {
     // A batch may take the blob on while the store is being asked.
     do {
       if (this.#batches.has(digest)) await this.#batches.withdraw(digest, isPatient, signal);
-      const stored = this.#transfers.has(digest) ? undefined : await this.#openStored(digest);
+      const stored = this.#transfers.has(digest) ? undefined : await this.#openStored(digest, purpose !== "copy");
       if (stored !== undefined) return localBlob(stored);
     } while (this.#batches.has(digest));
     this.#throwIfStopping();

@@ -1,7 +1,8 @@
 /**
  * Reads parts of a blob that is not here straight from a holder, without storing them. A part has no digest, so this
- * node relies on the holder, which verifies its copy before it serves it.
+ * node relies on the holder, which completes no read before it has verified its copy.
  */
+import { crc32 } from "node:zlib";
 import { LRUCache } from "lru-cache";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { BLOB_FETCH_LAST_STALL_MS, HOLDERS_ASKED_MAX, RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
@@ -26,6 +27,10 @@ export type FetchRangeDeps = Pick<FetchBlobDeps, "metadata" | "directory" | "clo
 };
 
 type RemoteBlob = HolderFound & { readonly repo: RepositoryName };
+
+/** The start of a span that a client has from a holder, with its CRC-32. */
+type Given = { readonly bytes: number; readonly checksum: number };
+const NOTHING_GIVEN: Given = { bytes: 0, checksum: 0 };
 
 export class FetchRange {
   readonly #deps: FetchRangeDeps;
@@ -73,26 +78,26 @@ export class FetchRange {
     // A client that resumes a download needs just what the transfer of the whole blob has yet to bring.
     const isResuming = span.end === size && span.start <= fetchBlob.receivedBytes(digest);
     const isCrowded = isLarge(span) && this.#largeReads >= LARGE_READS_MAX;
-    const start = isResuming || isCrowded ? span.start : yield* this.#readRemote(remote, span, signal);
-    if (start === span.end) return this.#prefetchIfPopular(remote, span.end - span.start);
+    const given = isResuming || isCrowded ? NOTHING_GIVEN : yield* this.#readRemote(remote, span, signal);
+    if (span.start + given.bytes === span.end) return this.#prefetchIfPopular(remote, span.end - span.start);
 
     const whole = await fetchBlob.open(remote.repo, digest, signal);
     try {
       if (whole.size !== size) {
         throw new RegistryError("UNAVAILABLE", { digest }, { message: "holders disagree about the size of the blob" });
       }
-      yield* whole.read({ start, end: span.end }, signal);
+      yield* after(given, whole.read(span, signal), digest);
     } finally {
       await whole.close();
     }
   }
 
-  /** Returns the offset reached, which is before the end of `span` if the holder failed. */
+  /** Returns what it has yielded, which is less than `span` if the holder failed. */
   async *#readRemote(
     { member, blob, repo }: RemoteBlob,
     span: ByteSpan,
     signal: AbortSignal,
-  ): AsyncGenerator<Uint8Array, number> {
+  ): AsyncGenerator<Uint8Array, Given> {
     const { metadata, telemetry } = this.#deps;
     const link = { source: member.nodeInfo.region, target: metadata.self.region, kind: "blob" } as const;
     const stalled = new AbortController();
@@ -100,6 +105,7 @@ export class FetchRange {
       stalled.abort(new Error("the holder has stalled")),
     );
     let at = span.start;
+    let checksum = 0;
     if (isLarge(span)) this.#largeReads += 1;
     try {
       const options = { repo, length: span.end - span.start };
@@ -113,6 +119,7 @@ export class FetchRange {
         // An older holder ignores the length.
         const part = chunk.subarray(0, span.end - at);
         at += part.length;
+        if (part.length > 0) checksum = crc32(part, checksum);
         idle.pause();
         yield part;
         idle.heard();
@@ -128,7 +135,7 @@ export class FetchRange {
       idle.cancel();
       if (isLarge(span)) this.#largeReads -= 1;
     }
-    return at;
+    return { bytes: at - span.start, checksum };
   }
 
   /** Fetches the blob once its ranges have cost as much as a copy: some clients download every layer in ranges. */
@@ -136,6 +143,20 @@ export class FetchRange {
     const total = (this.#bytesRead.get(digest) ?? 0) + bytes;
     this.#bytesRead.set(digest, total % size);
     if (total >= size) this.#deps.fetchBlob.beginTransfer(repo, digest);
+  }
+}
+
+/** Yields what follows `given`. A holder that broke off had perhaps not verified those bytes, so they are compared. */
+async function* after(given: Given, chunks: AsyncIterable<Uint8Array>, digest: Digest): AsyncGenerator<Uint8Array> {
+  let [leftBytes, checksum] = [given.bytes, 0];
+  for await (const chunk of chunks) {
+    const known = chunk.subarray(0, leftBytes);
+    if (known.length > 0) checksum = crc32(known, checksum);
+    leftBytes -= known.length;
+    if (leftBytes === 0 && checksum !== given.checksum) {
+      throw new RegistryError("UNAVAILABLE", { digest }, { message: "another node sent wrong bytes" });
+    }
+    if (known.length < chunk.length) yield chunk.subarray(known.length);
   }
 }
 

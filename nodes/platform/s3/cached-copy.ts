@@ -5,6 +5,7 @@
  */
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
+import { HASHED_FIRST_BYTES_MAX } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -14,7 +15,7 @@ import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { CacheSource } from "../../ports/disk-cache.ts";
 import type { Staging, StagingArea, StagingName } from "../../ports/staging.ts";
 import type { VerifiedBlobs } from "../../storage/blobs/verified-blobs.ts";
-import { watchReads } from "../../storage/blobs/watch-reads.ts";
+import { brokenRead, watchReads } from "../../storage/blobs/watch-reads.ts";
 
 export type CacheFiles = Pick<StagingArea, "stage" | "staged" | "freeBytes"> & {
   readonly openStaged: (name: StagingName) => Promise<StoredBlob | undefined>;
@@ -70,7 +71,7 @@ export class CachedCopy {
     return this.isComplete && this.#readers === 0;
   }
 
-  /** Opens the complete file, and hashes it first unless its stamp is trusted. Gives it up if anything is wrong. */
+  /** Opens the complete file, which is hashed unless its stamp is trusted. Gives it up if anything is wrong. */
   async open(trustedStamp?: string): Promise<StoredBlob | undefined> {
     const { files, verified } = this.#deps;
     await using reader = this.#addReader();
@@ -79,13 +80,20 @@ export class CachedCopy {
       if (file === undefined) throw new Error("its file is missing");
       reader.defer(async () => await file.close().catch(this.#deps.onFailed));
       const isTrusted = file.stamp === trustedStamp || verified.isTrusted(this.digest, file.stamp);
-      const check = isTrusted ? "valid" : await verified.check(this.digest, file);
+      const isHashedFirst = !isTrusted && file.size <= HASHED_FIRST_BYTES_MAX;
+      if (file.size !== this.size) throw new Error("its file has another size");
+      const check = isHashedFirst ? await verified.check(this.digest, file) : "valid";
       if (check !== "valid") throw new Error(`its file is ${check}`);
       const watched = watchReads(file, (cause) => {
         this.#giveUp(cause).catch(this.#deps.onFailed);
         throw this.#unavailable("the cached copy of the blob cannot be read");
       });
-      return { ...watched, close: closing(reader.move()) };
+      const opened = { ...watched, close: closing(reader.move()) };
+      if (isTrusted || isHashedFirst) return opened;
+      return verified.checkWhileRead(this.digest, opened, async (result) => {
+        await this.#giveUp(new Error(`its file is ${result}`));
+        throw brokenRead(this.digest, result);
+      });
     } catch (cause) {
       await this.#giveUp(cause);
       return undefined;

@@ -3,10 +3,10 @@
  * `verified-blobs.ts` decides when the bytes are hashed. A blob that fails either check is lost (`blob-integrity.ts`).
  *
  * A remote store keeps its own checksums, and every byte read from it takes time and may be billed. So its blobs are
- * hashed while they are served instead of before, and the scrubber only checks their sizes. Clients' pulls go through
+ * hashed only while they are served whole, and the scrubber only checks their sizes. Clients' pulls go through
  * the disk cache; every other reader needs to know what the store has, or would push out what clients pull.
  */
-import { SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
+import { HASHED_FIRST_BYTES_MAX, SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import type { FirstRead, StoredBlob } from "../../ports/blob-store.ts";
@@ -15,23 +15,25 @@ import type { Random } from "../../ports/random.ts";
 import { inMemory } from "./blob-cache.ts";
 import type { BlobIntegrity } from "./blob-integrity.ts";
 import type { BlobState } from "./blob-state.ts";
+import type { BlobCheck, Pace } from "./running-check.ts";
 import { newCacheName } from "./staging-names.ts";
-import type { BlobCheck } from "./verified-blobs.ts";
-import { verifyReads } from "./watch-reads.ts";
+import { brokenRead, verifyReads } from "./watch-reads.ts";
 
 /** What one request to a remote store counts for in the scrubber's pace. */
 const REMOTE_CHECK_COST_BYTES = 1024 * 1024;
 
-/** Is waited for after each chunk that was read. */
-export type Pace = (bytes: number) => Promise<void>;
+export type { Pace };
 
 /** A `routine` check does not download the blobs of a remote store. */
 export type ScrubDepth = "full" | "routine";
 
-/** `size` reads no bytes. `pull` also hashes a file that a pull would hash first: a changed one, or after a start. */
+/** `size` reads no bytes. `pull` also hashes a file that a pull would hash: a changed one, or after a start. */
 export type ConfirmDepth = "size" | "pull";
 
-/** What the caller will do with a blob, which spares a remote store requests. It may still read anything. */
+/**
+ * What the caller will do with a blob, which spares a remote store requests. It may still read anything. With a plan, a
+ * large file is hashed while it is read. Without one it is hashed first, for a caller that only asks whether it opens.
+ */
 export type ReadPlan = {
   /** Returns what it reads first of a blob of that size, if anything. */
   readonly firstSpan: (size: number) => ByteSpan | undefined;
@@ -67,6 +69,10 @@ export class BlobReader {
     const cached = row.size <= SMALL_BLOB_BYTES_MAX ? cache.get(digest) : undefined;
     if (cached !== undefined) return inMemory(cached);
     if (row.isInline) return await this.#openRow(digest, row.size);
+    // A file that has failed once must prove itself before it is served, or counts as a copy again.
+    if (!store.isRemote && plan !== undefined && row.size > HASHED_FIRST_BYTES_MAX && !this.#state.isDoubted(digest)) {
+      return await this.#openLargeFile(digest, row.size);
+    }
     const span = store.isRemote ? plan?.firstSpan(row.size) : undefined;
     if (span === undefined) return await this.#openStored(digest, row.size);
     if (plan?.isPull === true) return await this.#openForPull(digest, row.size, span, plan.signal);
@@ -120,6 +126,18 @@ export class BlobReader {
     const bytes = await this.#integrity.readRow(digest);
     if (bytes !== undefined && hasDigest(bytes, digest)) return bytes;
     return await this.#integrity.lose(digest, "row", { size, found: bytes === undefined ? "nothing" : "other bytes" });
+  }
+
+  async #openLargeFile(digest: Digest, size: number): Promise<StoredBlob | undefined> {
+    const { verified } = this.#state;
+    const blob = await this.#openSized(digest, size);
+    if (typeof blob === "string") return undefined;
+    if (verified.isTrusted(digest, blob.stamp)) return blob;
+    return verified.checkWhileRead(digest, blob, async (result) => {
+      // Before the read fails, so that the client's next try is served from another node.
+      if (result === "corrupt") await this.#loseCorrupt(digest, blob);
+      throw brokenRead(digest, result);
+    });
   }
 
   async #openForPull(

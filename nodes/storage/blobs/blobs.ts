@@ -178,11 +178,13 @@ export class Blobs {
     return this.#state.cache.get(digest);
   }
 
-  /** Opens the blob if it is here and valid. The caller closes it. @throws {BlobStoreUnavailableError} */
+  /** Opens the blob if it is here and valid; see `ReadPlan`. The caller closes it. @throws {BlobStoreUnavailableError} */
   async open(digest: Digest, plan?: ReadPlan): Promise<StoredBlob | undefined> {
+    // Only then is the blob checked in full before it opens.
+    const wasDoubted = this.#state.isDoubted(digest);
     const blob = await this.#reader.open(digest, plan);
     if (blob !== undefined) this.pins.touch(digest);
-    if (blob !== undefined && this.#state.unreadable.has(digest)) this.#state.deleteLost(digest);
+    if (blob !== undefined && wasDoubted && this.#state.unreadable.has(digest)) this.#state.deleteLost(digest);
     return blob;
   }
 

@@ -2,35 +2,35 @@
  * Remembers which blobs on the disk have been found to match their digests.
  *
  * Disks may return other bytes than they were given, and hashing costs more than sending, so it can't be done for every
- * reader. Instead, no byte of a blob is served before this process has hashed all of it. It is hashed again whenever
+ * reader. Instead, no read of a blob is completed before this process has hashed all of it. It is hashed again whenever
  * its stamp says that the file was written to, and when the last time was too long ago; a scrubber hashes what nobody
- * asks for. So nothing that happens to a file while the node is down, or through the file system while it is up,
- * reaches a client. What is corrupted on the disk after it was hashed is found by the scrubber, and by the client, who hashes
- * too. Small blobs are not handled here: they are hashed on their way into memory and served from there.
+ * asks for. So nothing that happens to a file while the node is down, or through the file system while it is up, ends
+ * in a complete answer. What is corrupted on the disk after it was hashed is found by the scrubber, and by the client,
+ * who hashes too. Small blobs are not handled here: they are hashed on their way into memory and served from there.
  *
- * A blob is hashed before its first byte is sent, not while it is being sent. The first reader waits a moment longer,
- * but a corrupt blob can still be fetched from another node for the same request, and the client never notices.
+ * A large file is hashed while it is sent (`read-while-checking.ts`), because nobody waits minutes for a first byte. Any
+ * other is hashed first: if it is corrupt, the same request is served from another node, and the client never notices.
  */
-import { createHash } from "node:crypto";
-
 import { LRUCache } from "lru-cache";
 import { BLOB_VERIFIED_MS_MAX } from "../../../shared/limits.ts";
-import { algorithmOf, type Digest, digestFromHex } from "../../../shared/oci/digest.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Clock } from "../../ports/clock.ts";
+import { readWhileChecking } from "./read-while-checking.ts";
+import { type BlobCheck, type Pace, RunningCheck } from "./running-check.ts";
 
-/** How many blobs are remembered as hashed since the start. Any other is hashed again before it is served. */
+export type { BlobCheck };
+
+/** How many blobs are remembered as hashed since the start. Any other is hashed again when it is served. */
 const VERIFIED_BLOBS_MAX = 50_000;
 
-/** `unreadable`: the disk returned an error, which may pass. */
-export type BlobCheck = "valid" | "corrupt" | "unreadable";
-
 type Verified = { readonly stamp: string; readonly atMs: number };
+type SharedCheck = { readonly check: RunningCheck; users: number };
 
 export class VerifiedBlobs {
   readonly #clock: Clock;
   readonly #verified = new LRUCache<string, Verified>({ maxSize: VERIFIED_BLOBS_MAX, sizeCalculation: () => 1 });
-  readonly #underWay = new Map<string, Promise<BlobCheck>>();
+  readonly #underWay = new Map<string, SharedCheck>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -41,7 +41,7 @@ export class VerifiedBlobs {
     this.#verified.set(digest, { stamp, atMs: this.#clock.monotonicMs() });
   }
 
-  /** Makes the next reader wait for a hash. */
+  /** Makes the next reader hash the blob. */
   distrust(digest: Digest): void {
     this.#verified.delete(digest);
   }
@@ -52,47 +52,59 @@ export class VerifiedBlobs {
   }
 
   /** Hashes all of `blob`. Callers that ask meanwhile share the answer. Waits for `pace` after each chunk. */
-  async check(digest: Digest, blob: StoredBlob, pace?: (bytes: number) => Promise<void>): Promise<BlobCheck> {
-    const name = `${digest} ${blob.stamp}`;
+  async check(digest: Digest, blob: StoredBlob, pace?: Pace): Promise<BlobCheck> {
     // A check with `pace` takes its time, and is not shared with readers who wait.
-    const underWay = pace === undefined ? this.#underWay.get(name) : undefined;
-    if (underWay !== undefined) return await underWay;
-    const checking = this.#hash(digest, blob, pace);
-    if (pace !== undefined) return await checking;
-    this.#underWay.set(name, checking);
-    try {
-      return await checking;
-    } finally {
-      this.#underWay.delete(name);
-    }
+    if (pace !== undefined) return await this.#begin(digest, blob).finish(blob, pace);
+    const { check, leave } = this.#join(digest, blob);
+    return await check.finish(blob).finally(leave);
   }
 
-  async #hash(digest: Digest, blob: StoredBlob, pace?: (bytes: number) => Promise<void>): Promise<BlobCheck> {
-    const hash = createHash(algorithmOf(digest));
-    const chunks = blob.read({ start: 0, end: blob.size })[Symbol.asyncIterator]();
-    try {
-      for (;;) {
-        const next = await readNext(chunks);
-        if (next === "unreadable") return "unreadable";
-        if (next === undefined) break;
-        hash.update(next);
-        await pace?.(next.length);
-      }
-    } finally {
-      await chunks.return?.();
-    }
-    if (digestFromHex(algorithmOf(digest), hash.digest("hex")) !== digest) return "corrupt";
-    this.trust(digest, blob.stamp);
-    return "valid";
+  /**
+   * Returns `blob`, which is hashed while it is read; so without `sendTo`. Unless it is valid, `onFailed` is called once,
+   * and its reads throw what that throws. `close` waits for a hash that a read was waiting for: a client that has given
+   * up finds the blob verified when it comes back.
+   */
+  checkWhileRead(digest: Digest, blob: StoredBlob, onFailed: (result: BlobCheck) => Promise<never>): StoredBlob {
+    const { check, leave } = this.#join(digest, blob);
+    let validating: Promise<void> | undefined;
+    const validate = async (): Promise<void> => {
+      const result = await check.finish(blob);
+      if (result !== "valid") await onFailed(result);
+    };
+    const expectValid = async (): Promise<void> => await (validating ??= validate());
+    return {
+      size: blob.size,
+      stamp: blob.stamp,
+      read: (span) => readWhileChecking(blob, span, { check, expectValid }),
+      close: async () => {
+        await validating?.catch(() => undefined);
+        leave();
+        await blob.close();
+      },
+    };
   }
-}
 
-/** Reads the next chunk. An error of the disk is an answer here, whereas one of the caller's `pace` is not. */
-async function readNext(chunks: AsyncIterator<Uint8Array>): Promise<Uint8Array | "unreadable" | undefined> {
-  try {
-    const next = await chunks.next();
-    return next.done === true ? undefined : next.value;
-  } catch {
-    return "unreadable";
+  /** A check that all its users have left is forgotten. */
+  #join(digest: Digest, blob: StoredBlob): { readonly check: RunningCheck; readonly leave: () => void } {
+    const name = `${digest} ${blob.stamp}`;
+    const known = this.#underWay.get(name);
+    const isRunning = known !== undefined && known.check.result === undefined;
+    const shared = isRunning ? known : { check: this.#begin(digest, blob), users: 0 };
+    this.#underWay.set(name, shared);
+    shared.users += 1;
+    let hasLeft = false;
+    const leave = (): void => {
+      if (!hasLeft) shared.users -= 1;
+      hasLeft = true;
+      if (shared.users === 0 && this.#underWay.get(name) === shared) this.#underWay.delete(name);
+    };
+    return { check: shared.check, leave };
+  }
+
+  #begin(digest: Digest, { size, stamp }: StoredBlob): RunningCheck {
+    const onResult = (result: BlobCheck): void => {
+      if (result === "valid") this.trust(digest, stamp);
+    };
+    return new RunningCheck(digest, size, { clock: this.#clock, onResult });
   }
 }

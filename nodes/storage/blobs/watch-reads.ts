@@ -2,6 +2,12 @@ import { createHash } from "node:crypto";
 import { algorithmOf, type Digest, hexOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
+import type { BlobCheck } from "./running-check.ts";
+
+/** The error for a reader of a blob that has failed its check. */
+export function brokenRead(digest: Digest, result: BlobCheck): RegistryError {
+  return new RegistryError("UNAVAILABLE", { digest }, { message: `the stored blob is ${result}` });
+}
 
 /** Returns `blob`, but tells `onFailed` whenever its bytes can't be read. The reader gets the error all the same. */
 export function watchReads(blob: StoredBlob, onFailed: (cause: unknown) => void): StoredBlob {
@@ -38,7 +44,7 @@ export function verifyReads(
       if (left === 0) {
         const isValid = hash.digest("hex") === hexOf(digest);
         await onHashed(isValid);
-        if (!isValid) throw new RegistryError("UNAVAILABLE", { digest }, { message: "the stored blob is corrupt" });
+        if (!isValid) throw brokenRead(digest, "corrupt");
       }
       yield chunk;
     }

@@ -16,7 +16,7 @@ import { wholeSpan } from "../../../nodes/storage/blobs/blob-reader.ts";
 import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
 import { DurabilityError } from "../../../shared/disk-errors.ts";
 import { invariant } from "../../../shared/invariant.ts";
-import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
+import { HASHED_FIRST_BYTES_MAX, UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { openMetadata, SILENT } from "../../support/fixtures/metadata-fixture.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
@@ -229,17 +229,28 @@ describe("the disk cache of a node on S3", needs("seaweedfs"), () => {
     ["truncated", async (file) => await truncate(file, 0)],
   ])("replaces a copy that was %s while it was filled", async (_, damage) => {
     const { blobs, push, pull, files, hold } = await openNode(server, 4 * SIZE);
-    const digest = await push("layer", 4 * SIZE);
+    const digest = await push("layer", HASHED_FIRST_BYTES_MAX);
     const release = hold();
     const first = await blobs.open(digest, PULL);
     const [file = ""] = await files();
-    await expect.poll(async () => (await stat(file)).size).toBeGreaterThan(3 * SIZE);
+    await expect.poll(async () => (await stat(file)).size).toBeGreaterThan(SIZE);
     await damage(file);
     release();
     await Array.fromAsync(first?.read({ start: 0, end: 0 }) ?? []);
     await first?.close();
 
     expect([await pull(digest), blobs.lost.size]).toEqual([digest, 0]);
+  });
+
+  test("hashes a large copy while it sends it, breaks off if it is wrong, and replaces it", async () => {
+    const { blobs, push, pull, requests, files } = await openNode(server, 4 * SIZE);
+    const digest = await pull(await push("layer", HASHED_FIRST_BYTES_MAX + 1));
+    expect([await pull(digest), requests()]).toEqual([digest, ["get"]]);
+    for (const file of await files()) await writeFile(file, "other", { flag: "r+" });
+
+    await expect(pull(digest)).rejects.toThrow("the stored blob is corrupt");
+
+    expect([await pull(digest), requests(), blobs.lost.size]).toEqual([digest, ["get"], 0]);
   });
 
   test("breaks off a pull whose copy fails, and serves the next", async () => {

@@ -58,7 +58,11 @@ test("the first bytes of a blob are sent as a small chunk of their own, to fit i
     return sizes;
   };
 
-  expect(await cluster.world.run(sizesFrom(0))).toEqual([BLOB_FIRST_BYTES, BLOB_READ_CHUNK_BYTES, 1]);
+  expect(await cluster.world.run(sizesFrom(0))).toEqual([
+    BLOB_FIRST_BYTES,
+    BLOB_READ_CHUNK_BYTES - BLOB_FIRST_BYTES,
+    BLOB_FIRST_BYTES + 1,
+  ]);
   expect(await cluster.world.run(sizesFrom(layer.length - 2))).toEqual([2]);
   expect(await cluster.world.run(sizesFrom(layer.length))).toEqual([]);
   await cluster.stopAll();

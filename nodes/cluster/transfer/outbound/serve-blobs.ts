@@ -103,28 +103,26 @@ export class ServeBlobs {
 
   async *#blobChunks(
     blob: Pick<FetchedBlob, "size" | "read">,
-    { region, digest, repo, offset, length = blob.size, isRelayed = false, isFromUpstream = false }: PeerRead,
+    { region, digest, repo, offset, length = blob.size }: PeerRead,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
     const { residency, policy } = this.#deps;
     if (offset > blob.size) throw new RegistryError("BLOB_UNKNOWN", { digest, offset });
     const end = Math.min(offset + length, blob.size);
-    // A blob that is still arriving holds back the end of every span, so it is read as one.
-    const firstEnd = isRelayed || isFromUpstream ? end : Math.min(offset + BLOB_FIRST_BYTES, end);
     let checkedPolicy: unknown;
-    for (const span of [
-      { start: offset, end: firstEnd },
-      { start: firstEnd, end },
-    ]) {
-      for await (const chunk of blob.read(span, signal)) {
-        if (signal.aborted) return;
-        // A limited transfer can take hours, and a new rule must end it.
-        if (checkedPolicy !== policy.current()) {
-          checkedPolicy = policy.current();
-          await residency.expectNotBarred(digest, region, repo);
-        }
-        yield chunk;
+    let isFirst = true;
+    // One span, because a blob that is not verified yet holds back the end of each.
+    for await (const chunk of blob.read({ start: offset, end }, signal)) {
+      if (signal.aborted) return;
+      // A limited transfer can take hours, and a new rule must end it.
+      if (checkedPolicy !== policy.current()) {
+        checkedPolicy = policy.current();
+        await residency.expectNotBarred(digest, region, repo);
       }
+      const cut = isFirst && chunk.length > BLOB_FIRST_BYTES ? BLOB_FIRST_BYTES : 0;
+      isFirst = false;
+      if (cut > 0) yield chunk.subarray(0, cut);
+      yield chunk.subarray(cut);
     }
   }
 

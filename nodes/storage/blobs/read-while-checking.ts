@@ -1,0 +1,56 @@
+/**
+ * Reads a file that is not verified yet. No read comes to a clean end before the whole file has matched its digest.
+ *
+ * A range has no digest of its own, and may be the part that completes a download. So it is sent at once too, but its
+ * end waits until the rest of the file is hashed. That can take minutes, and proxies close a silent connection, so the
+ * held bytes leave in step with the hash, the last one after it. Checksums for each block would spare the wait, but
+ * files that are already stored have none.
+ */
+import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
+import type { StoredBlob } from "../../ports/blob-store.ts";
+import type { RunningCheck } from "./running-check.ts";
+
+/** At least one byte for each second of the longest hash. */
+const HELD_BYTES_MAX = 16 * 1024;
+
+export type Checking = {
+  readonly check: RunningCheck;
+  /** Completes the check. @throws unless the file is valid. */
+  readonly expectValid: () => Promise<void>;
+};
+
+export async function* readWhileChecking(
+  blob: StoredBlob,
+  span: ByteSpan,
+  checking: Checking,
+): AsyncGenerator<Uint8Array, void> {
+  const { check, expectValid } = checking;
+  if (span.start === span.end) return;
+  const held = Buffer.allocUnsafeSlow(Math.min(HELD_BYTES_MAX, Math.ceil((span.end - span.start) / 2)));
+  const heldFrom = span.end - held.length;
+  let at = span.start;
+  for await (const chunk of blob.read(span)) {
+    check.add(at, chunk);
+    if (check.result !== undefined) await expectValid();
+    const free = chunk.subarray(0, Math.max(0, heldFrom - at));
+    if (free.length < chunk.length) held.set(chunk.subarray(free.length), at + free.length - heldFrom);
+    at += chunk.length;
+    if (free.length > 0) yield free;
+  }
+  yield* inStepWithCheck(held, checking);
+}
+
+async function* inStepWithCheck(held: Uint8Array, { check, expectValid }: Checking): AsyncGenerator<Uint8Array, void> {
+  const { leftBytes } = check;
+  const validating = expectValid();
+  // The reader may leave before the result.
+  validating.catch(() => undefined);
+  let sent = 0;
+  for (await check.progress(); check.result === undefined; await check.progress()) {
+    const due = Math.ceil((held.length - 1) * (1 - check.leftBytes / leftBytes));
+    if (due > sent) yield held.subarray(sent, due);
+    sent = due;
+  }
+  await validating;
+  yield held.subarray(sent);
+}

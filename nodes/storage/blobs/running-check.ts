@@ -1,0 +1,115 @@
+/**
+ * One hash of one file, which all its readers share. Whoever has read the next bytes adds them, so a file that is sent
+ * whole is not read a second time, and many readers cost one hash. `finish` reads what no reader has brought.
+ */
+import { createHash, type Hash } from "node:crypto";
+
+import { algorithmOf, type Digest, hexOf } from "../../../shared/oci/digest.ts";
+import type { StoredBlob } from "../../ports/blob-store.ts";
+import type { Clock } from "../../ports/clock.ts";
+
+/** Far below the idle limits of proxies, clients and peers. */
+const PROGRESS_EVERY_MS = 1_000;
+
+/** `unreadable`: the disk returned an error, which may pass. */
+export type BlobCheck = "valid" | "corrupt" | "unreadable";
+
+/** Is waited for after each chunk that was read. */
+export type Pace = (bytes: number) => Promise<void>;
+
+type RunningCheckDeps = { readonly clock: Clock; readonly onResult: (result: BlobCheck) => void };
+
+export class RunningCheck {
+  readonly #digest: Digest;
+  readonly #size: number;
+  readonly #deps: RunningCheckDeps;
+  readonly #hash: Hash;
+  #hashedBytes = 0;
+  #result: BlobCheck | undefined;
+  #finishing: Promise<BlobCheck> | undefined;
+  #progress = Promise.withResolvers<undefined>();
+  #progressAtMs: number;
+
+  constructor(digest: Digest, size: number, deps: RunningCheckDeps) {
+    this.#digest = digest;
+    this.#size = size;
+    this.#deps = deps;
+    this.#hash = createHash(algorithmOf(digest));
+    this.#progressAtMs = deps.clock.monotonicMs();
+  }
+
+  get result(): BlobCheck | undefined {
+    return this.#result;
+  }
+
+  get leftBytes(): number {
+    return this.#size - this.#hashedBytes;
+  }
+
+  /** Hashes the part of `chunk`, read at offset `at`, that comes next, if it has one. */
+  add(at: number, chunk: Uint8Array): void {
+    if (this.#result !== undefined || at > this.#hashedBytes || at + chunk.length <= this.#hashedBytes) return;
+    this.#hash.update(chunk.subarray(this.#hashedBytes - at));
+    this.#hashedBytes = at + chunk.length;
+    if (this.leftBytes === 0) this.#compare();
+    else if (this.#deps.clock.monotonicMs() - this.#progressAtMs >= PROGRESS_EVERY_MS) this.#announce();
+  }
+
+  /** Reads the rest from `blob`, which must stay open until this settles. Later callers share the first one's reads. */
+  async finish(blob: StoredBlob, pace?: Pace): Promise<BlobCheck> {
+    this.#finishing ??= this.#readRest(blob, pace);
+    return await this.#finishing;
+  }
+
+  /** Resolves about once a second while bytes are hashed, and at the result. */
+  async progress(): Promise<void> {
+    if (this.#result === undefined) await this.#progress.promise;
+  }
+
+  async #readRest(blob: StoredBlob, pace?: Pace): Promise<BlobCheck> {
+    if (this.#result !== undefined) return this.#result;
+    let at = this.#hashedBytes;
+    const chunks = blob.read({ start: at, end: this.#size })[Symbol.asyncIterator]();
+    try {
+      for (;;) {
+        const next = await readNext(chunks);
+        // A reader may have brought the last bytes meanwhile.
+        if (this.result !== undefined) return this.result;
+        if (next === "unreadable") return this.#settle(next);
+        if (next === undefined) return this.#compare();
+        this.add(at, next);
+        at += next.length;
+        await pace?.(next.length);
+      }
+    } finally {
+      await chunks.return?.();
+    }
+  }
+
+  #compare(): BlobCheck {
+    return this.#settle(this.#hash.digest("hex") === hexOf(this.#digest) ? "valid" : "corrupt");
+  }
+
+  #settle(result: BlobCheck): BlobCheck {
+    this.#result = result;
+    this.#deps.onResult(result);
+    this.#announce();
+    return result;
+  }
+
+  #announce(): void {
+    this.#progressAtMs = this.#deps.clock.monotonicMs();
+    this.#progress.resolve(undefined);
+    this.#progress = Promise.withResolvers();
+  }
+}
+
+/** Reads the next chunk. An error of the disk is an answer here, whereas one of the caller's `pace` is not. */
+async function readNext(chunks: AsyncIterator<Uint8Array>): Promise<Uint8Array | "unreadable" | undefined> {
+  try {
+    const next = await chunks.next();
+    return next.done === true ? undefined : next.value;
+  } catch {
+    return "unreadable";
+  }
+}
