@@ -57,6 +57,7 @@ import { positive } from "./harness/variables.ts";
 import { judgePlacement } from "./placement.ts";
 import { runOnS3 } from "./s3.ts";
 import { measureScale } from "./scale.ts";
+import { judgeSmallImages } from "./small-images.ts";
 import { judgeUpstreamHit, judgeUpstreamMemory, judgeUpstreamMiss } from "./upstream.ts";
 import { measureVulnerabilities } from "./vulnerabilities.ts";
 import { measureBacklog } from "./wan/backlog.ts";
@@ -91,6 +92,7 @@ const SOLO_CELLS = {
   "upstream-miss": judgeUpstreamMiss,
   "upstream-hit": judgeUpstreamHit,
   "upstream-memory": judgeUpstreamMemory,
+  "small-images": judgeSmallImages,
   "cluster-4": judgeFourNodes,
   "cluster-24": judgeTwentyFourNodes,
   placement: judgePlacement,

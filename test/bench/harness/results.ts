@@ -134,6 +134,10 @@ export function atMost(name: string, value: number, target: number): Judgement {
   return { name, value: figure(value), target: `<= ${target}`, pass: value <= target };
 }
 
+export function notBelow(name: string, value: number, target: number): Judgement {
+  return { name, value: figure(value), target: `>= ${target}`, pass: value >= target };
+}
+
 export function medianAtMost(name: string, values: readonly number[], target: number): Judgement {
   const spread = spreadOf(values);
   return { ...atMost(name, spread.median, target), value: textOf(spread) };
