@@ -4,7 +4,7 @@ import { FOLLOW_TAIL_MS } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { isNever, possibleRules } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { bandwidthLimitAt } from "../../../shared/policy/sections/bandwidth.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -28,6 +28,11 @@ import { OfferOutbox, type OfferOutboxDeps } from "./offer-outbox.ts";
 /** An upload is offered when it still grows `delayMs` after it had `bytes`. Any other is over before a follower comes. */
 export type FollowThreshold = { readonly bytes: number; readonly delayMs: number };
 const FOLLOW_THRESHOLD: FollowThreshold = { bytes: 4 * 1024 * 1024, delayMs: 50 };
+/**
+ * Where a push may wait for write concern. A follower never makes up for a late start if the client is as fast as the
+ * link, so the client would wait for as long at the end.
+ */
+const CONCERN_THRESHOLD: FollowThreshold = { bytes: 64 * 1024, delayMs: 5 };
 
 export type OfferUploadsDeps = OfferOutboxDeps & {
   readonly metadata: Pick<Metadata, "self">;
@@ -66,11 +71,11 @@ export class OfferUploads implements UploadObserver {
   }
 
   onGrown(name: UploadName, staged: UploadedBytes): void {
-    const { clock, followThreshold = FOLLOW_THRESHOLD } = this.#deps;
+    const { clock } = this.#deps;
     // Nothing is copied past a quota. If the blob is accepted after all, it is offered at its commit.
     if (name.meter?.isInDoubt() === true) return this.onRolledBack(name.id);
-    if (staged.size() < followThreshold.bytes) return;
-    const upload = this.#large.get(name.id) ?? this.#track(name, staged, followThreshold);
+    const upload = this.#large.get(name.id) ?? this.#trackIfLarge(name, staged);
+    if (upload === undefined) return;
     upload.bytes.grow(staged);
     if (upload.offerAtMs === undefined || clock.monotonicMs() < upload.offerAtMs) return;
     upload.offerAtMs = undefined;
@@ -141,7 +146,15 @@ export class OfferUploads implements UploadObserver {
     return sent.sinceMs + expectedMs > commit.atMs + FOLLOW_TAIL_MS;
   }
 
-  #track({ id, repo }: UploadName, staged: UploadedBytes, { delayMs }: FollowThreshold): LargeUpload {
+  #thresholdOf(repo: RepositoryName): FollowThreshold {
+    const { policy, followThreshold } = this.#deps;
+    const hasConcern = possibleRules(policy.current(), repo).some(({ writeConcern }) => writeConcern.regions > 1);
+    return followThreshold ?? (hasConcern ? CONCERN_THRESHOLD : FOLLOW_THRESHOLD);
+  }
+
+  #trackIfLarge({ id, repo }: UploadName, staged: UploadedBytes): LargeUpload | undefined {
+    const { bytes, delayMs } = this.#thresholdOf(repo);
+    if (staged.size() < bytes) return undefined;
     this.#lastNumber += 1;
     return this.#large.getOrInsert(id, {
       number: this.#lastNumber,

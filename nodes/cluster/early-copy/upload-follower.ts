@@ -64,7 +64,8 @@ export class UploadFollower {
       }
       await staging.append(chunk);
     }
-    await this.#named.nextWithin(timers, SKEW_MS_MAX, stopping);
+    // An upload that was over before the stream began must not keep another from being followed.
+    if (staging.size() > 0) await this.#named.nextWithin(timers, SKEW_MS_MAX, stopping);
     return this.#blob;
   }
 
