@@ -51,7 +51,9 @@ export async function judgeSmallImages(): Promise<readonly Judgement[]> {
     const announced = await Promise.all(logs.map(async (log) => await log.timesOf(pushed)));
     const cpuAfter = await Promise.all(nodes.map(async ({ pid }) => await cpuSeconds(pid)));
 
-    const events = announced.map((times) => [...pushed].map(([digest, atMs]) => ({ atMs, eventMs: times.get(digest) })));
+    const events = announced.map((times) =>
+      [...pushed].map(([digest, atMs]) => ({ atMs, eventMs: times.get(digest) })),
+    );
     const all = events.flat().map(({ atMs, eventMs = Number.NaN }) => ({ eventMs, lateMs: eventMs - atMs }));
     const endedMs = all.reduce((last, { eventMs }) => Math.max(last, eventMs), pushedMs);
     const lateMs = all.reduce((most, event) => Math.max(most, event.lateMs), 0);

@@ -16,7 +16,7 @@ const CALL_TIMEOUT_MS = 5_000;
 
 export type OfferOutboxDeps = Pick<Ports, "timers" | "telemetry"> & { readonly workers: Workers };
 
-type Traffic = { readonly waiting: Offer[]; calls: number; inlineBytes: number };
+type Traffic = { readonly waiting: Offer[]; calls: number; inlineBytes: number; isGathering: boolean };
 
 /** Sends offers without delay, so that they arrive before the manifest. Drops those that a peer is too slow for. */
 export class OfferOutbox {
@@ -28,14 +28,22 @@ export class OfferOutbox {
   }
 
   send(peer: ReachablePeer, offer: Offer): void {
-    const traffic = this.#traffic.getOrInsert(peer.nodeInfo.node, { waiting: [], calls: 0, inlineBytes: 0 });
+    const traffic = this.#traffic.getOrInsert(peer.nodeInfo.node, {
+      waiting: [],
+      calls: 0,
+      inlineBytes: 0,
+      isGathering: false,
+    });
     // If the manifest overtook this offer, the region would fetch what its follower has already.
     const isUrgent = offer.kind === "blob" && offer.followed !== undefined;
     if (!isUrgent && traffic.waiting.length >= OFFERS_PER_CALL_MAX - 1) return;
-    // Bytes never wait, because the policy that allowed them may change.
-    const fits = traffic.calls < CALLS_MAX && traffic.inlineBytes + inlineBytesOf(offer) <= INLINE_BYTES_MAX;
+    // Bytes never wait for another call, because the policy that allowed them may change.
+    const leavesNow = traffic.isGathering || traffic.calls < CALLS_MAX;
+    const fits = leavesNow && traffic.inlineBytes + inlineBytesOf(offer) <= INLINE_BYTES_MAX;
+    if (fits) traffic.inlineBytes += inlineBytesOf(offer);
     traffic.waiting.push(fits || offer.kind === "upload" ? offer : { ...offer, bytes: undefined });
-    if (isUrgent || traffic.calls < CALLS_MAX) this.#deps.workers.begin(async () => await this.#flush(peer, traffic));
+    if (traffic.isGathering) return;
+    if (isUrgent || leavesNow) this.#deps.workers.begin(async () => await this.#flush(peer, traffic));
   }
 
   async #flush(peer: ReachablePeer, traffic: Traffic): Promise<void> {
@@ -43,10 +51,13 @@ export class OfferOutbox {
     const { node } = peer.nodeInfo;
     const options = { timeoutMs: CALL_TIMEOUT_MS, signal: workers.signal };
     traffic.calls += 1;
+    // The uploads that one batch of the metadata has made durable go on in step, so their offers share a call.
+    traffic.isGathering = true;
+    await Promise.resolve();
+    traffic.isGathering = false;
     while (traffic.waiting.length > 0 && !workers.signal.aborted) {
       const offers = traffic.waiting.splice(0);
       const inlineBytes = offers.reduce((sum, offer) => sum + inlineBytesOf(offer), 0);
-      traffic.inlineBytes += inlineBytes;
       const offer: PeerCall<void> = async (link, limit) => await link.offer(offers, limit);
       const error = (await askPeer(this.#deps, peer, options, offer)).failure?.error;
       if (error) telemetry.log("debug", "could not offer blobs to a peer", { node, problem: messageOf(error) });

@@ -48,8 +48,8 @@ export class ImageFeed {
   #saved: Checkpoint;
 
   private constructor(deps: ImageFeedDeps, saved: Checkpoint) {
-    const { kv, metadata, timers, workers } = deps;
-    this.images = new Images(new StoredView(kv));
+    const { metadata, timers, workers } = deps;
+    this.images = new Images(metadata.passing);
     this.wasStoppedCleanly = saved.stoppedBoot === metadata.self.boot - 1;
     this.#deps = deps;
     this.#loader = new ImageLoader(this.images, metadata.changeLog);
@@ -107,6 +107,7 @@ export class ImageFeed {
     if (metadata.fenceReason() !== undefined) return "idle";
 
     const seen = Math.min(metadata.changeLog.head, ...states.map(({ cursor }) => cursor.position));
+    metadata.changeLog.forgetBefore(seen);
     const trimmed = await rowsToTrim(kv, this.#saved.tail, seen);
     const cursors = Object.fromEntries(
       states.map(({ name, cursor, flush }) => [name, { ...cursor, pending: flush.size }]),

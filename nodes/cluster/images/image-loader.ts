@@ -20,7 +20,9 @@ export class ImageLoader {
     this.#images = images;
     this.#log = log;
     log.onAppended((changes) => {
-      for (const { repo } of changes) if (repo !== undefined) this.#lastChanges.set(repo, log.head);
+      for (const { kind, repo } of changes) {
+        if (repo !== undefined && kind !== "upload-linked") this.#lastChanges.set(repo, log.head);
+      }
       if (this.#lastChanges.size > CACHED_MAX) this.clear();
     });
   }

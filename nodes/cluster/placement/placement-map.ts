@@ -1,3 +1,4 @@
+import { LRUCache } from "lru-cache";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -17,6 +18,10 @@ import { currentRing } from "../membership/current-ring.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { UpgradeState } from "../membership/upgrade-state.ts";
 
+const EARLY_TARGETS_MAX = 256;
+
+type EarlyTargets = { readonly policy: Policy; readonly ring: Ring; readonly targets: BlobTargets };
+
 export type Replica = { readonly node: NodeId; readonly region: Region };
 
 export type PlacementMapDeps = {
@@ -31,6 +36,8 @@ export type PlacementMapDeps = {
 export class PlacementMap {
   readonly #deps: PlacementMapDeps;
   readonly #sections = new WeakMap<Policy, SectionFingerprint>();
+  /** Both ends of an early copy ask for them several times for each blob. */
+  readonly #earlyTargets = new LRUCache<string, EarlyTargets>({ max: EARLY_TARGETS_MAX });
   #ring: Ring;
 
   constructor(deps: PlacementMapDeps) {
@@ -76,7 +83,12 @@ export class PlacementMap {
   /** Returns where a blob that was uploaded in `pushedIn` is copied before its manifest exists. */
   earlyTargets(repo: RepositoryName, pushedIn: Region): BlobTargets {
     if (!this.isEnforced) return { regions: [], copies: new Map() };
-    return certainTargetsOf(this.#deps.policy.current(), this.#ring, { repo, authors: [{ region: pushedIn }] });
+    const [policy, ring, key] = [this.#deps.policy.current(), this.#ring, `${pushedIn} ${repo}`];
+    const known = this.#earlyTargets.get(key);
+    if (known?.policy === policy && known.ring === ring) return known.targets;
+    const targets = certainTargetsOf(policy, ring, { repo, authors: [{ region: pushedIn }] });
+    this.#earlyTargets.set(key, { policy, ring, targets });
+    return targets;
   }
 
   isReplica(targets: BlobTargets, blob: Digest): boolean {

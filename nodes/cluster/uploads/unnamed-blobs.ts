@@ -40,6 +40,7 @@ export class UnnamedBlobs {
   readonly #newBlobs = new Set<UnnamedBlob>();
   readonly #newManifests = new Set<ManifestName>();
   #saved = "[]";
+  #totalBytes = 0;
 
   private constructor(deps: UnnamedBlobsDeps) {
     this.#deps = deps;
@@ -57,7 +58,13 @@ export class UnnamedBlobs {
     return unnamed;
   }
 
+  /** The size of all blobs of `list`. */
+  get totalBytes(): number {
+    return this.#totalBytes;
+  }
+
   add(push: Push, { digest, size }: SizedBlob): void {
+    if (!this.#blobs.has(digest)) this.#totalBytes += size;
     const blob = this.#blobs.getOrInsert(digest, {
       digest,
       size,
@@ -68,8 +75,7 @@ export class UnnamedBlobs {
     blob.repos.add(push.repo);
     this.#use(blob, push);
     this.#newBlobs.add(blob);
-    const [oldest = digest] = this.#blobs.keys();
-    if (this.#blobs.size > BLOBS_MAX) this.forget(oldest);
+    if (this.#blobs.size > BLOBS_MAX) this.forget(this.#blobs.keys().next().value ?? digest);
   }
 
   /** Records that a client will not upload the blob, because it has found or mounted it. */
@@ -79,6 +85,7 @@ export class UnnamedBlobs {
   }
 
   forget(digest: Digest): void {
+    this.#totalBytes -= this.#blobs.get(digest)?.size ?? 0;
     this.#blobs.delete(digest);
   }
 

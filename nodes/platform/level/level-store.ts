@@ -33,6 +33,7 @@ import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import { usingDisk } from "../files/disk-failure.ts";
 import { makeFolder, PRIVATE_FILE, syncFolder } from "../files/folders.ts";
 import { codeOf, unlessMissing } from "../system/system-error.ts";
+import { GatheredReads } from "./gathered-reads.ts";
 import { checkLogs } from "./level-logs.ts";
 import { copyIntact } from "./level-remains.ts";
 import { damagedTables, hasStarted, notedDamaged } from "./level-tables.ts";
@@ -186,10 +187,12 @@ export class StoreDamagedError extends Error {
 
 export class LevelStore implements RowStore {
   readonly #store: Store;
+  readonly #reads: GatheredReads;
   readonly #onUnreadable: OnUnreadable;
 
   private constructor(store: Store, onUnreadable: OnUnreadable) {
     this.#store = store;
+    this.#reads = new GatheredReads(store);
     this.#onUnreadable = onUnreadable;
   }
 
@@ -230,7 +233,7 @@ export class LevelStore implements RowStore {
   }
 
   readonly get = async (key: Uint8Array): Promise<Uint8Array | undefined> =>
-    await this.#reading(key, async () => await this.#store.get(key));
+    await this.#reading(key, async () => await this.#reads.get(key));
 
   readonly getMany = async (keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]> =>
     await this.#reading(keys[0], async () => await this.#store.getMany([...keys]));
@@ -274,6 +277,7 @@ export class LevelStore implements RowStore {
   }
 
   readonly write = async (writes: readonly KvWrite[]): Promise<void> => {
+    this.#reads.flush();
     // Added one by one, because an array of operations takes half as long again on the main thread.
     const batch = this.#store.batch();
     try {
@@ -296,6 +300,7 @@ export class LevelStore implements RowStore {
   };
 
   readonly close = async (): Promise<void> => {
+    this.#reads.flush();
     await this.#store.close();
   };
 }

@@ -20,7 +20,7 @@ export type HeadBlobDeps = {
   readonly blobs: Pick<Blobs, "pins" | "confirm">;
   readonly pushes: Pick<PushesUnderWay, "noteFound">;
   readonly cachedBlobs: Pick<CachedBlobs, "find">;
-  readonly askPeers: Pick<AskPeers, "near">;
+  readonly askPeers: Pick<AskPeers, "near" | "nearAboutNew">;
 };
 
 /**
@@ -52,8 +52,9 @@ export class HeadBlob {
     const { reader, held, blobs, residency, askPeers } = this.#deps;
     residency.expectAllowed(repo);
     // If the file is gone, this client may have the last copy.
-    if ((await held.sizeOf(repo, digest)) !== undefined) await blobs.confirm([digest]);
-    const heldBytes = await held.sizeOf(repo, digest);
+    const isHeld = (await held.sizeOf(repo, digest)) !== undefined;
+    if (isHeld) await blobs.confirm([digest]);
+    const heldBytes = isHeld ? await held.sizeOf(repo, digest) : undefined;
     if (heldBytes !== undefined && (await blobs.pins.pinForClient(digest))) {
       return this.#foundHere(repo, digest, heldBytes);
     }
@@ -61,13 +62,15 @@ export class HeadBlob {
     const linkState = await linkStateOf(reader, repo, digest);
     if (linkState === "removed") throw new RegistryError("BLOB_UNKNOWN", { digest });
     const isLinked = linkState === "linked";
-    const size = await reader.blobSize(digest);
-    const elsewhere = (await askPeers.near(repo, [digest], signal)).get(digest);
+    const elsewhere = isLinked
+      ? (await askPeers.near(repo, [digest], signal)).get(digest)
+      : await askPeers.nearAboutNew(repo, digest, signal);
     if (elsewhere === undefined || !(isLinked || elsewhere.isLinked)) {
       const [cached] = await this.#deps.cachedBlobs.find(repo, digest);
       if (cached !== undefined) return { size: cached.size, source: `upstream:${cached.from.rule.prefix}` };
       throw new RegistryError("BLOB_UNKNOWN", isLinked ? { digest, known: true } : { digest });
     }
+    const size = await reader.blobSize(digest);
     return size === undefined
       ? { size: elsewhere.size, source: `peer:${elsewhere.region}` }
       : { size, source: "local" };

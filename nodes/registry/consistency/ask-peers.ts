@@ -19,6 +19,7 @@ import type { BlobFound } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Pins } from "../../storage/blobs/pins.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { SharedMisses } from "./shared-misses.ts";
 
 export type HeldElsewhere = {
   readonly size: number;
@@ -41,9 +42,11 @@ export type AskPeersDeps = {
 
 export class AskPeers {
   readonly #deps: AskPeersDeps;
+  readonly #misses: SharedMisses;
 
   constructor(deps: AskPeersDeps) {
     this.#deps = deps;
+    this.#misses = new SharedMisses(deps.timers);
   }
 
   /** Returns which of `digests` the nearest peers hold; one that none reports in time is absent. Never rejects. */
@@ -55,8 +58,20 @@ export class AskPeers {
     return await this.#ask(await this.#choose(repo, digests), repo, digests, signal);
   }
 
+  /** Like `near`, for a blob that no manifest names here. Cheaper if no peer has it, and else up to a round trip slower. */
+  async nearAboutNew(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<HeldElsewhere | undefined> {
+    const peers = nearPeers(this.#reachable(), this.#deps.self.region);
+    const asking = peers.map(async (peer) =>
+      (await this.#misses.mayHold(peer, digest))
+        ? (await this.#ask([peer], repo, [digest], signal)).get(digest)
+        : undefined,
+    );
+    const held = (await Promise.all(asking)).filter((answer) => answer !== undefined);
+    return held[0] && { ...held[0], isLinked: held.some(({ isLinked }) => isLinked) };
+  }
+
   /**
-   * The same for all peers, up to a bound, before a client's work is refused. The near ones are asked again, because
+   * Like `near` for all peers, up to a bound, before a client's work is refused. The near ones are asked again, because
    * others may be the nearest by now. Without `repo`, peers tell what they store and not who links it.
    */
   async everybody(

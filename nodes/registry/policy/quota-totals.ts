@@ -33,7 +33,7 @@ const BATCH_MS = 250;
 const COUNTING_VERSION = 2;
 
 export type QuotaTotalsDeps = {
-  readonly metadata: Pick<Metadata, "changeLog" | "reader" | "self">;
+  readonly metadata: Pick<Metadata, "changeLog" | "passing" | "reader" | "self">;
   readonly policy: Pick<PolicyView, "current" | "onChange">;
   readonly feed: Pick<ImageFeed, "subscribe">;
   readonly workers: Pick<Workers, "add" | "signal">;

@@ -59,7 +59,7 @@ export type Refusal = UploadUsage & { readonly reason: "exceeded" | "crowded" };
 
 export type QuotaUploadsDeps = {
   readonly uploads: Pick<Uploads, "unfinished" | "giveUp">;
-  readonly unnamed: Pick<UnnamedBlobs, "list" | "update" | "isAbandoned">;
+  readonly unnamed: Pick<UnnamedBlobs, "list" | "totalBytes" | "update" | "isAbandoned">;
   readonly unfinished: Pick<UnfinishedUploads, "giveUp">;
 };
 
@@ -73,13 +73,10 @@ export class QuotaUploads {
 
   /** Counts the arrival with the size of `check`, giving up abandoned uploads if it fits only without them. */
   async admit(view: QuotaView, arrival: Arrival, check: Check): Promise<Refusal | undefined> {
-    const others = [...this.#arrivals].filter((other) => other !== arrival && view.covers(other.repo));
-    const { blobs, open } = this.#pending(view, arrival);
-    const aheadBytes = others.reduce((sum, { allowedBytes, size }) => sum + Math.max(0, allowedBytes - size), 0);
-    const isFar =
-      view.usedBytesMax + totalSize([...blobs, ...open]) + aheadBytes + check.size + STEP_BYTES <= view.limitBytes;
+    const roomBytes = view.limitBytes - view.usedBytesMax - check.size - STEP_BYTES;
+    const isFar = this.#nodeBytesMax() <= roomBytes || this.#claimedBytes(view, arrival) <= roomBytes;
     if (!isFar) {
-      for (const other of others) other.allowedBytes = 0;
+      for (const other of this.#othersIn(view, arrival)) other.allowedBytes = 0;
       const refusal = await this.#checkExactly(view, arrival, check);
       if (refusal !== undefined) this.release(arrival);
       if (refusal !== undefined) return refusal;
@@ -111,6 +108,25 @@ export class QuotaUploads {
     const { pending, counted } = await this.#read(view, undefined);
     if (totalsOf(counted, pending).storedBytes <= view.limitBytes) return;
     unfinished.giveUp(pending.blobs.filter(({ digest }) => unnamed.isAbandoned(digest)));
+  }
+
+  /** No less than `#claimedBytes` of any quota, without a look at each unnamed blob, of which a busy node has thousands. */
+  #nodeBytesMax(): number {
+    const { unnamed, uploads } = this.#deps;
+    let bytes = unnamed.totalBytes + totalSize(uploads.unfinished());
+    for (const { allowedBytes, size } of this.#arrivals) bytes += Math.max(allowedBytes, size);
+    return bytes;
+  }
+
+  /** Adds up what the other uploads of the quota have, and may have without a further check. */
+  #claimedBytes(view: QuotaView, arrival: Arrival): number {
+    const { blobs, open } = this.#pending(view, arrival);
+    const ahead = this.#othersIn(view, arrival).map(({ allowedBytes, size }) => Math.max(0, allowedBytes - size));
+    return ahead.reduce((sum, bytes) => sum + bytes, totalSize([...blobs, ...open]));
+  }
+
+  #othersIn({ covers }: QuotaView, arrival: Arrival): readonly Arrival[] {
+    return [...this.#arrivals].filter((other) => other !== arrival && covers(other.repo));
   }
 
   async #checkExactly(view: QuotaView, arrival: Arrival, { size, stage }: Check): Promise<Refusal | undefined> {

@@ -21,13 +21,12 @@ import type { Kv } from "../../ports/kv.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import { LedgerStore } from "../../storage/quotas/ledger-store.ts";
 import { countBytes, partsOf, type QuotaPart, type SizedManifest } from "../../storage/quotas/quota-parts.ts";
-import type { Store } from "../../storage/rows/view.ts";
 import type { UploadMeter } from "../../storage/uploads/upload-observer.ts";
 import { type Quota, QuotaTotals, type QuotaTotalsDeps } from "./quota-totals.ts";
 import { type Arrival, type Check, QuotaUploads, type QuotaUploadsDeps, type QuotaView } from "./quota-uploads.ts";
 
 export type QuotasDeps = QuotaTotalsDeps &
-  QuotaUploadsDeps & { readonly kv: Kv; readonly store: Store; readonly workers: Pick<Workers, "every"> };
+  QuotaUploadsDeps & { readonly kv: Kv; readonly workers: Pick<Workers, "every"> };
 
 type Reservation = {
   readonly repo: RepositoryName;
@@ -59,7 +58,8 @@ export class Quotas {
   }
 
   static async open(deps: QuotasDeps): Promise<Quotas> {
-    return new Quotas(deps, new QuotaTotals(deps, await LedgerStore.open(deps.kv, deps.metadata.self.nonce)));
+    const { passing, self } = deps.metadata;
+    return new Quotas(deps, new QuotaTotals(deps, await LedgerStore.open(deps.kv, passing, self.nonce)));
   }
 
   /**
@@ -70,7 +70,7 @@ export class Quotas {
   async reserve(pushed: SizedManifest, elsewhere: Elsewhere = new Map()): Promise<Disposable | undefined> {
     const { repo, digest } = pushed;
     if (!this.appliesTo(repo)) return undefined;
-    const parts = await partsOf(this.#deps.store, pushed);
+    const parts = await partsOf(this.#deps.metadata.passing, pushed);
     await this.#expectNotUnderstated(pushed, elsewhere);
     const reservation = { repo, parts, bytes: addParts(new Map(), parts), endPosition: Number.POSITIVE_INFINITY };
     const admit = async (quota: Quota, isBehind: boolean): Promise<void> => {
@@ -156,7 +156,7 @@ export class Quotas {
         },
       );
       const isCovered = (repo: RepositoryName): boolean => firstMatch(quotas, repo) === rule;
-      const used = kept ?? { usedBytes: await countBytes(this.#deps.store, isCovered, signal) };
+      const used = kept ?? { usedBytes: await countBytes(this.#deps.metadata.passing, isCovered, signal) };
       usage.push({ rule: ruleJson(rule), ...used, limitBytes: rule.limitBytes });
     }
     return usage;

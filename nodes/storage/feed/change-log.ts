@@ -10,13 +10,21 @@ import * as keys from "../schema/keys.ts";
 import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import { changesIn, type ImageChange } from "./image-changes.ts";
 
-const PAGE_CHANGES = 256;
+const ROW_CHANGES_MAX = 256;
+/** Most changes of a push are about its blobs, and cost a subscriber little. A step's fixed cost needs many to pay off. */
+const PAGE_CHANGES_MAX = 4_096;
+/** Changes of a page that name a manifest. Every row must fit. */
+const PAGE_MANIFESTS_MAX = ROW_CHANGES_MAX;
+/** The latest changes stay in memory, where all subscribers that keep up read them. */
+const RECENT_CHANGES_MAX = 8_192;
 
 export type ChangePage = { readonly changes: readonly ImageChange[]; readonly end: number };
 
 export class ChangeLog {
   readonly #store: View;
   readonly #listeners = new Set<(changes: readonly ImageChange[]) => void>();
+  /** The latest rows, by the position before each. */
+  readonly #recent = new Map<number, readonly ImageChange[]>();
   #head: number;
 
   private constructor(store: View, head: number) {
@@ -42,30 +50,64 @@ export class ChangeLog {
   append(batch: Overlay): () => void {
     const changes = changesIn(batch.written());
     if (changes.length === 0) return () => {};
-    for (let at = 0; at < changes.length; at += PAGE_CHANGES) {
-      const part = changes.slice(at, at + PAGE_CHANGES);
+    const parts = new Map<number, readonly ImageChange[]>();
+    for (let at = 0; at < changes.length; at += ROW_CHANGES_MAX) {
+      const part = changes.slice(at, at + ROW_CHANGES_MAX);
+      parts.set(this.#head + at, part);
       batch.put(keys.changesRow(this.#head + at + part.length), Buffer.from(JSON.stringify(part)));
     }
     batch.put(keys.FEED_HEAD, encodeNumber(this.#head + changes.length));
     return () => {
       this.#head += changes.length;
+      for (const [position, part] of parts) this.#recent.set(position, part);
+      this.forgetBefore(this.#head - RECENT_CHANGES_MAX);
       for (const listener of this.#listeners) listener(changes);
     };
   }
 
+  /** Frees the memory of earlier changes. Their rows stay. */
+  forgetBefore(position: number): void {
+    for (const start of this.#recent.keys()) {
+      if (start >= position) return;
+      this.#recent.delete(start);
+    }
+  }
+
   /** Reads on from a position before the head. Returns `undefined` when the next changes are missing or damaged. */
   async read(position: number): Promise<ChangePage | undefined> {
-    const changes: ImageChange[] = [];
-    const span = keys.changesBetween(position, Math.min(this.#head, position + PAGE_CHANGES));
-    const rows = await unlessDamaged(Array.fromAsync(this.#store.rows(span)));
-    for (const { key, value } of rows ?? []) {
+    const upto = Math.min(this.#head, position + PAGE_CHANGES_MAX);
+    const changes = await unlessDamaged(pageOf(this.#partsBetween(position, upto)));
+    return changes === undefined || changes.length === 0 ? undefined : { changes, end: position + changes.length };
+  }
+
+  /** Yields the changes of each row, and ends at a gap. */
+  async *#partsBetween(from: number, upto: number): AsyncGenerator<readonly ImageChange[], void> {
+    let position = from;
+    for (let part = this.#recent.get(position); part !== undefined; part = this.#recent.get(position)) {
+      position += part.length;
+      if (position > upto) return;
+      yield part;
+    }
+    if (position > from) return;
+    for await (const { key, value } of this.#store.rows(keys.changesBetween(position, upto))) {
       const part: unknown = JSON.parse(bufferOf(value).toString("utf8"));
       invariant(isChangeList(part), "a row of the change log holds changes");
-      changes.push(...part);
-      if (keys.seqOf(key) !== position + changes.length) return undefined;
+      position += part.length;
+      if (keys.seqOf(key) !== position) return;
+      yield part;
     }
-    return changes.length === 0 ? undefined : { changes, end: position + changes.length };
   }
+}
+
+async function pageOf(parts: AsyncIterable<readonly ImageChange[]>): Promise<readonly ImageChange[]> {
+  const changes: ImageChange[] = [];
+  let manifests = 0;
+  for await (const part of parts) {
+    manifests += part.filter(({ kind }) => kind === "manifest" || kind === "verdict").length;
+    if (manifests > PAGE_MANIFESTS_MAX) break;
+    changes.push(...part);
+  }
+  return changes;
 }
 
 /**

@@ -22,7 +22,7 @@ const READ_CONCURRENCY = 8;
 export class Images {
   readonly #store: Store;
 
-  /** `store` should bypass the row cache, which a pass over all images would flush. */
+  /** `store` should add nothing to the row cache, which a pass over all images would flush. */
   constructor(store: Store) {
     this.#store = store;
   }

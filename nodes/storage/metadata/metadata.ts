@@ -22,7 +22,7 @@ import { keyed, MergeChange, rowsReadFor } from "../registers/merge-change.ts";
 import { OpLog } from "../replication/op-log.ts";
 import { readParked } from "../replication/parking.ts";
 import type { UnappliedChanges } from "../replication/unapplied.ts";
-import { StoredView } from "../rows/view.ts";
+import { type Store, StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { ClosedClock } from "../writer/closed-clock.ts";
 import { CommittedState, readHlc } from "../writer/committed-state.ts";
@@ -68,6 +68,8 @@ export class Metadata {
   /** Reads what is durable. */
   readonly reader: MetadataReader;
   readonly lists: Lists;
+  /** The durable rows, for background work: see `RowCache.passing`. */
+  readonly passing: Store;
   readonly changeLog: CommittedState["changeLog"];
   /** Changes that are durable and count as held, but were not applied. */
   readonly unapplied: UnappliedChanges;
@@ -116,6 +118,7 @@ export class Metadata {
     this.isNew = parts.identity.self.boot === 1;
     this.changeLog = parts.state.changeLog;
     this.reader = parts.reader;
+    this.passing = parts.state.stored.passing;
     this.lists = new Lists(new StoredView(deps.kv));
     this.unapplied = parts.remote.unapplied;
   }

@@ -3,7 +3,7 @@ import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Kv } from "../../ports/kv.ts";
 import type { RowsFlush, SubscriberRows } from "../feed/checkpoint.ts";
-import { StoredView } from "../rows/view.ts";
+import { type Store, StoredView } from "../rows/view.ts";
 import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { type LedgerSummary, QuotaLedger } from "./quota-ledger.ts";
@@ -13,6 +13,7 @@ const NO_LEDGERS = "[]";
 
 export class LedgerStore implements SubscriberRows {
   readonly #kv: Kv;
+  readonly #rows: Store;
   readonly #nonce: string;
   #ledgers: readonly QuotaLedger[];
   #saved: string;
@@ -20,19 +21,20 @@ export class LedgerStore implements SubscriberRows {
   /** Where the search for rows without a ledger goes on. */
   #cleanup: { readonly from: keys.Key } | undefined = keys.quotaRows();
 
-  private constructor(kv: Kv, nonce: string, saved: string) {
+  private constructor(kv: Kv, rows: Store, nonce: string, saved: string) {
     const summaries: unknown = JSON.parse(saved);
     invariant(isSummaryList(summaries), "the row of the quotas lists ledgers");
     this.#kv = kv;
+    this.#rows = rows;
     this.#nonce = nonce;
     this.#saved = saved;
-    this.#ledgers = summaries.map((summary) => new QuotaLedger(new StoredView(kv), summary));
+    this.#ledgers = summaries.map((summary) => new QuotaLedger(rows, summary));
   }
 
-  /** `nonce` is that of this start. */
-  static async open(kv: Kv, nonce: string): Promise<LedgerStore> {
+  /** The ledgers read from `rows`. `nonce` is that of this start. */
+  static async open(kv: Kv, rows: Store, nonce: string): Promise<LedgerStore> {
     const row = await unlessDamaged(new StoredView(kv).get(keys.QUOTA_LEDGERS));
-    return new LedgerStore(kv, nonce, row === undefined ? NO_LEDGERS : bufferOf(row).toString());
+    return new LedgerStore(kv, rows, nonce, row === undefined ? NO_LEDGERS : bufferOf(row).toString());
   }
 
   get ledgers(): readonly QuotaLedger[] {
@@ -46,7 +48,7 @@ export class LedgerStore implements SubscriberRows {
   create(scope: string): QuotaLedger {
     this.#created += 1;
     const id = `${this.#nonce}${this.#created}`;
-    const ledger = new QuotaLedger(new StoredView(this.#kv), { id, scope, usedBytes: 0, isBuilt: false });
+    const ledger = new QuotaLedger(this.#rows, { id, scope, usedBytes: 0, isBuilt: false });
     this.#ledgers = [...this.#ledgers, ledger];
     return ledger;
   }

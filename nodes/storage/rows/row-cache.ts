@@ -16,6 +16,7 @@ import { FairQueue } from "../../../shared/collections/fair-queue.ts";
 import { DamagedRowError } from "../schema/envelope.ts";
 import type { Key, KeySpan } from "../schema/keys.ts";
 import * as keys from "../schema/keys.ts";
+import { FamilyCache } from "./family-cache.ts";
 import { ABSENT, type Row, type RowsOptions, type Store } from "./view.ts";
 import type { Write } from "./writes.ts";
 
@@ -47,7 +48,21 @@ const CONTENT = "M";
 const FILTERED = ["t", "m", CONTENT];
 
 export class RowCache implements Store {
+  /** Takes rows from the cache and leaves none in it, for work that may pass over all images. */
+  readonly passing: Store = {
+    get: async (key) => {
+      const known = this.known(key);
+      if (known === undefined) return await this.#below.get(key);
+      return known === ABSENT ? undefined : known;
+    },
+    getMany: async (wanted) => await this.getMany(wanted),
+    rows: (span, options) => this.rows(span, options),
+    groups: (span, options) => this.groups(span, options),
+    known: (key) => this.known(key),
+    knownRows: (span) => this.knownRows(span),
+  };
   readonly #below: Store;
+  readonly #families: FamilyCache;
   readonly #rows = new LRUCache<string, Uint8Array | typeof ABSENT>({ maxSize: ROW_MEMORY_BYTES_MAX });
   readonly #contents = new FairQueue();
   /** Keys that are being read. A write removes them, so that the old row is not cached. */
@@ -60,6 +75,7 @@ export class RowCache implements Store {
 
   private constructor(below: Store, filter: BloomFilter | undefined) {
     this.#below = below;
+    this.#families = new FamilyCache(below);
     this.#filter = filter;
   }
 
@@ -114,7 +130,7 @@ export class RowCache implements Store {
 
   rows(span: KeySpan, options: RowsOptions = {}): AsyncIterable<Row> {
     const known = this.knownRows(span);
-    if (known === undefined) return this.#below.rows(span, options);
+    if (known === undefined) return this.#families.rows(span, options);
     const { reverse = false, limit } = options;
     return each((reverse ? known.toReversed() : known).slice(0, limit));
   }
@@ -124,7 +140,7 @@ export class RowCache implements Store {
   }
 
   knownRows(span: KeySpan): readonly Row[] | undefined {
-    if (this.#waiters === undefined || !span.from.startsWith(WAITER)) return undefined;
+    if (this.#waiters === undefined || !span.from.startsWith(WAITER)) return this.#families.known(span);
     const group = keys.groupOf(span.from);
     if (group !== undefined && keys.groupOf(span.to) === group) return rowsOf(this.#waiters.get(group) ?? [], span);
     const all = keys.allWaiters();
@@ -145,7 +161,9 @@ export class RowCache implements Store {
   /** Must be called when the rows are durable, before anybody else is told. */
   written(rows: readonly Write[]): void {
     const isLarge = rows.length > ROWS_KEPT_MAX;
-    for (const { key: name, value } of rows) {
+    for (const row of rows) {
+      const { key: name, value } = row;
+      this.#families.written(row);
       if (this.#reading.size > 0) this.#reading.delete(name);
       const letter = name.charAt(0);
       if (letter === WAITER) this.#keepWaiter(name, value);
@@ -158,12 +176,14 @@ export class RowCache implements Store {
     for (const { key } of rows) {
       this.#reading.delete(key);
       this.#rows.delete(key);
+      this.#families.forget(key);
       if (key.startsWith(WAITER)) this.#waiters = undefined;
     }
   }
 
   known(name: Key): Uint8Array | typeof ABSENT | undefined {
     if (FILTERED.includes(name.charAt(0)) && this.#filter?.mayHave(name) === false) return ABSENT;
+    if (this.#families.lacks(name)) return ABSENT;
     if (this.#waiters === undefined || !name.startsWith(WAITER)) return this.#rows.get(name);
     return this.#waiters.get(keys.groupOf(name) ?? name)?.get(name) ?? ABSENT;
   }

@@ -750,6 +750,23 @@ export function writeGroupOf(name: Key): string | undefined {
   return name.startsWith("c") ? throughPartAt(name, name.indexOf("\0") + 1) : groupOf(name);
 }
 
+/**
+ * Returns the prefix that a key shares with its family: rows that are scanned together, and of which there are mostly
+ * none or one. They are what names a digest, the tags at a manifest, and a repository's attachments and blob registers.
+ */
+export function familyOf(name: Key): Key | undefined {
+  const letter = name.charAt(0);
+  const first = "rfxTt".includes(letter) ? name.indexOf("\0") + 1 : 0;
+  if (first === 0) return undefined;
+  if (letter === "t") return name.startsWith("sha256-", first) ? `${name.slice(0, first)}sha256-` : undefined;
+  const end = letter === "T" ? name.indexOf("\0", first) + 1 : first;
+  return end === 0 ? undefined : name.slice(0, end);
+}
+
+export function membersOf(family: Key): KeySpan {
+  return under(family);
+}
+
 function throughPartAt(name: Key, start: number): string | undefined {
   // A span over a whole group ends in a 1 where its keys have the zero.
   const zero = name.indexOf("\0", start);

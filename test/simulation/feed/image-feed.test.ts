@@ -127,19 +127,29 @@ test("a subscriber that fails holds up no other, and misses nothing", async () =
 });
 
 test("subscribers at the same place share the reads of an image", async () => {
-  const { rows, follow, push, settle } = await caughtUp();
   const reads = [];
-  for (const name of ["c", "d"]) {
+  for (const names of [["one"], ["one", "two", "three"]]) {
+    const { rows, follow, settle } = await open((await caughtUp()).kv);
     rows.take();
-    await push(name);
+    for (const name of names) follow({ name });
     await settle();
     reads.push(rows.take().byLetter["M"]);
-    follow({ name, sweeps: "never" });
-    await settle();
   }
 
   expect(reads[0]).toBeGreaterThan(0);
   expect(reads[1]).toBe(reads[0]);
+});
+
+test("a subscriber that keeps up reads neither the log nor the manifest from the store", async () => {
+  const { rows, push, settle, seen } = await caughtUp();
+  await push("c");
+  rows.take();
+
+  await settle();
+
+  expect(seen).toEqual(["sweep a", "changes b", "changes c"]);
+  // The one row of the log is that which the checkpoint removes.
+  expect(rows.take().byLetter).toEqual({ "#": 1 });
 });
 
 test("a damaged row of the log is made up for by a sweep", async () => {

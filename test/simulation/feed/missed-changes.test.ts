@@ -18,6 +18,10 @@ test("an image with a damaged row holds up the copies of no other", async () => 
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await push(eu, "app:v1", LAYER);
   await cluster.world.runFor(10_000);
+  // Otherwise the row would be read from memory.
+  await us.stop();
+  await us.start();
+  await cluster.world.runFor(10_000);
   const key = keys.bytesOf(keys.registerRow({ kind: "tag", repo, tag: parseTag("v1") }));
   us.kv.apply([{ kind: "put", key, value: Buffer.from("a damaged row") }]);
 

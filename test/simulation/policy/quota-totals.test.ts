@@ -294,11 +294,16 @@ test("behind a gap in the change log, a push that may not fit is told to try aga
   const { world, member } = await alone();
   await apply(member, [rule("app", LAYER.length + MANIFEST_BYTES)]);
   await fill(member, "app", 1);
+  expect(await usage(member, [rule("app")])).toEqual([LAYER.length + MANIFEST_BYTES]);
   await member.deleteManifest("app", digestOf(numbered(0)));
   const log = member.kv.image().filter(({ name }) => name.startsWith("#"));
+  // A running node has the latest changes in memory.
+  await member.stop();
   member.kv.apply(log.map(({ key }) => ({ kind: "delete", key })));
+  await member.open();
 
   await expect(member.putManifest("app", numbered(1))).rejects.toMatchObject({ status: 503 });
+  member.node.start();
   await world.runFor(1_000);
   await member.putManifest("app", numbered(1));
 });

@@ -59,7 +59,7 @@ async function afterDelete() {
   const region = parseRegion("us");
   const say = async () =>
     await Promise.resolve(new Map([[digest, { size: 5, region, isLinked: true, isPinned: () => true }]]));
-  const askPeers = { near: say, everybody: say };
+  const askPeers = { near: say, everybody: say, nearAboutNew: async () => (await say()).get(digest) };
   await new DeleteBlob({ signatures, policy, metadata, askPeers }).run({ repo: REPO, digest, actor }, NEVER);
   return { metadata, reader: metadata.reader, askPeers, telemetry };
 }
