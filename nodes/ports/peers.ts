@@ -8,7 +8,7 @@
  */
 
 import type { UnadmittedJson } from "../../shared/api/admission.ts";
-import type { WebhookStatusJson } from "../../shared/api/events.ts";
+import type { LateEventsJson, WebhookStatusJson } from "../../shared/api/events.ts";
 import type { GcAction, GcReport } from "../../shared/api/gc.ts";
 import type { UpstreamReport } from "../../shared/api/upstreams.ts";
 import type { DomainReport } from "../../shared/auth/trust-domain.ts";
@@ -273,6 +273,8 @@ export type NodeReport = {
   readonly disk?: DiskSpace | undefined;
   /** Absent if it has none, and before protocol version 3. */
   readonly webhooks?: readonly WebhookStatusJson[];
+  /** Absent if none are late, and before protocol version 4. */
+  readonly lateEvents?: readonly LateEventsJson[];
   /** Absent if it has used none, and before protocol version 3. */
   readonly upstreams?: readonly UpstreamReport[];
   /** Nodes that have called it and wait for admission. Absent if there are none, and before protocol version 4. */

@@ -11,6 +11,7 @@ import { Copies } from "../cluster/census/copies.ts";
 import { createEarlyCopy } from "../cluster/early-copy/early-copy.ts";
 import type { FollowThreshold } from "../cluster/early-copy/offer-uploads.ts";
 import { Events } from "../cluster/events/events.ts";
+import { LateEvents } from "../cluster/events/late-events.ts";
 import { addExpiryWorkers } from "../cluster/expiry/expiry-workers.ts";
 import { Collector } from "../cluster/gc/collector.ts";
 import { ScrubBlobs } from "../cluster/health/scrub-blobs.ts";
@@ -266,7 +267,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const overrule = new OverruleDeletes({ ...core, askPeers, fetchContent });
   const signatures = new SignatureGuard({ ...runtime, ...storage, policy, content: new BlobContent(transfers) });
   const reported = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
-  const clusterView = new ClusterView({ ...core, ...reported, ownInfo });
+  const clusterView = new ClusterView({ ...core, ...reported, ownInfo, lateEvents: new LateEvents(runtime) });
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const claims = { unfinished, placement, overrule, retention, transfers };
   const gc: Collector = new Collector({ ...core, ...claims, config, feed, evictionWindow });

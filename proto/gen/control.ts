@@ -7,6 +7,7 @@ import type { ControlClient as _meridian_v1_ControlClient, ControlDefinition as 
 import type { DepartAnswer as _meridian_v1_DepartAnswer, DepartAnswer__Output as _meridian_v1_DepartAnswer__Output } from './meridian/v1/DepartAnswer.ts';
 import type { DepartRequest as _meridian_v1_DepartRequest, DepartRequest__Output as _meridian_v1_DepartRequest__Output } from './meridian/v1/DepartRequest.ts';
 import type { LagFrom as _meridian_v1_LagFrom, LagFrom__Output as _meridian_v1_LagFrom__Output } from './meridian/v1/LagFrom.ts';
+import type { LateEvents as _meridian_v1_LateEvents, LateEvents__Output as _meridian_v1_LateEvents__Output } from './meridian/v1/LateEvents.ts';
 import type { MembersHeard as _meridian_v1_MembersHeard, MembersHeard__Output as _meridian_v1_MembersHeard__Output } from './meridian/v1/MembersHeard.ts';
 import type { MembersTold as _meridian_v1_MembersTold, MembersTold__Output as _meridian_v1_MembersTold__Output } from './meridian/v1/MembersTold.ts';
 import type { NodeInfo as _meridian_v1_NodeInfo, NodeInfo__Output as _meridian_v1_NodeInfo__Output } from './meridian/v1/NodeInfo.ts';
@@ -33,6 +34,7 @@ export interface ProtoGrpcType {
       DepartAnswer: MessageTypeDefinition<_meridian_v1_DepartAnswer, _meridian_v1_DepartAnswer__Output>
       DepartRequest: MessageTypeDefinition<_meridian_v1_DepartRequest, _meridian_v1_DepartRequest__Output>
       LagFrom: MessageTypeDefinition<_meridian_v1_LagFrom, _meridian_v1_LagFrom__Output>
+      LateEvents: MessageTypeDefinition<_meridian_v1_LateEvents, _meridian_v1_LateEvents__Output>
       MembersHeard: MessageTypeDefinition<_meridian_v1_MembersHeard, _meridian_v1_MembersHeard__Output>
       MembersTold: MessageTypeDefinition<_meridian_v1_MembersTold, _meridian_v1_MembersTold__Output>
       NodeInfo: MessageTypeDefinition<_meridian_v1_NodeInfo, _meridian_v1_NodeInfo__Output>

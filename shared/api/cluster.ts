@@ -3,7 +3,7 @@ import { MEMBER_STATUSES } from "../cluster/member.ts";
 import { AdmissionReviewSchema, UnadmittedSchema } from "./admission.ts";
 import { CopiesSchema } from "./copies.ts";
 import { PATHS } from "./endpoint.ts";
-import { WebhookStatusSchema } from "./events.ts";
+import { LateEventsSchema, WebhookStatusSchema } from "./events.ts";
 import { CLOSED, count } from "./fields.ts";
 import { GcStateSchema, UnfinishedUploadsSchema } from "./gc.ts";
 import { WorkerSchema } from "./workers.ts";
@@ -38,6 +38,9 @@ export const MemberSchema = Type.Object({
   ),
   drained: Type.Optional(Type.Boolean({ description: "True while /healthz/region is red at an operator's request." })),
   webhooks: Type.Optional(Type.Array(WebhookStatusSchema, { description: "Its endpoints, if it reports any." })),
+  lateEvents: Type.Optional(
+    Type.Array(LateEventsSchema, { description: "Its workers whose events have waited for over 10 s, if any." }),
+  ),
   disk: Type.Optional(
     Type.Object({
       freeBytes: count("Free space for the data directory."),

@@ -70,6 +70,12 @@ export const WebhookStatusSchema = Type.Object({
 });
 export type WebhookStatusJson = Static<typeof WebhookStatusSchema>;
 
+export const LateEventsSchema = Type.Object({
+  worker: Type.String({ description: "resident-events, which records image.resident, or webhook-N for endpoint N." }),
+  delayMs: Type.Number({ minimum: 0, description: "How long the oldest has been waiting." }),
+});
+export type LateEventsJson = Static<typeof LateEventsSchema>;
+
 export const EVENTS_API = {
   stream: { method: "GET", path: "/events", query: EventsQuerySchema, response: EventSchema },
 } as const;

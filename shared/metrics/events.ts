@@ -1,6 +1,11 @@
 import type { MetricTable } from "./metric.ts";
 
 export const EVENTS_METRICS = {
+  meridian_event_delay_seconds: {
+    type: "gauge",
+    help: "How long the oldest event has been waiting for a worker: resident-events, which records image.resident, or webhook-N. 0 when none waits.",
+    labels: ["worker"],
+  },
   meridian_webhook_deliveries_total: {
     type: "counter",
     help: "Attempts to deliver an event to a webhook endpoint, by result: delivered, failed or rejected; and events that expired while they waited.",

@@ -46,6 +46,8 @@ export class WebhookDelivery {
   readonly #rejectOn: readonly number[] | undefined;
   readonly #unread = new Notifier();
   #position: number | undefined;
+  /** When the event that is being delivered was recorded. */
+  #waitingSinceMs: number | undefined;
   #failure: Failure | undefined;
   #rejections: Rejections | undefined;
 
@@ -64,6 +66,7 @@ export class WebhookDelivery {
       name: `webhook-${index + 1}`,
       work: async (signal) => await this.#work(signal),
       waitForWork: async (signal) => await this.#unread.next(signal),
+      eventDelayMs: () => Math.max(0, deps.clock.wallMs() - (this.#waitingSinceMs ?? Number.POSITIVE_INFINITY)),
       retryMs: () => this.#retryMs(),
     });
   }
@@ -109,6 +112,7 @@ export class WebhookDelivery {
   async #work(signal: AbortSignal): Promise<Progress> {
     const page = await this.#deps.store.after(this.#position ?? (await this.open()));
     if (page.length === 0) {
+      this.#waitingSinceMs = undefined;
       // The event that failed may have expired.
       this.#setFailure(undefined);
       return "idle";
@@ -130,6 +134,7 @@ export class WebhookDelivery {
     let settled: number | undefined;
     for (const event of page) {
       const isWaiting = this.#isWaiting(event);
+      this.#waitingSinceMs = isWaiting ? event.recordedMs : undefined;
       if (isWaiting && !(await this.#settle(event, signal))) break;
       if (isWaiting) settled = event.seq;
       this.#position = event.seq;

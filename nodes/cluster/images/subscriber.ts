@@ -39,5 +39,7 @@ export type Subscriber = {
   readonly sweepsDaily?: boolean;
   /** Makes `images` fail at a damaged row. Otherwise that manifest is left out, and stays pending. */
   readonly needsEveryImage?: boolean;
+  /** Has the age of the oldest change that it has yet to see reported as the delay of its events. */
+  readonly recordsEvents?: boolean;
   readonly startDelayMs?: number;
 };

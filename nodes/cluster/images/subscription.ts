@@ -12,6 +12,7 @@ import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Worker } from "../runtime/worker.ts";
+import { ChangeAges } from "./change-ages.ts";
 import type { ImageLoader } from "./image-loader.ts";
 import type { FeedPage, Subscriber } from "./subscriber.ts";
 
@@ -32,6 +33,7 @@ type SubscriptionDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
 export class Subscription implements Worker {
   readonly name: string;
   readonly startDelayMs: number | undefined;
+  readonly eventDelayMs?: () => number;
   readonly pending: PendingSet;
   readonly #deps: SubscriptionDeps;
   readonly #subscriber: Subscriber;
@@ -52,6 +54,10 @@ export class Subscription implements Worker {
     this.#subscriber = subscriber;
     this.#cursor = stored ?? this.#cursorAtHead();
     deps.log.onAppended(() => this.wake());
+    if (subscriber.recordsEvents === true) {
+      const ages = new ChangeAges(deps.log, deps.clock, () => this.#cursor.position);
+      this.eventDelayMs = () => ages.oldestMs();
+    }
   }
 
   get cursor(): Cursor {

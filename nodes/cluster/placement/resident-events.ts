@@ -6,6 +6,8 @@
  * A sweep checks only recent pushes: an upgrade must not announce every old image.
  */
 
+import { RESIDENT_EVENTS_WORKER } from "../../../shared/api/late-events.ts";
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -30,6 +32,9 @@ const START_DELAY_MS = 2_000;
 const BATCH_MS = 200;
 /** When more manifests name the blobs that were stored, a sweep takes their place. */
 const NAMERS_MAX = 10_000;
+/** A read takes a turn of the event loop, and in each turn the clients of a busy node store many blobs. */
+const SEARCH_CONCURRENCY = 32;
+const PROMPT_CONCURRENCY = 16;
 const PROMPT_TIMEOUT_MS = 3_000;
 
 export type ResidentEventsDeps = InventoryDeps & {
@@ -49,7 +54,8 @@ export class ResidentEvents {
     const { feed, workers, metadata, directory, membership, clock } = deps;
     this.#deps = deps;
     this.#subscription = feed.subscribe({
-      name: "resident-events",
+      name: RESIDENT_EVENTS_WORKER,
+      recordsEvents: true,
       fingerprint: () => (metadata.fenceReason() === undefined ? { global: "", rules: [] } : "paused"),
       handle: async (page) => await this.#handle(page),
       sweeps: { sinceMs: () => clock.wallMs() - RECENT_MS },
@@ -79,26 +85,26 @@ export class ResidentEvents {
   async #namersOfStored({ changes, names }: FeedPage): Promise<readonly ManifestName[]> {
     const namers: ManifestName[] = [];
     const stored = changes.filter(({ kind }) => kind === "blob-stored").map(({ digest }) => digest);
-    for (const digest of new Set(stored)) {
-      const before = namers.length;
+    await forEachConcurrently([...new Set(stored)], SEARCH_CONCURRENCY, async (digest) => {
+      const own: ManifestName[] = [];
       for await (const name of this.#deps.images.manifestsNaming(digest)) {
-        if (namers.push(name) <= NAMERS_MAX) continue;
-        namers.length = before;
-        this.#subscription.requestSweep("all");
-        break;
+        if (namers.length + own.push(name) > NAMERS_MAX) return this.#subscription.requestSweep("all");
       }
-    }
+      namers.push(...own);
+    });
     // A base layer that is uploaded again must not load all of its images.
     return await this.#deps.images.unannounced(distinct(namers, new Set(names.map(formatManifestName))));
   }
 
   async #announce(images: readonly Image[], mayPassOn: boolean): Promise<void> {
     const { metadata, self } = this.#deps;
-    const own: Image[] = [];
-    for (const image of await this.#newlyResident(images)) {
-      const owner = mayPassOn ? this.#otherOwnerOf(image) : undefined;
-      if (owner === undefined || !(await this.#passOn(owner, image))) own.push(image);
-    }
+    const resident = await this.#newlyResident(images);
+    const passedOn = new Set<Image>();
+    await forEachConcurrently(mayPassOn ? resident : [], PROMPT_CONCURRENCY, async (image) => {
+      const owner = this.#otherOwnerOf(image);
+      if (owner !== undefined && (await this.#passOn(owner, image))) passedOn.add(image);
+    });
+    const own = resident.filter((image) => !passedOn.has(image));
     if (own.length === 0) return;
     await metadata.transact(self.node, async (transaction) => {
       for (const { repo, digest } of own) await transaction.announceResident(repo, digest);

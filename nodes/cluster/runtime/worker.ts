@@ -26,6 +26,8 @@ export type Worker = {
   readonly waitForWork: (signal: AbortSignal) => Promise<void>;
   /** Items that are known to wait. Reads memory only. */
   readonly backlog?: () => number;
+  /** For a worker that records or delivers events: how long the oldest has been waiting. Reads memory only. */
+  readonly eventDelayMs?: () => number;
   readonly startDelayMs?: number | undefined;
   readonly retry?: Backoff;
   /** Replaces `retry`, for a pause that does not follow from the number of failures. */
@@ -129,6 +131,12 @@ export class Workers {
       failures,
       lastError,
     }));
+  }
+
+  eventDelays(): readonly { readonly worker: string; readonly delayMs: number }[] {
+    return this.#entries.flatMap(({ worker: { name, eventDelayMs } }) =>
+      eventDelayMs === undefined ? [] : [{ worker: name, delayMs: Math.round(eventDelayMs()) }],
+    );
   }
 
   async #run(entry: Entry): Promise<void> {

@@ -17,6 +17,7 @@ import type { LinkState } from "../../protocol/reachability/reachability-io.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Events } from "../events/events.ts";
+import type { LateEvents } from "../events/late-events.ts";
 import { writeRefusal } from "../health/health-checks.ts";
 import type { WatchDisk } from "../health/watch-disk.ts";
 import type { WatchImpairments } from "../health/watch-impairments.ts";
@@ -53,6 +54,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers"> & {
   readonly placement: Pick<Placement, "images" | "map" | "fill" | "report">;
   readonly policy: Pick<PolicyView, "current">;
   readonly events: Pick<Events, "webhooks">;
+  readonly lateEvents: Pick<LateEvents, "list">;
   readonly upstreamAccess: { readonly counters: Pick<UpstreamCounters, "report"> };
   readonly gate: {
     check(part: "manifest", repo: RepositoryName, digest: Digest): Promise<{ readonly message: string } | undefined>;
@@ -124,6 +126,7 @@ export class ClusterView {
     const parked = VersionVector.upto(metadata.parked().map(({ origin, upto }) => [origin, upto]));
     parked.merge(metadata.failedBatch()?.ops ?? new VersionVector());
     const webhooks = this.#deps.events.webhooks();
+    const lateEvents = this.#deps.lateEvents.list();
     const upstreams = this.#deps.upstreamAccess.counters.report();
     return {
       nodeInfo: ownInfo(),
@@ -144,6 +147,7 @@ export class ClusterView {
       disk: watchDisk.space,
       placement: this.#deps.placement.report(),
       ...(webhooks.length > 0 ? { webhooks } : {}),
+      ...(lateEvents.length > 0 ? { lateEvents } : {}),
       ...(upstreams.length > 0 ? { upstreams } : {}),
     };
   }

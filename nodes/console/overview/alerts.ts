@@ -1,5 +1,6 @@
 import type { ClusterJson, MemberJson } from "../../../shared/api/cluster.ts";
 import type { CopiesJson } from "../../../shared/api/copies.ts";
+import { describeLateEvents } from "../../../shared/api/late-events.ts";
 import type { ConflictsJson } from "../../../shared/api/repositories.ts";
 import { counted, spacedDuration } from "../../../shared/format.ts";
 import { isActive, type LagEntry, nameOf } from "./topology.ts";
@@ -29,6 +30,9 @@ export function alertsOf(cluster: ClusterJson, lag: readonly LagEntry[], conflic
     ...(cluster.unadmitted ?? []).map(({ node, reason }) => bad(`${node} is not admitted`, reason)),
     ...ofNode(cluster),
     ...ofWebhooks(cluster),
+    ...cluster.members
+      .flatMap(describeLateEvents)
+      .map(({ what, advice }) => warn("Late events", `${what}; ${advice}.`)),
   ].toSorted((a, b) => Number(b.tone === "bad") - Number(a.tone === "bad"));
 }
 

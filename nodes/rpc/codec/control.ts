@@ -77,6 +77,7 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
     stateHash,
     lag: lag.map((from) => ({ ...from, roundTripMs: from.roundTripMs ?? 0 })),
     webhooks: [...(report.webhooks ?? [])],
+    lateEvents: [...(report.lateEvents ?? [])],
     unadmitted: [...(report.unadmitted ?? [])],
     diskFreeBytes: report.disk?.freeBytes ?? 0,
     diskTotalBytes: report.disk?.totalBytes ?? 0,
@@ -97,6 +98,7 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
 export function reportFromMessage(message: NodeReport__Output): NodeReport {
   const { stateHash } = message;
   const disk = { freeBytes: integer(message.diskFreeBytes), totalBytes: integer(message.diskTotalBytes) };
+  const lateEvents = message.lateEvents.map(({ worker, delayMs }) => ({ worker, delayMs: milliseconds(delayMs) }));
   if (!STATE_HASH.test(stateHash)) throw new MalformedMessageError("a state's hash is hex");
   return {
     nodeInfo: nodeInfoFromMessage(present(message.nodeInfo, "a report has no greeting")),
@@ -118,6 +120,7 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
     lag: message.lag.map((from) => lagFromMessage(from)),
     placement: message.placement === null ? undefined : placementFromMessage(message.placement),
     ...(message.webhooks.length === 0 ? {} : { webhooks: message.webhooks.map(webhookFromMessage) }),
+    ...(lateEvents.length === 0 ? {} : { lateEvents }),
     ...(message.unadmitted.length === 0 ? {} : { unadmitted: message.unadmitted }),
     ...(message.upstreamsJson === ""
       ? {}

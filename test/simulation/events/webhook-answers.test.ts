@@ -52,6 +52,7 @@ async function pushed(count: number, answer: Answer, keys: { rejectOn?: number[]
     world,
     receiver,
     status: () => running.events.webhooks()[0],
+    delaysMs: () => running.workers.eventDelays().map(({ delayMs }) => delayMs),
     failing: () => node.telemetry.valueOf("meridian_webhook_failing", { endpoint }),
     counted: (result: string) => node.telemetry.valueOf("meridian_webhook_deliveries_total", { endpoint, result }),
     setAside: async () => {
@@ -166,4 +167,12 @@ test("events that expire while they wait are counted, and no longer said to wait
   await node.world.runFor(11 * MINUTE);
 
   expect([node.counted("expired"), node.status()]).toEqual([2, { endpoint, failures: 0 }]);
+});
+
+test("an endpoint that takes events more slowly than they occur shows their delay, until it has caught up", async () => {
+  const node = await pushed(10, () => ({ ...OK, afterMs: 10_000 }));
+
+  expect([node.status()?.failures, node.delaysMs()]).toEqual([0, [expect.closeTo(MINUTE, -2)]]);
+  await node.world.runFor(MINUTE);
+  expect(node.delaysMs()).toEqual([0]);
 });

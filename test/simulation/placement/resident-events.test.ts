@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { BlobCluster, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { blob, LAZY, SETTLE_MS } from "./placing.ts";
 
 /** Returns the region of every `image.resident` in the streams of all nodes. */
@@ -30,4 +30,35 @@ test("each region announces an image once, when it has the last blob, and not ag
   for (const member of cluster.members) await member.stop();
   for (const member of cluster.members) await member.start();
   expect(await announced(cluster)).toEqual(["us", "eu", "ap"]);
+});
+
+test("every node says that a member's events are late, until it has recorded them", async () => {
+  const cluster = await BlobCluster.start(["us-1", "eu-1"]);
+  const [us, eu] = [cluster.at("us-1"), cluster.at("eu-1")];
+  const seen = async () => ({
+    reported: (await eu.run(async ({ clusterView }) => await clusterView.reports(SIGNAL))).map(
+      ({ report }) => report?.lateEvents,
+    ),
+    seconds: us.telemetry.read("meridian_event_delay_seconds", { worker: "resident-events" }),
+  });
+  await cluster.apply({ replication: [LAZY] });
+  await us.push("app", blob("config"));
+  await cluster.world.runFor(60_000);
+  await us.upload("app", blob("layer"));
+  await us.putManifest("app", manifestOf([blob("layer")]));
+  us.kv.needSpace(() => false);
+
+  await cluster.world.runFor(9_000);
+  expect((await seen()).reported).toEqual([undefined, undefined]);
+
+  await cluster.world.runFor(31_000);
+  expect(await seen()).toEqual({
+    reported: [undefined, [{ worker: "resident-events", delayMs: expect.closeTo(40_000, -3) }]],
+    seconds: expect.closeTo(38, -1),
+  });
+
+  us.kv.needSpace(() => true);
+  await cluster.world.runFor(60_000);
+  expect(await seen()).toEqual({ reported: [undefined, undefined], seconds: 0 });
+  expect(await announced(cluster)).toEqual(["us", "us"]);
 });

@@ -1,5 +1,6 @@
-/** What `status` says about the webhook endpoints of all nodes that have answered. */
+/** What `status` says about the webhook endpoints and late events of all nodes that have answered. */
 import type { ClusterJson } from "../../../../shared/api/cluster.ts";
+import { describeLateEvents } from "../../../../shared/api/late-events.ts";
 import { counted } from "../../../../shared/format.ts";
 import { safeText } from "../../terminal/table.ts";
 
@@ -16,4 +17,5 @@ function* problemsOf(cluster: ClusterJson): Iterable<string> {
       yield `${name} rejected ${counted(rejected, "event")}; to see which, run meridian events --rejected --node ${node}`;
     }
   }
+  for (const { what, advice } of cluster.members.flatMap(describeLateEvents)) yield `${what}; ${advice}`;
 }

@@ -5,6 +5,7 @@ import type { LagFrom as _meridian_v1_LagFrom, LagFrom__Output as _meridian_v1_L
 import type { PlacementReport as _meridian_v1_PlacementReport, PlacementReport__Output as _meridian_v1_PlacementReport__Output } from '../../meridian/v1/PlacementReport.ts';
 import type { WebhookStatus as _meridian_v1_WebhookStatus, WebhookStatus__Output as _meridian_v1_WebhookStatus__Output } from '../../meridian/v1/WebhookStatus.ts';
 import type { UnadmittedNode as _meridian_v1_UnadmittedNode, UnadmittedNode__Output as _meridian_v1_UnadmittedNode__Output } from '../../meridian/v1/UnadmittedNode.ts';
+import type { LateEvents as _meridian_v1_LateEvents, LateEvents__Output as _meridian_v1_LateEvents__Output } from '../../meridian/v1/LateEvents.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface NodeReport {
@@ -31,6 +32,7 @@ export interface NodeReport {
   'isImpaired'?: (boolean);
   'unadmitted'?: (_meridian_v1_UnadmittedNode)[];
   'reachesCaller'?: (boolean);
+  'lateEvents'?: (_meridian_v1_LateEvents)[];
 }
 
 export interface NodeReport__Output {
@@ -57,4 +59,5 @@ export interface NodeReport__Output {
   'isImpaired': (boolean);
   'unadmitted': (_meridian_v1_UnadmittedNode__Output)[];
   'reachesCaller': (boolean);
+  'lateEvents': (_meridian_v1_LateEvents__Output)[];
 }

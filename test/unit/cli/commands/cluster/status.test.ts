@@ -144,6 +144,25 @@ test("a worker raises one alarm when it has failed three times in a row", () => 
   ]);
 });
 
+test("late events raise an alarm, unless their webhook has one of its own", () => {
+  const member = { address: "us:7000", self: false, reachability: "reachable", forMs: 0 } as const;
+  const webhooks = [
+    { endpoint: "1 (http://down)", failures: 5, error: "500", waitingSince: AT },
+    { endpoint: "2 (http://slow)", failures: 0 },
+  ];
+  const lateEvents = ["resident-events", "webhook-1", "webhook-2"].map((worker) => ({ worker, delayMs: 42_000 }));
+  const members = [
+    { ...member, node: "us-1", webhooks, lateEvents },
+    { ...member, node: "us-2" },
+  ];
+
+  expect(statusText({ ...OLD_NODE, members }, { entries: [] }).match(/^!.*/gm)).toEqual([
+    `! webhook 1 (http://down) of us-1 fails: 500; events wait since ${AT} (attempts: 5)`,
+    "! image.resident events of us-1 are 42s late; meridian status --verbose --node us-1 shows the worker resident-events",
+    "! events for webhook 2 (http://slow) of us-1 are 42s late; the endpoint has to answer faster, or subscribe to fewer events",
+  ]);
+});
+
 test("the table of workers says what it cannot show", () => {
   expect(workersTable(WITH_WORKERS).trim().split("\n")).toEqual([
     "WORKER      STATE    BACKLOG  FAILED AT                 LAST ERROR",
