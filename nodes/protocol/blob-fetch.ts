@@ -71,7 +71,7 @@ export type BlobFetchInput = { readonly nowMs: number } & (
   | { readonly kind: "broke"; readonly read: number }
   /** This node itself ends the current read, if there is one, and will begin another later. */
   | { readonly kind: "interrupted" }
-  | { readonly kind: "hashed"; readonly isRight: boolean }
+  | { readonly kind: "finished"; readonly isRight: boolean }
   | { readonly kind: "woke" }
 );
 
@@ -97,10 +97,10 @@ export type BlobFetchEffect =
   /** Drop every byte that was kept. A reader that was given any of them must end with an error. */
   | { readonly kind: "restart" }
   | { readonly kind: "blame"; readonly nodes: readonly HolderName[]; readonly fault: Fault }
-  /** All bytes are kept: compare the digest; `hashed` follows. */
-  | { readonly kind: "hash" }
-  /** The bytes are right: make them durable. The last effect. */
-  | { readonly kind: "commit" }
+  /** All bytes are kept: compare the digest, and store them if they are right; `finished` follows. */
+  | { readonly kind: "finish" }
+  /** The last effect of a transfer that has succeeded. */
+  | { readonly kind: "done" }
   /** The last effect. `absent`: no peer that answered holds the blob. `wrong`: every holder sent wrong bytes. */
   | { readonly kind: "give-up"; readonly reason: "absent" | "unreachable" | "wrong" }
   /** Give `woke` at that time or later. Replaces an earlier `wake`. */
@@ -120,7 +120,7 @@ type Phase =
       readonly sentBytes: number;
       readonly owedMs: number;
     }
-  | { readonly kind: "hashing" }
+  | { readonly kind: "finishing" }
   | { readonly kind: "over" };
 
 /** One transfer of one blob. */
@@ -179,8 +179,8 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
         return this.#isReading(input.read) ? this.#reject(input.nowMs) : [];
       case "interrupted":
         return this.#phase.kind === "reading" ? [{ kind: "leave" }, ...this.#proceed(input.nowMs)] : [];
-      case "hashed":
-        return this.#onHashed(input.isRight, input.nowMs);
+      case "finished":
+        return this.#onFinished(input.isRight, input.nowMs);
       case "woke":
         this.#wakesAtMs = undefined;
         return this.#onWoke(input.nowMs);
@@ -241,7 +241,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
       this.#tried.clear();
     }
     // Anything beyond the announced size is ignored: the digest decides whether the bytes up to there are right.
-    return received === this.#size ? [{ kind: "keep" }, { kind: "leave" }, ...this.#hash()] : [{ kind: "keep" }];
+    return received === this.#size ? [{ kind: "keep" }, { kind: "leave" }, ...this.#finish()] : [{ kind: "keep" }];
   }
 
   #onEnded(read: number, nowMs: number): readonly BlobFetchEffect[] {
@@ -249,19 +249,19 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     const { node } = this.#phase;
     if (this.#received !== this.#size) return this.#exclude(node, "too-short", nowMs);
     this.#senders.add(node);
-    return this.#hash();
+    return this.#finish();
   }
 
-  #hash(): readonly BlobFetchEffect[] {
-    this.#phase = { kind: "hashing" };
-    return [{ kind: "hash" }];
+  #finish(): readonly BlobFetchEffect[] {
+    this.#phase = { kind: "finishing" };
+    return [{ kind: "finish" }];
   }
 
-  #onHashed(isRight: boolean, nowMs: number): readonly BlobFetchEffect[] {
-    if (this.#phase.kind !== "hashing") return [];
+  #onFinished(isRight: boolean, nowMs: number): readonly BlobFetchEffect[] {
+    if (this.#phase.kind !== "finishing") return [];
     if (isRight) {
       this.#phase = { kind: "over" };
-      return [{ kind: "commit" }];
+      return [{ kind: "done" }];
     }
     if (this.#isResumed) return [...this.#restart(), ...this.#proceed(nowMs)];
     const [sender, ...others] = this.#senders;

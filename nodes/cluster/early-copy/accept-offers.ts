@@ -1,7 +1,7 @@
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
+import { type Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { BlobOffer, Offer, UploadNumber, UploadOffer } from "../../ports/offers.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
@@ -19,6 +19,7 @@ import { countWanBytes } from "../runtime/wan-bytes.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { Followers } from "../transfer/gateway.ts";
+import { commitCopy, type Sender } from "../transfer/verified-copy.ts";
 import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
 import { FOLLOW_FREE_BYTES_MIN, FOLLOWED_MAX, UploadFollower, type UploadFollowerDeps } from "./upload-follower.ts";
 
@@ -72,7 +73,7 @@ export class AcceptOffers {
     if (this.#followed.size >= FOLLOWED_MAX || this.#followed.has(key)) return;
     if (!this.#mayKeep(offer, region) || !budget.fits(FOLLOW_FREE_BYTES_MIN)) return;
     const follower = new UploadFollower(this.#deps, source, offer);
-    const ended = this.#receive(region, async (staging) => await follower.follow(staging, workers.signal));
+    const ended = this.#receive(source.nodeInfo, async (staging) => await follower.follow(staging, workers.signal));
     this.#followed.set(key, { follower, ended });
     workers.begin(async () => {
       using _ = follower;
@@ -91,7 +92,7 @@ export class AcceptOffers {
       here?.follower.name(offer);
       if (here !== undefined) fetchBlob.partials.expect(digest, here.ended);
     }
-    if (bytes !== undefined) return this.#storeInline(offer, region, bytes);
+    if (bytes !== undefined) return this.#storeInline(offer, caller, bytes);
     if (!this.#isReplica(offer, region) || queue.has(digest) || queue.backlogOf(laneOf(region)) >= WAITING_MAX) return;
     const run = async (signal: AbortSignal): Promise<boolean> => {
       await this.#tryOnce(async () => await this.#fetch(offer, region, signal));
@@ -101,12 +102,13 @@ export class AcceptOffers {
     queue.add({ key: digest, lane: laneOf(region), bytes: size, run });
   }
 
-  #storeInline(offer: BlobOffer, source: Region, bytes: Uint8Array): void {
+  #storeInline(offer: BlobOffer, sender: Sender, bytes: Uint8Array): void {
+    const source = sender.region;
     const { metadata, fetchBlob, budget, workers, telemetry } = this.#deps;
     countWanBytes(telemetry, { source, target: metadata.self.region, kind: "blob" }, bytes.length);
     if (this.#inlineCount >= INLINE_MAX || !this.#isReplica(offer, source) || !budget.fits(bytes.length)) return;
     this.#inlineCount += 1;
-    const ended = this.#receive(source, async (staging) => {
+    const ended = this.#receive(sender, async (staging) => {
       await staging.append(bytes);
       return offer;
     });
@@ -130,7 +132,8 @@ export class AcceptOffers {
   }
 
   /** Stores what `fill` has staged if it is the blob that `fill` returns. A beginning is left for a transfer to resume. */
-  async #receive(source: Region, fill: (staging: IncomingBytes) => Promise<BlobOffer | undefined>): Promise<void> {
+  async #receive(sender: Sender, fill: (staging: IncomingBytes) => Promise<BlobOffer | undefined>): Promise<void> {
+    const source = sender.region;
     const { blobs, fetchBlob } = this.#deps;
     await this.#tryOnce(async () => {
       const staging = await blobs.stage();
@@ -141,9 +144,7 @@ export class AcceptOffers {
       const { digest, size } = offer;
       held.use(await this.#admit(offer));
       if (staging.size() < size) return await fetchBlob.partials.adopt(staging, digest);
-      if ((await staging.digest(algorithmOf(digest))) !== digest) return this.#blame(digest, source);
-      await blobs.commit(staging, digest);
-      this.#countCopy(offer, source);
+      if (await commitCopy(this.#deps, { staging, digest, senders: [sender] })) this.#countCopy(offer, source);
     });
   }
 
@@ -177,11 +178,6 @@ export class AcceptOffers {
   #isReplica(offer: BlobOffer, source: Region): boolean {
     const { map } = this.#deps;
     return this.#mayKeep(offer, source) && map.isReplica(map.earlyTargets(offer.repo, source), offer.digest);
-  }
-
-  #blame(digest: Digest, source: Region): void {
-    this.#deps.telemetry.log("error", "a peer sent wrong bytes for a blob", { digest, source, fault: "wrong-digest" });
-    this.#deps.telemetry.count("meridian_blob_mismatches_total", { source });
   }
 
   async #tryOnce(work: () => Promise<unknown>): Promise<void> {

@@ -13,12 +13,15 @@ import { unlessAborted } from "../runtime/deadline.ts";
 import { BatchFetch } from "./batch/batch-fetch.ts";
 import type { BatchDemand } from "./batch/batched-blob.ts";
 import type { BlobLocations } from "./blob-locations.ts";
-import { BlobTransfer } from "./blob-transfer.ts";
-import { arrivingBlob, type FetchedBlob, localBlob } from "./fetched-blob.ts";
+import { type FetchedBlob, localBlob } from "./fetched-blob.ts";
 import { findHolders } from "./find-holders.ts";
 import { type Followers, gatewayFor } from "./gateway.ts";
 import { HolderSpeeds } from "./holder-speeds.ts";
 import type { Residency } from "./residency.ts";
+import { BlobTransfer, type BlobTransferDeps } from "./single/blob-transfer.ts";
+import { joinTransfer, type StoringTransfer } from "./single/join-transfer.ts";
+import { StagedCopy } from "./single/staged-copy.ts";
+import { StreamThrough } from "./single/stream-through.ts";
 import { type Priority, TransferScheduler } from "./transfer-scheduler.ts";
 import type { UpstreamRoutesDeps } from "./upstream/upstream-routes.ts";
 
@@ -58,13 +61,14 @@ type Demand = {
 /** Fetches blobs from other nodes and upstreams, with one transfer for each digest, however many readers wait for it. */
 export class FetchBlob {
   readonly #deps: FetchBlobDeps;
-  readonly #transfers = new Map<Digest, BlobTransfer>();
+  readonly #transfers = new Map<Digest, StoringTransfer>();
   /** Includes transfers that can't be joined any more and are clearing up. */
-  readonly #unfinished = new Map<BlobTransfer, Digest>();
+  readonly #unfinished = new Set<BlobTransfer>();
   readonly #scheduler = new TransferScheduler();
   readonly partials: PartialBlobs;
   readonly #batches: BatchFetch;
-  readonly #speeds = new HolderSpeeds();
+  readonly #transferDeps: BlobTransferDeps;
+  readonly #streamThrough: StreamThrough;
   readonly #stopping = new AbortController();
 
   constructor(deps: FetchBlobDeps) {
@@ -72,12 +76,15 @@ export class FetchBlob {
     this.partials = new PartialBlobs(deps);
     const { signal } = this.#stopping;
     const { metadata } = deps;
+    const { self, reader } = metadata;
+    this.#transferDeps = { ...deps, self, reader, scheduler: this.#scheduler, speeds: new HolderSpeeds() };
+    this.#streamThrough = new StreamThrough(this.#transferDeps, this.#unfinished, signal);
     this.#batches = new BatchFetch({
       ...deps,
-      self: metadata.self,
+      self,
       partials: this.partials,
       stopping: signal,
-      gatewayFor: (digest) => gatewayFor({ ...deps, self: metadata.self }, digest),
+      gatewayFor: (digest) => gatewayFor({ ...deps, self }, digest),
       fetchSingly: async (demand) => await this.#fetchSingly({ ...demand, priority: "background" }, signal),
       onSizeChanged: () => this.#showInProgress(),
     });
@@ -88,7 +95,7 @@ export class FetchBlob {
   }
 
   /**
-   * Resolves as soon as one holder is known; the bytes follow while they are read.
+   * Resolves as soon as one holder is known; the bytes follow while they are read. They are stored if there is room.
    *
    * @throws {RegistryError} `BLOB_UNKNOWN` when no node that can be reached knows that `repo` has the blob;
    * `UNAVAILABLE`, with the likely holders, when `repo` has it but no node that can be reached holds the bytes.
@@ -120,7 +127,7 @@ export class FetchBlob {
 
   /** Returns how far the transfer of the blob has come; 0 without one. */
   receivedBytes(digest: Digest): number {
-    return this.#transfers.get(digest)?.receivedBytes ?? 0;
+    return this.#transfers.get(digest)?.target.receivedBytes ?? 0;
   }
 
   /**
@@ -163,22 +170,24 @@ export class FetchBlob {
   /** Reports whether a transfer of the blob is going on, or has left bytes to resume from. */
   hasPartOf(digest: Digest): boolean {
     return (
-      this.#batches.has(digest) || this.partials.has(digest) || this.#unfinished.values().some((one) => one === digest)
+      this.#batches.has(digest) ||
+      this.partials.has(digest) ||
+      this.#unfinished.values().some(({ wanted }) => wanted.digest === digest)
     );
   }
 
   /** Ends the transfers of a purged or barred blob and their readers, and removes what has arrived. */
   async discard(digest: Digest, reason = "the blob was purged"): Promise<void> {
     await this.#batches.abort(digest, reason);
-    const transfers = [...this.#unfinished].filter(([, one]) => one === digest);
-    for (const [transfer] of transfers) await transfer.stop(reason);
+    const transfers = [...this.#unfinished].filter(({ wanted }) => wanted.digest === digest);
+    for (const transfer of transfers) await transfer.stop(reason);
     await this.partials.discard(digest);
   }
 
   /** Ends every transfer and its readers. Resolves when nothing runs any more. */
   async stop(): Promise<void> {
     this.#stopping.abort(stopping());
-    const transfers = [...this.#unfinished.keys()].map(async (transfer) => await transfer.stop());
+    const transfers = [...this.#unfinished].map(async (transfer) => await transfer.stop());
     await Promise.all([...transfers, this.#batches.stop()]);
     await this.partials.stop();
   }
@@ -217,8 +226,7 @@ export class FetchBlob {
     const repo = demand.repo ?? (await metadata.reader.repositoryOfBlob(demand.digest));
     const blob = await this.#open({ ...demand, repo, purpose: "copy" }, signal);
     try {
-      // The last byte comes only when the whole blob is verified and durable.
-      for await (const _ of blob.read({ start: Math.max(0, blob.size - 1), end: blob.size }, signal));
+      if (blob.stored !== undefined) await unlessAborted(blob.stored, signal);
     } finally {
       await blob.close();
     }
@@ -253,7 +261,10 @@ export class FetchBlob {
     if (purpose === "fetcher") return await this.#joinAsFetcher(transfer, demand, signal);
     transfer.want(repo, purpose);
     if (isRelay) transfer.relay();
-    return await this.#join(transfer, priority, signal);
+    const isForClient = purpose === "pull" && !isRelay;
+    return await (isForClient
+      ? this.#streamThrough.join(transfer, repo, signal)
+      : joinTransfer(transfer, priority, signal));
   }
 
   async #isLinked(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<boolean> {
@@ -278,13 +289,11 @@ export class FetchBlob {
     return isLinked;
   }
 
-  #begin(repo: RepositoryName | undefined, digest: Digest): BlobTransfer {
-    const { metadata, ...ports } = this.#deps;
-    const shared = { scheduler: this.#scheduler, speeds: this.#speeds, partials: this.partials };
-    const deps = { ...ports, ...shared, self: metadata.self, reader: metadata.reader };
-    const transfer = new BlobTransfer(
-      deps,
+  #begin(repo: RepositoryName | undefined, digest: Digest): StoringTransfer {
+    const transfer: StoringTransfer = new BlobTransfer(
+      this.#transferDeps,
       { repo, digest },
+      new StagedCopy({ ...this.#deps, partials: this.partials }, digest),
       {
         onOver: () => {
           this.#transfers.delete(digest);
@@ -294,27 +303,20 @@ export class FetchBlob {
       },
     );
     this.#transfers.set(digest, transfer);
-    this.#unfinished.set(transfer, digest);
+    this.#unfinished.add(transfer);
     this.#showInProgress();
     transfer.begin();
     return transfer;
   }
 
-  async #join(transfer: BlobTransfer, priority: Priority, signal: AbortSignal): Promise<FetchedBlob> {
-    transfer.addReader(priority);
-    try {
-      const blob = await unlessAborted(transfer.opened, signal);
-      return arrivingBlob(blob, transfer, () => transfer.removeReader(priority));
-    } catch (cause) {
-      transfer.removeReader(priority);
-      throw cause;
-    }
-  }
-
-  async #joinAsFetcher(transfer: BlobTransfer, { repo, priority }: Demand, signal: AbortSignal): Promise<FetchedBlob> {
+  async #joinAsFetcher(
+    transfer: StoringTransfer,
+    { repo, priority }: Demand,
+    signal: AbortSignal,
+  ): Promise<FetchedBlob> {
     const serving = transfer.serveAsFetcher(repo);
     serving.throwIfAborted();
-    const blob = await this.#join(transfer, priority, AbortSignal.any([signal, serving]));
+    const blob = await joinTransfer(transfer, priority, AbortSignal.any([signal, serving]));
     return { ...blob, read: (span, reading) => blob.read(span, AbortSignal.any([reading, serving])) };
   }
 

@@ -1,6 +1,5 @@
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
-import type { GrowingBlob } from "./growing-blob.ts";
 import { readStored, type Sendfile } from "./sendfile.ts";
 
 /** Where bytes come from: `local`, `peer:` and the region of the holder, or `upstream:` and its prefix. */
@@ -16,33 +15,16 @@ export type FetchedBlob = {
   readonly isUnverified?: boolean;
   /**
    * The bytes of `span`, each chunk valid until the next is asked for. Waits for bytes that are still on their way. From a
-   * transfer, the last chunk comes only when the blob is verified and durable. Bytes that take `sendfile` are left out.
+   * transfer, the last chunk comes only when the blob is verified. Bytes that take `sendfile` are left out.
    * @throws {RegistryError} `UNAVAILABLE` when the transfer fails; never a clean end after a wrong byte.
    */
   readonly read: (span: ByteSpan, signal: AbortSignal, sendfile?: Sendfile) => AsyncIterable<Uint8Array>;
+  /** Present while the blob arrives. Resolves when it is durable here, which may be after the last chunk. */
+  readonly stored?: Promise<undefined>;
   /** Present if clients are to fetch the bytes from the blob store themselves. */
   readonly url?: StoredBlob["url"];
   readonly close: () => Promise<void>;
 };
-
-export function arrivingBlob(
-  blob: GrowingBlob,
-  { source, isUnverified }: Required<Pick<FetchedBlob, "source" | "isUnverified">>,
-  onClosed: () => void,
-): FetchedBlob {
-  const { size } = blob;
-  let isClosed = false;
-  return {
-    size,
-    source,
-    isUnverified,
-    read: (span, signal) => blob.read(span, size, signal),
-    close: async () => {
-      if (!isClosed) onClosed();
-      isClosed = true;
-    },
-  };
-}
 
 export function localBlob(stored: StoredBlob): FetchedBlob {
   return {

@@ -6,29 +6,28 @@
  * came. The alternative, dividing the incoming stream among the readers, needs a queue for each, and either the slowest
  * sets the pace or the queues have no limit.
  *
- * No reader comes to a clean end before the whole blob is verified and durable. The last chunk of *its span* is held
- * back until then, even when the span ends long before the blob does, because a part can't be verified alone. So a
- * wrong copy always ends in a thrown error, which becomes a broken response, never in a complete one. A reader that has
- * been given nothing yet (its span is one chunk or less, or has not landed) doesn't notice that a wrong copy was
- * dropped, and goes on with the next.
+ * No reader comes to a clean end before the whole blob is verified. The last chunk of *its span* is held back until
+ * then, even when the span ends long before the blob does, because a part can't be verified alone. So a wrong copy
+ * always ends in a thrown error, which becomes a broken response, never in a complete one. A reader that has been given
+ * nothing yet (its span is one chunk or less, or has not landed) doesn't notice that a wrong copy was dropped, and goes
+ * on with the next. Readers don't wait for the sync or the upload to a bucket: only this node's copy depends on those.
  */
 
 import { invariant } from "../../../shared/invariant.ts";
-import { BLOB_READ_CHUNK_BYTES, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
+import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Staging } from "../../ports/staging.ts";
+import type { Arriving } from "./single/target.ts";
+import { startedOver, tryAgain } from "./unavailable.ts";
 
-/** Bytes at the end of each reader's span that it gets only when the blob is durable. */
+/** Bytes at the end of each reader's span that it gets only when the blob is verified. */
 const HELD_BACK_BYTES = BLOB_READ_CHUNK_BYTES;
-
-const STARTED_OVER = "another node sent wrong bytes; the transfer started over";
 
 type State =
   | { readonly kind: "growing" }
-  /** All bytes are there. No new read of the staging file begins, because it is about to end. */
-  | { readonly kind: "sealed" }
+  /** The bytes are right, and are being committed. The staging file may end at any moment. */
+  | { readonly kind: "verified" }
   | { readonly kind: "durable" }
   | { readonly kind: "failed"; readonly error: unknown };
 
@@ -39,7 +38,7 @@ export type GrowingBlobDeps = {
   readonly refusalOf: (cause: unknown) => unknown;
 };
 
-export class GrowingBlob {
+export class GrowingBlob implements Arriving {
   readonly #staging: Staging;
   readonly #deps: GrowingBlobDeps;
   readonly #waiting = new Set<() => void>();
@@ -84,12 +83,16 @@ export class GrowingBlob {
     await this.#staging.truncate(0);
   }
 
-  /** Called when the bytes are about to be committed. Readers that want more wait until they are. */
-  seal(): void {
-    if (this.#state.kind === "growing") this.#state = { kind: "sealed" };
+  get isVerified(): boolean {
+    return this.#state.kind === "verified" || this.#state.kind === "durable";
   }
 
-  /** Called when the blob is verified and durable: readers may come to their ends. */
+  /** Called when the digest is right: readers may come to their ends. */
+  verified(): void {
+    this.#settle({ kind: "verified" });
+  }
+
+  /** Called when the blob is in the store, from where readers get the rest. */
   complete(): void {
     this.#settle({ kind: "durable" });
   }
@@ -99,13 +102,6 @@ export class GrowingBlob {
     this.#settle({ kind: "failed", error });
   }
 
-  /**
-   * Yields the bytes of `span`, in chunks that are valid until the next is asked for.
-   *
-   * @param sizeTold size of the blob that the reader was told; `span` lies within it.
-   * @throws {RegistryError} `UNAVAILABLE` when the transfer failed, or had to start over after this reader was given a
-   * byte.
-   */
   async *read(span: ByteSpan, sizeTold: number, signal: AbortSignal): AsyncGenerator<Uint8Array, void, undefined> {
     invariant(0 <= span.start && span.start <= span.end && span.end <= sizeTold, "a span lies within its blob");
     let at = span.start;
@@ -114,20 +110,25 @@ export class GrowingBlob {
       signal.throwIfAborted();
       if (this.#state.kind === "failed") throw this.#state.error;
       const hasBegun = at > span.start;
-      if (this.#size !== sizeTold || (this.#copy !== copy && hasBegun)) throw unavailable(STARTED_OVER);
+      if (this.#size !== sizeTold || (this.#copy !== copy && hasBegun)) throw startedOver();
       if (this.#state.kind === "durable") break;
 
       copy = this.#copy;
-      const end = this.#state.kind === "growing" ? Math.min(this.#readable, span.end - HELD_BACK_BYTES) : at;
-      if (end <= at) {
+      const state = this.#state;
+      const isVerified = state.kind === "verified";
+      const end = isVerified ? span.end : Math.min(this.#readable, span.end - HELD_BACK_BYTES);
+      if (!isVerified && end <= at) {
         await this.#news(signal);
-      } else {
-        for await (const chunk of this.#landed({ start: at, end }, copy)) {
-          at += chunk.length;
-          yield chunk;
-          signal.throwIfAborted();
-        }
+        continue;
       }
+      for await (const chunk of this.#landed({ start: at, end }, copy)) {
+        at += chunk.length;
+        yield chunk;
+        signal.throwIfAborted();
+      }
+      if (isVerified && at === span.end) return;
+      // The commit has closed the file, so the rest comes from the store.
+      if (isVerified && this.#state === state) await this.#news(signal);
     }
     yield* this.#stored({ start: at, end: span.end }, signal);
   }
@@ -137,26 +138,22 @@ export class GrowingBlob {
    * fetched.
    */
   async *#landed(span: ByteSpan, copy: number): AsyncGenerator<Uint8Array, void, undefined> {
-    if (!this.#isGrowing(copy)) return;
     try {
       for await (const chunk of this.#staging.read(span)) {
         if (this.#copy !== copy || this.#state.kind === "failed") return;
         yield chunk;
       }
     } catch (cause) {
+      const refusal = this.#deps.refusalOf(cause);
       // The staging file may have been truncated or closed during this read, which must then fail.
-      if (this.#isGrowing(copy)) throw this.#deps.refusalOf(cause);
+      if (this.#copy === copy && this.#state.kind === "growing") throw refusal;
     }
-  }
-
-  #isGrowing(copy: number): boolean {
-    return this.#copy === copy && this.#state.kind === "growing";
   }
 
   async *#stored(span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array, void, undefined> {
     if (span.start === span.end) return;
     const stored = await this.#deps.openStored(span);
-    if (stored === undefined) throw unavailable("the blob was removed while it was read");
+    if (stored === undefined) throw tryAgain("the blob was removed while it was read");
     try {
       for await (const chunk of stored.read(span)) {
         signal.throwIfAborted();
@@ -184,15 +181,8 @@ export class GrowingBlob {
   }
 
   #settle(state: State): void {
-    if (this.#state.kind !== "growing" && this.#state.kind !== "sealed") return;
+    if (this.#state.kind !== "growing" && this.#state.kind !== "verified") return;
     this.#state = state;
     this.#wakeReaders();
   }
-}
-
-function unavailable(message: string): RegistryError {
-  return new RegistryError("UNAVAILABLE", undefined, {
-    message,
-    retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
-  });
 }

@@ -33,3 +33,11 @@ export function blobUnavailable(
     retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
   });
 }
+
+export function startedOver(): RegistryError {
+  return tryAgain("another node sent wrong bytes; the transfer started over");
+}
+
+export function tryAgain(message: string): RegistryError {
+  return new RegistryError("UNAVAILABLE", undefined, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
+}

@@ -3,13 +3,8 @@ import { describe, expect, test } from "vitest";
 import type { FetchedBlob } from "../../../nodes/cluster/transfer/fetched-blob.ts";
 import { BLOB_FETCHES_MAX } from "../../../nodes/cluster/transfer/transfer-scheduler.ts";
 import { BLOB_FETCH_STALL_MS } from "../../../nodes/protocol/blob-fetch.ts";
-import { DiskFullError, DurabilityError } from "../../../shared/disk-errors.ts";
-import {
-  BLOB_READ_CHUNK_BYTES,
-  BODY_IDLE_MS_MAX,
-  UPLOAD_FREE_BYTES_MIN,
-  UPLOAD_SPACE_CHECK_BYTES,
-} from "../../../shared/limits.ts";
+import { DurabilityError } from "../../../shared/disk-errors.ts";
+import { BLOB_READ_CHUNK_BYTES, BODY_IDLE_MS_MAX } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
@@ -774,35 +769,6 @@ describe("the node's own limits", () => {
     expect(await node.world.run(node.disk.staged())).toHaveLength(busy.length);
   });
 
-  test("a full disk is reported as such, leaves nothing behind, and the next pull succeeds once there is room", async () => {
-    let isFull = true;
-    const fault = (operation: string): Error | undefined =>
-      isFull && operation === "append" ? new DiskFullError("no room") : undefined;
-    const node = await PullingNode.start({ disk: { fault } });
-    const digest = await node.know(BLOB, ["eu", "us"]);
-
-    const outcome = await node.world.run(outcomeOf(node.open(digest).then(wholeOf)));
-    await node.world.runFor(1_000);
-
-    expect(refusal(outcome).code).toBe("UNAVAILABLE");
-    expect(await node.world.run(node.disk.staged())).toEqual([]);
-    expect(node.holder("us").reads).toEqual([]);
-    isFull = false;
-    expect((await node.pull(digest)).equals(BLOB)).toBe(true);
-  });
-
-  test("a transfer ends before it takes the space of the metadata, even if there was room when it began", async () => {
-    const large = Buffer.alloc(2 * UPLOAD_SPACE_CHECK_BYTES);
-    let takenBytes = 0;
-    const capacityBytes = UPLOAD_FREE_BYTES_MIN + 2 * large.length;
-    const node = await PullingNode.start({ disk: { capacityBytes, takenBytes: () => takenBytes } });
-    const blob = await node.open(await node.know(large, ["eu"]));
-
-    takenBytes = 2 * large.length;
-
-    expect(refusal(await node.world.run(outcomeOf(wholeOf(blob)))).code).toBe("UNAVAILABLE");
-  });
-
   test("a disk that fails to read the staged bytes fences the node", async () => {
     const fault = (operation: string): Error | undefined =>
       operation === "read" ? new DurabilityError("EIO") : undefined;
@@ -814,13 +780,33 @@ describe("the node's own limits", () => {
     expect([refusal(outcome).code, node.metadata.fenceReason()?.message]).toEqual(["UNAVAILABLE", "EIO"]);
   });
 
-  test("a disk that fails to make the blob durable gives no reader a complete answer", async () => {
+  test("a disk that fails to make the blob durable fails a copy, but not the client that has the verified bytes", async () => {
     const fault = (operation: string): Error | undefined => (operation === "commit" ? new Error("EIO") : undefined);
-    const node = await PullingNode.start({ disk: { fault } });
+    const node = await PullingNode.start({ disk: { fault }, diskMs: 5 });
     const digest = await node.know(BLOB, ["eu"]);
 
-    expect(await node.world.run(outcomeOf(node.open(digest).then(wholeOf)))).toEqual({ error: new Error("EIO") });
+    const [pulled, copied] = await node.world.run(
+      Promise.allSettled([node.open(digest).then(wholeOf), node.fetch.prefetch(digest, NEVER)]),
+    );
+
+    expect(pulled.status === "fulfilled" && pulled.value.equals(BLOB)).toBe(true);
+    expect(copied).toEqual({ status: "rejected", reason: new Error("EIO") });
     expect(await node.world.run(node.blobs.size(digest))).toBeUndefined();
+  });
+
+  test("a client has the last byte before the blob is durable, and a copy is not done until it is", async () => {
+    const node = await PullingNode.start({ diskMs: 40 });
+    const digest = await node.know(BLOB, ["eu"]);
+    const storedSize = async (): Promise<number | undefined> => await node.blobs.size(digest);
+
+    const sizes = await node.world.run(
+      Promise.all([
+        node.open(digest).then(wholeOf).then(storedSize),
+        node.fetch.prefetch(digest, NEVER).then(storedSize),
+      ]),
+    );
+
+    expect(sizes).toEqual([undefined, SIZE]);
   });
 
   test("a node that stops ends its transfers and their readers at once, and leaves no staged file", async () => {

@@ -39,7 +39,7 @@ const PULL_SCHEDULER = "nodes/protocol/replication/pull-scheduler.ts";
 const REGISTER = "shared/crdt/register.ts";
 const PUBLISH = "nodes/cluster/replication/publish.ts";
 const AWAIT_VERSION = "nodes/registry/consistency/await-version.ts";
-const TRANSFER = "nodes/cluster/transfer/blob-transfer.ts";
+const VERIFIED_COPY = "nodes/cluster/transfer/verified-copy.ts";
 const BLOB_FETCH = "nodes/protocol/blob-fetch.ts";
 const GROWING = "nodes/cluster/transfer/growing-blob.ts";
 const TRANSACTION = "nodes/storage/writer/transaction.ts";
@@ -477,9 +477,9 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     wrong: "",
     also: [
       {
-        file: TRANSFER,
-        correct: "isRight: actual === this.#digest }",
-        wrong: "isRight: actual !== undefined }",
+        file: VERIFIED_COPY,
+        correct: "if ((await staging.digest(algorithmOf(digest))) !== digest) {",
+        wrong: "if ((await staging.digest(algorithmOf(digest))) === undefined) {",
       },
       {
         file: BLOBS,
@@ -493,17 +493,17 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "serve bytes before they are verified",
     breaks: "I12 blob integrity",
     file: GROWING,
-    correct: "Math.min(this.#readable, span.end - HELD_BACK_BYTES) : at;",
-    wrong: "Math.min(this.#readable, span.end) : at;",
+    correct: "Math.min(this.#readable, span.end - HELD_BACK_BYTES);",
+    wrong: "Math.min(this.#readable, span.end);",
     also: [{ file: GROWING, correct: "while (true) {", wrong: "while (at < span.end) {" }],
     scenario: "story-76",
   },
   {
     name: "keep bytes that are not what their digest says",
     breaks: "I12 blob integrity",
-    file: TRANSFER,
-    correct: "isRight: actual === this.#digest }",
-    wrong: "isRight: actual !== undefined }",
+    file: VERIFIED_COPY,
+    correct: "if ((await staging.digest(algorithmOf(digest))) !== digest) {",
+    wrong: "if ((await staging.digest(algorithmOf(digest))) === undefined) {",
     also: [
       {
         file: BLOBS,

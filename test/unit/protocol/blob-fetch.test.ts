@@ -285,24 +285,24 @@ describe("the complete blob", () => {
     expect(story.give({ kind: "received", read: 1, bytes: 100 })).toEqual([
       { kind: "keep" },
       { kind: "leave" },
-      { kind: "hash" },
+      { kind: "finish" },
     ]);
-    expect(story.give({ kind: "hashed", isRight: true })).toEqual([{ kind: "commit" }]);
+    expect(story.give({ kind: "finished", isRight: true })).toEqual([{ kind: "done" }]);
     expect(story.all({ kind: "found", holder: holder(US) }, { kind: "woke" }, { kind: "begun" })).toEqual([]);
   });
 
   test("is hashed even if it is empty, when the holder says that it has sent everything", () => {
     const story = begun(holder(EU, { size: 0 }));
 
-    expect(story.give({ kind: "ended", read: 1 })).toEqual([{ kind: "hash" }]);
-    expect(story.give({ kind: "hashed", isRight: true })).toEqual([{ kind: "commit" }]);
+    expect(story.give({ kind: "ended", read: 1 })).toEqual([{ kind: "finish" }]);
+    expect(story.give({ kind: "finished", isRight: true })).toEqual([{ kind: "done" }]);
   });
 
   test("with a wrong digest from one holder is discarded, and that holder is never asked again", () => {
     const story = begun(holder(EU), holder(US));
     story.give({ kind: "received", read: 1, bytes: 100 });
 
-    expect(story.give({ kind: "hashed", isRight: false })).toEqual([
+    expect(story.give({ kind: "finished", isRight: false })).toEqual([
       { kind: "blame", nodes: [EU], fault: "wrong-digest" },
       { kind: "restart" },
       { kind: "read", read: 2, node: US, offset: 0, size: 100 },
@@ -317,7 +317,7 @@ describe("the complete blob", () => {
     const story = begun(holder(EU));
     story.give({ kind: "received", read: 1, bytes: 100 });
 
-    expect(story.give({ kind: "hashed", isRight: false })).toEqual([
+    expect(story.give({ kind: "finished", isRight: false })).toEqual([
       { kind: "blame", nodes: [EU], fault: "wrong-digest" },
       { kind: "restart" },
       { kind: "give-up", reason: "wrong" },
@@ -329,7 +329,10 @@ describe("the complete blob", () => {
     story.all({ kind: "begun" }, { kind: "found", holder: holder(EU) }, { kind: "searched", peersLeft: 1 });
     story.give({ kind: "received", read: 1, bytes: 100 });
 
-    expect(story.give({ kind: "hashed", isRight: false }).at(-1)).toEqual({ kind: "wake", atMs: BLOB_FETCH_PAUSE_MS });
+    expect(story.give({ kind: "finished", isRight: false }).at(-1)).toEqual({
+      kind: "wake",
+      atMs: BLOB_FETCH_PAUSE_MS,
+    });
     expect(story.wakeAt(BLOB_FETCH_PAUSE_MS)).toEqual([{ kind: "search", round: 2 }]);
   });
 
@@ -341,7 +344,7 @@ describe("the complete blob", () => {
       { kind: "received", read: 2, bytes: 50 },
     );
 
-    expect(story.give({ kind: "hashed", isRight: false })).toEqual([
+    expect(story.give({ kind: "finished", isRight: false })).toEqual([
       { kind: "blame", nodes: [EU, SA], fault: "wrong-digest" },
       { kind: "restart" },
       { kind: "read", read: 3, node: US, offset: 0, size: 100 },
@@ -352,7 +355,7 @@ describe("the complete blob", () => {
       { kind: "read", read: 4, node: SA, offset: 0, size: 100 },
     ]);
     story.give({ kind: "received", read: 4, bytes: 100 });
-    expect(story.give({ kind: "hashed", isRight: false })).toEqual([
+    expect(story.give({ kind: "finished", isRight: false })).toEqual([
       { kind: "blame", nodes: [SA], fault: "wrong-digest" },
       { kind: "restart" },
       { kind: "wake", atMs: BLOB_FETCH_PAUSE_MS },
@@ -457,16 +460,16 @@ function play(world: readonly Behaviour[]): Ending {
         copy = [];
         kept = 0;
         break;
-      case "hash":
+      case "finish":
         pending.push(
-          ...story.give({ kind: "hashed", isRight: kept === SIZE && copy.every((sender) => sender.isRight) }),
+          ...story.give({ kind: "finished", isRight: kept === SIZE && copy.every((sender) => sender.isRight) }),
         );
         break;
       case "wake":
         story.nowMs = effect.atMs;
         pending.push(...story.give({ kind: "woke" }));
         break;
-      case "commit":
+      case "done":
       case "give-up":
         return { effect, copy, steps };
       case "keep":
@@ -488,8 +491,8 @@ describe("with any three holders", () => {
         const { effect, copy, steps } = play(world);
 
         expect(steps).toBeLessThan(2_000);
-        expect(["commit", "give-up"]).toContain(effect?.kind);
-        if (effect?.kind !== "commit") return;
+        expect(["done", "give-up"]).toContain(effect?.kind);
+        if (effect?.kind !== "done") return;
         expect(copy.every(({ isRight, announced }) => isRight && announced === SIZE)).toBe(true);
       }),
       { numRuns: 500 },
@@ -501,7 +504,7 @@ describe("with any three holders", () => {
       fc.property(fc.array(behaviours, { maxLength: 2 }), fc.nat({ max: 2 }), (others, place) => {
         const valid = { announced: SIZE, isRight: true, breaksEvery: SIZE };
 
-        expect(play(others.toSpliced(Math.min(place, others.length), 0, valid)).effect).toEqual({ kind: "commit" });
+        expect(play(others.toSpliced(Math.min(place, others.length), 0, valid)).effect).toEqual({ kind: "done" });
       }),
       { numRuns: 500 },
     );

@@ -211,19 +211,13 @@ export class BatchFetch {
     if (hasFile) await this.#fileCommits.onSizeLessThan(1);
   }
 
-  async #commit(blob: BatchedBlob, { nodeInfo: { node, region } }: ReachablePeer): Promise<void> {
+  async #commit(blob: BatchedBlob, { nodeInfo }: ReachablePeer): Promise<void> {
     const { clock, telemetry } = this.#deps;
-    const { digest, startedMs } = blob;
-    const result = await blob.commit();
-    if (result === "mismatched") {
-      telemetry.log("error", "a peer sent wrong bytes for a blob", { digest, nodes: [node], fault: "wrong-digest" });
-      telemetry.count("meridian_blob_mismatches_total", { source: region });
-    }
-    if (result !== "fetched") return this.#fallBack(blob);
+    if (!(await blob.commit(nodeInfo))) return this.#fallBack(blob);
     await blob.release(false);
     if (!this.#remove(blob)) return;
-    telemetry.count("meridian_blob_fetches_total", { result });
-    telemetry.observe("meridian_blob_fetch_duration_seconds", {}, (clock.monotonicMs() - startedMs) / 1000);
+    telemetry.count("meridian_blob_fetches_total", { result: "fetched" });
+    telemetry.observe("meridian_blob_fetch_duration_seconds", {}, (clock.monotonicMs() - blob.startedMs) / 1000);
     blob.outcome.resolve(true);
   }
 

@@ -1,6 +1,6 @@
 import type { Region } from "../../../../shared/cluster/identity.ts";
 import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
-import { algorithmOf, type Digest } from "../../../../shared/oci/digest.ts";
+import { type Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import type { BatchItem } from "../../../ports/peers.ts";
 import type { Ports } from "../../../ports/ports.ts";
@@ -8,6 +8,7 @@ import type { Blobs } from "../../../storage/blobs/blobs.ts";
 import type { IncomingBytes } from "../../../storage/blobs/incoming-bytes.ts";
 import type { PartialBlobs } from "../../../storage/blobs/partial-blobs.ts";
 import type { Residency } from "../residency.ts";
+import { commitCopy, type Sender } from "../verified-copy.ts";
 
 export type BatchedBlobDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly self: { readonly region: Region };
@@ -70,16 +71,15 @@ export class BatchedBlob {
     });
   }
 
-  async commit(): Promise<"fetched" | "mismatched" | "released"> {
-    const { blobs, residency, self } = this.#deps;
+  /** Reports whether the blob is durable now. It is not if the bytes are wrong, or it was released. */
+  async commit(sender: Sender): Promise<boolean> {
+    const { residency, self } = this.#deps;
+    const { digest, repo } = this;
+    const onVerified = async (): Promise<void> => await residency.expectNotBarred(digest, self.region, repo);
     return await this.#disk.run(async () => {
-      if (this.#isReleased) return "released";
+      if (this.#isReleased) return false;
       const staging = this.#staging ?? (await this.#stage());
-      if ((await staging.digest(algorithmOf(this.digest))) !== this.digest) return "mismatched";
-      await residency.expectNotBarred(this.digest, self.region, this.repo);
-      // Without the repository: a link written here would bring back one that was deleted meanwhile.
-      await blobs.commit(staging, this.digest);
-      return "fetched";
+      return await commitCopy(this.#deps, { staging, digest, senders: [sender], onVerified });
     });
   }
 

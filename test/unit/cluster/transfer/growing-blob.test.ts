@@ -25,7 +25,7 @@ async function landed() {
 }
 
 describe("a reader of a growing blob", () => {
-  test("gets the last chunk only when the blob is durable", async () => {
+  test("does not get the last chunk before the transfer has vouched for the blob", async () => {
     const { blob, staging, got, reading } = await landed();
     const before = got.splice(0);
 
@@ -34,6 +34,28 @@ describe("a reader of a growing blob", () => {
     await reading;
 
     expect([before, got]).toEqual([Array.from({ length: 39 }, () => 1), [1]]);
+  });
+
+  test("gets the last chunk once the blob is verified, although it is not durable", async () => {
+    const { blob, got, reading } = await landed();
+
+    blob.verified();
+    await reading;
+
+    expect(got).toHaveLength(40);
+  });
+
+  test("gets the last chunk from the store if the commit has closed the staging file first", async () => {
+    const { blob, staging, got, reading } = await landed();
+
+    await staging.commit(digestOf(BYTES));
+    blob.verified();
+    await new World().runUntilIdle();
+    const before = got.length;
+    blob.complete();
+    await reading;
+
+    expect([before, got.length]).toEqual([39, 40]);
   });
 
   test("fails when the bytes turn out to be wrong", async () => {

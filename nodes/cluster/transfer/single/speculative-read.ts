@@ -7,10 +7,10 @@
  * node, its bytes are there already; when it is not, the call ends, and at most a window of bytes is wasted.
  */
 
-import type { NodeId } from "../../../shared/cluster/identity.ts";
-import type { Digest } from "../../../shared/oci/digest.ts";
-import type { ReadOptions } from "../../ports/peers.ts";
-import type { ReachablePeer } from "../membership/peer-directory.ts";
+import type { NodeId } from "../../../../shared/cluster/identity.ts";
+import type { Digest } from "../../../../shared/oci/digest.ts";
+import type { ReadOptions } from "../../../ports/peers.ts";
+import type { ReachablePeer } from "../../membership/peer-directory.ts";
 
 export class SpeculativeRead {
   readonly node: NodeId;

@@ -1,0 +1,448 @@
+/**
+ * Transfers one blob from other nodes or an upstream. `protocol/blob-fetch` decides what to do, and this file does it:
+ * it moves bytes from a `Source` to the `Target`, which the clients read.
+ *
+ * Only one chunk is in memory at any time: the next is asked for when the target has the last. Work on the target is
+ * done in the order in which the machine asked for it.
+ */
+
+import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
+import { InvariantError, unreachable } from "../../../../shared/invariant.ts";
+import type { Digest } from "../../../../shared/oci/digest.ts";
+import { messageOf, RegistryError } from "../../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../../shared/oci/reference.ts";
+import type { Ports } from "../../../ports/ports.ts";
+import { BlobFetch, type BlobFetchEffect, type BlobFetchInput } from "../../../protocol/blob-fetch.ts";
+import type { Blobs } from "../../../storage/blobs/blobs.ts";
+import { OutOfSpaceError } from "../../../storage/writer/disk-full.ts";
+import { Alarm } from "../../runtime/alarm.ts";
+import { Driver } from "../../runtime/driver.ts";
+import { Tasks } from "../../runtime/tasks.ts";
+import { countWanBytes } from "../../runtime/wan-bytes.ts";
+import type { FetchedFrom } from "../fetched-blob.ts";
+import { gatewayFor } from "../gateway.ts";
+import type { Priority, ScheduledTransfer, TransferScheduler } from "../transfer-scheduler.ts";
+import { blobUnavailable, type GiveUpReason } from "../unavailable.ts";
+import { UpstreamRoutes, type UpstreamRoutesDeps } from "../upstream/upstream-routes.ts";
+import { blameSenders } from "../verified-copy.ts";
+import { HolderSources, type HolderSourcesDeps } from "./holder-sources.ts";
+import { type Read, type Source, upstreamSource } from "./source.ts";
+import type { Arriving, Target } from "./target.ts";
+
+export type BlobTransferDeps = UpstreamRoutesDeps &
+  HolderSourcesDeps &
+  Pick<Ports, "clock" | "telemetry"> & {
+    readonly blobs: Pick<Blobs, "refusalOf">;
+    readonly scheduler: TransferScheduler;
+  };
+
+export type WantedBlob = {
+  /** The repository whose reader asked first; none for a blob that is only to be kept. */
+  readonly repo: RepositoryName | undefined;
+  readonly digest: Digest;
+};
+
+/** Each is called once. */
+export type TransferListener = {
+  /** Called when nobody may join any more. */
+  readonly onOver: () => void;
+  /** Called when nothing of the transfer runs any more. */
+  readonly onCleared: () => void;
+};
+
+/** Values of the label `result` of `meridian_blob_fetches_total`. */
+type Result = "fetched" | "unavailable" | "mismatched" | "failed" | "aborted";
+
+/** Readers that have had no byte for this long are told why, while the transfer tries further routes to the upstream. */
+const FIRST_BYTE_MS = 30_000;
+/** About what the buffers of a connection to an upstream hold. */
+const IN_FLIGHT_BYTES = 4 * 1024 * 1024;
+
+export class BlobTransfer<Into extends Target = Target> implements ScheduledTransfer {
+  readonly wanted: WantedBlob;
+  readonly target: Into;
+  readonly #deps: BlobTransferDeps;
+  readonly #listener: TransferListener;
+  readonly #startedMs: number;
+
+  readonly #holders: HolderSources;
+  readonly #routes: UpstreamRoutes;
+  readonly #driver: Driver<BlobFetchInput, BlobFetchEffect>;
+  readonly #alarm: Alarm;
+  readonly #tasks = new Tasks();
+  readonly #targetWork = new OneAtATime();
+  readonly #ending = new AbortController();
+  readonly #finished = Promise.withResolvers<undefined>();
+  #opened = Promise.withResolvers<Arriving>();
+
+  #current: { readonly read: Read; readonly source: Source } | undefined;
+  #arrived: Uint8Array = new Uint8Array();
+  #readers = 0;
+  #hasHadClient = false;
+  /** Whether another node reads through this one, which then must not wait for a gateway: they might wait for each other. */
+  #isRelaying = false;
+  /** Whether the holder is sending at the pace of a background copy. */
+  #isPaced = false;
+  /** Whether a background copy wants the blob, and will try again if this transfer fails. */
+  #isResumable = false;
+  #isOver = false;
+  #cleared = Promise.resolve();
+
+  constructor(deps: BlobTransferDeps, wanted: WantedBlob, target: Into, listener: TransferListener) {
+    const { digest } = wanted;
+    const ending = this.#ending.signal;
+    this.#deps = deps;
+    this.wanted = wanted;
+    this.target = target;
+    this.#listener = listener;
+    this.#startedMs = deps.clock.monotonicMs();
+    this.#holders = new HolderSources(deps, {
+      ...wanted,
+      ending,
+      tasks: this.#tasks,
+      onFound: (holder) => this.#give({ kind: "found", holder }),
+    });
+    this.#routes = new UpstreamRoutes(deps, {
+      digest,
+      ending,
+      isWaitedFor: () => this.isWaitedFor,
+      gateway: () => (this.#isRelaying ? undefined : gatewayFor(deps, digest)),
+    });
+    this.#driver = new Driver(new BlobFetch(), (effect) => this.#perform(effect));
+    this.#alarm = new Alarm(deps, () => this.#give({ kind: "woke" }));
+    // Only those who need the blob stored wait for this.
+    this.#finished.promise.catch(() => undefined);
+  }
+
+  begin(): void {
+    this.#reopen();
+    this.#give({ kind: "begun" });
+  }
+
+  /**
+   * Resolves with the blob as soon as one holder is known, or an upstream sends.
+   * @throws {RegistryError} `UNAVAILABLE` when there is none.
+   */
+  get opened(): Promise<Arriving> {
+    return this.#opened.promise;
+  }
+
+  /** Resolves when the target has finished, which for a staged copy means durable. Rejects as its readers fail. */
+  get finished(): Promise<undefined> {
+    return this.#finished.promise;
+  }
+
+  /** What is read from, or was last. */
+  get source(): FetchedFrom {
+    return this.#current?.source.from ?? `peer:${this.#deps.self.region}`;
+  }
+
+  /** The size of the blob, as that source announces it. */
+  get size(): number | undefined {
+    return this.#current?.read.size;
+  }
+
+  get isUnverified(): boolean {
+    return this.#current?.source.isHolder === false;
+  }
+
+  get isNearlyDownloaded(): boolean {
+    const read = this.#current?.read;
+    if (read === undefined || this.#routes.sourceNamed(read.node)?.route.kind !== "direct") return false;
+    return read.size - this.target.receivedBytes <= IN_FLIGHT_BYTES;
+  }
+
+  get isWaitedFor(): boolean {
+    return this.#readers > 0;
+  }
+
+  addReader(priority: Priority): void {
+    this.#isResumable ||= priority === "background";
+    if (priority === "background") return;
+    this.#readers += 1;
+    if (this.#readers === 1) this.#deps.scheduler.reconsider(this);
+    if (this.#isPaced) this.#give({ kind: "interrupted" });
+    if (this.#hasHadClient || !this.#holders.mayAnticipate) return;
+    this.#hasHadClient = true;
+    this.#tasks.begin(async () => await this.#attempt(async () => await this.#anticipate()));
+  }
+
+  /** See `UpstreamRoutes.want`. */
+  want(repo: RepositoryName | undefined, purpose: "pull" | "copy"): void {
+    this.#routes.want(repo, purpose);
+    if (repo === undefined || this.#deps.cachedBlobs.upstreamOf(repo) === undefined) return;
+    this.#tasks.begin(async () => await this.#attempt(async () => void (await this.#routes.prepare())));
+  }
+
+  /** See `UpstreamRoutes.serve`. */
+  serveAsFetcher(repo: RepositoryName | undefined): AbortSignal {
+    const serving = this.#routes.serve(repo);
+    if (!serving.aborted) this.relay();
+    return serving;
+  }
+
+  /** Makes this node the gateway, whatever its own ring says. */
+  relay(): void {
+    this.#isRelaying = true;
+    if (this.#current === undefined || !this.#mustLeave(this.#current.read)) return;
+    this.#leave("this node is the gateway now");
+    this.#give({ kind: "broke", read: this.#current.read.read });
+  }
+
+  /**
+   * Without readers the transfer goes on as long as nobody else needs its place: a blob that was asked for once will be
+   * asked for again.
+   */
+  removeReader(priority: Priority): void {
+    if (priority === "background") return;
+    this.#readers -= 1;
+    if (this.#readers === 0) this.#deps.scheduler.reconsider(this);
+  }
+
+  /** Ends the current read, and keeps what has landed. */
+  giveWay(): void {
+    this.#holders.abandonAnticipated();
+    this.#give({ kind: "interrupted" });
+  }
+
+  /** Ends the transfer and its readers. Resolves when nothing of it runs any more. */
+  async stop(message = "the node is shutting down"): Promise<void> {
+    this.#end("aborted", new RegistryError("UNAVAILABLE", undefined, { message }));
+    await this.#cleared;
+  }
+
+  #give(event: WithoutTime<BlobFetchInput>): void {
+    if (!this.#isOver) this.#driver.give({ ...event, nowMs: this.#deps.clock.monotonicMs() });
+  }
+
+  #perform(effect: BlobFetchEffect): void {
+    switch (effect.kind) {
+      case "search":
+        return this.#tasks.begin(async () => await this.#search(effect.round));
+      case "fall-back":
+        return this.#tasks.begin(async () => await this.#attempt(async () => await this.#fallBack()));
+      case "read":
+        return this.#beginReading(effect);
+      case "keep":
+        return this.#keep(this.#arrived);
+      case "leave":
+        return this.#leave("this holder is left");
+      case "restart":
+        return this.#onTarget(async () => await this.target.restart());
+      case "blame":
+        return this.#blame(effect);
+      case "finish":
+        return this.#onTarget(async () => await this.#finish());
+      case "done":
+        return this.#end("fetched");
+      case "give-up":
+        return this.#tasks.begin(async () => await this.#giveUp(effect.reason));
+      case "wake":
+        return this.#alarm.setTo(effect.atMs);
+      default:
+        return unreachable(effect);
+    }
+  }
+
+  async #search(round: number): Promise<void> {
+    const peersLeft = await this.#holders.search(round);
+    this.#give({ kind: "searched", peersLeft, mayFallBack: this.#deps.cachedBlobs.hasUpstreams });
+  }
+
+  async #fallBack(): Promise<void> {
+    const source = await this.#routes.next();
+    if (source === undefined) return this.#give({ kind: "fallback", holder: undefined });
+    const { error } = this.#routes;
+    if (error !== undefined && this.#deps.clock.monotonicMs() - this.#startedMs > FIRST_BYTE_MS) {
+      this.#opened.reject(error);
+      this.#reopen();
+    }
+    // Placement fetches every cached image whole, and so will try again.
+    this.#isResumable = true;
+    const unmeasured = { isNear: false, roundTripMs: undefined, bytesPerMs: undefined };
+    this.#give({ kind: "fallback", holder: { ...unmeasured, node: source.name, size: source.route.blob.size } });
+  }
+
+  /** A speculative read takes a place like any other, but only when one is free at once. */
+  async #anticipate(): Promise<void> {
+    const { scheduler } = this.#deps;
+    if (scheduler.isOneFree)
+      await scheduler.take(this, async () => await this.#holders.anticipate(() => this.isWaitedFor));
+  }
+
+  /** Reports whether the read goes through a node that may be waiting for this one. */
+  #mustLeave({ node }: Read): boolean {
+    if (this.#holders.has(node)) return this.#isRelaying && this.#holders.isGateway(node);
+    const attempt = this.#routes.sourceNamed(node);
+    // An unknown source was dropped as circular while its bytes were being hashed.
+    return attempt === undefined || this.#routes.dropIfCircular(attempt);
+  }
+
+  #leave(why: string): void {
+    this.#current?.source.reading.abort(new Error(why));
+  }
+
+  #beginReading(read: Read): void {
+    if (this.#mustLeave(read)) return this.#give({ kind: "broke", read: read.read });
+    const attempt = this.#routes.sourceNamed(read.node);
+    const source = attempt === undefined ? this.#holders.sourceFor(read) : upstreamSource(attempt, read);
+    this.#current = { read, source };
+    this.#isPaced = false;
+    this.target.expect(read.size);
+    const run = async (): Promise<void> => await this.#read(read, source);
+    // Queued, because this read may be interrupted, and the next one begin, while the target is being opened.
+    this.#onTarget(async () => await this.#openTarget(read.size, source));
+    this.#tasks.begin(async () => {
+      await this.#targetWork.run(async () => {});
+      if (!this.#isOver) await (source.needsPlace ? this.#deps.scheduler.take(this, run) : run());
+      await source.close?.();
+    });
+  }
+
+  async #openTarget(size: number, { isHolder }: Source): Promise<void> {
+    const { target } = this;
+    const isNew = target.blob === undefined;
+    if (isNew) await target.open(size, this.#isResumable);
+    if (isHolder) this.#letReadersIn();
+    if (isNew && target.receivedBytes > 0) this.#give({ kind: "resumed", bytes: target.receivedBytes });
+  }
+
+  #letReadersIn(): void {
+    if (this.target.blob !== undefined) this.#opened.resolve(this.target.blob);
+  }
+
+  async #read({ read }: Read, { peer, isHolder, reading: { signal }, open }: Source): Promise<void> {
+    const { clock, telemetry, speeds, self } = this.#deps;
+    if (signal.aborted) return;
+    const { chunks, graceMs, isPaced } = open(this.isWaitedFor ? "client" : "background");
+    this.#isPaced = isPaced;
+    const holder = isHolder ? peer?.nodeInfo.node : undefined;
+    const link = { source: peer?.nodeInfo.region ?? self.region, target: self.region, kind: "blob" } as const;
+    const startedMs = clock.monotonicMs();
+    let bytes = 0;
+    try {
+      this.#give({ kind: "asked", read, graceMs });
+      for await (const chunk of chunks) {
+        // An empty chunk does not count: the holder still owes bytes.
+        if (chunk.length === 0) continue;
+        bytes += chunk.length;
+        if (peer !== undefined) countWanBytes(telemetry, link, chunk.length);
+        await this.#receive(read, chunk);
+        if (signal.aborted) return;
+        this.#give({ kind: "asked", read, graceMs });
+      }
+      this.#give({ kind: "ended", read });
+    } catch (cause) {
+      if (cause instanceof InvariantError) throw cause;
+      if (signal.aborted) return;
+      const fields = { digest: this.wanted.digest, node: holder, cause };
+      if (holder !== undefined) telemetry.log("warn", "a peer broke off the transfer of a blob", fields);
+      this.#give({ kind: "broke", read });
+    } finally {
+      if (holder !== undefined) speeds.note(holder, bytes, clock.monotonicMs() - startedMs);
+    }
+  }
+
+  /** Resolves when the chunk's memory may be used again. */
+  async #receive(read: number, chunk: Uint8Array): Promise<void> {
+    this.#arrived = chunk;
+    this.#give({ kind: "received", read, bytes: chunk.length });
+    await this.#targetWork.run(async () => {});
+  }
+
+  #keep(chunk: Uint8Array): void {
+    this.#onTarget(async () => {
+      await this.target.append(chunk);
+      this.#letReadersIn();
+    });
+  }
+
+  async #finish(): Promise<void> {
+    this.#letReadersIn();
+    this.#give({ kind: "finished", isRight: await this.target.finish() });
+  }
+
+  async #giveUp(reason: GiveUpReason): Promise<void> {
+    await this.#attempt(async () => {
+      const error =
+        this.#routes.error ?? blobUnavailable(this.#deps, this.wanted.digest, await this.#holders.authors(), reason);
+      this.#end(reason === "wrong" ? "mismatched" : "unavailable", error);
+    });
+  }
+
+  /** Queues work on the target. It is done in the order of the calls. */
+  #onTarget(work: () => Promise<void>): void {
+    const run = async (): Promise<void> => {
+      if (!this.#isOver) await this.#attempt(work);
+    };
+    this.#tasks.begin(async () => await this.#targetWork.run(run));
+  }
+
+  /** Ends the transfer when this node's own disk refuses: no other holder could help. */
+  async #attempt(work: () => Promise<void>): Promise<void> {
+    try {
+      await work();
+    } catch (cause) {
+      this.#end("failed", this.#deps.blobs.refusalOf(cause));
+    }
+  }
+
+  /** Ends the transfer. After this, only the cleaning up is left. */
+  #end(result: Result, error?: unknown): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    this.#listener.onOver();
+    if (result === "fetched") this.#finished.resolve(undefined);
+    else this.target.fail(error);
+    this.#finished.reject(error);
+    this.#opened.reject(error);
+    this.#alarm.cancel();
+    this.#ending.abort(new Error("the transfer is over"));
+    this.#leave("the transfer is over");
+    this.#holders.abandonAnticipated();
+
+    const { telemetry, clock } = this.#deps;
+    telemetry.count("meridian_blob_fetches_total", { result });
+    if (result === "fetched") {
+      telemetry.observe("meridian_blob_fetch_duration_seconds", {}, (clock.monotonicMs() - this.#startedMs) / 1000);
+    } else {
+      // Only a failure of this node's own disk is worth a stack trace.
+      const why =
+        result === "failed" && !(error instanceof OutOfSpaceError) ? { error } : { problem: messageOf(error) };
+      telemetry.log("warn", "could not fetch a blob", { ...this.wanted, result, ...why });
+    }
+    const isInterrupted = result === "unavailable" || result === "aborted";
+    this.#cleared = this.#clear(isInterrupted && !this.#routes.mayHaveSentWrongBytes);
+  }
+
+  async #clear(isInterrupted: boolean): Promise<void> {
+    await this.#tasks.ended();
+    try {
+      await this.target.release(isInterrupted);
+    } catch (cause) {
+      // The next start of the node removes the file.
+      this.#deps.telemetry.log("warn", "could not remove the bytes of an ended transfer", {
+        digest: this.wanted.digest,
+        cause,
+      });
+    }
+    this.#listener.onCleared();
+  }
+
+  #blame({ nodes, fault }: BlobFetchEffect & { readonly kind: "blame" }): void {
+    for (const name of nodes) this.#routes.sourceNamed(name)?.blame(fault);
+    blameSenders(this.#deps.telemetry, this.wanted.digest, this.#holders.senders(nodes), fault);
+    // The size was wrong as well, so readers that join from here on wait until the next holder is read from.
+    if (fault !== "wrong-digest") this.#reopen();
+  }
+
+  #reopen(): void {
+    const earlier = this.#opened;
+    this.#opened = Promise.withResolvers();
+    earlier.resolve(this.#opened.promise);
+    // There may be no reader to hear of a rejection.
+    for (const { promise } of [earlier, this.#opened]) promise.catch(() => undefined);
+  }
+}
+
+type WithoutTime<Input> = Input extends unknown ? Omit<Input, "nowMs"> : never;

@@ -1,0 +1,186 @@
+/** The nodes from which one transfer can read its blob: those that hold it, and the gateway of this region. */
+import type { NodeIdentity } from "../../../../shared/cluster/identity.ts";
+import type { Author } from "../../../../shared/crdt/register.ts";
+import { invariant } from "../../../../shared/invariant.ts";
+import { HOLDERS_ASKED_MAX } from "../../../../shared/limits.ts";
+import type { Digest } from "../../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../../shared/oci/reference.ts";
+import type { Timers } from "../../../ports/timers.ts";
+import type { Holder } from "../../../protocol/blob-fetch.ts";
+import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
+import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
+import type { Tasks } from "../../runtime/tasks.ts";
+import type { BlobLocations } from "../blob-locations.ts";
+import { findHolders, findHoldersAmongNew, type HolderFound } from "../find-holders.ts";
+import { type GatewayDeps, gatewayFor } from "../gateway.ts";
+import type { HolderSpeeds } from "../holder-speeds.ts";
+import type { Priority } from "../transfer-scheduler.ts";
+import type { HolderPrefetch } from "../upstream/holder-prefetch.ts";
+import type { Sender } from "../verified-copy.ts";
+import type { Read, Source } from "./source.ts";
+import { SpeculativeRead } from "./speculative-read.ts";
+
+export type HolderSourcesDeps = GatewayDeps & {
+  readonly self: Pick<NodeIdentity, "node" | "region">;
+  readonly directory: Pick<PeerDirectory, "reachable" | "peers" | "onChanged">;
+  readonly reader: Pick<MetadataReader, "blobAuthors">;
+  readonly locations: Pick<BlobLocations, "recall">;
+  readonly holderPrefetch: Pick<HolderPrefetch, "reportOn">;
+  readonly speeds: HolderSpeeds;
+  readonly timers: Timers;
+};
+
+type Transfer = {
+  /** The repository whose reader asked first; none for a blob that is only to be kept. */
+  readonly repo: RepositoryName | undefined;
+  readonly digest: Digest;
+  readonly ending: AbortSignal;
+  readonly tasks: Tasks;
+  readonly onFound: (holder: Holder) => void;
+};
+
+/** Extra patience with a gateway, whose own transfer may be queued or limited. Leaving it means a second WAN copy. */
+const GATEWAY_GRACE_MS: Readonly<Record<Priority, number>> = { client: 10_000, background: 60_000 };
+
+export class HolderSources {
+  readonly #deps: HolderSourcesDeps;
+  readonly #transfer: Transfer;
+  readonly #members = new Map<string, ReachablePeer>();
+  /** The node of this region that fetches the blob from abroad in place of this one. */
+  #gateway: ReachablePeer | undefined;
+  #anticipated: SpeculativeRead | undefined;
+
+  constructor(deps: HolderSourcesDeps, transfer: Transfer) {
+    this.#deps = deps;
+    this.#transfer = transfer;
+    this.#gateway = gatewayFor(deps, transfer.digest);
+  }
+
+  /** Whether a speculative read could save time: no holder is known, and none has to be read through a gateway. */
+  get mayAnticipate(): boolean {
+    return this.#members.size === 0 && this.#gateway === undefined;
+  }
+
+  has(name: string): boolean {
+    return this.#members.has(name);
+  }
+
+  isGateway(name: string): boolean {
+    return name === this.#gateway?.nodeInfo.node;
+  }
+
+  /** Returns those of `names` that are nodes. */
+  senders(names: readonly string[]): readonly Sender[] {
+    return names.flatMap((name) => this.#members.get(name)?.nodeInfo ?? []);
+  }
+
+  /** Returns the nodes that announced the blob. */
+  async authors(): Promise<readonly Author[]> {
+    const { repo, digest } = this.#transfer;
+    return repo === undefined ? [] : await this.#deps.reader.blobAuthors(repo, digest);
+  }
+
+  /**
+   * Looks for holders, and asks twice as many peers at once in each further round: those found before have not
+   * delivered, and one that can may be farther away. Returns the number of peers that were not asked.
+   */
+  async search(round: number): Promise<number> {
+    const { directory, locations, holderPrefetch, timers } = this.#deps;
+    const { repo, digest, ending } = this.#transfer;
+    const question = {
+      repo,
+      digest,
+      peers: directory.reachable(),
+      askedAtOnce: HOLDERS_ASKED_MAX * 2 ** (round - 1),
+      onFound: (found: HolderFound) => {
+        this.#found(found);
+        return true;
+      },
+    };
+    const report = round === 1 ? holderPrefetch.reportOn(repo, digest) : undefined;
+    // The report may be outdated, so the peers count as not asked: if the upstream fails, a second round asks them.
+    const peersLeft =
+      report !== undefined && !(await report.isHeld)
+        ? question.peers.length
+        : await (locations.recall(question, ending) ?? findHolders(question, timers, ending));
+    // If the anticipated read was not used by now, its node has not answered, and others wait for its place.
+    this.abandonAnticipated();
+    if (this.#members.size === 0) await findHoldersAmongNew(question, this.#deps, ending);
+    return peersLeft;
+  }
+
+  /**
+   * Begins to read from the nearest node that announced the blob, while that node is still being asked whether it holds
+   * it. Resolves when that read is over.
+   */
+  async anticipate(isWaitedFor: () => boolean): Promise<void> {
+    const { repo, digest, ending } = this.#transfer;
+    const names = new Set((await this.authors()).map(({ node }) => node));
+    const nearest = this.#deps.directory.reachable().find(({ nodeInfo }) => names.has(nodeInfo.node));
+    if (nearest === undefined || ending.aborted || this.#members.size > 0 || !isWaitedFor()) return;
+    this.#anticipated = new SpeculativeRead(nearest, digest, { repo });
+    await this.#anticipated.over;
+  }
+
+  abandonAnticipated(): undefined {
+    const anticipated = this.#anticipated;
+    this.#anticipated = undefined;
+    if (anticipated !== undefined) this.#transfer.tasks.begin(async () => await anticipated.abandon());
+  }
+
+  sourceFor(read: Read): Source {
+    const { repo, digest } = this.#transfer;
+    const peer = this.#members.get(read.node);
+    invariant(peer !== undefined, "a machine reads from whom it was told of");
+    const isRelayed = this.isGateway(read.node);
+    const anticipated = this.#anticipatedFor(read);
+    const reading = anticipated?.reading ?? new AbortController();
+    return {
+      from: `peer:${peer.nodeInfo.region}`,
+      peer,
+      isHolder: true,
+      // A relayed read takes its place at the gateway only, or two nodes could fill theirs waiting for each other.
+      needsPlace: anticipated === undefined && !isRelayed,
+      reading,
+      open: (priority) => {
+        const isPaced = anticipated === undefined && priority === "background";
+        const options = { repo, isBackground: isPaced, isRelayed };
+        return {
+          chunks: anticipated?.chunks() ?? peer.link.readBlob(digest, read.offset, reading.signal, options),
+          graceMs: isRelayed ? GATEWAY_GRACE_MS[priority] : 0,
+          isPaced,
+        };
+      },
+      close: async () => await anticipated?.abandon(),
+    };
+  }
+
+  /** Returns the anticipated read if it is the one that `read` asks for, and ends it otherwise. */
+  #anticipatedFor({ node, offset }: Read): SpeculativeRead | undefined {
+    const anticipated = this.#anticipated;
+    if (anticipated?.node !== node || offset !== 0) return this.abandonAnticipated();
+    this.#anticipated = undefined;
+    return anticipated;
+  }
+
+  #found({ member, blob }: HolderFound): void {
+    const gateway = this.#gateway;
+    if (this.isGateway(member.nodeInfo.node)) this.#gateway = undefined;
+    // The machine takes the gateway for a near holder: it prefers it, and goes abroad if it fails.
+    const isAbroad = member.nodeInfo.region !== this.#deps.self.region;
+    if (isAbroad && gateway !== undefined && !this.#members.has(gateway.nodeInfo.node)) this.#add(gateway, blob.size);
+    this.#add(member, blob.size);
+  }
+
+  #add(member: ReachablePeer, size: number): void {
+    const { node, region } = member.nodeInfo;
+    this.#members.set(node, member);
+    this.#transfer.onFound({
+      node,
+      isNear: region === this.#deps.self.region,
+      size,
+      roundTripMs: member.roundTripMs,
+      bytesPerMs: this.#deps.speeds.bytesPerMs(node),
+    });
+  }
+}

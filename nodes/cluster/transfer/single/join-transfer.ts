@@ -1,0 +1,38 @@
+import { unlessAborted } from "../../runtime/deadline.ts";
+import type { FetchedBlob } from "../fetched-blob.ts";
+import type { Priority } from "../transfer-scheduler.ts";
+import type { BlobTransfer } from "./blob-transfer.ts";
+import type { StagedCopy } from "./staged-copy.ts";
+
+export type StoringTransfer = BlobTransfer<StagedCopy>;
+
+/** Becomes a reader of the transfer until the result is closed. @throws as `BlobTransfer.opened` does. */
+export async function joinTransfer(
+  transfer: StoringTransfer,
+  priority: Priority,
+  signal: AbortSignal,
+): Promise<FetchedBlob> {
+  // The client before may have its last byte already. To it, and so to the next, the blob is here.
+  const isHere = transfer.target.blob?.isVerified === true;
+  let isClosed = false;
+  const close = async (): Promise<void> => {
+    if (!isClosed) transfer.removeReader(priority);
+    isClosed = true;
+  };
+  transfer.addReader(priority);
+  try {
+    const blob = await unlessAborted(transfer.opened, signal);
+    const { size } = blob;
+    return {
+      size,
+      source: isHere ? "local" : transfer.source,
+      isUnverified: !isHere && transfer.isUnverified,
+      stored: transfer.finished,
+      read: (span, reading) => blob.read(span, size, reading),
+      close,
+    };
+  } catch (cause) {
+    await close();
+    throw cause;
+  }
+}

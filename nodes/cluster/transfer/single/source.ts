@@ -1,0 +1,52 @@
+/** Where one read of a transfer gets its bytes: a holder, a gateway, or a route to an upstream. */
+import type { BlobFetchEffect } from "../../../protocol/blob-fetch.ts";
+import type { ReachablePeer } from "../../membership/peer-directory.ts";
+import type { FetchedFrom } from "../fetched-blob.ts";
+import type { Priority } from "../transfer-scheduler.ts";
+import type { RouteAttempt } from "../upstream/route-attempt.ts";
+
+export type Read = BlobFetchEffect & { readonly kind: "read" };
+
+export type Stream = {
+  /** Each is valid until the next is asked for. */
+  readonly chunks: AsyncIterable<Uint8Array>;
+  /** How much longer than a holder the source may be silent. */
+  readonly graceMs: number;
+  /** Whether it sends at the pace of a background copy. */
+  readonly isPaced: boolean;
+};
+
+export type Source = {
+  readonly from: FetchedFrom;
+  /** Absent when this node reads from the upstream itself. */
+  readonly peer: ReachablePeer | undefined;
+  /** Whether it has said that it can send the blob. An upstream shows that only by sending. */
+  readonly isHolder: boolean;
+  /** Whether the read has to wait for a place in the `TransferScheduler`. */
+  readonly needsPlace: boolean;
+  /** Aborting it ends the read. */
+  readonly reading: AbortController;
+  readonly open: (priority: Priority) => Stream;
+  /** To be called at the end, whether or not it was opened. */
+  readonly close?: () => Promise<void>;
+};
+
+/** Extra patience with a fetcher, whose own transfer may be queued. Leaving it means a second download from the upstream. */
+const FETCHER_GRACE_MS: Readonly<Record<Priority, number>> = { client: 10_000, background: 600_000 };
+
+export function upstreamSource(attempt: RouteAttempt, { offset }: Read): Source {
+  const { peer, blob } = attempt.route;
+  const reading = new AbortController();
+  return {
+    from: peer === undefined ? `upstream:${blob.from.rule.prefix}` : `peer:${peer.nodeInfo.region}`,
+    peer,
+    isHolder: false,
+    needsPlace: peer === undefined,
+    reading,
+    open: (priority) => {
+      const isPaced = peer !== undefined && priority === "background";
+      const graceMs = peer === undefined ? 0 : FETCHER_GRACE_MS[priority];
+      return { chunks: attempt.read(offset, isPaced, reading.signal), graceMs, isPaced };
+    },
+  };
+}

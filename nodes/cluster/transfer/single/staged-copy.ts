@@ -1,0 +1,97 @@
+/** The ordinary target of a transfer: a staging file that any number of clients read, and that becomes the blob. */
+import { invariant } from "../../../../shared/invariant.ts";
+import { algorithmOf, type Digest } from "../../../../shared/oci/digest.ts";
+import type { Blobs } from "../../../storage/blobs/blobs.ts";
+import type { IncomingBytes } from "../../../storage/blobs/incoming-bytes.ts";
+import type { PartialBlobs } from "../../../storage/blobs/partial-blobs.ts";
+import { OutOfSpaceError } from "../../../storage/writer/disk-full.ts";
+import { GrowingBlob } from "../growing-blob.ts";
+import { type CommitCopyDeps, commitCopy } from "../verified-copy.ts";
+import type { Beginning } from "./streamed-copy.ts";
+import type { Target } from "./target.ts";
+
+export type StagedCopyDeps = CommitCopyDeps & {
+  readonly blobs: Pick<Blobs, "open" | "refusalOf">;
+  readonly partials: PartialBlobs;
+};
+
+type Opened = { readonly staging: IncomingBytes; readonly blob: GrowingBlob };
+
+export class StagedCopy implements Target {
+  readonly #deps: StagedCopyDeps;
+  readonly #digest: Digest;
+  #opened: Opened | undefined;
+  /** What had arrived when the disk ran out of room. Readers that were given some of it go on without the disk. */
+  beginning: Beginning | undefined;
+
+  constructor(deps: StagedCopyDeps, digest: Digest) {
+    this.#deps = deps;
+    this.#digest = digest;
+  }
+
+  get blob(): GrowingBlob | undefined {
+    return this.#opened?.blob;
+  }
+
+  get receivedBytes(): number {
+    return this.#opened?.staging.size() ?? 0;
+  }
+
+  async open(size: number, isResumable: boolean): Promise<void> {
+    const { blobs, partials } = this.#deps;
+    const staging = await partials.stage(this.#digest, size, isResumable);
+    const blob = new GrowingBlob(staging, size, {
+      openStored: async (span) => await blobs.open(this.#digest, { firstSpan: () => span }),
+      refusalOf: (cause) => blobs.refusalOf(cause),
+    });
+    this.#opened = { staging, blob };
+    await staging.expect(size);
+  }
+
+  expect(size: number): void {
+    this.blob?.expect(size);
+  }
+
+  async append(chunk: Uint8Array): Promise<void> {
+    const { staging, blob } = this.#expectOpened();
+    try {
+      await blob.append(chunk);
+    } catch (cause) {
+      if (this.#deps.blobs.refusalOf(cause) instanceof OutOfSpaceError) {
+        const digest = await staging.digest(algorithmOf(this.#digest));
+        this.beginning = { size: staging.size(), digest };
+      }
+      throw cause;
+    }
+  }
+
+  async restart(): Promise<void> {
+    await this.#expectOpened().blob.restart();
+  }
+
+  async finish(): Promise<boolean> {
+    const { staging, blob } = this.#expectOpened();
+    const digest = this.#digest;
+    const onVerified = (): void => {
+      this.beginning = { size: staging.size(), digest };
+      blob.verified();
+    };
+    // Whom to blame is for `protocol/blob-fetch` to say, because several nodes may have sent a part.
+    const isRight = await commitCopy(this.#deps, { staging, digest, senders: [], onVerified });
+    if (isRight) blob.complete();
+    return isRight;
+  }
+
+  fail(error: unknown): void {
+    this.blob?.fail(error);
+  }
+
+  async release(isInterrupted: boolean): Promise<void> {
+    if (this.#opened !== undefined) await this.#deps.partials.release(this.#opened.staging, isInterrupted);
+  }
+
+  #expectOpened(): Opened {
+    invariant(this.#opened !== undefined, "a file is opened before anything is read");
+    return this.#opened;
+  }
+}

@@ -1,0 +1,136 @@
+/**
+ * The target of a transfer on a node that is short of disk: one client gets the bytes as they arrive, and nothing is
+ * stored. The transfer waits while the client takes a chunk, so the client sets the pace and no queue is needed.
+ *
+ * Every byte of the blob is hashed, also outside the client's span. The last byte of the span is held back until the
+ * digest is known, so a wrong copy ends in a broken response.
+ */
+import { createHash, type Hash } from "node:crypto";
+import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
+import { algorithmOf, type Digest, digestFromHex } from "../../../../shared/oci/digest.ts";
+import { Notifier } from "../../runtime/notifier.ts";
+import { startedOver } from "../unavailable.ts";
+import type { Arriving, Target } from "./target.ts";
+
+/** The first `size` bytes of a copy. */
+export type Beginning = { readonly size: number; readonly digest: Digest };
+
+export type StreamedRead = {
+  readonly digest: Digest;
+  /** The size that the client was told. */
+  readonly size: number;
+  readonly span: ByteSpan;
+  /** An unfinished copy from which the client has its earlier bytes. They are right only if this copy begins with it. */
+  readonly beginning: Beginning | undefined;
+};
+
+export class StreamedCopy implements Target {
+  readonly #read: StreamedRead;
+  readonly #changed = new Notifier();
+  #blob: Arriving | undefined;
+  #hash: Hash;
+  #receivedBytes = 0;
+  #hasSameBeginning = false;
+  #hasGiven = false;
+  #offered: { readonly bytes: Uint8Array; readonly taken: () => void } | undefined;
+  #lastByte = new Uint8Array();
+  #isVerified = false;
+  #failure: { readonly error: unknown } | undefined;
+
+  constructor(read: StreamedRead) {
+    this.#read = read;
+    this.#hash = createHash(algorithmOf(read.digest));
+  }
+
+  get blob(): Arriving | undefined {
+    return this.#blob;
+  }
+
+  get receivedBytes(): number {
+    return this.#receivedBytes;
+  }
+
+  async open(size: number): Promise<void> {
+    this.#blob = { size, read: (_span, _size, signal) => this.chunks(signal) };
+    this.expect(size);
+  }
+
+  expect(size: number): void {
+    if (size !== this.#read.size) this.fail(startedOver());
+  }
+
+  async append(chunk: Uint8Array): Promise<void> {
+    const { start, end } = this.#read.span;
+    const at = this.#receivedBytes;
+    this.#digest(chunk);
+    const part = (from: number, to: number): Uint8Array => chunk.subarray(Math.max(0, from - at), Math.max(0, to - at));
+    const last = part(Math.max(start, end - 1), end);
+    if (last.length > 0) this.#lastByte = Uint8Array.from(last);
+
+    const bytes = part(start, end - 1);
+    if (bytes.length === 0 || this.#failure !== undefined) return;
+    const { promise, resolve } = Promise.withResolvers<undefined>();
+    this.#hasGiven = true;
+    this.#offered = { bytes, taken: () => resolve(undefined) };
+    this.#changed.notify();
+    await promise;
+  }
+
+  async restart(): Promise<void> {
+    if (this.#hasGiven) this.fail(startedOver());
+    this.#hash = createHash(algorithmOf(this.#read.digest));
+    this.#receivedBytes = 0;
+    this.#hasSameBeginning = false;
+  }
+
+  async finish(): Promise<boolean> {
+    const { digest, beginning } = this.#read;
+    if (this.#digestSoFar() !== digest) return false;
+    if (beginning !== undefined && !this.#hasSameBeginning) this.fail(startedOver());
+    this.#isVerified = true;
+    this.#changed.notify();
+    return true;
+  }
+
+  fail(error: unknown): void {
+    this.#failure ??= { error };
+    this.#offered?.taken();
+    this.#changed.notify();
+  }
+
+  async release(): Promise<void> {}
+
+  /** Yields the bytes of the span, each chunk valid until the next is asked for. To be called once. */
+  async *chunks(signal: AbortSignal): AsyncGenerator<Uint8Array, void> {
+    while (true) {
+      signal.throwIfAborted();
+      if (this.#failure !== undefined) throw this.#failure.error;
+      if (this.#isVerified) break;
+      const offered = this.#offered;
+      if (offered === undefined) {
+        await this.#changed.next(signal);
+      } else {
+        yield offered.bytes;
+        this.#offered = undefined;
+        offered.taken();
+      }
+    }
+    if (this.#lastByte.length > 0) yield this.#lastByte;
+  }
+
+  #digest(chunk: Uint8Array): void {
+    const { beginning } = this.#read;
+    const cut = (beginning?.size ?? 0) - this.#receivedBytes;
+    const endsBeginning = cut > 0 && cut <= chunk.length;
+    if (endsBeginning) {
+      this.#hash.update(chunk.subarray(0, cut));
+      this.#hasSameBeginning = this.#digestSoFar() === beginning?.digest;
+    }
+    this.#hash.update(endsBeginning ? chunk.subarray(cut) : chunk);
+    this.#receivedBytes += chunk.length;
+  }
+
+  #digestSoFar(): Digest {
+    return digestFromHex(algorithmOf(this.#read.digest), this.#hash.copy().digest("hex"));
+  }
+}

@@ -1,0 +1,37 @@
+import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
+
+/** A blob on its way, as its readers see it. */
+export type Arriving = {
+  /** As the source announces it. */
+  readonly size: number;
+  /**
+   * Yields the bytes of `span`, each chunk valid until the next is asked for. The last comes only when the whole blob is
+   * verified.
+   *
+   * @param sizeTold size of the blob that the reader was told; `span` lies within it.
+   * @throws {RegistryError} `UNAVAILABLE` when the transfer failed, or had to start over after this reader was given a
+   * byte.
+   */
+  readonly read: (span: ByteSpan, sizeTold: number, signal: AbortSignal) => AsyncIterable<Uint8Array>;
+};
+
+/** Where a transfer puts the bytes. Of the calls that return a promise, one runs at a time. */
+export type Target = {
+  /** Absent before `open` has succeeded. */
+  readonly blob: Arriving | undefined;
+  readonly receivedBytes: number;
+  /** Prepares for `size` bytes, some of which an earlier transfer may have left. */
+  readonly open: (size: number, isResumable: boolean) => Promise<void>;
+  /** Changes the expected size. Readers that were told another one fail. */
+  readonly expect: (size: number) => void;
+  /** Resolves when the memory of `chunk` may be used again. */
+  readonly append: (chunk: Uint8Array) => Promise<void>;
+  /** Drops all bytes. Readers that were given any of them fail. */
+  readonly restart: () => Promise<void>;
+  /** Reports whether the bytes have the digest. If so, readers get their last bytes, and then the blob is stored. */
+  readonly finish: () => Promise<boolean>;
+  /** Makes every reader that still needs the transfer throw `error`. */
+  readonly fail: (error: unknown) => void;
+  /** The last call. With `isInterrupted`, the bytes may be kept for the next transfer. */
+  readonly release: (isInterrupted: boolean) => Promise<void>;
+};

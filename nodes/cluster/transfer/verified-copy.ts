@@ -1,0 +1,43 @@
+/** The end of every copy that comes from another node, whether alone, in a batch or ahead of its manifest. */
+import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
+import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Fault } from "../../protocol/blob-fetch.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
+import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
+
+export type Sender = Pick<NodeIdentity, "node" | "region">;
+
+export type CommitCopyDeps = { readonly blobs: Pick<Blobs, "commit">; readonly telemetry: Telemetry };
+
+type Copy = {
+  readonly staging: IncomingBytes;
+  readonly digest: Digest;
+  /** The peers that are to blame if the bytes are wrong. */
+  readonly senders: readonly Sender[];
+  /** Called between the hash and the commit. It may throw to refuse the copy. */
+  readonly onVerified?: () => Promise<void> | void;
+};
+
+/** Stores the staged bytes durably if they have the digest, and blames their senders otherwise. Reports which. */
+export async function commitCopy(
+  { blobs, telemetry }: CommitCopyDeps,
+  { staging, digest, senders, onVerified }: Copy,
+): Promise<boolean> {
+  if ((await staging.digest(algorithmOf(digest))) !== digest) {
+    blameSenders(telemetry, digest, senders, "wrong-digest");
+    return false;
+  }
+  await onVerified?.();
+  // Commits without the repository, which links the blob through a manifest or on another node. A link written here
+  // would bring back one that was deleted while the bytes were on their way.
+  await blobs.commit(staging, digest);
+  return true;
+}
+
+export function blameSenders(telemetry: Telemetry, digest: Digest, senders: readonly Sender[], fault: Fault): void {
+  if (senders.length === 0) return;
+  const nodes = senders.map(({ node }) => node);
+  telemetry.log("error", "a peer sent wrong bytes for a blob", { digest, nodes, fault });
+  for (const { region } of senders) telemetry.count("meridian_blob_mismatches_total", { source: region });
+}

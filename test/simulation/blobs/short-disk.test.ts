@@ -1,0 +1,143 @@
+/** Pulls at a node that has no room for the blob. */
+import { describe, expect, test } from "vitest";
+import { BLOB_FETCHES_MAX } from "../../../nodes/cluster/transfer/transfer-scheduler.ts";
+import { DiskFullError } from "../../../shared/disk-errors.ts";
+import { UPLOAD_FREE_BYTES_MIN, UPLOAD_SPACE_CHECK_BYTES } from "../../../shared/limits.ts";
+import { bytesIn, bytesOf, PullingNode, wholeOf } from "../../support/simulated/pulling-node.ts";
+
+const MIB = 1024 * 1024;
+const BLOB = bytesOf(2 * MIB + 12_345);
+const WRONG = Buffer.from(BLOB).fill(7, 100, 200);
+const NEVER = new AbortController().signal;
+const FULL = { disk: { capacityBytes: UPLOAD_FREE_BYTES_MIN } };
+const UNAVAILABLE = { code: "UNAVAILABLE" };
+
+/** A node whose disk refuses appends from the sixth on. */
+async function fillingNode(onFull = (_node: PullingNode): void => undefined): Promise<PullingNode> {
+  let appends = 0;
+  const fault = (operation: string): Error | undefined => {
+    if (operation === "append") appends += 1;
+    if (operation !== "append" || appends < 6) return undefined;
+    onFull(node);
+    return new DiskFullError("no room");
+  };
+  const node = await PullingNode.start({ disk: { fault } });
+  node.holder("eu").chunkBytes = 262_144;
+  return node;
+}
+
+describe("a node whose disk is full", () => {
+  test("streams a blob from its holder, keeps nothing, and stores it at the next pull once there is room", async () => {
+    let takenBytes = 10 * MIB;
+    const capacityBytes = UPLOAD_FREE_BYTES_MIN + takenBytes;
+    const node = await PullingNode.start({ disk: { capacityBytes, takenBytes: () => takenBytes } });
+    const digest = await node.know(BLOB, ["eu"]);
+
+    expect((await node.pull(digest)).equals(BLOB)).toBe(true);
+    expect([await node.world.run(node.disk.staged()), node.disk.image().size]).toEqual([[], 0]);
+    await expect(node.world.run(node.fetch.prefetch(digest, NEVER))).rejects.toThrow("disk full");
+
+    takenBytes = 0;
+    await node.pull(digest);
+    await node.world.runFor(1_000);
+    expect(await node.world.run(node.blobs.size(digest))).toBe(BLOB.length);
+  });
+
+  test.each([
+    [0, 1],
+    [300_000, 900_000],
+    [BLOB.length - 1, BLOB.length],
+    [5, 5],
+  ])("serves the span from %i to %i", async (start, end) => {
+    const node = await PullingNode.start(FULL);
+    const blob = await node.open(await node.know(BLOB, ["eu"]));
+
+    expect((await node.world.run(bytesIn(blob, { start, end }))).equals(BLOB.subarray(start, end))).toBe(true);
+  });
+
+  test("goes on at another holder when the first breaks off", async () => {
+    const node = await PullingNode.start(FULL);
+    const digest = await node.know(BLOB, ["eu", "us"]);
+    node.holder("eu").silentFrom = MIB;
+
+    expect((await node.pull(digest)).equals(BLOB)).toBe(true);
+    expect(node.holder("us").reads).toHaveLength(1);
+  });
+
+  test("never completes a response with wrong bytes, and blames their sender", async () => {
+    const node = await PullingNode.start(FULL);
+    const digest = await node.know(BLOB, []);
+    node.holder("eu").put(BLOB, WRONG);
+    let givenBytes = 0;
+
+    const blob = await node.open(digest);
+    const chunks = blob.read({ start: 0, end: blob.size }, NEVER);
+    const reading = Array.fromAsync(chunks, ({ length }) => (givenBytes += length));
+
+    await expect(node.world.run(reading)).rejects.toMatchObject(UNAVAILABLE);
+    expect(givenBytes).toBe(BLOB.length - 1);
+    expect(node.telemetry.valueOf("meridian_blob_mismatches_total", { source: "eu" })).toBe(1);
+  });
+
+  test("ends the read at the holder when the client leaves, and when the node stops", async () => {
+    const node = await PullingNode.start(FULL);
+    const digest = await node.know(BLOB, ["eu"]);
+    const begin = async (): Promise<AsyncIterator<Uint8Array>> => {
+      const chunks = (await node.open(digest)).read({ start: 0, end: BLOB.length }, NEVER)[Symbol.asyncIterator]();
+      await node.world.run(chunks.next());
+      return chunks;
+    };
+    const [leaving, staying] = [await begin(), await begin()];
+
+    await node.world.run(Promise.resolve(leaving.return?.()));
+    expect(node.holder("eu").openReads).toBe(1);
+    await node.world.run(node.fetch.stop());
+
+    expect(node.holder("eu").openReads).toBe(0);
+    await expect(node.world.run(staying.next())).rejects.toMatchObject(UNAVAILABLE);
+  });
+
+  test("lets no number of slow clients hold up a blob that does fit", async () => {
+    const node = await PullingNode.start({ disk: { capacityBytes: UPLOAD_FREE_BYTES_MIN + MIB } });
+    const small = bytesOf(100_000, "small");
+    const [large, fitting] = [await node.know(BLOB, ["eu"]), await node.know(small, ["eu"])];
+    for (let count = 0; count < BLOB_FETCHES_MAX; count += 1) {
+      const chunks = (await node.open(large)).read({ start: 0, end: BLOB.length }, NEVER);
+      await node.world.run(chunks[Symbol.asyncIterator]().next());
+    }
+
+    expect((await node.pull(fitting)).equals(small)).toBe(true);
+  });
+});
+
+describe("a disk that fills during a pull", () => {
+  test("goes unnoticed by the client, and nothing is left behind", async () => {
+    const node = await fillingNode();
+    const digest = await node.know(BLOB, ["eu"]);
+
+    expect((await node.pull(digest)).equals(BLOB)).toBe(true);
+    await node.world.runFor(1_000);
+    expect([await node.world.run(node.disk.staged()), node.disk.image().size]).toEqual([[], 0]);
+  });
+
+  test("does not let right bytes complete a response that began with wrong ones", async () => {
+    const node = await fillingNode((filled) => filled.holder("eu").put(BLOB, BLOB));
+    const digest = await node.know(BLOB, []);
+    node.holder("eu").put(BLOB, WRONG);
+
+    await expect(node.pull(digest)).rejects.toThrow("the transfer started over");
+  });
+
+  test("ends the copy before it takes the space of the metadata", async () => {
+    const large = Buffer.alloc(2 * UPLOAD_SPACE_CHECK_BYTES);
+    let takenBytes = 0;
+    const capacityBytes = UPLOAD_FREE_BYTES_MIN + 2 * large.length;
+    const node = await PullingNode.start({ disk: { capacityBytes, takenBytes: () => takenBytes } });
+    const blob = await node.open(await node.know(large, ["eu"]));
+
+    takenBytes = 2 * large.length;
+
+    expect((await node.world.run(wholeOf(blob))).equals(large)).toBe(true);
+    expect([await node.world.run(node.disk.staged()), node.disk.image().size]).toEqual([[], 0]);
+  });
+});
