@@ -58,6 +58,7 @@ describe("many readers", () => {
 
     const readers = Array.from({ length: 16 }, async () => await wholeOf(await node.fetch.open(REPO, digest, NEVER)));
     const read = await node.world.run(Promise.all(readers));
+    await node.world.runFor(1_000);
 
     expect(read.map((bytes) => bytes.equals(BLOB))).toEqual(Array.from({ length: 16 }, () => true));
     expect(node.holder("eu").reads).toEqual([{ offset: 0, sent: SIZE }]);
@@ -172,21 +173,21 @@ describe("a reader of a blob that is being fetched", () => {
     { title: "a range of one byte", start: 7, end: 8 },
     { title: "a range at the end", start: SIZE - 100, end: SIZE },
     { title: "an empty range", start: 500, end: 500 },
-  ])("gets the last chunk of $title only once the blob is durable on this node", async ({ start, end }) => {
+  ])("gets the last chunk of $title only once the whole blob has arrived", async ({ start, end }) => {
     const node = await PullingNode.start();
     const digest = await node.know(BLOB, ["eu"]);
-    const beforeDurable: number[] = [];
+    const early: number[] = [];
 
     const blob = await node.open(digest);
     const read = bytesIn(blob, { start, end }, async (bytesSoFar) => {
-      if ((await node.blobs.size(digest)) === undefined) beforeDurable.push(bytesSoFar);
+      if (node.fetch.receivedBytes(digest) < SIZE && (await node.blobs.size(digest)) === undefined) early.push(bytesSoFar);
     });
 
     expect((await node.world.run(read)).equals(BLOB.subarray(start, end))).toBe(true);
-    expect(await node.world.run(node.blobs.size(digest))).toBe(SIZE);
-    expect(Math.max(0, ...beforeDurable)).toBeLessThanOrEqual(Math.max(0, end - start - CHUNK));
-    // What may be served before the blob is durable is indeed served before.
-    expect(beforeDurable.length > 0).toBe(end - start > CHUNK);
+    expect(node.holder("eu").reads).toEqual([{ offset: 0, sent: SIZE }]);
+    expect(Math.max(0, ...early)).toBeLessThanOrEqual(Math.max(0, end - start - CHUNK));
+    // What may be served before the blob is verified is indeed served before.
+    expect(early.length > 0).toBe(end - start > CHUNK);
   });
 
   test("can read several ranges one after the other", async () => {
