@@ -7,6 +7,8 @@ import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import { type Bucket, ifNoSuchRange, type ObjectName } from "./bucket.ts";
 
+const PASSED_ON_BYTES_MIN = BLOB_READ_CHUNK_BYTES / 2;
+
 export type ObjectHead = Pick<StoredBlob, "size" | "stamp">;
 
 export function headOf({ ContentLength = 0, ETag, LastModified }: HeadObjectOutput): ObjectHead {
@@ -53,11 +55,24 @@ export class Download {
 
   /**
    * Returns the next bytes before `end`, valid until the next call. TLS delivers pieces of 16 KiB. They are
-   * gathered, because passing each on costs more than copying it.
+   * gathered, because passing each on costs more than copying it. Large pieces are passed on as they are.
    */
   async next(end: number): Promise<Uint8Array> {
+    if (this.#pieceAt === this.#piece.length) await this.#nextPiece();
+    const bytes = Math.min(this.#piece.length - this.#pieceAt, end - this.#at, BLOB_READ_CHUNK_BYTES);
+    if (bytes < PASSED_ON_BYTES_MIN) return await this.#gather(end);
+    this.#pieceAt += bytes;
+    this.#at += bytes;
+    return this.#piece.subarray(this.#pieceAt - bytes, this.#pieceAt);
+  }
+
+  /** Stops at a multiple of the chunk size, so that how the pieces fall does not decide which bytes wait for more. */
+  async #gather(end: number): Promise<Uint8Array> {
     this.#chunk ??= Buffer.allocUnsafeSlow(Math.min(BLOB_READ_CHUNK_BYTES, this.#end - this.#at));
-    const chunk = this.#chunk.subarray(0, end - this.#at);
+    const chunk = this.#chunk.subarray(
+      0,
+      Math.min(end - this.#at, BLOB_READ_CHUNK_BYTES - (this.#at % BLOB_READ_CHUNK_BYTES)),
+    );
     let filled = 0;
     try {
       while (filled < chunk.length) {

@@ -5,13 +5,14 @@
  * Limits: "Amazon S3 multipart upload limits" in the S3 user guide (10,000 parts of 5 MiB to 5 GiB).
  */
 import { randomUUID } from "node:crypto";
-import { Readable } from "node:stream";
+import type { Readable } from "node:stream";
 import { type CompletedPart, type S3, S3ServiceException } from "@aws-sdk/client-s3";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { type Bucket, ifNotFound, type ObjectName } from "./bucket.ts";
 import { type ObjectSource, PartChecksums } from "./part-checksums.ts";
+import { RequestBody } from "./request-body.ts";
 
 const PART_BYTES_MIN = 16 * 1024 * 1024;
 const PARTS_MAX = 10_000;
@@ -146,7 +147,7 @@ export class ObjectWriter {
     let unreadable: Error | undefined;
     const attempt = async (client: S3): Promise<Written> => {
       const ending = new AbortController();
-      const Body = Readable.from(copies(source.read(span)), { objectMode: false });
+      const Body = new RequestBody(source.read(span));
       // The SDK does not watch the body for errors.
       Body.on("error", (error) => {
         unreadable = error;
@@ -184,9 +185,4 @@ async function writeParts(upload: Upload, size: number, writePart: WritePart): P
     parts[index] = { ETag, PartNumber: index + 1 };
   });
   return parts;
-}
-
-/** A stream reads ahead, but a chunk is only valid until the next is asked for. */
-async function* copies(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer, void> {
-  for await (const chunk of chunks) yield Buffer.from(chunk);
 }

@@ -15,6 +15,7 @@ import { invariant } from "../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest, DigestAlgorithm } from "../../../shared/oci/digest.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
+import { isCacheName } from "../../storage/blobs/staging-names.ts";
 import type { BlobFolders } from "../blobs/blob-folders.ts";
 import type { Incoming, SharedFile } from "../blobs/shared-file.ts";
 import { usingDisk } from "../files/disk-failure.ts";
@@ -171,7 +172,8 @@ export class FileStaging implements Staging {
   }
 
   #written(bytes: number): void {
-    this.#unsyncedBytes += bytes;
+    // A copy in the disk cache ends with the process, so it never has to be durable.
+    if (!isCacheName(this.name)) this.#unsyncedBytes += bytes;
     if (this.#unsyncedBytes < UPLOAD_SYNC_BYTES || this.#syncing !== undefined) return;
     this.#unsyncedBytes = 0;
     this.#syncing = this.#sync().finally(() => {
