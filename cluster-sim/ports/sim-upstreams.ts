@@ -19,7 +19,7 @@ const SILENCE_MS = 24 * 3_600_000;
 
 export type UpstreamRequest = {
   readonly node: string;
-  readonly call: Exclude<keyof Upstreams, "rateLimit">;
+  readonly call: Exclude<keyof Upstreams, "rateLimit" | "loginFor">;
   readonly remote: string;
   /** The tag or digest; empty for a list of tags. */
   readonly name: string;
@@ -156,6 +156,7 @@ export class SimUpstreams {
       referrers: async (source, subject, signal) =>
         referrersIn(await ask(source, "referrers", subject, signal), subject),
       rateLimit: (url) => this.at(url).rateLimit,
+      loginFor: () => undefined,
     };
   }
 }

@@ -33,4 +33,6 @@ export type Upstreams = {
   readonly referrers: (source: UpstreamSource, subject: Digest, signal: AbortSignal) => Promise<readonly JsonObject[]>;
   /** As the registry last reported it. */
   readonly rateLimit: (url: string) => RateLimit | undefined;
+  /** Names the entry or helper of `upstreamAuthFile` that the last call has used, if any. It is no secret. */
+  readonly loginFor: (source: UpstreamSource) => string | undefined;
 };

@@ -35,6 +35,16 @@ const ACTIVITY = {
       message: PRIVATE,
     }),
   ),
+  logins: Type.Optional(
+    Type.Array(
+      Type.Object({
+        ...OBSERVED,
+        entry: Type.Optional(Type.String({ description: "The key or helper in upstreamAuthFile. Absent: no login." })),
+        repository: Type.String(),
+      }),
+      { description: "The last use of each login, among the repositories that the caller may pull. Latest first." },
+    ),
+  ),
   rateLimit: Type.Optional(
     Type.Object(
       { ...OBSERVED, remaining: Type.Number(), limit: Type.Optional(Type.Number()) },

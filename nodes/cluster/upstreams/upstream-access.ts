@@ -136,6 +136,8 @@ export class UpstreamAccess {
         if (cause.kind === "limited") noteRateLimit();
       }
       throw cause;
+    } finally {
+      this.counters.noteLogin(from, port.loginFor(source));
     }
   }
 

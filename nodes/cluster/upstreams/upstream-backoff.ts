@@ -17,7 +17,7 @@ const OUTAGE_REPOSITORIES = 3;
 const PAUSES_MAX = 10_000;
 
 export type UpstreamCall = UpstreamSource & {
-  readonly method: Exclude<keyof Upstreams, "rateLimit">;
+  readonly method: Exclude<keyof Upstreams, "rateLimit" | "loginFor">;
   /** The tag or digest, if any. */
   readonly item: string;
 };

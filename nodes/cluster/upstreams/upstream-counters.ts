@@ -17,6 +17,7 @@ type Deps = Pick<Ports, "clock" | "telemetry"> & {
 
 const COUNTER_OF = { hit: "hits", miss: "misses", stale: "stale" } as const;
 const ZERO = { hits: 0, misses: 0, stale: 0, requests: 0, errors: 0, fetchedBytes: 0, servedBytes: 0 };
+const LOGINS_MAX = 16;
 const MESSAGE_LENGTH_MAX = 500;
 
 export class UpstreamCounters {
@@ -59,6 +60,13 @@ export class UpstreamCounters {
     this.#deps.telemetry.count("meridian_upstream_errors_total", { upstream: rule.prefix, kind });
   }
 
+  noteLogin({ rule, repo }: UpstreamRepository, entry: string | undefined): void {
+    const report = this.#of(rule);
+    const others = (report.logins ?? []).filter((login) => login.entry !== entry);
+    const used = { ...this.#observed(), repository: repo, ...(entry === undefined ? {} : { entry }) };
+    report.logins = [used, ...others].slice(0, LOGINS_MAX);
+  }
+
   noteRateLimit(rule: UpstreamRule, told: RateLimit | undefined): void {
     this.#deps.telemetry.set("meridian_upstream_rate_limit_remaining", { upstream: rule.prefix }, told?.remaining);
     // JSON has no infinity, and peers would refuse this node's whole report.
@@ -75,7 +83,7 @@ export class UpstreamCounters {
   #of({ prefix, url }: UpstreamRule): UpstreamReport {
     const known = this.#byPrefix.getOrInsertComputed(prefix, () => ({ prefix, url, ...ZERO }));
     if (known.url === url) return known;
-    const { lastError: _error, rateLimit: _limit, ...counts } = known;
+    const { lastError: _error, rateLimit: _limit, logins: _logins, ...counts } = known;
     const moved = { ...counts, url };
     this.#byPrefix.set(prefix, moved);
     return moved;

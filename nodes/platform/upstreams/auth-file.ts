@@ -13,8 +13,11 @@ import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { readSecretFile } from "../files/secret-file.ts";
 import type { Environment } from "../outbound/choose-proxy.ts";
+import { CredentialHelper } from "../registry-client/auth/credential-helper.ts";
 import type { Credentials } from "../registry-client/auth/credentials.ts";
-import { credentialsIn, entryFor, helperFor, keyOf, objectOf } from "../registry-client/auth/docker-config.ts";
+import { credentialsIn, keyOf, objectOf } from "../registry-client/auth/docker-config.ts";
+import { closestEntry } from "./auth-entries.ts";
+import { lineOfKey, lineOfMistake } from "./json-lines.ts";
 
 const RELOAD_MS = 2_000;
 const HELPER_MS_MAX = 15_000;
@@ -27,13 +30,15 @@ type Deps = { readonly environment: Environment; readonly clock: Clock };
 type Answer = {
   readonly askedMs: number;
   readonly credentials: Promise<Credentials | undefined>;
+  /** Whether the helper has said that it has nothing for the host. */
+  isEmpty: boolean;
   failure?: UpstreamError;
 };
 
 export class AuthFile {
   readonly #path: string;
   readonly #deps: Deps;
-  /** By host. */
+  /** By helper and host. */
   readonly #answers = new LRUCache<string, Answer>({ max: ANSWERS_MAX, ttl: ANSWER_AGE_MS_MAX });
   #config: JsonObject = {};
 
@@ -44,7 +49,7 @@ export class AuthFile {
 
   /** @throws when the file cannot be used. */
   async reload(): Promise<void> {
-    const config = objectOf(await readChecked(this.#path));
+    const config = await readChecked(this.#path);
     if (isDeepStrictEqual(config, this.#config)) return;
     this.#config = config;
     this.#answers.clear();
@@ -59,67 +64,108 @@ export class AuthFile {
     workers.every(RELOAD_MS, { name: "upstream-auth", work, retryMs: () => RELOAD_MS });
   }
 
-  /** @throws {UpstreamError} when the host's helper fails. */
-  async find(host: string): Promise<Credentials | undefined> {
-    const hasFailed = this.#answers.get(host)?.failure !== undefined;
-    return await this.#noOlderThan(hasFailed ? ANSWER_AGE_MS_MIN : ANSWER_AGE_MS_MAX, host);
+  /** `remote` is the repository at `host`. @throws {UpstreamError} when its helper fails. */
+  async find(host: string, remote: string): Promise<Credentials | undefined> {
+    return await this.#find(host, remote, ANSWER_AGE_MS_MAX);
   }
 
   /** Like `find`, after the host has refused a request. */
-  async findAgain(host: string): Promise<Credentials | undefined> {
+  async findAgain(host: string, remote: string): Promise<Credentials | undefined> {
     // The worker reports a broken file.
     await this.reload().catch(() => undefined);
-    return await this.#noOlderThan(ANSWER_AGE_MS_MIN, host);
+    return await this.#find(host, remote, ANSWER_AGE_MS_MIN);
   }
 
-  async #noOlderThan(ageMs: number, host: string): Promise<Credentials | undefined> {
-    const nowMs = this.#deps.clock.monotonicMs();
-    let answer = this.#answers.get(host);
-    if (answer === undefined || nowMs - answer.askedMs >= ageMs) {
-      answer = { askedMs: nowMs, credentials: this.#ask(host) };
-      this.#answers.set(host, answer);
+  /** Names the key in `auths`, or the helper, from which `find` has last taken the credentials. */
+  entryUsedFor(host: string, remote: string): string | undefined {
+    const { key, helper } = this.#sourcesFor(host, remote);
+    const isFromHelper = helper !== undefined && this.#answers.peek(`${helper} ${host}`)?.isEmpty === false;
+    return isFromHelper ? `docker-credential-${helper}` : key;
+  }
+
+  async #find(host: string, remote: string, ageMsMax: number): Promise<Credentials | undefined> {
+    const { key, helper } = this.#sourcesFor(host, remote);
+    const written = key === undefined ? undefined : credentialsIn(objectOf(objectOf(this.#config["auths"])[key]));
+    return (helper === undefined ? undefined : await this.#answerOf(helper, host, ageMsMax)) ?? written;
+  }
+
+  /** A helper comes first, unless the key in `auths` has a longer path. */
+  #sourcesFor(host: string, remote: string): { readonly key: string | undefined; readonly helper: string | undefined } {
+    const [auths, helpers] = [objectOf(this.#config["auths"]), objectOf(this.#config["credHelpers"])];
+    const filled = Object.keys(auths).filter((key) => credentialsIn(objectOf(auths[key])) !== undefined);
+    const [written, named] = [closestEntry(filled, host, remote), closestEntry(Object.keys(helpers), host, remote)];
+    const helper = named === undefined ? this.#config["credsStore"] : helpers[named.key];
+    const isFirst = (written?.depth ?? 0) <= Math.max(0, named?.depth ?? 0);
+    return { key: written?.key, helper: isFirst && typeof helper === "string" && helper !== "" ? helper : undefined };
+  }
+
+  async #answerOf(helper: string, host: string, ageMsMax: number): Promise<Credentials | undefined> {
+    const [key, nowMs] = [`${helper} ${host}`, this.#deps.clock.monotonicMs()];
+    let answer = this.#answers.get(key);
+    const keptMs = answer?.failure === undefined ? ageMsMax : ANSWER_AGE_MS_MIN;
+    if (answer === undefined || nowMs - answer.askedMs >= keptMs) {
+      answer = { askedMs: nowMs, credentials: this.#ask(helper, host), isEmpty: answer?.isEmpty ?? false };
+      this.#answers.set(key, answer);
     }
     try {
-      return await answer.credentials;
+      const credentials = await answer.credentials;
+      answer.isEmpty = credentials === undefined;
+      return credentials;
     } catch (cause) {
       if (cause instanceof UpstreamError) answer.failure = cause;
       throw cause;
     }
   }
 
-  async #ask(host: string): Promise<Credentials | undefined> {
+  async #ask(name: string, host: string): Promise<Credentials | undefined> {
     const context = { environment: this.#deps.environment, signal: AbortSignal.timeout(HELPER_MS_MAX) };
-    const helper = helperFor(host, this.#config, context);
-    const fromHelper = await helper?.get(keyOf(host)).catch((cause: unknown) => {
+    const helper = new CredentialHelper(name, context);
+    return await helper.get(keyOf(host)).catch((cause: unknown) => {
       const problem = messageOf(cause).endsWith("is not on PATH") ? "is not on PATH" : `failed for ${host}`;
       throw new UpstreamError("unreachable", `${helper.program}, which upstreamAuthFile names, ${problem}`);
     });
-    return fromHelper ?? credentialsIn(objectOf(entryFor(host, this.#config["auths"])));
   }
 }
 
-async function readChecked(path: string): Promise<unknown> {
+async function readChecked(path: string): Promise<JsonObject> {
   const bytes = await readSecretFile(path).catch((cause: unknown) => {
     throw new Error(`cannot use upstreamAuthFile: ${messageOf(cause)}`);
   });
-  const config = jsonIn(Buffer.from(decodeText(bytes).trim()));
-  const problem = isJsonObject(config) ? problemOf(config) : "is not a JSON object";
-  if (problem !== undefined) throw new Error(`cannot use upstreamAuthFile: ${path} ${problem}`);
+  const text = decodeText(bytes);
+  const broken = (what: string, line: number): Error =>
+    new Error(`cannot use upstreamAuthFile: ${path} ${what} (line ${line})`);
+  const config = jsonIn(Buffer.from(text.trim()));
+  if (!isJsonObject(config)) throw broken("is not a JSON object", config === undefined ? lineOfMistake(text) : 1);
+  const problem = problemOf(config);
+  if (problem !== undefined) throw broken(problem.what, lineOfKey(text, problem.keys));
   return config;
 }
 
 /** Finds mistakes that Docker ignores. They would make the node an anonymous client, with lower rate limits. */
-function problemOf(config: JsonObject): string | undefined {
+function problemOf(config: JsonObject): { readonly what: string; readonly keys: readonly string[] } | undefined {
   const { auths = {}, credHelpers = {}, credsStore = "" } = config;
-  if (Object.keys(config).length > 0 && !["auths", "credHelpers", "credsStore"].some((key) => key in config)) {
-    return "has none of auths, credHelpers and credsStore";
+  const [first] = Object.keys(config);
+  if (first !== undefined && !["auths", "credHelpers", "credsStore"].some((key) => key in config)) {
+    return { what: "has none of auths, credHelpers and credsStore", keys: [first] };
   }
-  if (!isJsonObject(auths) || !isJsonObject(credHelpers)) return "must have objects as auths and credHelpers";
-  if ([credsStore, ...Object.values(credHelpers)].some((name) => typeof name !== "string")) {
-    return "must have names of programs in credsStore and credHelpers";
+  if (!isJsonObject(auths) || !isJsonObject(credHelpers)) {
+    return {
+      what: "must have objects as auths and credHelpers",
+      keys: [isJsonObject(auths) ? "credHelpers" : "auths"],
+    };
   }
-  const index = Object.values(auths).findIndex((entry) => !isUsable(entry));
-  return index < 0 ? undefined : `has no user and password in entry ${index + 1} of auths`;
+  const unnamed = Object.keys(credHelpers).find((key) => typeof credHelpers[key] !== "string");
+  if (unnamed !== undefined || typeof credsStore !== "string") {
+    const keys = unnamed === undefined ? ["credsStore"] : ["credHelpers", unnamed];
+    return { what: "must have names of programs in credsStore and credHelpers", keys };
+  }
+  const hosts = Object.keys(auths);
+  const unusable = hosts.find((key) => !isUsable(auths[key]));
+  if (unusable === undefined) return undefined;
+  return {
+    what: `has no user and password in entry ${hosts.indexOf(unusable) + 1} of auths`,
+    keys: ["auths", unusable],
+  };
 }
 
 /** Docker leaves an entry without a secret for a host whose credentials are with a helper. */

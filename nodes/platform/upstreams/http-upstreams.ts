@@ -99,18 +99,22 @@ export class HttpUpstreams implements Upstreams {
     return this.#sessions.peek(url)?.rateLimit;
   }
 
+  loginFor({ url, remote }: UpstreamSource): string | undefined {
+    return this.#sessions.peek(url)?.loginFor(remote);
+  }
+
   async close(): Promise<void> {
     await this.#dialer.close();
   }
 
-  #client({ url }: UpstreamSource): RegistryClient {
+  #client({ url, remote }: UpstreamSource): RegistryClient {
     const session = this.#sessions.memo(url);
-    return new RegistryClient(session.base, session, { explainsMisses: false });
+    return new RegistryClient(session.base, session.senderFor(remote), { explainsMisses: false });
   }
 
-  #listClient({ url }: UpstreamSource): RegistryClient {
+  #listClient({ url, remote }: UpstreamSource): RegistryClient {
     const session = this.#sessions.memo(url);
-    return new RegistryClient(session.base, forOneList(session));
+    return new RegistryClient(session.base, forOneList(session.senderFor(remote)));
   }
 }
 

@@ -21,6 +21,7 @@ export function lazyUpstreams(options: HttpUpstreamsOptions): ClosableUpstreams 
     tags: async (...args) => await (await load()).tags(...args),
     referrers: async (...args) => await (await load()).referrers(...args),
     rateLimit: (url) => loaded?.rateLimit(url),
+    loginFor: (source) => loaded?.loginFor(source),
     close: async () => await loaded?.close(),
   };
 }

@@ -1,5 +1,6 @@
 /** The requests to one upstream: their login, and what the answers say about the rate limit. */
 import { isDeepStrictEqual } from "node:util";
+import { LRUCache } from "lru-cache";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { DOCKER_HUB, isDockerHub } from "../../../shared/oci/docker-hub.ts";
@@ -14,19 +15,21 @@ import type { AuthFile } from "./auth-file.ts";
 import { type Dialer, IDLE_MS_MAX } from "./dialer.ts";
 import { upstreamFailure } from "./failure.ts";
 
+const LOGINS_MAX = 64;
+
 export type SessionOptions = {
   /** Where the proxy variables are read. */
   readonly environment: Environment;
   readonly authFile?: AuthFile | undefined;
 };
 
-export class Session implements Sender {
-  readonly mayResume = true;
+export class Session {
   readonly base: URL;
   rateLimit: RateLimit | undefined;
   readonly #dialer: Dialer;
   readonly #options: SessionOptions;
-  #login: { readonly credentials: Credentials | undefined; readonly http: HttpClient } | undefined;
+  /** By their credentials. */
+  readonly #clients = new LRUCache<string, HttpClient>({ max: LOGINS_MAX });
 
   constructor(url: URL, dialer: Dialer, options: SessionOptions) {
     this.base = isDockerHub(url.host) ? new URL(`https://${DOCKER_HUB}`) : url;
@@ -34,16 +37,24 @@ export class Session implements Sender {
     this.#options = options;
   }
 
+  senderFor(remote: string): Sender {
+    return { mayResume: true, send: async (request, signal) => await this.#send(remote, request, signal) };
+  }
+
+  loginFor(remote: string): string | undefined {
+    return this.#options.authFile?.entryUsedFor(this.base.host, remote);
+  }
+
   /** Resolves with any status. Repeats a refused request once, if there are other credentials by now. */
-  async send(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
+  async #send(remote: string, request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
     invariant(request.url.origin === this.base.origin, "a request starts at the upstream");
     const { authFile } = this.#options;
     const { host } = this.base;
-    const credentials = authFile && (await unlessAborted(authFile.find(host), signal));
+    const credentials = authFile && (await unlessAborted(authFile.find(host, remote), signal));
     let outcome = await this.#attempt(credentials, request, signal);
     if (authFile !== undefined && isRefusal(outcome)) {
       if (!(outcome instanceof UpstreamError)) outcome = withoutBody(outcome);
-      const latest = await unlessAborted(authFile.findAgain(host), signal);
+      const latest = await unlessAborted(authFile.findAgain(host, remote), signal);
       if (!isDeepStrictEqual(latest, credentials)) outcome = await this.#attempt(latest, request, signal);
     }
     if (outcome instanceof UpstreamError) throw outcome;
@@ -73,7 +84,9 @@ export class Session implements Sender {
 
   /** Other credentials get another client, which has none of the old tokens. */
   #clientFor(credentials: Credentials | undefined): HttpClient {
-    if (this.#login !== undefined && isDeepStrictEqual(this.#login.credentials, credentials)) return this.#login.http;
+    const key = JSON.stringify([credentials?.username, credentials?.secret]);
+    const known = this.#clients.get(key);
+    if (known !== undefined) return known;
     const http = new HttpClient({
       credentials: async () => credentials,
       environment: this.#options.environment,
@@ -82,7 +95,7 @@ export class Session implements Sender {
       loginMsMax: IDLE_MS_MAX,
       attemptsMax: 1,
     });
-    this.#login = { credentials, http };
+    this.#clients.set(key, http);
     return http;
   }
 }

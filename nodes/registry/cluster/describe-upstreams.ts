@@ -45,6 +45,7 @@ export class DescribeUpstreams {
           ...upstreamJson(rule),
           ...totalsOf(reports),
           ...lastErrorOf(reports, mayPull),
+          ...loginsOf(reports, mayPull),
           ...rateLimitOf(reports, nowMs),
         };
       }),
@@ -79,6 +80,15 @@ function lastErrorOf(reports: readonly UpstreamReport[], mayPull: MayPull): Pick
   const { node, at, kind, repository } = last;
   // The message may name the repository too.
   return { lastError: repository !== undefined && mayPull(repository) ? last : { node, at, kind } };
+}
+
+/** An entry's path names a namespace, which may be private. */
+function loginsOf(reports: readonly UpstreamReport[], mayPull: MayPull): Pick<UpstreamReport, "logins"> {
+  const uses = latestFirst(
+    reports.flatMap(({ logins = [] }) => logins.filter(({ repository }) => mayPull(repository))),
+  );
+  const logins = [...Map.groupBy(uses, ({ entry }) => entry).values()].flatMap((alike) => alike.slice(0, 1));
+  return logins.length === 0 ? {} : { logins };
 }
 
 /** Without a login, each node's address has an allowance of its own. */

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { inspect } from "node:util";
 import { beforeEach, expect, test } from "vitest";
 import { AuthFile } from "../../../nodes/platform/upstreams/auth-file.ts";
+import { type } from "../../support/clients/cli-session.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { refusal } from "../../support/servers/vendor-profiles.ts";
 import { VENDOR_AUTH } from "../../support/servers/vendor-registry.ts";
@@ -74,7 +75,7 @@ test("credentials: none follows a redirect, and no error quotes one, a signed li
   expect(elsewhere.map(({ headers }) => headers.authorization)).toEqual([undefined]);
 
   await writeHelper("echo hunter2; exit 1");
-  const shown = await (await open({ credsStore: "test" })).find("a.test").catch(inspect);
+  const shown = await (await open({ credsStore: "test" })).find("a.test", "app").catch(inspect);
   expect(shown).toContain("docker-credential-test, which upstreamAuthFile names, failed for a.test");
   expect(shown).not.toContain("hunter2");
 });
@@ -83,9 +84,67 @@ test("credentials: an entry under any name of Docker Hub serves it, and no other
   for (const key of ["docker.io", "https://index.docker.io/v1/"]) {
     const file = await open({ auths: { [key]: { auth: VENDOR_AUTH } } });
 
-    expect(await file.find("registry-1.docker.io")).toEqual({ username: "ci", secret: "secret" });
-    expect(await file.find("ghcr.io")).toBeUndefined();
+    expect(await file.find("registry-1.docker.io", "app")).toEqual({ username: "ci", secret: "secret" });
+    expect(await file.find("ghcr.io", "app")).toBeUndefined();
   }
+});
+
+test.for([
+  [["a.test/"], "a.test/"],
+  [["a.test", "a.test/acme/team/", "a.test/acme"], "a.test/acme/team/"],
+  [["a.test", "https://a.test/v2/acme"], "https://a.test/v2/acme"],
+  [["a.test:443/acme/team/app", "a.test/acme"], "a.test:443/acme/team/app"],
+  [["https://a.test/other", "a.test/ac", "a.test"], "a.test"],
+  [["https://a.test/other"], "https://a.test/other"],
+  [["a.test/ac", "a.test/other", "b.test/acme"], undefined],
+] as const)("credentials: of the entries %j, a.test/acme/team/app gets %s", async ([keys, chosen]) => {
+  const file = await open({ auths: Object.fromEntries(keys.map((key) => [key, { username: key, password: "p" }])) });
+
+  expect((await file.find("a.test", "acme/team/app"))?.username).toBe(chosen);
+  expect(file.entryUsedFor("a.test", "acme/team/app")).toBe(chosen);
+});
+
+test("credentials: an entry with a path wins against the host's helper", async () => {
+  await writeHelper(`echo '{"Username":"helper","Secret":"s"}'`);
+  const file = await open({ credsStore: "test", auths: { "a.test/acme": { auth: VENDOR_AUTH } } });
+
+  expect([await file.find("a.test", "acme/app"), await file.find("a.test", "app")]).toMatchObject([
+    { username: "ci" },
+    { username: "helper" },
+  ]);
+  expect(file.entryUsedFor("a.test", "app")).toBe("docker-credential-test");
+});
+
+test("upstream status names the entry that was used, and says where none was", async () => {
+  await using upstream = await startHttpUpstream({ isPublic: false });
+  for (const name of ["acme/app", "other/app"]) upstream.publish(name, "v1");
+  await open({ auths: { [`${upstream.host}/acme`]: { auth: VENDOR_AUTH } } });
+  await using node = await startConfiguredNode({ data: join(folder, "data"), upstreamAuthFile: path });
+  const environment = { DOCKER_CONFIG: folder, MERIDIAN_SERVER: node.registry };
+  const input = JSON.stringify({ upstreams: [{ prefix: "up", url: upstream.url }] });
+  await type(["policy", "apply", "-"], { environment, input });
+  const pull = async (name: string) => (await fetch(`http://${node.registry}/v2/up/${name}/manifests/v1`)).status;
+
+  expect([await pull("acme/app"), await pull("other/app")]).toEqual([200, 503]);
+  const { out } = await type(["upstream", "status"], { environment });
+  expect(out).toContain(`up: login from ${upstream.host}/acme, last for up/acme/app`);
+  expect(out).toContain("up: no login, last for up/other/app");
+  expect(out).not.toContain("secret");
+});
+
+test.for([
+  ['\n{\n"auths": {\n"a.test": hunter2\n}\n}', "is not a JSON object (line 4)"],
+  ['{\n"auths": {}\n"credsStore": "a"\n}', "is not a JSON object (line 3)"],
+  ['{\n"auths": {"a.test": {"auth": "hunter2\n}}}', "is not a JSON object (line 2)"],
+  ['{\n"auths": {\n', "is not a JSON object (line 2)"],
+  ['{"auths": {\n"a.test": {},\n"b.test": {"auth": "x"}}}', "has no user and password in entry 2 of auths (line 3)"],
+  ['{"auths": {},\n"credHelpers": []}', "must have objects as auths and credHelpers (line 2)"],
+] as const)("the error for the file %j has the line", async ([text, problem]) => {
+  const file = await open({});
+
+  await writeFile(path, text);
+
+  await expect(file.reload()).rejects.toHaveProperty("message", `cannot use upstreamAuthFile: ${path} ${problem}`);
 });
 
 test("credentials: the user's own Docker configuration is not read", async () => {
@@ -98,16 +157,16 @@ test("credentials: the user's own Docker configuration is not read", async () =>
 });
 
 test.for([
-  ["hunter2", "is not a JSON object"],
-  [{ "a.test": { auth: "hunter2" } }, "has none of auths, credHelpers and credsStore"],
-  [{ auths: { "a.test": {}, "b.test": { auth: "hunter2" } } }, "has no user and password in entry 2 of auths"],
+  ["hunter2", "is not a JSON object (line 1)"],
+  [{ "a.test": { auth: "hunter2" } }, "has none of auths, credHelpers and credsStore (line 1)"],
+  [{ auths: { "a.test": {}, "b.test": { auth: "hunter2" } } }, "has no user and password in entry 2 of auths (line 1)"],
 ] as const)("a file with %j is refused, and its last content stays in use", async ([config, problem]) => {
   const file = await open({ auths: { "a.test": { auth: VENDOR_AUTH } } });
 
   await writeFile(path, JSON.stringify(config));
 
   await expect(file.reload()).rejects.toHaveProperty("message", `cannot use upstreamAuthFile: ${path} ${problem}`);
-  expect(await file.findAgain("a.test")).toEqual({ username: "ci", secret: "secret" });
+  expect(await file.findAgain("a.test", "app")).toEqual({ username: "ci", secret: "secret" });
 });
 
 test("a broken file stops a start, and later makes a worker fail", async () => {

@@ -33,6 +33,7 @@ function statusText({ upstreams, nodes, unanswered }: UpstreamsJson): string {
   const lines = [
     `each node counts since its start: ${starts.join(" to ")}`,
     ...(unanswered.length === 0 ? [] : [`! left out, because they did not answer: ${unanswered.join(", ")}`]),
+    ...upstreams.flatMap(loginLines),
     ...upstreams.flatMap(errorLines),
   ];
   return `${formatTable(COLUMNS, upstreams.map(rowOf))}\n${lines.map(safeText).join("\n")}\n`;
@@ -43,6 +44,13 @@ function rowOf(upstream: UpstreamStatusJson): readonly string[] {
   const limit = rateLimit?.limit === undefined ? "" : ` of ${rateLimit.limit}`;
   const left = rateLimit === undefined ? "" : `${rateLimit.remaining}${limit} at ${rateLimit.node}`;
   return [prefix, url, hits, misses, stale, formatSize(fetchedBytes), formatSize(savedBytes), errors, left].map(String);
+}
+
+function loginLines({ prefix, logins = [] }: UpstreamStatusJson): readonly string[] {
+  return logins.map(({ entry, repository, at, node }) => {
+    const login = entry === undefined ? "no login" : `login from ${entry}`;
+    return `${prefix}: ${login}, last for ${repository} at ${at} on ${node}`;
+  });
 }
 
 function errorLines({ prefix, lastError }: UpstreamStatusJson): readonly string[] {

@@ -1,0 +1,22 @@
+/** Which entry of an auth file applies to a repository. As for podman and the kubelet, a key may have a path. */
+import { keyOf } from "../registry-client/auth/docker-config.ts";
+
+/** `depth` counts the parts of the key's path. */
+export type AuthEntry = { readonly key: string; readonly depth: number };
+
+/** Returns the key with the longest path that covers `remote`. */
+export function closestEntry(keys: readonly string[], host: string, remote: string): AuthEntry | undefined {
+  const entries = keys.flatMap((key): readonly AuthEntry[] => {
+    const address = key.replace(/^https?:\/\//, "");
+    const isUrl = address !== key;
+    const [name = "", ...parts] = address.split("/").filter((part) => part !== "");
+    if (keyOf(name) !== keyOf(host)) return [];
+    const path = isUrl && /^v[12]$/.test(parts[0] ?? "") ? parts.slice(1) : parts;
+    if (path.length === 0 || `${remote}/`.startsWith(`${path.join("/")}/`)) return [{ key, depth: path.length }];
+    // Docker takes any URL for its whole host.
+    return isUrl ? [{ key, depth: -1 }] : [];
+  });
+  const deepest = Math.max(...entries.map(({ depth }) => depth));
+  const closest = entries.filter(({ depth }) => depth === deepest);
+  return closest.find(({ key }) => key === keyOf(host)) ?? closest[0];
+}

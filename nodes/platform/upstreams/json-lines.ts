@@ -1,0 +1,29 @@
+/** Finds lines in a JSON text, for messages that must not quote it. Lines count from 1. */
+
+/** `JSON.parse` tells no position for some mistakes, so this finds the first line after which the text cannot go on. */
+export function lineOfMistake(text: string): number {
+  const lines = text.trimEnd().split("\n");
+  let [first, last] = [1, lines.length];
+  while (first < last) {
+    const middle = Math.floor((first + last) / 2);
+    if (mayContinue(`${lines.slice(0, middle).join("\n")}\n`)) first = middle + 1;
+    else last = middle;
+  }
+  return first;
+}
+
+function mayContinue(start: string): boolean {
+  try {
+    JSON.parse(start);
+    return true;
+  } catch (cause) {
+    if (!(cause instanceof SyntaxError)) throw cause;
+    return cause.message.startsWith("Unexpected end") || cause.message.includes(`at position ${start.length} `);
+  }
+}
+
+/** Returns the line of the last of the nested `keys`. */
+export function lineOfKey(text: string, keys: readonly string[]): number {
+  const at = keys.reduce((from, key) => Math.max(from, text.indexOf(JSON.stringify(key), from)), text.search(/\S/));
+  return text.slice(0, at).split("\n").length;
+}
