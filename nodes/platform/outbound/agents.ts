@@ -1,5 +1,5 @@
 /** Builds undici's agents for every HTTP client of the node and the command line, directly or through a proxy. */
-import { createSecureContext, type SecureContext } from "node:tls";
+import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
 import { Agent, type buildConnector, type Dispatcher, Pool, ProxyAgent } from "undici";
 
 type AgentOptions = {
@@ -7,11 +7,16 @@ type AgentOptions = {
   readonly idleMs?: number;
   /** Off unless asked for: layers on one HTTP/2 connection would share its window. */
   readonly allowH2?: boolean;
-  /** Lists the authorities to trust in place of Node's, which include `NODE_EXTRA_CA_CERTS`. */
+  /** Lists the authorities to trust in place of `defaultAuthorities`. */
   readonly authorities?: (() => string[]) | undefined;
   /** Opens the connections that use no proxy, by its own TLS settings. */
   readonly connector?: buildConnector.connector;
 };
+
+/** Node's, which include `NODE_EXTRA_CA_CERTS`, and the system's, which `SSL_CERT_FILE` and `SSL_CERT_DIR` select. */
+export function defaultAuthorities(): string[] {
+  return getCACertificates().concat(getCACertificates("system"));
+}
 
 export class Agents {
   readonly #options: AgentOptions;
@@ -44,8 +49,8 @@ export class Agents {
   }
 
   #tlsFor({ protocol }: URL): { readonly allowH2: boolean; readonly secureContext?: SecureContext } {
-    const { allowH2 = false, authorities } = this.#options;
-    if (protocol !== "https:" || authorities === undefined) return { allowH2 };
+    const { allowH2 = false, authorities = defaultAuthorities } = this.#options;
+    if (protocol !== "https:") return { allowH2 };
     // One context for all connections: parsing the authorities takes far longer than a handshake.
     this.#secureContext ??= createSecureContext({ ca: authorities() });
     return { allowH2, secureContext: this.#secureContext };

@@ -1,6 +1,6 @@
 /**
- * The node's client for webhooks, OIDC issuers and a Trivy server. It trusts Node's authorities, which include
- * `NODE_EXTRA_CA_CERTS`. undici is loaded at the first request, because most nodes never make one.
+ * The node's client for webhooks, OIDC issuers and a Trivy server. It trusts Node's authorities and the
+ * system's. undici is loaded at the first request, because most nodes never make one.
  */
 import type { Dispatcher } from "undici";
 import { VERSION } from "../../../shared/version.ts";

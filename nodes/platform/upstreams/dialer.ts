@@ -5,10 +5,11 @@
  */
 import { lookup } from "node:dns";
 import type { LookupFunction } from "node:net";
+import { createSecureContext } from "node:tls";
 import { buildConnector, type Dispatcher } from "undici";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { hostnameOf } from "../../../shared/host-port.ts";
-import { Agents } from "../outbound/agents.ts";
+import { Agents, defaultAuthorities } from "../outbound/agents.ts";
 import { isLinkLocal } from "../outbound/link-local.ts";
 
 /** Longest time without a byte. */
@@ -22,7 +23,17 @@ export type Network = {
 
 const SYSTEM_NETWORK: Network = {
   lookup,
-  connector: (resolve) => buildConnector({ allowH2: false, timeout: IDLE_MS_MAX, lookup: resolve }),
+  connector: (resolve) => {
+    const options = { allowH2: false, timeout: IDLE_MS_MAX, lookup: resolve };
+    const plain = buildConnector(options);
+    // Parsing the authorities takes far longer than a handshake, so it is done once, and only for TLS.
+    let secure: buildConnector.connector | undefined;
+    return (target, callback) => {
+      if (target.protocol !== "https:") return plain(target, callback);
+      secure ??= buildConnector({ ...options, secureContext: createSecureContext({ ca: defaultAuthorities() }) });
+      return secure(target, callback);
+    };
+  },
 };
 
 export class Dialer extends Agents {

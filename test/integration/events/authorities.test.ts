@@ -19,7 +19,7 @@ const ASK_WITH_EACH_CLIENT = `
 
 test.each([
   { variable: "NODE_EXTRA_CA_CERTS", trustedBy: ["/command", "/upstream", "/webhook"] },
-  { variable: "SSL_CERT_FILE", trustedBy: process.platform === "linux" ? ["/command"] : [] },
+  { variable: "SSL_CERT_FILE", trustedBy: process.platform === "linux" ? ["/command", "/upstream", "/webhook"] : [] },
 ])("an authority in $variable is trusted by $trustedBy", async ({ variable, trustedBy }) => {
   await using server = await serveTls();
   const { path, remove } = await temporaryFolder();

@@ -4,11 +4,10 @@
  */
 import { unescape } from "node:querystring";
 import { Readable } from "node:stream";
-import { getCACertificates } from "node:tls";
 import { LRUCache } from "lru-cache";
 import type { Dispatcher } from "undici";
 import { VERSION } from "../../../../shared/version.ts";
-import { Agents } from "../../outbound/agents.ts";
+import { Agents, defaultAuthorities } from "../../outbound/agents.ts";
 import type { Environment } from "../../outbound/choose-proxy.ts";
 import { type Body, basicAuthorization, type HttpRequest, type HttpResponse, protocolFailure } from "./message.ts";
 import { isConnectionReset, networkFailure } from "./network-failure.ts";
@@ -37,7 +36,7 @@ export class Transport {
 
   constructor(options: TransportOptions) {
     const { agents, idleMs, ca = [] } = options;
-    const authorities = (): string[] => getCACertificates().concat(getCACertificates("system"), ca);
+    const authorities = (): string[] => defaultAuthorities().concat(ca);
     this.#options = options;
     this.#agents = agents ?? new Agents({ idleMs, authorities });
   }
