@@ -45,6 +45,8 @@ export const FIRST_PROTOCOL_WITH = {
   inheritedNonce: 4,
   /** Obeys `keepImages` in the policy's retention rules. */
   keepImages: 4,
+  /** Takes a path in the `url` of an upstream. */
+  upstreamPaths: 4,
 } as const;
 
 invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");

@@ -10,6 +10,7 @@
 
 import { FIRST_PROTOCOL_WITH } from "../cluster/protocol-features.ts";
 import { isJsonArray, isJsonObject } from "../encoding/json.ts";
+import { projectOf } from "./sections/upstreams.ts";
 import type { StoredPolicy } from "./stored-policy.ts";
 
 /**
@@ -23,6 +24,9 @@ export const ADDED_KEYS: Readonly<Record<string, number>> = {
   "security[].unsupported": FIRST_PROTOCOL_WITH.gateModes,
   upstreams: FIRST_PROTOCOL_WITH.upstreams,
 };
+
+/** A value that older nodes refuse under a key that they know. They are shown the section without that rule. */
+const UPSTREAM_PATH = { name: "a path in upstreams[].url", protocol: FIRST_PROTOCOL_WITH.upstreamPaths };
 
 const REDUCED_NOTE = "# This release is too old for the cluster's policy. These are the rules that it can obey.\n";
 
@@ -57,7 +61,10 @@ type Reduction = { readonly protocol: number; readonly dropped: Map<string, numb
 
 function withoutAddedKeys(mapping: object, prefix: string, reduction: Reduction): object {
   const reduce = (value: unknown, path: string): unknown => {
-    if (isJsonArray(value)) return value.map((item) => reduce(item, `${path}[]`));
+    if (isJsonArray(value)) {
+      const items = path === "upstreams" ? withoutUpstreamPaths(value, reduction) : value;
+      return items.map((item) => reduce(item, `${path}[]`));
+    }
     return isJsonObject(value) ? withoutAddedKeys(value, `${path}.`, reduction) : value;
   };
   const kept: [string, unknown][] = [];
@@ -73,4 +80,11 @@ function withoutAddedKeys(mapping: object, prefix: string, reduction: Reduction)
   const onlyWarns = prefix === "security[]." && "enforce" in mapping && mapping.enforce === false;
   const wouldEnforce = onlyWarns && kept.every(([key]) => key !== "enforce");
   return Object.fromEntries(wouldEnforce ? kept.filter(([key]) => key === "match") : kept);
+}
+
+function withoutUpstreamPaths(rules: readonly unknown[], { protocol, dropped }: Reduction): readonly unknown[] {
+  if (protocol >= UPSTREAM_PATH.protocol) return rules;
+  const kept = rules.filter((rule) => !isJsonObject(rule) || projectOf(new URL(String(rule["url"]))) === "");
+  if (kept.length < rules.length) dropped.set(UPSTREAM_PATH.name, UPSTREAM_PATH.protocol);
+  return kept;
 }

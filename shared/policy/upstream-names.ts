@@ -19,7 +19,7 @@ export function upstreamForHost<Rule extends Upstream>(rules: readonly Rule[], w
   return rules.find(({ prefix }) => prefix === host) ?? rules.find((rule) => hostOf(rule) === host);
 }
 
-/** The host in the original names of the upstream's images. */
+/** The host in the original names of the upstream's images. For a project that stands for no registry, it has a path. */
 export function originalHostOf(upstream: Upstream): string {
   if (servesDockerHub(upstream)) return "docker.io";
   const { prefix, url } = upstream;
@@ -45,6 +45,7 @@ function isHostName(prefix: string): boolean {
   return prefix.includes(".") && !prefix.includes("/");
 }
 
+/** With the path of a project, which thus never stands for the whole host. */
 function hostOf({ url }: Upstream): string {
   return url.slice(url.indexOf("//") + 2);
 }

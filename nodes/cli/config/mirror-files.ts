@@ -45,7 +45,7 @@ function containerd({ registry, endpoints, caPath, upstreams = [] }: Mirrors): M
 
 function originOf({ host, url }: MirroredUpstream): string {
   if (isDockerHub(host)) return `https://${DOCKER_HUB}`;
-  return new URL(url).host === host ? url : `https://${host}`;
+  return new URL(url).host === host ? new URL(url).origin : `https://${host}`;
 }
 
 /** Source: containers-registries.conf(5). The primary location is tried last. */

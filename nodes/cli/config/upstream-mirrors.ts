@@ -23,7 +23,8 @@ export function parseMirrors(list: string): readonly MirrorAddress[] {
 export function mirroredUpstreams(rules: readonly UpstreamJson[]): readonly MirroredUpstream[] {
   return rules.flatMap((rule) => {
     const host = originalHostOf(rule);
-    return upstreamForHost(rules, host) === rule ? [{ host, prefix: rule.prefix, url: rule.url }] : [];
+    const isChosen = !host.includes("/") && upstreamForHost(rules, host) === rule;
+    return isChosen ? [{ host, prefix: rule.prefix, url: rule.url }] : [];
   });
 }
 

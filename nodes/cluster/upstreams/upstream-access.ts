@@ -4,10 +4,15 @@ import type { JsonObject } from "../../../shared/encoding/json.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
-import type { Reference, Tag } from "../../../shared/oci/reference.ts";
+import { parseRepositoryName, type Reference, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
 import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
-import { type UpstreamRepository, type UpstreamRule, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import {
+  projectOf,
+  type UpstreamRepository,
+  type UpstreamRule,
+  upstreamOf,
+} from "../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { UpstreamBlobRead, UpstreamManifest, UpstreamSource, Upstreams } from "../../ports/upstreams.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -145,8 +150,8 @@ export class UpstreamAccess {
     const { rule, remote } = this.#allowed(from);
     const port = this.#deps.upstreams;
     if (port === undefined) throw new UpstreamError("unreachable", "this node has no client for other registries");
-    const source = { url: rule.url, remote };
-    const call = { ...source, ...request };
+    const source = sourceOf(rule, remote);
+    const call = { url: rule.url, remote, ...request };
     this.#backoff.expectNotPaused(call);
     this.counters.noteRequest(rule);
     return { port, source, call };
@@ -169,6 +174,13 @@ export class UpstreamAccess {
     }
     return current;
   }
+}
+
+/** Harbor and Artifactory take the project as the first part of a repository's name. */
+function sourceOf(rule: UpstreamRule, remote: RepositoryName): UpstreamSource {
+  const url = new URL(rule.url);
+  const project = projectOf(url);
+  return { url: url.origin, remote: project === "" ? remote : parseRepositoryName(`${project}/${remote}`) };
 }
 
 function itemOf(reference: Reference): string {

@@ -21,10 +21,9 @@ export const UPSTREAM_RULE = closedObject({
       'must be the start of a repository name, such as "docker.io": lower case, without a port, glob or final slash',
   ),
   url: Type.Refine(
-    Type.String({ description: "Scheme, host and port of the upstream." }),
-    isOrigin,
-    () =>
-      'must be an address such as "https://ghcr.io", without a path or credentials (those go into upstreamAuthFile)',
+    Type.String({ description: "Scheme, host and port of the upstream, and optionally the path of a project there." }),
+    (url) => problemOfUrl(url) === undefined,
+    (url) => problemOfUrl(url) ?? "",
   ),
   allow: Type.Optional(repositoryGlobField()),
   tagTtl: Type.Optional(durationField({ description: `How long a tag is trusted. Default: ${DEFAULT_TAG_TTL}.` })),
@@ -35,7 +34,7 @@ export const UPSTREAM_RULE = closedObject({
 /** `match` covers everything below the prefix, but also the prefix itself: `upstreamOf` decides. */
 export type UpstreamRule = Rule & {
   readonly prefix: string;
-  /** An origin, without a slash at the end. */
+  /** An origin and perhaps the path of a project, without a slash at the end. */
   readonly url: string;
   /** On the name at the upstream. */
   readonly allow: Glob;
@@ -49,7 +48,7 @@ export type ExpiringUpstream = UpstreamRule & { readonly unusedForMs: number };
 export type UpstreamRepository = {
   readonly rule: UpstreamRule;
   readonly repo: RepositoryName;
-  /** The name at the upstream. */
+  /** The name at the upstream, below the path of its `url`. */
   readonly remote: RepositoryName;
 };
 
@@ -58,7 +57,7 @@ export function parseUpstreamRule(rule: Static<typeof UPSTREAM_RULE>, index: num
   return {
     ...parseRule({ match: `${prefix}/**` }, index),
     prefix,
-    url: new URL(url).origin,
+    url: addressOf(new URL(url)),
     allow: compileGlob(allow),
     tagTtlMs: millisecondsOf(tagTtl),
     unusedForMs: unusedFor === undefined ? undefined : millisecondsOf(unusedFor),
@@ -90,7 +89,23 @@ export function upstreamJson({ prefix, url, isDefault, tagTtlMs, unusedForMs }: 
   return { prefix, url, default: isDefault, tagTtlMs, ...(unusedForMs === undefined ? {} : { unusedForMs }) };
 }
 
-function isOrigin(text: string): boolean {
+/** Returns what an upstream's `url` puts before the names of its repositories, or "". */
+export function projectOf({ pathname }: URL): string {
+  return pathname.slice(1).replace(/\/$/, "");
+}
+
+function addressOf(url: URL): string {
+  return projectOf(url) === "" ? url.origin : `${url.origin}/${projectOf(url)}`;
+}
+
+function problemOfUrl(text: string): string | undefined {
   const url = URL.parse(text);
-  return url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`;
+  if (url === null || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}${url.pathname}`) {
+    return 'must be an address such as "https://ghcr.io", without a query or credentials (those go into upstreamAuthFile)';
+  }
+  const project = projectOf(url);
+  // The mirror settings of containerd have these forms, which lead to the API and not to a project.
+  const isOfApi = /^(?:v2|artifactory\/api)(?:\/|$)/.test(project);
+  if (url.pathname === "/" || (isRepositoryName(project) && !isOfApi)) return undefined;
+  return 'must have its path as in the name of an image, such as "https://harbor.example.com/hub": lower case, without /v2 or /artifactory/api/docker';
 }

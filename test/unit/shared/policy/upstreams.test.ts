@@ -1,9 +1,12 @@
 import { expect, test } from "vitest";
+import { mirroredUpstreams } from "../../../../nodes/cli/config/upstream-mirrors.ts";
 import { storedTextOf } from "../../../../shared/policy/added-keys.ts";
 import { mergeConflicting, parsePolicy } from "../../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
 import { removedProtections } from "../../../../shared/policy/removed-protections.ts";
+import { upstreamJson } from "../../../../shared/policy/sections/upstreams.ts";
 import { upstreamWarnings } from "../../../../shared/policy/upstream-checks.ts";
+import { upstreamForHost } from "../../../../shared/policy/upstream-names.ts";
 
 const url = "https://hub.test";
 const hub = { prefix: "hub/a", url };
@@ -19,7 +22,10 @@ test.each([
   [{ allow: "app,web" }, "{app,web}"],
   [{ unusedFor: "0s" }, "unusedFor must be more than 0"],
   [{ url: WITH_PASSWORD }, "upstreamAuthFile"],
-  [{ url: `${url}/v2?secret` }, "without a path"],
+  [{ url: `${url}/v2?secret` }, "without a query"],
+  [{ url: `${url}/v2/project` }, "as in the name of an image"],
+  [{ url: `${url}/artifactory/api/docker/hub` }, "as in the name of an image"],
+  [{ url: `${url}/Project` }, "as in the name of an image"],
   [{ [WITH_PASSWORD]: 1 }, "is not a known key"],
 ])("a second upstream with %j is refused by its line, without a secret", (keys, expected) => {
   const rules = [
@@ -38,6 +44,24 @@ test("older releases are not shown the section", () => {
   const { text, extended } = storedTextOf("", { upstreams: [hub] });
 
   expect([text.split("\n")[1], extended?.protocol]).toEqual(["{}", 3]);
+});
+
+test("0.2.0 is shown only the upstreams whose url has no path", () => {
+  const plain = { prefix: "plain", url: `${url}/` };
+  const { extended, later } = storedTextOf("as written", { upstreams: [{ ...hub, url: `${url}/project` }, plain] });
+
+  expect(extended?.text.split("\n")[1]).toBe(JSON.stringify({ upstreams: [plain] }));
+  expect(later).toEqual([{ text: "as written", keys: ["a path in upstreams[].url"], protocol: 4 }]);
+});
+
+test("a project stands for the registry that its prefix names, and never for its own host", () => {
+  const project = `${url}/project`;
+  const { upstreams } = parsePolicy({ upstreams: ["docker.io", "team"].map((prefix) => ({ prefix, url: project })) });
+
+  expect(mirroredUpstreams(upstreams.map(upstreamJson))).toEqual([
+    { host: "docker.io", prefix: "docker.io", url: project },
+  ]);
+  expect(upstreamForHost(upstreams, "hub.test")).toBeUndefined();
 });
 
 test("in a conflict the winner's upstreams are read, within the prefixes and allow of every version", () => {
