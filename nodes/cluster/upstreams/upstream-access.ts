@@ -1,4 +1,5 @@
 /** Every call to an upstream passes here, where the policy is checked, failures cause a pause, and all is counted. */
+import { backoffMs } from "../../../shared/backoff.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { JsonObject } from "../../../shared/encoding/json.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
@@ -19,7 +20,12 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { UpstreamBackoff, type UpstreamCall } from "./upstream-backoff.ts";
 import { type ManifestResult, UpstreamCounters } from "./upstream-counters.ts";
 
-type Deps = Pick<Ports, "upstreams" | "clock" | "telemetry"> & {
+/** Of a call that gets 429. */
+const ATTEMPTS_MAX = 3;
+const RETRY = { firstMs: 200 };
+const RETRY_WAIT_MS_MAX = 5_000;
+
+type Deps = Pick<Ports, "upstreams" | "clock" | "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "self">;
   readonly policy: Pick<PolicyView, "current">;
   readonly isRescue: boolean;
@@ -44,7 +50,12 @@ export class UpstreamAccess {
 
   async resolve(from: UpstreamRepository, reference: Reference, signal: AbortSignal): Promise<Digest | undefined> {
     const request = { method: "resolve", item: itemOf(reference) } as const;
-    return await this.#call(from, request, async (port, source) => await port.resolve(source, reference, signal));
+    return await this.#call(
+      from,
+      request,
+      async (port, source) => await port.resolve(source, reference, signal),
+      signal,
+    );
   }
 
   async manifest(
@@ -53,12 +64,17 @@ export class UpstreamAccess {
     signal: AbortSignal,
   ): Promise<UpstreamManifest | undefined> {
     const request = { method: "manifest", item: itemOf(reference) } as const;
-    return await this.#call(from, request, async (port, source) => await port.manifest(source, reference, signal));
+    return await this.#call(
+      from,
+      request,
+      async (port, source) => await port.manifest(source, reference, signal),
+      signal,
+    );
   }
 
   async blobSize(from: UpstreamRepository, digest: Digest, signal: AbortSignal): Promise<number | undefined> {
     const request = { method: "blobSize", item: digest } as const;
-    return await this.#call(from, request, async (port, source) => await port.blobSize(source, digest, signal));
+    return await this.#call(from, request, async (port, source) => await port.blobSize(source, digest, signal), signal);
   }
 
   async tags(from: UpstreamRepository, signal: AbortSignal): Promise<readonly Tag[] | undefined> {
@@ -66,31 +82,39 @@ export class UpstreamAccess {
       from,
       { method: "tags", item: "" },
       async (port, source) => await port.tags(source, signal),
+      signal,
     );
   }
 
   async referrers(from: UpstreamRepository, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
     const request = { method: "referrers", item: subject } as const;
-    return await this.#call(from, request, async (port, source) => await port.referrers(source, subject, signal));
+    return await this.#call(
+      from,
+      request,
+      async (port, source) => await port.referrers(source, subject, signal),
+      signal,
+    );
   }
 
   async *readBlob(from: UpstreamRepository, read: UpstreamBlobRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { port, source, call } = this.#begin(from, { method: "readBlob", item: read.digest });
-    let hasProgress = false;
-    try {
-      for await (const chunk of port.readBlob(source, read, signal)) {
-        if (!hasProgress) this.#backoff.succeeded(call);
-        hasProgress = true;
-        this.counters.noteFetched(from.rule, chunk.length);
-        yield chunk;
-      }
-    } catch (cause) {
-      if (cause instanceof UpstreamError) {
+    for (let attempt = 1; ; attempt += 1) {
+      const { port, source, call } = this.#begin(from, { method: "readBlob", item: read.digest });
+      let hasProgress = false;
+      try {
+        for await (const chunk of port.readBlob(source, read, signal)) {
+          if (!hasProgress) this.#backoff.succeeded(call);
+          hasProgress = true;
+          this.counters.noteFetched(from.rule, chunk.length);
+          yield chunk;
+        }
+        return;
+      } catch (cause) {
+        if (!(cause instanceof UpstreamError)) throw cause;
         this.noteError(from, cause);
         // A download that broke off may be resumed at once.
-        if (!hasProgress) this.#backoff.failed(call, cause);
+        if (hasProgress) throw cause;
+        await this.#awaitRetry(call, cause, attempt, signal);
       }
-      throw cause;
     }
   }
 
@@ -126,24 +150,35 @@ export class UpstreamAccess {
     from: UpstreamRepository,
     request: Request,
     ask: (port: Upstreams, source: UpstreamSource) => Promise<Answer>,
+    signal: AbortSignal,
   ): Promise<Answer> {
-    const { port, source, call } = this.#begin(from, request);
-    const noteRateLimit = (): void => this.counters.noteRateLimit(from.rule, port.rateLimit(source.url));
-    try {
-      const answer = await ask(port, source);
-      this.#backoff.succeeded(call);
-      noteRateLimit();
-      return answer;
-    } catch (cause) {
-      if (cause instanceof UpstreamError) {
+    for (let attempt = 1; ; attempt += 1) {
+      const { port, source, call } = this.#begin(from, request);
+      const noteRateLimit = (): void => this.counters.noteRateLimit(from.rule, port.rateLimit(source.url));
+      try {
+        const answer = await ask(port, source);
+        this.#backoff.succeeded(call);
+        noteRateLimit();
+        return answer;
+      } catch (cause) {
+        if (!(cause instanceof UpstreamError)) throw cause;
         this.noteError(from, cause);
-        this.#backoff.failed(call, cause);
         if (cause.kind === "limited") noteRateLimit();
+        await this.#awaitRetry(call, cause, attempt, signal);
+      } finally {
+        this.counters.noteLogin(from, port.loginFor(source));
       }
-      throw cause;
-    } finally {
-      this.counters.noteLogin(from, port.loginFor(source));
     }
+  }
+
+  /** Waits out a brief rate limit. @throws any other `error`, which begins a pause. */
+  async #awaitRetry(call: UpstreamCall, error: UpstreamError, attempt: number, signal: AbortSignal): Promise<void> {
+    const waitMs = Math.max(error.retryAfterMs ?? 0, backoffMs(RETRY, attempt));
+    if (error.kind === "limited" && attempt < ATTEMPTS_MAX && waitMs <= RETRY_WAIT_MS_MAX) {
+      return await this.#deps.timers.sleep(waitMs, signal);
+    }
+    this.#backoff.failed(call, error);
+    throw error;
   }
 
   #begin(from: UpstreamRepository, request: Request) {

@@ -1,7 +1,7 @@
 /**
  * Pauses calls to an upstream after a failure. Clients choose what is asked for, so a failure pauses only that request,
- * unless it says something about the whole upstream. Even then other kinds of calls go on: registries meter manifests
- * apart from the rest, and serve blobs from other hosts.
+ * unless it says more: a rate limit pauses its namespace, which GHCR limits by itself, and an outage the whole upstream.
+ * Even then other kinds of calls go on: registries meter manifests apart from the rest, and serve blobs from other hosts.
  */
 import { LRUCache } from "lru-cache";
 import { backoffMs } from "../../../shared/backoff.ts";
@@ -35,7 +35,7 @@ export class UpstreamBackoff {
 
   /** @throws {UpstreamError} the failure that began the pause, with the time that is left of it. */
   expectNotPaused(call: UpstreamCall): void {
-    for (const key of [methodKey(call), requestKey(call)]) {
+    for (const key of [methodKey(call), namespaceKey(call), requestKey(call)]) {
       const pause = this.#pauses.get(key);
       if (pause === undefined) continue;
       const leftMs = pause.untilMs - this.#clock.monotonicMs();
@@ -44,11 +44,10 @@ export class UpstreamBackoff {
   }
 
   succeeded(call: UpstreamCall): void {
-    const key = methodKey(call);
-    this.#unreachable.delete(key);
+    this.#unreachable.delete(methodKey(call));
     this.#pauses.delete(requestKey(call));
     // A call that began before the pause does not end it.
-    if (!this.#isPaused(key)) this.#pauses.delete(key);
+    for (const key of [methodKey(call), namespaceKey(call)]) if (!this.#isPaused(key)) this.#pauses.delete(key);
   }
 
   failed(call: UpstreamCall, error: UpstreamError): void {
@@ -56,7 +55,8 @@ export class UpstreamBackoff {
     if (error.kind !== "limited" && !(error.kind === "unreachable" && this.#noteUnreachable(call))) return;
     // Readers of other repositories get this error, so it must not name the one that failed.
     const message = error.message.replaceAll(call.remote, "…");
-    this.#pause(methodKey(call), new UpstreamError(error.kind, message, error.retryAfterMs));
+    const key = error.kind === "limited" ? namespaceKey(call) : methodKey(call);
+    this.#pause(key, new UpstreamError(error.kind, message, error.retryAfterMs));
   }
 
   /** Reports whether the upstream now counts as down. */
@@ -82,6 +82,10 @@ export class UpstreamBackoff {
 
 function methodKey({ url, method }: UpstreamCall): string {
   return `${url} ${method}`;
+}
+
+function namespaceKey(call: UpstreamCall): string {
+  return `${methodKey(call)} ${call.remote.split("/")[0]}`;
 }
 
 function requestKey(call: UpstreamCall): string {

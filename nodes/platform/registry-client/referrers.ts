@@ -23,23 +23,14 @@ export function referrersTag(subject: Digest, suffix = ""): Tag {
 /** Reads a manifest of the repository, or returns `undefined` when there is none. */
 type FindTag = (tag: Tag) => Promise<ManifestContent | undefined>;
 
-export async function describeReferrers(
-  { client, repo }: Repository,
-  subject: Digest,
-  findTag: FindTag,
-  signal: AbortSignal,
-): Promise<readonly JsonObject[]> {
-  const listed = await client.referrers(repo, subject, signal);
-  return listed ?? entriesOf(await findTag(referrersTag(subject)), subject) ?? [];
-}
-
 export async function listReferrers(
   { client, repo }: Repository,
   subject: Digest,
   findTag: FindTag,
   signal: AbortSignal,
 ): Promise<readonly Digest[]> {
-  const entries = await describeReferrers({ client, repo }, subject, findTag, signal);
+  const listed = await client.referrers(repo, subject, signal);
+  const entries = listed ?? entriesOf(await findTag(referrersTag(subject)), subject) ?? [];
   const digests = entries.map(({ digest }) => String(digest));
   if (digests.every(isDigest)) return digests;
   const what = "a referrer has a digest that cannot be verified";
@@ -107,7 +98,7 @@ export async function removeManifest(
 }
 
 /** Returns `undefined` when the tag names something other than a list, such as the subject itself. */
-function entriesOf(index: ManifestContent | undefined, subject: Digest): readonly JsonObject[] | undefined {
+export function entriesOf(index: ManifestContent | undefined, subject: Digest): readonly JsonObject[] | undefined {
   if (index === undefined) return [];
   if (index.digest === subject) return undefined;
   const document = jsonIn(index.bytes);

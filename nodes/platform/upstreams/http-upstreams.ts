@@ -14,7 +14,7 @@ import type {
   UpstreamSource,
   Upstreams,
 } from "../../ports/upstreams.ts";
-import { describeReferrers } from "../registry-client/referrers.ts";
+import { entriesOf, referrersTag } from "../registry-client/referrers.ts";
 import { byTag, RegistryClient } from "../registry-client/registry-client.ts";
 import { unlessRemoteFails } from "../registry-client/remote-error.ts";
 import { Dialer, type Network } from "./dialer.ts";
@@ -82,17 +82,37 @@ export class HttpUpstreams implements Upstreams {
     return await answerOf(source, list());
   }
 
+  /** An empty list proves nothing: a proxy may answer the API from its own store, and pass only the tag on. */
   async referrers(source: UpstreamSource, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
-    // The tag is mostly absent, and only a HEAD finds that out without using up the allowance.
-    const findTag = async (tag: Tag): Promise<UpstreamManifest | undefined> => {
-      const digest = await this.resolve(source, byTag(tag), signal);
-      return digest === undefined || digest === subject ? undefined : await this.manifest(source, byTag(tag), signal);
-    };
-    const repository = { client: this.#listClient(source), repo: source.remote };
-    const found = await answerOf(source, describeReferrers(repository, subject, findTag, signal));
+    const listed = await orFailure(this.#listedReferrers(source, subject, signal));
+    const hasList = listed !== undefined && !(listed instanceof UpstreamError);
+    if (hasList && listed.length > 0) return bounded(listed);
+    const tagged = await orFailure(this.#taggedReferrers(source, subject, signal));
+    if (!(tagged instanceof UpstreamError) && tagged.length > 0) return bounded(tagged);
+    // After a failure, an empty list would make a signed image pass for unsigned.
+    if (listed instanceof UpstreamError) throw listed;
+    if (tagged instanceof UpstreamError && !hasList) throw tagged;
+    return [];
+  }
+
+  /** Returns `undefined` if the upstream lacks the API. */
+  async #listedReferrers(
+    source: UpstreamSource,
+    subject: Digest,
+    signal: AbortSignal,
+  ): Promise<readonly JsonObject[] | undefined> {
+    const list = async () => ({ entries: await this.#listClient(source).referrers(source.remote, subject, signal) });
+    const found = await answerOf(source, list());
     if (found === undefined) throw new UpstreamError("invalid", "the list of referrers breaks off");
-    if (found.length <= REFERRERS_MAX) return found;
-    throw new UpstreamError("invalid", `the list has more than ${REFERRERS_MAX} referrers`);
+    return found.entries;
+  }
+
+  async #taggedReferrers(source: UpstreamSource, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
+    const tag = byTag(referrersTag(subject));
+    // The tag is mostly absent, and only a HEAD finds that out without using up the allowance.
+    const digest = await this.resolve(source, tag, signal);
+    if (digest === undefined || digest === subject) return [];
+    return entriesOf(await this.manifest(source, tag, signal), subject) ?? [];
   }
 
   rateLimit(url: string): RateLimit | undefined {
@@ -124,4 +144,18 @@ async function answerOf<Answer>({ url }: UpstreamSource, call: Promise<Answer>):
   } catch (cause) {
     throw upstreamFailure(cause, new URL(url).host);
   }
+}
+
+async function orFailure<Answer>(call: Promise<Answer>): Promise<Answer | UpstreamError> {
+  try {
+    return await call;
+  } catch (cause) {
+    if (cause instanceof UpstreamError) return cause;
+    throw cause;
+  }
+}
+
+function bounded(referrers: readonly JsonObject[]): readonly JsonObject[] {
+  if (referrers.length <= REFERRERS_MAX) return referrers;
+  throw new UpstreamError("invalid", `the list has more than ${REFERRERS_MAX} referrers`);
 }

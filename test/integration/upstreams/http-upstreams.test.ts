@@ -100,3 +100,23 @@ test.for([404, 406, 401])(
     expect(upstream.takeRequests().filter((line) => line.startsWith("GET app/manifests"))).toHaveLength(1);
   },
 );
+
+test.for([
+  [{ status: 403 }, "denied"],
+  [{ status: 429 }, "limited"],
+  [{ status: 500 }, "unreachable"],
+  [{ bytes: Buffer.from("no list") }, "invalid"],
+  [{ json: { manifests: [] } }, undefined],
+] as const)("the answer %j of the referrers API does not hide the fallback tag", async ([answer, kind]) => {
+  await using upstream = await startHttpUpstream();
+  const subject = upstream.publish("app", "v1").manifest;
+  const signature = artifact(subject, "application/signature");
+  const port = portTo(upstream.url);
+  upstream.fault = ({ url }) => (url.pathname.includes("/referrers/") ? answer : undefined);
+
+  // Without the tag a failure stands, or a signed image would pass for unsigned.
+  const withoutTag = await port.referrers(subject).catch((cause: unknown) => cause);
+  expect(withoutTag).toMatchObject(kind === undefined ? [] : { kind });
+  upstream.store("app", subject.digest.replace(":", "-"), index([signature]));
+  expect(await port.referrers(subject)).toEqual([descriptorOf(signature)]);
+});

@@ -184,21 +184,12 @@ test("an image pushed beyond a cut is named until it is removed, never expires, 
   expect(await pushedAt(owner)).toEqual([]);
 });
 
-test("a refusal pauses only its request, and a rate limit all of its kind without naming the repository", async () => {
-  const { world, other, upstream, cache } = await start();
+test("a refusal pauses only its request", async () => {
+  const { other, upstream, cache } = await start();
   upstream.fault = ({ name }) => (name === "secret" ? new UpstreamError("denied", "403") : undefined);
   for (const _ of [1, 2]) await other.resolve("secret").catch(() => undefined);
   expect(upstream.requests).toHaveLength(1);
   await cache(named("v1"), "v1");
-
-  upstream.fault = ({ call }) => (call === "manifest" ? new UpstreamError("limited", "429 app", 5_000) : undefined);
-  await expect(cache(named("a"))).rejects.toThrow("429 app");
-  upstream.mend();
-  await world.runFor(2_000);
-  await expect(cache(named("b"))).rejects.toThrow("429 …");
-  expect(await other.resolve("absent")).toBeUndefined();
-  await world.runFor(3_000);
-  await cache(named("b"));
 });
 
 test("status adds up the nodes, shows the lowest allowance, and names who did not answer", async () => {

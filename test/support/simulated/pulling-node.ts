@@ -286,7 +286,7 @@ export class PullingNode {
     const alone = { membership: { members: () => [] }, policy: { current: () => DEFAULT_POLICY } };
     const { fetchBlob: fetch } = createTransfers({
       ...alone,
-      upstreamAccess: new UpstreamAccess({ ...alone, metadata, clock, telemetry, isRescue: false }),
+      upstreamAccess: new UpstreamAccess({ ...alone, metadata, clock, timers, telemetry, isRescue: false }),
       disk,
       metadata,
       blobs,
