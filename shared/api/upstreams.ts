@@ -30,7 +30,7 @@ const ACTIVITY = {
   lastError: Type.Optional(
     Type.Object({
       ...OBSERVED,
-      kind: Type.String({ description: "unreachable, limited, denied, missing or invalid." }),
+      kind: Type.String({ description: "unreachable, limited, denied, missing, invalid or quota." }),
       repository: PRIVATE,
       message: PRIVATE,
     }),

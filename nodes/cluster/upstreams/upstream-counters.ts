@@ -1,7 +1,7 @@
 /** What this node has done for each upstream since it started. */
 
 import type { UpstreamReport } from "../../../shared/api/upstreams.ts";
-import type { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import type { UpstreamError, UpstreamFailure } from "../../../shared/cluster/upstream-error.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { UpstreamRepository, UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -53,11 +53,16 @@ export class UpstreamCounters {
     this.#deps.telemetry.count("meridian_upstream_served_bytes_total", { upstream: rule.prefix }, bytes);
   }
 
-  noteError({ rule, repo }: UpstreamRepository, { kind, message }: UpstreamError): void {
-    const report = this.#of(rule);
-    report.errors += 1;
-    report.lastError = { ...this.#observed(), kind, repository: repo, message: message.slice(0, MESSAGE_LENGTH_MAX) };
-    this.#deps.telemetry.count("meridian_upstream_errors_total", { upstream: rule.prefix, kind });
+  noteError(from: UpstreamRepository, { kind, message }: UpstreamError): void {
+    this.#of(from.rule).errors += 1;
+    this.showError(from, kind, message);
+    this.#deps.telemetry.count("meridian_upstream_errors_total", { upstream: from.rule.prefix, kind });
+  }
+
+  /** Sets the last error, and counts no failed call. */
+  showError({ rule, repo }: UpstreamRepository, kind: UpstreamFailure | "quota", text: string): void {
+    const message = text.slice(0, MESSAGE_LENGTH_MAX);
+    this.#of(rule).lastError = { ...this.#observed(), kind, repository: repo, message };
   }
 
   noteLogin({ rule, repo }: UpstreamRepository, entry: string | undefined): void {

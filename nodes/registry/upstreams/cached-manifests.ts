@@ -130,8 +130,16 @@ export class CachedManifests {
       from,
       tag,
       async (signal) => await this.#fetchTag(from, tag, shown, signal),
-      (outcome) => this.#checks.set(keyOf(from, tag), this.#stamped(outcome)),
+      (outcome) => this.#noteCheck(from, tag, outcome),
     );
+  }
+
+  #noteCheck(from: UpstreamRepository, tag: Tag, outcome: Outcome<Finding>): void {
+    this.#checks.set(keyOf(from, tag), this.#stamped(outcome));
+    if (!(outcome.failure instanceof QuotaExceededError)) return;
+    // Pulls go on with the old image, and few clients show their warning.
+    const message = `the tag ${tag} cannot follow the upstream: ${outcome.failure.message}`;
+    this.#deps.upstreamAccess.counters.showError(from, "quota", message);
   }
 
   async #fetchMissing(from: UpstreamRepository, reference: Reference, isForced: boolean): Promise<Finding> {
@@ -200,7 +208,7 @@ export class CachedManifests {
         // A delete during the download stands.
         if (await this.#isHeld(from, { kind: "digest", digest })) await write(limit);
       },
-      onFailed: (cause) => this.#checks.set(key, this.#stamped(this.#calls.failed(from, cause))),
+      onFailed: (cause) => this.#noteCheck(from, tag, this.#calls.failed(from, cause)),
     });
     return "fetched";
   }

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference, parseTag } from "../../../shared/oci/reference.ts";
-import { descriptorOf, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { descriptorOf, EMPTY, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
 import { SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { cachingRegions, HUB, pull, pulling, REPO, TTL_MS } from "./caching-regions.ts";
@@ -265,4 +265,18 @@ test("a quota refuses an image before its layers are fetched, also one that unde
   expect(await pull(eu, "honest")).toMatch(/^403 quota exceeded/);
   expect(await pull(eu, "lying")).toMatch(/^503 .* of the size that it names$/);
   expect(upstream.sentBytes(large.bytes)).toBe(0);
+});
+
+test("status shows that a full quota keeps a tag from moving", async () => {
+  const { world, eu, us, store } = await cachingRegions({ quotas: [{ match: "hub/**", size: "10KiB" }] });
+  const [small, large] = [layer("small"), layer("large", 20_000)];
+  const old = store("v1", image({ layers: [small] }), [small, EMPTY]);
+  await pull(eu);
+  store("v1", image({ layers: [large] }), [large]);
+  await world.runFor(TTL_MS);
+
+  expect(await pull(eu)).toContain(`${old} ${STALE}: quota exceeded`);
+  const { upstreams } = await us.run(async ({ describeUpstreams }) => await describeUpstreams.run(() => true, SIGNAL));
+  const message: unknown = expect.stringMatching(/^the tag v1 cannot follow the upstream: quota exceeded/);
+  expect(upstreams).toMatchObject([{ errors: 0, lastError: { kind: "quota", repository: REPO, message } }]);
 });
