@@ -252,7 +252,7 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
 async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const { config, ports, tunables, runtime, storage, members, policy, core, ownInfo } = below;
   const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = below;
-  const { feed, transfers, placement, impairments, retention, events } = below;
+  const { feed, transfers, placement, pulls, impairments, retention, events } = below;
   const { metadata, blobs, uploads, unnamed } = storage;
   const { fetchBlob, residency } = transfers;
   const { windowScans, evictionWindow, followThreshold } = tunables;
@@ -283,7 +283,16 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
     gc,
     earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, followThreshold }),
     copies: new Copies({ ...core, self: metadata.self, feed, images: feed.images, map: placement.map, reports }),
-    upstreamCache: new UpstreamCache({ ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss, gate }),
+    upstreamCache: new UpstreamCache({
+      ...core,
+      ...transfers,
+      quotas,
+      signatures,
+      upstreamAccess,
+      probeMiss,
+      gate,
+      pulls,
+    }),
     fetchAhead: new FetchAhead({ ...runtime, ...storage, ...transfers, gate }),
     backups: new Backups({ ...runtime, ...storage, ...members, ...transfers, newNode }),
     pushedImages: new PushedImages({ ...core, feed }),

@@ -32,7 +32,7 @@ import {
 } from "./shared-calls.ts";
 import { expectWritable, type StoreDeps, storeManifest } from "./store-manifest.ts";
 import { TagMoves, type TagMovesDeps } from "./tag-moves.ts";
-import { type Successor, usedPlatforms } from "./used-platforms.ts";
+import { type Successor, type UsedPlatformsDeps, usedPlatforms } from "./used-platforms.ts";
 
 /** How long a miss or a failure is remembered, unless `tagTtl` is shorter. */
 const RETRY_MS = 10_000;
@@ -55,6 +55,7 @@ const MISS: Freshness = { result: "miss" };
 
 export type CachedManifestsDeps = StoreDeps &
   TagMovesDeps &
+  UsedPlatformsDeps &
   Pick<FetchDeps, "holderPrefetch"> &
   SharedCallsDeps & {
     readonly clock: Clock;
@@ -230,7 +231,8 @@ export class CachedManifests {
       const isNew = blob.digest !== EMPTY_JSON && !kept.has(blob.digest);
       if (isNew && (await reader.blobSize(blob.digest)) === undefined) blobs.push(blob);
     }
-    await forEachConcurrently(await usedPlatforms(images, successor), PLATFORMS_AT_ONCE, async (platform) => {
+    const platforms = await usedPlatforms(this.#deps, from.repo, successor, signal);
+    await forEachConcurrently(platforms, PLATFORMS_AT_ONCE, async (platform) => {
       blobs.push(...(await this.#fetchSuccessor(from, platform, signal)));
     });
     return blobs;
