@@ -70,6 +70,8 @@ export class CachedManifests {
   readonly #checks = new LRUCache<string, Remembered>({ maxSize: CHECKS_MAX, sizeCalculation: () => 1 });
   /** Kept apart, so that requests for names that don't exist push out no checks. */
   readonly #misses = new LRUCache<string, Remembered>({ maxSize: MISSES_MAX, sizeCalculation: () => 1 });
+  /** For each tag, the last new image that pulls have waited for. */
+  readonly #awaited = new LRUCache<string, Digest>({ maxSize: MISSES_MAX, sizeCalculation: () => 1 });
 
   constructor(deps: CachedManifestsDeps) {
     this.#deps = { ...deps, proofs: new BlobProofs(deps), unconfirmed: createUnconfirmed() };
@@ -127,12 +129,17 @@ export class CachedManifests {
   }
 
   #check(from: UpstreamRepository, tag: Tag, shown: Digest): SharedCall<Finding> {
-    return this.#calls.join(
-      from,
-      tag,
-      async (signal) => await this.#fetchTag(from, tag, shown, signal),
-      (outcome) => this.#noteCheck(from, tag, outcome),
-    );
+    const key = keyOf(from, tag);
+    const check = async (signal: AbortSignal, keepWaiting: () => void): Promise<Finding> =>
+      await this.#fetchTag(from, tag, signal, {
+        shown,
+        onMoved: (next) => {
+          // Pulls wait for a move as for a miss, but only once: an upstream that stalls would hold up every later one.
+          if (this.#awaited.get(key) !== next) keepWaiting();
+          this.#awaited.set(key, next);
+        },
+      });
+    return this.#calls.join(from, tag, check, (outcome) => this.#noteCheck(from, tag, outcome));
   }
 
   #noteCheck(from: UpstreamRepository, tag: Tag, outcome: Outcome<Finding>): void {
@@ -149,7 +156,7 @@ export class CachedManifests {
     const fetch = async (signal: AbortSignal): Promise<Finding> => {
       await this.#deps.probeMiss.manifest(from.repo, reference);
       if (await this.#isHeld(from, reference)) return "held";
-      if (reference.kind === "tag") return await this.#fetchTag(from, reference.tag, undefined, signal);
+      if (reference.kind === "tag") return await this.#fetchTag(from, reference.tag, signal);
       return await this.#fetchDigest(from, reference.digest, signal);
     };
     const remember = (outcome: Outcome<Finding>): void => {
@@ -176,9 +183,10 @@ export class CachedManifests {
   async #fetchTag(
     from: UpstreamRepository,
     tag: Tag,
-    shown: Digest | undefined,
     signal: AbortSignal,
+    cached?: { readonly shown: Digest; readonly onMoved: (next: Digest) => void },
   ): Promise<Finding> {
+    const shown = cached?.shown;
     const { upstreamAccess, metadata, policy } = this.#deps;
     this.#expectMayFetch(from);
     const digest = await upstreamAccess.resolve(from, { kind: "tag", tag }, signal);
@@ -186,8 +194,10 @@ export class CachedManifests {
     const key = keyOf(from, tag);
     if (digest === shown) {
       this.#moves.cancel(key);
+      this.#awaited.delete(key);
       return "held";
     }
+    cached?.onMoved(digest);
     await expectTagWritable(metadata.reader, policy.current(), { repo: from.repo, tag }, digest);
 
     const wasHeld = await this.#isHeld(from, { kind: "digest", digest });

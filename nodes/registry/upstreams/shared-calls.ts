@@ -47,11 +47,14 @@ export class SharedCalls<Value> {
     return this.#running.get(keyOf(from, item));
   }
 
-  /** Begins `work` unless the same call is under way. `onEnded` is called before any request learns the outcome. */
+  /**
+   * Begins `work` unless the same call is under way. Once that calls `keepWaiting`, it does not become overdue. `onEnded` is
+   * called before any request learns the outcome.
+   */
   join(
     from: UpstreamRepository,
     item: string,
-    work: (signal: AbortSignal) => Promise<Value>,
+    work: (signal: AbortSignal, keepWaiting: () => void) => Promise<Value>,
     onEnded?: (outcome: Outcome<Value>) => void,
   ): SharedCall<Value> {
     return this.#running.getOrInsertComputed(keyOf(from, item), (key) => {
@@ -59,16 +62,18 @@ export class SharedCalls<Value> {
       const limit = new AbortController();
       const signal = AbortSignal.any([limit.signal, workers.signal]);
       const overdue = Promise.withResolvers<Outcome<Value>>();
-      const deadlines = [
-        timers.after(CALL_MS_MAX, () => limit.abort(silence(CALL_MS_MAX))),
-        timers.after(this.#patienceMs, () => overdue.resolve(this.failed(from, silence(this.#patienceMs)))),
-      ];
+      const deadline = timers.after(CALL_MS_MAX, () => limit.abort(silence(CALL_MS_MAX)));
+      const patience = timers.after(this.#patienceMs, () =>
+        overdue.resolve(this.failed(from, silence(this.#patienceMs))),
+      );
+      const keepWaiting = (): void => patience.cancel();
       const run = async (): Promise<Outcome<Value>> => {
-        const outcome = await unlessAborted(work(signal), signal).then(
+        const outcome = await unlessAborted(work(signal, keepWaiting), signal).then(
           (value): Outcome<Value> => ({ value }),
           (cause: unknown) => this.failed(from, cause),
         );
-        for (const deadline of deadlines) deadline.cancel();
+        deadline.cancel();
+        patience.cancel();
         this.#running.delete(key);
         onEnded?.(outcome);
         return outcome;

@@ -18,13 +18,24 @@ async function afterMove() {
   return { ...regions, stale: `${old} served from the cache`, next };
 }
 
+test("a pull that finds a tag moved at a distant upstream gets the new image", async () => {
+  const { upstream, eu, next } = await afterMove();
+  upstream.roundTripMs = 750;
+
+  expect(await pull(eu)).toBe(next);
+});
+
 test.for([DOWN, "silent"] as const)("a tag stays while the upstream serves no layers: %s", async (fault) => {
   const { world, upstream, eu, stale, next } = await afterMove();
   upstream.fault = ({ call }) => (call === "readBlob" ? fault : undefined);
-  const startedMs = world.nowMs;
 
-  expect(await pull(eu)).toContain(stale);
-  expect(world.nowMs - startedMs).toBeLessThan(2_000);
+  // Only the pull that finds the move waits for it, and less long than containerd does.
+  for (const limitMs of [fault === "silent" ? 26_000 : 2_000, 2_000, 2_000]) {
+    const startedMs = world.nowMs;
+    expect(await pull(eu)).toContain(stale);
+    expect(world.nowMs - startedMs).toBeLessThan(limitMs);
+    await world.runFor(TTL_MS);
+  }
   upstream.mend();
   await world.runFor(60_000);
   expect(await pull(eu)).toBe(next);
