@@ -1,6 +1,7 @@
 /** Local space for bytes that are being received, until they are verified and go to the blob store. */
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest, DigestAlgorithm } from "../../shared/oci/digest.ts";
+import type { Sendable } from "./blob-store.ts";
 
 /** Name of a {@link Staging}: lower-case letters, digits and hyphens, at most 64 characters. */
 export type StagingName = string;
@@ -30,6 +31,11 @@ export type Staging = {
    * valid until the next is asked for.
    */
   readonly read: (span: ByteSpan) => AsyncIterable<Uint8Array>;
+  /**
+   * Waits until the first `end` bytes are in a file, and returns it if it is still open. It must be used at once. Absent
+   * where there are no files.
+   */
+  readonly fileUpTo?: (end: number) => Promise<Sendable | undefined>;
   /** Moves the bytes into the blob store of the same disk, and ends the staging. It is that store's `put`. */
   readonly commit: (digest: Digest) => Promise<void>;
   /**

@@ -18,11 +18,14 @@ import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Staging } from "../../ports/staging.ts";
+import { readStored, type Sendfile } from "./sendfile.ts";
 import type { Arriving } from "./single/target.ts";
 import { startedOver, tryAgain } from "./unavailable.ts";
 
 /** Bytes at the end of each reader's span that it gets only when the blob is verified. */
 const HELD_BACK_BYTES = BLOB_READ_CHUNK_BYTES;
+/** For shorter spans, handing the connection to the operating system again and again does not pay. */
+const SENT_BY_SYSTEM_BYTES_MIN = 8 * 1024 * 1024;
 
 type State =
   | { readonly kind: "growing" }
@@ -102,10 +105,16 @@ export class GrowingBlob implements Arriving {
     this.#settle({ kind: "failed", error });
   }
 
-  async *read(span: ByteSpan, sizeTold: number, signal: AbortSignal): AsyncGenerator<Uint8Array, void, undefined> {
+  async *read(
+    span: ByteSpan,
+    sizeTold: number,
+    signal: AbortSignal,
+    sendfile?: Sendfile,
+  ): AsyncGenerator<Uint8Array, void, undefined> {
     invariant(0 <= span.start && span.start <= span.end && span.end <= sizeTold, "a span lies within its blob");
     let at = span.start;
     let copy = this.#copy;
+    let bypass = span.end - span.start >= SENT_BY_SYSTEM_BYTES_MIN ? sendfile : undefined;
     while (true) {
       signal.throwIfAborted();
       if (this.#state.kind === "failed") throw this.#state.error;
@@ -121,16 +130,34 @@ export class GrowingBlob implements Arriving {
         await this.#news(signal);
         continue;
       }
-      for await (const chunk of this.#landed({ start: at, end }, copy)) {
+      if (bypass !== undefined && hasBegun && at < end) {
+        if (await this.#send({ start: at, end }, bypass)) at = end;
+        else bypass = undefined;
+        if (isVerified && at === span.end) return;
+        continue;
+      }
+      // The head of the response goes out with a chunk, so the first is sent by hand.
+      const byHand = { start: at, end: bypass === undefined ? end : Math.min(end, at + BLOB_READ_CHUNK_BYTES) };
+      for await (const chunk of this.#landed(byHand, copy)) {
         at += chunk.length;
         yield chunk;
         signal.throwIfAborted();
       }
       if (isVerified && at === span.end) return;
       // The commit has closed the file, so the rest comes from the store.
-      if (isVerified && this.#state === state) await this.#news(signal);
+      if (isVerified && at < byHand.end && this.#state === state) await this.#news(signal);
     }
-    yield* this.#stored({ start: at, end: span.end }, signal);
+    yield* this.#stored({ start: at, end: span.end }, signal, sendfile);
+  }
+
+  /** Has the operating system send landed bytes, which spares the node two copies of each. Reports whether it has. */
+  async #send(span: ByteSpan, sendfile: Sendfile): Promise<boolean> {
+    try {
+      const file = await this.#staging.fileUpTo?.(span.end);
+      return file !== undefined && (await sendfile(file, span));
+    } catch (cause) {
+      throw this.#deps.refusalOf(cause);
+    }
   }
 
   /**
@@ -150,12 +177,16 @@ export class GrowingBlob implements Arriving {
     }
   }
 
-  async *#stored(span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array, void, undefined> {
+  async *#stored(
+    span: ByteSpan,
+    signal: AbortSignal,
+    sendfile?: Sendfile,
+  ): AsyncGenerator<Uint8Array, void, undefined> {
     if (span.start === span.end) return;
     const stored = await this.#deps.openStored(span);
     if (stored === undefined) throw tryAgain("the blob was removed while it was read");
     try {
-      for await (const chunk of stored.read(span)) {
+      for await (const chunk of readStored(stored, span, sendfile)) {
         signal.throwIfAborted();
         yield chunk;
       }

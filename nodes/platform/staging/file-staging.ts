@@ -14,6 +14,7 @@ import { DurabilityError } from "../../../shared/disk-errors.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest, DigestAlgorithm } from "../../../shared/oci/digest.ts";
+import type { Sendable } from "../../ports/blob-store.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
 import { isCacheName } from "../../storage/blobs/staging-names.ts";
 import type { BlobFolders } from "../blobs/blob-folders.ts";
@@ -100,6 +101,16 @@ export class FileStaging implements Staging {
     this.#expectOpen();
     invariant(span.end <= this.#size, "what is read has been written");
     yield* this.#file.read(span, this.#incoming);
+  }
+
+  async fileUpTo(end: number): Promise<Sendable | undefined> {
+    try {
+      if (this.#state === "open") await this.#received.reach(end);
+    } catch {
+      // The writer learns of a failed write by its next call.
+      return undefined;
+    }
+    return { sendTo: (span, outlet) => (this.#state === "open" ? this.#file.sendTo(span, outlet) : undefined) };
   }
 
   async commit(digest: Digest): Promise<void> {

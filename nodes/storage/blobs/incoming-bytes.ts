@@ -12,6 +12,7 @@ import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { type Digest, type DigestAlgorithm, digestFromHex } from "../../../shared/oci/digest.ts";
+import type { Sendable } from "../../ports/blob-store.ts";
 import type { Disk } from "../../ports/disk.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
 import type { UploadSpace } from "./upload-space.ts";
@@ -100,6 +101,10 @@ export class IncomingBytes implements Staging {
     const few = this.#few;
     if (few === undefined) yield* (await this.#toFile()).read(span);
     else if (span.start < span.end) yield few.subarray(span.start, span.end);
+  }
+
+  async fileUpTo(end: number): Promise<Sendable | undefined> {
+    return await this.#file?.fileUpTo?.(end);
   }
 
   async commit(digest: Digest): Promise<void> {

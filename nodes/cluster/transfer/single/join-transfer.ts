@@ -28,7 +28,7 @@ export async function joinTransfer(
       source: isHere ? "local" : transfer.source,
       isUnverified: !isHere && transfer.isUnverified,
       stored: transfer.finished,
-      read: (span, reading) => blob.read(span, size, reading),
+      read: (span, reading, sendfile) => blob.read(span, size, reading, sendfile),
       close,
     };
   } catch (cause) {

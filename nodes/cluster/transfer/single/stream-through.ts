@@ -9,6 +9,7 @@ import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import { OutOfSpaceError } from "../../../storage/writer/disk-full.ts";
 import type { FetchedBlob } from "../fetched-blob.ts";
+import type { Sendfile } from "../sendfile.ts";
 import { TransferScheduler } from "../transfer-scheduler.ts";
 import { BlobTransfer, type BlobTransferDeps } from "./blob-transfer.ts";
 import { joinTransfer, type StoringTransfer } from "./join-transfer.ts";
@@ -32,7 +33,7 @@ export class StreamThrough {
     const { digest } = shared.wanted;
     try {
       const blob = await joinTransfer(shared, "client", signal);
-      return { ...blob, read: (span, reading) => this.#readShared({ shared, blob, repo }, span, reading) };
+      return { ...blob, read: (...read) => this.#readShared({ shared, blob, repo }, ...read) };
     } catch (cause) {
       const { size, source, isUnverified } = shared;
       if (!(cause instanceof OutOfSpaceError) || size === undefined) throw cause;
@@ -46,10 +47,20 @@ export class StreamThrough {
     }
   }
 
-  async *#readShared({ shared, blob, repo }: Joined, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  async *#readShared(
+    { shared, blob, repo }: Joined,
+    span: ByteSpan,
+    signal: AbortSignal,
+    sendfile?: Sendfile,
+  ): AsyncGenerator<Uint8Array> {
     let at = span.start;
+    const counted: Sendfile = async (file, part) => {
+      const isSent = (await sendfile?.(file, part)) === true;
+      if (isSent) at = part.end;
+      return isSent;
+    };
     try {
-      for await (const chunk of blob.read(span, signal)) {
+      for await (const chunk of blob.read(span, signal, sendfile && counted)) {
         at += chunk.length;
         yield chunk;
       }

@@ -1,4 +1,5 @@
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
+import type { Sendfile } from "../sendfile.ts";
 
 /** A blob on its way, as its readers see it. */
 export type Arriving = {
@@ -6,13 +7,18 @@ export type Arriving = {
   readonly size: number;
   /**
    * Yields the bytes of `span`, each chunk valid until the next is asked for. The last comes only when the whole blob is
-   * verified.
+   * verified. Bytes that take `sendfile` are left out.
    *
    * @param sizeTold size of the blob that the reader was told; `span` lies within it.
    * @throws {RegistryError} `UNAVAILABLE` when the transfer failed, or had to start over after this reader was given a
    * byte.
    */
-  readonly read: (span: ByteSpan, sizeTold: number, signal: AbortSignal) => AsyncIterable<Uint8Array>;
+  readonly read: (
+    span: ByteSpan,
+    sizeTold: number,
+    signal: AbortSignal,
+    sendfile?: Sendfile,
+  ) => AsyncIterable<Uint8Array>;
 };
 
 /** Where a transfer puts the bytes. Of the calls that return a promise, one runs at a time. */
