@@ -6,7 +6,7 @@
  * A sweep checks only recent pushes: an upgrade must not announce every old image.
  */
 
-import { RESIDENT_EVENTS_WORKER } from "../../../shared/api/late-events.ts";
+import { RESIDENT_EVENTS_WORKER } from "../../../shared/cluster/late-events.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";

@@ -227,6 +227,8 @@ export class FetchBlob {
     const blob = await this.#open({ ...demand, repo, purpose: "copy" }, signal);
     try {
       if (blob.stored !== undefined) await unlessAborted(blob.stored, signal);
+      // A disk that takes bytes and can't return them must fail the copy, or its repair would start over at once.
+      for await (const _ of blob.read({ start: Math.max(0, blob.size - 1), end: blob.size }, signal));
     } finally {
       await blob.close();
     }

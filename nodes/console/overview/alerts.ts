@@ -1,7 +1,7 @@
 import type { ClusterJson, MemberJson } from "../../../shared/api/cluster.ts";
 import type { CopiesJson } from "../../../shared/api/copies.ts";
-import { describeLateEvents } from "../../../shared/api/late-events.ts";
 import type { ConflictsJson } from "../../../shared/api/repositories.ts";
+import { describeLateEvents } from "../../../shared/cluster/late-events.ts";
 import { counted, spacedDuration } from "../../../shared/format.ts";
 import { isActive, type LagEntry, nameOf } from "./topology.ts";
 

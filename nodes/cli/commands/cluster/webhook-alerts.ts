@@ -1,6 +1,6 @@
 /** What `status` says about the webhook endpoints and late events of all nodes that have answered. */
 import type { ClusterJson } from "../../../../shared/api/cluster.ts";
-import { describeLateEvents } from "../../../../shared/api/late-events.ts";
+import { describeLateEvents } from "../../../../shared/cluster/late-events.ts";
 import { counted } from "../../../../shared/format.ts";
 import { safeText } from "../../terminal/table.ts";
 

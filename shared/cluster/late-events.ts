@@ -1,6 +1,7 @@
 /** What `status` and the console say about a member's late events. */
+
+import type { MemberJson } from "../api/cluster.ts";
 import { formatDuration } from "../format.ts";
-import type { MemberJson } from "./cluster.ts";
 
 /** Events that have waited for longer are reported as late. */
 export const EVENTS_LATE_MS = 10_000;
