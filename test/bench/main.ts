@@ -58,6 +58,7 @@ import { judgePlacement } from "./placement.ts";
 import { runOnS3 } from "./s3.ts";
 import { measureScale } from "./scale.ts";
 import { judgeSmallImages } from "./small-images.ts";
+import { judgeTransferMemory } from "./transfer-memory.ts";
 import { judgeUpstreamHit, judgeUpstreamMemory, judgeUpstreamMiss } from "./upstream.ts";
 import { measureVulnerabilities } from "./vulnerabilities.ts";
 import { measureBacklog } from "./wan/backlog.ts";
@@ -92,6 +93,7 @@ const SOLO_CELLS = {
   "upstream-miss": judgeUpstreamMiss,
   "upstream-hit": judgeUpstreamHit,
   "upstream-memory": judgeUpstreamMemory,
+  "transfer-memory": judgeTransferMemory,
   "small-images": judgeSmallImages,
   "cluster-4": judgeFourNodes,
   "cluster-24": judgeTwentyFourNodes,

@@ -90,6 +90,24 @@ describe("a push in one region", () => {
     expect((await us.metric("meridian_wan_bytes_total", { kind: "blob" })) - before).toBe(layer.length);
   });
 
+  test("is pulled in a region whose disk is full, which keeps a copy only once it has room", async () => {
+    const layer = randomBytes(12 * MIB);
+    const blob = sha256(layer);
+    const digest = await eu.pushImage("shop/full", ["1"], [layer]);
+    await eventually(async () => (await us.digestOf("shop/full", "1")) === digest);
+    await lab.node("us").fill();
+    // The node relies on a reading of the free space for a moment.
+    await eventually(async () => (await fetch(`http://${us.registry}/healthz/region`)).status === 503);
+
+    const whileFull = [await us.pullBlob("shop/full", blob), await us.pullBlob("shop/full", blob)];
+    await lab.node("us").free();
+    const withRoom = [await us.pullBlob("shop/full", blob), await us.pullBlob("shop/full", blob)];
+
+    expect([...whileFull, ...withRoom]).toEqual(
+      ["peer:eu", "peer:eu", "peer:eu", "local"].map((source) => ({ source, isIntact: true })),
+    );
+  });
+
   test("that three regions make at once to one tag ends in one winner, with the others listed as conflicts", async () => {
     // A push takes several requests: on a busy machine, one could arrive elsewhere before the next is made.
     await lab.cut("eu", "us");

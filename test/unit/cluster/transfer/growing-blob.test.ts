@@ -3,6 +3,7 @@ import { SimDisk } from "../../../../cluster-sim/ports/sim-disk.ts";
 import { Prng } from "../../../../cluster-sim/prng.ts";
 import { World } from "../../../../cluster-sim/world.ts";
 import { GrowingBlob } from "../../../../nodes/cluster/transfer/growing-blob.ts";
+import type { Sendfile } from "../../../../nodes/cluster/transfer/sendfile.ts";
 import { BLOB_READ_CHUNK_BYTES as CHUNK } from "../../../../shared/limits.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
 
@@ -62,5 +63,42 @@ describe("a reader of a growing blob", () => {
     const { blob, reading } = await landed();
 
     await expect(Promise.all([reading, blob.restart()])).rejects.toMatchObject({ code: "UNAVAILABLE" });
+  });
+});
+
+describe("a reader to whose connection the system can send", () => {
+  async function sending() {
+    const disk = new SimDisk({ prng: new Prng(1) });
+    const staging = Object.assign(await disk.stage("growing"), { fileUpTo: async () => await Promise.resolve({}) });
+    const blob = new GrowingBlob(staging, BYTES.length, { openStored: disk.open, refusalOf: (cause) => cause });
+    const got: string[] = [];
+    const sendfile: Sendfile = async (_file, { start, end }) =>
+      await Promise.resolve(got.push(`${(end - start) / CHUNK} by the system`) > 0);
+    await blob.append(BYTES);
+    const chunks = blob.read({ start: 0, end: blob.size }, blob.size, new AbortController().signal, sendfile);
+    const reading = Array.fromAsync(chunks, ({ length }) => got.push(`${length / CHUNK} by hand`));
+    await new World().runUntilIdle();
+    return { blob, got, reading };
+  }
+
+  test("gets the first chunk from the node, and the last only once the blob is verified", async () => {
+    const { blob, got, reading } = await sending();
+    const before = got.splice(0);
+
+    blob.verified();
+    await reading;
+
+    expect([before, got]).toEqual([["1 by hand", "38 by the system"], ["1 by the system"]]);
+  });
+
+  test("fails when the bytes turn out to be wrong, even if a right copy follows at once", async () => {
+    const { blob, got, reading } = await sending();
+    const replacing = blob
+      .restart()
+      .then(async () => await blob.append(BYTES))
+      .then(() => blob.verified());
+
+    await expect(Promise.all([reading, replacing])).rejects.toMatchObject({ code: "UNAVAILABLE" });
+    expect(got).toHaveLength(2);
   });
 });
