@@ -11,7 +11,7 @@ const METADATA = effort(16, 96);
 const BESIDE_PEER = effort(8, 32);
 
 describe("a node whose disk rots", needs("linux", "root", "mounts"), () => {
-  test(`serves no byte of ${BLOBS} damaged blobs, and reports each of them`, async () => {
+  test(`completes no read of ${BLOBS} damaged blobs, and reports each of them`, async () => {
     const { injections } = await inSandbox.rot({ seed: SEED, blobInjections: BLOBS });
 
     expect(dishonest(injections), `seed ${SEED}`).toEqual([]);
