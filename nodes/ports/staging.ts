@@ -1,7 +1,7 @@
 /** Local space for bytes that are being received, until they are verified and go to the blob store. */
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest, DigestAlgorithm } from "../../shared/oci/digest.ts";
-import type { Sendable } from "./blob-store.ts";
+import type { Sendable } from "./sendable.ts";
 
 /** Name of a {@link Staging}: lower-case letters, digits and hyphens, at most 64 characters. */
 export type StagingName = string;

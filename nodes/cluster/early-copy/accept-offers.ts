@@ -1,7 +1,7 @@
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import { type Digest } from "../../../shared/oci/digest.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { BlobOffer, Offer, UploadNumber, UploadOffer } from "../../ports/offers.ts";
 import type { NodeInfo } from "../../ports/peers.ts";

@@ -6,10 +6,10 @@
  * A sweep checks only recent pushes: an upgrade must not announce every old image.
  */
 
-import { RESIDENT_EVENTS_WORKER } from "../../../shared/cluster/late-events.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { RESIDENT_EVENTS_WORKER } from "../../../shared/status/late-events.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { blobsIn, distinct, formatManifestName, type Image } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";

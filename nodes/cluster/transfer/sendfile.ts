@@ -1,7 +1,8 @@
 /** Reading for a client whose connection the operating system can write to, past this process. */
 
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
-import type { Sendable, StoredBlob } from "../../ports/blob-store.ts";
+import type { StoredBlob } from "../../ports/blob-store.ts";
+import type { Sendable } from "../../ports/sendable.ts";
 
 /**
  * Files from this size on are sent by the operating system where it can (`sendfile`); for smaller ones that does not

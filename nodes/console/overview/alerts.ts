@@ -1,8 +1,8 @@
 import type { ClusterJson, MemberJson } from "../../../shared/api/cluster.ts";
 import type { CopiesJson } from "../../../shared/api/copies.ts";
 import type { ConflictsJson } from "../../../shared/api/repositories.ts";
-import { describeLateEvents } from "../../../shared/cluster/late-events.ts";
 import { counted, spacedDuration } from "../../../shared/format.ts";
+import { describeLateEvents } from "../../../shared/status/late-events.ts";
 import { isActive, type LagEntry, nameOf } from "./topology.ts";
 
 export type Alert = {

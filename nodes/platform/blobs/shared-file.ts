@@ -12,7 +12,7 @@ import type { FileHandle } from "node:fs/promises";
 import { invariant } from "../../../shared/invariant.ts";
 import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
-import type { Outlet } from "../../ports/blob-store.ts";
+import type { Outlet } from "../../ports/sendable.ts";
 import { failureOf } from "../files/disk-failure.ts";
 import type { FileSender } from "../sendfile/file-sender.ts";
 import type { BufferPool } from "./buffer-pool.ts";

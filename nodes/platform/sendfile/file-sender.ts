@@ -12,7 +12,7 @@
 import { closeSync } from "node:fs";
 import { Worker } from "node:worker_threads";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
-import type { Outlet } from "../../ports/blob-store.ts";
+import type { Outlet } from "../../ports/sendable.ts";
 import { failureOf } from "../files/disk-failure.ts";
 import { cFunctions } from "../system/c-library.ts";
 import { ThreadError } from "../system/system-error.ts";

@@ -14,7 +14,7 @@ import { DurabilityError } from "../../../shared/disk-errors.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest, DigestAlgorithm } from "../../../shared/oci/digest.ts";
-import type { Sendable } from "../../ports/blob-store.ts";
+import type { Sendable } from "../../ports/sendable.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
 import { isCacheName } from "../../storage/blobs/staging-names.ts";
 import type { BlobFolders } from "../blobs/blob-folders.ts";

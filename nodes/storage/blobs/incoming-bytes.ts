@@ -12,8 +12,8 @@ import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { type Digest, type DigestAlgorithm, digestFromHex } from "../../../shared/oci/digest.ts";
-import type { Sendable } from "../../ports/blob-store.ts";
 import type { Disk } from "../../ports/disk.ts";
+import type { Sendable } from "../../ports/sendable.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
 import type { UploadSpace } from "./upload-space.ts";
 

@@ -8,7 +8,8 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { descriptorOf } from "../../../nodes/http/server/body-writer.ts";
 import { FileDisk } from "../../../nodes/platform/data-directory/file-disk.ts";
 import { SENT_BY_SYSTEM_MAX } from "../../../nodes/platform/sendfile/file-sender.ts";
-import type { Outlet, StoredBlob } from "../../../nodes/ports/blob-store.ts";
+import type { StoredBlob } from "../../../nodes/ports/blob-store.ts";
+import type { Outlet } from "../../../nodes/ports/sendable.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { digestOf, hexOf } from "../../../shared/oci/digest.ts";
 import { RawConnection } from "../../support/clients/raw-http.ts";

@@ -180,7 +180,8 @@ describe("a reader of a blob that is being fetched", () => {
 
     const blob = await node.open(digest);
     const read = bytesIn(blob, { start, end }, async (bytesSoFar) => {
-      if (node.fetch.receivedBytes(digest) < SIZE && (await node.blobs.size(digest)) === undefined) early.push(bytesSoFar);
+      const isStored = (await node.blobs.size(digest)) !== undefined;
+      if (!isStored && node.fetch.receivedBytes(digest) < SIZE) early.push(bytesSoFar);
     });
 
     expect((await node.world.run(read)).equals(BLOB.subarray(start, end))).toBe(true);

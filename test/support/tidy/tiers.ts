@@ -35,7 +35,7 @@ export const MODULES: readonly Module[] = [
     tier: 6,
     imports: ["shared"],
     typesOnlyFrom: ["shared"],
-    codeFrom: ["shared/api/", "shared/format.ts", "shared/security/search-text.ts"],
+    codeFrom: ["shared/api/", "shared/format.ts", "shared/security/search-text.ts", "shared/status/"],
   },
   { name: "nodes/rpc", holds: ["nodes/rpc/"], tier: 6 },
   { name: "nodes/platform", holds: ["nodes/platform/"], tier: 6 },

@@ -1,7 +1,7 @@
 /** What `status` says about the webhook endpoints and late events of all nodes that have answered. */
 import type { ClusterJson } from "../../../../shared/api/cluster.ts";
-import { describeLateEvents } from "../../../../shared/cluster/late-events.ts";
 import { counted } from "../../../../shared/format.ts";
+import { describeLateEvents } from "../../../../shared/status/late-events.ts";
 import { safeText } from "../../terminal/table.ts";
 
 export function webhookAlerts(cluster: ClusterJson): readonly string[] {

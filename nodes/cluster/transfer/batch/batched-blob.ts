@@ -1,6 +1,6 @@
 import type { Region } from "../../../../shared/cluster/identity.ts";
 import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
-import { type Digest } from "../../../../shared/oci/digest.ts";
+import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import type { BatchItem } from "../../../ports/peers.ts";
 import type { Ports } from "../../../ports/ports.ts";

@@ -266,8 +266,8 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   /** A speculative read takes a place like any other, but only when one is free at once. */
   async #anticipate(): Promise<void> {
     const { scheduler } = this.#deps;
-    if (scheduler.isOneFree)
-      await scheduler.take(this, async () => await this.#holders.anticipate(() => this.isWaitedFor));
+    if (!scheduler.isOneFree) return;
+    await scheduler.take(this, async () => await this.#holders.anticipate(() => this.isWaitedFor));
   }
 
   /** Reports whether the read goes through a node that may be waiting for this one. */
@@ -289,7 +289,9 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     this.#current = { read, source };
     this.#isPaced = false;
     this.target.expect(read.size);
-    const run = async (): Promise<void> => await this.#read(read, source);
+    const run = async (): Promise<void> => {
+      if (!source.reading.signal.aborted) await this.#read(read, source);
+    };
     // Queued, because this read may be interrupted, and the next one begin, while the target is being opened.
     this.#onTarget(async () => await this.#openTarget(read.size, source));
     this.#tasks.begin(async () => {
@@ -313,7 +315,6 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
 
   async #read({ read }: Read, { peer, isHolder, reading: { signal }, open }: Source): Promise<void> {
     const { clock, telemetry, speeds, self } = this.#deps;
-    if (signal.aborted) return;
     const { chunks, graceMs, isPaced } = open(this.isWaitedFor ? "client" : "background");
     this.#isPaced = isPaced;
     const holder = isHolder ? peer?.nodeInfo.node : undefined;

@@ -70,7 +70,10 @@ describe("a reader to whose connection the system can send", () => {
   async function sending() {
     const disk = new SimDisk({ prng: new Prng(1) });
     const staging = Object.assign(await disk.stage("growing"), { fileUpTo: async () => await Promise.resolve({}) });
-    const blob = new GrowingBlob(staging, BYTES.length, { openStored: disk.open, refusalOf: (cause) => cause });
+    const blob = new GrowingBlob(staging, BYTES.length, {
+      openStored: async () => await disk.open(digestOf(BYTES)),
+      refusalOf: (cause) => cause,
+    });
     const got: string[] = [];
     const sendfile: Sendfile = async (_file, { start, end }) =>
       await Promise.resolve(got.push(`${(end - start) / CHUNK} by the system`) > 0);

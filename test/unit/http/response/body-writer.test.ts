@@ -19,7 +19,7 @@ import { sendReply, type Wire } from "../../../../nodes/http/server/send-reply.t
 import { systemClock } from "../../../../nodes/platform/system/system-clock.ts";
 import { codeOf } from "../../../../nodes/platform/system/system-error.ts";
 import { SystemTimers } from "../../../../nodes/platform/system/system-timers.ts";
-import type { Outlet, Sendable } from "../../../../nodes/ports/blob-store.ts";
+import type { Outlet, Sendable } from "../../../../nodes/ports/sendable.ts";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import { narrow } from "../../../support/clients/narrow-socket.ts";
 import { RawConnection, requestHead } from "../../../support/clients/raw-http.ts";
