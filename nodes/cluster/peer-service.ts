@@ -1,4 +1,5 @@
 import { OriginInUseError } from "../../shared/cluster/peer-error.ts";
+import { supports } from "../../shared/cluster/protocol-features.ts";
 import { DIGESTS_ASKED_MAX } from "../../shared/limits.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
 import type { NodeInfo, PeerCalls, PeerService } from "../ports/peers.ts";
@@ -109,7 +110,10 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     hold: async (request, signal) => await placement.holdImage.run(request, signal),
     checkStore: async (request, signal) => await deps.blobs.checkPage(request, signal),
     readBlob: (digest, offset, signal, options) =>
-      serveBlobs.read({ ...options, region: caller.region, digest, offset }, signal),
+      serveBlobs.read(
+        { ...options, region: caller.region, checksRanges: supports(caller, "rangeChecks"), digest, offset },
+        signal,
+      ),
     readBatch: (request, signal) => serveBatches.read(caller.region, request, signal),
     chooseFetcher: async (digest, proposed) => await Promise.resolve(fetchers.choose(digest, proposed)),
     reserveBandwidth: async (target) => await Promise.resolve(limiter.reserve(target)),

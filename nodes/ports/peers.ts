@@ -247,8 +247,10 @@ export type NodeReport = {
   readonly parked: VersionVector;
   /** Whether the node is leaving the cluster, or has left: nobody may rely on what it holds. */
   readonly isLeaving: boolean;
-  /** Whether the node stores no blobs now, because it is fenced or its disk is nearly full: it serves only what it has. */
+  /** Whether the node stores no blobs now, because it is fenced or its disk is nearly full. */
   readonly refusesBlobs: boolean;
+  /** Whether it still streams to clients the blobs that it refuses to store. Absent before protocol 4. */
+  readonly streamsBlobs?: true;
   /** Whether the node began with an empty directory and has not caught up yet. False before protocol 3. */
   readonly isCatchingUp: boolean;
   /** Unix time since which the node has served clients without ever having caught up. Absent before protocol 4. */

@@ -69,6 +69,8 @@ export type BlobFetchInput = { readonly nowMs: number } & (
   /** The holder says that it has sent everything. */
   | { readonly kind: "ended"; readonly read: number }
   | { readonly kind: "broke"; readonly read: number }
+  /** The holder has found that its own copy, which it was sending, is corrupt. */
+  | { readonly kind: "retracted"; readonly read: number }
   /** This node itself ends the current read, if there is one, and will begin another later. */
   | { readonly kind: "interrupted" }
   | { readonly kind: "finished"; readonly isRight: boolean }
@@ -177,6 +179,8 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
         return this.#onEnded(input.read, input.nowMs);
       case "broke":
         return this.#isReading(input.read) ? this.#reject(input.nowMs) : [];
+      case "retracted":
+        return this.#onRetracted(input.read, input.nowMs);
       case "interrupted":
         return this.#phase.kind === "reading" ? [{ kind: "leave" }, ...this.#proceed(input.nowMs)] : [];
       case "finished":
@@ -250,6 +254,11 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     if (this.#received !== this.#size) return this.#exclude(node, "too-short", nowMs);
     this.#senders.add(node);
     return this.#finish();
+  }
+
+  #onRetracted(read: number, nowMs: number): readonly BlobFetchEffect[] {
+    if (this.#phase.kind !== "reading" || this.#phase.read !== read) return [];
+    return this.#exclude(this.#phase.node, "wrong-digest", nowMs);
   }
 
   #finish(): readonly BlobFetchEffect[] {

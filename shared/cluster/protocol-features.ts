@@ -45,6 +45,8 @@ export const FIRST_PROTOCOL_WITH = {
   inheritedNonce: 4,
   /** Obeys `keepImages` in the policy's retention rules. */
   keepImages: 4,
+  /** Compares the part of a range that it has passed on, if the holder breaks off. */
+  rangeChecks: 4,
   /** Takes a path in the `url` of an upstream. */
   upstreamPaths: 4,
 } as const;

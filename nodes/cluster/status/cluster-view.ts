@@ -134,6 +134,7 @@ export class ClusterView {
       parked,
       isLeaving: metadata.writeGate.reason("leaving") !== undefined,
       refusesBlobs: metadata.fenceReason() !== undefined || watchDisk.shortage !== undefined,
+      ...(metadata.fenceReason() === undefined && watchDisk.shortage !== undefined ? { streamsBlobs: true } : {}),
       isCatchingUp: newNode.isWaiting,
       ...(newNode.soloSinceMs === undefined ? {} : { soloSinceMs: newNode.soloSinceMs }),
       ...(impairments.isImpaired ? { isImpaired: true } : {}),

@@ -124,7 +124,7 @@ function whyNotPullable(at: Knowing, knowers: readonly Knowing[]): string | unde
   }
   const lost = missing.listed.filter((part) => !holders.some(({ image }) => holds(image, part)));
   if (lost.length > 0) return `${lost.length} of ${parts} parts are on no node that ${at.node} can reach`;
-  if (at.report?.refusesBlobs !== true) return undefined;
+  if (at.report?.refusesBlobs !== true || at.report.streamsBlobs === true) return undefined;
   return `${missing.parts} of ${parts} parts are missing, and ${at.node} fetches none: it is fenced, or its disk is full`;
 }
 

@@ -21,6 +21,8 @@ export type FetchedBlob = {
   readonly read: (span: ByteSpan, signal: AbortSignal, sendfile?: Sendfile) => AsyncIterable<Uint8Array>;
   /** Present while the blob arrives. Resolves when it is durable here, which may be after the last chunk. */
   readonly stored?: Promise<undefined>;
+  /** Whether there is no room for it here. It can then be read only once, and `stored` rejects. */
+  readonly isStreamed?: boolean;
   /** Present if clients are to fetch the bytes from the blob store themselves. */
   readonly url?: StoredBlob["url"];
   readonly close: () => Promise<void>;

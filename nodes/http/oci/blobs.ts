@@ -131,18 +131,24 @@ function replyWith(blob: PulledBlob, digest: Digest, call: Call): Reply {
   const asked = parseRange(rangeOf(call, digest), blob.size);
   switch (asked.kind) {
     case "whole":
-      return { status: 200, headers: { ...headers, ...CONTENT }, body: spanBody(blob, { start: 0, end: blob.size }) };
+      return wholeReply(blob, headers);
     case "unsatisfiable":
       return withHeaders(replyToError(unsatisfiable(blob.size)), {
         "Content-Range": formatUnsatisfiedRange(blob.size),
       });
     case "partial": {
       const [span, ...others] = asked.spans;
+      // Each range would cost a transfer of the whole blob. A server may ignore `Range`: RFC 9110, section 14.2.
+      if (others.length > 0 && blob.isStreamed === true) return wholeReply(blob, headers);
       if (span === undefined || others.length > 0) return multipartReply(blob, asked.spans, headers);
       const contentRange = { "Content-Range": formatContentRange(span, blob.size) };
       return { status: 206, headers: { ...headers, ...CONTENT, ...contentRange }, body: spanBody(blob, span) };
     }
   }
+}
+
+function wholeReply(blob: PulledBlob, headers: Headers): Reply {
+  return { status: 200, headers: { ...headers, ...CONTENT }, body: spanBody(blob, { start: 0, end: blob.size }) };
 }
 
 function unsatisfiable(size: number): RegistryError {

@@ -9,6 +9,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { VERSION } from "../../../shared/version.ts";
 import type { NewNode } from "../../cluster/replication/new-node.ts";
+import { unlessAborted } from "../../cluster/runtime/deadline.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
 import type { FetchedBlob } from "../../cluster/transfer/fetched-blob.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
@@ -119,8 +120,7 @@ export class Backups {
 /** An upstream that fails halfway must cost the backup one image. A broken response would end all of it. */
 async function whenVerified(blob: FetchedBlob, signal: AbortSignal): Promise<FetchedBlob> {
   try {
-    // Even an empty read ends only with the transfer.
-    if (blob.isUnverified === true) for await (const _ of blob.read({ start: 0, end: 0 }, signal));
+    if (blob.isUnverified === true && blob.stored !== undefined) await unlessAborted(blob.stored, signal);
     return blob;
   } catch (cause) {
     await blob.close();

@@ -75,10 +75,8 @@ export class FetchAhead {
 
     const window = this.#windows.getOrInsert(repo, new LayerWindow());
     if (arriving !== undefined && window.enter({ digest, size: arriving.size })) {
-      this.#occupy(repo, window, digest, async () => {
-        // A read ends only with the transfer, however slowly the client takes the bytes.
-        for await (const _ of arriving.read({ start: 0, end: 0 }, this.#deps.workers.signal));
-      });
+      // The transfer counts, however slowly the client takes the bytes.
+      this.#occupy(repo, window, digest, async () => await arriving.stored);
     }
     window.enqueue(later, this.#deps.clock.monotonicMs());
     this.#advance(repo, window);

@@ -4,9 +4,13 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { BlobCheck } from "./running-check.ts";
 
+/** A read has given bytes of a blob that then turned out not to match its digest. */
+export class CorruptBlobError extends RegistryError {}
+
 /** The error for a reader of a blob that has failed its check. */
 export function brokenRead(digest: Digest, result: BlobCheck): RegistryError {
-  return new RegistryError("UNAVAILABLE", { digest }, { message: `the stored blob is ${result}` });
+  const Refusal = result === "corrupt" ? CorruptBlobError : RegistryError;
+  return new Refusal("UNAVAILABLE", { digest }, { message: `the stored blob is ${result}` });
 }
 
 /** Returns `blob`, but tells `onFailed` whenever its bytes can't be read. The reader gets the error all the same. */

@@ -1,8 +1,10 @@
 /** Pulls at a node that has no room for the blob. */
 import { describe, expect, test } from "vitest";
+import { STREAM_WAIT_MS } from "../../../nodes/cluster/transfer/single/stream-through.ts";
 import { BLOB_FETCHES_MAX } from "../../../nodes/cluster/transfer/transfer-scheduler.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { UPLOAD_FREE_BYTES_MIN, UPLOAD_SPACE_CHECK_BYTES } from "../../../shared/limits.ts";
+import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
 import { bytesIn, bytesOf, PullingNode, wholeOf } from "../../support/simulated/pulling-node.ts";
 
 const MIB = 1024 * 1024;
@@ -97,7 +99,7 @@ describe("a node whose disk is full", () => {
     await expect(node.world.run(staying.next())).rejects.toMatchObject(UNAVAILABLE);
   });
 
-  test("lets no number of slow clients hold up a blob that does fit", async () => {
+  test("lets no number of slow clients hold up a blob that does fit, and refuses one more of them in time", async () => {
     const node = await PullingNode.start({ disk: { capacityBytes: UPLOAD_FREE_BYTES_MIN + MIB } });
     const small = bytesOf(100_000, "small");
     const [large, fitting] = [await node.know(BLOB, ["eu"]), await node.know(small, ["eu"])];
@@ -107,6 +109,31 @@ describe("a node whose disk is full", () => {
     }
 
     expect((await node.pull(fitting)).equals(small)).toBe(true);
+    const startedMs = node.world.nowMs;
+    await expect(node.pull(large)).rejects.toThrow("disk full");
+    expect(node.world.nowMs - startedMs).toBeLessThan(STREAM_WAIT_MS + 1_000);
+  });
+
+  test("reads a layer once for a pull, apart from what was asked for before its size was known", async () => {
+    const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+    await cluster.apply({ replication: [{ match: "**", minRegions: 1 }] });
+    await cluster.at("eu-1").push("app", BLOB);
+    cluster.at("us-1").storageFaults.takenBytes = 2 ** 40 - UPLOAD_FREE_BYTES_MIN;
+    await cluster.world.runFor(1_000);
+
+    await cluster.at("us-1").pull("app", BLOB);
+    await cluster.world.runFor(10_000);
+
+    expect([cluster.wanBytes("eu", "us"), cluster.holders(BLOB)]).toEqual([BLOB.length, ["eu-1"]]);
+  });
+
+  test("does not read the whole blob again for each range of a request", async () => {
+    const node = await PullingNode.start(FULL);
+    const blob = await node.open(await node.know(BLOB, ["eu"]));
+    await node.world.run(bytesIn(blob, { start: 0, end: 100 }));
+
+    expect(blob.isStreamed).toBe(true);
+    await expect(node.world.run(bytesIn(blob, { start: 200, end: 300 }))).rejects.toThrow("disk full");
   });
 });
 

@@ -76,7 +76,9 @@ test("lazy pulls that each fit, but not together, leave the margin free", async 
 
   const pulls = await cluster.world.run(Promise.allSettled(layers.map(async (one) => await eu.pulling("app", one))));
 
-  expect(pulls.filter(({ status }) => status === "fulfilled")).toHaveLength(1);
+  expect(pulls.map(({ status }) => status)).toEqual(layers.map(() => "fulfilled"));
+  expect(eu.telemetry.read("meridian_blob_fetches_total", { result: "failed" })).toBe(3);
+  expect(eu.disk.reserve.freeBytes()).toBeGreaterThanOrEqual(UPLOAD_FREE_BYTES_MIN);
 });
 
 test("a layer from an upstream leaves the margin free, and its manifest cannot understate it", async () => {
@@ -89,7 +91,7 @@ test("a layer from an upstream leaves the margin free, and its manifest cannot u
   leaveFree(eu, UPLOAD_FREE_BYTES_MIN + 2 * MB);
   await pullManifest(eu);
 
-  await expect(eu.pull(APP, blob)).rejects.toMatchObject(DISK_FULL);
+  await eu.pull(APP, blob);
 
   expect(eu.disk.reserve.freeBytes()).toBeGreaterThanOrEqual(UPLOAD_FREE_BYTES_MIN);
   expect(cluster.holders(blob)).toEqual([]);

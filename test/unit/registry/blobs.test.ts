@@ -268,13 +268,25 @@ describe("the only copy of a blob, while its disk can't read it", () => {
 });
 
 describe("an image whose layers are elsewhere", () => {
-  test.each(["full", "fenced"])("is not pullable at a node that is %s", async (what) => {
+  test("is pullable at a node that is full", async () => {
     await inTwoRegions(async ({ eu, us, settle }) => {
       const layer = await eu.pushBlob(FILE);
       await eu.pushImage("v1", [layer], FILE.length);
       await settle();
-      if (what === "full") us.storageFaults.isFull = true;
-      else us.node.writes.fence(new Error("the disk is gone"));
+      us.storageFaults.isFull = true;
+      await settle();
+
+      expect(await us.pullBlob(layer)).toEqual({ ...(await eu.pullBlob(layer)), source: "peer:eu" });
+      expect((await eu.replicationOf("v1")).regions.at(-1)).toMatchObject({ level: "pullable" });
+    });
+  });
+
+  test("is not pullable at a node that is fenced", async () => {
+    await inTwoRegions(async ({ eu, us, settle }) => {
+      const layer = await eu.pushBlob(FILE);
+      await eu.pushImage("v1", [layer], FILE.length);
+      await settle();
+      us.node.writes.fence(new Error("the disk is gone"));
       await settle();
 
       expect(await us.pullBlob(layer)).toMatchObject({ status: 503 });

@@ -2,12 +2,14 @@
 
 import type { Region } from "../../../../shared/cluster/identity.ts";
 import { DIGESTS_ASKED_MAX, MANIFEST_PIECE_BYTES } from "../../../../shared/limits.ts";
+import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import type { BlobFound, ReadOptions } from "../../../ports/peers.ts";
 import type { Blobs } from "../../../storage/blobs/blobs.ts";
+import { CorruptBlobError } from "../../../storage/blobs/watch-reads.ts";
 import { storedSizes } from "../../../storage/images/stored-sizes.ts";
 import type { Metadata } from "../../../storage/metadata/metadata.ts";
 import type { FetchBlob } from "../fetch-blob.ts";
@@ -31,8 +33,13 @@ export type ServeBlobsDeps = {
   readonly pacer: Pacer;
 };
 
-/** `region` is the caller's. */
-type PeerRead = ReadOptions & { readonly region: Region; readonly digest: Digest; readonly offset: number };
+/** `region` and `checksRanges` describe the caller. */
+type PeerRead = ReadOptions & {
+  readonly region: Region;
+  readonly checksRanges: boolean;
+  readonly digest: Digest;
+  readonly offset: number;
+};
 
 export class ServeBlobs {
   readonly #deps: ServeBlobsDeps;
@@ -88,17 +95,27 @@ export class ServeBlobs {
     const blob =
       isFromUpstream || (isRelayed && isNear)
         ? await fetchBlob.relay({ repo, digest, priority, purpose: isFromUpstream ? "fetcher" : "pull" }, signal)
-        : await blobs.open(digest, {
-            firstSpan: (size) => ({ start: read.offset, end: Math.min(read.offset + (read.length ?? size), size) }),
-          });
+        : await this.#openStored(read);
     if (blob === undefined) return yield* this.#manifestChunks(read);
     try {
       const chunks = this.#blobChunks(blob, read, signal);
       if (isNear) yield* chunks;
       else yield* isBackground ? pacer.inBackground(chunks, region, signal) : pacer.forClient(chunks, region);
+    } catch (cause) {
+      // This code tells the caller to drop what it was sent. After any other break it goes on at another holder.
+      if (cause instanceof CorruptBlobError)
+        throw new RegistryError("DIGEST_INVALID", { digest }, { message: cause.message });
+      throw cause;
     } finally {
       await blob.close();
     }
+  }
+
+  async #openStored({ digest, offset, length, checksRanges }: PeerRead): ReturnType<Blobs["open"]> {
+    // An older node relies on every byte of a range, so the file is hashed before the first. A read without a plan does that.
+    if (length !== undefined && !checksRanges) return await this.#deps.blobs.open(digest);
+    const firstSpan = (size: number): ByteSpan => ({ start: offset, end: Math.min(offset + (length ?? size), size) });
+    return await this.#deps.blobs.open(digest, { firstSpan });
   }
 
   async *#blobChunks(

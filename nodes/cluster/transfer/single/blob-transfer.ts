@@ -6,6 +6,7 @@
  * done in the order in which the machine asked for it.
  */
 
+import { PeerError } from "../../../../shared/cluster/peer-error.ts";
 import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
 import { InvariantError, unreachable } from "../../../../shared/invariant.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
@@ -338,7 +339,8 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
       if (signal.aborted) return;
       const fields = { digest: this.wanted.digest, node: holder, cause };
       if (holder !== undefined) telemetry.log("warn", "a peer broke off the transfer of a blob", fields);
-      this.#give({ kind: "broke", read });
+      const isRetracted = isHolder && cause instanceof PeerError && cause.code === "DIGEST_INVALID";
+      this.#give({ kind: isRetracted ? "retracted" : "broke", read });
     } finally {
       if (holder !== undefined) speeds.note(holder, bytes, clock.monotonicMs() - startedMs);
     }

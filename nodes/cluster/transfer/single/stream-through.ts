@@ -5,50 +5,64 @@
  * If the disk fills midway, the client already has unverified bytes. The new transfer therefore starts at the first byte,
  * checks that the blob begins with what the failed one had staged, and sends only the rest.
  */
+import PQueue from "p-queue";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import { OutOfSpaceError } from "../../../storage/writer/disk-full.ts";
+import { unlessAborted, within } from "../../runtime/deadline.ts";
 import type { FetchedBlob } from "../fetched-blob.ts";
 import type { Sendfile } from "../sendfile.ts";
-import { TransferScheduler } from "../transfer-scheduler.ts";
+import { BLOB_FETCHES_MAX, TransferScheduler } from "../transfer-scheduler.ts";
 import { BlobTransfer, type BlobTransferDeps } from "./blob-transfer.ts";
 import { joinTransfer, type StoringTransfer } from "./join-transfer.ts";
 import { StreamedCopy, type StreamedRead } from "./streamed-copy.ts";
+
+/** Up to this size a blob needs no place: however slow its client, it holds little memory. */
+const SMALL_BYTES_MAX = 256 * 1024;
+/** After this wait for a place the client is refused, so that it can turn to another node. */
+export const STREAM_WAIT_MS = 10_000;
+
+/** One request of a client. Each of its reads would cost the whole blob, so only one is streamed. */
+type Client = { readonly shared: StoringTransfer; readonly repo: RepositoryName | undefined; hasStreamed: boolean };
 
 export class StreamThrough {
   readonly #deps: BlobTransferDeps;
   readonly #unfinished: Set<BlobTransfer>;
   readonly #stopping: AbortSignal;
+  /** These transfers go at their clients' pace, and each may hold a flow-control window in memory. */
+  readonly #places = new PQueue({ concurrency: BLOB_FETCHES_MAX });
 
   /** Transfers are in `unfinished` while they run, so that a purge or the node's stop can end them. */
   constructor(deps: BlobTransferDeps, unfinished: Set<BlobTransfer>, stopping: AbortSignal) {
-    // These transfers go at their clients' pace, so they have places of their own.
-    this.#deps = { ...deps, scheduler: new TransferScheduler() };
+    this.#deps = deps;
     this.#unfinished = unfinished;
     this.#stopping = stopping;
   }
 
   /** Like `joinTransfer`, for a client of `repo`, which gets the blob whether or not there is room for it. */
   async join(shared: StoringTransfer, repo: RepositoryName | undefined, signal: AbortSignal): Promise<FetchedBlob> {
+    const client = { shared, repo, hasStreamed: false };
     const { digest } = shared.wanted;
     try {
       const blob = await joinTransfer(shared, "client", signal);
-      return { ...blob, read: (...read) => this.#readShared({ shared, blob, repo }, ...read) };
+      return { ...blob, read: (...read) => this.#readShared({ client, blob }, ...read) };
     } catch (cause) {
-      const { size, source, isUnverified } = shared;
+      const { size, source, isUnverified, finished } = shared;
       if (!(cause instanceof OutOfSpaceError) || size === undefined) throw cause;
       return {
         size,
         source,
         isUnverified,
-        read: (span, reading) => this.#stream(repo, { digest, size, span, beginning: undefined }, reading),
+        isStreamed: true,
+        stored: finished,
+        read: (span, reading) => this.#stream(client, { digest, size, span, beginning: undefined }, cause, reading),
         close: async () => {},
       };
     }
   }
 
   async *#readShared(
-    { shared, blob, repo }: Joined,
+    { client, blob }: { readonly client: Client; readonly blob: FetchedBlob },
     span: ByteSpan,
     signal: AbortSignal,
     sendfile?: Sendfile,
@@ -65,24 +79,52 @@ export class StreamThrough {
         yield chunk;
       }
     } catch (cause) {
+      const { wanted, target } = client.shared;
       const hasBegun = at > span.start;
-      const beginning = hasBegun ? shared.target.beginning : undefined;
+      const beginning = hasBegun ? target.beginning : undefined;
       // Bytes that were sent and then lost by a failed write can't be compared.
       if (!(cause instanceof OutOfSpaceError) || (hasBegun && at > (beginning?.size ?? 0))) throw cause;
-      const rest = { digest: shared.wanted.digest, size: blob.size, span: { start: at, end: span.end }, beginning };
-      yield* this.#stream(repo, rest, signal);
+      const rest = { digest: wanted.digest, size: blob.size, span: { start: at, end: span.end }, beginning };
+      yield* this.#stream(client, rest, cause, signal);
     }
   }
 
-  async *#stream(
+  /** @throws `refusal` if the read is not streamed. */
+  async *#stream(client: Client, read: StreamedRead, refusal: Error, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    if (client.hasStreamed) throw refusal;
+    client.hasStreamed = true;
+    const ended = Promise.withResolvers<undefined>();
+    try {
+      if (read.size > SMALL_BYTES_MAX && !(await this.#takePlace(ended.promise, signal))) throw refusal;
+      yield* this.#transfer(client.repo, read, signal);
+    } finally {
+      ended.resolve(undefined);
+    }
+  }
+
+  /** Reports whether a place became free in time. It is held until `ended`. */
+  async #takePlace(ended: Promise<undefined>, signal: AbortSignal): Promise<boolean> {
+    const taken = Promise.withResolvers<boolean>();
+    const hold = async (): Promise<void> => {
+      taken.resolve(true);
+      await ended;
+    };
+    this.#places.add(hold).catch(taken.reject);
+    const wait = async (limit: AbortSignal): Promise<boolean> => await unlessAborted(taken.promise, limit);
+    return await within(this.#deps.timers, STREAM_WAIT_MS, wait, signal).catch(() => false);
+  }
+
+  async *#transfer(
     repo: RepositoryName | undefined,
     read: StreamedRead,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
     this.#stopping.throwIfAborted();
     const target = new StreamedCopy(read);
+    // With a scheduler of its own, because a slow client must not hold a place of the transfers that are stored.
+    const deps = { ...this.#deps, scheduler: new TransferScheduler() };
     const listener = { onOver: () => undefined, onCleared: () => this.#unfinished.delete(transfer) };
-    const transfer: BlobTransfer = new BlobTransfer(this.#deps, { repo, digest: read.digest }, target, listener);
+    const transfer: BlobTransfer = new BlobTransfer(deps, { repo, digest: read.digest }, target, listener);
     this.#unfinished.add(transfer);
     transfer.begin();
     transfer.want(repo, "pull");
@@ -94,9 +136,3 @@ export class StreamThrough {
     }
   }
 }
-
-type Joined = {
-  readonly shared: StoringTransfer;
-  readonly blob: FetchedBlob;
-  readonly repo: RepositoryName | undefined;
-};

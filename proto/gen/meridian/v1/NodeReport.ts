@@ -33,6 +33,7 @@ export interface NodeReport {
   'unadmitted'?: (_meridian_v1_UnadmittedNode)[];
   'reachesCaller'?: (boolean);
   'lateEvents'?: (_meridian_v1_LateEvents)[];
+  'streamsBlobs'?: (boolean);
 }
 
 export interface NodeReport__Output {
@@ -60,4 +61,5 @@ export interface NodeReport__Output {
   'unadmitted': (_meridian_v1_UnadmittedNode__Output)[];
   'reachesCaller': (boolean);
   'lateEvents': (_meridian_v1_LateEvents__Output)[];
+  'streamsBlobs': (boolean);
 }
