@@ -132,7 +132,9 @@ export class Reconciler {
       const missing = image.blobs.filter(({ digest }) => !stored.has(digest) && map.isReplica(targets, digest));
       if (missing.length === 0) continue;
       pending.add(image);
-      const lane = `from ${image.authors[0]?.region ?? ""}`;
+      // The layers of a cached image may come at the pace of its upstream.
+      const upstream = upstreamOf(this.#deps.policy.current().upstreams, image.repo)?.rule.prefix ?? "";
+      const lane = `from ${image.authors[0]?.region ?? ""} ${upstream}`.trimEnd();
       // Adding a job again would end its back-off.
       const jobs = page.source === "pending" ? missing.filter(({ digest }) => !queue.has(digest)) : missing;
       const isBackfill = page.source !== "changes" || clock.wallMs() - image.writtenMs > NEW_PUSH_MS;

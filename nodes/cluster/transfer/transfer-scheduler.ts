@@ -1,6 +1,7 @@
 import PQueue from "p-queue";
+import type { FetchedFrom } from "./fetched-blob.ts";
 
-/** Blobs that are streamed from other nodes at once; each takes a stream, a file and one chunk of memory. */
+/** Blobs that are streamed from one region or upstream at once; each takes a stream, a file and one chunk of memory. */
 export const BLOB_FETCHES_MAX = 16;
 
 /** `client`: a request waits for the transfer. It goes first, and no bandwidth limit applies. */
@@ -9,7 +10,6 @@ export type Priority = "client" | "background";
 export type ScheduledTransfer = {
   /** Whether it has a reader, or is about to. */
   readonly isWaitedFor: boolean;
-  readonly source?: string;
   /** Whether an upstream may have sent the rest already, and would have to send it again. */
   readonly isNearlyDownloaded?: boolean;
   /** Makes the transfer leave its place. It asks for another, and goes on from there. */
@@ -22,25 +22,44 @@ const PASSING_PRIORITY = 1;
 type Waiting = { readonly transfer: ScheduledTransfer; readonly id: string };
 type Place = { readonly transfer: ScheduledTransfer; isGivenUp: boolean };
 
-/**
- * Limits how many blobs are transferred at once. A transfer that somebody waits for comes before those whose readers
- * have all gone. When these have every place, one of them gives way: over a slow line it would hold its place for
- * hours. A backlog that has more than half of the places gives way to other background copies too.
- */
+/** Limits how many blobs are transferred at once. Each source has places of its own, so a slow one holds up no other. */
 export class TransferScheduler {
-  readonly #queue = new PQueue({ concurrency: BLOB_FETCHES_MAX });
-  readonly #waiting = new Set<Waiting>();
-  readonly #places = new Set<Place>();
+  readonly #bySource = new Map<FetchedFrom, Places>();
   readonly #backfill = new WeakSet<ScheduledTransfer>();
-  #taken = 0;
 
-  /** Whether there is a free place that nobody waits for. */
-  get isOneFree(): boolean {
-    return this.#queue.size === 0 && this.#queue.pending < BLOB_FETCHES_MAX;
+  placesOf(source: FetchedFrom): Pick<Places, "isOneFree" | "take"> {
+    return this.#bySource.getOrInsertComputed(source, () => new Places(this.#backfill));
   }
 
   markAsBackfill(transfer: ScheduledTransfer): void {
     this.#backfill.add(transfer);
+  }
+
+  /** To be called when the transfer's first reader has come, or its last has gone. */
+  reconsider(transfer: ScheduledTransfer): void {
+    for (const places of this.#bySource.values()) places.reconsider(transfer);
+  }
+}
+
+/**
+ * The places of one source. A transfer that somebody waits for comes before those whose readers have all gone. When
+ * these have every place, one of them gives way: over a slow line it would hold its place for hours. A backlog that has
+ * more than half of the places gives way to other background copies too.
+ */
+class Places {
+  readonly #queue = new PQueue({ concurrency: BLOB_FETCHES_MAX });
+  readonly #waiting = new Set<Waiting>();
+  readonly #places = new Set<Place>();
+  readonly #backfill: WeakSet<ScheduledTransfer>;
+  #taken = 0;
+
+  constructor(backfill: WeakSet<ScheduledTransfer>) {
+    this.#backfill = backfill;
+  }
+
+  /** Whether there is a free place that nobody waits for. */
+  get isOneFree(): boolean {
+    return this.#queue.size === 0 && this.#queue.pending < BLOB_FETCHES_MAX;
   }
 
   /** Does `work` when there is a place for it. Resolves when it is done. */
@@ -60,7 +79,6 @@ export class TransferScheduler {
     await done;
   }
 
-  /** To be called when the transfer's first reader has come, or its last has gone. */
   reconsider(transfer: ScheduledTransfer): void {
     for (const waiting of this.#waiting) {
       if (waiting.transfer === transfer) this.#queue.setPriority(waiting.id, priorityOf(transfer));
@@ -96,11 +114,7 @@ export class TransferScheduler {
     if (abandoned.length === 0) return;
     const wanted = [...this.#waiting].filter(({ transfer }) => transfer.isWaitedFor);
     const lacking = Math.max(0, wanted.length - (BLOB_FETCHES_MAX - kept.length));
-    // An upstream may be silent, so only clients of the same upstream wait for a download that is nearly complete.
-    const movable = abandoned.filter(
-      ({ transfer: { isNearlyDownloaded, source } }) =>
-        isNearlyDownloaded !== true || wanted.some(({ transfer }) => transfer.source !== source),
-    );
+    const movable = abandoned.filter(({ transfer }) => transfer.isNearlyDownloaded !== true);
     for (const place of movable.slice(0, lacking)) {
       place.isGivenUp = true;
       place.transfer.giveWay();

@@ -711,17 +711,30 @@ describe("the node's own limits", () => {
     expect(node.holder("eu").order.length).toBe(blobs.length);
   });
 
+  test("clients that take every place of a slow region hold up no blob from another", async () => {
+    const node = await PullingNode.start();
+    node.holder("us").msPerChunk = 20_000;
+    for (let index = 0; index < BLOB_FETCHES_MAX; index += 1) {
+      await node.open(await node.know(bytesOf(CHUNK + 1, `slow ${index}`), ["us"], "us"));
+    }
+    const digest = await node.know(SMALL, ["eu"]);
+    const startedMs = node.world.nowMs;
+
+    expect((await node.pull(digest)).equals(SMALL)).toBe(true);
+    expect(node.world.nowMs - startedMs).toBeLessThan(1_000);
+  });
+
   test("transfers whose readers have gone are paused for one that a reader waits for, and resume where they stopped", async () => {
     const holders = [
       { region: "eu", distanceMs: 5 },
-      { region: "us", distanceMs: 200 },
+      { region: "eu", name: "far", distanceMs: 200 },
     ];
     const node = await PullingNode.start({ holders });
-    const far = node.holder("us");
+    const far = node.holder("far");
     far.msPerChunk = 5_000;
     far.chunkBytes = 1_000;
     const abandoned = Array.from({ length: BLOB_FETCHES_MAX }, (_, index) => bytesOf(4_000, `blob ${index}`));
-    for (const blob of abandoned) await node.know(blob, ["us"]);
+    for (const blob of abandoned) await node.know(blob, ["far"]);
     const small = bytesOf(10_000, "small");
     await node.know(small, ["eu"]);
     for (const blob of abandoned) await (await node.open(digestOf(blob))).close();
@@ -741,13 +754,13 @@ describe("the node's own limits", () => {
   test("a transfer that is paused while its file is still being created has one file, and later readers read that file", async () => {
     const holders = [
       { region: "eu", distanceMs: 5 },
-      { region: "us", distanceMs: 200 },
+      { region: "eu", name: "far", distanceMs: 200 },
     ];
     const node = await PullingNode.start({ holders });
-    node.holder("us").msPerChunk = 60_000;
+    node.holder("far").msPerChunk = 60_000;
     const busy = Array.from({ length: BLOB_FETCHES_MAX - 1 }, (_, index) => bytesOf(SIZE, `busy ${index}`));
     const [left, wanted] = [bytesOf(10_000, "left"), bytesOf(9_999, "wanted")];
-    for (const blob of busy) await node.know(blob, ["us"], "us");
+    for (const blob of busy) await node.know(blob, ["far"], "far");
     await node.know(left, ["eu"]);
     await node.know(wanted, ["eu"], "sa");
     for (const blob of busy) await node.open(digestOf(blob));

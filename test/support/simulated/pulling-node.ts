@@ -50,7 +50,8 @@ export function bytesOf(size: number, seed = "blob"): Buffer {
 /** One read that a holder was asked for. */
 export type HolderRead = { readonly offset: number; readonly sent: number };
 
-type HolderOptions = { readonly region: string; readonly distanceMs: number };
+/** `name` stands in for the region in the node's name and address, so that a region can have two holders. */
+type HolderOptions = { readonly region: string; readonly name?: string; readonly distanceMs: number };
 
 /** A node that has blobs. Its public fields determine how it behaves, and may be changed at any time. */
 export class Holder {
@@ -81,18 +82,18 @@ export class Holder {
   /** Digests in the order in which they were read. */
   readonly order: Digest[] = [];
 
-  constructor(timers: Timers, { region, distanceMs }: HolderOptions, index: number) {
+  constructor(timers: Timers, { region, name = region, distanceMs }: HolderOptions, index: number) {
     this.#timers = timers;
     this.#distanceMs = distanceMs;
     this.nodeInfo = {
       cluster: parseClusterId("test"),
-      node: parseNodeId(`${region}-1`),
+      node: parseNodeId(`${name}-1`),
       region: parseRegion(region),
       origin: parseOrigin(index.toString(16).padStart(16, "0")),
       boot: 1,
       nonce: "00000000000000f0",
       protocol: { min: 1, max: 1 },
-      advertise: { registry: `http://${region}:5000`, peer: `${region}:7000` },
+      advertise: { registry: `http://${name}:5000`, peer: `${name}:7000` },
       version: "1",
     };
   }
@@ -286,7 +287,7 @@ export class PullingNode {
     const alone = { membership: { members: () => [] }, policy: { current: () => DEFAULT_POLICY } };
     const { fetchBlob: fetch } = createTransfers({
       ...alone,
-      upstreamAccess: new UpstreamAccess({ ...alone, metadata, clock, timers, telemetry, isRescue: false }),
+      upstreamAccess: new UpstreamAccess({ ...alone, directory, metadata, clock, timers, telemetry, isRescue: false }),
       disk,
       metadata,
       blobs,
@@ -302,9 +303,9 @@ export class PullingNode {
     return new PullingNode(parts);
   }
 
-  holder(region: string): Holder {
-    const holder = this.holders.find(({ nodeInfo }) => nodeInfo.region === region);
-    if (holder === undefined) throw new Error(`no holder in ${region}`);
+  holder(name: string): Holder {
+    const holder = this.holders.find(({ nodeInfo }) => nodeInfo.node === `${name}-1`);
+    if (holder === undefined) throw new Error(`no holder called ${name}`);
     return holder;
   }
 

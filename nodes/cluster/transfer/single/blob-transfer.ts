@@ -266,9 +266,10 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
 
   /** A speculative read takes a place like any other, but only when one is free at once. */
   async #anticipate(): Promise<void> {
-    const { scheduler } = this.#deps;
-    if (!scheduler.isOneFree) return;
-    await scheduler.take(this, async () => await this.#holders.anticipate(() => this.isWaitedFor));
+    const author = await this.#holders.nearestAuthor();
+    if (author === undefined) return;
+    const places = this.#deps.scheduler.placesOf(`peer:${author.nodeInfo.region}`);
+    if (places.isOneFree) await places.take(this, async () => await this.#holders.anticipate(author, this.isWaitedFor));
   }
 
   /** Reports whether the read goes through a node that may be waiting for this one. */
@@ -297,7 +298,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     this.#onTarget(async () => await this.#openTarget(read.size, source));
     this.#tasks.begin(async () => {
       await this.#targetWork.run(async () => {});
-      if (!this.#isOver) await (source.needsPlace ? this.#deps.scheduler.take(this, run) : run());
+      if (!this.#isOver) await (source.needsPlace ? this.#deps.scheduler.placesOf(source.from).take(this, run) : run());
       await source.close?.();
     });
   }

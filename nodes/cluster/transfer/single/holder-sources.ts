@@ -109,16 +109,16 @@ export class HolderSources {
     return peersLeft;
   }
 
-  /**
-   * Begins to read from the nearest node that announced the blob, while that node is still being asked whether it holds
-   * it. Resolves when that read is over.
-   */
-  async anticipate(isWaitedFor: () => boolean): Promise<void> {
-    const { repo, digest, ending } = this.#transfer;
+  async nearestAuthor(): Promise<ReachablePeer | undefined> {
     const names = new Set((await this.authors()).map(({ node }) => node));
-    const nearest = this.#deps.directory.reachable().find(({ nodeInfo }) => names.has(nodeInfo.node));
-    if (nearest === undefined || ending.aborted || this.#members.size > 0 || !isWaitedFor()) return;
-    this.#anticipated = new SpeculativeRead(nearest, digest, { repo });
+    return this.#deps.directory.reachable().find(({ nodeInfo }) => names.has(nodeInfo.node));
+  }
+
+  /** Begins to read from `author` while it is still being asked whether it holds the blob. Resolves when that read is over. */
+  async anticipate(author: ReachablePeer, isWaitedFor: boolean): Promise<void> {
+    const { repo, digest, ending } = this.#transfer;
+    if (ending.aborted || this.#members.size > 0 || !isWaitedFor) return;
+    this.#anticipated = new SpeculativeRead(author, digest, { repo });
     await this.#anticipated.over;
   }
 

@@ -11,7 +11,7 @@ test("a backlog gives half of the places to new copies, and no more", async () =
     const left = Promise.withResolvers<undefined>();
     const transfer = { isWaitedFor: false, giveWay: () => left.resolve(undefined) };
     if (kind === "backlog") scheduler.markAsBackfill(transfer);
-    await scheduler.take(transfer, async () => {
+    await scheduler.placesOf("peer:eu").take(transfer, async () => {
       running[kind] += 1;
       await left.promise;
       running[kind] -= 1;
