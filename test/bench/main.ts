@@ -59,7 +59,13 @@ import { runOnS3 } from "./s3.ts";
 import { measureScale } from "./scale.ts";
 import { judgeSmallImages } from "./small-images.ts";
 import { judgeTransferMemory } from "./transfer-memory.ts";
-import { judgeUpstreamHit, judgeUpstreamMemory, judgeUpstreamMiss } from "./upstream.ts";
+import {
+  judgeUpstreamHit,
+  judgeUpstreamMemory,
+  judgeUpstreamMiss,
+  judgeUpstreamSecondRegion,
+  judgeUpstreamSharedBase,
+} from "./upstream.ts";
 import { measureVulnerabilities } from "./vulnerabilities.ts";
 import { measureBacklog } from "./wan/backlog.ts";
 import { judgeBandwidth } from "./wan/bandwidth.ts";
@@ -91,6 +97,8 @@ const SOLO_CELLS = {
   "wan-bandwidth": judgeBandwidth,
   "wan-range": judgeColdRange,
   "upstream-miss": judgeUpstreamMiss,
+  "upstream-shared-base": judgeUpstreamSharedBase,
+  "upstream-second-region": judgeUpstreamSecondRegion,
   "upstream-hit": judgeUpstreamHit,
   "upstream-memory": judgeUpstreamMemory,
   "transfer-memory": judgeTransferMemory,

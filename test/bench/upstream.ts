@@ -6,7 +6,7 @@ import { type Address, type Exchange, expectStatus, requestHead } from "./harnes
 import { growthMiB } from "./harness/processes.ts";
 import { atMost, type Judgement, medianAtMost } from "./harness/results.ts";
 import { positive } from "./harness/variables.ts";
-import { type Blob, pushAll } from "./pushes.ts";
+import { type Blob, pushAll, uniqueConfig, uniqueManifest } from "./pushes.ts";
 import { type Image, pushLikeDocker, uniqueImage } from "./wan/images.ts";
 import { MIB, openLink } from "./wan/link.ts";
 import { timed } from "./wan/rounds.ts";
@@ -23,7 +23,7 @@ const DOWNLOADS = 3;
 const MISS_ROUNDS = Math.min(3, positive("ROUNDS", 3));
 const HIT_ROUNDS = 5 * positive("ROUNDS", 5);
 const MANIFEST_READS = 1_000;
-const MISS_TIMES_MAX = 1.2;
+const MISS_TIMES_MAX = 1.15;
 /** As fast, but for the noise. */
 const HIT_TIMES_MAX = 1.1;
 const GROWTH_MIB_MAX = 64;
@@ -38,9 +38,7 @@ export async function judgeUpstreamMiss(): Promise<readonly Judgement[]> {
     const node = await startCache(pool, link);
     await cacheFrom(source, link);
 
-    const rounds = await Array.fromAsync({ length: 1 + MISS_ROUNDS }, async (_, round) => {
-      const image = imageOf(round === 0 ? IMAGE_MIB / 5 : IMAGE_MIB);
-      await pushLikeDocker(upstream, image);
+    const rounds = await missRounds(upstream, async (image) => {
       const direct = await pull(link, REMOTE, image);
       const own = {
         "one node": await pull(node.address, CACHED, image),
@@ -52,12 +50,56 @@ export async function judgeUpstreamMiss(): Promise<readonly Judgement[]> {
     });
     await pool.stop(proxy.pid);
     return (["one node", "two regions"] as const).flatMap((name) => {
-      const ratios = (other: "direct" | "proxied"): number[] => rounds.slice(1).map((ms) => ms[name] / ms[other]);
+      const ratios = (other: "direct" | "proxied"): number[] => rounds.map((ms) => ms[name] / ms[other]);
       return [
         medianAtMost(`upstream-miss, ${name} / a direct pull`, ratios("direct"), MISS_TIMES_MAX),
         medianAtMost(`upstream-miss, ${name} / docker-registry's proxy`, ratios("proxied"), 1),
       ];
     });
+  });
+}
+
+/** The cluster has the image's first layer already, from a push. */
+export async function judgeUpstreamSharedBase(): Promise<readonly Judgement[]> {
+  return await inTwoRegions({ far: "us" }, async ({ pool, source, target }) => {
+    const { address: upstream } = await pool.startDockerRegistry("upstream");
+    await using link = await openLink(upstream, ROUND_TRIP_MS);
+    const node = await startCache(pool, link);
+    await cacheFrom(source, link);
+
+    const rounds = await missRounds(upstream, async (image) => {
+      const [config, layers] = [uniqueConfig(), image.layers.slice(0, 1)];
+      const pushed = { repository: REMOTE, config, layers, ...uniqueManifest(config, ...layers) };
+      for (const address of [node.address, source]) await pushLikeDocker(address, pushed);
+      // No second copy must run beside a measurement.
+      await pull(target, REMOTE, pushed);
+      const ms = {
+        direct: await pull(link, REMOTE, image),
+        "one node": await pull(node.address, CACHED, image),
+        "two regions": await pull(source, CACHED, image),
+      };
+      await pull(target, CACHED, image);
+      return ms;
+    });
+    return (["one node", "two regions"] as const).map((name) => {
+      const ratios = rounds.map((ms) => ms[name] / ms.direct);
+      return medianAtMost(`upstream-shared-base, ${name} / a direct pull`, ratios, MISS_TIMES_MAX);
+    });
+  });
+}
+
+/** One region has pulled the image, and the policy copies nothing ahead. The other is as near to the upstream. */
+export async function judgeUpstreamSecondRegion(): Promise<readonly Judgement[]> {
+  return await inTwoRegions({ far: "us" }, async ({ pool, source, target }) => {
+    const { address: upstream } = await pool.startDockerRegistry("upstream");
+    await using link = await openLink(upstream, ROUND_TRIP_MS);
+    await cacheFrom(source, link, [{ match: "**", minRegions: 1 }]);
+
+    const ratios = await missRounds(upstream, async (image) => {
+      await pull(source, CACHED, image);
+      return (await pull(target, CACHED, image)) / (await pull(link, REMOTE, image));
+    });
+    return [medianAtMost("upstream-second-region, its first pull / a direct pull", ratios, MISS_TIMES_MAX)];
   });
 }
 
@@ -94,14 +136,29 @@ export async function judgeUpstreamMemory(): Promise<readonly Judgement[]> {
   });
 }
 
+/** Gives the upstream a new image for each round. A first, smaller one warms up, and does not count. */
+async function missRounds<Sample>(upstream: Address, measure: (image: Image) => Promise<Sample>): Promise<Sample[]> {
+  const samples = await Array.fromAsync({ length: 1 + MISS_ROUNDS }, async (_, round) => {
+    const image = imageOf(round === 0 ? IMAGE_MIB / 5 : IMAGE_MIB);
+    await pushLikeDocker(upstream, image);
+    return await measure(image);
+  });
+  return samples.slice(1);
+}
+
 async function startCache(pool: ServerPool, upstream: Address): Promise<BenchServer> {
   const node = await pool.startNode(OWN);
   await cacheFrom(node.address, upstream);
   return node;
 }
 
-async function cacheFrom({ host, port }: Address, upstream: Address): Promise<void> {
-  await applyPolicy(`${host}:${port}`, JSON.stringify({ upstreams: [{ prefix: PREFIX, url: urlOf(upstream) }] }));
+async function cacheFrom(
+  { host, port }: Address,
+  upstream: Address,
+  replication: readonly object[] = [],
+): Promise<void> {
+  const upstreams = [{ prefix: PREFIX, url: urlOf(upstream) }];
+  await applyPolicy(`${host}:${port}`, JSON.stringify({ upstreams, replication }));
 }
 
 function urlOf({ host, port }: Address): string {
