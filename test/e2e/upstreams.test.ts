@@ -5,23 +5,21 @@
 import { mkdtempDisposable, readFile, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { gzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type Lab, startLab } from "../../cluster-sim/lab/lab.ts";
 import { untilCaughtUp } from "../../cluster-sim/lab/mesh.ts";
 import { LabAccess } from "../../nodes/cli/lab/lab-access.ts";
 import { AccountClient } from "../integration/accounts/secured-node.ts";
 import { type } from "../support/clients/cli-session.ts";
-import { content, descriptorOf, digestOf, image, index, noise } from "../support/fixtures/oci-fixtures.ts";
-import { tarOf } from "../support/fixtures/tar-archive.ts";
+import { index } from "../support/fixtures/oci-fixtures.ts";
 import { needs } from "../support/runner/requirements.ts";
 import { type DockerRegistry, startDockerRegistry } from "../support/servers/docker-registry.ts";
 import { runOffline } from "../support/upstreams/offline-machine.ts";
+import { ARCHITECTURE, imageFor } from "../support/upstreams/unpackable-image.ts";
 
 const UPSTREAM_AUTH = Buffer.from("ci:pä:ss word").toString("base64");
 const HTPASSWD = "ci:$2b$04$mjraEK58XNZukGO/lXc.2OsoUKtHPX1Hh2zw.zpb4rnrgv4TzlNuK\n";
 const PASSWORD = "alices-password";
-const ARCHITECTURE = process.arch === "x64" ? "amd64" : process.arch;
 
 const cleanup = new AsyncDisposableStack();
 let upstream: DockerRegistry;
@@ -68,16 +66,6 @@ async function meridian(line: string, input = ""): Promise<string> {
 
 function portOf(address: string): number {
   return Number(address.split(":")[1]);
-}
-
-function imageFor(name: string, architecture: string) {
-  const tars = [100, 2_000_000].map((size) => tarOf([{ name: `${size}`, bytes: noise(size, name + architecture) }]));
-  const layers = tars.map((tar) => content(gzipSync(tar), "application/vnd.oci.image.layer.v1.tar+gzip"));
-  const platform = { os: "linux", architecture };
-  const rootfs = { type: "layers", diff_ids: tars.map((tar) => digestOf(tar)) };
-  const config = content(JSON.stringify({ ...platform, rootfs }), "application/vnd.oci.image.config.v1+json");
-  const manifest = image({ config, layers });
-  return { manifest, entry: { ...descriptorOf(manifest), platform }, blobs: [config, ...layers] };
 }
 
 /** Pushes an image for two platforms. Returns its digest, and those of the manifest and blobs for this machine. */

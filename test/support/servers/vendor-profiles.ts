@@ -9,6 +9,7 @@ export type Profile = {
   readonly tokenAnswer: (token: string) => object;
   /** Gives tokens to strangers too. */
   readonly isPublic?: boolean;
+  readonly needsNoToken?: true;
   /** A request for any other scope gets 400. */
   readonly scopes?: RegExp;
   /** A token for `push` creates the repository. Else the first write does. */

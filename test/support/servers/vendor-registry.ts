@@ -117,6 +117,7 @@ export class VendorRegistry {
   }
 
   #may({ headers: { authorization = "" } }: Received, rights: readonly string[]): boolean {
+    if (this.#profile.needsNoToken === true) return true;
     if (authorization === `Basic ${VENDOR_AUTH}`) return this.#profile.fallsBackToBasic === true;
     const granted = this.#tokens.get(authorization);
     return granted !== undefined && rights.every((right) => granted.includes(right));
