@@ -66,6 +66,7 @@ export function linkOver(connections: Connections, wire: Wire): PeerLink {
     collect: unary("metadata", (calls) => calls.collect, { answer: structuredClone }),
     purge: unary("metadata", (calls) => calls.purge, { answer: structuredClone }),
     offer: unary("metadata", (calls) => calls.offer, { request: structuredClone }),
+    askUpstream: unary("metadata", (calls) => calls.askUpstream),
     checkStore: unary("metadata", (calls) => calls.checkStore),
 
     keep: unary("blobs", (calls) => calls.keep, { answer: wire.found }),

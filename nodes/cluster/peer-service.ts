@@ -25,12 +25,14 @@ import { historyCoverage } from "./replication/copy-histories.ts";
 import type { Replicate } from "./replication/replicate.ts";
 import type { ClusterView } from "./status/cluster-view.ts";
 import type { Transfers } from "./transfer/transfers.ts";
+import type { UpstreamAccess } from "./upstreams/upstream-access.ts";
 
 export type PeerServiceDeps = EarlyCopy & {
   /** What this node says of itself. */
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
   readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatches" | "limiter" | "fetchers">;
+  readonly upstreamAccess: Pick<UpstreamAccess, "answerPeer">;
   readonly blobs: Blobs;
   readonly overrule: GcDeps["overrule"];
   readonly gc: Pick<Collector, "perform" | "purgeStep">;
@@ -116,6 +118,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
       ),
     readBatch: (request, signal) => serveBatches.read(caller.region, request, signal),
     chooseFetcher: async (digest, proposed) => await Promise.resolve(fetchers.choose(digest, proposed)),
+    askUpstream: async (question, signal) => await deps.upstreamAccess.answerPeer(caller.region, question, signal),
     reserveBandwidth: async (target) => await Promise.resolve(limiter.reserve(target)),
   };
 }

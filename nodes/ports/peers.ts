@@ -23,6 +23,7 @@ import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.
 import type { HistoriesPage, HistoriesQuestion, HistoryCoverage } from "./histories.ts";
 import type { LastValues, LastValuesQuestion } from "./last-values.ts";
 import type { Offer, UploadNumber } from "./offers.ts";
+import type { RelayedQuestion, UpstreamAnswer } from "./upstream-questions.ts";
 
 /** `host:port` of a peer listener. */
 export type PeerAddress = string;
@@ -435,6 +436,8 @@ export type PeerCalls = {
   readonly checkStore: (request: StoreCheckRequest, signal: AbortSignal) => Promise<StoreCheckPage>;
   /** Returns the node that is to fetch a blob from its upstream: the first that was proposed. Since protocol 3. */
   readonly chooseFetcher: (digest: Digest, proposed: NodeId, signal: AbortSignal) => Promise<NodeId>;
+  /** Asks an upstream that the caller cannot reach, and no further node. Since protocol 4. */
+  readonly askUpstream: (question: RelayedQuestion, signal: AbortSignal) => Promise<UpstreamAnswer>;
   /** Reserves the next slot of the bandwidth from the callee's region to `target`. Returns the ms until it begins. */
   readonly reserveBandwidth: (target: Region, signal: AbortSignal) => Promise<number>;
 };

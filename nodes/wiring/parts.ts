@@ -216,18 +216,18 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
     drain: await Drain.open({ ...runtime, ...members, metadata }),
     startCatchUp: new StartCatchUp({ ...runtime, ...members, metadata, newNode }),
     pushes: new PushesUnderWay({ ...runtime, ...members, metadata, unnamed, config }),
-    upstreamAccess: new UpstreamAccess({ ...runtime, metadata, policy, isRescue, upstreams: ports.upstreams }),
   };
 }
 
 /** Builds the work on images and blobs that the replicated metadata calls for. */
 async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
   const { config, isRescue, ports, runtime, storage, members, core, ownInfo, access } = below;
-  const { rollbackCheck, replicate, watchDisk, drain, startCatchUp, pushes, upstreamAccess } = below;
-  const { peers, findOutage, sendWebhook } = ports;
+  const { rollbackCheck, replicate, watchDisk, drain, startCatchUp, pushes } = below;
+  const { peers, findOutage, sendWebhook, upstreams } = ports;
   await addExpiryWorkers({ ...runtime, ...storage, ...members, config });
   const feed = await ImageFeed.open({ ...runtime, ...storage });
   const accounts = await Accounts.open({ ...runtime, ...storage, ...members, ...access, config, peers, ownInfo });
+  const upstreamAccess = new UpstreamAccess({ ...core, isRescue, upstreams });
   const transfers = createTransfers({ ...core, upstreamAccess, isRescue });
   const placement = new Placement({ ...core, ...transfers, feed });
   const pulls = await PullRecorder.open({ ...runtime, ...storage, ...members, rollbackCheck });
@@ -236,6 +236,7 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
     ...below,
     feed,
     accounts,
+    upstreamAccess,
     transfers,
     placement,
     pulls,

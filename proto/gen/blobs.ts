@@ -28,6 +28,11 @@ import type { SettleAnswer as _meridian_v1_SettleAnswer, SettleAnswer__Output as
 import type { SettleRequest as _meridian_v1_SettleRequest, SettleRequest__Output as _meridian_v1_SettleRequest__Output } from './meridian/v1/SettleRequest.ts';
 import type { StoreCheckPage as _meridian_v1_StoreCheckPage, StoreCheckPage__Output as _meridian_v1_StoreCheckPage__Output } from './meridian/v1/StoreCheckPage.ts';
 import type { StoreCheckRequest as _meridian_v1_StoreCheckRequest, StoreCheckRequest__Output as _meridian_v1_StoreCheckRequest__Output } from './meridian/v1/StoreCheckRequest.ts';
+import type { UpstreamFailure as _meridian_v1_UpstreamFailure, UpstreamFailure__Output as _meridian_v1_UpstreamFailure__Output } from './meridian/v1/UpstreamFailure.ts';
+import type { UpstreamList as _meridian_v1_UpstreamList, UpstreamList__Output as _meridian_v1_UpstreamList__Output } from './meridian/v1/UpstreamList.ts';
+import type { UpstreamManifest as _meridian_v1_UpstreamManifest, UpstreamManifest__Output as _meridian_v1_UpstreamManifest__Output } from './meridian/v1/UpstreamManifest.ts';
+import type { UpstreamReply as _meridian_v1_UpstreamReply, UpstreamReply__Output as _meridian_v1_UpstreamReply__Output } from './meridian/v1/UpstreamReply.ts';
+import type { UpstreamRequest as _meridian_v1_UpstreamRequest, UpstreamRequest__Output as _meridian_v1_UpstreamRequest__Output } from './meridian/v1/UpstreamRequest.ts';
 
 type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> = {
   new(...args: ConstructorParameters<Constructor>): Subtype;
@@ -63,6 +68,11 @@ export interface ProtoGrpcType {
       SettleRequest: MessageTypeDefinition<_meridian_v1_SettleRequest, _meridian_v1_SettleRequest__Output>
       StoreCheckPage: MessageTypeDefinition<_meridian_v1_StoreCheckPage, _meridian_v1_StoreCheckPage__Output>
       StoreCheckRequest: MessageTypeDefinition<_meridian_v1_StoreCheckRequest, _meridian_v1_StoreCheckRequest__Output>
+      UpstreamFailure: MessageTypeDefinition<_meridian_v1_UpstreamFailure, _meridian_v1_UpstreamFailure__Output>
+      UpstreamList: MessageTypeDefinition<_meridian_v1_UpstreamList, _meridian_v1_UpstreamList__Output>
+      UpstreamManifest: MessageTypeDefinition<_meridian_v1_UpstreamManifest, _meridian_v1_UpstreamManifest__Output>
+      UpstreamReply: MessageTypeDefinition<_meridian_v1_UpstreamReply, _meridian_v1_UpstreamReply__Output>
+      UpstreamRequest: MessageTypeDefinition<_meridian_v1_UpstreamRequest, _meridian_v1_UpstreamRequest__Output>
     }
   }
 }

@@ -39,6 +39,7 @@ export const FIRST_PROTOCOL_WITH = {
   /** Fetches blobs from an upstream for other nodes, and answers `chooseFetcher`. */
   upstreams: 3,
 
+  askUpstream: 4,
   /** Keeps the gaps in its tag histories, and answers `historyCoverage` and `histories`. */
   histories: 4,
   /** Begins the nonce of each boot with `inheritedDigits`. */

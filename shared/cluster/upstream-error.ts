@@ -2,7 +2,9 @@
  * `unreachable` includes timeouts and 5xx. `denied` is the upstream's 401 or 403, which Docker Hub also answers for a
  * repository that does not exist. `invalid` is an answer that cannot be used, or an address that must not be dialled.
  */
-export type UpstreamFailure = "unreachable" | "limited" | "denied" | "missing" | "invalid";
+export const UPSTREAM_FAILURES = ["unreachable", "limited", "denied", "missing", "invalid"] as const;
+
+export type UpstreamFailure = (typeof UPSTREAM_FAILURES)[number];
 
 /** The message is shown to clients, so it holds no credential and no signed link. */
 export class UpstreamError extends Error {

@@ -1,8 +1,10 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { NodeInfo, PeerCalls, PeerLink, PeerService, SubscriberFrame } from "../../nodes/ports/peers.ts";
+import type { UpstreamAnswer, UpstreamQuestion } from "../../nodes/ports/upstream-questions.ts";
 import { parseClusterId, parseNodeId, parseOrigin } from "../../shared/cluster/identity.ts";
 import { digestOfMembers } from "../../shared/cluster/member-news.ts";
 import { OriginInUseError, type PeerError } from "../../shared/cluster/peer-error.ts";
+import { UpstreamError } from "../../shared/cluster/upstream-error.ts";
 import { encodeCausalToken } from "../../shared/crdt/causal-token.ts";
 import { hlcOf } from "../../shared/crdt/hlc.ts";
 import { VersionVector } from "../../shared/crdt/version-vector.ts";
@@ -142,6 +144,32 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         expect(await link.collect("plan", NEVER)).toEqual(await plain.collect("plan", NEVER));
       });
       expect(asked).toEqual([options, undefined, 5, 6, US.region, [US.node], "plan"]);
+    });
+
+    test("carries questions for an upstream, and each kind of answer", async () => {
+      const [target, tag] = [{ repo: REPO, url: "https://upstream.test/hub" }, parseTag("v1")];
+      const exchanges: readonly (readonly [UpstreamQuestion, UpstreamAnswer])[] = [
+        [{ method: "resolve", reference: { kind: "tag", tag } }, { digest: LAYER }],
+        [
+          { method: "manifest", reference: { kind: "digest", digest: LAYER } },
+          { manifest: { digest: LAYER, mediaType: "text/plain", bytes: Uint8Array.of(0, 255) } },
+        ],
+        [{ method: "tags" }, { tags: [tag] }],
+        [{ method: "tags" }, { tags: [] }],
+        [{ method: "tags" }, {}],
+        [{ method: "tags" }, { failure: new UpstreamError("limited", "429", 1_500) }],
+        [{ method: "tags" }, { failure: new UpstreamError("denied", "401") }],
+        [{ method: "referrers", subject: LAYER }, { referrers: [{ digest: LAYER, annotations: { a: "b" } }] }],
+      ];
+      const asked: unknown[] = [];
+      const link = await linkTo({ askUpstream: async (question) => exchanges[asked.push(question) - 1]?.[1] ?? {} });
+
+      await pair.run(async () => {
+        for (const [question, answer] of exchanges) {
+          expect(await link.askUpstream({ ...question, ...target }, NEVER)).toEqual(answer);
+        }
+      });
+      expect(asked).toEqual(exchanges.map(([question]) => ({ ...question, ...target })));
     });
 
     test("carries histories, and what they cover", async () => {

@@ -1,13 +1,15 @@
 /** Every call to an upstream passes here, where the policy is checked, failures cause a pause, and all is counted. */
 import { backoffMs } from "../../../shared/backoff.ts";
+import type { Region } from "../../../shared/cluster/identity.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { JsonObject } from "../../../shared/encoding/json.ts";
+import { unreachable } from "../../../shared/invariant.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName, type Reference, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
-import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import { expectKnown } from "../../../shared/policy/policy.ts";
 import {
   projectOf,
   type UpstreamRepository,
@@ -15,8 +17,9 @@ import {
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { RelayedQuestion, UpstreamAnswer, UpstreamQuestion } from "../../ports/upstream-questions.ts";
 import type { UpstreamBlobRead, UpstreamManifest, UpstreamSource, Upstreams } from "../../ports/upstreams.ts";
-import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { PeerRoutes, type PeerRoutesDeps } from "./peer-routes.ts";
 import { UpstreamBackoff, type UpstreamCall } from "./upstream-backoff.ts";
 import { type ManifestResult, UpstreamCounters } from "./upstream-counters.ts";
 
@@ -25,20 +28,17 @@ const ATTEMPTS_MAX = 3;
 const RETRY = { firstMs: 200 };
 const RETRY_WAIT_MS_MAX = 5_000;
 
-type Deps = Pick<Ports, "upstreams" | "clock" | "timers" | "telemetry"> & {
-  readonly metadata: Pick<Metadata, "self">;
-  readonly policy: Pick<PolicyView, "current">;
-  readonly isRescue: boolean;
-};
+type Deps = Pick<Ports, "upstreams" | "clock" | "telemetry"> & PeerRoutesDeps & { readonly isRescue: boolean };
 
 type Request = Pick<UpstreamCall, "method" | "item">;
 
 /**
  * The reading methods are those of the port. Besides an `UpstreamError`, they throw a `RegistryError` when this node may
- * not make the call.
+ * not make the call. If the upstream is unreachable, tags, manifests and lists come through a peer.
  */
 export class UpstreamAccess {
   readonly counters: UpstreamCounters;
+  readonly routes: PeerRoutes;
   readonly #deps: Deps;
   readonly #backoff: UpstreamBackoff;
 
@@ -46,16 +46,11 @@ export class UpstreamAccess {
     this.#deps = deps;
     this.#backoff = new UpstreamBackoff(deps.clock);
     this.counters = new UpstreamCounters(deps);
+    this.routes = new PeerRoutes(deps);
   }
 
   async resolve(from: UpstreamRepository, reference: Reference, signal: AbortSignal): Promise<Digest | undefined> {
-    const request = { method: "resolve", item: itemOf(reference) } as const;
-    return await this.#call(
-      from,
-      request,
-      async (port, source) => await port.resolve(source, reference, signal),
-      signal,
-    );
+    return (await this.#ask(from, { method: "resolve", reference }, signal)).digest;
   }
 
   async manifest(
@@ -63,13 +58,7 @@ export class UpstreamAccess {
     reference: Reference,
     signal: AbortSignal,
   ): Promise<UpstreamManifest | undefined> {
-    const request = { method: "manifest", item: itemOf(reference) } as const;
-    return await this.#call(
-      from,
-      request,
-      async (port, source) => await port.manifest(source, reference, signal),
-      signal,
-    );
+    return (await this.#ask(from, { method: "manifest", reference }, signal)).manifest;
   }
 
   async blobSize(from: UpstreamRepository, digest: Digest, signal: AbortSignal): Promise<number | undefined> {
@@ -78,22 +67,19 @@ export class UpstreamAccess {
   }
 
   async tags(from: UpstreamRepository, signal: AbortSignal): Promise<readonly Tag[] | undefined> {
-    return await this.#call(
-      from,
-      { method: "tags", item: "" },
-      async (port, source) => await port.tags(source, signal),
-      signal,
-    );
+    return (await this.#ask(from, { method: "tags" }, signal)).tags;
   }
 
   async referrers(from: UpstreamRepository, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
-    const request = { method: "referrers", item: subject } as const;
-    return await this.#call(
-      from,
-      request,
-      async (port, source) => await port.referrers(source, subject, signal),
-      signal,
-    );
+    return (await this.#ask(from, { method: "referrers", subject }, signal)).referrers ?? [];
+  }
+
+  /** Asks the upstream for a peer in `region`, by this node's own route, policy and login. */
+  async answerPeer(region: Region, question: RelayedQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
+    const from = this.#allowed(question, region);
+    if (from.rule.url === question.url) return await this.#askDirectly(from, question, signal);
+    const message = `the policy of this node has another upstream for ${from.repo}`;
+    throw new RegistryError("DENIED", { repository: from.repo }, { message });
   }
 
   async *readBlob(from: UpstreamRepository, read: UpstreamBlobRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
@@ -146,6 +132,32 @@ export class UpstreamAccess {
     );
   }
 
+  async #ask(asked: UpstreamRepository, question: UpstreamQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
+    const from = this.#allowed(asked);
+    const answer = await this.routes.ask({ from, question }, this.#askDirectly(from, question, signal), signal);
+    if (answer.failure !== undefined) throw answer.failure;
+    return answer;
+  }
+
+  async #askDirectly(
+    from: UpstreamRepository,
+    question: UpstreamQuestion,
+    signal: AbortSignal,
+  ): Promise<UpstreamAnswer> {
+    const request = { method: question.method, item: itemOf(question) };
+    try {
+      return await this.#call(
+        from,
+        request,
+        async (port, source) => await answerOf(port, source, question, signal),
+        signal,
+      );
+    } catch (cause) {
+      if (cause instanceof UpstreamError) return { failure: cause };
+      throw cause;
+    }
+  }
+
   async #call<Answer>(
     from: UpstreamRepository,
     request: Request,
@@ -193,9 +205,8 @@ export class UpstreamAccess {
   }
 
   /** Looks the repository up again, because the caller's rule may be from an earlier policy. */
-  #allowed({ repo }: UpstreamRepository): UpstreamRepository {
+  #allowed({ repo }: Pick<UpstreamRepository, "repo">, region = this.#deps.metadata.self.region): UpstreamRepository {
     const policy = this.#deps.policy.current();
-    const { region } = this.#deps.metadata.self;
     const denied = (message: string): RegistryError => new RegistryError("DENIED", { repository: repo }, { message });
     expectKnown(policy);
     if (this.#deps.isRescue) throw denied("this node was started with --rescue and fetches nothing from upstreams");
@@ -218,6 +229,28 @@ function sourceOf(rule: UpstreamRule, remote: RepositoryName): UpstreamSource {
   return { url: url.origin, remote: project === "" ? remote : parseRepositoryName(`${project}/${remote}`) };
 }
 
-function itemOf(reference: Reference): string {
-  return reference.kind === "tag" ? reference.tag : reference.digest;
+function itemOf(question: UpstreamQuestion): string {
+  if (question.method === "tags") return "";
+  if (question.method === "referrers") return question.subject;
+  return question.reference.kind === "tag" ? question.reference.tag : question.reference.digest;
+}
+
+async function answerOf(
+  port: Upstreams,
+  source: UpstreamSource,
+  question: UpstreamQuestion,
+  signal: AbortSignal,
+): Promise<UpstreamAnswer> {
+  switch (question.method) {
+    case "resolve":
+      return { digest: await port.resolve(source, question.reference, signal) };
+    case "manifest":
+      return { manifest: await port.manifest(source, question.reference, signal) };
+    case "tags":
+      return { tags: await port.tags(source, signal) };
+    case "referrers":
+      return { referrers: await port.referrers(source, question.subject, signal) };
+    default:
+      return unreachable(question);
+  }
 }

@@ -59,6 +59,7 @@ import {
   subscriberFrameToMessage,
 } from "../codec/replication.ts";
 import { storeCheckPageFromMessage } from "../codec/store-check.ts";
+import { upstreamAnswerFromMessage, upstreamQuestionToMessage } from "../codec/upstream-questions.ts";
 import { LinkTls, type StartTls } from "../tls/link-tls.ts";
 import type { PeerTls } from "../tls/peer-tls.ts";
 import { Calls, type Method } from "./calls.ts";
@@ -283,6 +284,7 @@ function blobCallsOver(proto: Proto, { control, metadata, blobs, manifests }: Li
       await metadata.ask(proto.blobs.Collect, { action }, collectAnswerFromMessage, signal),
     chooseFetcher: async (digest, node, signal) =>
       await control.ask(proto.blobs.ChooseFetcher, { digest, node }, fetcherFromMessage, signal),
+    askUpstream: unary(metadata, proto.blobs.AskUpstream, upstreamQuestionToMessage, upstreamAnswerFromMessage),
     reserveBandwidth: async (targetRegion, signal) =>
       await control.ask(proto.blobs.ReserveBandwidth, { targetRegion }, ({ waitMs }) => milliseconds(waitMs), signal),
     readUpload: (upload, signal) =>

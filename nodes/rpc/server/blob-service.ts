@@ -16,6 +16,7 @@ import { holdRequestFromMessage } from "../codec/hold.ts";
 import { offersFromMessage } from "../codec/offers.ts";
 import { purgeAnswerToMessage, purgeStepFromMessage } from "../codec/purge.ts";
 import { storeCheckRequestFromMessage } from "../codec/store-check.ts";
+import { upstreamAnswerToMessage, upstreamQuestionFromMessage } from "../codec/upstream-questions.ts";
 import type { Answers } from "./answers.ts";
 import { chunkSink } from "./chunk-sink.ts";
 
@@ -66,6 +67,9 @@ export function blobService(answers: Answers): BlobsHandlers {
     ChooseFetcher: answers.unary(async (calls, request, signal) => ({
       node: await calls.chooseFetcher(parsedDigest(request.digest), fetcherFromMessage(request), signal),
     })),
+    AskUpstream: answers.unary(async (calls, request, signal) =>
+      upstreamAnswerToMessage(await calls.askUpstream(upstreamQuestionFromMessage(request), signal)),
+    ),
     ReserveBandwidth: answers.unary(async (calls, request, signal) => ({
       waitMs: await calls.reserveBandwidth(bandwidthRequestFromMessage(request), signal),
     })),

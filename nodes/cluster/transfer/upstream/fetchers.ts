@@ -11,8 +11,10 @@ import type { NodeId } from "../../../../shared/cluster/identity.ts";
 import { supports } from "../../../../shared/cluster/protocol-features.ts";
 import { HOLDER_SEARCH_TIMEOUT_MS } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import { isNever } from "../../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
+import { upstreamOf } from "../../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import { ownersOf, type Ring } from "../../../protocol/placement.ts";
 import type { Metadata } from "../../../storage/metadata/metadata.ts";
@@ -20,6 +22,7 @@ import type { PeerCall } from "../../membership/ask-members.ts";
 import { askPeer } from "../../membership/ask-members.ts";
 import { owningPeer } from "../../membership/owning-peer.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
+import type { UpstreamAccess } from "../../upstreams/upstream-access.ts";
 import type { CachedBlob } from "./cached-blobs.ts";
 
 const CHOICES_MAX = 10_000;
@@ -30,6 +33,7 @@ type FetchersDeps = Pick<Ports, "clock" | "timers"> & {
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly policy: Pick<PolicyView, "current">;
   readonly ring: () => Ring;
+  readonly upstreamAccess: Pick<UpstreamAccess, "routes">;
 };
 
 type Choice = { readonly node: NodeId; readonly untilMs: number };
@@ -55,11 +59,23 @@ export class Fetchers {
   async agreeOn(blob: CachedBlob, signal: AbortSignal): Promise<NodeId> {
     const { self } = this.#deps.metadata;
     const candidates = [self, ...this.#peersFor(blob).map(({ nodeInfo }) => nodeInfo)];
-    const { node: proposed } = candidates.find(({ node }) => blob.authors.includes(node)) ?? self;
-    return await this.propose(blob.digest, proposed, signal);
+    const { node: author } = candidates.find(({ node }) => blob.authors.includes(node)) ?? self;
+    return await this.#propose(blob.digest, author === self.node ? this.#ownRoute(blob.from.repo) : author, signal);
   }
 
-  async propose(digest: Digest, proposed: NodeId, signal: AbortSignal): Promise<NodeId> {
+  /** Asks the arbiter about a blob of a manifest that this node has just fetched. */
+  async agreeOnNew(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<NodeId> {
+    return await this.#propose(digest, this.#ownRoute(repo), signal);
+  }
+
+  /** Returns this node, or the peer through which it reaches the upstream. */
+  #ownRoute(repo: RepositoryName): NodeId {
+    const { policy, upstreamAccess, metadata } = this.#deps;
+    const url = upstreamOf(policy.current().upstreams, repo)?.rule.url;
+    return (url === undefined ? undefined : upstreamAccess.routes.relayFor(url)) ?? metadata.self.node;
+  }
+
+  async #propose(digest: Digest, proposed: NodeId, signal: AbortSignal): Promise<NodeId> {
     const arbiter = owningPeer({ kind: "singleton" }, this.#deps.metadata.self, this.#peers());
     if (arbiter === undefined) return this.choose(digest, proposed);
     const ask: PeerCall<NodeId> = async (link, limit) => await link.chooseFetcher(digest, proposed, limit);

@@ -8,7 +8,6 @@ import { HOLDERS_ASKED_MAX } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import type { Clock } from "../../../ports/clock.ts";
-import type { Metadata } from "../../../storage/metadata/metadata.ts";
 import type { PeerDirectory } from "../../membership/peer-directory.ts";
 import { type BlobLocations, LOCATION_KEPT_MS } from "../blob-locations.ts";
 import type { Fetchers } from "./fetchers.ts";
@@ -17,10 +16,9 @@ const BLOBS_OF_IMAGE_MAX = 128;
 const REPORTS_MAX = 2_000;
 
 type HolderPrefetchDeps = {
-  readonly metadata: Pick<Metadata, "self">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly locations: Pick<BlobLocations, "locate">;
-  readonly fetchers: Pick<Fetchers, "propose">;
+  readonly fetchers: Pick<Fetchers, "agreeOnNew">;
   readonly clock: Clock;
 };
 
@@ -35,7 +33,7 @@ export class HolderPrefetch {
   }
 
   start(repo: RepositoryName, digests: readonly Digest[], signal: AbortSignal): void {
-    const { metadata, directory, locations, fetchers, clock } = this.#deps;
+    const { directory, locations, fetchers, clock } = this.#deps;
     const peers = directory.reachable().length;
     // `locate` would leave some peers out.
     if (peers === 0 || peers > HOLDERS_ASKED_MAX) return;
@@ -52,7 +50,7 @@ export class HolderPrefetch {
       this.#reports.set(`${repo} ${digest}`, {
         askedMs: clock.monotonicMs(),
         isHeld: Promise.race([found.promise, answered.then(() => false)]),
-        fetcher: fetchers.propose(digest, metadata.self.node, signal),
+        fetcher: fetchers.agreeOnNew(repo, digest, signal),
       });
     }
   }

@@ -24,8 +24,19 @@ import type { SettleAnswer as _meridian_v1_SettleAnswer, SettleAnswer__Output as
 import type { SettleRequest as _meridian_v1_SettleRequest, SettleRequest__Output as _meridian_v1_SettleRequest__Output } from '../../meridian/v1/SettleRequest.ts';
 import type { StoreCheckPage as _meridian_v1_StoreCheckPage, StoreCheckPage__Output as _meridian_v1_StoreCheckPage__Output } from '../../meridian/v1/StoreCheckPage.ts';
 import type { StoreCheckRequest as _meridian_v1_StoreCheckRequest, StoreCheckRequest__Output as _meridian_v1_StoreCheckRequest__Output } from '../../meridian/v1/StoreCheckRequest.ts';
+import type { UpstreamReply as _meridian_v1_UpstreamReply, UpstreamReply__Output as _meridian_v1_UpstreamReply__Output } from '../../meridian/v1/UpstreamReply.ts';
+import type { UpstreamRequest as _meridian_v1_UpstreamRequest, UpstreamRequest__Output as _meridian_v1_UpstreamRequest__Output } from '../../meridian/v1/UpstreamRequest.ts';
 
 export interface BlobsClient extends grpc.Client {
+  AskUpstream(argument: _meridian_v1_UpstreamRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_UpstreamReply__Output>): grpc.ClientUnaryCall;
+  AskUpstream(argument: _meridian_v1_UpstreamRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_UpstreamReply__Output>): grpc.ClientUnaryCall;
+  AskUpstream(argument: _meridian_v1_UpstreamRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_UpstreamReply__Output>): grpc.ClientUnaryCall;
+  AskUpstream(argument: _meridian_v1_UpstreamRequest, callback: grpc.requestCallback<_meridian_v1_UpstreamReply__Output>): grpc.ClientUnaryCall;
+  askUpstream(argument: _meridian_v1_UpstreamRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_UpstreamReply__Output>): grpc.ClientUnaryCall;
+  askUpstream(argument: _meridian_v1_UpstreamRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_UpstreamReply__Output>): grpc.ClientUnaryCall;
+  askUpstream(argument: _meridian_v1_UpstreamRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_UpstreamReply__Output>): grpc.ClientUnaryCall;
+  askUpstream(argument: _meridian_v1_UpstreamRequest, callback: grpc.requestCallback<_meridian_v1_UpstreamReply__Output>): grpc.ClientUnaryCall;
+  
   CheckStore(argument: _meridian_v1_StoreCheckRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_StoreCheckPage__Output>): grpc.ClientUnaryCall;
   CheckStore(argument: _meridian_v1_StoreCheckRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_StoreCheckPage__Output>): grpc.ClientUnaryCall;
   CheckStore(argument: _meridian_v1_StoreCheckRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_StoreCheckPage__Output>): grpc.ClientUnaryCall;
@@ -134,6 +145,8 @@ export interface BlobsClient extends grpc.Client {
 }
 
 export interface BlobsHandlers extends grpc.UntypedServiceImplementation {
+  AskUpstream: grpc.handleUnaryCall<_meridian_v1_UpstreamRequest__Output, _meridian_v1_UpstreamReply>;
+  
   CheckStore: grpc.handleUnaryCall<_meridian_v1_StoreCheckRequest__Output, _meridian_v1_StoreCheckPage>;
   
   ChooseFetcher: grpc.handleUnaryCall<_meridian_v1_FetcherProposal__Output, _meridian_v1_FetcherChoice>;
@@ -163,6 +176,7 @@ export interface BlobsHandlers extends grpc.UntypedServiceImplementation {
 }
 
 export interface BlobsDefinition extends grpc.ServiceDefinition {
+  AskUpstream: MethodDefinition<_meridian_v1_UpstreamRequest, _meridian_v1_UpstreamReply, _meridian_v1_UpstreamRequest__Output, _meridian_v1_UpstreamReply__Output>
   CheckStore: MethodDefinition<_meridian_v1_StoreCheckRequest, _meridian_v1_StoreCheckPage, _meridian_v1_StoreCheckRequest__Output, _meridian_v1_StoreCheckPage__Output>
   ChooseFetcher: MethodDefinition<_meridian_v1_FetcherProposal, _meridian_v1_FetcherChoice, _meridian_v1_FetcherProposal__Output, _meridian_v1_FetcherChoice__Output>
   Collect: MethodDefinition<_meridian_v1_CollectRequest, _meridian_v1_CollectAnswer, _meridian_v1_CollectRequest__Output, _meridian_v1_CollectAnswer__Output>

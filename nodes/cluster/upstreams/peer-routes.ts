@@ -1,0 +1,114 @@
+/**
+ * Asks an upstream through a peer when this node cannot reach it.
+ *
+ * A firewall may drop packets in silence, so the routes overlap: the node's own comes first, and each further one begins
+ * when one has failed or the last is overdue. A peer that has got through is remembered, and from then on asked at once.
+ * The node's own call is still made, and never cut short, because its success ends that.
+ *
+ * No question goes in a circle: a peer asks only the upstream.
+ */
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { supports } from "../../../shared/cluster/protocol-features.ts";
+import { isNever } from "../../../shared/policy/evaluate.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
+import type { Timers } from "../../ports/timers.ts";
+import type { UpstreamAnswer, UpstreamQuestion } from "../../ports/upstream-questions.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { askPeer, type PeerCall } from "../membership/ask-members.ts";
+import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import { pause } from "../runtime/deadline.ts";
+
+/** Longer than the first call to a distant upstream takes, with its handshakes and login. A second GET would be metered. */
+const OVERDUE_MS = 3_000;
+
+export type PeerRoutesDeps = {
+  readonly metadata: Pick<Metadata, "self">;
+  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly timers: Timers;
+};
+
+type Call = { readonly from: UpstreamRepository; readonly question: UpstreamQuestion };
+type Relayed = { readonly node: NodeId; readonly answer: UpstreamAnswer };
+
+export class PeerRoutes {
+  readonly #deps: PeerRoutesDeps;
+  /** By the upstream's address. */
+  readonly #relays = new Map<string, NodeId>();
+
+  constructor(deps: PeerRoutesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the peer through which this node has reached the upstream, unless it has reached it itself since. */
+  relayFor(url: string): NodeId | undefined {
+    return this.#relays.get(url);
+  }
+
+  /** `direct` is this node's own call. Its failure is the answer if no peer reaches the upstream either. */
+  async ask(call: Call, direct: Promise<UpstreamAnswer>, signal: AbortSignal): Promise<UpstreamAnswer> {
+    const { url } = call.from.rule;
+    const isRelayed = this.#relays.has(url);
+    const [ownEnded, answered] = [new AbortController(), new AbortController()];
+    const limit = AbortSignal.any([signal, answered.signal]);
+    let isReached = false;
+    const own = direct.then((answer) => {
+      isReached = hasReached(answer);
+      if (isReached) this.#relays.delete(url);
+      ownEnded.abort();
+      return answer;
+    });
+    const throughPeers = async (): Promise<UpstreamAnswer> => {
+      if (!isRelayed) await pause(this.#deps.timers, OVERDUE_MS, AbortSignal.any([limit, ownEnded.signal]));
+      const relayed = isReached ? undefined : await this.#askPeers(call, limit);
+      if (relayed === undefined || isReached) return await own;
+      this.#relays.set(url, relayed.node);
+      // A peer's rate limit or login says nothing about this node's, whose call may only be slow.
+      if (relayed.answer.failure !== undefined && !isRelayed && hasReached(await own)) return await own;
+      return relayed.answer;
+    };
+    const relaying = throughPeers();
+    try {
+      return await Promise.race([relaying, own.then(async (answer) => (isReached ? answer : await relaying))]);
+    } finally {
+      answered.abort(new Error("another route has answered"));
+    }
+  }
+
+  /** Returns the first answer that comes from the upstream. */
+  async #askPeers({ from, question }: Call, signal: AbortSignal): Promise<Relayed | undefined> {
+    const relayed = { ...question, repo: from.repo, url: from.rule.url };
+    const ask: PeerCall<UpstreamAnswer> = async (link, limit) => await link.askUpstream(relayed, limit);
+    const first = Promise.withResolvers<Relayed>();
+    const calls: Promise<undefined>[] = [];
+    const askOne = async (peer: ReachablePeer): Promise<undefined> => {
+      const { answer } = await askPeer(this.#deps, peer, { needs: "askUpstream", signal }, ask);
+      if (answer !== undefined && hasReached(answer)) first.resolve({ node: peer.nodeInfo.node, answer });
+    };
+    for (const peer of this.#peersFor(from)) {
+      if (signal.aborted) break;
+      const asking = askOne(peer);
+      calls.push(asking);
+      const found = await Promise.race([first.promise, asking, pause(this.#deps.timers, OVERDUE_MS, signal)]);
+      if (found !== undefined) return found;
+    }
+    return await Promise.race([first.promise, Promise.all(calls).then(() => undefined)]);
+  }
+
+  /** The remembered one, then the nearest of each region. This node's region is last: it probably has the same route. */
+  #peersFor({ rule, repo }: UpstreamRepository): readonly ReachablePeer[] {
+    const { directory, policy, metadata } = this.#deps;
+    const able = directory
+      .reachable()
+      .filter(({ nodeInfo }) => supports(nodeInfo, "askUpstream") && !isNever(policy.current(), repo, nodeInfo.region));
+    const remembered = able.filter(({ nodeInfo }) => nodeInfo.node === this.#relays.get(rule.url));
+    const isNear = ({ nodeInfo }: ReachablePeer): boolean => nodeInfo.region === metadata.self.region;
+    const ordered = [...remembered, ...able.filter((peer) => !isNear(peer)), ...able.filter(isNear)];
+    return [...Map.groupBy(ordered, ({ nodeInfo }) => nodeInfo.region).values()].flatMap((peers) => peers.slice(0, 1));
+  }
+}
+
+function hasReached({ failure }: UpstreamAnswer): boolean {
+  return failure?.kind !== "unreachable";
+}

@@ -1,0 +1,24 @@
+/** What a node asks an upstream besides the bytes of blobs, in a form that a peer can ask in its place. */
+import type { UpstreamError } from "../../shared/cluster/upstream-error.ts";
+import type { JsonObject } from "../../shared/encoding/json.ts";
+import type { Digest } from "../../shared/oci/digest.ts";
+import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.ts";
+import type { UpstreamManifest } from "./upstreams.ts";
+
+/** `method` is that of the `Upstreams` port. */
+export type UpstreamQuestion =
+  | { readonly method: "resolve" | "manifest"; readonly reference: Reference }
+  | { readonly method: "tags" }
+  | { readonly method: "referrers"; readonly subject: Digest };
+
+/** `repo` has its prefix. The callee only compares `url` with that of its own policy. */
+export type RelayedQuestion = UpstreamQuestion & { readonly repo: RepositoryName; readonly url: string };
+
+/** Has the field of the method, or `failure`, or none if the upstream has no such thing. */
+export type UpstreamAnswer = {
+  readonly digest?: Digest | undefined;
+  readonly manifest?: UpstreamManifest | undefined;
+  readonly tags?: readonly Tag[] | undefined;
+  readonly referrers?: readonly JsonObject[] | undefined;
+  readonly failure?: UpstreamError | undefined;
+};

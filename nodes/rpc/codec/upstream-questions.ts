@@ -1,0 +1,64 @@
+/** Messages of the Blobs service by which a peer asks an upstream for a node. */
+import type { UpstreamReply, UpstreamReply__Output } from "../../../proto/gen/meridian/v1/UpstreamReply.ts";
+import type { UpstreamRequest, UpstreamRequest__Output } from "../../../proto/gen/meridian/v1/UpstreamRequest.ts";
+import { UPSTREAM_FAILURES, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { isJsonObject, type JsonObject, parseJson } from "../../../shared/encoding/json.ts";
+import { MANIFEST_JSON_DEPTH_MAX } from "../../../shared/limits.ts";
+import { isRepositoryName } from "../../../shared/oci/reference.ts";
+import type { RelayedQuestion, UpstreamAnswer } from "../../ports/upstream-questions.ts";
+import { bytes, MalformedMessageError, milliseconds, parsedDigest, present } from "./fields.ts";
+import { imageRequestFromMessage, imageRequestToMessage } from "./images.ts";
+import { parsedTag } from "./last-values.ts";
+
+export function upstreamQuestionToMessage(question: RelayedQuestion): UpstreamRequest {
+  const { method, repo, url } = question;
+  if (question.method === "tags") return { method, url, repository: repo };
+  if (question.method === "referrers") return { method, url, repository: repo, reference: question.subject };
+  return { method, url, ...imageRequestToMessage(repo, question.reference) };
+}
+
+export function upstreamQuestionFromMessage(message: UpstreamRequest__Output): RelayedQuestion {
+  const { method, url, repository: repo, reference } = message;
+  if (method === "resolve" || method === "manifest") return { method, url, ...imageRequestFromMessage(message) };
+  if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
+  if (method === "tags") return { method, url, repo };
+  if (method === "referrers") return { method, url, repo, subject: parsedDigest(reference) };
+  throw new MalformedMessageError("a request for an upstream has an unknown method");
+}
+
+export function upstreamAnswerToMessage({ digest, manifest, tags, referrers, failure }: UpstreamAnswer): UpstreamReply {
+  if (failure !== undefined) {
+    const { kind, message, retryAfterMs } = failure;
+    return { failure: { kind, message, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) } };
+  }
+  if (manifest !== undefined) return { manifest };
+  if (tags !== undefined) return { tags: { entries: [...tags] } };
+  if (referrers !== undefined) return { referrers: { entries: referrers.map((entry) => JSON.stringify(entry)) } };
+  return digest === undefined ? {} : { digest };
+}
+
+export function upstreamAnswerFromMessage(message: UpstreamReply__Output): UpstreamAnswer {
+  const { digest, manifest, tags, referrers, failure } = message;
+  if (failure !== null) {
+    const kind = UPSTREAM_FAILURES.find((known) => known === failure.kind);
+    const waitMs = failure.retryAfterMs === undefined ? undefined : milliseconds(failure.retryAfterMs);
+    return { failure: new UpstreamError(present(kind, "a failure is of an unknown kind"), failure.message, waitMs) };
+  }
+  if (manifest !== null) {
+    const { mediaType } = manifest;
+    return { manifest: { digest: parsedDigest(manifest.digest), mediaType, bytes: bytes(manifest.bytes) } };
+  }
+  if (tags !== null) return { tags: tags.entries.map((tag) => parsedTag(tag)) };
+  if (referrers !== null) return { referrers: referrers.entries.map((entry) => parsedDescriptor(entry)) };
+  return digest === undefined ? {} : { digest: parsedDigest(digest) };
+}
+
+function parsedDescriptor(text: string): JsonObject {
+  try {
+    const json = parseJson(Buffer.from(text), MANIFEST_JSON_DEPTH_MAX);
+    if (isJsonObject(json)) return json;
+  } catch (cause) {
+    if (!(cause instanceof SyntaxError)) throw cause;
+  }
+  throw new MalformedMessageError("a referrer is no JSON object");
+}

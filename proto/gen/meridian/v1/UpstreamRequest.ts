@@ -1,0 +1,16 @@
+// Original file: proto/meridian/v1/blobs.proto
+
+
+export interface UpstreamRequest {
+  'method'?: (string);
+  'repository'?: (string);
+  'reference'?: (string);
+  'url'?: (string);
+}
+
+export interface UpstreamRequest__Output {
+  'method': (string);
+  'repository': (string);
+  'reference': (string);
+  'url': (string);
+}
