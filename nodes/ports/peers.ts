@@ -190,7 +190,10 @@ export type ReadOptions = {
   readonly isBackground?: boolean;
   /** Asks a node of the caller's region to fetch the blob if it lacks it. */
   readonly isRelayed?: boolean;
-  /** Asks the callee to fetch the blob from the upstream of `repo` if no node holds it. Since protocol 3. */
+  /**
+   * Asks the callee to fetch the blob from the upstream of `repo` if no node holds it. Since protocol 3. Since protocol 4
+   * the callee sends no bytes that are unproven in `repo`, and with `isRelayed` it may go through another fetcher.
+   */
   readonly isFromUpstream?: boolean;
 };
 

@@ -80,7 +80,15 @@ export function createOperations(parts: Parts) {
   const rows = metadata.rowSource();
   const held = new HeldBlobs({ rows, lost: blobs.lost });
   const pullGate = new PullGate({ gate, reader, accounts, isRescue });
-  const pullBlob = new PullBlob({ ...runtime, ...storage, ...transfers, gate: pullGate, held, fetchAhead });
+  const pullBlob = new PullBlob({
+    ...runtime,
+    ...storage,
+    ...transfers,
+    gate: pullGate,
+    rules: gate,
+    held,
+    fetchAhead,
+  });
   const sources = { reader, rows, probeMiss, upstreamCache, upstreamAccess, policy: policyForReads(parts) };
   return {
     pullManifest: new PullManifest({ ...sources, pulls, fetchAhead, gate: pullGate, warnings: gate }),

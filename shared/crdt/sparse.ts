@@ -7,6 +7,7 @@ import { MANIFEST_INLINE_BYTES_MAX, OP_BATCH_BYTES_MAX } from "../limits.ts";
 import type { Digest } from "../oci/digest.ts";
 import { RegistryError } from "../oci/errors.ts";
 import type { Register, RegisterValue } from "./register.ts";
+import { GRANTS_NO_BLOB } from "./upstream-proof.ts";
 
 /** An op with this many digests and an inline manifest still fits in a batch. */
 export const ABSENT_PARTS_MAX = 200;
@@ -43,5 +44,5 @@ export function absentPartsOf({ versions }: Register): readonly Digest[] {
     const own = value.absent ?? [];
     absent = absent?.filter((part) => own.includes(part)) ?? own;
   }
-  return absent ?? [];
+  return absent?.filter((part) => part !== GRANTS_NO_BLOB) ?? [];
 }

@@ -59,20 +59,14 @@ export async function takeBackup(run: BackupRun): Promise<BackupResult> {
 }
 
 async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<Written> {
-  const { client, folder, all = false, signal } = run;
+  const { folder, all = false } = run;
   const caughtUp = all ? await catchUp(run, source.id) : undefined;
   const name = await folder.nextName(Date.now());
-  const dump = await client.stream(BACKUPS_API.metadata, { params: { id: source.id } }, signal);
-  const region = dump.header("meridian-region");
-  const metadata = await folder.writeMetadata(name, dump.body);
-
-  const images = await folder.images(name);
-  const [stored, lost] = [await images.storedBlobs(), await images.lostBlobs()];
-  const ofNode = await gapsOf(images, stored, region);
-  const elsewhere = absentBlobs(ofNode.incomplete);
-  const fetched = all ? lost.union(elsewhere) : lost;
-  const { missing, ...copied } = await copyBlobs(run, source.id, fetched.union(stored), stored);
-  const files = fetched.union(stored).difference(new Set(missing));
+  const first = await copyState(run, source.id, name);
+  // A layer that was fetched from its upstream just now is readable only by a mark, which the first dump lacks.
+  const isMarkMissing = all && !absentBlobs(first.gaps.incomplete).isDisjointFrom(first.files);
+  const second = isMarkMissing ? await copyState(run, source.id, name) : undefined;
+  const { region, metadata, images, elsewhere, fetched, missing, files, gaps } = second ?? first;
 
   const forgotten = await forgottenBy(folder, images);
   const facts = { all, forgotten, ...caughtUp, ...(region === undefined ? {} : { region }) };
@@ -81,13 +75,32 @@ async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<Writte
     snapshot: name,
     node: source.node,
     blobs: files.size,
-    ...copied,
+    copiedBlobs: first.copiedBlobs + (second?.copiedBlobs ?? 0),
+    copiedBytes: first.copiedBytes + (second?.copiedBytes ?? 0),
     blobsElsewhere: elsewhere.difference(fetched).size,
     missing,
-    ...(fetched.size + missing.length === 0 ? ofNode : await gapsOf(images, files, region)),
+    ...gaps,
     behind: caughtUp?.behind,
     forgotten,
   };
+}
+
+/** Writes the metadata under `name`, and copies the blobs that go with it. */
+async function copyState(run: BackupRun, id: string, name: string) {
+  const { client, folder, all = false, signal } = run;
+  const dump = await client.stream(BACKUPS_API.metadata, { params: { id } }, signal);
+  const region = dump.header("meridian-region");
+  const metadata = await folder.writeMetadata(name, dump.body);
+
+  const images = await folder.images(name);
+  const [stored, lost] = [await images.storedBlobs(), await images.lostBlobs()];
+  const ofNode = await gapsOf(images, stored, region);
+  const elsewhere = absentBlobs(ofNode.incomplete);
+  const fetched = all ? lost.union(elsewhere) : lost;
+  const { missing, ...copied } = await copyBlobs(run, id, fetched.union(stored), stored);
+  const files = fetched.union(stored).difference(new Set(missing));
+  const gaps = fetched.size + missing.length === 0 ? ofNode : await gapsOf(images, files, region);
+  return { region, metadata, images, elsewhere, fetched, missing, files, gaps, ...copied };
 }
 
 /** Returns `undefined` for a node of a release without this route. */

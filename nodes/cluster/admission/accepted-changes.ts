@@ -12,6 +12,7 @@ import { type Change, decodeChange, UnknownKindError } from "../../../shared/crd
 import { documentOf } from "../../../shared/crdt/document.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { type RegisterKey, registerOf, type Version } from "../../../shared/crdt/register.ts";
+import { SENT_BLOBS } from "../../../shared/crdt/upstream-proof.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { VERDICTS } from "../../../shared/security/verdict.ts";
@@ -19,7 +20,9 @@ import type { PullFrame } from "../../ports/peers.ts";
 
 /** What nodes write by themselves, and admissions, which count only where they were made. */
 const BOOKKEEPING = new Set(
-  [SIGNING_KEYS, PROVIDERS, RETIRED_CREDENTIALS, DOMAINS, ADMISSIONS, FAILED_LOGINS, VERDICTS].map(({ name }) => name),
+  [SIGNING_KEYS, PROVIDERS, RETIRED_CREDENTIALS, DOMAINS, ADMISSIONS, FAILED_LOGINS, VERDICTS, SENT_BLOBS].map(
+    ({ name }) => name,
+  ),
 );
 const BOOKKEEPING_ACTIONS = new Set(["member.join", "member.admit", "providers.change", "backup.start"]);
 const AUDITED = new Set(

@@ -3,6 +3,7 @@ import { isSeen, parseCausalToken } from "../../../shared/crdt/causal-token.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
@@ -95,12 +96,13 @@ export class HoldImage {
     return true;
   }
 
-  async #fetchMissing({ blobs, isUrgent }: HoldRequest, signal: AbortSignal): Promise<void> {
+  async #fetchMissing({ repo, blobs, isUrgent }: HoldRequest, signal: AbortSignal): Promise<void> {
     await forEachConcurrently(blobs, FETCH_CONCURRENCY, async (digest) => {
       const isStored = async (): Promise<boolean> =>
         (await unlessAborted(this.#deps.blobs.confirm([digest], "pull"), signal)).has(digest);
-      if (await isStored()) return;
-      await unlessAborted(this.#fetch(digest, isUrgent), signal);
+      const isUnproven = (await this.#deps.metadata.reader.accessTo(repo, digest)) === "unproven";
+      if (!isUnproven && (await isStored())) return;
+      await unlessAborted(this.#fetch(digest, isUrgent, isUnproven ? repo : undefined), signal);
       // A fetch ends at once if the blob has a row, as it does while a remote store is down.
       if (!(await isStored())) {
         throw new RegistryError("UNAVAILABLE", { digest }, { message: "a blob cannot be read here" });
@@ -108,13 +110,13 @@ export class HoldImage {
     });
   }
 
-  async #fetch(digest: Digest, isUrgent: boolean): Promise<void> {
+  async #fetch(digest: Digest, isUrgent: boolean, repo: RepositoryName | undefined): Promise<void> {
     const priority = isUrgent ? "client" : "background";
-    const key = `${priority} ${digest}`;
+    const key = `${priority} ${digest} ${repo ?? ""}`;
     // The transfer ends by itself when it stalls, or when the node stops.
     const { signal } = new AbortController();
     await this.#fetches.getOrInsertComputed(key, () =>
-      this.#deps.fetchBlob.prefetch(digest, signal, priority).finally(() => this.#fetches.delete(key)),
+      this.#deps.fetchBlob.prefetch(digest, signal, priority, { repo }).finally(() => this.#fetches.delete(key)),
     );
   }
 }

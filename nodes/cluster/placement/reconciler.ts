@@ -9,11 +9,12 @@
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import { isBelievedAlive, isOfCluster } from "../../../shared/cluster/member.ts";
 import { HOLDERS_ASKED_MAX } from "../../../shared/limits.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
-import { blobsIn, type Images } from "../../storage/images/images.ts";
+import { blobsIn, type Image, type Images } from "../../storage/images/images.ts";
 import type { ManifestName, SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
@@ -51,6 +52,9 @@ export type ReconcilerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly feed: ImageFeed;
   readonly workers: Workers;
 };
+
+/** `key` names the job. A proof has its own, so that a failing upstream holds up no copy of a pushed image. */
+type Lacking = SizedBlob & { readonly key: string };
 
 export class Reconciler {
   readonly #deps: ReconcilerDeps;
@@ -122,21 +126,20 @@ export class Reconciler {
   }
 
   async #enqueueMissing(page: FeedPage): Promise<void> {
-    const { images, map, queue, clock } = this.#deps;
+    const { images, queue, clock } = this.#deps;
     const { pending } = this.#subscription;
     const loaded = await page.images();
     const stored = await images.stored(blobsIn(loaded));
     if (page.source === "pending") for (const name of page.names) pending.delete(name);
     for (const image of loaded) {
-      const targets = map.targetsOf(image);
-      const missing = image.blobs.filter(({ digest }) => !stored.has(digest) && map.isReplica(targets, digest));
+      const missing = await this.#lacking(image, stored);
       if (missing.length === 0) continue;
       pending.add(image);
       // The layers of a cached image may come at the pace of its upstream.
       const upstream = upstreamOf(this.#deps.policy.current().upstreams, image.repo)?.rule.prefix ?? "";
       const lane = `from ${image.authors[0]?.region ?? ""} ${upstream}`.trimEnd();
       // Adding a job again would end its back-off.
-      const jobs = page.source === "pending" ? missing.filter(({ digest }) => !queue.has(digest)) : missing;
+      const jobs = page.source === "pending" ? missing.filter(({ key }) => !queue.has(key)) : missing;
       const isBackfill = page.source !== "changes" || clock.wallMs() - image.writtenMs > NEW_PUSH_MS;
       const hasRoom = page.source !== "changes" || queue.backlogOf(lane) < (isBackfill ? 2 : 3) * BACKLOG_MAX;
       if (hasRoom) this.#enqueue(image, jobs, { lane, isBackfill });
@@ -144,14 +147,34 @@ export class Reconciler {
     }
   }
 
+  /** Returns this node's share of the blobs, as far as they are not stored or their upstream has yet to send them. */
+  async #lacking(image: Image, stored: ReadonlySet<Digest>): Promise<readonly Lacking[]> {
+    const { map } = this.#deps;
+    const targets = map.targetsOf(image);
+    const lacking: Lacking[] = [];
+    for (const { digest, size } of image.blobs) {
+      if ((image.cachedAtMs === undefined && stored.has(digest)) || !map.isReplica(targets, digest)) continue;
+      const isUnproven = image.cachedAtMs !== undefined && (await this.#awaitsProof(image.repo, digest));
+      if (isUnproven) lacking.push({ digest, size, key: `${image.repo} ${digest}` });
+      else if (!stored.has(digest)) lacking.push({ digest, size, key: digest });
+    }
+    return lacking;
+  }
+
+  async #awaitsProof(repo: ManifestName["repo"], digest: Digest): Promise<boolean> {
+    const { metadata, policy } = this.#deps;
+    if (upstreamOf(policy.current().upstreams, repo) === undefined) return false;
+    return (await metadata.reader.accessTo(repo, digest)) === "unproven";
+  }
+
   #enqueue(
     { repo, digest }: ManifestName,
-    blobs: readonly SizedBlob[],
+    blobs: readonly Lacking[],
     order: { lane: string; isBackfill: boolean },
   ): void {
     const { queue, budget, map, metadata, fetchBlob } = this.#deps;
     const { version } = map;
-    for (const blob of blobs) {
+    for (const { key, ...blob } of blobs) {
       // Asking about all images that contain the blob is slow, and needless while the reason for this job stands.
       const isWanted = async (): Promise<boolean> =>
         (version === map.version &&
@@ -160,7 +183,7 @@ export class Reconciler {
         (map.isEnforced && (await map.isWantedHere(blob.digest)));
       if (!order.isBackfill) fetchBlob.promote(blob.digest);
       queue.add({
-        key: blob.digest,
+        key,
         bytes: blob.size,
         ...order,
         onDropped: () => budget.forget(blob.digest),
@@ -176,7 +199,8 @@ export class Reconciler {
   ): Promise<boolean> {
     const { blobs, metadata, directory, budget, fetchBlob, policy, telemetry } = this.#deps;
     const { digest } = blob;
-    if ((await blobs.size(digest)) !== undefined || !(await isWanted())) {
+    const isDone = (await blobs.size(digest)) !== undefined && !(await this.#awaitsProof(blob.repo, digest));
+    if (isDone || !(await isWanted())) {
       budget.forget(digest);
       return true;
     }

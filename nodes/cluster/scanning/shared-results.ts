@@ -3,6 +3,9 @@
  * it, and shared among those that have the whole image. Whoever has the layers could scan them, so this reveals nothing
  * of another repository. Failures are not shared: their causes may name one.
  */
+import { winnerOf } from "../../../shared/crdt/register.ts";
+import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
+import { grantsBlobs } from "../../../shared/crdt/upstream-proof.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { mayBeImage } from "../../../shared/security/content-kind.ts";
@@ -58,11 +61,19 @@ export async function isSettled(reader: MetadataReader, image: ManifestName, dat
 
 /** Yields the same image in other repositories. */
 export async function* copiesOf(reader: MetadataReader, { repo, digest }: ManifestName): AsyncIterable<ManifestName> {
-  const isWholeIn = async (one: RepositoryName): Promise<boolean> =>
-    (await reader.manifestLink(one, digest)) !== undefined && (await reader.absentParts(one, digest)).length === 0;
   const record = await reader.manifest(repo, digest);
   const manifest = record && readManifest(record.bytes, record.mediaType);
-  if (manifest?.external.length !== 0 || !mayBeImage(manifest) || !(await isWholeIn(repo))) return;
+  if (manifest?.external.length !== 0 || !mayBeImage(manifest)) return;
+  const isWholeIn = async (one: RepositoryName): Promise<boolean> => {
+    const link = await reader.register({ kind: "manifest", repo: one, digest });
+    if (winnerOf(link)?.value.kind !== "manifest" || absentPartsOf(link).length > 0) return false;
+    // A cached manifest has the layers only once its upstream has sent them.
+    for (const blob of grantsBlobs(link) ? [] : manifest.blobs) {
+      if ((await reader.accessTo(one, blob.digest)) !== "granted") return false;
+    }
+    return true;
+  };
+  if (!(await isWholeIn(repo))) return;
 
   // Repositories are indexed by their blobs, and few other images have the same config.
   const [config] = manifest.blobs;

@@ -2,11 +2,13 @@ import { BATCHED_BLOB_BYTES_MAX, HOLDERS_ASKED_MAX } from "../../../shared/limit
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { StagingArea } from "../../ports/staging.ts";
 import type { Ring } from "../../protocol/placement.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { PartialBlobs } from "../../storage/blobs/partial-blobs.ts";
+import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { unlessAborted } from "../runtime/deadline.ts";
@@ -23,9 +25,11 @@ import { joinTransfer, type StoringTransfer } from "./single/join-transfer.ts";
 import { StagedCopy } from "./single/staged-copy.ts";
 import { StreamThrough } from "./single/stream-through.ts";
 import { type Priority, TransferScheduler } from "./transfer-scheduler.ts";
-import type { UpstreamRoutesDeps } from "./upstream/upstream-routes.ts";
+import type { SentMarksDeps } from "./upstream/sent-marks.ts";
+import type { Proof, UpstreamRoutesDeps } from "./upstream/upstream-routes.ts";
 
 export type FetchBlobDeps = UpstreamRoutesDeps &
+  SentMarksDeps &
   Pick<Ports, "clock" | "timers" | "telemetry"> & {
     readonly metadata: Pick<Metadata, "self" | "reader" | "writeGate">;
     readonly blobs: Pick<Blobs, "open" | "stage" | "incoming" | "resumed" | "commit" | "refusalOf">;
@@ -55,13 +59,18 @@ type Demand = {
   /** `fetcher`: a peer wants it from the upstream. The default is `pull`. */
   readonly purpose?: "pull" | "copy" | "fetcher";
   readonly isRelay?: boolean;
+  /** The bytes will be taken for those of `repo`, so it needs a proof also if this node knows no manifest that names them. */
+  readonly needsGrant?: boolean;
   readonly isBackfill?: boolean;
 };
 
-/** Fetches blobs from other nodes and upstreams, with one transfer for each digest, however many readers wait for it. */
+/**
+ * Fetches blobs from other nodes and upstreams, with one transfer for each digest, however many readers wait for it. A blob
+ * that is unproven below a prefix has a further transfer for that prefix, whether or not it is stored here.
+ */
 export class FetchBlob {
   readonly #deps: FetchBlobDeps;
-  readonly #transfers = new Map<Digest, StoringTransfer>();
+  readonly #transfers = new Map<string, StoringTransfer>();
   /** Includes transfers that can't be joined any more and are clearing up. */
   readonly #unfinished = new Set<BlobTransfer>();
   readonly #scheduler = new TransferScheduler();
@@ -102,8 +111,9 @@ export class FetchBlob {
    */
   async open(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob> {
     // Checked first, and by repository: a transfer for one repository must not give the blob to another.
-    if (!(await this.#isLinked(repo, digest, signal))) throw new RegistryError("BLOB_UNKNOWN", { digest });
-    const blob = await this.#open({ repo, digest, priority: "client" }, signal);
+    const isLinked = await this.#deps.metadata.reader.linksBlob(repo, digest);
+    if (!isLinked && !(await this.#isLinkedAtPeer(repo, digest, signal))) throw unknown(digest);
+    const blob = await this.#open({ repo, digest, priority: "client", needsGrant: isLinked }, signal);
     this.#deps.telemetry.count("meridian_blob_source_total", { source: blob.source });
     return blob;
   }
@@ -118,6 +128,19 @@ export class FetchBlob {
       await this.#discardIfBarred(digest, repo);
     };
     return { ...blob, close };
+  }
+
+  /** Downloads a blob of a manifest that is not stored yet, and marks it as sent. It goes on after `signal` aborts. */
+  async prove(from: UpstreamRepository, { digest, size }: SizedBlob, signal: AbortSignal): Promise<void> {
+    const { metadata, clock } = this.#deps;
+    const claimed = { from, digest, size, authors: [metadata.self.node], cachedAtMs: clock.wallMs() };
+    const demand = { repo: from.repo, digest, priority: "client", purpose: "copy" } as const;
+    const blob = await this.#join(demand, { rule: from.rule, claimed }, signal);
+    try {
+      if (blob.stored !== undefined) await unlessAborted(blob.stored, signal);
+    } finally {
+      await blob.close();
+    }
   }
 
   /** Begins a background transfer for which nobody waits. */
@@ -209,6 +232,7 @@ export class FetchBlob {
     const { metadata, residency } = this.#deps;
     const { digest, repo } = demand;
     await residency.expectNotBarred(digest, metadata.self.region, repo);
+    if ((await this.#proofFor({ repo, digest })) !== undefined) return false;
     const stored = this.#isUnderWay(digest) ? undefined : await this.#openStored(digest);
     if (stored !== undefined) {
       await stored.close();
@@ -223,7 +247,10 @@ export class FetchBlob {
   async #fetchSingly(demand: Demand, signal: AbortSignal): Promise<void> {
     const { metadata, residency } = this.#deps;
     await residency.expectNotBarred(demand.digest, metadata.self.region, demand.repo);
-    const repo = demand.repo ?? (await metadata.reader.repositoryOfBlob(demand.digest));
+    const repo =
+      demand.repo ??
+      (await metadata.reader.repositoriesGranting(demand.digest).next()).value ??
+      (await metadata.reader.repositoryOfBlob(demand.digest));
     const blob = await this.#open({ ...demand, repo, purpose: "copy" }, signal);
     try {
       if (blob.stored !== undefined) await unlessAborted(blob.stored, signal);
@@ -244,8 +271,26 @@ export class FetchBlob {
     return this.#transfers.has(digest) || this.#batches.has(digest);
   }
 
+  /** @throws {RegistryError} `BLOB_UNKNOWN` if a proof is needed, and this node may ask no upstream for it. */
+  async #proofFor({ repo, digest, needsGrant }: Omit<Demand, "priority">): Promise<Proof | undefined> {
+    if (repo === undefined) return undefined;
+    const { reader } = this.#deps.metadata;
+    const access = await reader.accessTo(repo, digest);
+    const rule = this.#deps.cachedBlobs.upstreamOf(repo)?.rule;
+    const isUnknown = access === "none" && needsGrant === true && !(await reader.isProven(repo, digest));
+    if (access === "unproven" || isUnknown) {
+      if (rule === undefined) throw unknown(digest);
+      return { rule };
+    }
+    // The mark of a faster node may arrive while this one is still receiving the bytes.
+    const isArriving = rule !== undefined && this.#transfers.has(keyOf(digest, { rule }));
+    return isArriving && (await reader.blobSize(digest)) === undefined ? { rule } : undefined;
+  }
+
   async #open(demand: Demand, signal: AbortSignal): Promise<FetchedBlob> {
-    const { repo, digest, priority, purpose = "pull", isRelay = false, isBackfill = false } = demand;
+    const proof = await this.#proofFor(demand);
+    if (proof !== undefined) return await this.#join(demand, proof, signal);
+    const { digest, priority, purpose = "pull", isRelay = false } = demand;
     const isPatient = priority === "background" && !isRelay;
     // A batch may take the blob on while the store is being asked.
     do {
@@ -253,12 +298,17 @@ export class FetchBlob {
       const stored = this.#transfers.has(digest) ? undefined : await this.#openStored(digest, purpose !== "copy");
       if (stored !== undefined) return localBlob(stored);
     } while (this.#batches.has(digest));
+    return await this.#join(demand, undefined, signal);
+  }
+
+  async #join(demand: Demand, proof: Proof | undefined, signal: AbortSignal): Promise<FetchedBlob> {
+    const { repo, digest, priority, purpose = "pull", isRelay = false, isBackfill = false } = demand;
     this.#throwIfStopping();
     signal.throwIfAborted();
 
-    const underWay = this.#transfers.get(digest);
+    const underWay = this.#transfers.get(keyOf(digest, proof));
     if (underWay !== undefined) this.#deps.telemetry.count("meridian_blob_fetches_joined_total", {});
-    const transfer = underWay ?? this.#begin(repo, digest);
+    const transfer = underWay ?? this.#begin(repo, digest, proof);
     if (isBackfill && underWay === undefined) this.#scheduler.markAsBackfill(transfer);
     if (purpose === "fetcher") return await this.#joinAsFetcher(transfer, demand, signal);
     transfer.want(repo, purpose);
@@ -269,11 +319,9 @@ export class FetchBlob {
       : joinTransfer(transfer, priority, signal));
   }
 
-  async #isLinked(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<boolean> {
-    const { metadata, directory, timers } = this.#deps;
-    if (await metadata.reader.linksBlob(repo, digest)) return true;
-
-    // A blob that was uploaded on another node, and that no manifest names yet, is known only there.
+  /** A blob that was uploaded on another node, and that no manifest names yet, is known only there. */
+  async #isLinkedAtPeer(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<boolean> {
+    const { directory, timers } = this.#deps;
     let isLinked = false;
     await findHolders(
       {
@@ -291,20 +339,22 @@ export class FetchBlob {
     return isLinked;
   }
 
-  #begin(repo: RepositoryName | undefined, digest: Digest): StoringTransfer {
+  #begin(repo: RepositoryName | undefined, digest: Digest, proof?: Proof): StoringTransfer {
+    const key = keyOf(digest, proof);
     const transfer: StoringTransfer = new BlobTransfer(
       this.#transferDeps,
-      { repo, digest },
-      new StagedCopy({ ...this.#deps, partials: this.partials }, digest),
+      { repo, digest, proof },
+      // What an earlier transfer has left may come from a holder.
+      new StagedCopy({ ...this.#deps, partials: this.partials }, digest, proof === undefined),
       {
         onOver: () => {
-          this.#transfers.delete(digest);
+          this.#transfers.delete(key);
           this.#showInProgress();
         },
         onCleared: () => this.#unfinished.delete(transfer),
       },
     );
-    this.#transfers.set(digest, transfer);
+    this.#transfers.set(key, transfer);
     this.#unfinished.add(transfer);
     this.#showInProgress();
     transfer.begin();
@@ -329,6 +379,14 @@ export class FetchBlob {
   #throwIfStopping(): void {
     if (this.#stopping.signal.aborted) throw stopping();
   }
+}
+
+function keyOf(digest: Digest, proof: Proof | undefined): string {
+  return proof === undefined ? digest : `${proof.rule.prefix} ${digest}`;
+}
+
+function unknown(digest: Digest): RegistryError {
+  return new RegistryError("BLOB_UNKNOWN", { digest });
 }
 
 function stopping(): RegistryError {

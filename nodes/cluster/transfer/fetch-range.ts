@@ -44,8 +44,9 @@ export class FetchRange {
   /** Like `FetchBlob.open`, for a caller that will read parts. */
   async open(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob> {
     const { metadata, fetchBlob, telemetry } = this.#deps;
-    const holder = await this.#nearestHolder(repo, digest, signal);
-    const isLinked = holder?.blob.isLinked === true || (await metadata.reader.linksBlob(repo, digest));
+    const access = await metadata.reader.accessTo(repo, digest);
+    const holder = access === "unproven" ? undefined : await this.#nearestHolder(repo, digest, signal);
+    const isLinked = holder?.blob.isLinked === true || access === "granted";
     // A blob of one chunk arrives as fast as any part of it.
     if (holder === undefined || !isLinked || holder.blob.size <= RPC_BLOB_CHUNK_BYTES) {
       return await fetchBlob.open(repo, digest, signal);

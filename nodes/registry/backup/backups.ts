@@ -90,8 +90,11 @@ export class Backups {
   async #fetch(digest: Digest, signal: AbortSignal): Promise<BackupBlob | undefined> {
     const { metadata, fetchBlob, residency } = this.#deps;
     try {
-      for await (const repo of metadata.reader.repositoriesOfBlob(digest)) {
-        if (residency.allows(repo)) return await whenVerified(await fetchBlob.open(repo, digest, signal), signal);
+      // A repository in which the blob is unproven could get it from its upstream only.
+      for (const repos of [metadata.reader.repositoriesGranting(digest), metadata.reader.repositoriesOfBlob(digest)]) {
+        for await (const repo of repos) {
+          if (residency.allows(repo)) return await whenVerified(await fetchBlob.open(repo, digest, signal), signal);
+        }
       }
       return undefined;
     } catch (cause) {
@@ -120,6 +123,7 @@ export class Backups {
 /** An upstream that fails halfway must cost the backup one image. A broken response would end all of it. */
 async function whenVerified(blob: FetchedBlob, signal: AbortSignal): Promise<FetchedBlob> {
   try {
+    // Until it is stored, because the client reads the metadata again for the mark that the upstream has sent it.
     if (blob.isUnverified === true && blob.stored !== undefined) await unlessAborted(blob.stored, signal);
     return blob;
   } catch (cause) {

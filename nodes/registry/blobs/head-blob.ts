@@ -61,19 +61,25 @@ export class HeadBlob {
 
     const linkState = await linkStateOf(reader, repo, digest);
     if (linkState === "removed") throw new RegistryError("BLOB_UNKNOWN", { digest });
+    if (linkState === "unproven") return await this.#asCached(repo, digest, { digest });
     const isLinked = linkState === "linked";
     const elsewhere = isLinked
       ? (await askPeers.near(repo, [digest], signal)).get(digest)
       : await askPeers.nearAboutNew(repo, digest, signal);
     if (elsewhere === undefined || !(isLinked || elsewhere.isLinked)) {
-      const [cached] = await this.#deps.cachedBlobs.find(repo, digest);
-      if (cached !== undefined) return { size: cached.size, source: `upstream:${cached.from.rule.prefix}` };
-      throw new RegistryError("BLOB_UNKNOWN", isLinked ? { digest, known: true } : { digest });
+      return await this.#asCached(repo, digest, isLinked ? { digest, known: true } : { digest });
     }
     const size = await reader.blobSize(digest);
     return size === undefined
       ? { size: elsewhere.size, source: `peer:${elsewhere.region}` }
       : { size, source: "local" };
+  }
+
+  /** Answers by the cached manifest alone, which tells nothing about what the cluster holds. */
+  async #asCached(repo: RepositoryName, digest: Digest, detail: { digest: Digest; known?: true }): Promise<BlobSeen> {
+    const [cached] = await this.#deps.cachedBlobs.find(repo, digest);
+    if (cached === undefined) throw new RegistryError("BLOB_UNKNOWN", detail);
+    return { size: cached.size, source: `upstream:${cached.from.rule.prefix}` };
   }
 
   #foundHere(repo: RepositoryName, digest: Digest, size: number): BlobSeen {

@@ -67,7 +67,7 @@ export class MountBlob {
     const isHeld = async (reader: MetadataReader): Promise<boolean> =>
       !blobs.lost.has(digest) && (await reader.blobSize(digest)) !== undefined;
     const linkState = await linkStateOf(metadata.reader, from, digest);
-    if (linkState === "removed") return undefined;
+    if (linkState === "removed" || linkState === "unproven") return undefined;
     const isHere = linkState === "linked" && (await isHeld(metadata.reader));
     const there = isHere ? undefined : (await askPeers.near(from, [digest], signal)).get(digest);
     const size = there?.size ?? (await metadata.reader.blobSize(digest)) ?? 0;

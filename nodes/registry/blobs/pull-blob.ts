@@ -1,3 +1,4 @@
+import type { Caller } from "../../../shared/auth/caller.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -12,6 +13,7 @@ import type { ReadPlan } from "../../storage/blobs/blob-reader.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { FetchAhead } from "../fetch-ahead/fetch-ahead.ts";
+import type { Gate } from "../security/gate/gate.ts";
 import type { Puller, PullGate } from "../security/gate/pull-gate.ts";
 import { linkStateOf } from "./blob-link-state.ts";
 import type { HeldBlobs } from "./held-blobs.ts";
@@ -39,6 +41,7 @@ export type PullBlobDeps = {
   readonly fetchAhead: Pick<FetchAhead, "afterBlob">;
   readonly residency: Pick<Residency, "allows" | "expectAllowed">;
   readonly gate: Pick<PullGate, "isKnownToPass" | "expectBlob">;
+  readonly rules: Pick<Gate, "check">;
   readonly telemetry: Telemetry;
 };
 
@@ -90,16 +93,30 @@ export class PullBlob {
   async #open(
     repo: RepositoryName,
     digest: Digest,
-    { plan, isPartial = false }: PullBlobOptions,
+    { caller, plan, isPartial = false }: PullBlobOptions,
     signal: AbortSignal,
   ): Promise<PulledBlob> {
     const isHeld = (await this.#deps.held.sizeOf(repo, digest)) !== undefined;
     const local = isHeld ? await this.#openLocal(digest, plan) : undefined;
     if (local !== undefined) return local;
-    if ((await linkStateOf(this.#deps.reader, repo, digest)) === "removed") {
-      throw new RegistryError("BLOB_UNKNOWN", { digest });
+    const linkState = await linkStateOf(this.#deps.reader, repo, digest);
+    if (linkState === "removed") throw new RegistryError("BLOB_UNKNOWN", { digest });
+    if (linkState === "unproven" && caller !== undefined && (await this.#isHeldFor(caller, digest))) {
+      const shared = await this.#openLocal(digest, plan);
+      if (shared !== undefined) return shared;
     }
     return await (isPartial ? this.#deps.fetchRange : this.#deps.fetchBlob).open(repo, digest, signal);
+  }
+
+  /** Reports whether the bytes are here for some repository from which the caller could pull them now. */
+  async #isHeldFor(caller: Caller, digest: Digest): Promise<boolean> {
+    const { reader, residency, rules } = this.#deps;
+    if ((await reader.blobSize(digest)) === undefined) return false;
+    for await (const repo of reader.repositoriesGranting(digest)) {
+      if (!caller.may("pull", repo) || !residency.allows(repo)) continue;
+      if ((await rules.check("blob", repo, digest)) === undefined) return true;
+    }
+    return false;
   }
 
   async #openLocal(digest: Digest, plan?: ReadPlan): Promise<PulledBlob | undefined> {

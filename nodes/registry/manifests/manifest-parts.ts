@@ -117,6 +117,7 @@ export async function hasBlob(
   const there = reported?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true ? reported : undefined;
   switch (linkState) {
     case "removed":
+    case "unproven":
       return false;
     case "linked":
       return isKnown || there !== undefined || (await transaction.blobSize(digest)) !== undefined;

@@ -262,7 +262,7 @@ async function renewChildren(
     const isOld = writtenMs - wallMsOf(link.version.hlc) >= CHILD_FRESH_MS && !manifest.others.includes(child);
     if (!mayExpire && !isOld && (await purgeNoticedAt(transaction.view, child.digest)) === undefined) continue;
     const bytes = await transaction.content(child.digest);
-    // Writing this child again would bring back the layers that were deleted from it.
+    // Writing this child again would bring back the layers that were deleted from it, or grant unproven ones.
     if (await lacksBlob(transaction, repo, bytes === undefined ? undefined : readManifest(bytes, link.mediaType))) {
       continue;
     }
@@ -277,7 +277,7 @@ async function lacksBlob(
   manifest: Manifest | undefined,
 ): Promise<boolean> {
   for (const { digest } of [...(manifest?.blobs ?? []), ...(manifest?.others ?? [])]) {
-    if ((await linkStateOf(transaction, repo, digest)) === "removed") return true;
+    if (["removed", "unproven"].includes(await linkStateOf(transaction, repo, digest))) return true;
   }
   return false;
 }

@@ -4,6 +4,7 @@
  * lists only images whose parts undelete can find.
  */
 import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import { GRANTS_NO_BLOB } from "../../../shared/crdt/upstream-proof.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
@@ -49,10 +50,7 @@ export async function planRestore(
         continue;
       }
       blobs.add(part.digest);
-      // Without its last link, the manifest may have been a sparse one, which can name blobs of other repositories.
-      if (found.link !== undefined || (await linkStateOf(reader, repo, part.digest)) !== "unknown") {
-        proven.add(part.digest);
-      }
+      if (await wasReadable(content, found, part.digest)) proven.add(part.digest);
     }
     manifests.set(digest, { ...found, tombstone: winner.value.kind === "removed" ? winner : undefined });
     return undefined;
@@ -71,6 +69,13 @@ export async function planRestore(
     holders.set(digest, there);
   }
   return { kind: "plan", manifests: [...manifests.values()], blobs: holders };
+}
+
+/** A cached manifest can name blobs of other repositories. So can a sparse one, which one without its last link may be. */
+async function wasReadable({ reader, repo }: DeletedContent, { link }: FoundManifest, blob: Digest): Promise<boolean> {
+  if (link !== undefined && !link.absent.includes(GRANTS_NO_BLOB)) return true;
+  const linkState = await linkStateOf(reader, repo, blob);
+  return linkState === "linked" || linkState === "removed" || (await reader.isProven(repo, blob));
 }
 
 /** Returns the parts that a sparse manifest was pushed without, except children that the repository has had since. */

@@ -20,8 +20,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { QuotaExceededError } from "../policy/quotas.ts";
-import { BlobProofs } from "./blob-proofs.ts";
-import { createUnconfirmed, type FetchDeps, fetchManifest } from "./fetch-manifest.ts";
+import { type FetchDeps, fetchManifest } from "./fetch-manifest.ts";
 import {
   keyOf,
   type Outcome,
@@ -56,7 +55,7 @@ const MISS: Freshness = { result: "miss" };
 export type CachedManifestsDeps = StoreDeps &
   TagMovesDeps &
   UsedPlatformsDeps &
-  Pick<FetchDeps, "holderPrefetch"> &
+  FetchDeps &
   SharedCallsDeps & {
     readonly clock: Clock;
     readonly probeMiss: Pick<ProbeMiss, "manifest">;
@@ -64,7 +63,7 @@ export type CachedManifestsDeps = StoreDeps &
   };
 
 export class CachedManifests {
-  readonly #deps: CachedManifestsDeps & FetchDeps;
+  readonly #deps: CachedManifestsDeps;
   readonly #moves: TagMoves;
   readonly #calls: SharedCalls<Finding>;
   readonly #checks = new LRUCache<string, Remembered>({ maxSize: CHECKS_MAX, sizeCalculation: () => 1 });
@@ -74,7 +73,7 @@ export class CachedManifests {
   readonly #awaited = new LRUCache<string, Digest>({ maxSize: MISSES_MAX, sizeCalculation: () => 1 });
 
   constructor(deps: CachedManifestsDeps) {
-    this.#deps = { ...deps, proofs: new BlobProofs(deps), unconfirmed: createUnconfirmed() };
+    this.#deps = deps;
     this.#moves = new TagMoves(deps);
     this.#calls = new SharedCalls(deps);
   }
@@ -224,7 +223,7 @@ export class CachedManifests {
     return "fetched";
   }
 
-  /** Fetches the manifests of the platforms in use, and returns their blobs that are neither here nor in the old image. */
+  /** Fetches the manifests of the platforms in use, and returns their blobs that are neither readable here nor in the old image. */
   async #fetchSuccessor(
     from: UpstreamRepository,
     successor: Successor,
@@ -239,7 +238,9 @@ export class CachedManifests {
     const blobs: SizedBlob[] = [];
     for (const blob of (await images.manifest(successor.next))?.blobs ?? []) {
       const isNew = blob.digest !== EMPTY_JSON && !kept.has(blob.digest);
-      if (isNew && (await reader.blobSize(blob.digest)) === undefined) blobs.push(blob);
+      if (!isNew) continue;
+      const isHere = (await reader.blobSize(blob.digest)) !== undefined;
+      if (!isHere || (await reader.accessTo(from.repo, blob.digest)) === "unproven") blobs.push(blob);
     }
     const platforms = await usedPlatforms(this.#deps, from.repo, successor, signal);
     await forEachConcurrently(platforms, PLATFORMS_AT_ONCE, async (platform) => {

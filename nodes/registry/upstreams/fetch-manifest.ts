@@ -1,42 +1,24 @@
-/**
- * Gets one manifest from an upstream and checks it. A link opens the manifest's blobs to the repository's readers, and
- * anybody can publish a manifest that names the digest of a private layer. So the upstream has to confirm each blob,
- * also one that is unknown here: a region beyond a cut may have it.
- */
-
-import { LRUCache } from "lru-cache";
+/** Gets one manifest from an upstream and checks it. Its blobs are checked when they are downloaded. */
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { linkValue } from "../../../shared/crdt/sparse.ts";
-import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { type Manifest, parseManifest } from "../../../shared/oci/manifest.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
-import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
 import type { HolderPrefetch } from "../../cluster/transfer/upstream/holder-prefetch.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
-import type { UpstreamManifest } from "../../ports/upstreams.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { BlobProofs } from "./blob-proofs.ts";
-import { keyOf } from "./shared-calls.ts";
+import { type OlderMembersDeps, proveForOlderMembers } from "./older-members.ts";
 import type { Fetched } from "./store-manifest.ts";
 
-const CONFIRMATIONS_AT_ONCE = 16;
-const UNCONFIRMED_BYTES_MAX = 4 * 1024 * 1024;
+const QUESTIONS_AT_ONCE = 16;
 
-export type FetchDeps = {
+export type FetchDeps = OlderMembersDeps & {
   readonly metadata: Pick<Metadata, "reader">;
   readonly upstreamAccess: UpstreamAccess;
   readonly holderPrefetch: Pick<HolderPrefetch, "start">;
-  readonly proofs: Pick<BlobProofs, "expect">;
-  /** Manifests whose blobs the upstream has yet to confirm. Each retry would otherwise spend a metered GET. */
-  readonly unconfirmed: LRUCache<string, UpstreamManifest>;
 };
-
-export function createUnconfirmed(): FetchDeps["unconfirmed"] {
-  return new LRUCache({ maxSize: UNCONFIRMED_BYTES_MAX, sizeCalculation: ({ bytes }) => bytes.length });
-}
 
 /** Takes what the repository has from there, but nothing from another repository. @throws {UpstreamError} */
 export async function fetchManifest(
@@ -52,8 +34,7 @@ export async function fetchManifest(
     return { ...held, manifest: parseManifest(held.bytes, held.mediaType), absent };
   }
 
-  const key = keyOf(from, digest);
-  const sent = deps.unconfirmed.get(key) ?? (await upstreamAccess.manifest(from, { kind: "digest", digest }, signal));
+  const sent = await upstreamAccess.manifest(from, { kind: "digest", digest }, signal);
   if (sent === undefined) return undefined;
   const { bytes, mediaType } = sent;
   const unusable = (why: string): UpstreamError => {
@@ -64,14 +45,19 @@ export async function fetchManifest(
   if (!hasDigest(bytes, digest)) throw unusable("the bytes have another digest");
   const manifest = parseSent(bytes, mediaType, unusable);
 
-  deps.unconfirmed.set(key, sent);
-  const blobs = manifest.blobs.map((blob) => blob.digest);
-  deps.holderPrefetch.start(from.repo, blobs, signal);
-  const lacking = await unconfirmed(deps, from, [...manifest.blobs, ...manifest.others], signal);
-  if (manifest.kind === "image" && lacking.length > 0) {
-    throw unusable(`the upstream has no blob ${lacking[0]} of the size that it names`);
-  }
-  deps.unconfirmed.delete(key);
+  const blobs = manifest.blobs.concat(manifest.others);
+  deps.holderPrefetch.start(
+    from.repo,
+    blobs.map((blob) => blob.digest),
+    signal,
+  );
+  const lacking = await entriesThatAreNoBlobs(deps, from, manifest, signal);
+  await proveForOlderMembers(
+    deps,
+    from,
+    blobs.filter((blob) => !lacking.includes(blob.digest)),
+    signal,
+  );
   return { digest, bytes, manifest, absent: [...childrenOf(manifest), ...lacking] };
 }
 
@@ -92,23 +78,20 @@ function childrenOf({ children }: Manifest): readonly Digest[] {
   return children.map(({ digest }) => digest);
 }
 
-/** A blob that is larger than the manifest says would pass the quota. */
-async function unconfirmed(
-  { metadata, upstreamAccess, proofs }: FetchDeps,
+/** An entry of an unknown type may be a manifest. If the upstream will not say, it counts as a blob. */
+async function entriesThatAreNoBlobs(
+  { upstreamAccess }: FetchDeps,
   from: UpstreamRepository,
-  blobs: readonly SupportedDescriptor[],
+  { others }: Manifest,
   signal: AbortSignal,
 ): Promise<readonly Digest[]> {
-  const isConfirmed = async ({ digest, size }: SupportedDescriptor): Promise<boolean> => {
-    if (digest === EMPTY_JSON || (await metadata.reader.linksBlob(from.repo, digest))) return true;
-    const realSize = await upstreamAccess.blobSize(from, digest, signal);
-    if (realSize === undefined || realSize > size) return false;
-    await proofs.expect(from, { digest, size: realSize });
-    return true;
-  };
-  const lacking = new Set(blobs.map(({ digest }) => digest));
-  await forEachConcurrently(blobs, CONFIRMATIONS_AT_ONCE, async (blob) => {
-    if (await isConfirmed(blob)) lacking.delete(blob.digest);
+  const lacking = new Set<Digest>();
+  await forEachConcurrently(others, QUESTIONS_AT_ONCE, async ({ digest }) => {
+    try {
+      if ((await upstreamAccess.blobSize(from, digest, signal)) === undefined) lacking.add(digest);
+    } catch (cause) {
+      if (!(cause instanceof UpstreamError) || cause.kind === "unreachable" || cause.kind === "limited") throw cause;
+    }
   });
-  return [...lacking];
+  return others.map(({ digest }) => digest).filter((digest) => lacking.has(digest));
 }

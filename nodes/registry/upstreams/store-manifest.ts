@@ -1,10 +1,11 @@
 /**
  * Writes what an upstream has sent, as a push would, under the actor `upstream: PREFIX`. The blobs of an image are
- * linked before their bytes are here. The children of an index are all declared absent for good, so that each can come
+ * linked before their bytes are here, but not granted: see `upstream-proof.ts`. The children of an index are all declared absent for good, so that each can come
  * and go by itself without breaking the index.
  */
 import { isFromUpstream, UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { linkValue } from "../../../shared/crdt/sparse.ts";
+import { GRANTS_NO_BLOB, grantsBlobs } from "../../../shared/crdt/upstream-proof.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -68,10 +69,17 @@ export async function storeManifest(
 
   const link = async (transaction: Transaction): Promise<void> => {
     const linked = await transaction.manifestLink(repo, digest);
-    const { versions } = await transaction.register({ kind: "manifest", repo, digest });
+    const register = await transaction.register({ kind: "manifest", repo, digest });
+    const { versions } = register;
     // A write would also replace a concurrent push that has lost by the clock, and so let its image expire.
     if (linked !== undefined && versions.some((one) => one.value.kind === "manifest" && !isFromUpstream(one))) return;
-    const value = linkValue({ mediaType: manifest.mediaType, size: bytes.length }, absent);
+    // A renewal takes nothing from what an earlier release has cached.
+    const needsNoProof =
+      manifest.blobs.length + manifest.others.length === 0 || (linked !== undefined && grantsBlobs(register));
+    const value = linkValue(
+      { mediaType: manifest.mediaType, size: bytes.length },
+      needsNoProof ? absent : [...absent, GRANTS_NO_BLOB],
+    );
     // Renewed for a tag: otherwise an expiry that has not arrived here yet would remove it.
     await transaction.set({ kind: "manifest", repo, digest }, value, bytes, move?.wasHeld);
     if (securityRulesFor(policy.current(), repo).length > 0) await inheritResult(transaction, { repo, digest });

@@ -13,7 +13,7 @@ import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeSelf } from "../schema/rows.ts";
 
-/** `absent`: the repository has the blob, but its bytes are not in the snapshot. */
+/** `absent`: the repository has the blob, but its bytes are not in the snapshot, or its upstream had not sent them. */
 export type LackingPart = Pick<Part, "kind" | "digest"> & { readonly reason: "absent" | "deleted" | "awaited" };
 
 export type IncompleteImage = {
@@ -49,7 +49,7 @@ export class DumpedImages {
   async incomplete(files: Files): Promise<readonly IncompleteImage[]> {
     const images: IncompleteImage[] = [];
     for await (const { repo, digest, graph } of this.#manifests()) {
-      const lacks = await this.#lacking(graph, digest, files);
+      const lacks = await this.#lacking(graph, { repo, digest }, files);
       if (lacks.length === 0) continue;
       const tags = await this.reader.tagsAt(repo, digest);
       // An untagged child is covered by the entry of its index.
@@ -65,7 +65,7 @@ export class DumpedImages {
   /** Reports whether a part of `repo` can be pulled from the dump and the blobs in `files`. */
   async serves(repo: RepositoryName, { kind, digest }: LackingPart, files: Files): Promise<boolean> {
     if (kind === "manifest") return (await this.reader.manifest(repo, digest)) !== undefined;
-    return (await this.hasBytes(digest, files)) && (await this.reader.linksBlob(repo, digest));
+    return (await this.hasBytes(digest, files)) && (await this.reader.accessTo(repo, digest)) === "granted";
   }
 
   async hasBytes(blob: Digest, files: Files): Promise<boolean> {
@@ -94,7 +94,11 @@ export class DumpedImages {
     return VersionVector.from(await readOrigins(this.reader.view));
   }
 
-  async #lacking(graph: RepositoryGraph, top: Digest, files: Files): Promise<readonly LackingPart[]> {
+  async #lacking(
+    graph: RepositoryGraph,
+    { repo, digest: top }: ManifestName,
+    files: Files,
+  ): Promise<readonly LackingPart[]> {
     if ((await graph.linked(top)) === undefined) return [awaited(top)];
     const lacks: LackingPart[] = [];
     for await (const { kind, digest, state } of graph.partsOf(top)) {
@@ -103,7 +107,8 @@ export class DumpedImages {
         continue;
       }
       for (const blob of kind === "blob" ? [digest] : await graph.lateBlobsOf(digest)) {
-        if (!(await this.hasBytes(blob, files))) lacks.push({ kind: "blob", digest: blob, reason: "absent" });
+        const isServed = (await this.hasBytes(blob, files)) && (await this.reader.accessTo(repo, blob)) !== "unproven";
+        if (!isServed) lacks.push({ kind: "blob", digest: blob, reason: "absent" });
       }
     }
     return lacks;

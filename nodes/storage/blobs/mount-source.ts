@@ -12,14 +12,14 @@ export async function findMountSource(
   digest: Digest,
   isEligible: (repo: RepositoryName) => boolean,
 ): Promise<RepositoryName | undefined> {
-  for await (const repo of reader.repositoriesOfBlob(digest)) if (isEligible(repo)) return repo;
+  for await (const repo of reader.repositoriesGranting(digest)) if (isEligible(repo)) return repo;
 
   let repo: RepositoryName | undefined;
   for (let searched = 0; searched < REPOSITORIES_SEARCHED_MAX; searched += 1) {
     const [row] = await Array.fromAsync(reader.view.rows(keys.blobLinksAfter(repo), { limit: 1 }));
     if (row === undefined) break;
     repo = keys.repositoryPart(row.key, 0);
-    if (isEligible(repo) && (await reader.linksBlob(repo, digest))) return repo;
+    if (isEligible(repo) && (await reader.accessTo(repo, digest)) === "granted") return repo;
   }
   return undefined;
 }

@@ -72,6 +72,12 @@ export class PartialBlobs {
     }
   }
 
+  /** Like `stage`, but the staging is empty, and is never kept. */
+  async stageAnew(digest: Digest, size: number, isCopy: boolean): Promise<IncomingBytes> {
+    if (isCopy) this.onCopy({ digest, size });
+    return await this.#deps.blobs.stage(size);
+  }
+
   /** Ends a staging, and keeps its bytes if `isInterrupted` and it can be resumed. */
   async release(staging: IncomingBytes, isInterrupted: boolean): Promise<void> {
     const { name } = staging;

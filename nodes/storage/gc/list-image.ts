@@ -3,6 +3,7 @@
  * manifests that still need the part. A purge removes the parts without a keeper, and shows the keepers of the rest.
  */
 import type { PurgeItem } from "../../../shared/cluster/purge-step.ts";
+import { GRANTS_NO_BLOB } from "../../../shared/crdt/upstream-proof.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -86,7 +87,7 @@ async function readTree(scope: Scope, top: Digest): Promise<Tree> {
 async function neverPushed(reader: MetadataReader, name: ManifestName): Promise<readonly Digest[]> {
   const absent: Digest[] = [];
   for (const digest of (await lastLink(reader, name))?.absent ?? []) {
-    if (!(await isStoredFor(reader, { ...name, digest }))) absent.push(digest);
+    if (digest !== GRANTS_NO_BLOB && !(await isStoredFor(reader, { ...name, digest }))) absent.push(digest);
   }
   return absent;
 }

@@ -7,6 +7,7 @@ import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { type Hlc, hlcOf } from "../../../shared/crdt/hlc.ts";
 import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
+import { GRANTS_NO_BLOB, grantsBlobs } from "../../../shared/crdt/upstream-proof.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag, TagName } from "../../../shared/oci/reference.ts";
 import type { LastLink, LastValues, LastValuesQuestion } from "../../ports/last-values.ts";
@@ -32,7 +33,9 @@ export async function lastLink(reader: MetadataReader, { repo, digest }: Manifes
   const register = row === undefined ? current : decodeRegister(row);
   const link = winnerOf(register);
   if (link?.value.kind !== "manifest") return undefined;
-  return { digest, mediaType: link.value.mediaType, absent: absentPartsOf(register), pushed: link.hlc };
+  // Kept among the absent parts, so that whoever restores the link learns of it, also from a peer.
+  const absent = [...absentPartsOf(register), ...(grantsBlobs(register) ? [] : [GRANTS_NO_BLOB])];
+  return { digest, mediaType: link.value.mediaType, absent, pushed: link.hlc };
 }
 
 export async function* tagRemovalsIn(reader: MetadataReader, repo: RepositoryName): AsyncGenerator<TagRemoval, void> {

@@ -1,8 +1,10 @@
 /** Reads which blobs this node holds, and which repositories have them. The latter follows from their manifests. */
 
 import { type Author, isLater, type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import { grantsBlobs, markNamesFor, SENT_BLOBS } from "../../../shared/crdt/upstream-proof.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
 import type { RowsOptions } from "../rows/view.ts";
 import { DamagedRowError } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
@@ -11,6 +13,9 @@ import { ImageQueries } from "./image-queries.ts";
 
 /** Manifests that are read to learn who has pushed a blob that they name. */
 const AUTHORS_SAMPLED_MAX = 32;
+
+/** `unproven`: only cached manifests name the blob, and their upstream has not sent it. */
+export type BlobAccess = "granted" | "unproven" | "none";
 
 export class BlobQueries extends ImageQueries {
   /** Returns the size in bytes, if the blob is durable on this node. */
@@ -90,6 +95,43 @@ export class BlobQueries extends ImageQueries {
     if (mark?.value.kind === "removed") return await this.#isNamedAfter(mark, repo, digest);
     if ((await this.view.get(keys.blobLinkRow(repo, digest))) !== undefined) return true;
     for await (const _ of this.view.rows(keys.namedBy(digest, repo), { limit: 1 })) return true;
+    return false;
+  }
+
+  /** Like `linksBlob`, but tells whether the repository's readers may have the bytes that the cluster holds. */
+  async accessTo(repo: RepositoryName, digest: Digest): Promise<BlobAccess> {
+    if (!(await this.linksBlob(repo, digest))) return "none";
+    if ((await this.view.get(keys.blobLinkRow(repo, digest))) !== undefined) return "granted";
+    // The first row decides for a pushed repository, and the mark for most cached ones.
+    const isGranted =
+      (await this.#isGrantedByNaming(repo, digest, { limit: 1 })) ||
+      (await this.isProven(repo, digest)) ||
+      (await this.#isGrantedByNaming(repo, digest));
+    return isGranted ? "granted" : "unproven";
+  }
+
+  /** Reports whether the upstream above `repo` has sent the blob, or everybody knows its bytes. */
+  async isProven(repo: RepositoryName, digest: Digest): Promise<boolean> {
+    if (digest === EMPTY_JSON) return true;
+    for (const name of markNamesFor(repo, digest)) {
+      const mark = winnerOf(await this.register({ kind: "document", collection: SENT_BLOBS.name, name }));
+      if (mark?.value.kind === "document") return true;
+    }
+    return false;
+  }
+
+  /** Like `repositoriesOfBlob`, without those in which the blob is unproven. */
+  async *repositoriesGranting(digest: Digest): AsyncGenerator<RepositoryName, void> {
+    for await (const repo of this.repositoriesOfBlob(digest)) {
+      if ((await this.accessTo(repo, digest)) === "granted") yield repo;
+    }
+  }
+
+  async #isGrantedByNaming(repo: RepositoryName, digest: Digest, options?: RowsOptions): Promise<boolean> {
+    for await (const { key } of this.view.rows(keys.namedBy(digest, repo), options)) {
+      const by = keys.digestPart(key, 2);
+      if (by === digest || grantsBlobs(await this.register({ kind: "manifest", repo, digest: by }))) return true;
+    }
     return false;
   }
 

@@ -69,6 +69,25 @@ test("an absent platform is no fault for any command, and a backup restores the 
   expect(digestOf((await restored.client.getBlob(APP, LAYER.digest)).body)).toBe(LAYER.digest);
 });
 
+test("a backup that makes the upstream send a layer restores it as readable", async () => {
+  const path = await scratchFolder();
+  await using hub = await startHttpUpstream();
+  await using eu = await startConfiguredNode({ data: join(path, "eu") });
+  hub.fault = FAULTS.wrongBlobs;
+  await cachePlatform(eu, hub);
+  // The background copies pause after these failures.
+  for (const { digest } of [CONFIG, LAYER]) await eu.client.getBlob(APP, digest);
+
+  const words = ["backup", join(path, "backup"), "--all", "--server", `http://${eu.registry}`];
+  hub.fault = undefined;
+  expect(await type(words)).toMatchObject({ exitCode: 0 });
+  await type(["restore", join(path, "backup"), "--data", join(path, "restored")]);
+
+  hub.fault = FAULTS.down;
+  await using restored = await startConfiguredNode({ data: join(path, "restored") });
+  expect(digestOf((await restored.client.getBlob(APP, LAYER.digest)).body)).toBe(LAYER.digest);
+});
+
 test("a rescue node lets a cached image be copied out, and says that it lacks any other", async () => {
   const path = await scratchFolder();
   await using hub = await startHttpUpstream();
@@ -113,7 +132,7 @@ test("wrong bytes get 503 and let neither backup nor verify pass; a range is ser
 
 test.for([
   { sends: "its bytes", fault: undefined, statuses: [200, 200] },
-  { sends: "other bytes", fault: FAULTS.wrongBlobs, statuses: [503, 404] },
+  { sends: "other bytes", fault: FAULTS.wrongBlobs, statuses: [200, 503] },
 ])("an upstream that names a pushed layer and sends $sends leads to $statuses", async ({ fault, statuses }) => {
   await using hub = await startHttpUpstream();
   await using eu = await startConfiguredNode({ data: await scratchFolder() });

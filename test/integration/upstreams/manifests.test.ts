@@ -6,7 +6,7 @@ import { EXIT } from "../../../nodes/cli/terminal/cli-error.ts";
 import { basicAuthorization } from "../../../nodes/platform/registry-client/http/message.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { jsonOf, nextPageOf, type RegistryClient } from "../../support/clients/registry-client.ts";
-import { artifact, content, descriptorOf, EMPTY, image, index } from "../../support/fixtures/oci-fixtures.ts";
+import { artifact, content, descriptorOf, EMPTY, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { GatedCluster } from "../../support/security/gated-cluster.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { FAULTS, type HttpUpstream, startHttpUpstream } from "../../support/upstreams/http-upstream.ts";
@@ -121,13 +121,16 @@ test.each([
   expect([status, body.toString()]).toEqual([503, expect.stringContaining("cannot fetch from the upstream")]);
 });
 
-test("a web page in place of a blob confirms nothing, so it cannot open a private layer", async () => {
-  upstream.publish("portal", "v1");
+test("a web page in place of a blob proves nothing, so it cannot open a private layer", async () => {
+  const secret = layer("private", 100);
+  await client.pushBlob("private/app", secret.bytes, ADMIN);
+  upstream.store("portal", "v1", image({ layers: [secret] }));
   const page = { status: 200, headers: { "content-type": "text/html", "content-length": "0" } };
   upstream.fault = ({ url }, serve) => (url.pathname.includes("/blobs/") ? page : serve());
-  const { status, body } = await client.getManifest("hub/portal", "v1");
+  await client.getManifest("hub/portal", "v1");
+  const { status, body } = await client.getBlob("hub/portal", secret.digest);
 
-  expect([status, body.toString()]).toEqual([503, expect.stringContaining("a web page")]);
+  expect([status, body.toString()]).toEqual([503, expect.stringContaining("cannot fetch from the upstream")]);
 });
 
 test("tag lists: they are the upstream's, under this registry's links, and the cached tags in an outage", async () => {

@@ -38,15 +38,14 @@ test("rate limits: simultaneous misses share one fetch, and another region asks 
   expect(asked()).toEqual(["resolve v1", `manifest ${digest}`]);
 });
 
-test("rate limits: retries spend no further GET while the upstream cannot confirm the layers", async () => {
-  const { world, upstream, eu, publish, asked } = await cachingRegions();
+test("rate limits: retries spend no further GET while the upstream serves no layers", async () => {
+  const { upstream, eu, publish, asked } = await cachingRegions();
   const digest = publish("1");
-  upstream.fault = ({ call }) => (call === "blobSize" ? new UpstreamError("unreachable", "502") : undefined);
-  for (const _ of [1, 2, 3]) expect(await pull(eu, digest)).toBe(`503 ${FAILED}: 502`);
-  upstream.mend();
-  await world.runFor(TTL_MS);
+  upstream.fault = ({ call }) => (/blob/i.test(call) ? new UpstreamError("unreachable", "502") : undefined);
 
-  expect([await pull(eu, digest), ...asked()]).toEqual([digest, `manifest ${digest}`]);
+  for (const _ of [1, 2, 3]) expect(await pull(eu, digest)).toBe(digest);
+
+  expect(asked()).toEqual([`manifest ${digest}`]);
 });
 
 test("HEAD or GET: an unchanged tag costs one HEAD and no write, and a known digest no GET", async () => {
@@ -164,14 +163,15 @@ test("a manifest from an upstream opens no layer and no manifest that only a pri
   const [secret, [config, secretLayer]] = alpineWithMusl("private");
   for (const { bytes } of [config, secretLayer]) await eu.upload("private/app", bytes);
   await eu.putManifest("private/app", secret.bytes);
-  store("image", image({ config, layers: [secretLayer], fields: { copy: true } }), [config]);
+  const naming = store("image", image({ config, layers: [secretLayer], fields: { copy: true } }), [config]);
   const listing = store("index", index([secret, secretLayer]));
   const foreign = store("foreign", image({ layers: [{ ...descriptorOf(secretLayer), urls: [HUB.url] }] }));
 
-  expect(await pull(eu, "image")).toContain(`the upstream has no blob ${secretLayer.digest}`);
   expect([await pull(eu, "index"), await pull(eu, "foreign")]).toEqual([listing, foreign]);
   expect(await pull(eu, secret.digest)).toMatch(/^404/);
   await expect(eu.pull(REPO, secretLayer.bytes)).rejects.toMatchObject({ code: "BLOB_UNKNOWN" });
+  expect(await pull(eu, "image")).toBe(naming);
+  await expect(eu.pull(REPO, secretLayer.bytes)).rejects.toMatchObject({ code: "UNAVAILABLE" });
 });
 
 test("two regions that refresh one tag to different digests in a cut cause no conflict", async () => {
@@ -256,15 +256,17 @@ test("a barred region, a name outside allow and a fenced node ask the upstream n
   expect(upstream.requests).toEqual([]);
 });
 
-test("a quota refuses an image before its layers are fetched, also one that understates them", async () => {
-  const { upstream, eu, store } = await cachingRegions({ quotas: [{ match: "hub/**", size: "10KiB" }] });
+test("a quota refuses an image before its layers are fetched, and no layer is stored that an image understates", async () => {
+  const { cluster, upstream, eu, store } = await cachingRegions({ quotas: [{ match: "hub/**", size: "10KiB" }] });
   const large = layer("large", 20_000);
   store("honest", image({ layers: [large] }), [large]);
   store("lying", image({ layers: [{ ...descriptorOf(large), size: 1 }] }));
 
   expect(await pull(eu, "honest")).toMatch(/^403 quota exceeded/);
-  expect(await pull(eu, "lying")).toMatch(/^503 .* of the size that it names$/);
   expect(upstream.sentBytes(large.bytes)).toBe(0);
+  await pull(eu, "lying");
+  await expect(eu.pull(REPO, large.bytes)).rejects.toThrow("more bytes than the manifest says");
+  expect(cluster.holders(large.bytes)).toEqual([]);
 });
 
 test("status shows that a full quota keeps a tag from moving", async () => {

@@ -1,12 +1,19 @@
 /** An upstream names a layer that the cluster already has for another repository. */
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
+import type { Caller } from "../../../shared/auth/caller.ts";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
+import { PROTOCOL_VERSION_MIN } from "../../../shared/limits.ts";
+import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { config, image, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { cachingRegions, HUB, pull, pulling, REPO, TTL_MS } from "./caching-regions.ts";
 
 const [CONFIG, LAYER] = [config("public"), layer("shared", 300_000)];
 const PUBLISHED = image({ config: CONFIG, layers: [LAYER] });
 const SHARED = Buffer.from(LAYER.bytes);
+const UNAVAILABLE = { code: "UNAVAILABLE" };
 
 async function withPushedLayer() {
   const regions = await cachingRegions();
@@ -15,37 +22,108 @@ async function withPushedLayer() {
   return { ...regions, pushed };
 }
 
+function callerWith(...repos: readonly string[]): Caller {
+  const [yes, no] = [(): boolean => true, (): boolean => false];
+  const may: Caller["may"] = (_, repo) => repos.includes(repo);
+  return {
+    name: "ada",
+    isAuthenticated: yes,
+    isClusterAdmin: no,
+    hasAdminAccount: no,
+    may,
+    mayList: no,
+    askForScope: no,
+  };
+}
+
+async function sourceFor(member: Member, caller: Caller): Promise<string> {
+  return await member.run(async ({ pullBlob }) => {
+    const blob = await pullBlob.run(REPO, digestOf(SHARED), SIGNAL, { caller });
+    await blob.close();
+    return blob.source;
+  });
+}
+
 test.for(["wrong-bytes", "short", "endless", "silent"] as const)(
-  "an upstream that confirms a private layer but cannot send it (%s) opens it in no region",
+  "an upstream that names a private layer but cannot send it (%s) opens it in no region",
   async (fault) => {
     const { world, upstream, eu, us } = await withPushedLayer();
     upstream.fault = ({ call }) => (call === "readBlob" ? fault : undefined);
 
     for (const member of [eu, us]) {
-      expect(await pull(member)).toMatch(new RegExp(`^503 .*${LAYER.digest}`));
-      await expect(member.pull(REPO, SHARED)).rejects.toMatchObject({ code: "BLOB_UNKNOWN" });
+      expect(await pull(member)).toBe(PUBLISHED.digest);
+      await member.pull("private/app", SHARED);
+      await expect(member.pull(REPO, SHARED)).rejects.toMatchObject(UNAVAILABLE);
+      await expect(member.pull(REPO, SHARED, { start: 0, end: 9 })).rejects.toMatchObject(UNAVAILABLE);
+      expect(await member.head(REPO, SHARED)).toEqual({ size: SHARED.length, source: "upstream:hub" });
+      expect(await member.mount("public/app", REPO, SHARED)).toBe(false);
     }
 
     upstream.mend();
     await world.runFor(2 * TTL_MS);
-    expect(await pull(eu)).toBe(PUBLISHED.digest);
+    await eu.pull(REPO, SHARED);
+    await world.runFor(1_000);
+    expect(await us.mount("public/app", REPO, SHARED)).toBe(true);
   },
 );
 
-test("nor does it open the layer of a deleted image that is still on the disk", async () => {
-  const { upstream, eu, pushed } = await withPushedLayer();
+test("nor does it open the layer of a deleted image that is still on a disk", async () => {
+  const { upstream, eu, us, pushed } = await withPushedLayer();
   await eu.deleteManifest("private/app", pushed);
-  upstream.fault = () => "wrong-bytes";
+  upstream.withdraw("app", SHARED);
 
-  expect(await pull(eu)).toMatch(/^503 .*do not match/);
+  for (const member of [us, eu]) {
+    await pull(member);
+    await expect(member.pull(REPO, SHARED)).rejects.toMatchObject(UNAVAILABLE);
+  }
 });
 
-test("an honest upstream sends a shared layer once, for all its images and regions", async () => {
+test("nor by a push or an undelete, after the upstream has left the policy", async () => {
+  const { cluster, upstream, eu } = await withPushedLayer();
+  upstream.withdraw("app", SHARED);
+  await pull(eu);
+  await eu.pull(REPO, Buffer.from(CONFIG.bytes));
+  await cluster.apply({ upstreams: [] });
+
+  await expect(eu.putManifest(REPO, Buffer.from(PUBLISHED.bytes))).rejects.toMatchObject({
+    code: "MANIFEST_BLOB_UNKNOWN",
+  });
+  await eu.deleteManifest(REPO, digestOf(PUBLISHED.bytes));
+  const request = { repo: REPO, reference: parseReference(PUBLISHED.digest), actor: "test" };
+  await expect(eu.run(async ({ undelete }) => await undelete.run(request, SIGNAL))).rejects.toThrow(
+    `no node has ${LAYER.digest} for this repository`,
+  );
+  await expect(eu.pull(REPO, SHARED)).rejects.toMatchObject({ code: "BLOB_UNKNOWN" });
+});
+
+test("a node with a full disk streams the layer from the upstream, and not from a holder", async () => {
+  const { world, upstream, eu, us } = await withPushedLayer();
+  us.storageFaults.takenBytes = 2 ** 40 - 1024 * 1024;
+  upstream.fault = ({ call }) => (call === "readBlob" ? "wrong-bytes" : undefined);
+  await pull(eu);
+  await world.runFor(1_000);
+  await expect(us.pull(REPO, SHARED)).rejects.toMatchObject(UNAVAILABLE);
+
+  upstream.fault = ({ node }) => (node === eu.name ? new UpstreamError("unreachable", "no route") : undefined);
+  await us.pull(REPO, SHARED);
+});
+
+test("a caller who may pull the layer from another repository needs no upstream", async () => {
+  const { upstream, eu } = await withPushedLayer();
+  upstream.withdraw("app", SHARED);
+  await pull(eu);
+
+  expect(await sourceFor(eu, callerWith(REPO, "private/app"))).toBe("local");
+  await expect(sourceFor(eu, callerWith(REPO))).rejects.toMatchObject(UNAVAILABLE);
+});
+
+test("an honest upstream sends a shared layer once, for all its images and regions, also if no client reads it", async () => {
   const { world, upstream, eu, us, store } = await withPushedLayer();
   const second = store("v2", image({ config: CONFIG, layers: [LAYER], fields: { second: true } }));
 
   expect(await world.run(Promise.all([pulling(eu), pulling(eu, "v2")]))).toEqual([PUBLISHED.digest, second]);
   await world.runFor(1_000);
+  upstream.kill();
   await us.pull(REPO, SHARED);
 
   expect(upstream.sentBytes(SHARED)).toBe(SHARED.length);
@@ -55,24 +133,63 @@ test.for([
   { url: HUB.url, sent: 0 },
   { url: "http://127.0.0.1:2", sent: SHARED.length },
 ])("a layer that is cached from $url costs $sent bytes", async ({ url, sent }) => {
-  const { upstream, eu, cluster, store } = await cachingRegions({ upstreams: [HUB, { prefix: "other", url }] });
+  const { world, upstream, eu, cluster, store } = await cachingRegions({ upstreams: [HUB, { prefix: "other", url }] });
   cluster.upstreams.at(url).publish("base:v1", PUBLISHED.bytes, [CONFIG.bytes, SHARED]);
   await eu.run(
     async ({ pullManifest }) => await pullManifest.run(parseRepositoryName("other/base"), parseReference("v1")),
   );
   await eu.pull("other/base", SHARED);
+  await world.runFor(100);
   store("v1", PUBLISHED, [CONFIG, LAYER]);
   const before = upstream.sentBytes(SHARED);
 
-  expect([await pull(eu), upstream.sentBytes(SHARED) - before]).toEqual([PUBLISHED.digest, sent]);
+  await pull(eu);
+  await eu.pull(REPO, SHARED);
+
+  expect(upstream.sentBytes(SHARED) - before).toBe(sent);
 });
 
-test("a slow download goes on after the client was told to try again", async () => {
-  const { world, upstream, eu } = await withPushedLayer();
+test("a slow shared layer holds up no manifest, and no HEAD of a blob is needed", async () => {
+  const { upstream, eu } = await withPushedLayer();
   upstream.bytesPerMs = 5;
+  upstream.fault = ({ call }) => (call === "blobSize" ? new UpstreamError("denied", "401") : undefined);
 
-  expect(await pull(eu)).toMatch(/^503 .*is still being downloaded.*try again/);
-  await world.runFor(60_000);
+  expect(await pull(eu)).toBe(PUBLISHED.digest);
+  await eu.pull(REPO, SHARED);
 
-  expect([await pull(eu), upstream.sentBytes(SHARED)]).toEqual([PUBLISHED.digest, SHARED.length]);
+  expect(upstream.sentBytes(SHARED)).toBe(SHARED.length);
+});
+
+describe("release 0.2.0", () => {
+  test("while it is a member, a manifest with a private layer is stored only after the upstream has sent that", async () => {
+    const { world, upstream, eu, us } = await withPushedLayer();
+    await us.stop();
+    await us.start({ tunables: { protocol: { min: PROTOCOL_VERSION_MIN, max: 3 } } });
+    await world.runFor(5_000);
+    upstream.fault = ({ call }) => (call === "readBlob" ? "wrong-bytes" : undefined);
+    expect(await pull(eu)).toMatch(/^503 .*do not match/);
+
+    upstream.mend();
+    await world.runFor(2 * TTL_MS);
+
+    expect(await pull(eu)).toBe(PUBLISHED.digest);
+  });
+
+  test("what it has cached needs no marks, also after a tag has renewed it", async () => {
+    const { cluster, world, upstream, eu, us, store } = await cachingRegions({ upstreams: [] });
+    // That release links a manifest as a push does, but under the actor of the upstream.
+    for (const { bytes } of [CONFIG, LAYER]) await eu.upload(REPO, Buffer.from(bytes));
+    const name = { repo: REPO, reference: parseReference(PUBLISHED.digest), actor: `${UPSTREAM_ACTOR_PREFIX}hub` };
+    const precondition = { oneOf: undefined, noneOf: undefined };
+    const request = { ...name, bytes: PUBLISHED.bytes, contentType: undefined, tags: [], precondition };
+    await eu.run(async ({ pushManifest }) => await pushManifest.run(request, SIGNAL));
+    await cluster.apply({ upstreams: [HUB] });
+    store("v1", PUBLISHED);
+    expect(await pull(us)).toBe(PUBLISHED.digest);
+    await world.runFor(1_000);
+
+    upstream.kill();
+
+    await us.pull(REPO, SHARED);
+  });
 });

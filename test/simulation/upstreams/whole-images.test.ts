@@ -7,6 +7,7 @@ import { blob, censusAt, descriptorOf, EAGER, LAZY, SETTLE_MS, THREE } from "../
 import {
   APP,
   BLOBS,
+  CONFIG,
   downloads,
   HUB,
   LAYER,
@@ -64,13 +65,19 @@ test.for([
   await pullManifest(eu);
   await cluster.world.runFor(afterMs);
   await eu[end]();
+  // The upstream still answers the requests that were on their way.
+  await cluster.world.runFor(1_000);
   expect(cluster.holders(LAYER)).toEqual([]);
-  const unverified = hub.sentBytes(LAYER);
+  const [config = 0, layer = 0] = timesSent(hub);
+  const isConfigStored = cluster.holders(CONFIG).length > 0;
 
   await eu.start();
   await cluster.world.runFor(SETTLE_MS);
 
-  expect([cluster.holders(LAYER), timesSent(hub)]).toEqual([["eu-1"], [1, (unverified + LAYER.length) / LAYER.length]]);
+  expect([cluster.holders(LAYER), timesSent(hub)]).toEqual([
+    ["eu-1"],
+    [config + (isConfigStored ? 0 : 1), expect.closeTo(layer + 1)],
+  ]);
 });
 
 test("a platform is placed by the tags of its index, and the absent one is no fault", async () => {

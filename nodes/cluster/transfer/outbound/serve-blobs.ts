@@ -64,7 +64,7 @@ export class ServeBlobs {
       const size = blobSize ?? (await reader.content(digest))?.length;
       if (size === undefined) continue;
       const isLinked =
-        (await reader.linksBlob(repo, digest)) || (await reader.manifestLink(repo, digest)) !== undefined;
+        (await reader.accessTo(repo, digest)) === "granted" || (await reader.manifestLink(repo, digest)) !== undefined;
       found.push({ digest, size, isLinked });
     }
     return found;
@@ -92,9 +92,10 @@ export class ServeBlobs {
     const isNear = region === metadata.self.region;
     if (isFromUpstream) await residency.expectNotBarred(digest, region, repo);
     const priority = isBackground ? "background" : "client";
+    const purpose = isFromUpstream && !isRelayed ? "fetcher" : "pull";
     const blob =
       isFromUpstream || (isRelayed && isNear)
-        ? await fetchBlob.relay({ repo, digest, priority, purpose: isFromUpstream ? "fetcher" : "pull" }, signal)
+        ? await fetchBlob.relay({ repo, digest, priority, purpose, needsGrant: isFromUpstream }, signal)
         : await this.#openStored(read);
     if (blob === undefined) return yield* this.#manifestChunks(read);
     try {

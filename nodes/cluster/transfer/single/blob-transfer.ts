@@ -4,6 +4,9 @@
  *
  * Only one chunk is in memory at any time: the next is asked for when the target has the last. Work on the target is
  * done in the order in which the machine asked for it.
+ *
+ * A transfer with a `proof` looks for no holder. Every byte comes from that one upstream, perhaps through nodes that obey
+ * the same rule, and at the end the blob is marked as sent.
  */
 
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
@@ -24,7 +27,8 @@ import type { FetchedFrom } from "../fetched-blob.ts";
 import { gatewayFor } from "../gateway.ts";
 import type { Priority, ScheduledTransfer, TransferScheduler } from "../transfer-scheduler.ts";
 import { blobUnavailable, type GiveUpReason } from "../unavailable.ts";
-import { UpstreamRoutes, type UpstreamRoutesDeps } from "../upstream/upstream-routes.ts";
+import { markAsSent, type SentMarksDeps } from "../upstream/sent-marks.ts";
+import { type Proof, UpstreamRoutes, type UpstreamRoutesDeps } from "../upstream/upstream-routes.ts";
 import { blameSenders } from "../verified-copy.ts";
 import { HolderSources, type HolderSourcesDeps } from "./holder-sources.ts";
 import { type Read, type Source, upstreamSource } from "./source.ts";
@@ -32,6 +36,7 @@ import type { Arriving, Target } from "./target.ts";
 
 export type BlobTransferDeps = UpstreamRoutesDeps &
   HolderSourcesDeps &
+  SentMarksDeps &
   Pick<Ports, "clock" | "telemetry"> & {
     readonly blobs: Pick<Blobs, "refusalOf">;
     readonly scheduler: TransferScheduler;
@@ -41,6 +46,7 @@ export type WantedBlob = {
   /** The repository whose reader asked first; none for a blob that is only to be kept. */
   readonly repo: RepositoryName | undefined;
   readonly digest: Digest;
+  readonly proof?: Proof | undefined;
 };
 
 /** Each is called once. */
@@ -90,7 +96,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   #cleared = Promise.resolve();
 
   constructor(deps: BlobTransferDeps, wanted: WantedBlob, target: Into, listener: TransferListener) {
-    const { digest } = wanted;
+    const { digest, proof } = wanted;
     const ending = this.#ending.signal;
     this.#deps = deps;
     this.wanted = wanted;
@@ -105,6 +111,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     });
     this.#routes = new UpstreamRoutes(deps, {
       digest,
+      proof,
       ending,
       isWaitedFor: () => this.isWaitedFor,
       gateway: () => (this.#isRelaying ? undefined : gatewayFor(deps, digest)),
@@ -163,7 +170,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     this.#readers += 1;
     if (this.#readers === 1) this.#deps.scheduler.reconsider(this);
     if (this.#isPaced) this.#give({ kind: "interrupted" });
-    if (this.#hasHadClient || !this.#holders.mayAnticipate) return;
+    if (this.#hasHadClient || this.wanted.proof !== undefined || !this.#holders.mayAnticipate) return;
     this.#hasHadClient = true;
     this.#tasks.begin(async () => await this.#attempt(async () => await this.#anticipate()));
   }
@@ -246,7 +253,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   }
 
   async #search(round: number): Promise<void> {
-    const peersLeft = await this.#holders.search(round);
+    const peersLeft = this.wanted.proof === undefined ? await this.#holders.search(round) : 0;
     this.#give({ kind: "searched", peersLeft, mayFallBack: this.#deps.cachedBlobs.hasUpstreams });
   }
 
@@ -363,7 +370,10 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
 
   async #finish(): Promise<void> {
     this.#letReadersIn();
-    this.#give({ kind: "finished", isRight: await this.target.finish() });
+    const { digest, proof } = this.wanted;
+    const isRight = await this.target.finish();
+    if (isRight && proof !== undefined) await markAsSent(this.#deps, proof.rule, digest, this.#ending.signal);
+    this.#give({ kind: "finished", isRight });
   }
 
   async #giveUp(reason: GiveUpReason): Promise<void> {
@@ -413,7 +423,8 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
       // Only a failure of this node's own disk is worth a stack trace.
       const why =
         result === "failed" && !(error instanceof OutOfSpaceError) ? { error } : { problem: messageOf(error) };
-      telemetry.log("warn", "could not fetch a blob", { ...this.wanted, result, ...why });
+      const { repo, digest } = this.wanted;
+      telemetry.log("warn", "could not fetch a blob", { repo, digest, result, ...why });
     }
     const isInterrupted = result === "unavailable" || result === "aborted";
     this.#cleared = this.#clear(isInterrupted && !this.#routes.mayHaveSentWrongBytes);

@@ -20,13 +20,15 @@ type Opened = { readonly staging: IncomingBytes; readonly blob: GrowingBlob };
 export class StagedCopy implements Target {
   readonly #deps: StagedCopyDeps;
   readonly #digest: Digest;
+  readonly #mayResume: boolean;
   #opened: Opened | undefined;
   /** What had arrived when the disk ran out of room. Readers that were given some of it go on without the disk. */
   beginning: Beginning | undefined;
 
-  constructor(deps: StagedCopyDeps, digest: Digest) {
+  constructor(deps: StagedCopyDeps, digest: Digest, mayResume: boolean) {
     this.#deps = deps;
     this.#digest = digest;
+    this.#mayResume = mayResume;
   }
 
   get blob(): GrowingBlob | undefined {
@@ -39,7 +41,9 @@ export class StagedCopy implements Target {
 
   async open(size: number, isResumable: boolean): Promise<void> {
     const { blobs, partials } = this.#deps;
-    const staging = await partials.stage(this.#digest, size, isResumable);
+    const staging = await (this.#mayResume
+      ? partials.stage(this.#digest, size, isResumable)
+      : partials.stageAnew(this.#digest, size, isResumable));
     const blob = new GrowingBlob(staging, size, {
       openStored: async (span) => await blobs.open(this.#digest, { firstSpan: () => span }),
       refusalOf: (cause) => blobs.refusalOf(cause),

@@ -13,7 +13,7 @@ import { unlessAborted, within } from "../../runtime/deadline.ts";
 import type { FetchedBlob } from "../fetched-blob.ts";
 import type { Sendfile } from "../sendfile.ts";
 import { BLOB_FETCHES_MAX, TransferScheduler } from "../transfer-scheduler.ts";
-import { BlobTransfer, type BlobTransferDeps } from "./blob-transfer.ts";
+import { BlobTransfer, type BlobTransferDeps, type WantedBlob } from "./blob-transfer.ts";
 import { joinTransfer, type StoringTransfer } from "./join-transfer.ts";
 import { StreamedCopy, type StreamedRead } from "./streamed-copy.ts";
 
@@ -23,7 +23,7 @@ const SMALL_BYTES_MAX = 256 * 1024;
 export const STREAM_WAIT_MS = 10_000;
 
 /** One request of a client. Each of its reads would cost the whole blob, so only one is streamed. */
-type Client = { readonly shared: StoringTransfer; readonly repo: RepositoryName | undefined; hasStreamed: boolean };
+type Client = { readonly shared: StoringTransfer; readonly wanted: WantedBlob; hasStreamed: boolean };
 
 export class StreamThrough {
   readonly #deps: BlobTransferDeps;
@@ -41,7 +41,7 @@ export class StreamThrough {
 
   /** Like `joinTransfer`, for a client of `repo`, which gets the blob whether or not there is room for it. */
   async join(shared: StoringTransfer, repo: RepositoryName | undefined, signal: AbortSignal): Promise<FetchedBlob> {
-    const client = { shared, repo, hasStreamed: false };
+    const client = { shared, wanted: { ...shared.wanted, repo }, hasStreamed: false };
     const { digest } = shared.wanted;
     try {
       const blob = await joinTransfer(shared, "client", signal);
@@ -96,7 +96,7 @@ export class StreamThrough {
     const ended = Promise.withResolvers<undefined>();
     try {
       if (read.size > SMALL_BYTES_MAX && !(await this.#takePlace(ended.promise, signal))) throw refusal;
-      yield* this.#transfer(client.repo, read, signal);
+      yield* this.#transfer(client.wanted, read, signal);
     } finally {
       ended.resolve(undefined);
     }
@@ -115,7 +115,7 @@ export class StreamThrough {
   }
 
   async *#transfer(
-    repo: RepositoryName | undefined,
+    wanted: WantedBlob,
     read: StreamedRead,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
@@ -124,10 +124,10 @@ export class StreamThrough {
     // With a scheduler of its own, because a slow client must not hold a place of the transfers that are stored.
     const deps = { ...this.#deps, scheduler: new TransferScheduler() };
     const listener = { onOver: () => undefined, onCleared: () => this.#unfinished.delete(transfer) };
-    const transfer: BlobTransfer = new BlobTransfer(deps, { repo, digest: read.digest }, target, listener);
+    const transfer: BlobTransfer = new BlobTransfer(deps, wanted, target, listener);
     this.#unfinished.add(transfer);
     transfer.begin();
-    transfer.want(repo, "pull");
+    transfer.want(wanted.repo, "pull");
     transfer.addReader("client");
     try {
       yield* target.chunks(signal);

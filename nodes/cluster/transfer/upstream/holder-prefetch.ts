@@ -1,5 +1,5 @@
 /**
- * Asks for the holders and the fetcher of all blobs of a new image while the upstream is still confirming them. Otherwise
+ * Asks for the holders and the fetcher of all blobs of a new image while its manifest is stored and sent. Otherwise
  * each transfer would begin with a round trip to the farthest region, mostly to learn that nobody holds its blob.
  */
 import { LRUCache } from "lru-cache";

@@ -19,7 +19,7 @@ export type RouteAttemptDeps = {
 };
 
 /** A `fetcher` is asked to go to the upstream itself. A `gateway` finds its own way, for its region. */
-export type Route = { readonly blob: CachedBlob } & (
+export type Route = { readonly blob: CachedBlob; readonly isProof?: boolean } & (
   | { readonly kind: "direct"; readonly peer?: undefined }
   | { readonly kind: "fetcher" | "gateway"; readonly peer: ReachablePeer }
 );
@@ -92,7 +92,7 @@ export class RouteAttempt {
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
     const { directory } = this.#deps;
-    const { kind, blob } = this.route;
+    const { kind, blob, isProof = false } = this.route;
     const lost = new AbortController();
     const stopListening = directory.onChanged(() => {
       if (directory.peer(node)?.reachability !== "reachable") lost.abort(new Error(`${node} cannot be reached`));
@@ -102,7 +102,7 @@ export class RouteAttempt {
         repo: blob.from.repo,
         isBackground,
         isRelayed: kind === "gateway",
-        isFromUpstream: kind === "fetcher",
+        isFromUpstream: kind === "fetcher" || isProof,
       };
       yield* link.readBlob(blob.digest, offset, AbortSignal.any([signal, lost.signal]), options);
     } finally {

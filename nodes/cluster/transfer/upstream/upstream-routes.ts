@@ -7,11 +7,13 @@
  */
 import { backoffMs } from "../../../../shared/backoff.ts";
 import type { NodeId } from "../../../../shared/cluster/identity.ts";
+import { supports } from "../../../../shared/cluster/protocol-features.ts";
 import { UpstreamError } from "../../../../shared/cluster/upstream-error.ts";
 import { BLOB_FETCH_PAUSE_MS } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
+import type { UpstreamRule } from "../../../../shared/policy/sections/upstreams.ts";
 import type { Timers } from "../../../ports/timers.ts";
 import { BLOB_FETCH_PROGRESS_BYTES } from "../../../protocol/blob-fetch.ts";
 import type { ReachablePeer } from "../../membership/peer-directory.ts";
@@ -32,8 +34,16 @@ export type UpstreamRoutesDeps = RouteAttemptDeps & {
   readonly timers: Timers;
 };
 
+/** Restricts a transfer to the upstream that has to show that it has the blob. */
+export type Proof = {
+  readonly rule: UpstreamRule;
+  /** Stands in for a manifest that is not stored yet. */
+  readonly claimed?: CachedBlob;
+};
+
 type Transfer = {
   readonly digest: Digest;
+  readonly proof: Proof | undefined;
   readonly ending: AbortSignal;
   readonly isWaitedFor: () => boolean;
   readonly gateway: () => ReachablePeer | undefined;
@@ -111,11 +121,11 @@ export class UpstreamRoutes {
 
   /** Finds the upstreams of all who want the blob so far, and returns the first fetcher if there are any. */
   async prepare(): Promise<NodeId | undefined> {
-    const { cachedBlobs, fetchers, holderPrefetch } = this.#deps;
+    const { fetchers, holderPrefetch } = this.#deps;
     const { digest, ending } = this.#transfer;
     // The loop also visits the repositories that join while it waits.
     for (const repo of this.#repos) {
-      if ((this.#blobs.get(repo) ?? []).length === 0) this.#blobs.set(repo, await cachedBlobs.find(repo, digest));
+      if ((this.#blobs.get(repo) ?? []).length === 0) this.#blobs.set(repo, await this.#find(repo));
       const [blob] = this.#blobs.get(repo) ?? [];
       if (blob !== undefined) {
         this.#firstFetcher ??= holderPrefetch.reportOn(repo, digest)?.fetcher ?? fetchers.agreeOn(blob, ending);
@@ -135,6 +145,12 @@ export class UpstreamRoutes {
     this.#attempts += 1;
     this.#current = route === undefined ? undefined : new RouteAttempt(this.#deps, `upstream ${this.#attempts}`, route);
     return this.#current;
+  }
+
+  async #find(repo: RepositoryName): Promise<readonly CachedBlob[]> {
+    const { digest, proof } = this.#transfer;
+    const found = await this.#deps.cachedBlobs.find(repo, digest);
+    return found.length === 0 && proof?.claimed?.from.repo === repo ? [proof.claimed] : found;
   }
 
   async #leaveCurrent(): Promise<void> {
@@ -176,17 +192,23 @@ export class UpstreamRoutes {
       if (peer === "self") return [{ kind: "direct", blob }];
       const route = { kind: "fetcher", peer, blob } as const;
       if (gateway === undefined || gateway.nodeInfo.region === peer.nodeInfo.region) return [route];
-      return [{ kind: "gateway", peer: gateway, blob }, route];
+      return [{ kind: "gateway", peer: gateway, blob, isProof: this.#transfer.proof !== undefined }, route];
     });
   }
 
   #isOpen(route: Route): boolean {
-    if (this.#failed.has(keyOf(route)) || this.#deps.cachedBlobs.upstreamOf(route.blob.from.repo) === undefined) {
-      return false;
-    }
+    const rule = this.#deps.cachedBlobs.upstreamOf(route.blob.from.repo)?.rule;
+    if (this.#failed.has(keyOf(route)) || rule === undefined || !this.#servesProof(route, rule)) return false;
     return (
       route.kind !== "direct" || this.#transfer.isWaitedFor() || !this.#deps.backgroundFetches.isPaused(route.blob)
     );
+  }
+
+  /** An older peer would send whatever copy it finds. */
+  #servesProof({ peer }: Route, { prefix }: UpstreamRule): boolean {
+    const { proof } = this.#transfer;
+    if (proof === undefined) return true;
+    return prefix === proof.rule.prefix && (peer === undefined || supports(peer.nodeInfo, "sentMarks"));
   }
 
   #refusal(): RegistryError {

@@ -1,0 +1,43 @@
+/** Writes the marks of `shared/crdt/upstream-proof.ts`. */
+import { hasLiveVersion } from "../../../../shared/crdt/document.ts";
+import { UPSTREAM_ACTOR_PREFIX } from "../../../../shared/crdt/register.ts";
+import { markName, SENT_BLOBS } from "../../../../shared/crdt/upstream-proof.ts";
+import { InvariantError } from "../../../../shared/invariant.ts";
+import type { Digest } from "../../../../shared/oci/digest.ts";
+import { messageOf } from "../../../../shared/oci/errors.ts";
+import type { PolicyView } from "../../../../shared/policy/policy.ts";
+import type { UpstreamRule } from "../../../../shared/policy/sections/upstreams.ts";
+import type { Telemetry } from "../../../ports/telemetry.ts";
+import type { Metadata } from "../../../storage/metadata/metadata.ts";
+import type { Transaction } from "../../../storage/writer/transaction.ts";
+import { unlessAborted } from "../../runtime/deadline.ts";
+
+export type SentMarksDeps = {
+  readonly metadata: Pick<Metadata, "transact">;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly telemetry: Pick<Telemetry, "log">;
+};
+
+/** Marks the blob for every prefix of the upstream. A node that takes no writes leaves that to the next download. */
+export async function markAsSent(
+  { metadata, policy, telemetry }: SentMarksDeps,
+  rule: UpstreamRule,
+  digest: Digest,
+  signal: AbortSignal,
+): Promise<void> {
+  const rules = [rule, ...policy.current().upstreams.filter(({ url }) => url === rule.url)];
+  const write = async (transaction: Transaction): Promise<void> => {
+    await transaction.useReserve();
+    for (const name of new Set(rules.map(({ prefix }) => markName(prefix, digest)))) {
+      if (hasLiveVersion(await transaction.document(SENT_BLOBS, name))) continue;
+      await transaction.putDocument(SENT_BLOBS, name, {});
+    }
+  };
+  try {
+    await unlessAborted(metadata.transact(UPSTREAM_ACTOR_PREFIX + rule.prefix, write), signal);
+  } catch (cause) {
+    if (cause instanceof InvariantError) throw cause;
+    if (signal.aborted) return;
+    telemetry.log("warn", "could not record that an upstream has sent a blob", { digest, problem: messageOf(cause) });
+  }
+}

@@ -1,0 +1,49 @@
+/**
+ * A node of release 0.2.0 lets every manifest grant its blobs. While one is a member, a blob that the cluster has from
+ * elsewhere is therefore downloaded before the manifest is stored, as that release does it.
+ */
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
+import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
+import type { HolderPrefetch } from "../../cluster/transfer/upstream/holder-prefetch.ts";
+import type { SizedBlob } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+
+const BLOBS_AT_ONCE = 16;
+
+export type OlderMembersDeps = MemberSources & {
+  readonly metadata: Pick<Metadata, "reader">;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly holderPrefetch: Pick<HolderPrefetch, "reportOn">;
+  readonly fetchBlob: Pick<FetchBlob, "prove">;
+};
+
+/** @throws {RegistryError} if the upstream does not send such a blob. After `signal` aborts, the download goes on. */
+export async function proveForOlderMembers(
+  deps: OlderMembersDeps,
+  from: UpstreamRepository,
+  blobs: readonly SizedBlob[],
+  signal: AbortSignal,
+): Promise<void> {
+  if (!outdatedMembers(deps, "sentMarks").some(({ reason }) => reason === "too-old")) return;
+  await forEachConcurrently(blobs, BLOBS_AT_ONCE, async (blob) => {
+    if (await isFromElsewhere(deps, from, blob.digest)) await deps.fetchBlob.prove(from, blob, signal);
+  });
+}
+
+async function isFromElsewhere(
+  { metadata: { reader }, policy, holderPrefetch }: OlderMembersDeps,
+  { repo, rule }: UpstreamRepository,
+  digest: Digest,
+): Promise<boolean> {
+  if (await reader.isProven(repo, digest)) return false;
+  let isKnown = (await reader.blobSize(digest)) !== undefined;
+  for await (const other of reader.repositoriesOfBlob(digest)) {
+    if (upstreamOf(policy.current().upstreams, other)?.rule.url === rule.url) return false;
+    isKnown = true;
+  }
+  return isKnown || (await holderPrefetch.reportOn(repo, digest)?.isHeld) === true;
+}
