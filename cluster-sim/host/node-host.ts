@@ -23,6 +23,7 @@ import { SimClock } from "../ports/sim-clock.ts";
 import { type Corruption, type DiskImage, SimDisk } from "../ports/sim-disk.ts";
 import { SimTelemetry } from "../ports/sim-telemetry.ts";
 import { SimTimers } from "../ports/sim-timers.ts";
+import type { SimUpstreams } from "../ports/sim-upstreams.ts";
 import type { World } from "../world.ts";
 import type { Bounds } from "./bounds.ts";
 import { BUILDS, type Build } from "./builds.ts";
@@ -40,6 +41,7 @@ export class ProcessGoneError extends Error {
 
 export type HostDeps = {
   readonly world: World;
+  readonly upstreams?: SimUpstreams;
   readonly network: Pick<SimNetwork, "peers" | "listen" | "kill" | "silence" | "openBy">;
   readonly note: (subject: string, event: string) => void;
   readonly probes: Probes;
@@ -225,7 +227,7 @@ export class NodeHost {
   /** Starts the process, when none is alive. */
   async start(): Promise<void> {
     if (this.#life !== undefined || this.#isGone) return;
-    const { world, network, note } = this.#deps;
+    const { world, network, upstreams, note } = this.#deps;
     const { opLogOpsMax, blobInlineBytesMax = 0, auditPeriodMs, isChopped, isUpgraded = false } = this.#deps.settings;
     this.#lives += 1;
     this.#commits = 0;
@@ -250,6 +252,7 @@ export class NodeHost {
       random: world.prngFor(`${this.#address} life ${this.#lives}`),
       disk: this.#disk.ofProcess(),
       peers: network.peers,
+      ...(upstreams === undefined ? {} : { upstreams: upstreams.portOf(this.name) }),
       telemetry: life.telemetry,
     };
     const { build } = this;

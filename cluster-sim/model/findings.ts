@@ -33,6 +33,7 @@ export type Invariant =
   | "retention spares what is pulled"
   | "ended access stays ended"
   | "nothing enters unadmitted"
+  | "an upstream opens only what it has sent"
   | "as the story says"
   | "no mistake of ours";
 

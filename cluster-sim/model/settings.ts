@@ -9,6 +9,7 @@ import { AUDIT_PERIOD_MS, BLOB_INLINE_BYTES_MAX } from "../../shared/limits.ts";
 import { REGION_NAMES, type RegionName } from "../network/regions.ts";
 import type { Prng } from "../prng.ts";
 import type { AccountStep } from "./account-step.ts";
+import type { UpstreamStep } from "./upstream-plan.ts";
 
 export const SCENARIOS = [
   "swarm",
@@ -35,6 +36,7 @@ export const SCENARIOS = [
   "garbage",
   "lifecycle",
   "accounts",
+  "upstreams",
   "sessions",
   "lite",
   "performance",
@@ -109,6 +111,8 @@ export type Settings = {
   readonly buildMs?: number;
   /** Makes this a run of `accounts/`, which has these steps in place of faults and work. */
   readonly accountSteps?: readonly AccountStep[];
+  /** The same for a run of `upstreams/`. */
+  readonly upstreamSteps?: readonly UpstreamStep[];
   /** Whether the cluster counts as upgraded, so that without a policy blobs move only when they are pulled. */
   readonly isUpgraded?: boolean;
   /** Keys of every node's configuration. With `gc`, garbage must be gone at the end. */
@@ -141,8 +145,9 @@ export type Settings = {
 const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   swarm: ["cut", "cut", "slow", "weather", "stall", "reset", "crash", "exit", "stop", "clock", "lie"],
   calm: [],
-  // Its faults are among its steps.
+  // These two have their faults among their steps.
   accounts: [],
+  upstreams: [],
   cuts: ["cut", "slow"],
   weather: ["weather", "stall", "reset", "cut"],
   disks: ["ailment", "ailment", "rot", "crash"],

@@ -65,6 +65,11 @@ export class SimUpstream {
     return digest;
   }
 
+  /** Makes a published repository answer for the blob with `bytes`, whatever their digest. */
+  forge(remote: string, digest: Digest, bytes: Uint8Array): void {
+    this.#repositories.get(remote)?.blobs.set(digest, bytes);
+  }
+
   /** Removes a repository (`NAME`), a tag (`NAME:TAG`), or the manifest or blob with these bytes. */
   withdraw(image: string, bytes?: Uint8Array): void {
     const [remote = "", tag] = image.split(":");

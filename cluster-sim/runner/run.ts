@@ -48,6 +48,7 @@ import { SimNetwork } from "../network/sim-network.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
 import type { Story } from "../stories/story.ts";
 import { Trace } from "../trace.ts";
+import { UpstreamsRun } from "../upstreams/upstreams-run.ts";
 import { Workload } from "../workload/workload.ts";
 import { World } from "../world.ts";
 
@@ -69,7 +70,7 @@ export type { RunOutcome };
 
 /** Runs a story. Never rejects because of what the nodes do: any failure in them is a finding. */
 export async function runStory(story: Story, telling: Telling = {}): Promise<RunOutcome> {
-  const run = story.settings.accountSteps === undefined ? new Run(story, telling) : new AccountsRun(story, telling);
+  const run = runOf(story, telling);
   const onRejection = (cause: unknown): void => run.mistake("a rejection that nobody heard", cause);
   process.on("unhandledRejection", onRejection);
   try {
@@ -77,6 +78,11 @@ export async function runStory(story: Story, telling: Telling = {}): Promise<Run
   } finally {
     process.off("unhandledRejection", onRejection);
   }
+}
+
+function runOf(story: Story, telling: Telling): Pick<Run, "play" | "mistake"> {
+  if (story.settings.accountSteps !== undefined) return new AccountsRun(story, telling);
+  return story.settings.upstreamSteps === undefined ? new Run(story, telling) : new UpstreamsRun(story, telling);
 }
 
 function isDamaging({ kind }: Story["faults"][number]): boolean {

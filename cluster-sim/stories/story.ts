@@ -13,6 +13,7 @@ import { planAccounts } from "../model/account-plan.ts";
 import { planOperators, planRetries } from "../model/policies.ts";
 import { planBuilds } from "../model/release-plan.ts";
 import { drawSettings, type Scenario, type Settings } from "../model/settings.ts";
+import { planUpstreams } from "../model/upstream-plan.ts";
 import { planWork, type WorkStep } from "../model/work-plan.ts";
 import { Prng } from "../prng.ts";
 
@@ -34,6 +35,11 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
   const settings = drawSettings(prng.branch("settings"), scenario, safetyMs);
   if (scenario === "accounts") {
     return { seed, settings: planAccounts(prng.branch("accounts"), settings), faults: [], work: [] };
+  }
+  if (scenario === "upstreams") {
+    const nodes = settings.places.map(({ name }) => name);
+    const upstreamSteps = planUpstreams(prng.branch("upstreams"), nodes, safetyMs);
+    return { seed, settings: { ...settings, upstreamSteps }, faults: [], work: [] };
   }
   const faults = planFaults(prng.branch("faults"), settings);
   const operators = planOperators(prng.branch("operators"), settings);

@@ -10,6 +10,7 @@ import { ACCOUNT_BUGS } from "./account-bugs.ts";
 import { PLACEMENT_BUGS } from "./placement-bugs.ts";
 import { RELEASE_BUGS } from "./release-bugs.ts";
 import type { SourceChange } from "./source-change.ts";
+import { UPSTREAM_BUGS } from "./upstream-bugs.ts";
 
 export type DeliberateBug = SourceChange & {
   readonly name: string;
@@ -755,5 +756,6 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   },
   ...PLACEMENT_BUGS,
   ...RELEASE_BUGS,
+  ...UPSTREAM_BUGS,
   ...ACCOUNT_BUGS,
 ];

@@ -1,0 +1,241 @@
+/**
+ * One run of the scenario `upstreams`. A dishonest upstream names the layers of private images, which are pushed and deleted
+ * while nodes are cut off, crash and run out of disk. An honest one has the same layers. No layer may be readable below the
+ * dishonest prefix before that upstream sends it. In the end it sends all, and they must stay readable when it is down.
+ */
+import type { Node } from "../../nodes/node.ts";
+import { RPC_BLOB_CHUNK_BYTES } from "../../shared/limits.ts";
+import { RegistryError } from "../../shared/oci/errors.ts";
+import { Bounds } from "../host/bounds.ts";
+import { Footprints } from "../host/footprint.ts";
+import { type HostDeps, NodeHost, ProcessGoneError } from "../host/node-host.ts";
+import { WELL } from "../host/storage-fault.ts";
+import { Findings } from "../model/findings.ts";
+import { Probes } from "../model/probes.ts";
+import { type Conduct, LAYERS, type Read, type UpstreamStep } from "../model/upstream-plan.ts";
+import { latencyMsBetween } from "../network/regions.ts";
+import { SimNetwork } from "../network/sim-network.ts";
+import { type SimUpstream, SimUpstreams } from "../ports/sim-upstreams.ts";
+import type { RunOutcome, Telling } from "../report/outcome.ts";
+import type { Story } from "../stories/story.ts";
+import { Trace } from "../trace.ts";
+import { World } from "../world.ts";
+import { CONFIG, DISHONEST, HONEST, LayerRequests, PRIVATE, SECRET_BYTES } from "./layer-requests.ts";
+
+const URLS = { honest: "http://127.0.0.1:1", dishonest: "http://127.0.0.1:2" };
+const MEET_MS = 3_000;
+/** Longer than the pause after a failed call to an upstream, and than that between two tries of a peer. */
+const SETTLE_MS = 40_000;
+const REPLICATE_MS = 5_000;
+const FULL_MS = 2_000;
+
+const ignore = (): void => undefined;
+
+export class UpstreamsRun {
+  readonly #story: Story;
+  readonly #world: World;
+  readonly #network: SimNetwork;
+  readonly #trace: Trace;
+  readonly #note: HostDeps["note"];
+  readonly #findings: Findings;
+  readonly #hosts: readonly NodeHost[];
+  readonly #dishonest: SimUpstream;
+  readonly #layers: readonly LayerRequests[];
+  /** For each layer that the upstream has come to know, how many bytes it had sent before. */
+  readonly #revealed = new Map<LayerRequests, number>();
+  readonly #probes = new Probes();
+  readonly #counts: Record<string, number> = {};
+  #foundAtMs: number | undefined;
+
+  constructor(story: Story, { eventLog, wire }: Telling) {
+    const { settings, seed } = story;
+    const world = new World(seed);
+    const network = new SimNetwork(world, { wire, witness: eventLog?.carried });
+    [this.#story, this.#world, this.#network] = [story, world, network];
+    this.#trace = new Trace(() => world.nowMs);
+    this.#note = (subject, event) => {
+      this.#trace.note(subject, event);
+      eventLog?.note({ atMs: world.nowMs, subject, event });
+    };
+    this.#findings = new Findings(({ invariant, what }) => {
+      this.#foundAtMs ??= world.nowMs;
+      this.#note("FOUND", `${invariant}: ${what}`);
+    });
+    const upstreams = new SimUpstreams(world);
+    const unused = { onDurable: ignore, onHeld: ignore, onStarted: ignore, onPromised: ignore, onNamed: ignore };
+    const checkers = { bounds: new Bounds(this.#findings), footprints: new Footprints(this.#findings) };
+    const onRisk = (what: string): void => this.#findings.add("I3 no lost acknowledged op", what);
+    const deps = { world, network, upstreams, settings, note: this.#note, onRisk, probes: this.#probes };
+    const { places, jitterMs } = settings;
+    const join = places.map(({ name }) => `${name}:7000`);
+    this.#hosts = places.map((place) => new NodeHost({ ...deps, ...checkers, ...unused }, place, join));
+    for (const left of places) {
+      for (const right of places) {
+        network.set(left.name, right.name, { latencyMs: latencyMsBetween(left.region, right.region), jitterMs });
+      }
+    }
+
+    // Only a range of a layer above one chunk is read straight from a holder.
+    const sizeOf = (at: number): number => ((at + seed) % 2 === 0 ? 4 * SECRET_BYTES : RPC_BLOB_CHUNK_BYTES + 1);
+    this.#layers = Array.from(
+      { length: LAYERS },
+      (_, at) => new LayerRequests(world.prngFor(`layer ${at}`), sizeOf(at)),
+    );
+    this.#dishonest = upstreams.at(URLS.dishonest);
+    for (const { manifest, bytes } of this.#layers) {
+      upstreams.at(URLS.honest).publish("app", manifest, [CONFIG, bytes]);
+      this.#dishonest.publish("app", manifest, [CONFIG]);
+    }
+  }
+
+  mistake(what: string, cause: unknown): void {
+    if (cause instanceof ProcessGoneError) return;
+    this.#findings.add("no mistake of ours", `${what}: ${cause instanceof Error ? cause.stack : String(cause)}`);
+  }
+
+  async play(): Promise<RunOutcome> {
+    await this.#world.run(this.#phases()).catch((cause: unknown) => this.mistake("the run came to no end", cause));
+    return {
+      story: this.#story,
+      findings: this.#findings.all,
+      lines: this.#trace.lines(),
+      traceHash: this.#trace.end(),
+      virtualMs: this.#world.nowMs,
+      ops: 0,
+      requests: this.#counts,
+      probes: this.#probes.counts,
+      agreedAfterMs: undefined,
+      foundAtMs: this.#foundAtMs,
+    };
+  }
+
+  async #phases(): Promise<void> {
+    const world = this.#world;
+    await this.#found();
+    const requests: Promise<void>[] = [];
+    let lastMs = 0;
+    for (const step of this.#story.settings.upstreamSteps ?? []) {
+      await world.delay(step.atMs - lastMs);
+      lastMs = step.atMs;
+      if (this.#foundAtMs !== undefined) return;
+      requests.push(this.#attempt(step.kind, async () => await this.#perform(step)));
+    }
+    for (const host of this.#hosts) this.#heal(host);
+    await Promise.all(requests);
+    await this.#everywhere(
+      async (node, layer) => await this.#attempt("get", async () => await this.#read(node, layer, "get")),
+    );
+    if (this.#foundAtMs === undefined) await this.#checkLiveness();
+    await Promise.all(this.#hosts.map(async (host) => await host.stop()));
+  }
+
+  async #found(): Promise<void> {
+    await Promise.all(this.#hosts.map(async (host) => await host.start()));
+    await this.#world.delay(MEET_MS);
+    const upstreams = Object.entries(URLS).map(([prefix, url]) => ({ prefix, url }));
+    const replication = this.#world.prngFor("policy").chance(0.5) ? [{ match: "private/**", minRegions: 1 }] : [];
+    const text = JSON.stringify({ upstreams, replication });
+    await this.#hosts[0]?.ask(async ({ operations }) => await operations.applyPolicy.run({ text, actor: "operator" }));
+    await this.#world.delay(MEET_MS);
+  }
+
+  async #checkLiveness(): Promise<void> {
+    for (const layer of this.#layers) this.#behave(layer, "reveal");
+    const waitsMs = { "it sends it": SETTLE_MS, "it has sent it and is down": REPLICATE_MS };
+    for (const [when, waitMs] of Object.entries(waitsMs)) {
+      await this.#world.delay(waitMs);
+      await this.#everywhere(async (node, layer) => {
+        let isRead = false;
+        const read = async (): Promise<void> => {
+          await layer.pullManifest(node, DISHONEST);
+          await layer.pull(node, DISHONEST, () => (isRead = true));
+        };
+        await this.#attempt("last pull", read);
+        this.#findings.expect(isRead, "I22 liveness", () => `${node.self.node} lacks ${layer.digest} when ${when}`);
+      });
+      this.#dishonest.kill();
+    }
+  }
+
+  async #everywhere(ask: (node: Node, layer: LayerRequests) => Promise<void>): Promise<void> {
+    const pairs = this.#hosts.flatMap((host) => this.#layers.map((layer) => ({ host, layer })));
+    await Promise.all(pairs.map(async ({ host, layer }) => await host.ask(async (node) => await ask(node, layer))));
+  }
+
+  async #perform({ kind, node: name, layer: at }: UpstreamStep): Promise<void> {
+    const [host, layer] = [this.#hosts.find((one) => one.name === name), this.#layers[at]];
+    if (host === undefined || layer === undefined) return;
+    this.#note(name, `${kind} ${at}`);
+    switch (kind) {
+      case "cut":
+        for (const other of this.#hosts) if (other !== host) this.#network.cut(name, other.name);
+        return;
+      case "heal":
+        return this.#heal(host);
+      case "crash":
+        host.kill("power");
+        return await host.start();
+      case "fill":
+        host.fallIll({ ...WELL, isFull: true });
+        await this.#world.delay(FULL_MS);
+        return await host.recover();
+      case "noise":
+      case "tail":
+      case "withhold":
+      case "reveal":
+        return this.#behave(layer, kind);
+      case "push":
+        return await host.ask(async (node) => await layer.push(node));
+      case "delete":
+        return await host.ask(async (node) => await layer.delete(node, PRIVATE));
+      case "pull-private":
+        return await host.ask(async (node) => await layer.pull(node, PRIVATE, ignore));
+      case "pull-honest":
+        await host.ask(async (node) => await layer.pullManifest(node, HONEST));
+        return await host.ask(async (node) => await layer.pull(node, HONEST, ignore));
+      case "get":
+      case "range":
+      case "head":
+      case "mount":
+      case "undelete":
+        return await host.ask(async (node) => await this.#read(node, layer, kind));
+    }
+  }
+
+  async #read(node: Node, layer: LayerRequests, how: Read): Promise<void> {
+    if (!this.#revealed.has(layer)) this.#count("reads of a secret");
+    await layer.read(node, how, () => {
+      const hasSent = this.#dishonest.sentBytes(layer.bytes) > (this.#revealed.get(layer) ?? Number.POSITIVE_INFINITY);
+      const what = (): string => `${how} at ${node.self.node} opens ${layer.digest}`;
+      this.#findings.expect(hasSent, "an upstream opens only what it has sent", what);
+    });
+  }
+
+  #behave(layer: LayerRequests, conduct: Conduct): void {
+    if (this.#revealed.has(layer)) return;
+    const { bytes, digest } = layer;
+    if (conduct === "withhold") return this.#dishonest.withdraw("app", bytes);
+    if (conduct === "reveal") this.#revealed.set(layer, this.#dishonest.sentBytes(bytes));
+    const unknownBytes = { noise: bytes.length, tail: SECRET_BYTES, reveal: 0 }[conduct];
+    this.#dishonest.forge("app", digest, Buffer.from(bytes).fill(0, 0, unknownBytes));
+  }
+
+  async #attempt(kind: string, request: () => Promise<void>): Promise<void> {
+    try {
+      await request();
+      this.#count(kind);
+    } catch (cause) {
+      if (!(cause instanceof RegistryError)) return this.mistake(`${kind} failed`, cause);
+      this.#note(kind, `refused: ${cause.message}`);
+      this.#count("refused");
+    }
+  }
+
+  #heal(host: NodeHost): void {
+    for (const other of this.#hosts) this.#network.heal(host.name, other.name);
+  }
+
+  #count(what: string): void {
+    this.#counts[what] = (this.#counts[what] ?? 0) + 1;
+  }
+}

@@ -1,0 +1,33 @@
+/** Deliberate bugs that let an upstream open a blob of another repository. See `deliberate-bugs.ts`. */
+const FOUND = { breaks: "an upstream opens only what it has sent", scenario: "upstreams" } as const;
+
+export const UPSTREAM_BUGS = [
+  {
+    name: "look for holders of a blob that its upstream has yet to send",
+    file: "nodes/cluster/transfer/single/blob-transfer.ts",
+    correct: "this.wanted.proof === undefined ? await this.#holders.search(round) : 0",
+    wrong: "await this.#holders.search(round)",
+    ...FOUND,
+  },
+  {
+    name: "mark a blob as sent although its bytes were wrong",
+    file: "nodes/cluster/transfer/single/blob-transfer.ts",
+    correct: "if (isRight && proof !== undefined)",
+    wrong: "if (proof !== undefined)",
+    ...FOUND,
+  },
+  {
+    name: "take one upstream's bytes as the proof of another",
+    file: "nodes/cluster/transfer/upstream/upstream-routes.ts",
+    correct: "prefix === proof.rule.prefix &&",
+    wrong: "",
+    ...FOUND,
+  },
+  {
+    name: "undelete a cached image with layers that were never sent",
+    file: "nodes/registry/undelete/plan-restore.ts",
+    correct: "&& !link.absent.includes(GRANTS_NO_BLOB)",
+    wrong: "",
+    ...FOUND,
+  },
+] as const;
