@@ -123,7 +123,8 @@ test.each([
 
 test("a web page in place of a blob proves nothing, so it cannot open a private layer", async () => {
   const secret = layer("private", 100);
-  await client.pushBlob("private/app", secret.bytes, ADMIN);
+  const upload = `/v2/private/app/blobs/uploads/?digest=${secret.digest}`;
+  expect((await client.send("POST", upload, { headers: ADMIN, body: secret.bytes })).status).toBe(201);
   upstream.store("portal", "v1", image({ layers: [secret] }));
   const page = { status: 200, headers: { "content-type": "text/html", "content-length": "0" } };
   upstream.fault = ({ url }, serve) => (url.pathname.includes("/blobs/") ? page : serve());
