@@ -50,6 +50,15 @@ test.for(FAULTS)("a region whose route $route follows a moved tag, and learns of
   expect(await pull(ap, "v2")).toMatch(/^404 /);
 });
 
+test("a region without a route lists the upstream's tags", async () => {
+  const { cluster, hub } = await startCache(THREE);
+  onlyFrom(hub, "us-1");
+
+  const listed = await cluster.at("ap-1").run(async ({ listTags }) => await listTags.run(APP, { limit: 9 }));
+
+  expect(listed.entries).toEqual(["v1"]);
+});
+
 test("a peer that got through is asked first, and none once the route is back", async () => {
   const { cluster, hub } = await startCache(THREE);
   const ap = cluster.at("ap-1");
