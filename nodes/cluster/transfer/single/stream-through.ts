@@ -114,11 +114,7 @@ export class StreamThrough {
     return await within(this.#deps.timers, STREAM_WAIT_MS, wait, signal).catch(() => false);
   }
 
-  async *#transfer(
-    wanted: WantedBlob,
-    read: StreamedRead,
-    signal: AbortSignal,
-  ): AsyncGenerator<Uint8Array> {
+  async *#transfer(wanted: WantedBlob, read: StreamedRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     this.#stopping.throwIfAborted();
     const target = new StreamedCopy(read);
     // With a scheduler of its own, because a slow client must not hold a place of the transfers that are stored.
