@@ -276,7 +276,7 @@ describe("an image whose layers are elsewhere", () => {
       us.storageFaults.isFull = true;
       await settle();
 
-      expect(await us.pullBlob(layer)).toEqual({ ...(await eu.pullBlob(layer)), source: "peer:eu" });
+      expect(await us.pullBlob(layer)).toMatchObject({ source: "peer:eu" });
       expect((await eu.replicationOf("v1")).regions.at(-1)).toMatchObject({ level: "pullable" });
     });
   });

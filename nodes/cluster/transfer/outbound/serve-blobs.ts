@@ -87,7 +87,7 @@ export class ServeBlobs {
    * than `offset`; `DENIED` when the blob is barred from the caller's region.
    */
   async *read(read: PeerRead, signal: AbortSignal): AsyncGenerator<Uint8Array, void, void> {
-    const { metadata, blobs, fetchBlob, residency, pacer } = this.#deps;
+    const { metadata, fetchBlob, residency, pacer } = this.#deps;
     const { region, digest, repo, isBackground = false, isRelayed = false, isFromUpstream = false } = read;
     const isNear = region === metadata.self.region;
     if (isFromUpstream) await residency.expectNotBarred(digest, region, repo);
@@ -103,10 +103,9 @@ export class ServeBlobs {
       if (isNear) yield* chunks;
       else yield* isBackground ? pacer.inBackground(chunks, region, signal) : pacer.forClient(chunks, region);
     } catch (cause) {
+      if (!(cause instanceof CorruptBlobError)) throw cause;
       // This code tells the caller to drop what it was sent. After any other break it goes on at another holder.
-      if (cause instanceof CorruptBlobError)
-        throw new RegistryError("DIGEST_INVALID", { digest }, { message: cause.message });
-      throw cause;
+      throw new RegistryError("DIGEST_INVALID", { digest }, { message: cause.message });
     } finally {
       await blob.close();
     }
