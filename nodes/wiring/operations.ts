@@ -56,6 +56,7 @@ import { SearchVulnerabilities } from "../registry/security/search/search-vulner
 import { ListDeleted } from "../registry/undelete/list-deleted.ts";
 import { Undelete } from "../registry/undelete/undelete.ts";
 import { UndeleteRepository } from "../registry/undelete/undelete-repository.ts";
+import { LayerReads } from "../registry/upstreams/layer-reads.ts";
 import { DatedTags } from "../storage/reader/dated-tags.ts";
 import type { Parts } from "./parts.ts";
 
@@ -88,6 +89,7 @@ export function createOperations(parts: Parts) {
     rules: gate,
     held,
     fetchAhead,
+    layerReads: new LayerReads(core),
   });
   const sources = { reader, rows, probeMiss, upstreamCache, upstreamAccess, policy: policyForReads(parts) };
   return {

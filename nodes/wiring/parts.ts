@@ -253,7 +253,7 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
 async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const { config, ports, tunables, runtime, storage, members, policy, core, ownInfo } = below;
   const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = below;
-  const { feed, transfers, placement, pulls, impairments, retention, events } = below;
+  const { feed, transfers, placement, impairments, retention, events } = below;
   const { metadata, blobs, uploads, unnamed } = storage;
   const { fetchBlob, residency } = transfers;
   const { windowScans, evictionWindow, followThreshold } = tunables;
@@ -292,7 +292,6 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
       upstreamAccess,
       probeMiss,
       gate,
-      pulls,
     }),
     fetchAhead: new FetchAhead({ ...runtime, ...storage, ...transfers, gate }),
     backups: new Backups({ ...runtime, ...storage, ...members, ...transfers, newNode }),

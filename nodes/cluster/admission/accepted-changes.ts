@@ -13,6 +13,7 @@ import { documentOf } from "../../../shared/crdt/document.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { type RegisterKey, registerOf, type Version } from "../../../shared/crdt/register.ts";
 import { SENT_BLOBS } from "../../../shared/crdt/upstream-proof.ts";
+import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { VERDICTS } from "../../../shared/security/verdict.ts";
@@ -20,9 +21,17 @@ import type { PullFrame } from "../../ports/peers.ts";
 
 /** What nodes write by themselves, and admissions, which count only where they were made. */
 const BOOKKEEPING = new Set(
-  [SIGNING_KEYS, PROVIDERS, RETIRED_CREDENTIALS, DOMAINS, ADMISSIONS, FAILED_LOGINS, VERDICTS, SENT_BLOBS].map(
-    ({ name }) => name,
-  ),
+  [
+    SIGNING_KEYS,
+    PROVIDERS,
+    RETIRED_CREDENTIALS,
+    DOMAINS,
+    ADMISSIONS,
+    FAILED_LOGINS,
+    VERDICTS,
+    SENT_BLOBS,
+    USED_PLATFORMS,
+  ].map(({ name }) => name),
 );
 const BOOKKEEPING_ACTIONS = new Set(["member.join", "member.admit", "providers.change", "backup.start"]);
 const AUDITED = new Set(

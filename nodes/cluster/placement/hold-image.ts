@@ -15,6 +15,7 @@ import { unlessAborted, within } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import { isStaying } from "./keep-promises.ts";
+import { markPlatform } from "./mark-platform.ts";
 import type { ResidentEvents } from "./resident-events.ts";
 
 /** Calls are short, so that the caller soon notices a node that has gone. */
@@ -22,7 +23,10 @@ export const HOLD_ANSWER_MS = 1_000;
 const FETCH_CONCURRENCY = 16;
 
 export type HoldImageDeps = {
-  readonly metadata: Pick<Metadata, "self" | "reader" | "versionVector" | "onCommitted" | "fenceReason" | "writeGate">;
+  readonly metadata: Pick<
+    Metadata,
+    "self" | "reader" | "versionVector" | "onCommitted" | "fenceReason" | "writeGate" | "transact"
+  >;
   readonly blobs: Pick<Blobs, "confirm" | "lost">;
   readonly policy: Pick<PolicyView, "current">;
   readonly fetchBlob: Pick<FetchBlob, "prefetch">;
@@ -46,6 +50,8 @@ export class HoldImage {
       try {
         await this.#awaitManifest(request, limit);
         this.#expectReplica(request);
+        // Whoever waits for a platform by its digest, as `upstream warm` does, is about to use it.
+        await markPlatform(this.#deps.metadata, { repo: request.repo, digest: request.manifest }, "read");
         await this.#fetchMissing(request, limit);
         this.#expectReplica(request);
         // A blob may have been found damaged while the others were fetched. The caller asks again.

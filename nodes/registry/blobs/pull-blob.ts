@@ -15,6 +15,7 @@ import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { FetchAhead } from "../fetch-ahead/fetch-ahead.ts";
 import type { Gate } from "../security/gate/gate.ts";
 import type { Puller, PullGate } from "../security/gate/pull-gate.ts";
+import type { LayerReads } from "../upstreams/layer-reads.ts";
 import { linkStateOf } from "./blob-link-state.ts";
 import type { HeldBlobs } from "./held-blobs.ts";
 
@@ -39,6 +40,7 @@ export type PullBlobDeps = {
   readonly fetchRange: Pick<FetchRange, "open">;
   readonly cachedBlobs: Pick<CachedBlobs, "counterFor">;
   readonly fetchAhead: Pick<FetchAhead, "afterBlob">;
+  readonly layerReads: Pick<LayerReads, "note">;
   readonly residency: Pick<Residency, "allows" | "expectAllowed">;
   readonly gate: Pick<PullGate, "isKnownToPass" | "expectBlob">;
   readonly rules: Pick<Gate, "check">;
@@ -65,6 +67,7 @@ export class PullBlob {
     if (bytes?.length !== size) return undefined;
     this.#deps.telemetry.count("meridian_blob_source_total", FROM_HERE);
     if (!isInspecting) this.#deps.fetchAhead.afterBlob(repo, digest);
+    if (!isInspecting) this.#deps.layerReads.note(repo, digest);
     this.#deps.cachedBlobs.counterFor(repo)?.(size);
     return bytes;
   }
@@ -82,6 +85,8 @@ export class PullBlob {
     this.#deps.residency.expectAllowed(repo);
     await this.#deps.gate.expectBlob(repo, digest, options);
     const { plan, isPartial = false, isInspecting = false } = options;
+    // Also if the read fails, so that the node goes on trying. A lazy runtime reads layers in ranges.
+    if (isPartial || !isInspecting) this.#deps.layerReads.note(repo, digest);
     const blob = await this.#open(repo, digest, options, signal);
     const arriving = blob.source === "local" ? undefined : blob;
     const isRead = plan === undefined || plan.firstSpan(blob.size) !== undefined;

@@ -13,6 +13,7 @@ import type { Reference, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
+import { markPlatform } from "../../cluster/placement/mark-platform.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import { ImageReader } from "../../cluster/scanning/image-reader.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
@@ -242,9 +243,10 @@ export class CachedManifests {
       const isHere = (await reader.blobSize(blob.digest)) !== undefined;
       if (!isHere || (await reader.accessTo(from.repo, blob.digest)) === "unproven") blobs.push(blob);
     }
-    const platforms = await usedPlatforms(this.#deps, from.repo, successor, signal);
+    const platforms = await usedPlatforms(this.#deps, from.repo, successor);
     await forEachConcurrently(platforms, PLATFORMS_AT_ONCE, async (platform) => {
       blobs.push(...(await this.#fetchSuccessor(from, platform, signal)));
+      await markPlatform(this.#deps.metadata, { repo: from.repo, digest: platform.next }, "expected");
     });
     return blobs;
   }

@@ -1,46 +1,44 @@
-/** Finds the children of a new index that replace those of an old one which clients have asked for. */
+/** Finds the children of a new index that replace those of an old one which clients use. */
 
-import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { type Descriptor, formatPlatform, isRunnable, isSupported } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { IndexManifest } from "../../../shared/oci/manifest.ts";
 import { isIndexMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { askLastPulls, type LastPullsDeps } from "../../cluster/pulls/last-pulls.ts";
+import { isReachable, type PeerDirectory } from "../../cluster/membership/peer-directory.ts";
 import { ImageReader } from "../../cluster/scanning/image-reader.ts";
+import { type PlatformUse, platformUse } from "../../storage/images/platform-use.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 /** BuildKit's link from an attestation to its image. Docker pulls the two together. */
 const ATTESTED = "vnd.docker.reference.digest";
 
-export type UsedPlatformsDeps = LastPullsDeps & { readonly metadata: Pick<Metadata, "reader"> };
+export type UsedPlatformsDeps = {
+  readonly metadata: Pick<Metadata, "reader">;
+  readonly directory: Pick<PeerDirectory, "peers">;
+};
 
 export type Successor = { readonly old: Digest; readonly next: Digest };
 
 /**
- * Of the platforms that are cached, returns those that a client of any member has pulled. The others were only fetched
- * ahead, and would otherwise be fetched ahead for ever. Where the records cannot tell, it returns all.
+ * Of the platforms that are cached, returns those whose layers a client of any member has read. The others were at most
+ * fetched ahead, and would otherwise be fetched ahead for ever. Where the marks cannot tell, it returns all but the idle.
  */
 export async function usedPlatforms(
-  deps: UsedPlatformsDeps,
+  { metadata: { reader }, directory }: UsedPlatformsDeps,
   repo: RepositoryName,
   successor: Successor,
-  signal: AbortSignal,
 ): Promise<readonly Successor[]> {
-  const { reader } = deps.metadata;
-  const cached = await cachedPlatforms(new ImageReader(reader, repo), successor);
-  if (cached.length <= 1) return cached;
-  const digests = cached.map(({ old }) => old);
-  const { pulledMs, completeSinceMs, unanswered } = await askLastPulls(deps, repo, digests, signal);
-  // A release that nobody has pulled says nothing about who uses the tag.
-  if (unanswered.length > 0 || pulledMs.size === 0) return cached;
-  const used: Successor[] = [];
-  for (const platform of cached) {
-    const link = await reader.manifestLink(repo, platform.old);
-    const mayBeUnrecorded = link !== undefined && wallMsOf(link.version.hlc) < completeSinceMs;
-    if (pulledMs.has(platform.old) || mayBeUnrecorded) used.push(platform);
+  const byUse: Record<PlatformUse, Successor[]> = { read: [], expected: [], idle: [] };
+  const indexes: Successor[] = [];
+  for (const platform of await cachedPlatforms(new ImageReader(reader, repo), successor)) {
+    // An inner index has no layers, and its own platforms are judged when it has been fetched.
+    const isIndex = isIndexMediaType((await reader.manifestLink(repo, platform.old))?.mediaType ?? "");
+    (isIndex ? indexes : byUse[await platformUse(reader, repo, platform.old)]).push(platform);
   }
-  return used;
+  // A release that nobody has pulled says nothing about who uses the tag.
+  const canTell = byUse.read.length > 0 && directory.peers().every(isReachable);
+  return [...indexes, ...byUse.read, ...(canTell ? [] : byUse.expected)];
 }
 
 async function cachedPlatforms(images: ImageReader, { old, next }: Successor): Promise<readonly Successor[]> {

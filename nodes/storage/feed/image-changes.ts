@@ -1,16 +1,17 @@
 /** Derives from the rows of a batch which images and blobs it touches. */
 
 import { decodeRegister } from "../../../shared/crdt/change.ts";
-import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { type RegisterKey, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
-import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { isRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
 import { imageOfVerdict, VERDICTS } from "../../../shared/security/verdict.ts";
 import type { Write } from "../rows/writes.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeTagRow } from "../schema/rows.ts";
 
 /**
- * `manifest`: it was pushed, deleted, completed, tagged, untagged, or has lost a parent.
+ * `manifest`: it was pushed, deleted, completed, tagged, untagged, has lost a parent, or has come into use.
  * `blob-linked`, `blob-deleted`: a repository has gained or lost the blob without a change to any manifest.
  * `upload-linked`: the blob was uploaded or mounted to the repository at this node.
  * `blob-stored`, `blob-removed`: this node has gained or lost its bytes.
@@ -24,6 +25,7 @@ export type ImageChange =
   | { readonly kind: "blob-stored" | "blob-removed"; readonly repo?: undefined; readonly digest: Digest };
 
 const VERDICT_PREFIX = keys.documentsOf(VERDICTS.name, {}).from;
+const PLATFORM_PREFIX = keys.documentsOf(USED_PLATFORMS.name, {}).from;
 
 /** Returns each change once. */
 export function changesIn(rows: readonly Write[]): readonly ImageChange[] {
@@ -40,6 +42,7 @@ function changesOf({ key, value }: Write): readonly ImageChange[] {
     const image = imageOfVerdict(keys.registerOfRow(keys.bytesOf(key)));
     return image === undefined ? [] : [{ kind: "verdict", ...image }];
   }
+  if (key.startsWith(PLATFORM_PREFIX)) return platformsOf(keys.registerOfRow(keys.bytesOf(key)));
   const letter = key.charAt(0);
   if (!"blxmTtr".includes(letter)) return [];
   const bytes = keys.bytesOf(key);
@@ -53,6 +56,11 @@ function changesOf({ key, value }: Write): readonly ImageChange[] {
   if (letter !== "x") return manifestsOf(letter, bytes, value).map((digest) => ({ kind: "manifest", repo, digest }));
   const isDeleted = value !== undefined && winnerOf(decodeRegister(value))?.value.kind === "removed";
   return [{ kind: isDeleted ? "blob-deleted" : "blob-linked", repo, digest: keys.digestPart(bytes, 1) }];
+}
+
+function platformsOf(key: RegisterKey): readonly ImageChange[] {
+  const [repo = "", digest = ""] = key.kind === "document" ? key.name.split("@") : [];
+  return isRepositoryName(repo) && isDigest(digest) ? [{ kind: "manifest", repo, digest }] : [];
 }
 
 function manifestsOf(letter: string, key: Uint8Array, value: Uint8Array | undefined): readonly Digest[] {

@@ -27,6 +27,7 @@ import type { Row, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeTagRow } from "../schema/rows.ts";
 import { directParts, type Part } from "./direct-parts.ts";
+import { platformUse } from "./platform-use.ts";
 
 export type ManifestName = { readonly repo: RepositoryName; readonly digest: Digest };
 export type SizedBlob = { readonly digest: Digest; readonly size: number };
@@ -285,8 +286,15 @@ export class RepositoryGraph {
       }
       const linked = await this.linked(part.digest);
       yield linked === undefined ? { ...part, state: "awaited" } : part;
-      if (linked !== undefined) for (const below of (await this.directPartsOf(linked)).toReversed()) open.push(below);
+      if (linked === undefined || (part.digest !== top && (await this.#isIdlePlatform(part.digest, linked)))) continue;
+      for (const below of (await this.directPartsOf(linked)).toReversed()) open.push(below);
     }
+  }
+
+  /** An attachment is fetched whole, also if an index lists it. */
+  async #isIdlePlatform(digest: Digest, { manifest, pushes }: Linked): Promise<boolean> {
+    if (manifest?.kind !== "image" || manifest.subject !== undefined || manifest.layers.length === 0) return false;
+    return pushes.some(isFromUpstream) && (await platformUse(this.#reader, this.#repo, digest)) === "idle";
   }
 
   /** Yields the parents that `parentsOf` omits, such as sparse indexes. Reads all links of the repository. */

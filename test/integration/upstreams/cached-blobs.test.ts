@@ -12,12 +12,13 @@ const APP = "hub/app";
 const [CONFIG, LAYER] = [config("amd64"), layer("amd64", 100_000)];
 const PLATFORM = image({ config: CONFIG, layers: [LAYER] });
 
-/** Caches the manifest of one platform of two. */
+/** Caches one platform of two, and tries to read its layer. */
 async function cachePlatform({ registry, client }: ConfiguredNode, hub: HttpUpstream): Promise<void> {
   hub.store("app", PLATFORM.digest, PLATFORM, [CONFIG, LAYER]);
   hub.store("app", "v1", index([PLATFORM, hub.publish("app", "arm64").manifest]));
   await applyPolicy(registry, JSON.stringify({ upstreams: [{ prefix: "hub", url: hub.url }] }));
   for (const reference of ["v1", PLATFORM.digest]) expect((await client.getManifest(APP, reference)).status).toBe(200);
+  await client.getBlob(APP, LAYER.digest);
 }
 
 /**
@@ -76,7 +77,7 @@ test("a backup that makes the upstream send a layer restores it as readable", as
   hub.fault = FAULTS.wrongBlobs;
   await cachePlatform(eu, hub);
   // The background copies pause after these failures.
-  for (const { digest } of [CONFIG, LAYER]) await eu.client.getBlob(APP, digest);
+  await eu.client.getBlob(APP, CONFIG.digest);
 
   const words = ["backup", join(path, "backup"), "--all", "--server", `http://${eu.registry}`];
   hub.fault = undefined;

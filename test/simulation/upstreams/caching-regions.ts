@@ -1,11 +1,13 @@
 /** Two simulated regions that cache `app` of one upstream as `hub/app`. */
 import type { SimUpstream } from "../../../cluster-sim/ports/sim-upstreams.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { parseManifest } from "../../../shared/oci/manifest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { type Content, descriptorOf, index } from "../../support/fixtures/oci-fixtures.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { bytesIn } from "../../support/simulated/pulling-node.ts";
 
 export const REPO = parseRepositoryName("hub/app");
 export const TTL_MS = 15_000;
@@ -19,7 +21,8 @@ type CachingRegions = {
   readonly us: Member;
   readonly store: (tag: string | undefined, manifest: Content, blobs?: readonly Content[]) => string;
   readonly publish: (version: string, tag?: string) => string;
-  readonly publishIndex: (version: string) => Readonly<Record<"top" | "amd64" | "arm64", string>>;
+  /** The platforms have the same layer unless their versions differ. */
+  readonly publishIndex: (version: string, armVersion?: string) => Readonly<Record<"top" | "amd64" | "arm64", string>>;
   /** Returns the requests since the last call, without those for blobs. */
   readonly asked: () => readonly string[];
 };
@@ -42,9 +45,9 @@ export async function cachingRegions(policy: PolicyDocument = {}): Promise<Cachi
     us: cluster.at("us-1"),
     store,
     publish: (version: string, tag = "v1"): string => store(tag, ...alpineWithMusl(version)),
-    publishIndex: (version: string) => {
+    publishIndex: (version: string, armVersion = version) => {
       const entryFor = (architecture: string) => {
-        const [manifest, blobs] = alpineWithMusl(version, architecture);
+        const [manifest, blobs] = alpineWithMusl(architecture === "arm64" ? armVersion : version, architecture);
         store(undefined, manifest, blobs);
         return { ...descriptorOf(manifest), platform: { os: "linux", architecture } };
       };
@@ -67,6 +70,18 @@ export async function pulling({ node }: Member, name = "v1"): Promise<string> {
     if (cause instanceof RegistryError) return `${cause.status} ${cause.message}`;
     throw cause;
   }
+}
+
+/** Pulls a manifest and its config, as `ctr` does for every platform, and with `whole` also its layers. */
+export async function pullPlatform(member: Member, name: string, parts: "whole" | "metadata" = "whole"): Promise<void> {
+  await member.run(async ({ pullManifest, pullBlob }) => {
+    const { bytes, mediaType } = await pullManifest.run(REPO, parseReference(name));
+    for (const { digest } of parseManifest(bytes, mediaType).blobs.slice(0, parts === "whole" ? undefined : 1)) {
+      const blob = await pullBlob.run(REPO, digest, SIGNAL);
+      await bytesIn(blob, { start: 0, end: blob.size });
+      await blob.close();
+    }
+  });
 }
 
 export async function pull(member: Member, name?: string): Promise<string> {

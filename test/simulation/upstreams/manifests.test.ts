@@ -6,7 +6,7 @@ import { parseReference, parseTag } from "../../../shared/oci/reference.ts";
 import { descriptorOf, EMPTY, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
 import { SIGNAL } from "../../support/simulated/blob-cluster.ts";
-import { cachingRegions, HUB, pull, pulling, REPO, TTL_MS } from "./caching-regions.ts";
+import { cachingRegions, HUB, pull, pulling, pullPlatform, REPO, TTL_MS } from "./caching-regions.ts";
 
 const V1 = parseTag("v1");
 const EVENTS = { cursor: undefined, agoMs: 3_600_000, isFollowing: false, isWanted: () => true };
@@ -145,7 +145,8 @@ test("platforms: a nested index of 800 keeps its digest, and a child comes on de
 test("platforms: a tag moves only when the platforms in use can be fetched", async () => {
   const { world, upstream, eu, publishIndex, asked } = await cachingRegions();
   const old = publishIndex("1");
-  for (const name of ["v1", old.amd64]) await pull(eu, name);
+  await pull(eu);
+  await pullPlatform(eu, old.amd64);
   const next = publishIndex("2");
   upstream.fault = ({ name }) => (name === next.amd64 ? new UpstreamError("limited", "429") : undefined);
   await world.runFor(TTL_MS);

@@ -88,6 +88,7 @@ test("a platform is placed by the tags of its index, and the absent one is no fa
   expect(await levelsAt(eu)).toEqual({ eu: "known", us: "known", ap: "known" });
 
   await pullManifest(eu, CHILD);
+  await eu.pull(APP, LAYER);
   await cluster.world.runFor(SETTLE_MS);
 
   expect(cluster.holders(LAYER)).toEqual(THREE);

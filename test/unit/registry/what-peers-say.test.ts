@@ -83,6 +83,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   const pull = new PullBlob({
     cachedBlobs,
     gate: { isKnownToPass: () => true, expectBlob: async () => undefined },
+    layerReads: { note: () => undefined },
     rules: { check: never },
     fetchRange: fetchBlob,
     fetchAhead: { afterBlob: () => undefined },

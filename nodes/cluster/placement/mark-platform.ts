@@ -1,0 +1,31 @@
+/** Writes the marks of `storage/images/platform-use.ts`. */
+import { isFromUpstream } from "../../../shared/crdt/register.ts";
+import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { isImageMediaType } from "../../../shared/oci/media-types.ts";
+import { formatManifestName } from "../../storage/images/images.ts";
+import { platformUse } from "../../storage/images/platform-use.ts";
+import type { ManifestName } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+
+/** Does nothing unless it is a cached image. A node that takes no writes leaves the mark to the next reader. */
+export async function markPlatform(
+  metadata: Pick<Metadata, "reader" | "transact">,
+  name: ManifestName,
+  use: "read" | "expected",
+): Promise<void> {
+  const link = await metadata.reader.manifestLink(name.repo, name.digest);
+  if (link === undefined || !isFromUpstream(link.version) || !isImageMediaType(link.mediaType)) return;
+  const isDue = async (reader: MetadataReader): Promise<boolean> =>
+    ![use, "read"].includes(await platformUse(reader, name.repo, name.digest));
+  if (!(await isDue(metadata.reader))) return;
+  try {
+    await metadata.transact(link.version.author.actor, async (transaction) => {
+      if (!(await isDue(transaction))) return;
+      await transaction.putDocument(USED_PLATFORMS, formatManifestName(name), { isRead: use === "read" });
+    });
+  } catch (cause) {
+    if (!(cause instanceof RegistryError)) throw cause;
+  }
+}

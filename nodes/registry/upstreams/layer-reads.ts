@@ -1,0 +1,83 @@
+/** Marks a cached platform as read when a client reads a layer that tells it from the other platforms of its index. */
+import { LRUCache } from "lru-cache";
+import { InvariantError } from "../../../shared/invariant.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import { markPlatform } from "../../cluster/placement/mark-platform.ts";
+import type { Workers } from "../../cluster/runtime/worker.ts";
+import type { Ports } from "../../ports/ports.ts";
+import { platformUse } from "../../storage/images/platform-use.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+
+/** A layer that is read again within this time is not looked at again. */
+const FRESH_MS = 10_000;
+const READS_MAX = 5_000;
+/** Very many manifests name a base layer. They have layers of their own too. */
+const PARENTS_MAX = 8;
+
+type LayerReadsDeps = Pick<Ports, "clock" | "telemetry"> & {
+  readonly metadata: Pick<Metadata, "reader" | "transact">;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly workers: Pick<Workers, "signal" | "begin" | "isStarted">;
+};
+
+export class LayerReads {
+  readonly #deps: LayerReadsDeps;
+  readonly #notedMs = new LRUCache<string, number>({ maxSize: READS_MAX, sizeCalculation: () => 1 });
+
+  constructor(deps: LayerReadsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Never waits and never fails. */
+  note(repo: RepositoryName, blob: Digest): void {
+    const { policy, workers, clock, telemetry } = this.#deps;
+    if (upstreamOf(policy.current().upstreams, repo) === undefined) return;
+    const [key, nowMs] = [`${repo} ${blob}`, clock.monotonicMs()];
+    const isFresh = nowMs - (this.#notedMs.get(key) ?? Number.NEGATIVE_INFINITY) < FRESH_MS;
+    if (isFresh || !workers.isStarted || workers.signal.aborted) return;
+    this.#notedMs.set(key, nowMs);
+    workers.begin(async () => {
+      try {
+        await this.#markParents(repo, blob);
+      } catch (cause) {
+        if (cause instanceof InvariantError) throw cause;
+        telemetry.log("warn", "could not record that a platform is in use", { repo, problem: messageOf(cause) });
+      }
+    });
+  }
+
+  async #markParents(repo: RepositoryName, blob: Digest): Promise<void> {
+    const { metadata } = this.#deps;
+    const graph = new RepositoryGraph(metadata.reader.view, repo);
+    let parentsLeft = PARENTS_MAX;
+    for await (const digest of graph.parentsOf(blob)) {
+      const isUnread = (await platformUse(metadata.reader, repo, digest)) !== "read";
+      if (isUnread && (await tellingLayers(graph, digest)).has(blob)) {
+        await markPlatform(metadata, { repo, digest }, "read");
+      }
+      parentsLeft -= 1;
+      if (parentsLeft === 0) return;
+    }
+  }
+}
+
+/** Returns the layers that no other cached platform of its indexes has, or all if there is none such. */
+async function tellingLayers(graph: RepositoryGraph, platform: Digest): Promise<ReadonlySet<string>> {
+  const layersOf = async (digest: Digest): Promise<ReadonlySet<string>> => {
+    const { manifest } = (await graph.linked(digest)) ?? {};
+    return new Set(manifest?.kind === "image" ? manifest.layers.map((layer) => layer.digest) : []);
+  };
+  const all = await layersOf(platform);
+  let own = all;
+  for await (const index of graph.unindexedParentsOf(platform)) {
+    for (const { digest } of await graph.childrenOf(index)) {
+      if (digest !== platform) own = own.difference(await layersOf(digest));
+    }
+  }
+  return own.size === 0 ? all : own;
+}
