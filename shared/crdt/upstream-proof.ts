@@ -27,7 +27,13 @@ export function markName(prefix: string, digest: Digest): string {
   return `${prefix} ${digest}`;
 }
 
+/** Names a mark for one repository alone. No prefix ends in a slash. */
+export function repositoryMarkName(repo: RepositoryName, digest: Digest): string {
+  return markName(`${repo}/`, digest);
+}
+
 /** The marks that count for a repository. The policy is not asked, so what is cached outlasts its upstream's rule. */
 export function markNamesFor(repo: RepositoryName, digest: Digest): readonly string[] {
-  return Array.from(repo.matchAll(/\//g), ({ index }) => markName(repo.slice(0, index), digest));
+  const prefixes = Array.from(repo.matchAll(/\//g), ({ index }) => repo.slice(0, index));
+  return [...prefixes.map((prefix) => markName(prefix, digest)), repositoryMarkName(repo, digest)];
 }

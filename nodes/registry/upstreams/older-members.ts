@@ -42,7 +42,7 @@ async function isFromElsewhere(
   if (await reader.isProven(repo, digest)) return false;
   let isKnown = (await reader.blobSize(digest)) !== undefined;
   for await (const other of reader.repositoriesOfBlob(digest)) {
-    if (upstreamOf(policy.current().upstreams, other)?.rule.url === rule.url) return false;
+    if (upstreamOf(policy.current().upstreams, other)?.rule.prefix === rule.prefix) return false;
     isKnown = true;
   }
   return isKnown || (await holderPrefetch.reportOn(repo, digest)?.isHeld) === true;

@@ -5,7 +5,7 @@
  */
 import { isFromUpstream, UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { linkValue } from "../../../shared/crdt/sparse.ts";
-import { GRANTS_NO_BLOB, grantsBlobs } from "../../../shared/crdt/upstream-proof.ts";
+import { GRANTS_NO_BLOB, grantsBlobs, repositoryMarkName, SENT_BLOBS } from "../../../shared/crdt/upstream-proof.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -76,6 +76,11 @@ export async function storeManifest(
     // A renewal takes nothing from what an earlier release has cached.
     const needsNoProof =
       manifest.blobs.length + manifest.others.length === 0 || (linked !== undefined && grantsBlobs(register));
+    // Nothing would fetch such a blob again, and it would be lost to this image when the older one expires.
+    for (const blob of needsNoProof ? [] : manifest.blobs) {
+      if (!(await transaction.isCachedWithoutMark(repo, blob.digest))) continue;
+      await transaction.putDocument(SENT_BLOBS, repositoryMarkName(repo, blob.digest), {});
+    }
     const value = linkValue(
       { mediaType: manifest.mediaType, size: bytes.length },
       needsNoProof ? absent : [...absent, GRANTS_NO_BLOB],

@@ -1,6 +1,6 @@
 /** Reads which blobs this node holds, and which repositories have them. The latter follows from their manifests. */
 
-import { type Author, isLater, type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import { type Author, isFromUpstream, isLater, type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import { grantsBlobs, markNamesFor, SENT_BLOBS } from "../../../shared/crdt/upstream-proof.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -116,6 +116,16 @@ export class BlobQueries extends ImageQueries {
     for (const name of markNamesFor(repo, digest)) {
       const mark = winnerOf(await this.register({ kind: "document", collection: SENT_BLOBS.name, name }));
       if (mark?.value.kind === "document") return true;
+    }
+    return false;
+  }
+
+  /** Reports whether the blob has no mark, and is granted by a manifest that release 0.2.0 has cached in `repo`. */
+  async isCachedWithoutMark(repo: RepositoryName, digest: Digest): Promise<boolean> {
+    if (await this.isProven(repo, digest)) return false;
+    for await (const { key } of this.view.rows(keys.namedBy(digest, repo))) {
+      const register = await this.register({ kind: "manifest", repo, digest: keys.digestPart(key, 2) });
+      if (grantsBlobs({ ...register, versions: register.versions.filter(isFromUpstream) })) return true;
     }
     return false;
   }

@@ -1,5 +1,7 @@
 /** An upstream names a layer that the cluster already has for another repository. */
 import { describe, expect, test } from "vitest";
+import { MetadataReader } from "../../../nodes/storage/reader/metadata-reader.ts";
+import { StoredView } from "../../../nodes/storage/rows/view.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
@@ -96,6 +98,21 @@ test("nor by a push or an undelete, after the upstream has left the policy", asy
   await expect(eu.pull(REPO, SHARED)).rejects.toMatchObject({ code: "BLOB_UNKNOWN" });
 });
 
+test("what an upstream has sent below one prefix is not readable below another with the same URL", async () => {
+  const { world, upstream, eu, store } = await cachingRegions({ upstreams: [HUB, { ...HUB, prefix: "open" }] });
+  store("v1", PUBLISHED, [CONFIG, LAYER]);
+  await pull(eu);
+  await eu.pull(REPO, SHARED);
+  await world.runFor(1_000);
+  upstream.withdraw("app", SHARED);
+
+  await eu.run(
+    async ({ pullManifest }) => await pullManifest.run(parseRepositoryName("open/app"), parseReference("v1")),
+  );
+
+  await expect(eu.pull("open/app", SHARED)).rejects.toMatchObject(UNAVAILABLE);
+});
+
 test("a node with a full disk streams the layer from the upstream, and not from a holder", async () => {
   const { world, upstream, eu, us } = await withPushedLayer();
   us.storageFaults.takenBytes = 2 ** 40 - 1024 * 1024;
@@ -130,9 +147,9 @@ test("an honest upstream sends a shared layer once, for all its images and regio
 });
 
 test.for([
-  { url: HUB.url, sent: 0 },
+  { url: HUB.url, sent: SHARED.length },
   { url: "http://127.0.0.1:2", sent: SHARED.length },
-])("a layer that is cached from $url costs $sent bytes", async ({ url, sent }) => {
+])("a layer that is cached below another prefix, from $url, costs $sent bytes", async ({ url, sent }) => {
   const { world, upstream, eu, cluster, store } = await cachingRegions({ upstreams: [HUB, { prefix: "other", url }] });
   cluster.upstreams.at(url).publish("base:v1", PUBLISHED.bytes, [CONFIG.bytes, SHARED]);
   await eu.run(
@@ -175,8 +192,9 @@ describe("release 0.2.0", () => {
     expect(await pull(eu)).toBe(PUBLISHED.digest);
   });
 
-  test("what it has cached needs no marks, also after a tag has renewed it", async () => {
-    const { cluster, world, upstream, eu, us, store } = await cachingRegions({ upstreams: [] });
+  async function cachedByIt() {
+    const regions = await cachingRegions({ upstreams: [] });
+    const { cluster, eu, store } = regions;
     // That release links a manifest as a push does, but under the actor of the upstream.
     for (const { bytes } of [CONFIG, LAYER]) await eu.upload(REPO, Buffer.from(bytes));
     const name = { repo: REPO, reference: parseReference(PUBLISHED.digest), actor: `${UPSTREAM_ACTOR_PREFIX}hub` };
@@ -185,6 +203,26 @@ describe("release 0.2.0", () => {
     await eu.run(async ({ pushManifest }) => await pushManifest.run(request, SIGNAL));
     await cluster.apply({ upstreams: [HUB] });
     store("v1", PUBLISHED);
+    return regions;
+  }
+
+  test("a base layer that it has cached is marked for the next release, in that repository alone", async () => {
+    const { us, store } = await cachedByIt();
+    const next = config("next");
+    const digest = store("v2", image({ config: next, layers: [LAYER] }), [next]);
+
+    expect(await pull(us, digest)).toBe(digest);
+
+    const reader = new MetadataReader(new StoredView(us.kv));
+    const repos = [REPO, parseRepositoryName("hub/other"), parseRepositoryName("hub/app/below")];
+    const proven = await us.run(
+      async () => await Promise.all(repos.map(async (repo) => await reader.isProven(repo, digestOf(SHARED)))),
+    );
+    expect(proven).toEqual([true, false, false]);
+  });
+
+  test("what it has cached needs no marks, also after a tag has renewed it", async () => {
+    const { world, upstream, us } = await cachedByIt();
     expect(await pull(us)).toBe(PUBLISHED.digest);
     await world.runFor(1_000);
 

@@ -5,7 +5,6 @@ import { markName, SENT_BLOBS } from "../../../../shared/crdt/upstream-proof.ts"
 import { InvariantError } from "../../../../shared/invariant.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
-import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import type { UpstreamRule } from "../../../../shared/policy/sections/upstreams.ts";
 import type { Telemetry } from "../../../ports/telemetry.ts";
 import type { Metadata } from "../../../storage/metadata/metadata.ts";
@@ -14,24 +13,24 @@ import { unlessAborted } from "../../runtime/deadline.ts";
 
 export type SentMarksDeps = {
   readonly metadata: Pick<Metadata, "transact">;
-  readonly policy: Pick<PolicyView, "current">;
   readonly telemetry: Pick<Telemetry, "log">;
 };
 
-/** Marks the blob for every prefix of the upstream. A node that takes no writes leaves that to the next download. */
+/**
+ * Marks the blob for the prefix of `rule` alone: another with the same URL may have other readers. A node that takes no
+ * writes leaves that to the next download.
+ */
 export async function markAsSent(
-  { metadata, policy, telemetry }: SentMarksDeps,
+  { metadata, telemetry }: SentMarksDeps,
   rule: UpstreamRule,
   digest: Digest,
   signal: AbortSignal,
 ): Promise<void> {
-  const rules = [rule, ...policy.current().upstreams.filter(({ url }) => url === rule.url)];
+  const name = markName(rule.prefix, digest);
   const write = async (transaction: Transaction): Promise<void> => {
     await transaction.useReserve();
-    for (const name of new Set(rules.map(({ prefix }) => markName(prefix, digest)))) {
-      if (hasLiveVersion(await transaction.document(SENT_BLOBS, name))) continue;
-      await transaction.putDocument(SENT_BLOBS, name, {});
-    }
+    if (hasLiveVersion(await transaction.document(SENT_BLOBS, name))) return;
+    await transaction.putDocument(SENT_BLOBS, name, {});
   };
   try {
     await unlessAborted(metadata.transact(UPSTREAM_ACTOR_PREFIX + rule.prefix, write), signal);
