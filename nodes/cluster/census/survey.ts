@@ -46,14 +46,14 @@ export class Survey {
     pages: AsyncIterable<readonly Image[]> | Iterable<readonly Image[]>,
     signal: AbortSignal,
   ): AsyncGenerator<ImageFinding, void> {
-    const { policy, ring, inventory } = this.#scope;
+    const { policy, ring, inventory, images } = this.#scope;
     for await (const page of pages) {
       const holders = await inventory.holdersOf(blobsIn(page), signal);
       for (const image of page) {
         const targets = targetsOf(policy, ring, image);
         const held = image.blobs.map(({ digest }) => holders(digest));
-        // No node holds a part that is not served.
-        if (defectOf(image) !== undefined) held.push([]);
+        // No node holds a part that is not served, or that its upstream has yet to send.
+        if (defectOf(image) !== undefined || (await images.unproven(image)).size > 0) held.push([]);
         const hasBarredHolder = held.flat().some(({ region }) => isNever(policy, image.repo, region));
         const forbidden = hasBarredHolder ? await this.#forbidden(image, holders) : [];
         const missing = this.#missing(image, targets, holders);

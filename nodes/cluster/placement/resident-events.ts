@@ -124,9 +124,13 @@ export class ResidentEvents {
       abroad.map(({ node }) => node),
     );
     const holders = await inventory.holdersOf(blobsIn(candidates), this.#deps.workers.signal);
-    return candidates.filter(
-      ({ ownBlobs, unserved }) => unserved.length === 0 && ownBlobs.every(({ digest }) => holders(digest).length > 0),
-    );
+    const resident: Image[] = [];
+    for (const image of candidates) {
+      const unproven = await images.unproven(image);
+      const isHeld = image.ownBlobs.every(({ digest }) => holders(digest).length > 0 && !unproven.has(digest));
+      if (isHeld && image.unserved.length === 0) resident.push(image);
+    }
+    return resident;
   }
 
   #otherOwnerOf({ digest }: Image): ReachablePeer | undefined {

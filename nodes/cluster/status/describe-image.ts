@@ -1,4 +1,5 @@
 import { totalSize } from "../../../shared/collections/total-size.ts";
+import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { MANIFEST_DESCRIPTORS_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -22,7 +23,7 @@ export type DescribeImageDeps = {
   readonly timers: Timers;
 };
 
-/** Returns how much of an image is on this node: its parts, and those of them that are durable here. */
+/** Returns how much of an image is on this node: its parts, and those of them that are durable and readable here. */
 export async function describeImage(
   deps: DescribeImageDeps,
   repo: RepositoryName,
@@ -36,10 +37,12 @@ export async function describeImage(
 }
 
 async function describeDigest(deps: DescribeImageDeps, repo: RepositoryName, digest: Digest): Promise<ImageState> {
-  const { parts: all, defect } = await readParts(deps, repo, digest);
+  const { parts: all, defect, isCached } = await readParts(deps, repo, digest);
   if (all.length === 0) return { ...NOTHING, digest };
 
-  const stored = await deps.blobs.confirm(all.filter(({ kind }) => kind === "blob").map((blob) => blob.digest));
+  const blobs = all.filter(({ kind }) => kind === "blob").map((blob) => blob.digest);
+  const unproven = isCached ? await deps.reader.unprovenAmong(repo, blobs) : new Set<Digest>();
+  const stored = await deps.blobs.confirm(blobs.filter((blob) => !unproven.has(blob)));
   const isHeld = (part: Part): boolean =>
     part.state === "linked" && (part.kind === "manifest" || stored.has(part.digest));
   const held = all.filter(isHeld);
@@ -66,26 +69,30 @@ const NOTHING: ImageState = {
   missing: [],
 };
 
-/** Also returns the first reason why no region can serve the image. */
+/** Also returns the first reason why no region can serve the image, and whether a manifest came from an upstream. */
 async function readParts(
   { reader, timers }: DescribeImageDeps,
   repo: RepositoryName,
   root: Digest,
-): Promise<{ parts: readonly Part[]; defect: string | undefined }> {
+): Promise<{ parts: readonly Part[]; defect: string | undefined; isCached: boolean }> {
   const graph = new RepositoryGraph(reader.view, repo);
   const parts: Part[] = [];
   let defect: string | undefined;
   let manifests = 0;
+  let isCached = false;
   for await (const part of graph.partsOf(root)) {
     parts.push(part);
     if (part.state === "deleted") defect ??= describeUnserved(part);
     if (part.kind !== "manifest") continue;
     manifests += 1;
-    if (manifests > MANIFESTS_READ_MAX) return { parts, defect: defect ?? "it has too many manifests to be checked" };
-    const manifest = (await graph.linked(part.digest))?.manifest;
+    if (manifests > MANIFESTS_READ_MAX) {
+      return { parts, defect: defect ?? "it has too many manifests to be checked", isCached };
+    }
+    const { manifest, pushes = [] } = (await graph.linked(part.digest)) ?? {};
+    isCached ||= pushes.some(isFromUpstream);
     if (manifest !== undefined) defect ??= await findWrongSize(reader, repo, manifest);
     // Manifests that are in memory would otherwise be parsed one after the other, while all other requests wait.
     await timers.sleep(0);
   }
-  return { parts, defect };
+  return { parts, defect, isCached };
 }

@@ -2,6 +2,7 @@
 
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { type RegisterKey, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { SENT_BLOBS } from "../../../shared/crdt/upstream-proof.ts";
 import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { isRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
@@ -14,7 +15,8 @@ import { decodeTagRow } from "../schema/rows.ts";
  * `manifest`: it was pushed, deleted, completed, tagged, untagged, has lost a parent, or has come into use.
  * `blob-linked`, `blob-deleted`: a repository has gained or lost the blob without a change to any manifest.
  * `upload-linked`: the blob was uploaded or mounted to the repository at this node.
- * `blob-stored`, `blob-removed`: this node has gained or lost its bytes.
+ * `blob-stored`, `blob-removed`: this node has gained or lost its bytes. The mark that an upstream has sent them
+ * also counts as `blob-stored`, since it may complete a cached image; the bytes need not be here then.
  */
 export type ImageChange =
   | {
@@ -26,6 +28,7 @@ export type ImageChange =
 
 const VERDICT_PREFIX = keys.documentsOf(VERDICTS.name, {}).from;
 const PLATFORM_PREFIX = keys.documentsOf(USED_PLATFORMS.name, {}).from;
+const SENT_PREFIX = keys.documentsOf(SENT_BLOBS.name, {}).from;
 
 /** Returns each change once. */
 export function changesIn(rows: readonly Write[]): readonly ImageChange[] {
@@ -43,6 +46,7 @@ function changesOf({ key, value }: Write): readonly ImageChange[] {
     return image === undefined ? [] : [{ kind: "verdict", ...image }];
   }
   if (key.startsWith(PLATFORM_PREFIX)) return platformsOf(keys.registerOfRow(keys.bytesOf(key)));
+  if (key.startsWith(SENT_PREFIX)) return sentBlobsOf(keys.registerOfRow(keys.bytesOf(key)));
   const letter = key.charAt(0);
   if (!"blxmTtr".includes(letter)) return [];
   const bytes = keys.bytesOf(key);
@@ -61,6 +65,11 @@ function changesOf({ key, value }: Write): readonly ImageChange[] {
 function platformsOf(key: RegisterKey): readonly ImageChange[] {
   const [repo = "", digest = ""] = key.kind === "document" ? key.name.split("@") : [];
   return isRepositoryName(repo) && isDigest(digest) ? [{ kind: "manifest", repo, digest }] : [];
+}
+
+function sentBlobsOf(key: RegisterKey): readonly ImageChange[] {
+  const [, digest = ""] = key.kind === "document" ? key.name.split(" ") : [];
+  return isDigest(digest) ? [{ kind: "blob-stored", digest }] : [];
 }
 
 function manifestsOf(letter: string, key: Uint8Array, value: Uint8Array | undefined): readonly Digest[] {

@@ -129,6 +129,13 @@ export class Images {
     return await Array.fromAsync(new MetadataReader(this.#store).repositoriesOfBlob(blob));
   }
 
+  /** Returns the blobs that the upstream of a cached image has yet to send. No copy of them counts for that image. */
+  async unproven({ repo, blobs, cachedAtMs }: Image): Promise<ReadonlySet<Digest>> {
+    if (cachedAtMs === undefined) return new Set();
+    const digests = blobs.map(({ digest }) => digest);
+    return await new MetadataReader(this.#store).unprovenAmong(repo, digests);
+  }
+
   /** Returns those of the blobs that this node's metadata lists as stored here. */
   async stored(blobs: readonly Digest[]): Promise<ReadonlySet<Digest>> {
     const rows = await this.#store.getMany(blobs.map((digest) => keys.blobRow(digest)));

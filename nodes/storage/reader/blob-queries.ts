@@ -110,6 +110,12 @@ export class BlobQueries extends ImageQueries {
     return isGranted ? "granted" : "unproven";
   }
 
+  async unprovenAmong(repo: RepositoryName, digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
+    const unproven = new Set<Digest>();
+    for (const digest of digests) if ((await this.accessTo(repo, digest)) === "unproven") unproven.add(digest);
+    return unproven;
+  }
+
   /** Reports whether the upstream above `repo` has sent the blob, or everybody knows its bytes. */
   async isProven(repo: RepositoryName, digest: Digest): Promise<boolean> {
     if (digest === EMPTY_JSON) return true;

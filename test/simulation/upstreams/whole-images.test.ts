@@ -99,6 +99,32 @@ test("a platform is placed by the tags of its index, and the absent one is no fa
   expect(hub.sentBytes(OTHER_LAYER)).toBe(0);
 });
 
+test("a layer that is stored for a pushed image counts only once the upstream has sent it", async () => {
+  const { cluster, hub } = await startCache(["eu-1", "us-1"], { ...EAGER, match: "private" }, LAZY);
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  await eu.push("private", CONFIG, LAYER);
+  await cluster.world.runFor(SETTLE_MS);
+  const events = async (): Promise<number> => (await residentEventsAt(eu)) + (await residentEventsAt(us));
+  const before = await events();
+  const isResidentWithin = async (timeoutMs: number): Promise<boolean> => {
+    const request = { repo: APP, reference: V1, regions: "all", level: "resident", timeoutMs } as const;
+    return (await eu.run(async ({ clusterView }) => await clusterView.wait(request, SIGNAL))).isReached;
+  };
+  hub.bytesPerMs = 50;
+  await pullManifest(eu);
+
+  expect.soft(await isResidentWithin(5_000)).toBe(false);
+  expect.soft((await censusAt(eu)).tally.awaitingUpstream).toBe(1);
+  expect.soft(await events()).toBe(before);
+
+  expect(await isResidentWithin(MINUTE_MS)).toBe(true);
+  hub.kill();
+  for (const member of [eu, us]) await member.pull(APP, LAYER);
+  await cluster.world.runFor(SETTLE_MS);
+  expect((await censusAt(eu)).tally.isInOrder).toBe(true);
+  expect(await events()).toBe(2 * before);
+});
+
 test("a region that has the index, but has not heard of its platform, is not resident", async () => {
   const { cluster } = await startCache(THREE, LAZY);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
