@@ -121,6 +121,9 @@ export class FetchBlob {
   /** Opens a blob for a node that takes this one for the blob's gateway, or for its fetcher. */
   async relay(demand: Omit<Demand, "isRelay" | "isBackfill">, signal: AbortSignal): Promise<FetchedBlob> {
     const { repo, digest } = demand;
+    if (repo !== undefined && this.#deps.cachedBlobs.upstreamOf(repo) !== undefined) {
+      await this.#deps.cachedBlobs.awaitManifest(repo, digest, AbortSignal.any([signal, this.#stopping.signal]));
+    }
     await this.#deps.residency.expectNotBarred(digest, this.#deps.metadata.self.region, repo);
     const blob = await this.#open({ ...demand, isRelay: true }, signal);
     const close = async (): Promise<void> => {

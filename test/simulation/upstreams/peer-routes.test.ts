@@ -5,7 +5,18 @@ import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { blob, LAZY, THREE } from "../placement/placing.ts";
-import { APP, BLOBS, FIVE, HUB, pullingImage, startCache, timesSent } from "./cached-image.ts";
+import {
+  APP,
+  BLOBS,
+  CONFIG,
+  downloads,
+  FIVE,
+  HUB,
+  pullingImage,
+  pullManifest,
+  startCache,
+  timesSent,
+} from "./cached-image.ts";
 import { pull, pulling } from "./caching-regions.ts";
 
 const NO_ROUTE = new UpstreamError("unreachable", "no route to host");
@@ -132,4 +143,25 @@ test("a peer asks only what its own policy allows, of its own upstream, for a re
   await expect(ask("us-1", HUB.url)).rejects.toThrow("does not allow hub/app in region us");
   expect(hub.requests).toEqual([]);
   expect(await ask("ap-1", HUB.url)).toEqual({ tags: ["v1"] });
+});
+
+test("a fetcher waits a few seconds for the manifest, and asks the upstream for no blob without it", async () => {
+  const { cluster, hub } = await startCache(["eu-1", "ap-1"], LAZY);
+  const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
+  hub.fault = ({ node, call }) => {
+    // Replication stops once the question for the manifest, which takes the same line, has arrived.
+    if (node === eu.name && call !== "resolve") cluster.network.cutOneWay(ap.name, eu.name, ["metadata"]);
+    return node === eu.name ? undefined : NO_ROUTE;
+  };
+  await pullManifest(ap);
+  onlyFrom(hub, eu.name);
+  const startedMs = cluster.world.nowMs;
+
+  await expect(ap.pull(APP, CONFIG)).rejects.toThrow("cannot fetch from the upstream");
+  expect(cluster.world.nowMs - startedMs).toBeLessThan(5_000);
+  expect(downloads(hub).filter(({ node }) => node === eu.name)).toEqual([]);
+
+  cluster.world.after(1_000, () => cluster.network.heal(ap.name, eu.name));
+  await ap.pull(APP, CONFIG);
+  expect(hub.sentBytes(CONFIG)).toBe(CONFIG.length);
 });

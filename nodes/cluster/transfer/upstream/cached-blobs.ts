@@ -8,16 +8,20 @@ import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import { isNever } from "../../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import { type UpstreamRepository, upstreamOf } from "../../../../shared/policy/sections/upstreams.ts";
+import type { Ports } from "../../../ports/ports.ts";
 import { RepositoryGraph } from "../../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../../storage/metadata/metadata.ts";
+import { Notifier } from "../../runtime/notifier.ts";
 import type { UpstreamAccess } from "../../upstreams/upstream-access.ts";
 
 /** Very many manifests and repositories name a base layer. */
 const MANIFESTS_READ_MAX = 8;
 const REPOSITORIES_MAX = 8;
+/** Well below `BLOB_FETCH_STALL_MS`, after which the peer that asks may leave this node. */
+const MANIFEST_WAIT_MS = 3_000;
 
-export type CachedBlobsDeps = {
-  readonly metadata: Pick<Metadata, "self" | "reader">;
+export type CachedBlobsDeps = Pick<Ports, "clock" | "timers"> & {
+  readonly metadata: Pick<Metadata, "self" | "reader" | "onCommitted">;
   readonly policy: Pick<PolicyView, "current">;
   readonly upstreamAccess: Pick<UpstreamAccess, "noteBlobServed">;
   readonly isRescue?: boolean;
@@ -76,6 +80,32 @@ export class CachedBlobs {
       authors: writes.map(({ author }) => author.node),
       cachedAtMs: Math.max(...writes.map(({ hlc }) => wallMsOf(hlc))),
     }));
+  }
+
+  /**
+   * A peer may ask for a blob before the manifest that it has just cached has replicated to this node. Resolves when
+   * that is here or not needed, after a few seconds, or when `signal` aborts.
+   */
+  async awaitManifest(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<void> {
+    const { metadata, clock, timers } = this.#deps;
+    const untilMs = clock.monotonicMs() + MANIFEST_WAIT_MS;
+    const committed = new Notifier();
+    const stopListening = metadata.onCommitted(() => committed.notify());
+    try {
+      while (!signal.aborted && (await this.#needsManifest(repo, digest))) {
+        const leftMs = untilMs - clock.monotonicMs();
+        if (leftMs <= 0) return;
+        await committed.nextWithin(timers, leftMs, signal);
+      }
+    } finally {
+      stopListening();
+    }
+  }
+
+  async #needsManifest(repo: RepositoryName, digest: Digest): Promise<boolean> {
+    const { reader } = this.#deps.metadata;
+    if (await reader.linksBlob(repo, digest)) return false;
+    return (await reader.blobSize(digest)) === undefined || !(await reader.isProven(repo, digest));
   }
 
   async repositoriesWith(digest: Digest): Promise<readonly RepositoryName[]> {
