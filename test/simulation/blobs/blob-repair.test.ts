@@ -282,7 +282,7 @@ describe("a blob that can't be read, through no fault of the disk,", () => {
     };
     const node = await PullingNode.start({ disk: { fault } });
     const digest = await node.know(bytesOf(100_000), ["eu"]);
-    await node.pull(digest);
+    await node.world.run(node.fetch.prefetch(digest, new AbortController().signal));
     const repairing = repairer(node);
     hasStorageFault = true;
 

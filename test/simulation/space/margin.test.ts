@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
+import { digestOf } from "../../../shared/oci/digest.ts";
 import { BlobCluster, manifestOf } from "../../support/simulated/blob-cluster.ts";
 import { LAZY } from "../placement/placing.ts";
 import { APP, pullManifest, startCache } from "../upstreams/cached-image.ts";
@@ -85,10 +86,12 @@ test("a layer from an upstream leaves the margin free, and its manifest cannot u
   const { cluster, hub } = await startCache(["eu-1"]);
   const [eu, blob] = [cluster.at("eu-1"), layer("a", 3)];
   hub.publish("app:v1", stating(blob, MB), [blob]);
-  await expect(pullManifest(eu)).rejects.toThrow("cannot be used");
+  leaveFree(eu, UPLOAD_FREE_BYTES_MIN + 2 * MB);
+  await pullManifest(eu);
+  await expect(eu.pull(APP, blob)).rejects.toMatchObject({ code: "UNAVAILABLE" });
+  await eu.deleteManifest(APP, digestOf(stating(blob, MB)));
   hub.publish("app:v1", manifestOf([blob]), [blob]);
   await cluster.world.runFor(5 * 60_000);
-  leaveFree(eu, UPLOAD_FREE_BYTES_MIN + 2 * MB);
   await pullManifest(eu);
 
   await eu.pull(APP, blob);
