@@ -18,7 +18,7 @@ test.each(SEEDS)(
     await schedule.heal();
     await cluster.world.runFor(5_000);
 
-    const expected = schedule.expectedStateHash();
+    const expected = await schedule.expectedStateHash();
     expect(cluster.living.map(({ metadata }) => metadata.stateHash())).toEqual(cluster.names.map(() => expected));
     for (const { metadata } of cluster.living) {
       expect(metadata.versionVector().covers(schedule.acknowledged)).toBe(true);

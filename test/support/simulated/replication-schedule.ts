@@ -76,7 +76,9 @@ export class ReplicationSchedule {
     for (const name of this.cluster.names) if (!this.cluster.isAlive(name)) await this.#start(name);
   }
 
-  expectedStateHash(): string {
+  /** Includes the ops that nodes have made by themselves since their last write. */
+  async expectedStateHash(): Promise<string> {
+    for (const { metadata } of this.cluster.living) await this.#capture(metadata);
     return this.#oracle.stateHash();
   }
 
