@@ -7,6 +7,7 @@ import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-folders.ts"
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { type } from "../../support/clients/cli-session.ts";
 import { expectStatus, locationOf } from "../../support/clients/registry-client.ts";
+import { eventually } from "../../support/eventually.ts";
 import { applyPolicy } from "../../support/fixtures/lazy-policy.ts";
 import { digestOf, EMPTY, image, layer, noise } from "../../support/fixtures/oci-fixtures.ts";
 import { effort } from "../../support/runner/effort.ts";
@@ -271,6 +272,8 @@ describe("a node on S3", needs("seaweedfs"), () => {
     const first = await fetch(`http://${eu.registry}/v2/hub/app/blobs/${cached.digest}`);
 
     expect(digestOf(await first.bytes())).toBe(cached.digest);
+    // The first pull ends before the upload to the bucket does.
+    await eventually(async () => (await eu.metrics()).includes("meridian_blob_fetches_in_progress 0\n"));
     expectStatus(await eu.client.getBlob("hub/app", cached.digest), 307);
     expect(await eu.metrics()).toContain(`meridian_upstream_served_bytes_total{upstream="hub"} ${4 * MIB}\n`);
   });
