@@ -1,0 +1,36 @@
+/** How far the `follow` and `exports` rules of the policy have got. */
+import { type Static, Type } from "typebox";
+import { count } from "./fields.ts";
+
+export const SYNC_PROBLEMS_MAX = 20;
+
+const PROBLEM = Type.Object({
+  repository: Type.Optional(Type.String({ description: "Its name here. Absent: the problem is the whole rule's." })),
+  reference: Type.Optional(Type.String({ description: "A tag or digest." })),
+  kind: Type.String({ description: "unreachable, limited, denied, missing, invalid, quota, blocked or unpruned." }),
+  message: Type.String(),
+  since: Type.String({ description: "When it was first seen." }),
+});
+export type SyncProblem = Static<typeof PROBLEM>;
+
+const RULE_FIELDS = {
+  kind: Type.Union([Type.Literal("follow"), Type.Literal("export")]),
+  rule: Type.String({ description: "Its place in the policy, such as upstreams[0].follow[1] or exports[0]." }),
+  match: Type.String({ description: "The rule's glob on repositories." }),
+  remote: Type.String({ description: "The address of the other registry." }),
+};
+const SyncRuleSchema = Type.Object(RULE_FIELDS);
+export type SyncRule = Static<typeof SyncRuleSchema>;
+
+const PROGRESS_FIELDS = {
+  checkedAt: Type.Optional(Type.String({ description: "When everything that the rule matches was last compared." })),
+  behind: count("Images that are still to be copied."),
+  behindSince: Type.Optional(Type.String({ description: "Since when an image has waited, or the rule has failed." })),
+  copied: count("Images, since the node's start."),
+  pruned: count("Tags and images, since the node's start."),
+  problems: Type.Array(PROBLEM, { description: `The oldest first, at most ${SYNC_PROBLEMS_MAX}.` }),
+};
+
+/** What a node that works on a rule tells the others. */
+export const SyncReportSchema = Type.Object({ ...RULE_FIELDS, ...PROGRESS_FIELDS });
+export type SyncReport = Static<typeof SyncReportSchema>;
