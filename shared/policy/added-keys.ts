@@ -23,6 +23,7 @@ export const ADDED_KEYS: Readonly<Record<string, number>> = {
   "security[].enforce": FIRST_PROTOCOL_WITH.gateModes,
   "security[].unsupported": FIRST_PROTOCOL_WITH.gateModes,
   upstreams: FIRST_PROTOCOL_WITH.upstreams,
+  "upstreams[].follow": FIRST_PROTOCOL_WITH.follow,
 };
 
 /** A value that older nodes refuse under a key that they know. They are shown the section without that rule. */

@@ -25,6 +25,9 @@ export function* upstreamProblems({ upstreams }: Policy): Generator<Problem> {
     if (rule.unusedForMs === 0) {
       yield { path: [section, at, "unusedFor"], message: "must be more than 0; leave it out to keep images" };
     }
+    for (const [index, { everyMs }] of rule.follow.entries()) {
+      if (everyMs < 1_000) yield { path: [section, at, "follow", index, "every"], message: "must be at least 1s" };
+    }
   }
 }
 

@@ -4,11 +4,14 @@ import type { UpstreamJson } from "../../api/upstreams.ts";
 import { UPSTREAM_ACTOR_PREFIX } from "../../crdt/register.ts";
 import { compileGlob, type Glob, repositoryGlobField } from "../../glob/glob.ts";
 import { ACTOR_LENGTH_MAX } from "../../limits.ts";
+import { isDockerHub } from "../../oci/docker-hub.ts";
 import { isRepositoryName, type RepositoryName } from "../../oci/reference.ts";
 import { closedObject, durationField, millisecondsOf } from "../../yaml/fields.ts";
 import { parseRule, type Rule } from "../rule.ts";
+import { FOLLOW_RULE, type FollowRule, parseFollowRule } from "./follow.ts";
 
 const DEFAULT_TAG_TTL = "5m";
+const FOLLOW_RULES_MAX = 500;
 /** The prefix is part of the actor of what is cached. */
 const PREFIX_LENGTH_MAX = ACTOR_LENGTH_MAX - UPSTREAM_ACTOR_PREFIX.length;
 
@@ -29,6 +32,9 @@ export const UPSTREAM_RULE = closedObject({
   tagTtl: Type.Optional(durationField({ description: `How long a tag is trusted. Default: ${DEFAULT_TAG_TTL}.` })),
   unusedFor: Type.Optional(durationField({ description: "Delete an image this long after its last pull." })),
   default: Type.Optional(Type.Boolean({ description: "Serve it without the prefix at the mirror address." })),
+  follow: Type.Optional(
+    Type.Array(FOLLOW_RULE, { maxItems: FOLLOW_RULES_MAX, description: "What is copied before anybody pulls it." }),
+  ),
 });
 
 /** `match` covers everything below the prefix, but also the prefix itself: `upstreamOf` decides. */
@@ -41,6 +47,8 @@ export type UpstreamRule = Rule & {
   readonly tagTtlMs: number;
   readonly unusedForMs: number | undefined;
   readonly isDefault: boolean;
+  /** The first that matches a tag applies to it. */
+  readonly follow: readonly FollowRule[];
 };
 
 export type ExpiringUpstream = UpstreamRule & { readonly unusedForMs: number };
@@ -53,7 +61,8 @@ export type UpstreamRepository = {
 };
 
 export function parseUpstreamRule(rule: Static<typeof UPSTREAM_RULE>, index: number): UpstreamRule {
-  const { prefix, url, allow = "**", tagTtl = DEFAULT_TAG_TTL, unusedFor } = rule;
+  const { prefix, url, allow = "**", tagTtl = DEFAULT_TAG_TTL, unusedFor, follow = [] } = rule;
+  const isOfDockerHub = isDockerHub(prefix) || isDockerHub(new URL(url).host);
   return {
     ...parseRule({ match: `${prefix}/**` }, index),
     prefix,
@@ -62,7 +71,14 @@ export function parseUpstreamRule(rule: Static<typeof UPSTREAM_RULE>, index: num
     tagTtlMs: millisecondsOf(tagTtl),
     unusedForMs: unusedFor === undefined ? undefined : millisecondsOf(unusedFor),
     isDefault: rule.default === true,
+    follow: follow.map((one, at) => parseFollowRule(one, at, isOfDockerHub)),
   };
+}
+
+/** The reverse of `upstreamOf`. Returns `undefined` if the name would be too long here. */
+export function cachedAs(rule: UpstreamRule, remote: RepositoryName): UpstreamRepository | undefined {
+  const repo = rule.prefix === "" ? remote : `${rule.prefix}/${remote}`;
+  return isRepositoryName(repo) ? { rule, repo, remote } : undefined;
 }
 
 /** Finds the upstream whose prefix covers the repository, whether or not `allow` admits it. */

@@ -1,0 +1,53 @@
+/** The `follow` rules of an upstream: what is copied from it before anybody pulls. See docs/edges.md. */
+import { type Static, Type } from "typebox";
+import { repositoryGlobField, tagGlobField } from "../../glob/glob.ts";
+import { expand } from "../../glob/syntax.ts";
+import type { Platform } from "../../oci/descriptor.ts";
+import { isRepositoryName, type RepositoryName } from "../../oci/reference.ts";
+import { checkedString, closedObject, durationField, millisecondsOf } from "../../yaml/fields.ts";
+import { parseRule, type Rule } from "../rule.ts";
+
+const DEFAULT_EVERY = "15m";
+const PLATFORM = /^[\w-]+\/[\w-]+(?:\/[\w.-]+)?$/;
+
+export const FOLLOW_RULE = closedObject({
+  match: repositoryGlobField(),
+  tags: Type.Optional(tagGlobField("The tags to follow. Default: every tag.")),
+  platforms: Type.Optional(
+    Type.Array(
+      checkedString((text) => PLATFORM.test(text), 'a platform such as "linux/amd64" or "linux/arm/v7"'),
+      { minItems: 1, description: "The platforms of an index to copy. Default: all." },
+    ),
+  ),
+  every: Type.Optional(durationField({ description: `How often the upstream is listed. Default: ${DEFAULT_EVERY}.` })),
+  prune: Type.Optional(Type.Boolean({ description: "Delete what the upstream has deleted." })),
+});
+
+/** `match` is on the name at the upstream. */
+export type FollowRule = Rule & {
+  /** `undefined` for all. */
+  readonly platforms: readonly Platform[] | undefined;
+  readonly everyMs: number;
+  readonly prunes: boolean;
+};
+
+export function parseFollowRule(rule: Static<typeof FOLLOW_RULE>, index: number, isOfDockerHub = false): FollowRule {
+  const names = isOfDockerHub ? namesIn(rule.match) : undefined;
+  const full = names?.map((name) => (name.includes("/") ? name : `library/${name}`));
+  const match = full === undefined ? rule.match : full.length === 1 ? full.join("") : `{${full.join(",")}}`;
+  return {
+    ...parseRule({ ...rule, match }, index),
+    platforms: rule.platforms?.map((text) => {
+      const [os = "", architecture = "", variant] = text.split("/");
+      return { os, architecture, variant };
+    }),
+    everyMs: millisecondsOf(rule.every ?? DEFAULT_EVERY),
+    prunes: rule.prune === true,
+  };
+}
+
+/** Returns the names that a glob spells out, or `undefined` if only a catalogue can tell them. */
+export function namesIn(pattern: string): readonly RepositoryName[] | undefined {
+  const alternatives = expand(pattern);
+  return alternatives?.every(isRepositoryName) === true ? [...new Set(alternatives)] : undefined;
+}
