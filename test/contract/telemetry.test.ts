@@ -1,3 +1,4 @@
+import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
 
 import { SimTelemetry } from "../../cluster-sim/ports/sim-telemetry.ts";
@@ -139,3 +140,20 @@ function valueIn(page: string, metric: string, labels: { readonly [label: string
     .find((candidate) => candidate.startsWith(`${metric}${isHistogram ? "_count" : ""}${series} `));
   return Number(line?.split(" ").at(-1) ?? "0");
 }
+
+test("a scrape does not abort a process in which a node that was never scraped has just been collected", () => {
+  const script = `
+    import { setTimeout as delay } from "node:timers/promises";
+    import { Metrics } from ${JSON.stringify(new URL("../../nodes/platform/telemetry/metrics.ts", import.meta.url).href)};
+    const scraped = new Metrics();
+    await scraped.render();
+    new Metrics().close();
+    await delay(0);
+    gc();
+    console.log((await scraped.render()).body);`;
+
+  const { status, stdout } = spawnSync(process.execPath, ["--expose-gc", "--input-type=module", "-e", script]);
+
+  expect(status).toBe(0);
+  expect(stdout.toString()).toMatch(/^nodejs_active_handles_total \d/m);
+});

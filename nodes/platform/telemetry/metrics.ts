@@ -7,6 +7,8 @@ import type { Labels, Telemetry } from "../../ports/telemetry.ts";
 
 export type Page = { readonly contentType: string; readonly body: string };
 
+type EventLoopDelay = ReturnType<typeof monitorEventLoopDelay>;
+
 /** Each sample wakes the process, which takes 0.3 s of processor time a minute. Rarer samples would miss short pauses. */
 const EVENT_LOOP_RESOLUTION_MS = 10;
 const NEVER_MS = 2 ** 31 - 1;
@@ -23,8 +25,8 @@ export class Metrics implements Omit<Telemetry, "log"> {
   readonly #counters = new Map<string, Counter>();
   readonly #gauges = new Map<string, Gauge>();
   readonly #histograms = new Map<string, Histogram>();
-  readonly #eventLoop = monitorEventLoopDelay({ resolution: EVENT_LOOP_RESOLUTION_MS });
-  #hasProcessMetrics = false;
+  /** Made only to be enabled: Node aborts if it lists its handles just after collecting one that never was. */
+  #eventLoop: EventLoopDelay | undefined;
 
   constructor() {
     for (const [name, metric] of Object.entries(METRICS)) {
@@ -52,21 +54,21 @@ export class Metrics implements Omit<Telemetry, "log"> {
   /** Returns the page that Prometheus reads, in its text format. */
   async render(): Promise<Page> {
     // These start observers that cannot be stopped, so a node that nobody scrapes goes without.
-    if (!this.#hasProcessMetrics) this.#addProcessMetrics();
-    this.#setEventLoopGauges();
+    this.#eventLoop ??= this.#addProcessMetrics();
+    this.#setEventLoopGauges(this.#eventLoop);
     const body = (await this.#registry.metrics()).replaceAll(MISNAMED_GAUGES, "$1 untyped");
     return { contentType: this.#registry.contentType, body };
   }
 
   /** Stops measuring. */
   close(): void {
-    this.#eventLoop.disable();
+    this.#eventLoop?.disable();
   }
 
   /** prom-client would sample the event loop a second time. Its gauges are replaced by ones that share our samples. */
-  #addProcessMetrics(): void {
-    this.#hasProcessMetrics = true;
-    this.#eventLoop.enable();
+  #addProcessMetrics(): EventLoopDelay {
+    const loop = monitorEventLoopDelay({ resolution: EVENT_LOOP_RESOLUTION_MS });
+    loop.enable();
     collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: NEVER_MS });
     for (const statistic of ["min", "max", "mean", "stddev", "p50", "p90", "p99"]) {
       const name = `nodejs_eventloop_lag_${statistic}_seconds`;
@@ -74,11 +76,11 @@ export class Metrics implements Omit<Telemetry, "log"> {
       this.#registry.removeSingleMetric(name);
       this.#gauges.set(statistic, new Gauge<string>({ name, help, registers: [this.#registry] }));
     }
+    return loop;
   }
 
   /** The samples are times between two runs of a timer, which equal its interval when nothing is late. */
-  #setEventLoopGauges(): void {
-    const loop = this.#eventLoop;
+  #setEventLoopGauges(loop: EventLoopDelay): void {
     const lateMs = (ns: number): number =>
       loop.count === 0 ? 0 : Math.max(0, ns / NANOSECONDS_PER_MS - EVENT_LOOP_RESOLUTION_MS);
     const [p50, p90, p99] = [loop.percentile(50), loop.percentile(90), loop.percentile(99)];
