@@ -59,7 +59,8 @@ test("a retention rule frees the disks of all three regions, and the kept image 
     await vi.waitFor(async () => await eu.pushImage("ci/app", [tag], [base, layer]), WITHIN_MS);
   }
   await expectPulledEverywhere("ci/app", "old", [base, old]);
-  expect(await filesOf([old])).toBe(3);
+  // A pull ends before its copy is stored.
+  await eventually(async () => (await filesOf([old])) === 3);
   const policy = join(lab.dataDirectory, "policy.yaml");
   await writeFile(policy, 'retention: [{ match: "ci/**", keepLast: 1, untagged: 1s }]');
   await meridian("policy", "apply", policy);

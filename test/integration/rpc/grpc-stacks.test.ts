@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from "node:async_hooks";
 import { expect, onTestFinished, test } from "vitest";
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { omitGrpcStacks } from "../../../nodes/rpc/client/grpc-stacks.ts";
@@ -7,6 +8,8 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import { calls, NEVER, nodeInfo } from "../../support/fixtures/rpc-fixture.ts";
 
 test("a failed call formats no stack, and other errors keep theirs", async () => {
+  const ownWork = new AsyncLocalStorage({ defaultValue: false });
+  ownWork.enterWith(true);
   const telemetry = new SimTelemetry();
   const grpc = createGrpc(telemetry, undefined);
   const service = () => calls({ report: async () => await Promise.reject(new RegistryError("DENIED")) });
@@ -18,15 +21,17 @@ test("a failed call formats no stack, and other errors keep theirs", async () =>
   onTestFinished(() => {
     Error.prepareStackTrace = original;
   });
-  let formatted = 0;
-  Error.prepareStackTrace = () => {
-    formatted += 1;
-    return `stack ${formatted}`;
+  const formatted: string[] = [];
+  Error.prepareStackTrace = (error) => {
+    // Files share a process, in which the work of an earlier one may still fail.
+    if (ownWork.getStore() === true) formatted.push(error.message);
+    return "formatted";
   };
   omitGrpcStacks();
 
   const failure = await link.report(NEVER).catch((cause: unknown) => cause);
   const { stack } = new Error("a bug");
 
-  expect([failure, stack]).toMatchObject([{ kind: "refused" }, "stack 1"]);
+  expect([failure, stack]).toMatchObject([{ kind: "refused" }, "formatted"]);
+  expect(formatted).toEqual(["a bug"]);
 });
