@@ -339,3 +339,16 @@ tests:
             exp_annotations: { summary: "The upstream down fails or limits the calls of eu-1." }
           - exp_labels: { instance: eu-1, upstream: spent, severity: warning }
             exp_annotations: { summary: "The upstream spent fails or limits the calls of eu-1." }
+
+  - name: a rule that follows or exports is reported after an hour behind, but not one that keeps catching up
+    interval: 1m
+    input_series:
+      - { series: 'meridian_sync_behind_seconds{instance="eu-1",rule="exports[0]"}', values: "0+60x70" }
+      - { series: 'meridian_sync_behind_seconds{instance="eu-1",rule="exports[1]"}', values: "0+60x40 0+60x29" }
+    alert_rule_test:
+      - { alertname: MeridianSyncBehind, eval_time: 60m, exp_alerts: [] }
+      - alertname: MeridianSyncBehind
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: { instance: eu-1, rule: "exports[0]", severity: warning }
+            exp_annotations: { summary: "The rule exports[0] on eu-1 has been behind or failing for over an hour." }

@@ -67,6 +67,7 @@ export const COMMANDS: readonly CommandEntry[] = [
       "show or warm the cache of other registries",
       async () => await import("./commands/upstream/upstream.ts"),
     ],
+    ["sync", "show or run what is followed and exported", async () => await import("./commands/policy/sync.ts")],
     ["lag", "show how far each node is behind every other", async () => await import("./commands/cluster/lag.ts")],
     [
       "conflicts",

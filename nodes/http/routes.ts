@@ -17,6 +17,7 @@ import { POLICY_ROUTES } from "./api/policies.ts";
 import { REPLICATION_ROUTES } from "./api/replication.ts";
 import { REPOSITORY_ROUTES } from "./api/repositories.ts";
 import { SCAN_ROUTES } from "./api/scans.ts";
+import { SYNC_ROUTES } from "./api/sync.ts";
 import { TAG_ROUTES } from "./api/tags.ts";
 import { UPSTREAMS_ROUTE } from "./api/upstreams.ts";
 import { VERIFY_ROUTES } from "./api/verify.ts";
@@ -39,6 +40,7 @@ export const ROUTES: readonly Route[] = [
   ...COPIES_ROUTES,
   ...POLICY_ROUTES,
   UPSTREAMS_ROUTE,
+  ...SYNC_ROUTES,
   ...REPLICATION_ROUTES,
   ...REPOSITORY_ROUTES,
   ...SCAN_ROUTES,

@@ -10,6 +10,7 @@
 import type { UnadmittedJson } from "../../shared/api/admission.ts";
 import type { LateEventsJson, WebhookStatusJson } from "../../shared/api/events.ts";
 import type { GcAction, GcReport } from "../../shared/api/gc.ts";
+import type { SyncReport } from "../../shared/api/sync.ts";
 import type { UpstreamReport } from "../../shared/api/upstreams.ts";
 import type { DomainReport } from "../../shared/auth/trust-domain.ts";
 import type { NodeId, NodeIdentity, Origin, Region } from "../../shared/cluster/identity.ts";
@@ -283,6 +284,10 @@ export type NodeReport = {
   readonly lateEvents?: readonly LateEventsJson[];
   /** Absent if it has used none, and before protocol version 3. */
   readonly upstreams?: readonly UpstreamReport[];
+  /** The follow and export rules that it works on. Absent if there are none, and before protocol version 4. */
+  readonly sync?: readonly SyncReport[];
+  /** Nodes that keep calling it, but that it cannot dial. Absent if there are none, and before protocol version 4. */
+  readonly undialable?: readonly string[];
   /** Nodes that have called it and wait for admission. Absent if there are none, and before protocol version 4. */
   readonly unadmitted?: readonly UnadmittedJson[];
   /** Only for a stranger that inspects this node. */

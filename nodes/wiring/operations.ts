@@ -21,6 +21,7 @@ import { ChangeMember } from "../registry/cluster/change-member.ts";
 import { DescribeCluster } from "../registry/cluster/describe-cluster.ts";
 import { DescribeFreshness } from "../registry/cluster/describe-freshness.ts";
 import { DescribeScrub } from "../registry/cluster/describe-scrub.ts";
+import { DescribeSync } from "../registry/cluster/describe-sync.ts";
 import { DescribeUpstreams } from "../registry/cluster/describe-upstreams.ts";
 import { ListUnapplied } from "../registry/cluster/list-unapplied.ts";
 import { LocateMember } from "../registry/cluster/locate-member.ts";
@@ -174,6 +175,7 @@ function policyOperations(parts: Parts) {
     quotas,
     pushedImages,
     describeUpstreams: new DescribeUpstreams({ ...runtime, policy, clusterView }),
+    describeSync: new DescribeSync({ policy, clusterView, sync: parts.sync, self: storage.metadata.self }),
     policyAlerts: new PolicyAlerts({ config, policy, accounts, placement }),
     policyHistory: new PolicyHistory(storage),
     applyPolicy: new ApplyPolicy({ ...core, accounts, pushedImages }),

@@ -44,6 +44,7 @@ import { Workers } from "../cluster/runtime/worker.ts";
 import { BlobContent } from "../cluster/scanning/blob-content.ts";
 import { VulnerabilityIndex } from "../cluster/scanning/vulnerability-index.ts";
 import { ClusterView } from "../cluster/status/cluster-view.ts";
+import { SyncRules } from "../cluster/sync/sync-rules.ts";
 import { createTransfers } from "../cluster/transfer/transfers.ts";
 import { UnfinishedUploads } from "../cluster/uploads/unfinished-uploads.ts";
 import { UnnamedBlobs } from "../cluster/uploads/unnamed-blobs.ts";
@@ -240,6 +241,8 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
     transfers,
     placement,
     pulls,
+    /** Following and exporting add themselves to it, in this order. */
+    sync: new SyncRules(runtime),
     impairments: new WatchImpairments({ ...core, ...watched }),
     departures: new Departures({ ...core, config, peers, ownInfo, pushes }),
     retention: new Retention({ ...core, feed, pulls }),
@@ -253,7 +256,7 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
 async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const { config, ports, tunables, runtime, storage, members, policy, core, ownInfo } = below;
   const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = below;
-  const { feed, transfers, placement, impairments, retention, events } = below;
+  const { feed, transfers, placement, impairments, retention, events, sync } = below;
   const { metadata, blobs, uploads, unnamed } = storage;
   const { fetchBlob, residency } = transfers;
   const { windowScans, evictionWindow, followThreshold } = tunables;
@@ -268,7 +271,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const overrule = new OverruleDeletes({ ...core, askPeers, fetchContent });
   const signatures = new SignatureGuard({ ...runtime, ...storage, policy, content: new BlobContent(transfers) });
   const reported = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
-  const clusterView = new ClusterView({ ...core, ...reported, ownInfo, lateEvents: new LateEvents(runtime) });
+  const clusterView = new ClusterView({ ...core, ...reported, ownInfo, sync, lateEvents: new LateEvents(runtime) });
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const claims = { unfinished, placement, overrule, retention, transfers };
   const gc: Collector = new Collector({ ...core, ...claims, config, feed, evictionWindow });

@@ -38,6 +38,9 @@ export const MemberSchema = Type.Object({
   ),
   drained: Type.Optional(Type.Boolean({ description: "True while /healthz/region is red at an operator's request." })),
   webhooks: Type.Optional(Type.Array(WebhookStatusSchema, { description: "Its endpoints, if it reports any." })),
+  undialable: Type.Optional(
+    Type.Array(Type.String(), { description: "Nodes that keep calling it, but that it cannot dial, if any." }),
+  ),
   lateEvents: Type.Optional(
     Type.Array(LateEventsSchema, { description: "Its workers whose events have waited for over 10 s, if any." }),
   ),

@@ -17,6 +17,7 @@ import { POLICY_METRICS } from "../metrics/policy.ts";
 import { REPLICATION_METRICS } from "../metrics/replication.ts";
 import { SECURITY_METRICS } from "../metrics/security.ts";
 import { STORAGE_METRICS } from "../metrics/storage.ts";
+import { SYNC_METRICS } from "../metrics/sync.ts";
 import { UPSTREAM_METRICS } from "../metrics/upstreams.ts";
 
 export type { Metric } from "../metrics/metric.ts";
@@ -31,6 +32,7 @@ export const METRICS = {
   ...STORAGE_METRICS,
   ...POLICY_METRICS,
   ...UPSTREAM_METRICS,
+  ...SYNC_METRICS,
   ...GC_METRICS,
   ...EVENTS_METRICS,
   ...SECURITY_METRICS,

@@ -34,3 +34,25 @@ const PROGRESS_FIELDS = {
 /** What a node that works on a rule tells the others. */
 export const SyncReportSchema = Type.Object({ ...RULE_FIELDS, ...PROGRESS_FIELDS });
 export type SyncReport = Static<typeof SyncReportSchema>;
+export const SyncReportsSchema = Type.Array(SyncReportSchema);
+
+const RULE_STATUS = Type.Object({
+  ...RULE_FIELDS,
+  state: Type.Enum(["current", "behind", "failing", "unknown"], {
+    description: "unknown: no node that answered has compared both sides yet.",
+  }),
+  nodes: Type.Array(Type.String(), { description: "Those that work on the rule. The numbers are their sums." }),
+  ...PROGRESS_FIELDS,
+});
+export type SyncRuleJson = Static<typeof RULE_STATUS>;
+
+const SyncSchema = Type.Object({
+  rules: Type.Array(RULE_STATUS),
+  unanswered: Type.Array(Type.String(), { description: "Members whose work is missing." }),
+});
+export type SyncJson = Static<typeof SyncSchema>;
+
+export const SYNC_API = {
+  status: { method: "GET", path: "/sync", response: SyncSchema },
+  run: { method: "POST", path: "/sync/run", response: SyncSchema },
+} as const;

@@ -17,6 +17,7 @@ import { within } from "../runtime/deadline.ts";
 import { Driver } from "../runtime/driver.ts";
 import { Tasks } from "../runtime/tasks.ts";
 import { greetOnce } from "./greet-once.ts";
+import { OneWayCallers } from "./one-way-callers.ts";
 import { PeerGauge } from "./peer-gauge.ts";
 
 /** Another node, or an address where none has answered yet. A snapshot, which does not change. */
@@ -82,6 +83,7 @@ export class PeerDirectory {
   /** When a peer last refused this node for its name. */
   #deniedAtMs = Number.NEGATIVE_INFINITY;
   readonly #roundTrips: PeerGauge;
+  readonly #oneWay: OneWayCallers;
   /** Last refusal by each peer that refuses this node, until it answers. */
   readonly #refusals = new Map<PeerAddress, string>();
 
@@ -92,6 +94,7 @@ export class PeerDirectory {
     this.#driver = new Driver(this.#reachability, (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.#wake());
     this.#roundTrips = new PeerGauge(deps.telemetry, "meridian_peer_round_trip_seconds");
+    this.#oneWay = new OneWayCallers(deps.clock);
     this.#links = new Map(deps.join.map((address) => [address, deps.peers.dial(address)]));
   }
 
@@ -133,6 +136,11 @@ export class PeerDirectory {
   peer(node: NodeId): Peer | undefined {
     const named = this.#linked(this.#reachability.membersCalled(node));
     return named.find((member) => isReachable(member)) ?? named[0];
+  }
+
+  /** Returns the nodes that keep calling this one, but do not answer at their own address. */
+  undialable(): readonly NodeId[] {
+    return this.#oneWay.list();
   }
 
   /** Returns the other node that owns the name in `said`; `undefined` when the name is free for it. */
@@ -190,6 +198,10 @@ export class PeerDirectory {
 
   /** Reports that the peer called this node, so it is there. */
   reportHeard(said: NodeInfo): void {
+    const peer = this.peer(said.node);
+    // A peer that refuses this node can be dialled.
+    const isDialled = peer?.reachability === "reachable" || this.#refusals.has(peer?.address ?? said.advertise.peer);
+    if (!isDialled && said.node !== this.#self.node) this.#oneWay.heard(said.node);
     this.#give({ kind: "heard", said, nowMs: this.#nowMs() });
   }
 
@@ -292,6 +304,7 @@ export class PeerDirectory {
     this.#holdOrLiftName(said !== undefined, nowMs);
     if (said === undefined) return this.#give({ kind: "failed", address, handshakeNumber, nowMs });
     this.#refusals.delete(address);
+    this.#oneWay.reached(said.node);
     // The machine has to see copies and twins of this node, whatever they say.
     if (said.node !== this.#self.node && this.#deps.accepts?.(said, address) === false) {
       this.reportBroken(address);

@@ -31,6 +31,7 @@ import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Placement } from "../placement/placement.ts";
 import type { NewNode } from "../replication/new-node.ts";
 import type { Replicate } from "../replication/replicate.ts";
+import type { SyncWork } from "../sync/sync-work.ts";
 import type { UpstreamCounters } from "../upstreams/upstream-counters.ts";
 import { describeImage } from "./describe-image.ts";
 import { type PlacedReplication, withPlacement } from "./image-placement.ts";
@@ -56,6 +57,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers"> & {
   readonly events: Pick<Events, "webhooks">;
   readonly lateEvents: Pick<LateEvents, "list">;
   readonly upstreamAccess: { readonly counters: Pick<UpstreamCounters, "report"> };
+  readonly sync: Pick<SyncWork, "reports">;
   readonly gate: {
     check(part: "manifest", repo: RepositoryName, digest: Digest): Promise<{ readonly message: string } | undefined>;
   };
@@ -128,6 +130,8 @@ export class ClusterView {
     const webhooks = this.#deps.events.webhooks();
     const lateEvents = this.#deps.lateEvents.list();
     const upstreams = this.#deps.upstreamAccess.counters.report();
+    const sync = this.#deps.sync.reports();
+    const undialable = directory.undialable();
     return {
       nodeInfo: ownInfo(),
       held: metadata.versionVector(),
@@ -150,6 +154,8 @@ export class ClusterView {
       ...(webhooks.length > 0 ? { webhooks } : {}),
       ...(lateEvents.length > 0 ? { lateEvents } : {}),
       ...(upstreams.length > 0 ? { upstreams } : {}),
+      ...(sync.length > 0 ? { sync } : {}),
+      ...(undialable.length > 0 ? { undialable } : {}),
     };
   }
 

@@ -3,6 +3,7 @@ import type { CopiesJson } from "../../../shared/api/copies.ts";
 import type { ConflictsJson } from "../../../shared/api/repositories.ts";
 import { counted, spacedDuration } from "../../../shared/format.ts";
 import { describeLateEvents } from "../../../shared/status/late-events.ts";
+import { describeUndialable } from "../../../shared/status/undialable.ts";
 import { isActive, type LagEntry, nameOf } from "./topology.ts";
 
 export type Alert = {
@@ -21,6 +22,7 @@ const warn = (title: string, text: string): Alert => ({ tone: "warn", title, tex
 export function alertsOf(cluster: ClusterJson, lag: readonly LagEntry[], conflicts: ConflictsJson): readonly Alert[] {
   return [
     ...cluster.members.flatMap((member) => [...ofMember(member, cluster.node, lag)]),
+    ...describeUndialable(cluster.members).map(({ what, advice }) => bad("One-way link", `${what}: ${advice}.`)),
     ...(cluster.copies === undefined ? [] : ofCopies(cluster.copies)),
     ...ofConflicts(conflicts),
     ...ofOverruledDeletes(conflicts),

@@ -17,6 +17,7 @@
     { path: "repositories", label: "Repositories", isShown: true },
     { path: "vulnerabilities", label: "Vulnerabilities", isShown: true },
     { path: "upstreams", label: "Upstreams", isShown: isMember },
+    { path: "sync", label: "Sync", isShown: me?.admin },
     { path: "storage", label: "Storage", isShown: isMember },
     { path: "policy", label: "Policy", isShown: me?.admin },
     { path: "access", label: "Access", isShown: isMember },

@@ -13,6 +13,7 @@
   import { address } from "../state/address.svelte.ts";
   import { parseRoute } from "../state/route.ts";
   import StoragePage from "../storage/storage-page.svelte";
+  import SyncPage from "../sync/sync-page.svelte";
   import Heading from "../ui/heading.svelte";
   import UpstreamsPage from "../upstreams/upstreams-page.svelte";
   import VulnerabilitiesPage from "../vulnerabilities/vulnerabilities-page.svelte";
@@ -49,6 +50,8 @@
     <OverviewPage {isAdmin} events={feed.recent} />
   {:else if route.page === "upstreams"}
     <UpstreamsPage />
+  {:else if route.page === "sync"}
+    <SyncPage />
   {:else if route.page === "storage"}
     <StoragePage {isAdmin} />
   {:else if route.page === "audit"}

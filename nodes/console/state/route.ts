@@ -9,6 +9,7 @@ const PLAIN_PAGES = [
   "repositories",
   "vulnerabilities",
   "upstreams",
+  "sync",
   "storage",
   "policy",
   "access",

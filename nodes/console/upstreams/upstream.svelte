@@ -2,6 +2,7 @@
   import type { UpstreamStatusJson } from "../../../shared/api/upstreams.ts";
   import { spacedDuration, spacedSize } from "../../../shared/format.ts";
   import Card from "../ui/card.svelte";
+  import Figures from "../ui/figures.svelte";
   import Time from "../ui/time.svelte";
 
   const { upstream }: { upstream: UpstreamStatusJson } = $props();
@@ -17,14 +18,7 @@
 </script>
 
 <Card title={prefix} hint={upstream.default ? `${url} (default)` : url}>
-  <dl class="padded">
-    {#each Object.entries(figures) as [label, value] (label)}
-      <div>
-        <dt class="muted small">{label}</dt>
-        <dd>{value.toLocaleString()}</dd>
-      </div>
-    {/each}
-  </dl>
+  <Figures {figures} />
   {#if rateLimit}
     <p class={["footer", { "note bad": rateLimit.remaining === 0 }]}>
       Pulls left: {rateLimit.remaining}{rateLimit.limit === undefined ? "" : ` of ${rateLimit.limit}`}, as
@@ -44,17 +38,3 @@
     {/if}
   </p>
 </Card>
-
-<style>
-  dl {
-    display: grid;
-    grid-template-columns: repeat(auto-fit, minmax(7rem, 1fr));
-    gap: 1rem;
-    margin: 0;
-  }
-  dd {
-    margin: 0;
-    font-size: 1.35rem;
-    font-weight: 600;
-  }
-</style>

@@ -125,6 +125,7 @@ function memberJson(
       writeRefusal: report?.writeRefusal,
       drained: node !== undefined && drain.isDrained(node) ? true : undefined,
       webhooks: report?.webhooks?.slice(),
+      undialable: report?.undialable?.slice(),
       lateEvents: report?.lateEvents?.slice(),
       disk: report?.disk,
       uptimeMs: report?.uptimeMs,

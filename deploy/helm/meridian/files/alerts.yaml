@@ -156,3 +156,8 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The upstream {{ $labels.upstream }} fails or limits the calls of {{ $labels.instance }}."
+      - alert: MeridianSyncBehind
+        expr: meridian_sync_behind_seconds > 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "The rule {{ $labels.rule }} on {{ $labels.instance }} has been behind or failing for over an hour."

@@ -34,6 +34,8 @@ export interface NodeReport {
   'reachesCaller'?: (boolean);
   'lateEvents'?: (_meridian_v1_LateEvents)[];
   'streamsBlobs'?: (boolean);
+  'syncJson'?: (string);
+  'undialable'?: (string)[];
 }
 
 export interface NodeReport__Output {
@@ -62,4 +64,6 @@ export interface NodeReport__Output {
   'reachesCaller': (boolean);
   'lateEvents': (_meridian_v1_LateEvents__Output)[];
   'streamsBlobs': (boolean);
+  'syncJson': (string);
+  'undialable': (string)[];
 }

@@ -1,0 +1,54 @@
+/** Following and exporting as one list of rules, with their gauges. */
+import type { SyncReport, SyncRule } from "../../../shared/api/sync.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Workers } from "../runtime/worker.ts";
+import type { SyncWork } from "./sync-work.ts";
+
+/** The gauges have a worker of their own, because one that is behind may be stuck. */
+const GAUGE_PERIOD_MS = 5_000;
+
+type Deps = Pick<Ports, "clock" | "telemetry"> & { readonly workers: Pick<Workers, "every"> };
+
+export class SyncRules implements SyncWork {
+  readonly #deps: Deps;
+  readonly #works: SyncWork[] = [];
+  #measured: ReadonlySet<string> = new Set();
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+    deps.workers.every(GAUGE_PERIOD_MS, { name: "sync-gauges", work: () => this.#setGauges() });
+  }
+
+  add(work: SyncWork): void {
+    this.#works.push(work);
+  }
+
+  rules(): readonly SyncRule[] {
+    return this.#works.flatMap((work) => work.rules());
+  }
+
+  reports(): readonly SyncReport[] {
+    return this.#works.flatMap((work) => work.reports());
+  }
+
+  /** One after the other, so that an export sees what a follow has just brought. */
+  async runNow(signal: AbortSignal): Promise<readonly SyncReport[]> {
+    const reports: SyncReport[] = [];
+    for (const work of this.#works) reports.push(...(await work.runNow(signal)));
+    return reports;
+  }
+
+  /** A rule that another node has taken over loses its series here, or its alert would never end. */
+  #setGauges(): void {
+    const { clock, telemetry } = this.#deps;
+    const reports = new Map(this.reports().map((report) => [report.rule, report]));
+    for (const rule of this.#measured.union(reports)) {
+      const report = reports.get(rule);
+      const behindMs = report?.behindSince === undefined ? 0 : clock.wallMs() - Date.parse(report.behindSince);
+      telemetry.set("meridian_sync_behind_images", { rule }, report?.behind);
+      telemetry.set("meridian_sync_behind_seconds", { rule }, report && Math.max(0, behindMs) / 1000);
+      telemetry.set("meridian_sync_problems", { rule }, report?.problems.length);
+    }
+    this.#measured = new Set(reports.keys());
+  }
+}

@@ -1,0 +1,78 @@
+import {
+  SYNC_PROBLEMS_MAX,
+  type SyncJson,
+  type SyncReport,
+  type SyncRule,
+  type SyncRuleJson,
+} from "../../../shared/api/sync.ts";
+import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import type { ClusterView } from "../../cluster/status/cluster-view.ts";
+import type { SyncWork } from "../../cluster/sync/sync-work.ts";
+
+type Deps = {
+  readonly clusterView: Pick<ClusterView, "reports" | "unheard">;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly sync: SyncWork;
+  readonly self: { readonly node: string };
+};
+
+type NodeProgress = SyncReport & { readonly node: string };
+
+/** Adds up what the members say about each rule that follows or exports. */
+export class DescribeSync {
+  readonly #deps: Deps;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  /** @throws {RegistryError} `UNAVAILABLE` without a readable policy. */
+  async status(signal: AbortSignal): Promise<SyncJson> {
+    const { clusterView, policy, sync } = this.#deps;
+    expectKnown(policy.current());
+    const members = await clusterView.reports(signal, "brief");
+    const progress = members.flatMap(({ node, report }) => (report?.sync ?? []).map((one) => ({ ...one, node })));
+    const silent = members.flatMap(({ node, report }) => (report === undefined ? node : []));
+    return {
+      rules: sync.rules().map((rule) => statusOf(rule, progress)),
+      unanswered: [...silent, ...clusterView.unheard()],
+    };
+  }
+
+  /** Works through every rule on this node, and returns the outcome of that. @throws as `status`. */
+  async runNow(signal: AbortSignal): Promise<SyncJson> {
+    const { policy, sync, self } = this.#deps;
+    expectKnown(policy.current());
+    const progress = (await sync.runNow(signal)).map((one) => ({ ...one, node: self.node }));
+    return { rules: sync.rules().map((rule) => statusOf(rule, progress)), unanswered: [] };
+  }
+}
+
+function statusOf({ kind, rule, match, remote }: SyncRule, all: readonly NodeProgress[]): SyncRuleJson {
+  // A member with an earlier policy may have another rule in the same place.
+  const parts = all.filter((one) => one.rule === rule && one.match === match && one.remote === remote);
+  const sum = (field: "behind" | "copied" | "pruned"): number => parts.reduce((total, one) => total + one[field], 0);
+  const checks = parts.flatMap((one) => one.checkedAt ?? []);
+  const checkedAt = checks.length === parts.length ? checks.toSorted()[0] : undefined;
+  const [behindSince] = parts.flatMap((one) => one.behindSince ?? []).toSorted();
+  const problems = parts
+    .flatMap((one) => one.problems)
+    .toSorted((left, right) => Date.parse(left.since) - Date.parse(right.since));
+  const progress = {
+    ...(checkedAt === undefined ? {} : { checkedAt }),
+    behind: sum("behind"),
+    ...(behindSince === undefined ? {} : { behindSince }),
+    copied: sum("copied"),
+    pruned: sum("pruned"),
+    problems: problems.slice(0, SYNC_PROBLEMS_MAX),
+  };
+  const state = stateOf({ ...progress, problems });
+  return { kind, rule, match, remote, state, nodes: parts.map(({ node }) => node), ...progress };
+}
+
+/** An image that a gate holds back is no failure: the policy asks for it. */
+function stateOf(progress: Omit<SyncReport, keyof SyncRule>): SyncRuleJson["state"] {
+  if (progress.problems.some(({ kind }) => kind !== "blocked")) return "failing";
+  if (progress.behind > 0 || progress.behindSince !== undefined) return "behind";
+  return progress.checkedAt === undefined ? "unknown" : "current";
+}

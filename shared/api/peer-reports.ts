@@ -1,0 +1,15 @@
+/** Reads the parts of a node's report that travel as JSON. A text that does not fit its schema gives `undefined`. */
+import { Check } from "typebox/schema";
+import { jsonIn } from "../encoding/json-in.ts";
+import { type SyncReport, SyncReportsSchema } from "./sync.ts";
+import { type UpstreamReport, UpstreamReportsSchema } from "./upstreams.ts";
+
+export function parseUpstreamReports(json: string): readonly UpstreamReport[] | undefined {
+  const reports = jsonIn(Buffer.from(json));
+  return Check(UpstreamReportsSchema, reports) ? reports : undefined;
+}
+
+export function parseSyncReports(json: string): readonly SyncReport[] | undefined {
+  const reports = jsonIn(Buffer.from(json));
+  return Check(SyncReportsSchema, reports) ? reports : undefined;
+}

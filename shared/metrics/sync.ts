@@ -1,0 +1,19 @@
+import type { MetricTable } from "./metric.ts";
+
+export const SYNC_METRICS = {
+  meridian_sync_behind_images: {
+    type: "gauge",
+    help: "Images that a follow or export rule has still to copy, on a node that works on it.",
+    labels: ["rule"],
+  },
+  meridian_sync_behind_seconds: {
+    type: "gauge",
+    help: "How long an image of the rule has waited, or the rule has failed; 0 when it is up to date.",
+    labels: ["rule"],
+  },
+  meridian_sync_problems: {
+    type: "gauge",
+    help: "Problems that sync status lists for the rule, at most 20.",
+    labels: ["rule"],
+  },
+} as const satisfies MetricTable;
