@@ -84,6 +84,18 @@ export class TestNode {
     return await TestNode.start({ cluster, region, ports: await freePorts(), join, advertised });
   }
 
+  /** Starts a node that joins this one, and tells it that it lives at `advertised`. */
+  async startPeer(region: string, advertised: string): Promise<TestNode> {
+    const { cluster, listen } = this.#config;
+    return await TestNode.start({
+      cluster,
+      region,
+      ports: await freePorts(),
+      join: [formatHostPort(listen.peer)],
+      advertised,
+    });
+  }
+
   /** Returns the total of a counter, over all labels and all starts of the node. */
   counted(metric: CounterName): number {
     return this.#telemetry.counted.get(metric) ?? 0;

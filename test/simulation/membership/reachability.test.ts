@@ -197,3 +197,30 @@ describe("identity", () => {
     await cluster.stopAll();
   });
 });
+
+describe("a node that cannot be dialled", () => {
+  test("is named while it keeps calling, and no longer once it answers or falls silent", async () => {
+    const cluster = await ReplicatingCluster.start({ nodes: 2 });
+    const [self, caller] = [cluster.name(0), cluster.name(1)];
+    const after = async (ms: number): Promise<readonly NodeId[]> => {
+      await cluster.world.runFor(ms);
+      return cluster.node(0).directory.undialable();
+    };
+
+    cluster.network.cutOneWay(self, caller);
+    const cut = [await after(5_000), await after(15_000)];
+    cluster.network.healOneWay(self, caller);
+    const healed = await after(3_000);
+    cluster.network.cutOneWay(self, caller);
+    const cutAgain = await after(20_000);
+    cluster.crash(caller);
+
+    expect({ cut, healed, cutAgain, silent: await after(35_000) }).toEqual({
+      cut: [[], [caller]],
+      healed: [],
+      cutAgain: [caller],
+      silent: [],
+    });
+    await cluster.stopAll();
+  });
+});
