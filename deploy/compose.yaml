@@ -50,6 +50,15 @@ services:
     ports: ["127.0.0.1:${AP_PORT:-5003}:5000"]
     volumes: ["ap:/data"]
 
+  # No member: it reads eu as any client does.
+  edge:
+    <<: *node
+    profiles: [edge]
+    environment:
+      MERIDIAN_FOLLOW_URL: http://eu:5000
+    ports: ["127.0.0.1:${EDGE_PORT:-5004}:5000"]
+    volumes: ["edge:/data"]
+
   prometheus:
     profiles: [monitoring]
     image: prom/prometheus:v3.5.0
@@ -81,4 +90,5 @@ volumes:
   eu:
   us:
   ap:
+  edge:
   prometheus:

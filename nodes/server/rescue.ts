@@ -12,7 +12,9 @@ import { StartError } from "./start-error.ts";
 
 export const NO_PEERS: Ports["peers"] = () => ({
   dial: () => {
-    throw new RegistryError("UNAVAILABLE", undefined, { message: "a node in rescue mode contacts no other node" });
+    throw new RegistryError("UNAVAILABLE", undefined, {
+      message: "an edge, or a node in rescue mode, contacts no other node",
+    });
   },
 });
 

@@ -157,13 +157,14 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
     sendWebhook: await openWebhooks(config, telemetry),
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),
     upstreams,
-    peers: config.isRescue === true ? NO_PEERS : grpc.peers,
+    peers: hasPeers(config) ? grpc.peers : NO_PEERS,
     telemetry,
   };
 
   const node = await createNode(config, advertisedBy(config, config.listen), ports);
   undo.push(node.stop);
   if (config.isRescue === true) expectUsableAccounts(node, config.data);
+  else if (config.follow !== undefined) expectNoMembers(node, config.data);
   const stopAuthFiles = await loadAuthFiles(config, node.operations.accounts, telemetry);
   undo.push(stopAuthFiles);
   await loadJwksFiles(config, node);
@@ -201,6 +202,17 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
       metrics.close();
     },
   };
+}
+
+function hasPeers({ isRescue, follow }: RunConfig): boolean {
+  return isRescue !== true && follow === undefined;
+}
+
+/** A member's data has its cluster's secrets, and that cluster would wait for the node for good. */
+function expectNoMembers({ operations }: Node, data: string): void {
+  if (operations.clusterView.members().every(({ isSelf }) => isSelf)) return;
+  const what = "the data directory belongs to a member of a cluster, and an edge has no peers";
+  throw new StartError({ kind: "conflict", what, where: data, hint: "give the edge an empty folder with `data:`" });
 }
 
 type ListenerDeps = {
@@ -246,7 +258,7 @@ async function openListeners(
     }),
   );
   undo.push(http.stop);
-  if (config.isRescue === true) return { http, peers: undefined };
+  if (!hasPeers(config)) return { http, peers: undefined };
   const peer = formatHostPort(listen.peer);
   const peers = await listenOr(
     peer,

@@ -160,8 +160,8 @@ function clusterOperations(parts: Parts) {
     newNode: parts.newNode,
     changeMember: new ChangeMember({ ...members, accounts, departures }),
     departures,
-    /** Whether the node only serves reads, for `serve --rescue`. */
-    isRescue: parts.isRescue,
+    /** Why the node may refuse clients' writes. */
+    restrictions: { isRescue: parts.isRescue, isReadOnly: config.readOnly, hubUrl: config.follow?.url },
   };
 }
 

@@ -1,5 +1,8 @@
 /** Builds the parts of a node. One function builds each tier, and returns its parts together with those below it. */
+
+import { READ_ONLY_FEATURE } from "../../shared/cluster/member.ts";
 import type { NodeConfig } from "../../shared/config/config.ts";
+import { hubRule } from "../../shared/config/sections/edge.ts";
 import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from "../../shared/limits.ts";
 import { VERSION } from "../../shared/version.ts";
 import { Enforcement } from "../cluster/accounts/enforcement.ts";
@@ -157,7 +160,7 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
   const { metadata, writeGate, unnamed } = storage;
   const { join, forceSolo, labels, routes } = config;
   const { protocol = PROTOCOL, auditPeriodMs, laneRegistersMax, receivedRate } = tunables;
-  const policy = await openPolicyView(metadata, runtime.telemetry);
+  const policy = await openPolicyView(metadata, runtime.telemetry, config.follow && hubRule(config.follow));
   const enforcement = await Enforcement.open(config, metadata);
   const baseInfo = (): NodeInfo => enforcement.announce({ ...metadata.self, protocol, advertise, version: VERSION });
   const ownInfo = (): NodeInfo => announcePolicy(baseInfo(), policy);
@@ -174,7 +177,8 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
     accepts: (said, address) => strangers.meet(said, address),
   });
   policy.onChange(() => directory.introduce(ownInfo()));
-  const features = await openUpgradeState(metadata, tunables.isUpgraded);
+  const upgraded = await openUpgradeState(metadata, tunables.isUpgraded);
+  const features = config.readOnly ? [...upgraded, READ_ONLY_FEATURE] : upgraded;
   const isAuthenticated = config.peers?.tls !== undefined;
   const described = { ownInfo, labels, features };
   const membership = await Membership.open({ ...runtime, ...described, metadata, directory, routes, isAuthenticated });
@@ -229,10 +233,10 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
   const feed = await ImageFeed.open({ ...runtime, ...storage });
   const accounts = await Accounts.open({ ...runtime, ...storage, ...members, ...access, config, peers, ownInfo });
   const upstreamAccess = new UpstreamAccess({ ...core, isRescue, upstreams });
-  const transfers = createTransfers({ ...core, upstreamAccess, isRescue });
+  const transfers = createTransfers({ ...core, upstreamAccess, isRescue, upstreamBandwidth: config.upstreamBandwidth });
   const placement = new Placement({ ...core, ...transfers, feed });
   const pulls = await PullRecorder.open({ ...runtime, ...storage, ...members, rollbackCheck });
-  const watched = { watchDisk, replicate, startCatchUp, drain, findOutage };
+  const watched = { watchDisk, replicate, startCatchUp, drain, findOutage, isReadOnly: config.readOnly };
   return {
     ...below,
     feed,

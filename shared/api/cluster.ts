@@ -36,6 +36,7 @@ export const MemberSchema = Type.Object({
   writeRefusal: Type.Optional(
     Type.String({ description: "Why the node refuses pushes; absent when it accepts them." }),
   ),
+  readOnly: Type.Optional(Type.Boolean({ description: "True if it is configured to refuse clients' writes." })),
   drained: Type.Optional(Type.Boolean({ description: "True while /healthz/region is red at an operator's request." })),
   webhooks: Type.Optional(Type.Array(WebhookStatusSchema, { description: "Its endpoints, if it reports any." })),
   undialable: Type.Optional(

@@ -2,7 +2,7 @@ import { type Static, Type } from "typebox";
 import { count } from "./fields.ts";
 
 export const UPSTREAM_FIELDS = {
-  prefix: Type.String(),
+  prefix: Type.String({ description: "Empty for the hub of an edge." }),
   url: Type.String(),
   default: Type.Boolean({ description: "Whether the mirror address serves it." }),
   tagTtlMs: count("How long a tag is trusted."),

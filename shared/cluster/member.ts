@@ -125,3 +125,6 @@ export function compareNews(
   if (left.incarnation !== right.incarnation) return left.incarnation - right.incarnation;
   return MEMBER_STANDINGS.indexOf(left.standing) - MEMBER_STANDINGS.indexOf(right.standing);
 }
+
+/** Among the features of a member that has `readOnly: true`. */
+export const READ_ONLY_FEATURE = "read-only";

@@ -2,6 +2,7 @@
 
 import { closedObject } from "../yaml/fields.ts";
 import { AUTH } from "./sections/auth.ts";
+import { EDGE } from "./sections/edge.ts";
 import { GC } from "./sections/gc.ts";
 import { HISTORY } from "./sections/history.ts";
 import { IDENTITY } from "./sections/identity.ts";
@@ -29,6 +30,7 @@ export const SECTIONS = IDENTITY.and(LISTEN)
   .and(WEBHOOKS)
   .and(SCANNER)
   .and(UPSTREAMS)
+  .and(EDGE)
   .and(LOG)
   .and(LIMITS)
   .and(SHUTDOWN)

@@ -11,13 +11,24 @@ export function relationalProblems(config: NodeConfig): readonly Problem[] {
     ...collisionProblems(config),
     ...unreachableProblems(config),
     ...mirrorProblems(config),
+    ...edgeProblems(config),
   ];
 }
 
 const LISTENERS = ["registry", "peer", "ops"] as const;
 
+/** An edge does not listen for peers. */
+function listenersOf({ follow }: NodeConfig): readonly (typeof LISTENERS)[number][] {
+  return LISTENERS.filter((name) => name !== "peer" || follow === undefined);
+}
+
+function edgeProblems({ follow, join }: NodeConfig): readonly Problem[] {
+  if (follow === undefined || join.length === 0) return [];
+  return [problem(["join"], "cannot be used with follow: an edge has no peers; a member can have readOnly: true")];
+}
+
 function exposureProblems(config: NodeConfig): readonly Problem[] {
-  return [...LISTENERS, "mirror" as const].flatMap((name) => {
+  return [...listenersOf(config), "mirror" as const].flatMap((name) => {
     const address = config.listen[name];
     if (address === undefined) return [];
     const missing = missingProtection(name, config);
@@ -42,11 +53,12 @@ function missingProtection(name: Listener, { tls, peers, trustedProxies, auth }:
   return [...(isEncrypted ? [] : ["tls (or trustedProxies)"]), ...(auth === undefined ? ["auth"] : [])];
 }
 
-function collisionProblems({ listen }: NodeConfig): readonly Problem[] {
-  return LISTENERS.flatMap((name, index) => {
-    const earlier = LISTENERS.slice(0, index).find(
-      (other) => listen[other].port !== 0 && isSame(listen[other], listen[name]),
-    );
+function collisionProblems(config: NodeConfig): readonly Problem[] {
+  const { listen } = config;
+  return listenersOf(config).flatMap((name, index, names) => {
+    const earlier = names
+      .slice(0, index)
+      .find((other) => listen[other].port !== 0 && isSame(listen[other], listen[name]));
     return earlier === undefined ? [] : [problem(["listen", name], `is the same address as listen.${earlier}`)];
   });
 }

@@ -1,8 +1,13 @@
 /** What a node starts with, although it is hardly what was meant. */
+import { formatHostPort, hostnameOf, isLoopbackHost } from "../host-port.ts";
 import type { NodeConfig } from "./sections.ts";
 
-export function configWarnings({ advertise: { registry, shared }, auth }: NodeConfig): readonly string[] {
-  const warnings: string[] = [];
+export function configWarnings(config: NodeConfig): readonly string[] {
+  const {
+    advertise: { registry, shared },
+    auth,
+  } = config;
+  const warnings = [...edgeWarnings(config)];
   if (shared === undefined) return warnings;
   if (registry === shared) {
     warnings.push(
@@ -13,4 +18,16 @@ export function configWarnings({ advertise: { registry, shared }, auth }: NodeCo
     warnings.push(`auth.sso.consoleUrls lacks ${shared}, so the console there has no single sign-on`);
   }
   return warnings;
+}
+
+function* edgeWarnings({ follow, listen, auth, upstreamAuthFile }: NodeConfig): Generator<string> {
+  if (follow === undefined) return;
+  const hub = new URL(follow.url);
+  if (hub.protocol === "http:" && !isLoopbackHost(hostnameOf(hub))) {
+    yield `the hub ${hub.host} is read without TLS, so its tags can be forged on the way`;
+  }
+  const open = [listen.registry, listen.mirror ?? []].flat().find(({ host }) => !isLoopbackHost(host));
+  if (open !== undefined && auth === undefined && upstreamAuthFile !== undefined) {
+    yield `this edge has no accounts: whoever reaches ${formatHostPort(open)} can pull the private images of ${hub.host} that it follows; set auth to prevent that`;
+  }
 }

@@ -35,5 +35,6 @@ export function repositoryMarkName(repo: RepositoryName, digest: Digest): string
 /** The marks that count for a repository. The policy is not asked, so what is cached outlasts its upstream's rule. */
 export function markNamesFor(repo: RepositoryName, digest: Digest): readonly string[] {
   const prefixes = Array.from(repo.matchAll(/\//g), ({ index }) => repo.slice(0, index));
-  return [...prefixes.map((prefix) => markName(prefix, digest)), repositoryMarkName(repo, digest)];
+  // The hub of an edge has the empty prefix.
+  return [...[...prefixes, ""].map((prefix) => markName(prefix, digest)), repositoryMarkName(repo, digest)];
 }

@@ -74,6 +74,16 @@ export function parsePolicy(document: PolicyDocument): Policy {
   };
 }
 
+/** Adds the hub of an edge, which gets every name that no upstream of the policy has. */
+export function withHub(policy: Policy, hub: UpstreamRule | undefined): Policy {
+  if (hub === undefined) return policy;
+  return {
+    ...policy,
+    upstreams: [...policy.upstreams, hub],
+    upstreamPrefixes: [...policy.upstreamPrefixes, hub.prefix],
+  };
+}
+
 export const DEFAULT_POLICY = parsePolicy({});
 
 /** In force at a node that has no readable policy. Its `never` stops copies and scans; requests meet `expectKnown`. */

@@ -6,7 +6,7 @@ import { hostnameOf, isLoopbackHost } from "../host-port.ts";
 import type { Problem } from "../yaml/problem.ts";
 import type { Policy } from "./policy.ts";
 import { formatRule, ruleJson } from "./rule.ts";
-import { isExpiring, type UpstreamRule } from "./sections/upstreams.ts";
+import { isExpiring, isHub, type UpstreamRule } from "./sections/upstreams.ts";
 
 const section = "upstreams";
 
@@ -54,11 +54,13 @@ export function* upstreamWarnings({ upstreams, retention }: Policy): Generator<P
 
 export function upstreamLosses(before: Policy, after: Policy): readonly RemovedProtectionJson[] {
   const successors = new Map(after.upstreams.map((rule) => [rule.prefix, rule]));
-  return before.upstreams.flatMap((old) =>
-    lossesOf(old, successors.get(old.prefix), after)
-      .filter((loss) => loss !== false)
-      .map((loss) => ({ section, message: `upstream ${old.prefix}: ${loss}` })),
-  );
+  return before.upstreams
+    .filter((old) => !isHub(old))
+    .flatMap((old) =>
+      lossesOf(old, successors.get(old.prefix), after)
+        .filter((loss) => loss !== false)
+        .map((loss) => ({ section, message: `upstream ${old.prefix}: ${loss}` })),
+    );
 }
 
 function lossesOf(

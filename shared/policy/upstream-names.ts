@@ -28,6 +28,7 @@ export function originalHostOf(upstream: Upstream): string {
 
 /** With `selected`, `name` is the name at that upstream. The result is not checked to be a valid name. */
 export function canonicalName(rules: readonly Upstream[], name: string, selected?: Upstream): string {
+  if (selected?.prefix === "") return canonicalName(rules, name);
   const upstream = selected ?? rules.find((rule) => isBelow(rule, name));
   if (upstream === undefined) return name;
   const { prefix } = upstream;

@@ -130,6 +130,13 @@ upstreams:
   # Or a second port of the Service. 0 is none.
   mirrorPort: 0
 
+# Makes the release an edge: one read-only node that serves the images of a hub. Its login is upstreams.authSecret.
+follow:
+  # The hub, such as https://registry.example.com.
+  url: ""
+  # Glob on repository names. By default all that the login may pull.
+  match: ""
+
 # Further keys of the nodes' configuration, such as gc, webhooks or auth.oidc. They override what the chart sets.
 config: {}
 

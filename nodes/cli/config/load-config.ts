@@ -23,17 +23,25 @@ export type LoadedConfig = {
   readonly warnings: readonly string[];
 };
 
+/** An option of the command that sets a key, in place of its variable. */
+type Flag = { readonly name: string; readonly variable: string; readonly value: string | undefined };
+
 /** Reads the file `named`, else that of `MERIDIAN_CONFIG`, else none. @throws {CliError} with all the problems. */
 export async function loadConfig(
   named: string | undefined,
   environment: Session["environment"],
+  flags: readonly Flag[] = [],
 ): Promise<LoadedConfig> {
   const path = named ?? variable(environment, "MERIDIAN_CONFIG");
   const file = path === undefined ? undefined : await readConfigFile(path);
-  const applied = applyEnvironment(file?.value, environment);
+  const given = flags.filter(({ value }) => value !== undefined);
+  const overrides = Object.fromEntries(given.map((flag) => [flag.variable, flag.value]));
+  const applied = applyEnvironment(file?.value, { ...environment, ...overrides });
+  const sourceOf = (name: string): string => given.find((flag) => flag.variable === name)?.name ?? name;
   const parsed = parseNodeConfig(expandHome(applied.value, () => variable(environment, "HOME") ?? homedir()));
   if (parsed.kind === "invalid") {
-    const lines = parsed.problems.map((problem) => problemLine(problem, file, applied.variables));
+    const sources = new Map(applied.variables.entries().map(([key, name]) => [key, sourceOf(name)]));
+    const lines = parsed.problems.map((problem) => problemLine(problem, file, sources));
     throw invalid(lines);
   }
   const warnings = applied.ignored

@@ -10,6 +10,10 @@ export type Mirrors = {
   readonly registry: string;
   /** Nearest first. */
   readonly endpoints: readonly URL[];
+  /** Origins of the endpoints that take no pushes. */
+  readonly readOnly?: readonly string[];
+  /** At an edge: the fallback for the hub's images. It need not have the upstreams of the edge. */
+  readonly hub?: URL | undefined;
   /** Path of the certificate authority on the client's machine. */
   readonly caPath: string | undefined;
   readonly upstreams?: readonly MirroredUpstream[];
@@ -27,19 +31,26 @@ export const MIRROR_FILES = { containerd, podman, k3s, docker } as const;
 export type Runtime = keyof typeof MIRROR_FILES;
 
 /** Source: containerd, docs/hosts.md. `server` is tried last; without it that would be `registry` over HTTPS. */
-function containerd({ registry, endpoints, caPath, upstreams = [] }: Mirrors): MirrorFile {
+function containerd(mirrors: Mirrors): MirrorFile {
+  const { registry, caPath, readOnly = [], upstreams = [] } = mirrors;
+  const endpoints = endpointsFor(registry, mirrors);
   const ca = caPath === undefined ? [] : [`ca = ${quote(caPath)}`];
   const upstream = upstreams.find(({ host }) => host === registry);
   const hosts = endpoints.flatMap(({ origin }) => [
     "",
     `[host.${quote(origin)}]`,
-    upstream === undefined ? 'capabilities = ["pull", "resolve", "push"]' : 'capabilities = ["pull", "resolve"]',
+    upstream === undefined && !readOnly.includes(origin)
+      ? 'capabilities = ["pull", "resolve", "push"]'
+      : 'capabilities = ["pull", "resolve"]',
     `dial_timeout = ${quote(DIAL_TIMEOUT)}`,
     ...ca,
   ]);
   // Only pushes go to the upstream itself: a pull that fell back to it would pass by `allow` and the gates.
   if (upstream !== undefined) hosts.push("", `[host.${quote(originOf(upstream))}]`, 'capabilities = ["push"]');
-  const server = endpoints.slice(0, 1).map(({ origin }) => `server = ${quote(origin)}`);
+  const writable = endpoints.filter(({ origin }) => !readOnly.includes(origin));
+  const server = (upstream === undefined ? [...writable, ...endpoints] : endpoints)
+    .slice(0, 1)
+    .map(({ origin }) => `server = ${quote(origin)}`);
   return { path: `/etc/containerd/certs.d/${registry}/hosts.toml`, lines: [...server, ...ca, ...hosts] };
 }
 
@@ -49,12 +60,15 @@ function originOf({ host, url }: MirroredUpstream): string {
 }
 
 /** Source: containers-registries.conf(5). The primary location is tried last. */
-function podman({ registry, endpoints, caPath, upstreams = [] }: Mirrors): MirrorFile {
+function podman(mirrors: Mirrors): MirrorFile {
+  const { registry, endpoints, caPath, upstreams = [] } = mirrors;
   const ca =
     caPath === undefined
       ? []
       : [`# Copy ${quote(caPath)} to /etc/containers/certs.d/LOCATION/ca.crt for each location.`];
-  const own = upstreams.some(({ host }) => host === registry) ? [] : [podmanRegistry(registry, "", endpoints)];
+  const own = upstreams.some(({ host }) => host === registry)
+    ? []
+    : [podmanRegistry(registry, "", endpointsFor(registry, mirrors))];
   const tables = [...own, ...upstreams.map(({ host, prefix }) => podmanRegistry(host, `/${prefix}`, endpoints))];
   const lines = tables.flatMap((table) => table.concat("")).slice(0, -1);
   return { path: "/etc/containers/registries.conf.d/meridian.conf", lines: [...ca, ...lines] };
@@ -71,13 +85,16 @@ function podmanRegistry(registry: string, path: string, endpoints: readonly URL[
 }
 
 /** Source: https://docs.k3s.io/installation/private-registry */
-function k3s({ registry, endpoints, caPath, upstreams = [] }: Mirrors): MirrorFile {
+function k3s(all: Mirrors): MirrorFile {
+  const { registry, caPath, upstreams = [] } = all;
   const hosts = [registry, ...upstreams.map(({ host }) => host)];
-  const mirrors = Object.fromEntries(hosts.map((host) => [host, { endpoint: endpoints.map(({ origin }) => origin) }]));
+  const mirrors = Object.fromEntries(
+    hosts.map((host) => [host, { endpoint: endpointsFor(host, all).map(({ origin }) => origin) }]),
+  );
   const configs =
     caPath === undefined
       ? undefined
-      : Object.fromEntries(endpoints.map(({ host }) => [host, { tls: { ca_file: caPath } }]));
+      : Object.fromEntries(endpointsFor(registry, all).map(({ host }) => [host, { tls: { ca_file: caPath } }]));
   return { path: "/etc/rancher/k3s/registries.yaml", lines: [stringify({ mirrors, configs }).trimEnd()] };
 }
 
@@ -85,6 +102,10 @@ function k3s({ registry, endpoints, caPath, upstreams = [] }: Mirrors): MirrorFi
 function docker({ endpoints }: Mirrors): MirrorFile {
   const settings = { "registry-mirrors": endpoints.map(({ origin }) => origin) };
   return { path: "/etc/docker/daemon.json", lines: [JSON.stringify(settings, undefined, 2)] };
+}
+
+export function endpointsFor(host: string, { endpoints, hub, upstreams = [] }: Mirrors): readonly URL[] {
+  return hub === undefined || upstreams.some((upstream) => upstream.host === host) ? endpoints : [...endpoints, hub];
 }
 
 /** A JSON string is also a TOML string. */

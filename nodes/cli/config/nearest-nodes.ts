@@ -8,7 +8,12 @@ import { warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
 
 /** A node at its `advertise.registry`. */
-export type NodeAddress = { readonly node: string; readonly region: string; readonly url: URL };
+export type NodeAddress = {
+  readonly node: string;
+  readonly region: string;
+  readonly url: URL;
+  readonly readOnly?: boolean;
+};
 
 /** Every node gives the same answer to this, because `lag` has the round trips between all pairs. */
 export type Distances = { readonly cluster: ClusterJson; readonly lag: LagJson };
@@ -20,9 +25,12 @@ export function nodeAddresses({ members }: ClusterJson, session: Session): reado
     .flatMap((member) => addressOf(member, session) ?? []);
 }
 
-function addressOf({ node, region, address, registry = "" }: MemberJson, session: Session): NodeAddress | undefined {
+function addressOf(
+  { node, region, address, registry = "", readOnly = false }: MemberJson,
+  session: Session,
+): NodeAddress | undefined {
   const url = URL.parse(registry);
-  if (url !== null && node !== undefined && region !== undefined) return { node, region, url };
+  if (url !== null && node !== undefined && region !== undefined) return { node, region, url, readOnly };
   warn(session, `${node ?? address} is left out: it has not answered, so its registry's address is unknown`);
   return undefined;
 }

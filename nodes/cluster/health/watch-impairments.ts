@@ -43,6 +43,7 @@ type WatchImpairmentsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "find
   readonly membership: Pick<Membership, "members">;
   readonly drain: Pick<Drain, "isDrained">;
   readonly workers: Workers;
+  readonly isReadOnly: boolean;
 };
 
 export class WatchImpairments {
@@ -75,7 +76,7 @@ export class WatchImpairments {
   /** Whether other nodes must not count on this one to take their clients. */
   get isImpaired(): boolean {
     const isTroubled = this.#impairment !== undefined || this.#red !== undefined;
-    return isTroubled || this.#isStopping || this.#deps.policy.current().isUnknown;
+    return isTroubled || this.#isStopping || this.#deps.isReadOnly || this.#deps.policy.current().isUnknown;
   }
 
   noteStopping(): void {
@@ -103,6 +104,7 @@ export class WatchImpairments {
     this.#outage = findOutage?.();
     const behind = this.#whyBehind();
     this.#impairment = this.#outage ?? watchDisk.shortage ?? (await blobs.space.shortage()) ?? behind;
+    if (this.#deps.isReadOnly) this.#impairment ??= "it has readOnly: true";
     const search = this.#impairment === undefined ? undefined : await this.#findBetter(signal);
     this.#better = search?.better;
 

@@ -2,6 +2,7 @@
  * The policy in force at this node, parsed once for each change. Where a version cannot be read, as one of a later
  * release, the last readable policy stays in force, and without one `UNKNOWN_POLICY` does.
  */
+
 import type { ClusterDocument } from "../../../shared/crdt/document.ts";
 import type { Policy, PolicyView, UnreadablePolicy } from "../../../shared/policy/policy.ts";
 import {
@@ -10,8 +11,10 @@ import {
   POLICY_SCHEMA,
   parsePolicy,
   UNKNOWN_POLICY,
+  withHub,
 } from "../../../shared/policy/policy.ts";
 import { refusedGlobs } from "../../../shared/policy/refused-globs.ts";
+import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
 import {
   ANY_POLICY,
   extensionsOf,
@@ -41,13 +44,14 @@ type Snapshot = {
 export async function openPolicyView(
   metadata: Metadata,
   telemetry: Pick<Telemetry, "log" | "set">,
+  hub?: UpstreamRule,
 ): Promise<PolicyView> {
   const lastReadable = await LastReadablePolicy.open(metadata, telemetry);
   const documents = await DocumentView.open(metadata, ANY_POLICY);
   let last: Snapshot | undefined;
   const snapshot = (): Snapshot => {
     const document = documents.get(POLICY_NAME);
-    if (last === undefined || last.document !== document) last = snapshotOf(document, lastReadable.texts);
+    if (last === undefined || last.document !== document) last = snapshotOf(document, lastReadable.texts, hub);
     return last;
   };
   const record = async (): Promise<void> => {
@@ -81,7 +85,7 @@ export async function readPolicy(reader: Metadata["reader"]): Promise<Policy> {
   return snapshotOf(await reader.document(ANY_POLICY, POLICY_NAME), []).policy;
 }
 
-function snapshotOf(document: Snapshot["document"], lastReadable: readonly string[]): Snapshot {
+function snapshotOf(document: Snapshot["document"], lastReadable: readonly string[], hub?: UpstreamRule): Snapshot {
   const versions = (document?.versions ?? []).filter(({ value }) => value !== undefined);
   const stored = versions.map(({ value }) => value).filter(POLICY.isValue);
   const texts = [...new Set(stored.map(writtenTextOf))];
@@ -94,7 +98,7 @@ function snapshotOf(document: Snapshot["document"], lastReadable: readonly strin
   return {
     document,
     texts,
-    policy: winner === undefined ? withoutRules : mergeConflicting(winner, losers),
+    policy: withHub(winner === undefined ? withoutRules : mergeConflicting(winner, losers), hub),
     revision: revisionOf(versions),
     protocolMin: Math.max(0, ...stored.flatMap(extensionsOf).map(({ protocol }) => protocol)),
     unreadable:

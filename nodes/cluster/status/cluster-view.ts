@@ -6,6 +6,7 @@
 
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { ClusterMember, MemberLabels, MemberStatus } from "../../../shared/cluster/member.ts";
+import { READ_ONLY_FEATURE } from "../../../shared/cluster/member.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -76,6 +77,7 @@ export type MemberSeen = {
   readonly statusForMs: number | undefined;
   readonly incarnation: number | undefined;
   readonly labels: MemberLabels | undefined;
+  readonly readOnly?: true;
   readonly reachability: LinkState;
   readonly roundTripMs: number | undefined;
   /** Time since the reachability last changed. */
@@ -295,9 +297,10 @@ export class ClusterView {
 function statusFields(
   member: ClusterMember | undefined,
   nowMs: number,
-): Pick<MemberSeen, "status" | "statusForMs" | "incarnation" | "labels"> {
+): Pick<MemberSeen, "status" | "statusForMs" | "incarnation" | "labels" | "readOnly"> {
   const statusForMs = member === undefined ? undefined : nowMs - member.sinceMs;
-  return { status: member?.status, statusForMs, incarnation: member?.incarnation, labels: member?.labels };
+  const mode = member?.features.includes(READ_ONLY_FEATURE) === true ? { readOnly: true as const } : {};
+  return { status: member?.status, statusForMs, incarnation: member?.incarnation, labels: member?.labels, ...mode };
 }
 
 /** Describes a member that this node does not dial, because it left or was evicted. */

@@ -2,7 +2,7 @@ import { BATCHED_BLOB_BYTES_MAX, HOLDERS_ASKED_MAX } from "../../../shared/limit
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
+import { isHub, type UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { StagingArea } from "../../ports/staging.ts";
 import type { Ring } from "../../protocol/placement.ts";
@@ -347,8 +347,8 @@ export class FetchBlob {
     const transfer: StoringTransfer = new BlobTransfer(
       this.#transferDeps,
       { repo, digest, proof },
-      // What an earlier transfer has left may come from a holder.
-      new StagedCopy({ ...this.#deps, partials: this.partials }, digest, proof === undefined),
+      // What an earlier transfer has left may come from a holder, but an edge has none.
+      new StagedCopy({ ...this.#deps, partials: this.partials }, digest, proof === undefined || isHub(proof.rule)),
       {
         onOver: () => {
           this.#transfers.delete(key);

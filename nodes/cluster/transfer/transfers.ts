@@ -29,6 +29,7 @@ export type TransfersDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry
   readonly policy: Pick<PolicyView, "current">;
   readonly upstreamAccess: UpstreamAccess;
   readonly isRescue?: boolean;
+  readonly upstreamBandwidth?: string | undefined;
 };
 
 export type Transfers = {
@@ -58,8 +59,8 @@ export function createTransfers(deps: TransfersDeps): Transfers {
   const fetchers = new Fetchers({ ...deps, ring });
   const holderPrefetch = new HolderPrefetch({ ...deps, locations, fetchers });
   const upstream = { cachedBlobs, fetchers, holderPrefetch, backgroundFetches: new BackgroundFetches(deps) };
-  const fetchBlob = new FetchBlob({ ...deps, ...upstream, locations, residency, followers, ring });
   const limiter = new BandwidthLimiter({ ...deps, self: deps.metadata.self });
+  const fetchBlob = new FetchBlob({ ...deps, ...upstream, limiter, locations, residency, followers, ring });
   const pacer = new Pacer({ ...deps, limiter });
   const serveBlobs = new ServeBlobs({ ...deps, fetchBlob, residency, pacer });
   return {

@@ -11,9 +11,11 @@ import { parseRepositoryName, type Reference, type RepositoryName, type Tag } fr
 import { isNever } from "../../../shared/policy/evaluate.ts";
 import { expectKnown } from "../../../shared/policy/policy.ts";
 import {
+  isHub,
   projectOf,
   type UpstreamRepository,
   type UpstreamRule,
+  upstreamName,
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -118,13 +120,14 @@ export class UpstreamAccess {
   }
 
   /** Returns the answer for a client whose request the cache cannot serve without the upstream. */
-  unavailable({ prefix, url }: UpstreamRule, error: unknown): RegistryError {
+  unavailable(rule: UpstreamRule, error: unknown): RegistryError {
+    const [name, { url }] = [upstreamName(rule), rule];
     const { kind, retryAfterMs } = error instanceof UpstreamError ? error : {};
     return new RegistryError(
       "UNAVAILABLE",
-      { upstream: prefix, url, cause: kind },
+      { upstream: name, url, cause: kind },
       {
-        message: `cannot fetch from the upstream ${prefix} (${url}): ${messageOf(error)}`,
+        message: `cannot fetch from the upstream ${name} (${url}): ${messageOf(error)}`,
         retryAfterSeconds:
           retryAfterMs === undefined ? UNAVAILABLE_RETRY_AFTER_SECONDS : Math.max(1, Math.ceil(retryAfterMs / 1000)),
         cause: error,
@@ -213,6 +216,7 @@ export class UpstreamAccess {
     const current = upstreamOf(policy.upstreams, repo);
     if (current === undefined) throw denied(`the policy has no upstream for ${repo} any more`);
     if (!current.rule.allow.matches(current.remote)) {
+      if (isHub(current.rule)) throw denied(`this edge follows only ${current.rule.allow.pattern} of its hub`);
       throw denied(`the policy does not allow ${current.remote} from the upstream ${current.rule.prefix}`);
     }
     if (isNever(policy, repo, region)) {

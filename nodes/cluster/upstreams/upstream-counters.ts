@@ -3,7 +3,7 @@
 import type { UpstreamReport } from "../../../shared/api/upstreams.ts";
 import type { UpstreamError, UpstreamFailure } from "../../../shared/cluster/upstream-error.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import type { UpstreamRepository, UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
+import { type UpstreamRepository, type UpstreamRule, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { RateLimit } from "../../ports/upstreams.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -35,28 +35,28 @@ export class UpstreamCounters {
 
   noteManifest(rule: UpstreamRule, result: ManifestResult): void {
     this.#of(rule)[COUNTER_OF[result]] += 1;
-    this.#deps.telemetry.count("meridian_upstream_manifests_total", { upstream: rule.prefix, result });
+    this.#deps.telemetry.count("meridian_upstream_manifests_total", { upstream: upstreamName(rule), result });
   }
 
   noteRequest(rule: UpstreamRule): void {
     this.#of(rule).requests += 1;
-    this.#deps.telemetry.count("meridian_upstream_requests_total", { upstream: rule.prefix });
+    this.#deps.telemetry.count("meridian_upstream_requests_total", { upstream: upstreamName(rule) });
   }
 
   noteFetched(rule: UpstreamRule, bytes: number): void {
     this.#of(rule).fetchedBytes += bytes;
-    this.#deps.telemetry.count("meridian_upstream_fetched_bytes_total", { upstream: rule.prefix }, bytes);
+    this.#deps.telemetry.count("meridian_upstream_fetched_bytes_total", { upstream: upstreamName(rule) }, bytes);
   }
 
   noteServed(rule: UpstreamRule, bytes: number): void {
     this.#of(rule).servedBytes += bytes;
-    this.#deps.telemetry.count("meridian_upstream_served_bytes_total", { upstream: rule.prefix }, bytes);
+    this.#deps.telemetry.count("meridian_upstream_served_bytes_total", { upstream: upstreamName(rule) }, bytes);
   }
 
   noteError(from: UpstreamRepository, { kind, message }: UpstreamError): void {
     this.#of(from.rule).errors += 1;
     this.showError(from, kind, message);
-    this.#deps.telemetry.count("meridian_upstream_errors_total", { upstream: from.rule.prefix, kind });
+    this.#deps.telemetry.count("meridian_upstream_errors_total", { upstream: upstreamName(from.rule), kind });
   }
 
   /** Sets the last error, and counts no failed call. */
@@ -73,7 +73,11 @@ export class UpstreamCounters {
   }
 
   noteRateLimit(rule: UpstreamRule, told: RateLimit | undefined): void {
-    this.#deps.telemetry.set("meridian_upstream_rate_limit_remaining", { upstream: rule.prefix }, told?.remaining);
+    this.#deps.telemetry.set(
+      "meridian_upstream_rate_limit_remaining",
+      { upstream: upstreamName(rule) },
+      told?.remaining,
+    );
     // JSON has no infinity, and peers would refuse this node's whole report.
     if (told === undefined || !Number.isFinite(told.remaining + (told.limit ?? 0))) return;
     const { limit, remaining } = told;

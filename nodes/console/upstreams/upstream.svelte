@@ -17,7 +17,7 @@
   });
 </script>
 
-<Card title={prefix} hint={upstream.default ? `${url} (default)` : url}>
+<Card title={prefix === "" ? "Hub" : prefix} hint={upstream.default ? `${url} (default)` : url}>
   <Figures {figures} />
   {#if rateLimit}
     <p class={["footer", { "note bad": rateLimit.remaining === 0 }]}>

@@ -123,6 +123,7 @@ function memberJson(
     forMs,
     ...defined({
       writeRefusal: report?.writeRefusal,
+      readOnly: member.readOnly,
       drained: node !== undefined && drain.isDrained(node) ? true : undefined,
       webhooks: report?.webhooks?.slice(),
       undialable: report?.undialable?.slice(),

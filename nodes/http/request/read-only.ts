@@ -1,14 +1,44 @@
-import { pathOf } from "../../../shared/api/endpoint.ts";
+/** Refuses clients' writes at a node in rescue mode, at one with `readOnly`, and at an edge. */
+import { API_PREFIX, pathOf } from "../../../shared/api/endpoint.ts";
 import { POLICIES_API } from "../../../shared/api/policies.ts";
+import type { Operations } from "../../wiring/operations.ts";
 import { HttpError } from "../response/reply-error.ts";
 import type { Route } from "./call.ts";
 
 /** Routes that change nothing although they take a POST. */
 const QUERIES: ReadonlySet<string> = new Set(["/token", pathOf(POLICIES_API.test), pathOf(POLICIES_API.planRetention)]);
 
-/** The storage would refuse a write too, but with an error after which clients try again. @throws {HttpError} 405 */
-export function expectReadOnly({ method, path }: Route): void {
+/** Logins, and the operation of nodes, with the routes below them. A route that is not listed counts as a write. */
+const UPKEEP = [
+  "/sessions",
+  "/sso",
+  "/policies/plan",
+  "/wait",
+  "/verify",
+  "/backups",
+  "/members",
+  "/release",
+  "/gc/run",
+  "/scan/again",
+  "/sync",
+  "/lab",
+].map((path) => `${API_PREFIX}${path}/`);
+
+const IMAGES = ["/v2/", `${API_PREFIX}/repositories/`];
+
+/** Answers with a status after which clients do not try again. @throws {HttpError} 405 */
+export function expectPermitted({ method, path }: Route, restrictions: Operations["restrictions"]): void {
   if (method === "GET" || method === "HEAD" || QUERIES.has(path)) return;
-  const message = "this node is read-only: it was started with --rescue";
+  const why = whyRefused(`${path}/`, restrictions);
+  if (why === undefined) return;
+  const message = `this node is read-only: ${why}`;
   throw new HttpError("UNSUPPORTED", undefined, { status: 405, message, headers: { Allow: "GET, HEAD" } });
+}
+
+/** An edge has accounts and a policy of its own, which no other node could change for it. */
+function whyRefused(path: string, { isRescue, isReadOnly, hubUrl }: Operations["restrictions"]): string | undefined {
+  const isAmong = (starts: readonly string[]): boolean => starts.some((start) => path.startsWith(start));
+  if (isRescue) return "it was started with --rescue";
+  if (hubUrl !== undefined && isAmong(IMAGES)) return `it is an edge of ${hubUrl}; push and delete there`;
+  return isReadOnly && !isAmong(UPKEEP) ? "it has readOnly: true; use a node that takes writes" : undefined;
 }

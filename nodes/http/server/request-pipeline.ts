@@ -26,7 +26,7 @@ import type { Call, HandlerDeps, Route } from "../request/call.ts";
 import { challengeHeader } from "../request/challenge.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
 import { readJson, validatorOf } from "../request/json-body.ts";
-import { expectReadOnly } from "../request/read-only.ts";
+import { expectPermitted } from "../request/read-only.ts";
 import { ClientGoneError } from "../request/request-body.ts";
 import type { RequestSources } from "../request/request-source.ts";
 import { expectSameOrigin } from "../request/same-origin.ts";
@@ -154,7 +154,7 @@ export class RequestPipeline {
       authorize(caller, route.access, params.get("name"));
       if (!this.responder.isClosing && this.fastPath.answer(exchange, routed, caller)) return;
     }
-    if (this.#deps.handlerDeps.operations.isRescue) expectReadOnly(route);
+    expectPermitted(route, this.#deps.handlerDeps.operations.restrictions);
 
     const { method, body, signal } = this.responder.open(exchange);
     const client = clientOf(source.address);

@@ -1,6 +1,7 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { upstreamName } from "../../../shared/policy/sections/upstreams.ts";
 import type { PushesUnderWay } from "../../cluster/leaving/pushes-under-way.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { CachedBlobs } from "../../cluster/transfer/upstream/cached-blobs.ts";
@@ -79,7 +80,7 @@ export class HeadBlob {
   async #asCached(repo: RepositoryName, digest: Digest, detail: { digest: Digest; known?: true }): Promise<BlobSeen> {
     const [cached] = await this.#deps.cachedBlobs.find(repo, digest);
     if (cached === undefined) throw new RegistryError("BLOB_UNKNOWN", detail);
-    return { size: cached.size, source: `upstream:${cached.from.rule.prefix}` };
+    return { size: cached.size, source: `upstream:${upstreamName(cached.from.rule)}` };
   }
 
   #foundHere(repo: RepositoryName, digest: Digest, size: number): BlobSeen {

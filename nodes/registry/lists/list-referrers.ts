@@ -2,7 +2,7 @@ import { REFERRERS_PAGE_BYTES_MAX, REFERRERS_SKIPPED_BYTES_MAX } from "../../../
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import { isHub, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { isSignatureArtifact } from "../../../shared/security/cosign.ts";
 import { ImageReader } from "../../cluster/scanning/image-reader.ts";
 import type { Lists, Referrer } from "../../storage/reader/lists.ts";
@@ -63,7 +63,9 @@ export class ListReferrers {
     if (from === undefined) return await pageOfReferrers(lists.referrers(repo, subject, after), request);
 
     const own = (await Array.fromAsync(lists.referrers(repo, subject))).flat();
-    const isOwnEnough = await this.#isEnough(own, request);
+    // An edge copies the referrers with their subject, and must serve both without its hub.
+    const isAtEdge = isHub(from.rule) && (await this.#deps.reader.manifest(repo, subject)) !== undefined;
+    const isOwnEnough = isAtEdge || (await this.#isEnough(own, request));
     const call = upstreamCache.lists.referrers(from, subject);
     const { value: theirs = [], failure } = await (isOwnEnough ? call.timely : call.ended);
     if (failure !== undefined && !isOwnEnough) throw failure;

@@ -1,7 +1,7 @@
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import { isHub, upstreamName, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { Lists, Page } from "../../storage/reader/lists.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { staleWarning } from "../upstreams/shared-calls.ts";
@@ -31,7 +31,9 @@ export class ListTags {
   ): Promise<ListPage<Tag> & { readonly warning?: string }> {
     const { reader, lists, policy, upstreamCache } = this.#deps;
     const exists = await reader.repositoryExists(repo);
-    const from = isCacheOnly ? undefined : upstreamOf(policy.current().upstreams, repo);
+    const upstream = isCacheOnly ? undefined : upstreamOf(policy.current().upstreams, repo);
+    // An edge lists what it has, so that a hub which hangs delays nobody.
+    const from = exists && upstream !== undefined && isHub(upstream.rule) ? undefined : upstream;
     const call = from && upstreamCache.lists.tags(from);
     const { value: theirs, failure } = (await (exists ? call?.timely : call?.ended)) ?? {};
     if (!exists && theirs === undefined) throw failure ?? new RegistryError("NAME_UNKNOWN", { name: repo });
@@ -43,7 +45,7 @@ export class ListTags {
       return [...new Set([...own, ...next])].toSorted();
     });
     if (from === undefined || theirs !== undefined) return listed;
-    const why = failure?.message ?? `the upstream ${from.rule.prefix} no longer has this repository`;
+    const why = failure?.message ?? `the upstream ${upstreamName(from.rule)} no longer has this repository`;
     return { ...listed, warning: staleWarning(why) };
   }
 }

@@ -6,7 +6,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
-import { type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import { type UpstreamRepository, upstreamName, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
@@ -150,7 +150,9 @@ export class PullManifest {
       isRefresh(repo, puller),
     );
     const found = await this.#read(repo, arriving === undefined ? reference : { kind: "digest", digest: arriving });
-    if (found === undefined) throw await this.#absence(repo, reference, `the upstream ${rule.prefix} does not have it`);
+    if (found === undefined) {
+      throw await this.#absence(repo, reference, `the upstream ${upstreamName(rule)} does not have it`);
+    }
 
     const doubt = await upstreamCache.evidence.gather(from, found.digest, result === "miss");
     this.#awaited.add(found);

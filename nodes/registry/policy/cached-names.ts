@@ -3,7 +3,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 
 export function prefixAbove({ upstreamPrefixes }: Policy, repo: RepositoryName): string | undefined {
-  return upstreamPrefixes.find((one) => repo.startsWith(`${one}/`));
+  return upstreamPrefixes.find((one) => one === "" || repo.startsWith(`${one}/`));
 }
 
 /** @throws {RegistryError} `DENIED` below an upstream's prefix, where readers expect only what the upstream has. */

@@ -2,6 +2,7 @@
  * Brings the manifests under an upstream's prefix up to date before they are read. When a tag was checked is kept in
  * memory, by each node for itself, so that a check which finds no change writes nothing.
  */
+
 import { LRUCache } from "lru-cache";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
@@ -11,7 +12,8 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
-import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
+import { firstMatch } from "../../../shared/policy/rule.ts";
+import { isHub, type UpstreamRepository, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
 import { markPlatform } from "../../cluster/placement/mark-platform.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
@@ -84,6 +86,8 @@ export class CachedManifests {
     if (!isFromUpstream(version)) return HIT;
     const moving = this.#moving(from, tag, version);
     if (moving !== undefined) return moving;
+    // An edge must answer at once while its hub hangs, and following keeps the tag current.
+    if (isHub(from.rule) && firstMatch(from.rule.follow, from.remote, tag) !== undefined) return HIT;
     const { tagTtlMs } = from.rule;
     // The write was a check too, on whichever node. Its clock may be ahead.
     const writtenAgoMs = Math.abs(this.#deps.clock.wallMs() - wallMsOf(version.hlc));
@@ -277,7 +281,7 @@ export class CachedManifests {
 }
 
 function stalenessOf({ rule }: UpstreamRepository, { value, failure }: Outcome<Finding>): Freshness | undefined {
-  const why = value === "absent" ? `the upstream ${rule.prefix} no longer has this tag` : failure?.message;
+  const why = value === "absent" ? `the upstream ${upstreamName(rule)} no longer has this tag` : failure?.message;
   return why === undefined ? undefined : { result: "stale", warning: staleWarning(why) };
 }
 

@@ -13,7 +13,7 @@ import type { Manifest } from "../../../shared/oci/manifest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import { type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import { type UpstreamRepository, upstreamName, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { inheritResult } from "../../cluster/scanning/shared-results.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -50,7 +50,7 @@ export function expectWritable(metadata: Metadata, { rule }: UpstreamRepository)
   metadata.writeGate.expectNone();
   if (metadata.fenceReason() === undefined) return;
   throw new RegistryError("UNAVAILABLE", undefined, {
-    message: `this node accepts no writes, so it fetches nothing from the upstream ${rule.prefix}; use another region`,
+    message: `this node accepts no writes, so it fetches nothing from the upstream ${upstreamName(rule)}; use another region`,
     retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
   });
 }
@@ -89,7 +89,7 @@ export async function storeManifest(
     await transaction.set({ kind: "manifest", repo, digest }, value, bytes, move?.wasHeld);
     if (securityRulesFor(policy.current(), repo).length > 0) await inheritResult(transaction, { repo, digest });
   };
-  await metadata.transact(UPSTREAM_ACTOR_PREFIX + rule.prefix, async (transaction) => {
+  await metadata.transact(UPSTREAM_ACTOR_PREFIX + upstreamName(rule), async (transaction) => {
     if (upstreamOf(policy.current().upstreams, repo) === undefined) return;
     if (move === undefined) return await link(transaction);
     const { tag, shown } = move;

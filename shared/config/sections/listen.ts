@@ -86,7 +86,7 @@ function notAnAddress(text: string): string {
  * Returns the URL without a trailing slash, or `undefined` if it is not just `http://` or `https://`, a reachable host,
  * and perhaps a port.
  */
-function originOf(text: string): string | undefined {
+export function originOf(text: string): string | undefined {
   const url = URL.parse(text);
   if (url === null || (url.protocol !== "http:" && url.protocol !== "https:")) return undefined;
   return url.href === `${url.origin}/` && !isWildcardHost(url.hostname.replaceAll(/[[\]]/g, ""))

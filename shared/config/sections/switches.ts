@@ -11,6 +11,12 @@ export const SWITCHES = section({
           "Answers 405 to clients that delete a tag, a manifest or a blob. Set it on all nodes: what one accepts, all apply.",
       }),
     ),
+    readOnly: Type.Optional(
+      Type.Boolean({
+        default: false,
+        description: "Answers 405 to clients that change images, accounts or the policy. Replication goes on.",
+      }),
+    ),
     allowSparse: Type.Optional(
       Type.Boolean({
         default: false,
@@ -31,8 +37,9 @@ export const SWITCHES = section({
       }),
     ),
   },
-  read: ({ refuseDeletes = false, allowSparse = false, forceSolo = false, insecure = false }) => ({
+  read: ({ refuseDeletes = false, readOnly = false, allowSparse = false, forceSolo = false, insecure = false }) => ({
     refuseDeletes,
+    readOnly,
     allowSparse,
     forceSolo,
     insecure,

@@ -1,4 +1,5 @@
 import { Type } from "typebox";
+import { rateField } from "../../policy/sections/bandwidth.ts";
 
 import { checkedString } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
@@ -13,6 +14,9 @@ export const UPSTREAMS = section({
         description: "Credentials for the policy's upstreams, as in Docker's config.json. Reloaded when it changes.",
       }),
     ),
+    upstreamBandwidth: Type.Optional(
+      rateField({ description: "Limit on all that this node downloads from upstreams and its hub, such as 5MB/s." }),
+    ),
     mirrorHosts: Type.Optional(
       Type.Array(
         checkedString((text) => HOST_NAME.test(text), "a host name in lower case, without scheme or port"),
@@ -22,5 +26,9 @@ export const UPSTREAMS = section({
       ),
     ),
   },
-  read: ({ upstreamAuthFile, mirrorHosts }) => ({ upstreamAuthFile, mirrorHosts }),
+  read: ({ upstreamAuthFile, upstreamBandwidth, mirrorHosts }) => ({
+    upstreamAuthFile,
+    upstreamBandwidth,
+    mirrorHosts,
+  }),
 });

@@ -1,5 +1,5 @@
 /** The `bandwidth` section: limits on background transfers from one region to another. */
-import { type Static, Type } from "typebox";
+import { type Static, type TString, Type } from "typebox";
 
 import type { Region } from "../../cluster/identity.ts";
 import { parseSize } from "../../units.ts";
@@ -14,7 +14,7 @@ type TimeWindow = { readonly start: number; readonly end: number };
 export const BANDWIDTH_RULE = closedObject({
   from: Type.String({ description: 'The sending region, or "*".' }),
   to: Type.String({ description: 'The receiving region, or "*".' }),
-  limit: checkedString((text) => parseRate(text) !== undefined, "a rate above zero, such as 20MB/s"),
+  limit: rateField(),
   window: Type.Optional(
     checkedString((text) => parseWindow(text) !== undefined, 'two different times in UTC, such as "08:00-18:00"'),
   ),
@@ -59,7 +59,12 @@ function contains({ start, end }: TimeWindow, minute: number): boolean {
   return start < end ? minute >= start && minute < end : minute >= start || minute < end;
 }
 
-function parseRate(text: string): number | undefined {
+export function rateField(options: { readonly description?: string } = {}): TString {
+  return checkedString((text) => parseRate(text) !== undefined, "a rate above zero, such as 20MB/s", options);
+}
+
+/** Returns bytes per second. */
+export function parseRate(text: string): number | undefined {
   const bytes = text.endsWith("/s") ? parseSize(text.slice(0, -2)) : undefined;
   return bytes === 0 ? undefined : bytes;
 }

@@ -39,6 +39,7 @@ export const UPSTREAM_RULE = closedObject({
 
 /** `match` covers everything below the prefix, but also the prefix itself: `upstreamOf` decides. */
 export type UpstreamRule = Rule & {
+  /** Empty only for the hub of an edge, which covers every name and comes last. */
   readonly prefix: string;
   /** An origin and perhaps the path of a project, without a slash at the end. */
   readonly url: string;
@@ -64,7 +65,7 @@ export function parseUpstreamRule(rule: Static<typeof UPSTREAM_RULE>, index: num
   const { prefix, url, allow = "**", tagTtl = DEFAULT_TAG_TTL, unusedFor, follow = [] } = rule;
   const isOfDockerHub = isDockerHub(prefix) || isDockerHub(new URL(url).host);
   return {
-    ...parseRule({ match: `${prefix}/**` }, index),
+    ...parseRule({ match: prefix === "" ? "**" : `${prefix}/**` }, index),
     prefix,
     url: addressOf(new URL(url)),
     allow: compileGlob(allow),
@@ -73,6 +74,16 @@ export function parseUpstreamRule(rule: Static<typeof UPSTREAM_RULE>, index: num
     isDefault: rule.default === true,
     follow: follow.map((one, at) => parseFollowRule(one, at, isOfDockerHub)),
   };
+}
+
+/** Whether it comes from `serve --follow`, and not from the policy. */
+export function isHub({ prefix }: Pick<UpstreamRule, "prefix">): boolean {
+  return prefix === "";
+}
+
+/** What messages, headers and metrics call the upstream: its prefix, or the host of a hub. */
+export function upstreamName(rule: Pick<UpstreamRule, "prefix" | "url">): string {
+  return isHub(rule) ? new URL(rule.url).host : rule.prefix;
 }
 
 /** The reverse of `upstreamOf`. Returns `undefined` if the name would be too long here. */
@@ -84,6 +95,7 @@ export function cachedAs(rule: UpstreamRule, remote: RepositoryName): UpstreamRe
 /** Finds the upstream whose prefix covers the repository, whether or not `allow` admits it. */
 export function upstreamOf(rules: readonly UpstreamRule[], repo: RepositoryName): UpstreamRepository | undefined {
   for (const rule of rules) {
+    if (isHub(rule)) return { rule, repo, remote: repo };
     if (!repo.startsWith(rule.prefix) || repo[rule.prefix.length] !== "/") continue;
     const remote = repo.slice(rule.prefix.length + 1);
     if (isRepositoryName(remote)) return { rule, repo, remote };

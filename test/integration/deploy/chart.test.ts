@@ -43,6 +43,20 @@ const FULL_VALUES = {
 };
 
 describe("the Helm chart", needs("helm"), () => {
+  test("runs an edge as one node, which needs accounts or `insecure`, but no certificate for peers", async () => {
+    const follow = { url: "https://registry.example.com", match: "shop/**" };
+    const edge = { follow, upstreams: { authSecret: "hub" } };
+    const secure = { ...edge, auth: { adminPasswordSecret: "admin" }, tls: { secret: "tls" } };
+
+    const [map] = objectsIn(await renderChart("shop", secure), ConfigMap);
+
+    expect(Object.values(map?.data ?? {}).map((text) => parseNodeConfig(parse(text)))).toMatchObject([
+      { kind: "valid", config: { follow, upstreamAuthFile: "/etc/meridian/upstreams/.dockerconfigjson" } },
+    ]);
+    await expect(renderChart("shop", edge)).rejects.toThrow("an edge has accounts of its own");
+    await expect(renderChart("shop", { ...secure, replicas: 2 })).rejects.toThrow("an edge is one node");
+  });
+
   test("is accepted by an API server under the restricted Pod Security Standard, and can be upgraded; service accounts log in", {
     ...needs("kubernetes"),
     timeout: 300_000,

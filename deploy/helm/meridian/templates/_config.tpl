@@ -82,6 +82,10 @@ auth:
 {{- if ($values.upstreams).authSecret }}
 upstreamAuthFile: /etc/meridian/upstreams/.dockerconfigjson
 {{- end }}
+{{- if or ($values.follow).url ($values.follow).match }}
+follow:
+  {{- include "meridian.nonEmpty" $values.follow | indent 2 }}
+{{- end }}
 {{- with ($values.upstreams).mirrorHost }}
   {{- if has . (list $values.ingress.host ($values.httpRoute).host (include "meridian.sharedHost" $.root)) }}
     {{- fail "upstreams.mirrorHost must differ from the registry's own host" }}
@@ -112,7 +116,13 @@ scanner:
 
 {{/* A node would refuse such a configuration too, but only in a crash loop. */}}
 {{- define "meridian.requireProtection" -}}
-{{- if and .auth (not .peers) }}
+{{- if and .follow (not (.follow).url) }}
+  {{- fail "follow needs a url" }}
+{{- else if and .follow .join }}
+  {{- fail "an edge is one node without peers: with follow, leave replicas at 1 and peers.join empty" }}
+{{- else if and .follow (not (or .insecure .auth)) }}
+  {{- fail "an edge has accounts of its own: set auth.adminPasswordSecret and tls.secret, or insecure=true to let everybody pull what it follows" }}
+{{- else if and .auth (not (or .peers .follow)) }}
   {{- fail "accounts need peers.tlsSecrets or peers.tlsSecret, because any peer can read and change them" }}
 {{- else if not (or .insecure .auth) }}
   {{- fail "there is no default password: set auth.adminPasswordSecret, peers.tlsSecrets and tls.secret, or insecure=true for a registry that is open to all (see docs/kubernetes.md)" }}

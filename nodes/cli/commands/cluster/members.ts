@@ -91,7 +91,7 @@ async function list(options: ServerOptions, session: Session): Promise<void> {
   const rows = members.map((member) => [
     member.node ?? "",
     member.region ?? "",
-    `${member.status ?? ""}${member.drained === true ? ", drained" : ""}`,
+    `${member.status ?? ""}${member.drained === true ? ", drained" : ""}${member.readOnly === true ? ", read-only" : ""}`,
     member.statusForMs === undefined ? "" : formatDuration(member.statusForMs),
     member.self ? "this node" : member.reachability,
     formatDuration(member.forMs),

@@ -1,7 +1,8 @@
 import { Argument, type Command, InvalidArgumentError } from "commander";
 import { UPSTREAMS_API } from "../../../../shared/api/upstreams.ts";
 import { parseHostPort } from "../../../../shared/host-port.ts";
-import { MIRROR_FILES, type Runtime } from "../../config/mirror-files.ts";
+import { isHub } from "../../../../shared/policy/sections/upstreams.ts";
+import { endpointsFor, MIRROR_FILES, type Runtime } from "../../config/mirror-files.ts";
 import { neverWarnings, sharedAddressWarnings } from "../../config/mirror-warnings.ts";
 import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
 import { dockerMirrors, type MirrorAddress, mirroredUpstreams, parseMirrors } from "../../config/upstream-mirrors.ts";
@@ -35,7 +36,7 @@ export function defineClient(config: Command, session: Session): void {
     .option("--regions <names>", "eu,us: only these regions as fallbacks (default: all)", parseRegions)
     .option(
       "--registry <host>",
-      "the host in image names (default: that of advertise.shared, else of the nearest node)",
+      "the host in image names (default: that of the hub or advertise.shared, else of the nearest node)",
       parseRegistry,
     )
     .option("--registry-ca <path>", "where the clients keep the certificate of a private authority")
@@ -64,7 +65,8 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
   const cluster = await client.cluster(session.signal);
   // An older node has no such route, and no upstreams.
   const status = await unlessFailing([EXIT.notFound], client.request(UPSTREAMS_API.status, {}, session.signal));
-  const rules = status?.upstreams ?? [];
+  const rules = status?.upstreams.filter((rule) => !isHub(rule)) ?? [];
+  const hub = URL.parse(status?.upstreams.find(isHub)?.url ?? "") ?? undefined;
   const region = options.region ?? cluster.region;
   const lag = await client.lag(session.signal);
   const all = nodeAddresses(cluster, session);
@@ -72,7 +74,7 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
   // The nodes of a region may advertise one load balancer.
   const nodes = [...new Map(nearest.map(({ url }) => [url.origin, url])).values()];
   const endpoints = isDocker ? dockerMirrors(rules, nodes, options.mirror ?? []) : nodes;
-  const sharedHost = URL.parse(cluster.shared ?? "")?.host;
+  const sharedHost = hub?.host ?? URL.parse(cluster.shared ?? "")?.host;
   const registry = isDocker ? "docker.io" : (options.registry ?? sharedHost ?? endpoints[0]?.host ?? client.host);
   // Mirrors that are given as URLs are not the nodes' addresses.
   if (options.mirror?.every((address) => address instanceof URL) !== true) {
@@ -80,10 +82,20 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
   }
   const upstreams = mirroredUpstreams(rules);
 
-  const { path, lines } = MIRROR_FILES[runtime]({ registry, endpoints, caPath: options.registryCa, upstreams });
+  const readOnly = nearest.filter((node) => node.readOnly === true || hub !== undefined).map(({ url }) => url.origin);
+  const mirrors = {
+    registry,
+    endpoints,
+    readOnly,
+    caPath: options.registryCa,
+    upstreams,
+    hub: isDocker ? undefined : hub,
+  };
+  const { path, lines } = MIRROR_FILES[runtime](mirrors);
   // JSON has no comments.
   const content = `${[...(isDocker ? [] : [`# ${path}`]), ...lines].join("\n")}\n`;
-  const value = { runtime, region, registry, endpoints: endpoints.map(({ origin }) => origin), path, content };
+  const origins = endpointsFor(registry, mirrors).map(({ origin }) => origin);
+  const value = { runtime, region, registry, endpoints: origins, path, content };
   await printResult(session, options.format, { value, text: content });
   if (isDocker) note(session, options.quiet, `merge this into ${path}, and reload dockerd`);
   if (runtime === "containerd" && upstreams.length > 0 && upstreams.every(({ host }) => host !== registry)) {

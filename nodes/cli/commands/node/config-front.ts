@@ -86,7 +86,7 @@ async function printFile(program: Program, options: FrontOptions, session: Sessi
   const orders = new Map<string, readonly NodeAddress[]>();
   const nodesFrom = (from: string): readonly NodeAddress[] =>
     orders.getOrInsertComputed(from, () =>
-      nearestFirst(inRegions(addresses, from, options.regions), from, measured, session),
+      forPushes(nearestFirst(inRegions(addresses, from, options.regions), from, measured, session), program, session),
     );
   const site = { shared, region, nodesFrom };
 
@@ -102,6 +102,16 @@ async function printFile(program: Program, options: FrontOptions, session: Sessi
   }
   if (movesWithinSeconds === undefined) warn(session, "nginx notices a hung node only if the nodes have TLS");
   if (program !== "gdnsd") note(session, options.quiet, "add the proxy's address to trustedProxies at every node");
+}
+
+/** `/healthz/region` keeps clients from a read-only node, but nginx does not read it. */
+function forPushes(nodes: readonly NodeAddress[], program: Program, session: Session): readonly NodeAddress[] {
+  const writable = nodes.filter(({ readOnly }) => readOnly !== true);
+  if (writable.length === 0 || writable.length === nodes.length) return nodes;
+  const names = nodes.filter((node) => !writable.includes(node)).map(({ node }) => node);
+  const effect = program === "nginx" ? "left out" : "given clients only while no other node takes pushes";
+  warn(session, `read-only, and so ${effect}: ${names.join(", ")}`);
+  return program === "nginx" ? writable : nodes;
 }
 
 function expectFitting(program: Program, { cert, registryCa, clients, checkPort, zone }: FrontOptions): void {

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { flushCompileCache } from "node:module";
 import { join } from "node:path";
-import { type Command, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "commander";
 import { registryScheme } from "../../../../shared/config/config.ts";
 import { writeCrashReport } from "../../../platform/process/crash-report.ts";
 import { createLog, type Log } from "../../../platform/telemetry/log.ts";
@@ -17,6 +17,8 @@ import type { Session } from "../../terminal/session.ts";
 
 type ServeOptions = {
   readonly config?: string;
+  readonly follow?: string;
+  readonly match?: string;
   readonly forceSolo?: true;
   readonly rescue?: true;
   readonly stopWithInput?: true;
@@ -27,6 +29,8 @@ export function define(program: Command, session: Session): void {
     .command("serve")
     .description("Run a node until it is told to stop. Its log goes to standard error, one JSON object a line.")
     .option("-c, --config <file>", "YAML; else MERIDIAN_CONFIG, else one node on loopback with its data in ./data")
+    .option("--follow <url>", "be an edge: serve that registry's images under their own names, read-only", single)
+    .option("--match <glob>", "with --follow: only these repositories, such as '{shop,base}/**'", single)
     .option("--force-solo", "take a new origin at once, without asking other nodes whether the data is up to date")
     .addOption(
       new Option("--rescue", "serve restored data read-only, without peers or background work").conflicts("forceSolo"),
@@ -37,6 +41,7 @@ export function define(program: Command, session: Session): void {
       examples([
         ["meridian serve", "one node on 127.0.0.1:5000"],
         ["meridian serve --config eu-1.yaml", "one of several; meridian config schema lists the keys"],
+        ["meridian serve --follow https://registry.example.com", "an edge; its login is in upstreamAuthFile"],
         ["MERIDIAN_DATA=./rescue meridian serve --rescue", "to copy images out of a restored backup"],
         ["MERIDIAN_LISTEN_REGISTRY=127.0.0.1:0 meridian serve", "a key set in the environment; 0 takes a free port"],
       ]),
@@ -44,8 +49,17 @@ export function define(program: Command, session: Session): void {
     .action(async (options: ServeOptions) => await serve(options, session));
 }
 
+/** An empty or repeated value would be dropped without a word. */
+function single(text: string, earlier: string | undefined): string {
+  if (text !== "" && earlier === undefined) return text;
+  throw new InvalidArgumentError("Give it once, and not empty.");
+}
+
 async function serve(options: ServeOptions, session: Session): Promise<void> {
-  const { config, path, warnings } = await loadConfig(options.config, session.environment);
+  const { config, path, warnings } = await loadConfig(options.config, session.environment, [
+    { name: "--follow", variable: "MERIDIAN_FOLLOW_URL", value: options.follow },
+    { name: "--match", variable: "MERIDIAN_FOLLOW_MATCH", value: options.match },
+  ]);
   if (path !== undefined) expectNoDataBeside(path, config.data);
   const log = createLog({ level: config.log.level, bound: { node: config.node, region: config.region } });
   dieOnBugs(log, join(config.data, "crash.json"));
@@ -96,21 +110,27 @@ async function stopOf({ stopWithInput }: ServeOptions, { signal, input }: Sessio
 /** For a person who typed the command; programs read the log, or ask `/readyz`. */
 function greet({ self, addresses, config }: RunningNode, session: Session): void {
   if (!session.err.isTerminal) return;
-  const commands =
-    config.isRescue === true
-      ? [`copy ${addresses.registry}/NAME:TAG REGISTRY/NAME:TAG`]
-      : [`push sample:hello ${addresses.registry}/hello:v1`, `inspect ${addresses.registry}/hello:v1`];
+  const isReadOnly = config.isRescue === true || config.readOnly || config.follow !== undefined;
   session.err.write(
     [
-      `node ${self.node} in region ${self.region} is ready${config.isRescue === true ? ", read-only" : ""}`,
+      `node ${self.node} in region ${self.region} is ready${isReadOnly ? ", read-only" : ""}`,
       `  registry  ${registryScheme(config)}://${addresses.registry}`,
-      `  peers     ${addresses.peer}`,
+      config.follow === undefined ? `  peers     ${addresses.peer}` : `  hub       ${config.follow.url}`,
       `  ops       http://${addresses.ops}`,
       "try:",
-      ...commands.map((command) => `  meridian ${command}`),
+      ...firstCommands(config, addresses.registry).map((command) => `  meridian ${command}`),
       "",
     ].join("\n"),
   );
+}
+
+function firstCommands({ isRescue, follow, readOnly }: RunningNode["config"], registry: string): readonly string[] {
+  if (isRescue === true) return [`copy ${registry}/NAME:TAG REGISTRY/NAME:TAG`];
+  if (follow !== undefined) {
+    return [`sync status --server ${registry}`, `config client containerd --server ${registry}`];
+  }
+  if (readOnly) return [`status --server ${registry}`];
+  return [`push sample:hello ${registry}/hello:v1`, `inspect ${registry}/hello:v1`];
 }
 
 /** After a bug no state can be trusted: log it, leave a `report`, and let the supervisor start the node again. */

@@ -1,6 +1,7 @@
 import type { UpstreamJson } from "../../../../shared/api/upstreams.ts";
 import { type ImageName, ImageNameError, parseImageName } from "../../../../shared/oci/image-name.ts";
 import { isRepositoryName } from "../../../../shared/oci/reference.ts";
+import { upstreamName } from "../../../../shared/policy/sections/upstreams.ts";
 import { canonicalName, upstreamForHost } from "../../../../shared/policy/upstream-names.ts";
 import { type CliError, usageError } from "../../terminal/cli-error.ts";
 
@@ -13,14 +14,14 @@ export function cachedName(text: string, upstreams: readonly UpstreamJson[], hos
   const typed = parse(text);
   const { registry, repo } = typed;
   const whole = registry === undefined || registry === host ? repo : `${registry}/${repo}`;
-  const hasPrefix = upstreams.some(({ prefix }) => whole.startsWith(`${prefix}/`));
+  const hasPrefix = upstreams.some(({ prefix }) => whole.startsWith(`${prefix}/`) || (prefix === "" && whole === repo));
   const origin =
     registry === undefined
       ? (upstreamForHost(upstreams, "docker.io") ?? upstreams.find((one) => one.default))
       : upstreamForHost(upstreams, registry);
   const name = hasPrefix ? canonicalName(upstreams, whole) : origin && canonicalName(upstreams, repo, origin);
   if (name !== undefined && isRepositoryName(name)) return { ...typed, registry: undefined, repo: name };
-  const prefixes = upstreams.length === 0 ? "none" : upstreams.map(({ prefix }) => prefix).join(", ");
+  const prefixes = upstreams.length === 0 ? "none" : upstreams.map(upstreamName).join(", ");
   throw usage(`no upstream of ${host} has this name; its upstreams: ${prefixes}`);
 }
 

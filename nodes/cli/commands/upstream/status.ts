@@ -1,6 +1,7 @@
 import type { Command } from "commander";
 import { UPSTREAMS_API, type UpstreamStatusJson, type UpstreamsJson } from "../../../../shared/api/upstreams.ts";
 import { formatSize } from "../../../../shared/format.ts";
+import { upstreamName } from "../../../../shared/policy/sections/upstreams.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { printResult } from "../../terminal/output.ts";
@@ -40,21 +41,22 @@ function statusText({ upstreams, nodes, unanswered }: UpstreamsJson): string {
 }
 
 function rowOf(upstream: UpstreamStatusJson): readonly string[] {
-  const { prefix, url, hits, misses, stale, fetchedBytes, savedBytes, errors, rateLimit } = upstream;
+  const { url, hits, misses, stale, fetchedBytes, savedBytes, errors, rateLimit } = upstream;
   const limit = rateLimit?.limit === undefined ? "" : ` of ${rateLimit.limit}`;
   const left = rateLimit === undefined ? "" : `${rateLimit.remaining}${limit} at ${rateLimit.node}`;
-  return [prefix, url, hits, misses, stale, formatSize(fetchedBytes), formatSize(savedBytes), errors, left].map(String);
+  const name = upstreamName(upstream);
+  return [name, url, hits, misses, stale, formatSize(fetchedBytes), formatSize(savedBytes), errors, left].map(String);
 }
 
-function loginLines({ prefix, logins = [] }: UpstreamStatusJson): readonly string[] {
+function loginLines({ prefix, url, logins = [] }: UpstreamStatusJson): readonly string[] {
   return logins.map(({ entry, repository, at, node }) => {
     const login = entry === undefined ? "no login" : `login from ${entry}`;
-    return `${prefix}: ${login}, last for ${repository} at ${at} on ${node}`;
+    return `${upstreamName({ prefix, url })}: ${login}, last for ${repository} at ${at} on ${node}`;
   });
 }
 
-function errorLines({ prefix, lastError }: UpstreamStatusJson): readonly string[] {
+function errorLines({ prefix, url, lastError }: UpstreamStatusJson): readonly string[] {
   if (lastError === undefined) return [];
-  const { at, node, kind, repository = prefix, message = kind } = lastError;
+  const { at, node, kind, repository = upstreamName({ prefix, url }), message = kind } = lastError;
   return [`! last error, at ${at} on ${node}: ${repository}: ${message}`];
 }

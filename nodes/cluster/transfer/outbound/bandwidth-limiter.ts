@@ -4,11 +4,13 @@
  * Time is divided into slots, each worth `limit × SLOT_MS` bytes. The first reachable node of the sending region, by
  * name, hands them out in turn. A node that sends alone therefore gets the whole limit, which a fixed share for each node
  * would not give it. The sender paces, because a slow reader would still receive a full flow-control window per stream.
+ *
+ * Downloads from upstreams have a limit of their own, for each node. There only the reader can pace.
  */
 import type { NodeIdentity, Region } from "../../../../shared/cluster/identity.ts";
 import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
-import { bandwidthLimitAt } from "../../../../shared/policy/sections/bandwidth.ts";
+import { bandwidthLimitAt, parseRate } from "../../../../shared/policy/sections/bandwidth.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import { TokenBucket } from "../../../protocol/token-bucket.ts";
 import type { PeerCall } from "../../membership/ask-members.ts";
@@ -26,15 +28,20 @@ export type BandwidthLimiterDeps = Pick<Ports, "clock" | "timers"> & {
   readonly self: Pick<NodeIdentity, "node" | "region">;
   readonly policy: Pick<PolicyView, "current">;
   readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly upstreamBandwidth?: string | undefined;
 };
+
+/** No region has this name. */
+const DOWNLOADS = " downloads";
+type Lane = Region | typeof DOWNLOADS;
 
 /** What is left of this node's last slot, and the streams that wait for it. */
 type Allowance = { readonly queue: OneAtATime; bytes: number };
 
 export class BandwidthLimiter {
   readonly #deps: BandwidthLimiterDeps;
-  readonly #allowances = new Map<Region, Allowance>();
-  readonly #slots = new Map<Region, TokenBucket>();
+  readonly #allowances = new Map<Lane, Allowance>();
+  readonly #slots = new Map<Lane, TokenBucket>();
 
   constructor(deps: BandwidthLimiterDeps) {
     this.#deps = deps;
@@ -42,15 +49,34 @@ export class BandwidthLimiter {
 
   /** Waits until bytes may be sent to `target`. Returns how many: at least one, at most `wanted`. */
   async acquire(target: Region, wanted: number, signal: AbortSignal): Promise<number> {
-    const { self, policy, clock, timers } = this.#deps;
+    const { self, policy, clock } = this.#deps;
     const bytesPerSecond = bandwidthLimitAt(policy.current().bandwidth, self.region, target, clock.wallMs());
-    if (bytesPerSecond === undefined) return wanted;
+    return bytesPerSecond === undefined ? wanted : await this.#take(target, bytesPerSecond, wanted, signal);
+  }
 
+  /** Passes on a download from an upstream, within the limit that all of them share. */
+  async *download(chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const bytesPerSecond = parseRate(this.#deps.upstreamBandwidth ?? "");
+    if (bytesPerSecond === undefined) {
+      yield* chunks;
+      return;
+    }
+    for await (const chunk of chunks) {
+      for (let rest = chunk; rest.length > 0; ) {
+        const bytes = await this.#take(DOWNLOADS, bytesPerSecond, rest.length, signal);
+        yield rest.subarray(0, bytes);
+        rest = rest.subarray(bytes);
+      }
+    }
+  }
+
+  async #take(target: Lane, bytesPerSecond: number, wanted: number, signal: AbortSignal): Promise<number> {
     const allowance = this.#allowances.getOrInsertComputed(target, () => ({ queue: new OneAtATime(), bytes: 0 }));
     return await allowance.queue.run(async () => {
       while (allowance.bytes < 1) {
         signal.throwIfAborted();
-        await timers.sleep(await this.#reserveAtCoordinator(target, signal), signal);
+        const waitMs = target === DOWNLOADS ? this.reserve(target) : await this.#reserveAtCoordinator(target, signal);
+        await this.#deps.timers.sleep(waitMs, signal);
         allowance.bytes += bytesPerSecond / SLOT_RATE.perSecond;
       }
       const granted = Math.min(wanted, Math.floor(allowance.bytes));
@@ -60,7 +86,7 @@ export class BandwidthLimiter {
   }
 
   /** Hands out the next slot towards `target`. Returns the ms until it begins. */
-  reserve(target: Region): number {
+  reserve(target: Lane): number {
     const nowMs = this.#deps.clock.monotonicMs();
     const slots = this.#slots.getOrInsertComputed(target, () => new TokenBucket(SLOT_RATE, nowMs));
     const waitMs = slots.readyInMs(1, nowMs);

@@ -1,4 +1,5 @@
 /** Where one read of a transfer gets its bytes: a holder, a gateway, or a route to an upstream. */
+import { upstreamName } from "../../../../shared/policy/sections/upstreams.ts";
 import type { BlobFetchEffect } from "../../../protocol/blob-fetch.ts";
 import type { ReachablePeer } from "../../membership/peer-directory.ts";
 import type { FetchedFrom } from "../fetched-blob.ts";
@@ -38,7 +39,7 @@ export function upstreamSource(attempt: RouteAttempt, { offset }: Read): Source 
   const { peer, blob } = attempt.route;
   const reading = new AbortController();
   return {
-    from: peer === undefined ? `upstream:${blob.from.rule.prefix}` : `peer:${peer.nodeInfo.region}`,
+    from: peer === undefined ? `upstream:${upstreamName(blob.from.rule)}` : `peer:${peer.nodeInfo.region}`,
     peer,
     isHolder: false,
     needsPlace: peer === undefined,

@@ -4,6 +4,7 @@ import { RegistryError } from "../../../../shared/oci/errors.ts";
 import type { Fault } from "../../../protocol/blob-fetch.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
 import type { UpstreamAccess } from "../../upstreams/upstream-access.ts";
+import type { BandwidthLimiter } from "../outbound/bandwidth-limiter.ts";
 import type { CachedBlob, CachedBlobs } from "./cached-blobs.ts";
 
 const FAULTS: Readonly<Record<Fault, string>> = {
@@ -15,6 +16,7 @@ const FAULTS: Readonly<Record<Fault, string>> = {
 export type RouteAttemptDeps = {
   readonly upstreamAccess: Pick<UpstreamAccess, "readBlob" | "noteError" | "unavailable">;
   readonly cachedBlobs: CachedBlobs;
+  readonly limiter: Pick<BandwidthLimiter, "download">;
   readonly directory: Pick<PeerDirectory, "peer" | "onChanged">;
 };
 
@@ -62,14 +64,14 @@ export class RouteAttempt {
   }
 
   async *read(offset: number, isBackground: boolean, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { upstreamAccess, cachedBlobs } = this.#deps;
+    const { upstreamAccess, cachedBlobs, limiter } = this.#deps;
     const { peer, blob } = this.route;
     const { from, digest, size } = blob;
     this.#error = undefined;
     try {
       const chunks =
         peer === undefined
-          ? upstreamAccess.readBlob(from, { digest, size, offset }, signal)
+          ? limiter.download(upstreamAccess.readBlob(from, { digest, size, offset }, signal), signal)
           : this.#readThrough(peer, offset, isBackground, signal);
       for await (const chunk of chunks) {
         if (cachedBlobs.upstreamOf(from.repo) === undefined) {

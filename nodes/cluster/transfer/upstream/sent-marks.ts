@@ -5,7 +5,7 @@ import { markName, SENT_BLOBS } from "../../../../shared/crdt/upstream-proof.ts"
 import { InvariantError } from "../../../../shared/invariant.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
-import type { UpstreamRule } from "../../../../shared/policy/sections/upstreams.ts";
+import { type UpstreamRule, upstreamName } from "../../../../shared/policy/sections/upstreams.ts";
 import type { Telemetry } from "../../../ports/telemetry.ts";
 import type { Metadata } from "../../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../../storage/writer/transaction.ts";
@@ -33,7 +33,7 @@ export async function markAsSent(
     await transaction.putDocument(SENT_BLOBS, name, {});
   };
   try {
-    await unlessAborted(metadata.transact(UPSTREAM_ACTOR_PREFIX + rule.prefix, write), signal);
+    await unlessAborted(metadata.transact(UPSTREAM_ACTOR_PREFIX + upstreamName(rule), write), signal);
   } catch (cause) {
     if (cause instanceof InvariantError) throw cause;
     if (signal.aborted) return;

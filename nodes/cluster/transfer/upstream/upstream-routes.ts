@@ -13,7 +13,7 @@ import { BLOB_FETCH_PAUSE_MS } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
-import type { UpstreamRule } from "../../../../shared/policy/sections/upstreams.ts";
+import { isHub, type UpstreamRule } from "../../../../shared/policy/sections/upstreams.ts";
 import type { Timers } from "../../../ports/timers.ts";
 import { BLOB_FETCH_PROGRESS_BYTES } from "../../../protocol/blob-fetch.ts";
 import type { ReachablePeer } from "../../membership/peer-directory.ts";
@@ -79,8 +79,13 @@ export class UpstreamRoutes {
       : this.#deps.upstreamAccess.unavailable(source.route.blob.from.rule, source.failure);
   }
 
-  /** An unfinished download has no digest to prove it, and wrong bytes would break the pull that resumes it. */
+  /**
+   * An unfinished download has no digest to prove it, and wrong bytes would break the pull that resumes it. A hub is
+   * trusted like a peer, because on a poor link a large layer might otherwise never arrive.
+   */
   get mayHaveSentWrongBytes(): boolean {
+    const { proof } = this.#transfer;
+    if (proof !== undefined && isHub(proof.rule)) return false;
     return this.#hasReceived || (this.#current?.receivedBytes ?? 0) > 0;
   }
 

@@ -37,6 +37,7 @@ const DEFAULTS = {
   },
   shutdownGrace: { ms: 20_000 },
   refuseDeletes: false,
+  readOnly: false,
   allowSparse: false,
   webhooks: [],
   forceSolo: false,

@@ -1,0 +1,77 @@
+import { expect, test } from "vitest";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { noise } from "../../support/fixtures/oci-fixtures.ts";
+import { BlobCluster, manifestOf } from "../../support/simulated/blob-cluster.ts";
+import { BLOBS, CONFIG, HUB, LAYER, pullingImage, pullManifest, timesSent } from "./cached-image.ts";
+
+const APP = parseRepositoryName("shop/app");
+
+async function startEdge(keys: object = {}) {
+  const config = { join: [], follow: { url: HUB.url, match: "shop/**" }, ...keys };
+  const cluster = await BlobCluster.start(["shop-1"], { config });
+  const hub = cluster.upstreams.at(HUB.url);
+  hub.bytesPerMs = 1_000;
+  hub.publish(`${APP}:v1`, manifestOf(BLOBS), BLOBS);
+  return { cluster, hub, edge: cluster.at("shop-1"), world: cluster.world };
+}
+
+test("an edge serves the hub's names, downloads a shared layer once, and keeps its hub under a new policy", async () => {
+  const { cluster, hub, edge, world } = await startEdge();
+  for (const name of ["shop/other:v1", "private/app:v1"]) hub.publish(name, manifestOf(BLOBS), BLOBS);
+
+  await world.run(pullingImage(edge, APP));
+  await cluster.apply({ quotas: [{ match: "**", size: "1GiB" }] });
+  await world.run(pullingImage(edge, "shop/other"));
+
+  expect(timesSent(hub)).toEqual([1, 1]);
+  await expect(pullManifest(edge, "v1", "private/app")).rejects.toThrow("this edge follows only shop/** of its hub");
+});
+
+test("an edge answers at once while its hub hangs, also after a restart a day later", async () => {
+  const { hub, edge, world } = await startEdge();
+  await world.run(pullingImage(edge, APP));
+  hub.fault = () => "silent";
+  await edge.stop();
+  await world.runFor(24 * 3_600_000);
+  const startedMs = world.nowMs;
+
+  await edge.start();
+  await world.run(pullingImage(edge, APP));
+  const { operations } = edge.node;
+  const tags = await world.run(operations.listTags.run(APP, { after: undefined, limit: 10 }));
+
+  expect([tags.entries, world.nowMs - startedMs < 100]).toEqual([["v1"], true]);
+  const { digest: subject } = await world.run(operations.pullManifest.run(APP, parseReference("v1")));
+  const request = { repo: APP, subject, artifactTypes: [], after: undefined, limit: 10 };
+  expect(await world.run(operations.listReferrers.run(request))).toMatchObject({ entries: [] });
+  expect(world.nowMs - startedMs).toBeLessThan(2_000);
+});
+
+test.for(["restart", "outage"])("a download from the hub goes on where it was after a long %s", async (event) => {
+  const { cluster, hub, edge, world } = await startEdge();
+  const cut = new UpstreamError("unreachable", "no route to host");
+  hub.fault = (_, offset) => (offset >= 1024 * 1024 ? cut : undefined);
+  await pullManifest(edge, "v1", APP);
+  await world.runFor(event === "restart" ? 3_000 : 600_000);
+  if (event === "restart") await edge.stop();
+  hub.mend();
+  if (event === "restart") await edge.start();
+
+  await world.runFor(600_000);
+
+  expect([cluster.holders(LAYER), timesSent(hub)]).toEqual([["shop-1"], [1, 1]]);
+});
+
+test("downloads share upstreamBandwidth, also those for which clients wait", async () => {
+  const { hub, edge, world } = await startEdge({ upstreamBandwidth: "32KiB/s" });
+  const blobs = [CONFIG, LAYER, noise(LAYER.length, "second")];
+  hub.publish(`${APP}:v2`, manifestOf(blobs), blobs);
+  const startedMs = world.nowMs;
+
+  await pullManifest(edge, "v2", APP);
+  await world.run(Promise.all(blobs.map(async (bytes) => await edge.pulling(APP, bytes))));
+
+  expect(Math.round((world.nowMs - startedMs) / 4_000) * 4).toBe((2 * LAYER.length) / (32 * 1024));
+  expect(timesSent(hub)).toEqual([1, 1]);
+});
