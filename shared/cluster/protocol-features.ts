@@ -48,6 +48,8 @@ export const FIRST_PROTOCOL_WITH = {
   inheritedNonce: 4,
   /** Obeys `keepImages` in the policy's retention rules. */
   keepImages: 4,
+  /** Obeys an identity in `signedBy`, and `trustedRoot`. */
+  keyless: 4,
   /** Compares the part of a range that it has passed on, if the holder breaks off. */
   rangeChecks: 4,
   /** Lets a cached manifest grant only the blobs that its upstream has sent, also as a fetcher or a gateway. */

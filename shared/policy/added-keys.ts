@@ -21,13 +21,23 @@ export const ADDED_KEYS: Readonly<Record<string, number>> = {
   "retention[].keepImages": FIRST_PROTOCOL_WITH.keepImages,
   "retention[].keepPulledFor": FIRST_PROTOCOL_WITH.lastPulls,
   "security[].enforce": FIRST_PROTOCOL_WITH.gateModes,
+  "security[].signedBy[].identity": FIRST_PROTOCOL_WITH.keyless,
+  "security[].signedBy[].issuer": FIRST_PROTOCOL_WITH.keyless,
   "security[].unsupported": FIRST_PROTOCOL_WITH.gateModes,
+  trustedRoot: FIRST_PROTOCOL_WITH.keyless,
   upstreams: FIRST_PROTOCOL_WITH.upstreams,
   "upstreams[].follow": FIRST_PROTOCOL_WITH.follow,
 };
 
 /** A value that older nodes refuse under a key that they know. They are shown the section without that rule. */
 const UPSTREAM_PATH = { name: "a path in upstreams[].url", protocol: FIRST_PROTOCOL_WITH.upstreamPaths };
+
+/**
+ * What older nodes are shown in place of an identity, so that they go on requiring a signature. Nobody can sign with
+ * it: it is the point of Ed25519 with y = 3, which was not made from a private key.
+ */
+const UNUSABLE_KEY =
+  "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAAwAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\n-----END PUBLIC KEY-----";
 
 const REDUCED_NOTE = "# This release is too old for the cluster's policy. These are the rules that it can obey.\n";
 
@@ -66,7 +76,9 @@ function withoutAddedKeys(mapping: object, prefix: string, reduction: Reduction)
       const items = path === "upstreams" ? withoutUpstreamPaths(value, reduction) : value;
       return items.map((item) => reduce(item, `${path}[]`));
     }
-    return isJsonObject(value) ? withoutAddedKeys(value, `${path}.`, reduction) : value;
+    if (!isJsonObject(value)) return value;
+    const known = withoutAddedKeys(value, `${path}.`, reduction);
+    return path === "security[].signedBy[]" && !("identity" in known) ? UNUSABLE_KEY : known;
   };
   const kept: [string, unknown][] = [];
   for (const [key, value] of Object.entries(mapping)) {

@@ -3,6 +3,7 @@
 import { type Static, type TArray, type TOptional, type TSchema, Type } from "typebox";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../limits.ts";
 import { RegistryError } from "../oci/errors.ts";
+import { TRUSTED_ROOT } from "../security/trusted-root.ts";
 
 import { closedObject } from "../yaml/fields.ts";
 import type { Rule } from "./rule.ts";
@@ -31,6 +32,7 @@ export const POLICY_SCHEMA = closedObject({
   retention: section(RETENTION_RULE, "Which tags and untagged manifests are deleted."),
   quotas: section(QUOTA_RULE, "How much repositories may hold."),
   security: section(SECURITY_RULE, "Which images may be pulled."),
+  trustedRoot: Type.Optional(TRUSTED_ROOT),
   upstreams: section(UPSTREAM_RULE, "Other registries whose images are cached."),
 });
 
@@ -59,6 +61,7 @@ export type Policy = {
 
 export function parsePolicy(document: PolicyDocument): Policy {
   const replication = (document.replication ?? []).map(parseReplicationRule);
+  const security = document.security?.map((rule, index) => parseSecurityRule(rule, index, document.trustedRoot));
   return {
     isUnknown: false,
     document,
@@ -68,7 +71,7 @@ export function parsePolicy(document: PolicyDocument): Policy {
     immutable: (document.immutable ?? []).map(parseRule),
     retention: (document.retention ?? []).map(parseRetentionRule),
     quotas: (document.quotas ?? []).map(parseQuotaRule),
-    security: document.security === undefined ? [] : [document.security.map(parseSecurityRule)],
+    security: security === undefined ? [] : [security],
     upstreams: (document.upstreams ?? []).map(parseUpstreamRule),
     upstreamPrefixes: (document.upstreams ?? []).map(({ prefix }) => prefix),
   };

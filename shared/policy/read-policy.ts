@@ -13,6 +13,7 @@ import { type PolicyPast, regionProblems } from "./region-checks.ts";
 import type { BandwidthRule } from "./sections/bandwidth.ts";
 import type { ReplicationRule } from "./sections/replication.ts";
 import { hasNever, OTHER_REGIONS } from "./sections/replication.ts";
+import type { SecurityRule } from "./sections/security.ts";
 import { upstreamProblems } from "./upstream-checks.ts";
 
 /** Leaves room in the stored document for JSON's escapes. */
@@ -33,6 +34,7 @@ export function readPolicy(source: string, regions: readonly Region[], past: Pol
     ...(isStored ? [] : refusedGlobs(document.value).take(PROBLEMS_MAX)),
     ...policy.replication.flatMap(replicationProblems),
     ...policy.bandwidth.flatMap(bandwidthProblems),
+    ...policy.security.flat().flatMap(securityProblems),
     ...regionProblems(policy, regions, past).take(PROBLEMS_MAX),
     ...upstreamProblems(policy),
   ];
@@ -48,6 +50,13 @@ function invalid(mistakes: readonly Mistake[]): YamlResult<never> {
 function replicationProblems(rule: ReplicationRule, at: number): readonly Problem[] {
   const message = "cannot be combined with never, which applies to whole repositories because tags share layers";
   return hasNever(rule) && rule.tags !== undefined ? [{ path: ["replication", at, "tags"], message }] : [];
+}
+
+function securityProblems({ signers }: SecurityRule, at: number): readonly Problem[] {
+  if (signers === undefined || signers.identities.length === 0 || signers.trustedRoot !== undefined) return [];
+  const message =
+    "names an identity, so the policy needs a trustedRoot; for the public Sigstore, `cosign trusted-root create --with-default-services` prints it";
+  return [{ path: ["security", at, "signedBy"], message }];
 }
 
 function bandwidthProblems({ from, to }: BandwidthRule, at: number): readonly Problem[] {

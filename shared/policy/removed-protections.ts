@@ -7,6 +7,7 @@ import type { RemovedProtectionJson } from "../api/policies.ts";
 import { SEVERITIES } from "../api/scans.ts";
 import { formatDuration, formatSize } from "../format.ts";
 import { covers, mayOverlap } from "../glob/compare.ts";
+import type { Signers } from "../security/signers.ts";
 import type { Policy } from "./policy.ts";
 import { namedRegions } from "./region-checks.ts";
 import { formatRule, type Rule, ruleJson } from "./rule.ts";
@@ -223,7 +224,6 @@ const securityLosses: Losses<SecurityRule> = (old, next) => {
   );
   const exceptions = old.blockSeverity === undefined ? [] : (next?.exceptions ?? []);
   const unblocked = blockedBy(old).slice(blockedBy(next).length);
-  const keys = next?.keys ?? [];
   return [
     unblocked.length > 0 && `${unblocked.join(", ")} vulnerabilities no longer block`,
     old.blocksUnscanned && next?.blocksUnscanned !== true && "unscanned images can be pulled",
@@ -233,10 +233,27 @@ const securityLosses: Losses<SecurityRule> = (old, next) => {
       ({ id, lastDay }) =>
         lastDay > (ignoredUntil.get(id) ?? 0) && `${id} is ignored${ignoredUntil.has(id) ? " for longer" : ""}`,
     ),
-    old.keys.length > 0 && keys.length === 0 && "unsigned images can be pulled",
-    old.keys.length > 0 && keys.some((key) => !old.keys.some((known) => known.equals(key))) && "another key is trusted",
+    ...signerLosses(old.signers, next?.signers),
   ];
 };
+
+function signerLosses(old: Signers | undefined, next: Signers | undefined): readonly (string | false)[] {
+  if (old === undefined) return [];
+  if (next === undefined) return ["unsigned images can be pulled"];
+  const isKnown = ({ issuer, identity: { pattern } }: Signers["identities"][number]): boolean =>
+    old.identities.some(
+      ({ issuer: known, identity }) =>
+        known === issuer && (identity.pattern === pattern || (!/[*{]/.test(pattern) && identity.matches(pattern))),
+    );
+  const roots = [old, next].flatMap(({ trustedRoot }) =>
+    trustedRoot === undefined ? [] : JSON.stringify(trustedRoot),
+  );
+  return [
+    next.keys.some((key) => !old.keys.some((known) => known.equals(key))) && "another key is trusted",
+    !next.identities.every(isKnown) && "another identity is trusted",
+    new Set(roots).size > 1 && "another trustedRoot vouches for its identities",
+  ];
+}
 
 function blockedBy(rule: SecurityRule | undefined): readonly string[] {
   return rule?.blockSeverity === undefined ? [] : SEVERITIES.slice(0, SEVERITIES.indexOf(rule.blockSeverity) + 1);

@@ -1,14 +1,19 @@
-/** Verifies cosign's two formats against public keys. Certificates and the transparency log play no part. */
+/** Verifies cosign's two formats. For a public key, certificates and the transparency log play no part. */
 import type { KeyObject } from "node:crypto";
 import { Type } from "typebox";
+import { isJsonObject } from "../encoding/json.ts";
 import type { Descriptor } from "../oci/descriptor.ts";
 import { algorithmOf, type Digest, hexOf } from "../oci/digest.ts";
 import { OCI_EMPTY } from "../oci/media-types.ts";
+import type { KeylessSignature } from "./keyless.ts";
 import { readJson } from "./read-json.ts";
+import type { Signers } from "./signers.ts";
 import { isSignedBy } from "./verify-signature.ts";
 
 const SIMPLE_SIGNING = "application/vnd.dev.cosign.simplesigning.v1+json";
 const SIGNATURE_ANNOTATION = "dev.cosignproject.cosign/signature";
+const CERTIFICATE_ANNOTATION = "dev.sigstore.cosign/certificate";
+const LOG_ENTRY_ANNOTATION = "dev.sigstore.cosign/bundle";
 const SIMPLE_SIGNING_ARTIFACT = "application/vnd.dev.cosign.artifact.sig.v1+json";
 const BUNDLE = "application/vnd.dev.sigstore.bundle.v0.3+json";
 
@@ -17,6 +22,8 @@ const SimpleSigningSchema = Type.Object({
 });
 
 const BundleSchema = Type.Object({
+  mediaType: Type.Optional(Type.Unknown()),
+  verificationMaterial: Type.Optional(Type.Unknown()),
   dsseEnvelope: Type.Object({
     payloadType: Type.Literal("application/vnd.in-toto+json"),
     payload: Type.String(),
@@ -29,6 +36,19 @@ const StatementSchema = Type.Object({
   predicateType: Type.Literal("https://sigstore.dev/cosign/sign/v1"),
   subject: Type.Array(Type.Object({ digest: Type.Record(Type.String(), Type.String()) })),
 });
+
+/** What a layer says, before anything is verified. */
+type Claim = {
+  readonly isForImage: boolean;
+  readonly message: Uint8Array;
+  /** In base64. */
+  readonly signatures: readonly string[];
+  /** Only if it has a certificate. */
+  readonly keyless: KeylessSignature | undefined;
+};
+
+/** `fault` is the rest of a sentence about the signature. A layer that is none, such as an attestation, has no fault. */
+export type SignatureCheck = { readonly isValid: boolean; readonly fault?: string };
 
 export function isSignatureType(mediaType: string): boolean {
   return mediaType === SIMPLE_SIGNING || mediaType === BUNDLE;
@@ -43,28 +63,60 @@ export function mayBeSignature(artifactType: string): boolean {
   return isSignatureArtifact(artifactType) || artifactType === "" || artifactType === OCI_EMPTY;
 }
 
-/** Reports whether a layer of a signature manifest, with these bytes, signs `image` by one of the keys. */
-export async function signs(
+/** Checks whether a layer of a signature manifest, with these bytes, signs `image` by one of the signers. */
+export async function checkSignature(
   layer: Descriptor,
   bytes: Uint8Array,
   image: Digest,
-  keys: readonly KeyObject[],
-): Promise<boolean> {
-  if (layer.mediaType === SIMPLE_SIGNING) {
-    const signed = readJson(SimpleSigningSchema, bytes)?.critical.image["docker-manifest-digest"];
-    return signed === image && (await isValid(bytes, layer.annotations?.[SIGNATURE_ANNOTATION] ?? "", keys));
+  signers: Signers,
+): Promise<SignatureCheck> {
+  const claim = layer.mediaType === SIMPLE_SIGNING ? simpleClaim(layer, bytes, image) : bundleClaim(bytes, image);
+  if (claim === undefined) return { isValid: false };
+  if (!claim.isForImage) return { isValid: false, fault: "is for another digest" };
+  for (const signature of claim.signatures) {
+    if (await isValid(claim.message, signature, signers.keys)) return { isValid: true };
   }
+  if (claim.keyless === undefined || signers.identities.length === 0) {
+    return { isValid: false, fault: "is by a key that is not trusted" };
+  }
+  // Loaded late, so that a node without a keyless rule starts without the library.
+  const { keylessFault } = await import("./keyless.ts");
+  const fault = keylessFault(claim.keyless, signers);
+  return fault === undefined ? { isValid: true } : { isValid: false, fault };
+}
 
-  const envelope = readJson(BundleSchema, bytes)?.dsseEnvelope;
-  if (envelope === undefined) return false;
-  const { payloadType: type, signatures } = envelope;
-  const payload = Buffer.from(envelope.payload, "base64");
-  const subjects = readJson(StatementSchema, payload)?.subject ?? [];
-  // DSSE's pre-authentication encoding.
-  const message = Buffer.concat([Buffer.from(`DSSEv1 ${type.length} ${type} ${payload.length} `), payload]);
-  if (!subjects.some(({ digest }) => digest[algorithmOf(image)] === hexOf(image))) return false;
-  for (const { sig } of signatures) if (await isValid(message, sig, keys)) return true;
-  return false;
+function simpleClaim({ annotations }: Descriptor, payload: Uint8Array, image: Digest): Claim | undefined {
+  const signed = readJson(SimpleSigningSchema, payload)?.critical.image["docker-manifest-digest"];
+  if (signed === undefined) return undefined;
+  const signature = annotations?.[SIGNATURE_ANNOTATION] ?? "";
+  const certificate = annotations?.[CERTIFICATE_ANNOTATION] ?? "";
+  const logEntry = annotations?.[LOG_ENTRY_ANNOTATION];
+  return {
+    isForImage: signed === image,
+    message: payload,
+    signatures: [signature],
+    keyless: certificate === "" ? undefined : { format: "simple", payload, signature, certificate, logEntry },
+  };
+}
+
+function bundleClaim(bytes: Uint8Array, image: Digest): Claim | undefined {
+  const read = readJson(BundleSchema, bytes);
+  if (read === undefined) return undefined;
+  const { mediaType, verificationMaterial, dsseEnvelope } = read;
+  const { payloadType: type, signatures } = dsseEnvelope;
+  const payload = Buffer.from(dsseEnvelope.payload, "base64");
+  const subjects = readJson(StatementSchema, payload)?.subject;
+  if (subjects === undefined) return undefined;
+  const hasCertificate = isJsonObject(verificationMaterial) && !("publicKey" in verificationMaterial);
+  // Without other fields, so that the envelope that is verified is the one that was read here.
+  const bundle = { mediaType, verificationMaterial, dsseEnvelope };
+  return {
+    isForImage: subjects.some(({ digest }) => digest[algorithmOf(image)] === hexOf(image)),
+    // DSSE's pre-authentication encoding.
+    message: Buffer.concat([Buffer.from(`DSSEv1 ${type.length} ${type} ${payload.length} `), payload]),
+    signatures: signatures.map(({ sig }) => sig),
+    keyless: hasCertificate ? { format: "bundle", bundle } : undefined,
+  };
 }
 
 async function isValid(message: Uint8Array, base64: string, keys: readonly KeyObject[]): Promise<boolean> {

@@ -52,7 +52,13 @@ import {
   medianOf,
   resultOf,
 } from "./harness/results.ts";
-import { startGatePair, startGroupsPair, startTlsContestants, startTokenPair } from "./harness/secure-contestants.ts";
+import {
+  startGatePair,
+  startGroupsPair,
+  startKeylessPair,
+  startTlsContestants,
+  startTokenPair,
+} from "./harness/secure-contestants.ts";
 import { positive } from "./harness/variables.ts";
 import { judgePlacement } from "./placement.ts";
 import { runOnS3 } from "./s3.ts";
@@ -236,11 +242,22 @@ async function runWarm(
 
 /** Each cell gets new servers, so that no token expires during a run. */
 async function runSecure(cell: WarmCell, pool: ServerPool): Promise<CellResult> {
-  const starts = { tls: startTlsContestants, token: startTokenPair, gate: startGatePair, groups: startGroupsPair };
+  const starts = {
+    tls: startTlsContestants,
+    token: startTokenPair,
+    gate: startGatePair,
+    keyless: startKeylessPair,
+    groups: startGroupsPair,
+  };
   const servers = await starts[cell.security ?? "token"](pool);
   const datasets = await loadDatasets(servers, [cell]);
-  const [own, dataset] = [servers[0], datasets.get(OWN)];
-  if (cell.security === "gate" && own !== undefined && dataset !== undefined) await enableGate(own, dataset);
+  for (const server of servers) {
+    const dataset = datasets.get(server.name);
+    const isOwn = server.name === OWN;
+    if (dataset === undefined) continue;
+    if (cell.security === "keyless") await enableGate(server, dataset, isOwn ? "keyless" : "key");
+    if (cell.security === "gate" && isOwn) await enableGate(server, dataset, "key");
+  }
   return await compare(
     cell,
     servers,

@@ -14,7 +14,7 @@ import { storedTextOf } from "../../shared/policy/added-keys.ts";
 import { explainPolicy } from "../../shared/policy/explain.ts";
 import { readPolicy } from "../../shared/policy/read-policy.ts";
 import { removedProtections } from "../../shared/policy/removed-protections.ts";
-import { signs } from "../../shared/security/cosign.ts";
+import { checkSignature } from "../../shared/security/cosign.ts";
 import { matchesByManual, NAMES, releasedMatcher } from "../support/fixtures/glob-reference.ts";
 import type { FuzzTarget } from "../support/fuzz/fuzzer.ts";
 
@@ -164,7 +164,8 @@ async function runSignature(input: Buffer): Promise<void> {
   const passes = async (format: string, bytes: Buffer, keys = TRUSTED): Promise<boolean> => {
     const layer = { mediaType: `application/vnd.dev.${format}+json`, digest: digestOf(bytes), size: bytes.length };
     const absent = { urls: [], artifactType: undefined, platform: undefined };
-    return await signs({ ...layer, ...absent, annotations: ANNOTATIONS }, bytes, IMAGE, keys);
+    const signers = { keys, identities: [], trustedRoot: undefined };
+    return (await checkSignature({ ...layer, ...absent, annotations: ANNOTATIONS }, bytes, IMAGE, signers)).isValid;
   };
   equal(await passes("cosign.simplesigning.v1", input), input.toString() === SIMPLE);
   const bundle = "sigstore.bundle.v0.3";

@@ -103,11 +103,11 @@ export class DueRepositories {
     return this.#sections.getOrInsertComputed(policy, ({ retention, immutable, security, upstreams }) => {
       // A required signature keeps the index above an immutable image.
       const signing = immutable.length === 0 ? [] : security.flat();
-      const signed = signing.map(({ number, match, tags, keys }) => ({
+      const signed = signing.map(({ number, match, tags, signers }) => ({
         number,
         match,
         tags,
-        hasKeys: keys.length > 0,
+        hasKeys: signers !== undefined,
       }));
       return fingerprintOf(retention, immutable, signed, upstreams.filter(isExpiring));
     });

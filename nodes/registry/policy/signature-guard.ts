@@ -16,7 +16,7 @@ import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { SecurityRule } from "../../../shared/policy/sections/security.ts";
-import { signs } from "../../../shared/security/cosign.ts";
+import { checkSignature } from "../../../shared/security/cosign.ts";
 import { within } from "../../cluster/runtime/deadline.ts";
 import type { BlobContent } from "../../cluster/scanning/blob-content.ts";
 import { ImageReader } from "../../cluster/scanning/image-reader.ts";
@@ -67,13 +67,15 @@ export class SignatureGuard {
     const run = async (reader: MetadataReader, mayFetch: boolean): Promise<void> => {
       const policy = this.#deps.policy.current();
       if (!policy.immutable.some(({ match }) => match.matches(repo))) return;
-      for (const rule of securityRulesFor(policy, repo).filter(({ keys }) => keys.length > 0)) {
+      for (const rule of securityRulesFor(policy, repo)) {
+        const { signers } = rule;
+        if (signers === undefined) continue;
         const results = verified.getOrInsert(rule, new Map());
         const verify: Verify = async (layer, subject) =>
           await results.getOrInsertComputed(`${subject} ${identityOf(layer)}`, async () => {
             if (!mayFetch) throw undecided("the signatures have changed just now");
             const bytes = await this.#read(repo, layer.digest);
-            return bytes !== undefined && (await signs(layer, bytes, subject, rule.keys));
+            return bytes !== undefined && (await checkSignature(layer, bytes, subject, signers)).isValid;
           });
         const check = {
           reader,

@@ -65,7 +65,7 @@ export class PlanGate {
       const check: Check = async (rules) => {
         if (rules.length === 0) return undefined;
         const found = await checkWithPlatforms({ ...context, rules, signal: limit }, digest);
-        const isUnasked = found?.reason === "unsigned" && inForce.every(({ keys }) => keys.length === 0);
+        const isUnasked = found?.reason === "unsigned" && inForce.every(({ signers }) => signers === undefined);
         return isUnasked && (await context.images.isCached(digest)) ? SIGNATURES_NOT_FETCHED : found;
       };
       const judged = await judge(check, securityRulesFor(draft, repo), inForce);
@@ -120,5 +120,5 @@ async function judge(
 }
 
 function requiringScan(rule: SecurityRule): SecurityRule {
-  return { ...rule, blocksUnscanned: true, keys: [] };
+  return { ...rule, blocksUnscanned: true, signers: undefined };
 }

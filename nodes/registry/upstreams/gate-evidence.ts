@@ -51,7 +51,7 @@ export class GateEvidence {
   async gather(from: UpstreamRepository, digest: Digest, isMiss: boolean): Promise<RegistryError | undefined> {
     const rules = securityRulesFor(this.#deps.policy.current(), from.repo);
     if (rules.some((rule) => rule.isEnforced && needsScan(rule))) await this.#awaitFirstScan(from.repo, digest);
-    if (rules.every(({ keys }) => keys.length === 0)) return undefined;
+    if (rules.every(({ signers }) => signers === undefined)) return undefined;
     const isBlocked = (await this.#deps.gate.check("manifest", from.repo, digest)) !== undefined;
     const fetching = this.#fetchSignatures(from, digest);
     if (isBlocked || isMiss) return await fetching;

@@ -54,7 +54,7 @@ async function signedIndexes(
   { repo, tags, manifests }: RepositoryFacts,
 ): Promise<Set<Digest>> {
   const signed = new Set<Digest>();
-  if (securityRulesFor(policy, repo).every(({ keys }) => keys.length === 0)) return signed;
+  if (securityRulesFor(policy, repo).every(({ signers }) => signers === undefined)) return signed;
   const parentsOf = (digest: Digest): readonly Digest[] => manifests.get(digest)?.parents ?? [];
   const immutable = tags.filter(({ tag }) => firstMatch(policy.immutable, repo, tag) !== undefined);
   const above = new Set(immutable.flatMap(({ digest }) => parentsOf(digest)));

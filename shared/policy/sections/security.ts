@@ -1,15 +1,13 @@
 /** The `security` section: which images may be pulled. It has no `tags`, because a pull by digest would avoid them. */
-import { createPublicKey, type KeyObject } from "node:crypto";
 import { type Static, Type } from "typebox";
 import { SEVERITIES, type Severity } from "../../api/scans.ts";
 import { repositoryGlobField } from "../../glob/glob.ts";
-import { unlessInvalid } from "../../unless.ts";
-import { checkedString, closedObject, validated } from "../../yaml/fields.ts";
+import { parseSigners, SIGNER, type Signers } from "../../security/signers.ts";
+import type { TrustedRoot } from "../../security/trusted-root.ts";
+import { checkedString, closedObject } from "../../yaml/fields.ts";
 import { parseRule, type Rule } from "../rule.ts";
 
 const DAY_MS = 24 * 60 * 60 * 1000;
-// `createPublicKey` also takes private keys, which must never be stored in the policy.
-const PUBLIC_KEY_PEM = /^\s*-----BEGIN PUBLIC KEY-----([A-Za-z0-9+/=\s]+)-----END PUBLIC KEY-----\s*$/;
 
 const EXCEPTION = closedObject({
   id: Type.String({ minLength: 1, description: "Such as CVE-2024-3094." }),
@@ -17,12 +15,6 @@ const EXCEPTION = closedObject({
     checkedString(isDate, "a date such as 2027-06-01", { description: "Last day of the exception, in UTC." }),
   ),
 });
-
-const PUBLIC_KEY = Type.Refine(
-  Type.String(),
-  (pem) => parsePublicKey(pem) !== undefined,
-  () => "must be one ECDSA, RSA or Ed25519 public key in PEM, such as the content of cosign.pub",
-);
 
 export const SECURITY_RULE = closedObject({
   match: repositoryGlobField(),
@@ -40,7 +32,7 @@ export const SECURITY_RULE = closedObject({
   ),
   ignore: Type.Optional(Type.Array(EXCEPTION, { description: "Vulnerabilities that do not block." })),
   signedBy: Type.Optional(
-    Type.Array(PUBLIC_KEY, { minItems: 1, description: "Require a cosign signature by one of these keys." }),
+    Type.Array(SIGNER, { minItems: 1, description: "Require a cosign signature by one of these keys or identities." }),
   ),
   enforce: Type.Optional(Type.Boolean({ default: true, description: "With false, the rule only warns." })),
 });
@@ -53,10 +45,15 @@ export type SecurityRule = Rule & {
   /** A pusher can make a layer unreadable for the scanner, which must be no way around `unscanned`. */
   readonly blocksPartlyRead: boolean;
   readonly exceptions: readonly { readonly id: string; readonly lastDay: number }[];
-  readonly keys: readonly KeyObject[];
+  /** `undefined` if no signature is required. */
+  readonly signers: Signers | undefined;
 };
 
-export function parseSecurityRule(rule: Static<typeof SECURITY_RULE>, index: number): SecurityRule {
+export function parseSecurityRule(
+  rule: Static<typeof SECURITY_RULE>,
+  index: number,
+  trustedRoot: TrustedRoot | undefined,
+): SecurityRule {
   return {
     ...parseRule(rule, index),
     isEnforced: rule.enforce !== false,
@@ -68,7 +65,7 @@ export function parseSecurityRule(rule: Static<typeof SECURITY_RULE>, index: num
       id: id.toUpperCase(),
       lastDay: until === undefined ? Number.POSITIVE_INFINITY : dayOf(Date.parse(until)),
     })),
-    keys: (rule.signedBy ?? []).map((pem) => validated(parsePublicKey(pem))),
+    signers: rule.signedBy && parseSigners(rule.signedBy, trustedRoot),
   };
 }
 
@@ -94,10 +91,4 @@ export function markIgnored<Found extends { readonly id: string }>(
 function isDate(text: string): boolean {
   const timeMs = Date.parse(text);
   return !Number.isNaN(timeMs) && new Date(timeMs).toISOString().slice(0, 10) === text;
-}
-
-function parsePublicKey(pem: string): KeyObject | undefined {
-  const der = Buffer.from(PUBLIC_KEY_PEM.exec(pem)?.[1] ?? "", "base64");
-  const key = unlessInvalid(() => createPublicKey({ key: der, format: "der", type: "spki" }));
-  return ["ec", "rsa", "ed25519"].includes(key?.asymmetricKeyType ?? "") ? key : undefined;
 }

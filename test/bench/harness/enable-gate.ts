@@ -1,17 +1,23 @@
 import type { ScanJson } from "../../../shared/api/scans.ts";
 import { expectStatus, RegistryClient } from "../../support/clients/registry-client.ts";
 import { digestOf } from "../../support/fixtures/oci-fixtures.ts";
+import { MockSigstore, RELEASE } from "../../support/security/mock-sigstore.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import type { BenchServer } from "./contestants.ts";
 import type { Dataset } from "./measure.ts";
 
 /** Puts the stock behind a gate on severity and signature, and signs its image so that it passes. */
-export async function enableGate({ address }: BenchServer, { repository, tag }: Dataset): Promise<void> {
-  const [client, signer] = [new RegistryClient(address.host, address.port), new Signer()];
+export async function enableGate(
+  { address }: BenchServer,
+  { repository, tag }: Dataset,
+  by: "key" | "keyless",
+): Promise<void> {
+  const client = new RegistryClient(address.host, address.port);
   try {
     const digest = digestOf((await client.getManifest(repository, tag)).body);
-    await client.pushManifest(repository, signatureTag(digest), ...signer.sign(digest));
-    const text = JSON.stringify({ security: [{ match: "**", blockSeverity: "high", signedBy: [signer.publicKey] }] });
+    const { signature, signer, ...root } = await signed(digest, by);
+    await client.pushManifest(repository, signatureTag(digest), ...signature);
+    const text = JSON.stringify({ ...root, security: [{ match: "**", blockSeverity: "high", signedBy: [signer] }] });
     const headers = { "Content-Type": "application/json" };
     expectStatus(await client.put("/api/v1/policies", { headers, body: JSON.stringify({ text }) }), 200);
     const { gate }: ScanJson = JSON.parse(
@@ -21,4 +27,13 @@ export async function enableGate({ address }: BenchServer, { repository, tag }: 
   } finally {
     client.close();
   }
+}
+
+async function signed(digest: string, by: "key" | "keyless") {
+  if (by === "key") {
+    const signer = new Signer();
+    return { signature: signer.sign(digest), signer: signer.publicKey };
+  }
+  const sigstore = await MockSigstore.create();
+  return { signature: await sigstore.sign(digest, "tag"), signer: RELEASE, trustedRoot: sigstore.trustedRoot };
 }

@@ -27,6 +27,11 @@ export async function startGatePair(pool: ServerPool): Promise<readonly BenchSer
   return [await pool.startNode(OWN), await pool.startNode("meridian-open")];
 }
 
+/** For the cost of a keyless rule. The second gets a rule with a key. */
+export async function startKeylessPair(pool: ServerPool): Promise<readonly BenchServer[]> {
+  return [await pool.startNode(OWN), await pool.startNode("meridian-key")];
+}
+
 /** docker-registry also runs without accounts, which no way of checking them could beat. */
 export async function startTlsContestants(pool: ServerPool): Promise<readonly BenchServer[]> {
   const authority = await TestAuthority.create(pool.folder);

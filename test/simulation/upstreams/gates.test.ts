@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { type PolicyDocument, parsePolicy } from "../../../shared/policy/policy.ts";
+import { MockSigstore, RELEASE } from "../../support/security/mock-sigstore.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
 import { type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
@@ -104,6 +105,22 @@ test("gates: a signature that cannot be asked for is not called absent, and one 
   expect([await pull(eu), await pull(eu, amd64)]).toEqual([top, amd64]);
   upstream.kill();
   expect(await pull(us, amd64)).toBe(amd64);
+});
+
+test("gates: the first pull fetches and verifies a keyless signature", async () => {
+  // Simulated time would run on while the first check loads the verifier.
+  await import("../../../shared/security/keyless.ts");
+  const sigstore = await MockSigstore.create();
+  const security = [{ match: "hub/**", signedBy: [RELEASE] }];
+  const { eu, store, publish } = await cachingRegions({ security, trustedRoot: sigstore.trustedRoot });
+  const [signed, unlogged] = [publish("1"), publish("2", "v2")];
+  store(signatureTag(signed), ...(await sigstore.sign(signed, "tag")));
+  store(signatureTag(unlogged), ...(await sigstore.sign(unlogged, "tag", { logEntry: "none" })));
+
+  expect([await pull(eu), await pull(eu, "v2")]).toEqual([
+    signed,
+    `${BLOCKED} no valid cosign signature by a trusted signer: one has no entry in a transparency log`,
+  ]);
 });
 
 test("gates: a rule that only warns does not make a cached image wait for a silent upstream", async () => {

@@ -62,8 +62,8 @@ async function checkSigned(
   digest: Digest,
   leaves: readonly Leaf[],
 ): Promise<Violation | undefined> {
-  for (const { keys } of context.rules) {
-    const found = keys.length === 0 ? undefined : await checkSignatures(context, digest, keys);
+  for (const { signers } of context.rules) {
+    const found = signers && (await checkSignatures(context, digest, signers));
     if (found === undefined) continue;
     for (const leaf of leaves) if (!(await context.classifier.isAttachment(context, leaf))) return found;
   }
@@ -125,7 +125,7 @@ function unverified(cause: unknown): Violation {
 
 /** Checks a blob that no manifest names: its manifest may be deleted, or not have arrived here yet. */
 function checkUnreferenced(rules: readonly SecurityRule[]): Violation | undefined {
-  if (rules.some(({ keys }) => keys.length > 0)) {
+  if (rules.some(({ signers }) => signers !== undefined)) {
     return violation("unsigned", "the blob is in no image with a signature");
   }
   if (rules.some(({ blocksUnscanned }) => blocksUnscanned)) {

@@ -1,4 +1,4 @@
-import { IsItemsUnsized, IsProperties, type XSchema } from "typebox/schema";
+import { IsItemsUnsized, IsProperties, IsType, type XSchema } from "typebox/schema";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
 import { PROTOCOL_VERSION_MAX } from "../../../../shared/limits.ts";
@@ -22,9 +22,11 @@ function unlistedKeys(schema: XSchema, path: string): readonly string[] {
   if (path in ADDED_KEYS || typeof schema === "boolean") return [];
   if (IsItemsUnsized(schema)) return unlistedKeys(schema.items, `${path}[]`);
   if (!IsProperties(schema)) return [path];
-  return Object.entries(schema.properties).flatMap(([key, inner]) =>
+  const keys = Object.entries(schema.properties).flatMap(([key, inner]) =>
     unlistedKeys(inner, path === "" ? key : `${path}.${key}`),
   );
+  const isAlsoText = IsType(schema) && schema.type.includes("string");
+  return isAlsoText ? [path, ...keys] : keys;
 }
 
 test("every key that the first release with policies does not know is listed in ADDED_KEYS", () => {

@@ -1,0 +1,108 @@
+/**
+ * Verifies keyless signatures from what they carry and a trusted root: the certificate's chain, the entry in the
+ * transparency log, and that the certificate was valid when the log or a timestamp authority saw the signature. No
+ * service and no clock is asked, so every node comes to the same result, also years later.
+ */
+import { X509Certificate } from "node:crypto";
+import { BUNDLE_V01_MEDIA_TYPE, type Bundle, bundleFromJSON } from "@sigstore/bundle";
+import { TrustedRoot as RootMessage } from "@sigstore/protobuf-specs";
+import { toSignedEntity, toTrustMaterial, VerificationError, Verifier } from "@sigstore/verify";
+import { Type } from "typebox";
+import { sha256 } from "../encoding/sha256.ts";
+import { messageOf } from "../oci/errors.ts";
+import { readJson } from "./read-json.ts";
+import type { Identity, Signers } from "./signers.ts";
+import type { TrustedRoot } from "./trusted-root.ts";
+
+const SHOWN_LENGTH_MAX = 300;
+
+/** Source: sigstore/cosign, pkg/cosign/bundle/rekor.go. */
+const LogEntrySchema = Type.Object({
+  SignedEntryTimestamp: Type.String(),
+  Payload: Type.Object({
+    body: Type.String(),
+    integratedTime: Type.Integer(),
+    logIndex: Type.Integer(),
+    logID: Type.String(),
+  }),
+});
+
+/** `bundle` is the JSON of a Sigstore bundle. In the older format, all but the payload are annotations. */
+export type KeylessSignature =
+  | { readonly format: "bundle"; readonly bundle: object }
+  | {
+      readonly format: "simple";
+      readonly payload: Uint8Array;
+      readonly signature: string;
+      readonly certificate: string;
+      readonly logEntry: string | undefined;
+    };
+
+/** Returns why the signature does not count, as the rest of a sentence about it; `undefined` if it does. */
+export function keylessFault(signature: KeylessSignature, { identities, trustedRoot }: Signers): string | undefined {
+  if (trustedRoot === undefined) return "cannot be verified, because the policy has no trustedRoot";
+  const signer = verifiedSigner(signature, trustedRoot);
+  if (typeof signer === "string") return signer;
+  const named = identities.filter(({ identity }) => identity.matches(signer.identity));
+  if (named.some(({ issuer }) => issuer === signer.issuer)) return undefined;
+  const who = `${shown(signer.identity)} at ${shown(signer.issuer)}`;
+  return `is by another ${named.length === 0 ? "identity" : "issuer"} (${who})`;
+}
+
+/** Returns the fault if there is no such signer. */
+function verifiedSigner(signature: KeylessSignature, root: TrustedRoot): Identity | string {
+  try {
+    const bundle = bundleFromJSON(signature.format === "bundle" ? signature.bundle : bundleOf(signature));
+    const entity = toSignedEntity(bundle, signature.format === "simple" ? Buffer.from(signature.payload) : undefined);
+    if (entity.tlogEntries.length === 0) return "has no entry in a transparency log";
+    const { subjectAlternativeName: identity, extensions } = verifierFor(root, bundle).verify(entity).identity ?? {};
+    const issuer = extensions?.issuer;
+    return identity === undefined || issuer === undefined ? "names no identity and issuer" : { identity, issuer };
+  } catch (cause) {
+    // The library's parsers throw errors of any class.
+    return cause instanceof VerificationError ? faultOf(cause) : `is malformed (${shown(messageOf(cause))})`;
+  }
+}
+
+function verifierFor(root: TrustedRoot, { verificationMaterial }: Bundle): Verifier {
+  const material = toTrustMaterial(RootMessage.fromJSON(root));
+  // The library looks for the name in a checkpoint within the log's URL, but a private Rekor calls itself by its
+  // machine's name. As for cosign, the log's key alone decides.
+  const baseURL = verificationMaterial.tlogEntries.map((entry) => entry.inclusionProof?.checkpoint?.envelope).join();
+  const tlogs = material.tlogs.map((log) => ({ ...log, baseURL }));
+  // A private Sigstore may have no certificate transparency log.
+  return new Verifier({ ...material, tlogs }, { ctlogThreshold: Math.min(1, material.ctlogs.length) });
+}
+
+/** The first version of the bundle holds what the older format does: the log's signed promise, without a proof. */
+function bundleOf({ payload, signature, certificate, logEntry }: KeylessSignature & { format: "simple" }): object {
+  const entry = readJson(LogEntrySchema, Buffer.from(logEntry ?? ""));
+  const tlogEntries = (entry === undefined ? [] : [entry]).map(({ SignedEntryTimestamp, Payload }) => ({
+    logIndex: Payload.logIndex,
+    logId: { keyId: Buffer.from(Payload.logID, "hex").toString("base64") },
+    kindVersion: { kind: "hashedrekord", version: "0.0.1" },
+    integratedTime: Payload.integratedTime,
+    inclusionPromise: { signedEntryTimestamp: SignedEntryTimestamp },
+    canonicalizedBody: Payload.body,
+  }));
+  const certificates = [{ rawBytes: new X509Certificate(certificate).raw.toString("base64") }];
+  const messageDigest = { algorithm: "SHA2_256", digest: sha256(payload).toString("base64") };
+  return {
+    mediaType: BUNDLE_V01_MEDIA_TYPE,
+    verificationMaterial: { x509CertificateChain: { certificates }, tlogEntries },
+    messageSignature: { messageDigest, signature },
+  };
+}
+
+function faultOf(error: VerificationError): string {
+  const detail = shown(messageOf(error.cause instanceof VerificationError ? error.cause : error));
+  if (error.code === "CERTIFICATE_ERROR") return `has a certificate that trustedRoot does not vouch for (${detail})`;
+  if (error.code === "TIMESTAMP_ERROR") return `has no trusted time (${detail})`;
+  if (error.code.startsWith("TLOG")) return `has a log entry that does not verify (${detail})`;
+  return `does not verify (${detail})`;
+}
+
+/** The text comes from a pusher, and goes to terminals and into a header. */
+function shown(text: string): string {
+  return text.slice(0, SHOWN_LENGTH_MAX).replaceAll(/[^ -~]|["\\]/g, "?");
+}

@@ -1,0 +1,51 @@
+/** Whose signature a security rule accepts: the entries of its `signedBy`. */
+import { createPublicKey, type KeyObject } from "node:crypto";
+import { Type } from "typebox";
+import type { Glob } from "../glob/glob.ts";
+import { compileIdentityGlob, identityGlobField } from "../glob/identity-glob.ts";
+import { unlessInvalid } from "../unless.ts";
+import { checkedString, closedObject, validated } from "../yaml/fields.ts";
+import type { TrustedRoot } from "./trusted-root.ts";
+
+// `createPublicKey` also takes private keys, which must never be stored in the policy.
+const PUBLIC_KEY_PEM = /^\s*-----BEGIN PUBLIC KEY-----([A-Za-z0-9+/=\s]+)-----END PUBLIC KEY-----\s*$/;
+
+/** Who made a keyless signature, as its certificate says. */
+export type Identity = { readonly issuer: string; readonly identity: string };
+
+export type Signers = {
+  readonly keys: readonly KeyObject[];
+  readonly identities: readonly { readonly issuer: string; readonly identity: Glob }[];
+  /** Only with `identities`, so that a new root leaves the decisions of other rules alone. */
+  readonly trustedRoot: TrustedRoot | undefined;
+};
+
+const IDENTITY = closedObject({
+  issuer: checkedString(
+    (url) => /^https?:\/\/[^\s*]+$/.test(url),
+    "the exact URL of an OIDC issuer, such as https://token.actions.githubusercontent.com",
+  ),
+  identity: identityGlobField("The workflow or e-mail address in the certificate."),
+});
+
+/** One schema with two types: for a union, the reader could not say which key of a mapping is wrong. */
+export const SIGNER = Type.Refine(
+  Type.Unsafe<string | Identity>({ ...IDENTITY, type: ["string", "object"] }),
+  (signer) => typeof signer !== "string" || parsePublicKey(signer) !== undefined,
+  () => "must be one ECDSA, RSA or Ed25519 public key in PEM, such as the content of cosign.pub",
+);
+
+export function parseSigners(written: readonly (string | Identity)[], trustedRoot: TrustedRoot | undefined): Signers {
+  const identities = written.filter((signer) => typeof signer !== "string");
+  return {
+    keys: written.filter((signer) => typeof signer === "string").map((pem) => validated(parsePublicKey(pem))),
+    identities: identities.map(({ issuer, identity }) => ({ issuer, identity: compileIdentityGlob(identity) })),
+    trustedRoot: identities.length === 0 ? undefined : trustedRoot,
+  };
+}
+
+function parsePublicKey(pem: string): KeyObject | undefined {
+  const der = Buffer.from(PUBLIC_KEY_PEM.exec(pem)?.[1] ?? "", "base64");
+  const key = unlessInvalid(() => createPublicKey({ key: der, format: "der", type: "spki" }));
+  return ["ec", "rsa", "ed25519"].includes(key?.asymmetricKeyType ?? "") ? key : undefined;
+}

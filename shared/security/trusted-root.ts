@@ -1,0 +1,46 @@
+/**
+ * Sigstore's `trusted_root.json`: the authorities and logs that vouch for keyless signatures. The schema checks what a
+ * verification would fail on, without loading the verifier. Source: sigstore/protobuf-specs, sigstore_trustroot.proto.
+ */
+import { createPublicKey, X509Certificate } from "node:crypto";
+import { type Static, Type } from "typebox";
+import { unlessInvalid } from "../unless.ts";
+import { checkedString } from "../yaml/fields.ts";
+
+const TIME = checkedString((text) => !Number.isNaN(Date.parse(text)), "a time such as 2027-06-01T00:00:00Z");
+const VALID_FOR = Type.Optional(Type.Object({ start: Type.Optional(TIME), end: Type.Optional(TIME) }));
+
+const CERTIFICATE = Type.Object({ rawBytes: checkedString(isCertificate, "a certificate in base64") });
+
+const AUTHORITY = Type.Object({
+  certChain: Type.Object({ certificates: Type.Array(CERTIFICATE, { minItems: 1 }) }),
+  validFor: VALID_FOR,
+});
+
+const LOG = Type.Object({
+  publicKey: Type.Object({ rawBytes: checkedString(isPublicKey, "a public key in base64"), validFor: VALID_FOR }),
+  logId: Type.Object({ keyId: Type.String({ minLength: 1 }) }),
+});
+
+export const TRUSTED_ROOT = Type.Object(
+  {
+    certificateAuthorities: Type.Array(AUTHORITY, { minItems: 1 }),
+    tlogs: Type.Array(LOG, { minItems: 1 }),
+    ctlogs: Type.Optional(Type.Array(LOG)),
+    timestampAuthorities: Type.Optional(Type.Array(AUTHORITY)),
+  },
+  { description: "The content of Sigstore's trusted_root.json, for keyless signatures." },
+);
+
+export type TrustedRoot = Static<typeof TRUSTED_ROOT>;
+
+function isCertificate(base64: string): boolean {
+  return unlessInvalid(() => new X509Certificate(Buffer.from(base64, "base64"))) !== undefined;
+}
+
+function isPublicKey(base64: string): boolean {
+  const key = Buffer.from(base64, "base64");
+  return (["spki", "pkcs1"] as const).some(
+    (type) => unlessInvalid(() => createPublicKey({ key, format: "der", type })) !== undefined,
+  );
+}

@@ -1,0 +1,213 @@
+import { describe, expect, test } from "vitest";
+import { compileIdentityGlob } from "../../../../shared/glob/identity-glob.ts";
+import { parseDigest } from "../../../../shared/oci/digest.ts";
+import { parseManifest } from "../../../../shared/oci/manifest.ts";
+import { storedTextOf } from "../../../../shared/policy/added-keys.ts";
+import { type PolicyDocument, parsePolicy } from "../../../../shared/policy/policy.ts";
+import { readPolicy } from "../../../../shared/policy/read-policy.ts";
+import { removedProtections } from "../../../../shared/policy/removed-protections.ts";
+import { checkSignature } from "../../../../shared/security/cosign.ts";
+import { type Identity, parseSigners } from "../../../../shared/security/signers.ts";
+import { validated } from "../../../../shared/yaml/fields.ts";
+import { digestOf } from "../../../support/fixtures/oci-fixtures.ts";
+import { FORMATS, MockSigstore, RELEASE } from "../../../support/security/mock-sigstore.ts";
+import { Signer } from "../../../support/security/signer.ts";
+import type { Pushable } from "../../../support/security/trivy-data.ts";
+
+const IMAGE = parseDigest(digestOf("image"));
+const HOUR_MS = 3_600_000;
+const [sigstore, stranger] = [await MockSigstore.create(), await MockSigstore.create()];
+const { trustedRoot } = sigstore;
+const key = new Signer();
+
+async function check(
+  [manifest, [, payload]]: Pushable,
+  root = trustedRoot,
+  signedBy: readonly (string | Identity)[] = [RELEASE],
+): Promise<string | undefined> {
+  const layer = validated(parseManifest(manifest.bytes, undefined).blobs[1]);
+  const { isValid, fault } = await checkSignature(layer, payload.bytes, IMAGE, parseSigners(signedBy, root));
+  return isValid ? "valid" : fault;
+}
+
+describe.each(FORMATS)("a keyless signature as a %s", (format) => {
+  test("counts for its identity, also beside a key, and for no rule with only keys", async () => {
+    const signature = await sigstore.sign(IMAGE, format);
+
+    expect(await check(signature)).toBe("valid");
+    expect(await check(signature, trustedRoot, [key.publicKey, RELEASE])).toBe("valid");
+    expect(await check(signature, trustedRoot, [key.publicKey])).toBe("is by a key that is not trusted");
+  });
+
+  test.each([
+    [{ identity: `${RELEASE.identity}2` }, `is by another identity (${RELEASE.identity}2 at ${RELEASE.issuer})`],
+    [{ issuer: "https://other.example" }, `is by another issuer (${RELEASE.identity} at https://other.example)`],
+    [{ identity: 'x:"\u001B[2J' }, `is by another identity (x:??[2J at ${RELEASE.issuer})`],
+    [{ logEntry: "none" }, "has no entry in a transparency log"],
+    [{ logEntry: "other" }, expect.stringMatching(/^has a log entry that does not verify \(.*signature mismatch/)],
+  ] as const)("with %j is refused with the cause", async (signing, fault) => {
+    expect(await check(await sigstore.sign(IMAGE, format, signing))).toEqual(fault);
+  });
+
+  test("needs the identity and the issuer of one entry", async () => {
+    const signedBy = [
+      { ...RELEASE, issuer: "https://other.example" },
+      { ...RELEASE, identity: "a@example.com" },
+    ];
+
+    expect(await check(await sigstore.sign(IMAGE, format), trustedRoot, signedBy)).toContain("another issuer");
+  });
+
+  test("does not count for another digest", async () => {
+    expect(await check(await sigstore.sign(digestOf("other"), format))).toBe("is for another digest");
+  });
+
+  test.each([
+    ["certificateAuthorities", "has a certificate that trustedRoot does not vouch for"],
+    ["ctlogs", "has a certificate that trustedRoot does not vouch for (SCT"],
+    ["tlogs", "has a log entry that does not verify"],
+  ] as const)("is refused by a root with other %s", async (part, fault) => {
+    const root = { ...trustedRoot, [part]: stranger.trustedRoot[part] };
+
+    expect(await check(await sigstore.sign(IMAGE, format), root)).toContain(fault);
+  });
+
+  test("is refused if the log saw it after its certificate had expired", async () => {
+    const late = await MockSigstore.create({ delayMs: HOUR_MS });
+
+    expect(await check(await late.sign(IMAGE, format), late.trustedRoot)).toContain("expired at the specified date");
+  });
+
+  test("needs a certificate transparency log only if the root has one", async () => {
+    const small = await MockSigstore.create({ hasCertificateLog: false });
+    const signature = await small.sign(IMAGE, format);
+
+    expect(await check(signature, small.trustedRoot)).toBe("valid");
+    expect(await check(signature, { ...small.trustedRoot, ctlogs: trustedRoot.ctlogs })).toContain("expected 1 SCTs");
+  });
+
+  test("does not count for a payload that was changed afterwards", async () => {
+    const other = digestOf("other");
+    const [manifest, [config, payload]] = await sigstore.sign(other, format);
+    const redirect = (text: string): string => text.replace(other.slice(7), IMAGE.slice(7));
+    const changed = redirect(payload.bytes.toString()).replace(/(?<="payload":")[^"]+/, (one) =>
+      btoa(redirect(atob(one))),
+    );
+
+    expect(await check([manifest, [config, { ...payload, bytes: Buffer.from(changed) }]])).toContain("mismatch");
+  });
+});
+
+test("a log entry without a signed time needs a timestamp by an authority of the root", async () => {
+  const stamped = await sigstore.sign(IMAGE, "bundle", { logEntry: "proof", hasTimestamp: true });
+  const { timestampAuthorities } = stranger.trustedRoot;
+
+  expect(await check(stamped)).toBe("valid");
+  expect(await check(stamped, { ...trustedRoot, timestampAuthorities })).toContain("has no trusted time");
+  expect(await check(await sigstore.sign(IMAGE, "bundle", { logEntry: "proof" }))).toContain("has no trusted time");
+});
+
+test("an attestation by the trusted identity is no signature", async () => {
+  const predicateType = "https://slsa.dev/provenance/v1";
+
+  expect(await check(await sigstore.sign(IMAGE, "bundle", { predicateType }))).toBeUndefined();
+});
+
+test("a bundle whose certificate cannot be read is malformed", async () => {
+  const [manifest, [config, payload]] = await sigstore.sign(IMAGE, "bundle");
+  const bytes = Buffer.from(payload.bytes.toString().replace(/(?<="rawBytes":")[^"]+/, "AAAA"));
+
+  expect(await check([manifest, [config, { ...payload, bytes }]])).toContain("is malformed");
+});
+
+test("a key counts beside an identity", async () => {
+  expect(await check(key.sign(IMAGE), trustedRoot, [RELEASE, key.publicKey])).toBe("valid");
+  expect(await check(key.sign(IMAGE))).toBe("is by a key that is not trusted");
+});
+
+test.each([
+  ["https://h/acme/**", "https://h/acme/app/.github/workflows/a.yml@refs/heads/main", true],
+  ["https://h/acme/**", "https://h/acme-evil/app", false],
+  ["https://h/acme/**", "https://evil/https://h/acme/app", false],
+  ["https://h/acme/*/a.yml@refs/tags/v*", "https://h/acme/app/a.yml@refs/tags/v1.2", true],
+  ["https://h/acme/*/a.yml@refs/tags/v*", "https://h/acme/app/b.yml@refs/heads/x/a.yml@refs/tags/v1", false],
+  ["https://h/g/p//.ci.yml@refs/heads/{main,fix-*}", "https://h/g/p//.ci.yml@refs/heads/fix-1", true],
+  ["https://h/g/p//.ci.yml@refs/heads/{main,fix-*}", "https://h/g/p//.ci.yml@refs/heads/main2", false],
+  ["a+b[bot]@example.com", "a+b[bot]@example.com", true],
+  ["*@example.com", "a@example-com", false],
+  ["*@example.com", "a@example.com\n", false],
+])("the identity %s against %j is %s", (pattern, identity, isMatch) => {
+  expect(compileIdentityGlob(pattern).matches(identity)).toBe(isMatch);
+});
+
+function policyWith(signer: unknown, root: unknown = trustedRoot): string {
+  return JSON.stringify({ security: [{ match: "a", signedBy: [signer] }], trustedRoot: root });
+}
+
+test.each([
+  [
+    "security.0.signedBy names an identity, so the policy needs a trustedRoot",
+    policyWith(RELEASE).replace(/,"trustedRoot.*/, "}"),
+  ],
+  ["security.0.signedBy.0 must have the key issuer", policyWith({ identity: "a@example.com" })],
+  [
+    "security.0.signedBy.0.identify is not a known key; did you mean identity?",
+    policyWith({ ...RELEASE, identify: "" }),
+  ],
+  ["security.0.signedBy.0.issuer must be the exact URL", policyWith({ ...RELEASE, issuer: "https://*" })],
+  ...["", "^https://h/a", "https://h/.*", ".+@h", String.raw`a\.b`, "{a", "{a}", "a b", "(a|b)"].map((identity) => [
+    "security.0.signedBy.0.identity must be an identity, or a glob",
+    policyWith({ ...RELEASE, identity }),
+  ]),
+  ["security.0.signedBy.0 must be one ECDSA, RSA or Ed25519 public key", policyWith(RELEASE.identity)],
+  ["trustedRoot must be a mapping", policyWith(RELEASE, "trusted_root.json")],
+  ["trustedRoot.tlogs must not be empty", policyWith(RELEASE, { ...trustedRoot, tlogs: [] })],
+  ["rawBytes must be a certificate", policyWith(RELEASE).replace(/(?<="certificates":\[\{"rawBytes":")..../, "")],
+])("a policy is refused: %s", (message, text) => {
+  expect(readPolicy(text, [])).toHaveProperty("mistakes", [{ line: 1, message: expect.stringContaining(message) }]);
+});
+
+test("an older release is shown a rule that only the keys can satisfy, and none if there are none", async () => {
+  const security = [
+    { match: "a", signedBy: [RELEASE] },
+    { match: "b", signedBy: [RELEASE, key.publicKey] },
+  ];
+
+  const { text, extended, later } = storedTextOf("as written", { security, trustedRoot });
+
+  const keys = ["security[].signedBy[].issuer", "security[].signedBy[].identity", "trustedRoot"];
+  expect([extended, later]).toEqual([undefined, [{ text: "as written", keys, protocol: 4 }]]);
+  const read = readPolicy(text, []);
+  const reduced = read.kind === "valid" ? read.value.document : {};
+  const unusable = expect.stringContaining("PUBLIC KEY");
+  expect(reduced).toEqual({
+    security: [
+      { match: "a", signedBy: [unusable] },
+      { match: "b", signedBy: [unusable, key.publicKey] },
+    ],
+  });
+  const results = await Array.fromAsync(reduced.security ?? [], async ({ signedBy }) => [
+    await check(key.sign(IMAGE), trustedRoot, signedBy),
+  ]);
+  expect(results).toEqual([["is by a key that is not trusted"], ["valid"]]);
+});
+
+test.each([
+  [[{ ...RELEASE, identity: "https://git.example.com/acme/**" }], trustedRoot, []],
+  [[RELEASE], trustedRoot, []],
+  [[{ ...RELEASE, identity: "https://git.example.com/**" }], trustedRoot, ["another identity is trusted"]],
+  [[{ ...RELEASE, issuer: "https://other.example" }], trustedRoot, ["another identity is trusted"]],
+  [[key.publicKey], trustedRoot, ["another key is trusted"]],
+  [[RELEASE], stranger.trustedRoot, ["another trustedRoot vouches for its identities"]],
+  [undefined, trustedRoot, ["unsigned images can be pulled"]],
+])("a change of a keyless rule lists what it takes away (%#)", (signedBy, root, losses) => {
+  const before: PolicyDocument = {
+    security: [{ match: "a", signedBy: [{ ...RELEASE, identity: "https://git.example.com/acme/**" }] }],
+    trustedRoot,
+  };
+  const after: PolicyDocument = { security: [{ match: "a", ...(signedBy && { signedBy }) }], trustedRoot: root };
+
+  expect(removedProtections(parsePolicy(before), parsePolicy(after), []).map(({ message }) => message)).toEqual(
+    losses.map((loss) => `security rule 1 (a): ${loss}`),
+  );
+});
