@@ -14,7 +14,7 @@ export function* refusedGlobs(document: PolicyDocument): Generator<Problem> {
   // Aliases can repeat a glob many times.
   const known = new Map<string, string | undefined>();
   for (const [path, pattern] of stringsIn(document, [])) {
-    const key = path.findLast((step) => typeof step === "string");
+    const key = path.findLast((step) => Number.isNaN(Number(step)));
     const kind = GLOB_KEYS.get(key);
     if (kind === undefined) continue;
     const message = known.getOrInsertComputed(`${kind} ${pattern}`, () => globProblem(pattern, kind));
