@@ -9,6 +9,7 @@ import { type CA, initializeCA, initializeCTLog } from "@sigstore/mock/dist/fulc
 import { initializeTLog, type TLog } from "@sigstore/mock/dist/rekor/index.js";
 import { initializeTSA, type TSA } from "@sigstore/mock/dist/timestamp/index.js";
 import type { Identity } from "../../../shared/security/signers.ts";
+import { validated } from "../../../shared/yaml/fields.ts";
 import { config, content, descriptorOf, EMPTY, image } from "../fixtures/oci-fixtures.ts";
 import type { Pushable } from "./trivy-data.ts";
 
@@ -98,8 +99,8 @@ export class MockSigstore {
   }
 
   async log(body: object): Promise<LogEntry> {
-    const [entry]: [LogEntry] = JSON.parse(JSON.stringify(Object.values(await this.#parts.log.log(body))));
-    return entry;
+    const entries: Record<string, LogEntry> = JSON.parse(JSON.stringify(await this.#parts.log.log(body)));
+    return validated(Object.values(entries)[0]);
   }
 
   /** The result belongs under `signatureTag(digest)`, where a bundle is found too. */
