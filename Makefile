@@ -19,10 +19,12 @@ BIN := node_modules/.bin
 INSTALLED := node_modules/.installed
 CONSOLE := nodes/console/dist/index.html
 CONSOLE_SOURCES := $(shell find nodes/console shared/api shared/format.ts shared/security/search-text.ts -name dist -prune -o -type f -print)
+KEYCLOAK_VERSION := 26.7.3
+KEYCLOAK := .cache/keycloak-$(KEYCLOAK_VERSION)
 SVELTE_CHECK := .cache/svelte-check
 VITEST := $(BIN)/vitest run --config test/vitest.config.ts
 
-.PHONY: help setup run demo test test-all test-rest check unit sim e2e containers kubernetes bench fuzz torture soak docs proto image console bundle clean
+.PHONY: help setup run demo test test-all test-rest check unit sim e2e containers kubernetes keycloak bench fuzz torture soak docs proto image console bundle clean
 .PHONY: check-types check-console check-lint check-format check-dead check-tidy
 
 help: ## list the targets
@@ -78,6 +80,13 @@ containers: setup ## tests with Docker: the image, three containers, docker push
 
 kubernetes: console bundle ## run the manual's two regions as pods of an isolated Kubernetes, as root on Linux
 	@test/kubernetes/sandbox $(VITEST) --reporter=verbose --bail=1
+
+keycloak: console bundle $(KEYCLOAK)/bin/kc.sh ## log in at a real Keycloak, and pull in another region; needs Java 17, Maven, chromium, skopeo
+	@MERIDIAN_TEST_KEYCLOAK=$(abspath $(KEYCLOAK)) $(VITEST) --reporter=verbose
+
+$(KEYCLOAK)/bin/kc.sh:
+	@mvn -q -B dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:$(KEYCLOAK_VERSION):tar.gz -DoutputDirectory=.cache
+	@mkdir -p $(KEYCLOAK) && tar xzf .cache/keycloak-quarkus-dist-$(KEYCLOAK_VERSION).tar.gz -C $(KEYCLOAK) --strip-components=1
 
 bench: console bundle ## compare with docker-registry and PEERS="name=http://host:port …": CELLS=GET-4K,push ROUNDS=n SECONDS=n
 	@command -v docker-registry >/dev/null || { echo "make bench: needs docker-registry; apt-get install docker-registry" >&2; exit 1; }

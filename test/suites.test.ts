@@ -23,7 +23,7 @@ describe("make test", () => {
 
     const untouched = new Set(tests.map((file) => areaOf(file))).difference(touched);
 
-    expect([...untouched].toSorted()).toEqual(["containers", "fuzz", "kubernetes", "torture"]);
+    expect([...untouched].toSorted()).toEqual(["containers", "fuzz", "keycloak", "kubernetes", "torture"]);
   });
 
   test("names no file that is gone", () => {

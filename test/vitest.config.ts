@@ -61,7 +61,10 @@ const KUBERNETES: Kind = {
   phase: CLUSTERS,
   timeoutMs: 600_000,
 };
-const CHOSEN = process.env["MERIDIAN_TEST_KUBERNETES"] === "1" ? [KUBERNETES] : KINDS;
+/** It needs a download of 176 MB, whose folder `make keycloak` names. */
+const KEYCLOAK: Kind = { name: "keycloak", include: "test/keycloak/*.test.ts", phase: CLUSTERS, timeoutMs: 900_000 };
+const OUTSIDE_SANDBOX = process.env["MERIDIAN_TEST_KEYCLOAK"] === undefined ? KINDS : [KEYCLOAK];
+const CHOSEN = process.env["MERIDIAN_TEST_KUBERNETES"] === "1" ? [KUBERNETES] : OUTSIDE_SANDBOX;
 
 /**
  * Environment of all tests. They share a compile cache, because many start processes.

@@ -3,6 +3,7 @@ import { singleSignOn } from "./api/single-sign-on.svelte.ts";
 import App from "./shell/app.svelte";
 import { address } from "./state/address.svelte.ts";
 
-await singleSignOn.finish();
-address.hash = location.hash;
-mount(App, { target: document.body });
+if (await singleSignOn.finish()) {
+  address.hash = location.hash;
+  mount(App, { target: document.body });
+}

@@ -2,12 +2,22 @@ import { type Static, Type } from "typebox";
 import { CLOSED } from "./fields.ts";
 
 const FLOW = Type.String({ description: "The state of this login, encrypted. Keep it secret, and send it back." });
-const PERSON = { name: Type.String({ description: "Name of the person." }), expires: Type.String() };
+const NAME = Type.String({ description: "Name of the person." });
+const WARNING = Type.Optional(Type.String({ description: "Why the person may lack groups." }));
+const PERSON = { name: NAME, expires: Type.String(), warning: WARNING };
 
 const OfferSchema = Type.Object({ offered: Type.Boolean({ description: "Whether this node has `auth.sso`." }) });
 
 const StartBrowserSchema = Type.Object(
-  { origin: Type.String({ description: "The console's address; one of `auth.sso.consoleUrls`." }) },
+  {
+    origin: Type.String({ description: "The console's address; one of `auth.sso.consoleUrls`." }),
+    scopeChoice: Type.Optional(
+      Type.Integer({
+        minimum: 0,
+        description: "Asks for fewer scopes. From the `detail` of the last attempt's refusal.",
+      }),
+    ),
+  },
   CLOSED,
 );
 const BrowserFlowSchema = Type.Object({ flow: FLOW, url: Type.String({ description: "The provider's login page." }) });
@@ -18,6 +28,33 @@ const FinishBrowserSchema = Type.Object(
 );
 const BrowserLoginSchema = Type.Object({ ...PERSON, token: Type.String({ description: "A bearer token." }) });
 export type BrowserLoginJson = Static<typeof BrowserLoginSchema>;
+
+const NewPasswordSchema = Type.Object(
+  {
+    ...FinishBrowserSchema.properties,
+    label: Type.String({ minLength: 1, maxLength: 64, description: "Where it is used." }),
+  },
+  CLOSED,
+);
+const PasswordSchema = Type.Object({ ...PERSON, password: Type.String() });
+export type PasswordJson = Static<typeof PasswordSchema>;
+
+const StartTerminalSchema = Type.Object(
+  { origin: Type.String({ description: "The address at which to confirm, if it is one of `auth.sso.consoleUrls`." }) },
+  CLOSED,
+);
+const CodeSchema = Type.Object(
+  {
+    request: Type.String({ description: "From the link that the terminal shows." }),
+    code: Type.String({ description: "As the person has typed it." }),
+  },
+  CLOSED,
+);
+export type CodeJson = Static<typeof CodeSchema>;
+const CheckedCodeSchema = Type.Object({ expires: Type.String() });
+const ConfirmCodeSchema = Type.Object({ ...FinishBrowserSchema.properties, ...CodeSchema.properties }, CLOSED);
+const ConfirmedSchema = Type.Object({ name: NAME, warning: WARNING });
+export type ConfirmedJson = Static<typeof ConfirmedSchema>;
 
 const DeviceFlowSchema = Type.Object({
   flow: FLOW,
@@ -30,7 +67,7 @@ export type DeviceFlowJson = Static<typeof DeviceFlowSchema>;
 const PollDeviceSchema = Type.Object({ flow: FLOW }, CLOSED);
 const DevicePolledSchema = Type.Object({
   login: Type.Optional(
-    Type.Object({ ...PERSON, password: Type.String() }, { description: "Absent until the person has confirmed." }),
+    Type.Object(PasswordSchema.properties, { description: "Absent until the person has confirmed." }),
   ),
   slowDown: Type.Optional(Type.Boolean({ description: "Whether to add 5 s to the pause between polls." })),
 });
@@ -38,6 +75,18 @@ export type DevicePolledJson = Static<typeof DevicePolledSchema>;
 
 const LogOutSchema = Type.Object({ secret: Type.String({ description: "The login's password or token." }) }, CLOSED);
 const LoggedOutSchema = Type.Object({ revoked: Type.Boolean({ description: "False if it was no valid login." }) });
+
+const LoginsSchema = Type.Object({
+  logins: Type.Array(
+    Type.Object({
+      id: Type.String(),
+      label: Type.Optional(Type.String({ description: "Where it is used." })),
+      started: Type.String(),
+      expires: Type.String(),
+      current: Type.Boolean({ description: "Whether this request was made with it." }),
+    }),
+  ),
+});
 
 export const SSO_API = {
   offer: { method: "GET", path: "/sso", response: OfferSchema },
@@ -48,7 +97,14 @@ export const SSO_API = {
     body: FinishBrowserSchema,
     response: BrowserLoginSchema,
   },
+  newPassword: { method: "POST", path: "/sso/browser/password", body: NewPasswordSchema, response: PasswordSchema },
+  startTerminal: { method: "POST", path: "/sso/terminal", body: StartTerminalSchema, response: DeviceFlowSchema },
+  checkCode: { method: "POST", path: "/sso/terminal/check", body: CodeSchema, response: CheckedCodeSchema },
+  confirmCode: { method: "POST", path: "/sso/terminal/confirm", body: ConfirmCodeSchema, response: ConfirmedSchema },
+  pollTerminal: { method: "POST", path: "/sso/terminal/poll", body: PollDeviceSchema, response: DevicePolledSchema },
   startDevice: { method: "POST", path: "/sso/device", response: DeviceFlowSchema },
   pollDevice: { method: "POST", path: "/sso/device/poll", body: PollDeviceSchema, response: DevicePolledSchema },
   logOut: { method: "POST", path: "/sso/logout", body: LogOutSchema, response: LoggedOutSchema },
+  logins: { method: "GET", path: "/logins", response: LoginsSchema },
+  revokeLogin: { method: "DELETE", path: "/logins/<id>", response: LoggedOutSchema },
 } as const;

@@ -7,6 +7,7 @@
 import { hash } from "node:crypto";
 import { type Static, Type } from "typebox";
 import { defineCollection } from "../crdt/document.ts";
+import type { SigningKey } from "./account.ts";
 import { PERSON_ID_LENGTH } from "./person-name.ts";
 import { hasSeenAll } from "./removal.ts";
 
@@ -20,6 +21,8 @@ const LOGIN = Type.Object({
   keyId: Type.String(),
   /** An ended login is kept until it expires, because a concurrent version may still list it. */
   isEnded: Type.Optional(Type.Boolean()),
+  /** Where it is used, for the person who chooses one to revoke. Logins of earlier releases have none. */
+  label: Type.Optional(Type.String()),
 });
 export type PersonLogin = Static<typeof LOGIN>;
 
@@ -40,6 +43,25 @@ export type Person = Static<typeof PERSON>;
 export const PEOPLE = defineCollection("auth/people", PERSON);
 
 export type Vouched = Pick<Person, "issuer" | "subject" | "groups"> & { readonly label: string };
+
+/**
+ * A code that a person has confirmed is listed as a login for which nothing is signed. The terminal that collects its
+ * password ends that entry, so "used once" merges like a logout, also at nodes of earlier releases.
+ */
+export function confirmationId(request: string): string {
+  return `code:${request}`;
+}
+
+/** Returns the logins that a password or token can be used with. */
+export function usableLogins({ logins }: Person, keys: readonly SigningKey[], nowMs: number): readonly PersonLogin[] {
+  return logins.filter(
+    ({ id, isEnded, expiresMs, keyId }) =>
+      isEnded !== true &&
+      nowMs < expiresMs &&
+      !id.startsWith(confirmationId("")) &&
+      keys.some((key) => key.id === keyId),
+  );
+}
 
 /** 80 bits, so that even somebody who can choose a subject finds none with another person's ID. */
 export function personIdOf({ issuer, subject }: Pick<Person, "issuer" | "subject">): string {

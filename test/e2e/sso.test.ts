@@ -4,15 +4,17 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { Browser, Page } from "playwright-core";
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { type Lab, startLab } from "../../cluster-sim/lab/lab.ts";
-import { ADMIN_PASSWORD } from "../integration/accounts/secured-node.ts";
+import { ADMIN_PASSWORD, basic } from "../integration/accounts/secured-node.ts";
 import { SsoProvider } from "../integration/accounts/sso-provider.ts";
 import { axeFindings, launchBrowser } from "../support/clients/browser.ts";
 import { type Typed, type } from "../support/clients/cli-session.ts";
+import { startTerminal } from "../support/clients/sso-terminal.ts";
 import { eventually } from "../support/eventually.ts";
 import { needs } from "../support/runner/requirements.ts";
 
+const BCRYPT_HASH = "$2b$04$7RW8o2T9WMtcy7FXiY7N3up8M3LTbgwNqq3UUqrZLYOw3tETuPbH2";
 const stack = new AsyncDisposableStack();
 /** Uncaught errors, breaches of the content security policy, and requests elsewhere or with a token in the address. */
 const incidents: string[] = [];
@@ -62,7 +64,9 @@ describe("single sign-on", needs("chromium"), () => {
       configure: async (node, folder) => {
         const adminPasswordFile = join(folder, "password");
         await writeFile(adminPasswordFile, ADMIN_PASSWORD);
-        return { auth: { adminPasswordFile, ...(node === "eu-1" ? { sso: provider.config } : {}) } };
+        const htpasswdFile = join(folder, "htpasswd");
+        await writeFile(htpasswdFile, `admin:${BCRYPT_HASH}\n`);
+        return { auth: { adminPasswordFile, htpasswdFile, ...(node === "eu-1" ? { sso: provider.config } : {}) } };
       },
     });
     stack.defer(async () => await lab.stop());
@@ -74,6 +78,9 @@ describe("single sign-on", needs("chromium"), () => {
     await cli("admin", "access grant group:payments pull payments/**");
     for (const repo of ["payments/api", "research/model"]) await cli("admin", `push sample:hello ${eu}/${repo}:v1`);
   }, 180_000);
+  beforeEach(() => {
+    provider.refusedScopes = [];
+  });
   afterEach(() => expect(incidents.splice(0)).toEqual([]));
   afterAll(async () => await stack.disposeAsync());
 
@@ -104,6 +111,50 @@ describe("single sign-on", needs("chromium"), () => {
 
     await other.getByText("This login was not started in this tab").waitFor();
     expect(other.url()).toBe(`http://${eu}/#/login`);
+  });
+
+  test("a person confirms the terminal's code in the console, although the provider refuses a scope", async () => {
+    provider.refusedScopes = ["groups"];
+    const { url, code, ended } = await startTerminal(eu, { DOCKER_CONFIG: join(lab.dataDirectory, "terminal") });
+    const page = await open(`${url}&code=${code}`);
+    expect(await page.getByLabel("Code").inputValue()).toBe("");
+    await page.getByLabel("Code").fill("BBBB-BBBB");
+    await page.getByRole("button", { name: "Confirm" }).click();
+    await page.getByText("this is not the code").waitFor();
+    expect(await axeFindings(page)).toEqual([]);
+
+    await page.getByLabel("Code").fill(code);
+    await logInAs("1001", page, "Confirm");
+
+    await page.getByText("Your terminal logs in as alice@example.com~").waitFor();
+    expect((await ended).out).toContain(`logged in to ${eu} as alice@example.com~`);
+  });
+
+  test("a person gets a password for Docker in the console, and revokes it for all regions", async () => {
+    const page = await open(`http://${eu}/#/access`);
+    await logInAs("1001", page, "Log in with single sign-on");
+    await page.getByLabel("Used on").fill("laptop");
+    await page.getByRole("button", { name: "New password for Docker" }).click();
+    const authorization = basic("alice", await page.getByText(/^mst_/).innerText());
+    expect(await axeFindings(page)).toEqual([]);
+    expect(await statusAt(ap, "/v2/payments/api/tags/list", { authorization })).toBe(200);
+
+    await page.getByRole("button", { name: "Close" }).click();
+    await page.getByRole("button", { name: "Revoke laptop" }).click();
+    await page.getByRole("dialog").getByRole("button", { name: "Revoke" }).click();
+
+    await eventually(async () => (await statusAt(ap, "/v2/", { authorization })) === 401, 20_000);
+  });
+
+  test("the list of users has admin of the password file and admin of the htpasswd file", async () => {
+    const page = await open(`http://${eu}/#/access`);
+    await page.getByLabel("Name").fill("admin");
+    await page.getByLabel("Password").fill(ADMIN_PASSWORD);
+    await page.getByRole("button", { name: "Log in", exact: true }).click();
+    const users = page.getByRole("region", { name: "Users" });
+    await users.getByText("from htpasswd").waitFor();
+
+    expect(await users.getByText("admin", { exact: true }).count()).toBe(2);
   });
 
   test("after login --sso, skopeo pulls in ap, without the provider", needs("skopeo"), async () => {

@@ -39,8 +39,10 @@ auth:
     # Secret with the key `clientSecret`. A public client has none.
     clientSecretSecret: ""
     groupsClaim: groups
+    # Claims that a person must have to log in, such as { hd: example.com, groups: [engineering] }.
+    require: {}
     session: 8h
-    # By default profile, email, and groups if the provider offers it.
+    # By default those of profile, email and groups that the provider allows.
     scopes: []
     # Addresses at which people open the console. By default sharedUrl and the region's own URL.
     consoleUrls: []

@@ -4,6 +4,7 @@
  * that entry; the node then waits for the entry, and does not refuse the login.
  */
 import {
+  confirmationId,
   PEOPLE,
   type Person,
   type PersonLogin,
@@ -39,8 +40,8 @@ export type RecordedLogin = {
   readonly write: LoginWrite;
 };
 
-/** `begunMs` is when the person was sent to the provider. */
-type Terms = Pick<PersonLogin, "expiresMs" | "keyId"> & { readonly begunMs: number };
+/** `begunMs` is when the person was sent to the provider. `id` is random unless it is given. */
+type Terms = Pick<PersonLogin, "expiresMs" | "keyId" | "label"> & { readonly begunMs: number; readonly id?: string };
 
 type Deps = Pick<Ports, "clock" | "timers" | "random"> & {
   readonly metadata: Metadata;
@@ -62,13 +63,14 @@ export class PersonLogins {
     const personId = personIdOf(vouched);
     const name =
       directory.current.people.keys().find((known) => known.endsWith(personId)) ?? personName(label, personId);
-    const id = Buffer.from(random.bytes(12)).toString("base64url");
+    const id = terms.id ?? Buffer.from(random.bytes(12)).toString("base64url");
     const nowMs = clock.wallMs();
 
     const { token } = await metadata.transact(name, async (transaction) => {
       expectNoneSince(begunMs, [await transaction.document(REMOVALS, name), ...directory.removalsOfPerson(personId)]);
       const { person, after } = await this.#read(transaction, name);
       const { logins = [], droppedUpToMs = 0, lastLoginMs = 0 } = person ?? {};
+      if (logins.some((login) => login.id === id)) throw usedCode();
       const startedMs = Math.max(nowMs, lastLoginMs + 1);
       const next = {
         ...vouched,
@@ -86,19 +88,63 @@ export class PersonLogins {
     return { name, credentialId: id, expiresMs: terms.expiresMs, write: { version: token, atMs: nowMs } };
   }
 
+  /** @throws {RegistryError} `DENIED` if somebody has confirmed the terminal's request. */
+  expectUnconfirmed(request: string): void {
+    if (this.#confirmations(request).length > 0) throw usedCode();
+  }
+
+  /**
+   * Turns the confirmation of a terminal's request into a login, which lasts for `sessionMs` from the confirmation.
+   * Returns `undefined` while this node knows of none. @throws {RegistryError} `DENIED` the second time.
+   */
+  async collect(
+    request: string,
+    { sessionMs, ...terms }: Pick<PersonLogin, "keyId" | "label"> & { readonly sessionMs: number },
+  ): Promise<RecordedLogin | undefined> {
+    const { metadata, clock } = this.#deps;
+    const confirmations = this.#confirmations(request);
+    const [first] = confirmations;
+    if (first === undefined) return undefined;
+    if (confirmations.some(({ isEnded }) => isEnded === true)) throw usedCode();
+    const { name, id, startedMs } = first;
+    // The ID is not random, so that two nodes that collect at once record the same login.
+    const login = { id: request, startedMs, expiresMs: startedMs + sessionMs, ...terms };
+    const { token } = await metadata.transact(name, async (transaction) => {
+      const { person, after } = await this.#read(transaction, name);
+      if (person?.logins.some((one) => one.id === id && one.isEnded !== true) !== true) throw usedCode();
+      const logins = [login, ...withEnded(person, (one) => one.id === id).logins];
+      await transaction.putDocument(PEOPLE, name, { ...person, logins, after });
+    });
+    invariant(token !== undefined, "a login writes a register");
+    return {
+      name,
+      credentialId: login.id,
+      expiresMs: login.expiresMs,
+      write: { version: token, atMs: clock.wallMs() },
+    };
+  }
+
   /** Logs out, and reports whether the login was still valid. @throws {RegistryError} as `awaitArrival` does. */
   async end(login: RecordedLogin): Promise<boolean> {
     const { name, credentialId } = login;
     await this.awaitArrival(login);
-    if (!this.#isListed(login)) return false;
-    await this.#deps.metadata.transact(name, async (transaction) => {
-      await transaction.useReserve();
-      await this.#update(transaction, name, (person) => ({
-        ...person,
-        logins: person.logins.map((one) => (one.id === credentialId ? { ...one, isEnded: true } : one)),
-      }));
-    });
+    return await this.revoke(name, credentialId);
+  }
+
+  /** Ends a login that this node lists, and reports whether there was one. */
+  async revoke(name: string, credentialId: string): Promise<boolean> {
+    if (!this.#isListed({ name, credentialId })) return false;
+    await this.#endWhere(name, ({ id }) => id === credentialId);
     return true;
+  }
+
+  /** Ends the logins of somebody who may no longer log in. Writes nothing for a person who has none. */
+  async endAllOf(vouched: Vouched): Promise<void> {
+    const personId = personIdOf(vouched);
+    for (const [name, { logins }] of this.#deps.directory.current.people) {
+      if (!name.endsWith(personId) || logins.every(({ isEnded }) => isEnded === true)) continue;
+      await this.#endWhere(name, () => true);
+    }
   }
 
   /** Resolves when this node can tell whether the login is valid. @throws {RegistryError} `UNAVAILABLE` */
@@ -134,7 +180,23 @@ export class PersonLogins {
     return ({ startedMs, expiresMs }) => ages.hasAge(startedMs, expiresMs - startedMs);
   }
 
-  #isListed({ name, credentialId }: RecordedLogin): boolean {
+  /** Two people may confirm one code at different nodes. */
+  #confirmations(request: string): readonly (PersonLogin & { readonly name: string })[] {
+    const id = confirmationId(request);
+    return this.#deps.directory.current.people
+      .entries()
+      .flatMap(([name, { logins }]) => logins.filter((login) => login.id === id).map((login) => ({ ...login, name })))
+      .toArray();
+  }
+
+  async #endWhere(name: string, isMeant: (login: PersonLogin) => boolean): Promise<void> {
+    await this.#deps.metadata.transact(name, async (transaction) => {
+      await transaction.useReserve();
+      await this.#update(transaction, name, (person) => withEnded(person, isMeant));
+    });
+  }
+
+  #isListed({ name, credentialId }: Pick<RecordedLogin, "name" | "credentialId">): boolean {
     return this.#deps.directory.current.byName.get(name)?.some(({ id }) => id === credentialId) === true;
   }
 
@@ -148,6 +210,15 @@ export class PersonLogins {
     const person = this.#deps.directory.personIn(await transaction.document(PEOPLE, name), removals);
     return { person, after: seenRemovals(removals, person) };
   }
+}
+
+function withEnded(person: Person, isMeant: (login: PersonLogin) => boolean): Person {
+  return { ...person, logins: person.logins.map((login) => (isMeant(login) ? { ...login, isEnded: true } : login)) };
+}
+
+function usedCode(): RegistryError {
+  const message = "this code was used already";
+  return new RegistryError("DENIED", { hint: "run the command again for a new code" }, { message });
 }
 
 /**

@@ -5,6 +5,7 @@
   import Heading from "../ui/heading.svelte";
   import Grants from "./grants.svelte";
   import Groups from "./groups.svelte";
+  import Logins from "./logins.svelte";
   import PasswordButton from "./password-button.svelte";
   import Robots from "./robots.svelte";
   import Users from "./users.svelte";
@@ -22,6 +23,9 @@
   {/if}
 </div>
 {#if me.accounts}
+  {#if me.sso}
+    <Logins />
+  {/if}
   {#if me.admin}
     <div class="columns halves"><Users /><Robots /></div>
     <Groups />

@@ -31,7 +31,8 @@
 <Loaded {query}>
   {#snippet children(accounts)}
     <ul class="list">
-      {#each accounts as account (account.name)}
+      <!-- One name may have several kinds of credentials, as admin has with a line in the htpasswd file. -->
+      {#each accounts as account (`${account.kind} ${account.name}`)}
         {const { name, kind, expires, within } = $derived(account)}
         {const isRemovable = $derived(kind === "user" || kind === "robot" || kind === "sso")}
         <li class="row">

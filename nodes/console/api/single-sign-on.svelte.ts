@@ -1,43 +1,94 @@
 /** The login at the provider. Its state is kept in this tab alone, so a link from anybody else logs nobody in. */
 
 import { SSO_RETURN_PATH } from "../../../shared/api/endpoint.ts";
-import { SSO_API } from "../../../shared/api/sso.ts";
+import { type BrowserFlowJson, type CodeJson, type PasswordJson, SSO_API } from "../../../shared/api/sso.ts";
 import { apiErrorOf, call, TOKEN_KEY } from "./http.ts";
 
+/** The console of release 0.2.0 knows the first two, and may serve either half of a login during an upgrade. */
 const FLOW_KEY = "meridian.sso.flow";
 const PAGE_KEY = "meridian.sso.page";
+const PURPOSE_KEY = "meridian.sso.purpose";
+
+/** What the provider's answer is used for. */
+type Purpose =
+  | { readonly kind: "console" }
+  | { readonly kind: "password"; readonly label: string }
+  | { readonly kind: "terminal"; readonly typed: CodeJson };
 
 class SingleSignOn {
   /** Why the last attempt failed. */
   error = $state("");
+  /** Why the person may lack groups. */
+  warning = $state("");
+  /** Kept only until it has been shown. */
+  password = $state.raw<PasswordJson>();
+  /** The terminal's request that was just confirmed, and by whom. */
+  confirmed = $state.raw<{ readonly request: string; readonly name: string }>();
 
   /** Leaves for the provider. `page` is the fragment to show afterwards. */
-  async start(page: string): Promise<void> {
+  async start(page: string, purpose: Purpose, fewerScopes: { readonly scopeChoice?: number } = {}): Promise<void> {
     this.error = "";
-    const { flow, url } = await call(SSO_API.startBrowser, { json: { origin: location.origin } });
+    const { flow, url } = await call(SSO_API.startBrowser, { json: { origin: location.origin, ...fewerScopes } });
     sessionStorage.setItem(FLOW_KEY, flow);
     sessionStorage.setItem(PAGE_KEY, page);
+    sessionStorage.setItem(PURPOSE_KEY, JSON.stringify(purpose));
     location.assign(url);
   }
 
-  /** Does nothing unless the browser has just come back from the provider. */
-  async finish(): Promise<void> {
-    if (location.pathname !== SSO_RETURN_PATH) return;
+  /** Does nothing unless the browser has just come back from the provider. Returns false if it leaves for it again. */
+  async finish(): Promise<boolean> {
+    if (location.pathname !== SSO_RETURN_PATH) return true;
     const url = location.href;
-    const flow = sessionStorage.getItem(FLOW_KEY);
-    sessionStorage.removeItem(FLOW_KEY);
-    history.replaceState(undefined, "", "/#/login");
-    if (flow === null) {
+    const [flow, page = "", stored = '{"kind":"console"}'] = [FLOW_KEY, PAGE_KEY, PURPOSE_KEY].map(take);
+    // oxlint-disable-next-line typescript/no-unsafe-assignment -- only `start` writes it
+    const purpose: Purpose = JSON.parse(stored);
+    history.replaceState(undefined, "", purpose.kind === "console" ? "/#/login" : `/${page}`);
+    if (flow === undefined) {
       this.error = "This login was not started in this tab. Log in again.";
-      return;
+      return true;
     }
     try {
-      localStorage.setItem(TOKEN_KEY, (await call(SSO_API.finishBrowser, { json: { flow, url } })).token);
-      history.replaceState(undefined, "", `/${sessionStorage.getItem(PAGE_KEY) ?? ""}`);
+      return await this.#useOrAskAgain({ flow, url }, page, purpose);
     } catch (cause) {
       this.error = apiErrorOf(cause).message;
+      return true;
     }
+  }
+
+  async #useOrAskAgain(returned: BrowserFlowJson, page: string, purpose: Purpose): Promise<boolean> {
+    try {
+      this.warning = (await this.#use(returned, purpose)).warning ?? "";
+      history.replaceState(undefined, "", `/${page}`);
+      return true;
+    } catch (cause) {
+      const { detail } = apiErrorOf(cause);
+      const scopeChoice = detail instanceof Object && "scopeChoice" in detail ? detail.scopeChoice : undefined;
+      if (typeof scopeChoice !== "number") throw cause;
+      await this.start(page, purpose, { scopeChoice });
+      return false;
+    }
+  }
+
+  async #use(returned: BrowserFlowJson, purpose: Purpose): Promise<{ readonly warning?: string }> {
+    if (purpose.kind === "password") {
+      this.password = await call(SSO_API.newPassword, { json: { ...returned, label: purpose.label } });
+      return this.password;
+    }
+    if (purpose.kind === "terminal") {
+      const person = await call(SSO_API.confirmCode, { json: { ...returned, ...purpose.typed } });
+      this.confirmed = { request: purpose.typed.request, name: person.name };
+      return person;
+    }
+    const login = await call(SSO_API.finishBrowser, { json: returned });
+    localStorage.setItem(TOKEN_KEY, login.token);
+    return login;
   }
 }
 
 export const singleSignOn = new SingleSignOn();
+
+function take(key: string): string | undefined {
+  const value = sessionStorage.getItem(key) ?? undefined;
+  sessionStorage.removeItem(key);
+  return value;
+}

@@ -3,6 +3,7 @@
   import { call } from "../api/http.ts";
   import { refreshQueries } from "../api/refresh.ts";
   import { session } from "../api/session.svelte.ts";
+  import { singleSignOn } from "../api/single-sign-on.svelte.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
   import Loaded from "../ui/loaded.svelte";
@@ -43,6 +44,9 @@
       <strong>{dataState.notice.title}</strong>
       {dataState.notice.text}
     </p>
+  {/if}
+  {#if singleSignOn.warning}
+    <p class="note warn" role="status"><strong>Single sign-on:</strong> {singleSignOn.warning}</p>
   {/if}
   <Loaded query={identity}>
     {#snippet children(me)}

@@ -22,7 +22,7 @@
   }
 
   async function leaveForProvider() {
-    await singleSignOn.start(address.path === "/login" ? address.previous : address.hash);
+    await singleSignOn.start(address.path === "/login" ? address.previous : address.hash, { kind: "console" });
     return "";
   }
 </script>

@@ -1,6 +1,7 @@
 <script lang="ts">
   import type { Identity } from "../../../shared/api/accounts.ts";
   import AccessPage from "../access/access-page.svelte";
+  import ConfirmPage from "../access/confirm-page.svelte";
   import { EventFeed } from "../api/event-feed.svelte.ts";
   import { isGuest } from "../api/session.svelte.ts";
   import AuditPage from "../audit/audit-page.svelte";
@@ -42,6 +43,8 @@
     <ImagePage name={route.name} image={route.image} tag={route.tag} />
   {:else if route.page === "vulnerabilities"}
     <VulnerabilitiesPage />
+  {:else if route.page === "confirm"}
+    <ConfirmPage />
   {:else if route.page === "unknown"}
     <Heading title="Page not found">There is no such page. <a href="#/">Go to the overview</a>.</Heading>
   {:else if isGuest(me)}

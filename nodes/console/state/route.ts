@@ -15,6 +15,7 @@ const PLAIN_PAGES = [
   "access",
   "audit",
   "login",
+  "confirm",
 ] as const;
 
 /** Strict, because the parts go into paths of the API and into commands to copy. */

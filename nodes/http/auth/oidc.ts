@@ -13,9 +13,9 @@ import {
 import { LRUCache } from "lru-cache";
 import { Type } from "typebox";
 import { Check } from "typebox/schema";
+import { matchesClaim } from "../../../shared/auth/claim-pattern.ts";
 import { type OidcRule, sessionMsOf } from "../../../shared/auth/oidc-rule.ts";
 import { isTrustworthyUrl } from "../../../shared/auth/trustworthy-url.ts";
-import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Credential } from "../../cluster/accounts/account-directory.ts";
 import type { HttpGet } from "../../ports/http-get.ts";
@@ -145,33 +145,4 @@ async function discover(httpGet: HttpGet, issuer: string): Promise<JWTVerifyGetK
 
 function matches({ issuer, audience, claims }: OidcRule, payload: JWTPayload): boolean {
   return payload.iss === issuer && [payload.aud].flat().includes(audience) && matchesClaim(claims, payload);
-}
-
-/** Names are never split, so `a.b` means only the claim of that name, and a mapping only a nested one. */
-function matchesClaim(pattern: unknown, claim: unknown): boolean {
-  if (isJsonObject(pattern)) {
-    return isJsonObject(claim) && Object.entries(pattern).every(([name, inner]) => matchesClaim(inner, claim[name]));
-  }
-  if (typeof pattern !== "string") return false;
-  return [claim]
-    .flat()
-    .some(
-      (value) =>
-        (typeof value === "string" || typeof value === "number" || typeof value === "boolean") &&
-        matchesWildcard(pattern, String(value)),
-    );
-}
-
-/** Runs on claims that are not verified yet, so it must not backtrack as a regular expression would. */
-function matchesWildcard(pattern: string, text: string): boolean {
-  const [first = "", ...inner] = pattern.split("*");
-  const last = inner.pop();
-  if (last === undefined) return text === first;
-  let offset = first.length;
-  for (const part of inner) {
-    const found = text.indexOf(part, offset);
-    if (found < 0) return false;
-    offset = found + part.length;
-  }
-  return text.startsWith(first) && text.slice(offset).endsWith(last);
 }

@@ -1,37 +1,57 @@
-/** Reads a person's label and groups from verified claims. */
+/** Reads a person's label and groups from verified claims, and checks `auth.sso.require`. */
 
+import { matchesClaim } from "../../../shared/auth/claim-pattern.ts";
 import { isGroupName } from "../../../shared/auth/group.ts";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { formatSize } from "../../../shared/format.ts";
-import { refusal } from "./refusal.ts";
+import type { SsoSettings } from "./settings.ts";
 
 /** About 3,000 GUIDs, and half of what a document may hold. */
 const GROUPS_BYTES_MAX = 128 * 1024;
 
 type Claims = Readonly<Record<string, unknown>>;
+type Rules = Pick<SsoSettings, "groupsClaim" | "require">;
 
 export function labelIn(claims: Claims): string | undefined {
   const email = claims["email_verified"] === false ? undefined : claims["email"];
   return [email, claims["preferred_username"]].find((text): text is string => typeof text === "string" && text !== "");
 }
 
-/** @throws {RegistryError} `DENIED` if the groups cannot be told, rather than let a person in with rights missing. */
-export function groupsIn(claims: Claims, name: string): string[] {
+/** Whether the userinfo endpoint could add nothing that a login needs. */
+export function isComplete(claims: Claims, { groupsClaim, require = {} }: Rules): boolean {
+  const required = Object.keys(require).filter((name) => name !== "groups");
+  const needed = [groupsClaim, ...required, ...("email" in require ? ["email_verified"] : [])];
+  return labelIn(claims) !== undefined && needed.every((name) => claims[name] !== undefined);
+}
+
+/** Returns no groups, and the reason, if they cannot be told. */
+export function groupsIn(claims: Claims, name: string): { readonly groups: string[]; readonly problem?: string } {
   if (claims[name] === undefined && isLeftOut(claims, name)) {
-    throw refusal(
-      `the provider left out the claim ${name}, as for a person in too many groups; have it send only the groups of this application`,
-    );
+    const problem = `the provider left out the claim ${name}, as for a person in too many groups; have it send only the groups of this application`;
+    return { groups: [], problem };
   }
   const listed: readonly unknown[] = [claims[name] ?? []].flat();
   if (!listed.every((group) => typeof group === "string")) {
-    throw refusal(`the claim ${name} is neither a text nor a list of texts; check auth.sso.groupsClaim`);
+    return {
+      groups: [],
+      problem: `the claim ${name} is neither a text nor a list of texts; check auth.sso.groupsClaim`,
+    };
   }
   // No grant can name the others.
   const groups = [...new Set(listed)].filter((group) => isGroupName(group));
-  if (Buffer.byteLength(JSON.stringify(groups)) <= GROUPS_BYTES_MAX) return groups;
-  throw refusal(
-    `the claim ${name} is larger than ${formatSize(GROUPS_BYTES_MAX)}; have the provider send fewer groups`,
-  );
+  if (Buffer.byteLength(JSON.stringify(groups)) <= GROUPS_BYTES_MAX) return { groups };
+  const problem = `the claim ${name} is larger than ${formatSize(GROUPS_BYTES_MAX)}; have the provider send fewer groups`;
+  return { groups: [], problem };
+}
+
+/** Returns the keys of `require` that the claims do not meet. */
+export function unmetIn(claims: Claims, groups: readonly string[], { require = {} }: Rules): string[] {
+  // Many providers let people type in any address. Some send the mark as a text.
+  const email = matchesClaim("true", claims["email_verified"]) ? claims["email"] : undefined;
+  const confirmed: Claims = { ...claims, email, groups };
+  return Object.entries(require)
+    .filter(([name, values]) => ![values].flat().some((value) => matchesClaim(String(value), confirmed[name])))
+    .map(([name]) => name);
 }
 
 /** Sources: OpenID Connect Core 1.0, section 5.6.2; Microsoft Entra ID, "Groups overage claim". */

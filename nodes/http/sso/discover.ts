@@ -2,7 +2,10 @@
 
 import * as openid from "openid-client";
 import { isTrustworthyUrl } from "../../../shared/auth/trustworthy-url.ts";
+import { isJsonObject } from "../../../shared/encoding/json.ts";
+import { jsonIn } from "../../../shared/encoding/json-in.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+import { ProviderFault } from "./provider-errors.ts";
 import type { SsoSettings } from "./settings.ts";
 
 const CALL_TIMEOUT_MS = 10_000;
@@ -48,7 +51,17 @@ function fetchFor(settings: SsoSettings): openid.CustomFetch {
         throw unavailable(settings, messageOf(error instanceof Error ? (error.cause ?? error) : error));
       });
     const { status } = answer;
-    if (status >= 500 || status === 429) throw unavailable(settings, `it answered ${status}`);
-    return new Response(answer.body.length === 0 ? null : answer.body, { status, headers: answer.headers });
+    if (status >= 500 || status === 429) {
+      throw new ProviderFault(unavailable(settings, `it answered ${status}`), jsonIn(answer.body));
+    }
+    const bytes = answer.body.length === 0 ? null : withStandardNames(answer.body);
+    return new Response(bytes, { status, headers: answer.headers });
   };
+}
+
+/** Google's device flow says `verification_url` where RFC 8628 has `verification_uri`. */
+function withStandardNames(body: Uint8Array<ArrayBuffer>): Uint8Array<ArrayBuffer> | string {
+  const json = jsonIn(body);
+  if (!isJsonObject(json) || json["verification_url"] === undefined) return body;
+  return JSON.stringify({ verification_uri: json["verification_url"], ...json });
 }

@@ -4,9 +4,10 @@ import { LRUCache } from "lru-cache";
 import * as openid from "openid-client";
 import { type Static, Type } from "typebox";
 import type { Vouched } from "../../../shared/auth/person.ts";
-import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
-import { groupsIn, labelIn } from "./claims.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
+import { groupsIn, isComplete, labelIn, unmetIn } from "./claims.ts";
 import { discover, unavailable } from "./discover.ts";
+import { describe, errorCodeOf, ownErrorIn, reasonOf } from "./provider-errors.ts";
 import { refusal } from "./refusal.ts";
 import type { SsoSettings } from "./settings.ts";
 
@@ -19,31 +20,47 @@ export const BROWSER_FLOW = Type.Object({
   expectedState: Type.String(),
   expectedNonce: Type.String(),
   pkceCodeVerifier: Type.String(),
+  scopeChoice: Type.Optional(Type.Integer()),
 });
 type BrowserFlow = Static<typeof BROWSER_FLOW>;
 
 type Tokens = openid.TokenEndpointResponse & openid.TokenEndpointResponseHelpers;
 
+export type Answer = {
+  readonly person: Vouched;
+  /** The keys of `auth.sso.require` that the person does not meet. */
+  readonly unmet: readonly string[];
+  /** Why some claims are not known. The person then has no groups that those would have named. */
+  readonly problem: string | undefined;
+};
+
 /** Every method throws `UNAVAILABLE` when the provider cannot be used, and `DENIED` when it or its answer is refused. */
 export class Provider {
   readonly #settings: SsoSettings;
+  readonly #log: Telemetry["log"];
   readonly #discovered = new LRUCache<string, Promise<openid.Configuration>>({ max: 1, ttl: DISCOVERY_TTL_MS });
 
-  constructor(settings: SsoSettings) {
+  constructor(settings: SsoSettings, log: Telemetry["log"]) {
     this.#settings = settings;
+    this.#log = log;
   }
 
-  async startBrowser(returnUrl: string): Promise<{ readonly flow: BrowserFlow; readonly url: URL }> {
+  /** `scopeChoice` is a position in `#scopeChoices`. */
+  async startBrowser(
+    returnUrl: string,
+    scopeChoice: number,
+  ): Promise<{ readonly flow: BrowserFlow; readonly url: URL }> {
     return await this.#call(async (configuration) => {
       const flow = {
         returnUrl,
         expectedState: openid.randomState(),
         expectedNonce: openid.randomNonce(),
         pkceCodeVerifier: openid.randomPKCECodeVerifier(),
+        scopeChoice,
       };
       const url = openid.buildAuthorizationUrl(configuration, {
         redirect_uri: returnUrl,
-        scope: this.#scope(configuration),
+        scope: this.#scopeChoices(configuration)[scopeChoice] ?? "openid",
         state: flow.expectedState,
         nonce: flow.expectedNonce,
         code_challenge: await openid.calculatePKCECodeChallenge(flow.pkceCodeVerifier),
@@ -53,66 +70,112 @@ export class Provider {
     });
   }
 
-  async finishBrowser({ returnUrl, ...checks }: BrowserFlow, returnedTo: string): Promise<Vouched> {
+  /** If the provider has refused a scope that the login can do without, the refusal's detail has the next `scopeChoice`. */
+  async finishBrowser({ returnUrl, scopeChoice = 0, ...checks }: BrowserFlow, returnedTo: string): Promise<Answer> {
     const url = URL.parse(returnedTo);
     if (url === null || url.origin + url.pathname !== returnUrl) {
       throw refusal("the browser returned to another address than it was sent to");
     }
-    return await this.#call(
-      async (configuration) =>
-        await this.#vouchedBy(await openid.authorizationCodeGrant(configuration, url, checks), configuration),
-    );
+    const secrets = [url.searchParams.get("code"), checks.pkceCodeVerifier];
+    return await this.#call(async (configuration) => {
+      const tokens = await openid.authorizationCodeGrant(configuration, url, checks).catch((cause: unknown) => {
+        if (errorCodeOf(cause) !== "invalid_scope") throw cause;
+        this.#logFailure(cause, secrets);
+        const hasNext = scopeChoice + 1 < this.#scopeChoices(configuration).length;
+        throw refusal(`${describe(cause)}; check auth.sso.scopes`, hasNext ? { scopeChoice: scopeChoice + 1 } : {});
+      });
+      return await this.#answerIn(tokens, configuration);
+    }, secrets);
   }
 
-  async startDevice(): Promise<openid.DeviceAuthorizationResponse> {
+  async startDevice(scopeChoice = 0): Promise<openid.DeviceAuthorizationResponse> {
     return await this.#call(async (configuration) => {
       if (configuration.serverMetadata().device_authorization_endpoint === undefined) {
-        throw refusal("the provider does not offer the device flow");
+        throw refusal("the provider does not offer the device flow", {
+          hint: "upgrade meridian, which then logs in through the console; or get a password on the console's Access page",
+        });
       }
-      return await openid.initiateDeviceAuthorization(configuration, { scope: this.#scope(configuration) });
+      const [scope = "openid", next] = this.#scopeChoices(configuration).slice(scopeChoice);
+      return await openid.initiateDeviceAuthorization(configuration, { scope }).catch(async (cause: unknown) => {
+        if (errorCodeOf(cause) !== "invalid_scope" || next === undefined) throw cause;
+        this.#logFailure(cause, []);
+        return await this.startDevice(scopeChoice + 1);
+      });
     });
   }
 
   /** Asks once. Source: RFC 8628, section 3.5. */
-  async pollDevice(deviceCode: string): Promise<Vouched | "authorization_pending" | "slow_down"> {
-    return await this.#call(async (configuration) => {
-      try {
-        const tokens = await openid.genericGrantRequest(configuration, DEVICE_GRANT, { device_code: deviceCode });
-        return await this.#vouchedBy(tokens, configuration);
-      } catch (cause) {
-        const code = errorCodeOf(cause);
-        if (code === "authorization_pending" || code === "slow_down") return code;
-        throw cause;
-      }
-    });
+  async pollDevice(deviceCode: string): Promise<Answer | "authorization_pending" | "slow_down"> {
+    return await this.#call(
+      async (configuration) => {
+        try {
+          const tokens = await openid.genericGrantRequest(configuration, DEVICE_GRANT, { device_code: deviceCode });
+          return await this.#answerIn(tokens, configuration);
+        } catch (cause) {
+          const code = errorCodeOf(cause);
+          if (code === "authorization_pending" || code === "slow_down") return code;
+          throw cause;
+        }
+      },
+      [deviceCode],
+    );
   }
 
-  async #vouchedBy(tokens: Tokens, configuration: openid.Configuration): Promise<Vouched> {
-    const { groupsClaim } = this.#settings;
+  async #answerIn(tokens: Tokens, configuration: openid.Configuration): Promise<Answer> {
     const signed = tokens.claims();
     if (signed === undefined || signed.sub === "") throw refusal("the provider sent no ID token with a subject");
-    const isComplete = signed[groupsClaim] !== undefined && labelIn(signed) !== undefined;
-    const claims =
-      isComplete || configuration.serverMetadata().userinfo_endpoint === undefined
-        ? signed
-        : { ...(await openid.fetchUserInfo(configuration, tokens.access_token, signed.sub)), ...signed };
     const { iss: issuer, sub: subject } = signed;
-    return { issuer, subject, label: labelIn(claims) ?? subject, groups: groupsIn(claims, groupsClaim) };
+    const isAsked =
+      !isComplete(signed, this.#settings) && configuration.serverMetadata().userinfo_endpoint !== undefined;
+    const more = isAsked ? await this.#userInfo(tokens, subject, configuration) : {};
+    const claims = { ...more.claims, ...signed };
+    const { groups, problem = more.problem } = groupsIn(claims, this.#settings.groupsClaim);
+    const person = { issuer, subject, label: labelIn(claims) ?? subject, groups };
+    return { person, unmet: unmetIn(claims, groups, this.#settings), problem };
   }
 
-  #scope(configuration: openid.Configuration): string {
+  /** The ID token has said who the person is, so a failure here stops no login. */
+  async #userInfo(
+    tokens: Tokens,
+    subject: string,
+    configuration: openid.Configuration,
+  ): Promise<{ readonly claims?: openid.UserInfoResponse; readonly problem?: string }> {
+    try {
+      return { claims: await openid.fetchUserInfo(configuration, tokens.access_token, subject) };
+    } catch (cause) {
+      this.#logFailure(cause, [tokens.access_token]);
+      return { problem: `the provider's userinfo endpoint failed: ${describe(cause)}` };
+    }
+  }
+
+  /**
+   * What to ask for, and what to try after each `invalid_scope`: Keycloak and GitLab publish scopes that they refuse to
+   * a client. The node does not remember a refusal, because any browser can claim one, and all would lose their groups.
+   */
+  #scopeChoices(configuration: openid.Configuration): readonly string[] {
+    const { scopes } = this.#settings;
+    if (scopes !== undefined) return [[...new Set(["openid", ...scopes])].join(" ")];
     const hasGroups = configuration.serverMetadata().scopes_supported?.includes("groups") === true;
-    const { scopes = ["profile", "email", ...(hasGroups ? ["groups"] : [])] } = this.#settings;
-    return [...new Set(["openid", ...scopes])].join(" ");
+    return [...(hasGroups ? ["openid profile email groups"] : []), "openid profile email", "openid"];
   }
 
-  async #call<Result>(call: (configuration: openid.Configuration) => Promise<Result>): Promise<Result> {
+  /** `secrets` are those that the call sends, besides the client's. */
+  async #call<Result>(
+    call: (configuration: openid.Configuration) => Promise<Result>,
+    secrets: readonly (string | null)[] = [],
+  ): Promise<Result> {
     const configuration = await this.#configuration().catch((cause: unknown) => {
       throw ownErrorIn(cause) ?? unavailable(this.#settings, `discovery failed: ${describe(cause)}`);
     });
     return await call(configuration).catch((cause: unknown) => {
+      if (errorCodeOf(cause) !== undefined) this.#logFailure(cause, secrets);
       throw ownErrorIn(cause) ?? refusal(describe(cause));
     });
+  }
+
+  #logFailure(cause: unknown, secrets: readonly (string | null)[]): void {
+    const reason = reasonOf(cause, [this.#settings.clientSecret, ...secrets]);
+    this.#log("warn", "the provider refused a request", { problem: describe(cause), reason });
   }
 
   async #configuration(): Promise<openid.Configuration> {
@@ -125,26 +188,4 @@ export class Provider {
     }
     return await configuration;
   }
-}
-
-/** The library wraps what the HTTP client throws. */
-function ownErrorIn(error: unknown): RegistryError | undefined {
-  if (error instanceof RegistryError) return error;
-  return error instanceof Error ? ownErrorIn(error.cause) : undefined;
-}
-
-function errorCodeOf(error: unknown): string | undefined {
-  if (error instanceof openid.WWWAuthenticateChallengeError) return error.cause[0]?.parameters.error;
-  return error instanceof openid.ResponseBodyError || error instanceof openid.AuthorizationResponseError
-    ? error.error
-    : undefined;
-}
-
-/** Leaves out the provider's own description, which may quote a code or the secret. */
-function describe(error: unknown): string {
-  const code = errorCodeOf(error);
-  if (code !== undefined) return `the provider answered ${/^\w{1,64}$/.test(code) ? code : "with an error"}`;
-  const inner = error instanceof openid.ClientError ? error.cause : undefined;
-  if (inner instanceof Response) return `${messageOf(error)} (${inner.status})`;
-  return messageOf(inner instanceof Error ? inner : error);
 }

@@ -6,6 +6,7 @@ export type SsoSettings = {
   readonly clientId: string;
   readonly clientSecret: string | undefined;
   readonly groupsClaim: string;
+  readonly require?: Readonly<Record<string, string | boolean | readonly (string | boolean)[]>>;
   readonly scopes: readonly string[] | undefined;
   readonly sessionMs: number;
   readonly consoleOrigins: readonly string[];

@@ -1,28 +1,49 @@
-/** The two ways to log in at the provider: by authorization code for the console, by the device flow for the command line. */
+/**
+ * The ways to log in. The provider's authorization code earns a token for the console, a password, or the confirmation
+ * of a terminal's code; its device flow earns a password. Each asks the provider anew and passes `#admit`. No login
+ * earns another, so none can be extended, and `auth.sso.require` holds for all.
+ */
 
 import { Type } from "typebox";
 import { SSO_RETURN_PATH } from "../../../shared/api/endpoint.ts";
-import type { BrowserFlowJson, BrowserLoginJson, DeviceFlowJson, DevicePolledJson } from "../../../shared/api/sso.ts";
-import type { Vouched } from "../../../shared/auth/person.ts";
+import type {
+  BrowserFlowJson,
+  BrowserLoginJson,
+  CodeJson,
+  ConfirmedJson,
+  DeviceFlowJson,
+  DevicePolledJson,
+  PasswordJson,
+} from "../../../shared/api/sso.ts";
+import { confirmationId } from "../../../shared/auth/person.ts";
 import { parseCausalToken } from "../../../shared/crdt/causal-token.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RecordedLogin } from "../../cluster/accounts/person-logins.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import { signToken } from "../auth/bearer-token.ts";
 import { signSession } from "../auth/session-password.ts";
-import { BROWSER_FLOW, Provider } from "./provider.ts";
+import { defined } from "../response/json-fields.ts";
+import { type Answer, BROWSER_FLOW, Provider } from "./provider.ts";
 import { ProviderBudget } from "./provider-budget.ts";
 import { refusal } from "./refusal.ts";
 import { type FlowContext, openFlow, sealFlow } from "./sealed-flow.ts";
 import type { SsoSettings } from "./settings.ts";
+import { checkCode, newRequest, REQUEST_LIFETIME_MS } from "./terminal-code.ts";
 
 const FLOW_MS_MAX = 15 * 60_000;
 /** Source: RFC 8628, section 3.2. */
 const POLL_SECONDS_DEFAULT = 5;
+const TERMINAL_POLL_MS = 1_000;
+const LABELS = { console: "console", terminal: "meridian login" } as const;
 
 const DEVICE_FLOW = Type.Object({ deviceCode: Type.String() });
+const TERMINAL_FLOW = Type.Object({ request: Type.String() });
+
+type Terms = { readonly label: string; readonly id?: string; readonly expiresMs?: number };
+type Admitted = { readonly login: RecordedLogin; readonly context: FlowContext; readonly warning?: string };
 
 type Deps = Pick<Ports, "clock" | "telemetry"> & { readonly accounts: Accounts; readonly authenticator: Authenticator };
 
@@ -35,28 +56,65 @@ export class SingleSignOn {
   constructor(settings: SsoSettings, deps: Deps) {
     this.#settings = settings;
     this.#deps = deps;
-    this.#provider = new Provider(settings);
+    this.#provider = new Provider(settings, deps.telemetry.log);
     this.#budget = new ProviderBudget(deps.clock);
   }
 
   /** The caller only picks among the configured addresses, so no request decides where a code goes. */
-  async startBrowser(origin: string): Promise<BrowserFlowJson> {
+  async startBrowser(origin: string, scopeChoice = 0): Promise<BrowserFlowJson> {
     const { consoleOrigins } = this.#settings;
     if (!consoleOrigins.includes(origin)) {
       throw refusal(`open the console at ${consoleOrigins.join(" or ")}, or add this address to auth.sso.consoleUrls`);
     }
-    const { flow, url } = await this.#provider.startBrowser(origin + SSO_RETURN_PATH);
+    const { flow, url } = await this.#provider.startBrowser(origin + SSO_RETURN_PATH, scopeChoice);
     return { flow: await this.#seal(flow, FLOW_MS_MAX), url: url.href };
   }
 
-  async finishBrowser({ flow: sealed, url }: BrowserFlowJson, client: string): Promise<BrowserLoginJson> {
-    this.#budget.spend("finishBrowser", client);
-    return await this.#attempt(client, async () => {
-      const { flow, begunMs } = await openFlow(sealed, BROWSER_FLOW, this.#context());
-      const vouched = await this.#provider.finishBrowser(flow, url);
-      const { secret, ...login } = await this.#logIn(vouched, begunMs, client, signToken);
-      return { ...login, token: secret };
-    });
+  async finishBrowser(returned: BrowserFlowJson, client: string): Promise<BrowserLoginJson> {
+    const admitted = await this.#finish(returned, client, { label: LABELS.console });
+    return { ...personOf(admitted), token: await signToken(admitted.login, admitted.context) };
+  }
+
+  async newPassword(returned: BrowserFlowJson & { readonly label: string }, client: string): Promise<PasswordJson> {
+    return await passwordOf(await this.#finish(returned, client, { label: returned.label }));
+  }
+
+  /** Does not ask the provider. `origin` is the address that the terminal knows, which need not be the console's. */
+  async startTerminal(origin: string): Promise<DeviceFlowJson> {
+    const { consoleOrigins } = this.#settings;
+    const { request, code } = newRequest(this.#context());
+    return {
+      flow: await this.#seal({ request }, REQUEST_LIFETIME_MS),
+      url: `${consoleOrigins.includes(origin) ? origin : consoleOrigins[0]}/#/confirm?request=${request}`,
+      userCode: code,
+      intervalMs: TERMINAL_POLL_MS,
+      expiresInMs: REQUEST_LIFETIME_MS,
+    };
+  }
+
+  /** Returns when the code expires. @throws {RegistryError} `DENIED` */
+  checkCode({ request, code }: CodeJson): number {
+    const expiresMs = checkCode(request, code, this.#context());
+    this.#deps.accounts.personLogins.expectUnconfirmed(request);
+    return expiresMs;
+  }
+
+  async confirmCode(returned: BrowserFlowJson & CodeJson, client: string): Promise<ConfirmedJson> {
+    const terms = { id: confirmationId(returned.request), label: LABELS.terminal, expiresMs: this.checkCode(returned) };
+    const { expires: _, ...person } = personOf(await this.#finish(returned, client, terms));
+    return person;
+  }
+
+  async pollTerminal(sealed: string, client: string): Promise<DevicePolledJson> {
+    const { accounts, telemetry } = this.#deps;
+    const context = this.#context();
+    const { flow } = await openFlow(sealed, TERMINAL_FLOW, context);
+    const terms = { sessionMs: this.#settings.sessionMs, keyId: keyIdOf(context), label: LABELS.terminal };
+    const login = await accounts.personLogins.collect(flow.request, terms);
+    if (login === undefined) return {};
+    await accounts.loginReplication.wait(parseCausalToken(login.write.version));
+    telemetry.log("info", "a terminal collected its login", { account: login.name, client });
+    return { login: await passwordOf({ login, context }) };
   }
 
   async startDevice(client: string): Promise<DeviceFlowJson> {
@@ -78,8 +136,7 @@ export class SingleSignOn {
     return await this.#attempt(client, async () => {
       const answer = await this.#provider.pollDevice(flow.deviceCode);
       if (typeof answer === "string") return { slowDown: answer === "slow_down" };
-      const { secret, ...login } = await this.#logIn(answer, begunMs, client, signSession);
-      return { login: { ...login, password: secret } };
+      return { login: await passwordOf(await this.#admit(answer, client, { begunMs, label: LABELS.terminal })) };
     });
   }
 
@@ -94,7 +151,7 @@ export class SingleSignOn {
     try {
       return await attempt();
     } catch (cause) {
-      if (cause instanceof RegistryError && cause.code === "DENIED") {
+      if (cause instanceof RegistryError && cause.code === "DENIED" && !isRetried(cause)) {
         this.#deps.telemetry.log("warn", "a login failed", { client, problem: cause.message });
         this.#deps.accounts.failedLogins.count(undefined);
       }
@@ -102,16 +159,32 @@ export class SingleSignOn {
     }
   }
 
-  async #logIn(vouched: Vouched, begunMs: number, client: string, sign: typeof signToken) {
+  async #finish({ flow: sealed, url }: BrowserFlowJson, client: string, terms: Terms): Promise<Admitted> {
+    this.#budget.spend("finishBrowser", client);
+    return await this.#attempt(client, async () => {
+      const { flow, begunMs } = await openFlow(sealed, BROWSER_FLOW, this.#context());
+      return await this.#admit(await this.#provider.finishBrowser(flow, url), client, { ...terms, begunMs });
+    });
+  }
+
+  async #admit(answer: Answer, client: string, terms: Terms & { readonly begunMs: number }): Promise<Admitted> {
     const { accounts, telemetry } = this.#deps;
+    const { person, unmet, problem } = answer;
+    if (unmet.length > 0) {
+      // A fault of the provider does not show that the person has lost anything.
+      if (problem === undefined) await accounts.personLogins.endAllOf(person);
+      const why = `${person.label} may not use this registry: auth.sso.require is not met for ${unmet.join(" and ")}`;
+      const hint = "log in at the provider with another account, or ask the registry's administrator";
+      throw refusal(problem === undefined ? why : `${why}; ${problem}`, { hint });
+    }
     const context = this.#context();
-    const [key] = context.keys;
-    invariant(key !== undefined, "a ready node has a signing key");
     const expiresMs = context.nowMs + this.#settings.sessionMs;
-    const login = await accounts.personLogins.start(vouched, { begunMs, expiresMs, keyId: key.id });
+    const login = await accounts.personLogins.start(person, { expiresMs, keyId: keyIdOf(context), ...terms });
     await accounts.loginReplication.wait(parseCausalToken(login.write.version));
-    telemetry.log("info", "a person logged in", { account: login.name, client, groups: vouched.groups.length });
-    return { name: login.name, expires: new Date(expiresMs).toISOString(), secret: await sign(login, context) };
+    telemetry.log("info", "a person logged in", { account: login.name, client, groups: person.groups.length });
+    if (problem === undefined || person.groups.length > 0) return { login, context };
+    telemetry.log("warn", "a person's groups are not known", { account: login.name, problem });
+    return { login, context, warning: `you are logged in without groups, because ${problem}` };
   }
 
   #context(): FlowContext {
@@ -119,4 +192,22 @@ export class SingleSignOn {
     this.#deps.accounts.expectReady();
     return { ...this.#deps.authenticator.tokenContext(), issuer, clientId };
   }
+}
+
+function keyIdOf({ keys: [key] }: FlowContext): string {
+  invariant(key !== undefined, "a ready node has a signing key");
+  return key.id;
+}
+
+function personOf({ login, warning }: Admitted): Omit<PasswordJson, "password"> {
+  return { name: login.name, expires: new Date(login.expiresMs).toISOString(), ...defined({ warning }) };
+}
+
+async function passwordOf(admitted: Admitted): Promise<PasswordJson> {
+  return { ...personOf(admitted), password: await signSession(admitted.login, admitted.context) };
+}
+
+/** The console answers this refusal by asking for fewer scopes, so the login has not failed. */
+function isRetried({ detail }: RegistryError): boolean {
+  return typeof detail === "object" && detail !== null && "scopeChoice" in detail;
 }

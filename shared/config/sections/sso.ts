@@ -16,6 +16,19 @@ function isConsoleUrl(text: string): boolean {
   return url !== null && isTrustworthyUrl(text) && url.href === `${url.origin}/`;
 }
 
+function isRequiredValue(value: unknown): boolean {
+  const choices = [value].flat();
+  return (
+    choices.length > 0 && choices.every((one) => typeof one === "boolean" || (typeof one === "string" && one !== ""))
+  );
+}
+
+const REQUIRED_VALUE = Type.Refine(
+  Type.Unsafe<string | boolean | readonly (string | boolean)[]>({ type: ["string", "boolean", "array"] }),
+  isRequiredValue,
+  () => "must be a text, true, false or a list of those, and not empty; put numbers in quotes",
+);
+
 export const SSO = closedObject({
   issuer: checkedString(isTrustworthyUrl, "an https URL", {
     description: "Turns accounts on. The OpenID Connect provider at which people log in.",
@@ -34,10 +47,17 @@ export const SSO = closedObject({
       description: "The claim that lists a person's groups.",
     }),
   ),
+  require: Type.Optional(
+    Type.Record(Type.String(), REQUIRED_VALUE, {
+      minProperties: 1,
+      description:
+        "Claims that a person must all have to log in. Of a list, one value is enough; `*` stands for any text, and `groups` for `groupsClaim`. Without it, everybody whom the provider knows gets an account.",
+    }),
+  ),
   scopes: Type.Optional(
     Type.Array(Type.String({ minLength: 1 }), {
       description:
-        "Scopes to ask for besides `openid`. By default `profile`, `email`, and `groups` if the provider offers it.",
+        "Scopes to ask for besides `openid`. By default those of `profile`, `email` and `groups` that the provider allows.",
     }),
   ),
   session: Type.Optional(

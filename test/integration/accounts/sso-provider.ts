@@ -6,7 +6,7 @@ import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { type Configuration, Provider } from "oidc-provider";
+import { type Configuration, errors, Provider } from "oidc-provider";
 import { jsonIn } from "../../../shared/encoding/json-in.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { isRecord } from "../../support/clients/registry-client.ts";
@@ -24,6 +24,12 @@ export class SsoProvider {
   idClaims: object = {};
   isSignatureStale = false;
   isDown = false;
+  /** By path, status and body in place of the provider's own. */
+  readonly answers = new Map<string, readonly [number, object]>();
+  /** Published, but refused to the client. */
+  refusedScopes: readonly string[] = [];
+  /** Answers the device flow as Google does. */
+  hasGoogleSpelling = false;
   /** For a node's `auth.sso`. */
   readonly config = { issuer: "", clientId: CLIENT_ID, clientSecretFile: "" };
   readonly #stack = new AsyncDisposableStack();
@@ -53,7 +59,10 @@ export class SsoProvider {
   register(...origins: readonly string[]): void {
     const provider = new Provider(this.config.issuer, this.#configuration(origins));
     provider.use(async (context, next) => {
-      if (!context.path.startsWith("/interaction/")) {
+      const answer = this.answers.get(context.path);
+      if (answer !== undefined) {
+        [context.status, context.body] = answer;
+      } else if (!context.path.startsWith("/interaction/")) {
         await next();
         const body: unknown = context.body;
         if (isRecord(body)) context.body = this.#changed(body);
@@ -111,7 +120,9 @@ export class SsoProvider {
   #changed(body: Readonly<Record<string, unknown>>): object {
     if ("device_code" in body) {
       this.#events.emit("device", body["verification_uri_complete"]);
-      return { ...body, interval: 0.3 };
+      if (!this.hasGoogleSpelling) return { ...body, interval: 0.3 };
+      const { verification_uri: _, verification_uri_complete: url, ...rest } = body;
+      return { ...rest, verification_url: url, interval: 0.3 };
     }
     if (typeof body["id_token"] !== "string") return body;
     const [header = "", payload = "", stale = ""] = body["id_token"].split(".");
@@ -139,6 +150,12 @@ export class SsoProvider {
         { ...client, client_id: CLIENT_ID, client_secret: CLIENT_SECRET },
         { ...client, client_id: PUBLIC_CLIENT_ID, token_endpoint_auth_method: "none" },
       ],
+      extraParams: {
+        scope: (_context, scope = "") => {
+          const refused = this.refusedScopes.find((name) => scope.split(" ").includes(name));
+          if (refused !== undefined) throw new errors.InvalidScope(`Invalid scopes: ${refused}`, refused);
+        },
+      },
       pkce: { required: () => true },
       claims: { email: ["email", "email_verified"], profile: ["preferred_username"], groups: ["groups"] },
       findAccount: (_context, sub) => ({ accountId: sub, claims: () => ({ ...this.people.get(sub), sub }) }),

@@ -1,8 +1,10 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { checkCode, newRequest } from "../../../nodes/http/sso/terminal-code.ts";
 import { type Typed, type } from "../../support/clients/cli-session.ts";
 import { expectStatus, isRecord, jsonOf, type Reply } from "../../support/clients/registry-client.ts";
+import { startTerminal } from "../../support/clients/sso-terminal.ts";
 import { eventually } from "../../support/eventually.ts";
 import { ADMIN_PASSWORD, basic, type SecuredNode, startSecuredNode } from "./secured-node.ts";
 import { CLIENT_SECRET, PUBLIC_CLIENT_ID, SsoProvider } from "./sso-provider.ts";
@@ -33,7 +35,14 @@ beforeAll(async () => {
 }, 90_000);
 
 beforeEach(() => {
-  Object.assign(provider, { idClaims: {}, isSignatureStale: false, isDown: false });
+  Object.assign(provider, {
+    idClaims: {},
+    isSignatureStale: false,
+    isDown: false,
+    refusedScopes: [],
+    hasGoogleSpelling: false,
+  });
+  provider.answers.clear();
   provider.people.set("alice", { email: "alice@example.com", groups: ["team"] });
   clients += 1;
 });
@@ -76,9 +85,29 @@ async function expectRefused(answer: object, why: RegExp): Promise<void> {
   expect(expectStatus(await post(eu, "browser/finish", answer), 403).body.toString()).toMatch(why);
 }
 
+function environmentOfClient(): Readonly<Record<string, string>> {
+  return { DOCKER_CONFIG: join(eu.folder, `client-${clients}`), MERIDIAN_SERVER: eu.registry };
+}
+
 async function cli(line: string, input = ""): Promise<Typed> {
-  const environment = { DOCKER_CONFIG: join(eu.folder, `client-${clients}`), MERIDIAN_SERVER: eu.registry };
-  return await type(line.split(" "), { environment, input });
+  return await type(line.split(" "), { environment: environmentOfClient(), input });
+}
+
+/** What a person takes from the terminal to the console. */
+function typedFrom(url: string, code: string) {
+  return { request: url.replace(`${BALANCER}/#/confirm?request=`, ""), code };
+}
+
+async function startCode(node = eu) {
+  const started = await post(node, "terminal", { origin: OTHER });
+  return {
+    poll: { flow: field(started, "flow") },
+    typed: typedFrom(field(started, "url"), field(started, "userCode")),
+  };
+}
+
+function refusalIn(reply: Reply): string {
+  return expectStatus(reply, 403).body.toString();
 }
 
 async function logInByDevice(flags: string, subject = "alice"): Promise<Typed> {
@@ -117,8 +146,6 @@ describe("the console's login", () => {
     [{ aud: "another" }, /audience/],
     [{ iss: OTHER }, /issuer/],
     [{ exp: 1 }, /expiration/],
-    [{ groups: [{ name: "team" }] }, /neither a text nor a list/],
-    [{ _claim_names: { groups: "src1" }, _claim_sources: { src1: { endpoint: OTHER } } }, /too many groups/],
   ])("is refused if the ID token has %j", async (claims, why) => {
     provider.people.set("alice", {});
     provider.idClaims = claims;
@@ -247,6 +274,192 @@ describe("login --sso", () => {
   });
 });
 
+describe("a code for the console", () => {
+  test.each([
+    ["refuses to start", "/device/auth", 400, "unauthorized_client"],
+    ["is out of starts", "/device/auth", 429, "slow_down"],
+  ])(
+    "logs the terminal in if the device flow %s, and the log has the provider's reason",
+    async (why, path, status, error) => {
+      provider.answers.set(path, [status, { error, error_description: `it ${why} for ${CLIENT_SECRET}` }]);
+      const { url, code, ended } = await startTerminal(eu.registry, environmentOfClient());
+      await eventually(async () => eu.logged.join().includes(`it ${why} for …`), 30_000);
+      const name = field(
+        await post(us, "terminal/confirm", { ...(await returned()), ...typedFrom(url, code) }),
+        "name",
+      );
+
+      expect((await ended).out).toBe(`logged in to ${eu.registry} as ${name}\n`);
+      expect((await cli("whoami")).err).toBe("groups: team\n");
+    },
+  );
+
+  test("still works when the provider blocks the device flow after it has started", async () => {
+    provider.answers.set("/token", [400, { error: "invalid_grant", error_description: "blocked by a policy" }]);
+    const { url, code, ended } = await startTerminal(eu.registry, environmentOfClient());
+    await eventually(async () => eu.logged.join().includes("blocked by a policy"), 30_000);
+    provider.answers.clear();
+    expectStatus(await post(eu, "terminal/confirm", { ...(await returned()), ...typedFrom(url, code) }), 200);
+
+    expect((await ended).exitCode).toBe(0);
+  });
+
+  test("may meet another node at each step, and is confirmed once and collected once", async () => {
+    const { poll, typed } = await startCode(us);
+    expect(jsonOf(await post(eu, "terminal/poll", poll))).toEqual({});
+    expectStatus(await post(eu, "terminal/check", { ...typed, code: ` ${typed.code.toLowerCase()}` }), 200);
+    expectStatus(await post(us, "terminal/confirm", { ...(await returned()), ...typed }), 200);
+    provider.people.set("mallory", {});
+    await eventually(async () => (await post(eu, "terminal/check", typed)).status === 403, 30_000);
+
+    expect(refusalIn(await post(eu, "terminal/confirm", { ...(await returned("mallory")), ...typed }))).toContain(
+      "used already",
+    );
+    expect(jsonOf(await post(eu, "terminal/poll", poll))).toMatchObject({
+      login: { name: expect.stringMatching(/^alice@/) },
+    });
+    expect(refusalIn(await post(eu, "terminal/poll", poll))).toContain("used already");
+    await eventually(async () => (await post(us, "terminal/poll", poll)).status === 403, 30_000);
+  });
+
+  test("is not confirmed by the link alone, or with the code of another terminal, and the link collects nothing", async () => {
+    const [strangers, own] = [await startCode(), await startCode()];
+    const { request } = strangers.typed;
+
+    for (const code of ["", own.typed.code, request]) {
+      expect(refusalIn(await post(eu, "terminal/confirm", { ...(await returned()), request, code }))).toContain(
+        "not the code",
+      );
+    }
+    expect(jsonOf(await post(eu, "terminal/poll", strangers.poll))).toEqual({});
+    expect(refusalIn(await post(eu, "terminal/poll", { flow: request }))).toContain("not started here");
+  });
+
+  test("expires after ten minutes, whatever the link says", () => {
+    const context = { keys: [{ id: "k", secret: "secret" }], cluster: "c", nowMs: 1_000 };
+    const { request, code } = newRequest(context);
+
+    expect(checkCode(request, code, { ...context, nowMs: 600_999 })).toBe(601_000);
+    expect(() => checkCode(request, code, { ...context, nowMs: 601_000 })).toThrow("expired");
+    expect(() => checkCode(`1${request}`, code, { ...context, nowMs: 601_000 })).toThrow("not the code");
+  });
+});
+
+test("a password from the console is listed for its person, who alone can revoke it", async () => {
+  provider.people.set("dora", { groups: ["team"] });
+  const [dora, alice] = [eu.as(`Bearer ${(await logIn("dora")).token}`), eu.as(`Bearer ${(await logIn()).token}`)];
+  const issued = await post(eu, "browser/password", { ...(await returned("dora")), label: "laptop" });
+  const docker = ap.as(basic(field(issued, "name"), field(issued, "password")));
+  const listed = await dora.api("GET", "logins");
+  const path = `logins/${/"id":"([^"]+)"/.exec(listed.body.toString())?.[1]}`;
+
+  expect(jsonOf(listed)).toMatchObject({
+    logins: [
+      { label: "laptop", current: false },
+      { label: "console", current: true },
+    ],
+  });
+  expect(jsonOf(await alice.api("DELETE", path))).toEqual({ revoked: false });
+  expect((await docker.get("/v2/team/app/tags/list")).status).toBe(404);
+  expect(jsonOf(await dora.api("DELETE", path))).toEqual({ revoked: true });
+  await eventually(async () => (await docker.get("/v2/")).status === 401, 30_000);
+  expect(jsonOf(await dora.api("GET", "logins"))).toMatchObject({ logins: [{ label: "console" }] });
+});
+
+describe("what is optional at the provider stops no login", () => {
+  test.each([
+    [{ groups: [{ name: "team" }, "team"] }, /neither a text nor a list/],
+    [{ _claim_names: { groups: "src1" }, _claim_sources: { src1: { endpoint: OTHER } } }, /too many groups/],
+    [{}, /userinfo endpoint failed/],
+  ])("an ID token with %j and no userinfo gives no groups, and says why", async (claims, why) => {
+    const earlier = await logIn();
+    provider.idClaims = claims;
+    provider.answers.set("/me", [500, {}]);
+    const reply = await post(eu, "browser/finish", await returned());
+
+    expect(field(reply, "warning")).toMatch(why);
+    expect(eu.logged.join()).toMatch(why);
+    expect([await pull(eu, { token: field(reply, "token") }), await pull(eu, earlier)]).toEqual([403, 403]);
+  });
+
+  test("a refused scope is left out of that login, and of no other", async () => {
+    provider.refusedScopes = ["groups"];
+    const refused = refusalIn(await post(eu, "browser/finish", await returned()));
+    const scopeOf = async (json: object) =>
+      new URL(field(await post(eu, "browser", { origin: BALANCER, ...json }), "url")).searchParams.get("scope");
+
+    expect(refused).toMatch(/auth\.sso\.scopes.*"scopeChoice":1/);
+    expect(await scopeOf({ scopeChoice: 1 })).toBe("openid profile email");
+    expect(await scopeOf({})).toBe("openid profile email groups");
+    expect((await logInByDevice(eu.registry)).exitCode).toBe(0);
+  });
+
+  test("nor does Google's spelling of the device flow", async () => {
+    provider.hasGoogleSpelling = true;
+
+    expect((await logInByDevice(eu.registry)).exitCode).toBe(0);
+  });
+});
+
+describe("auth.sso.require", () => {
+  const require = { hd: "example.com", email: "*@example.com", groups: ["ops", "team"] };
+  const inside = { email: "erin@example.com", email_verified: true, groups: ["other", "team"] };
+  let strict: SecuredNode;
+
+  beforeAll(async () => {
+    strict = await startSecuredNode({
+      auth: { sso: { ...provider.config, consoleUrls: [BALANCER], require } },
+      config: { trustedProxies: ["127.0.0.1/32"] },
+    });
+    return strict.stop;
+  });
+
+  async function finish(path: string, subject: string, json = {}): Promise<Reply> {
+    const started = await post(strict, "browser", { origin: BALANCER });
+    const url = await provider.logIn(field(started, "url"), subject);
+    return await post(strict, path, { flow: field(started, "flow"), url, ...json });
+  }
+
+  test.each([
+    ["hd", {}],
+    ["hd", { hd: "example.com.evil.test" }],
+    ["email", { hd: "example.com", email_verified: false }],
+    ["email", { hd: "example.com", email_verified: null }],
+    ["groups", { hd: "example.com", groups: ["teams"] }],
+  ])("refuses for %s a person with %j on every way in, and makes no account", async (claim, claims) => {
+    provider.people.set("outsider", inside);
+    provider.idClaims = claims;
+    const [{ poll, typed }, device] = [await startCode(strict), await post(strict, "device")];
+    await provider.logIn(field(device, "url"), "outsider");
+
+    const replies = [
+      await finish("browser/finish", "outsider"),
+      await finish("browser/password", "outsider", { label: "laptop" }),
+      await finish("terminal/confirm", "outsider", typed),
+      await post(strict, "device/poll", { flow: field(device, "flow") }),
+    ];
+
+    for (const reply of replies) expect(refusalIn(reply)).toContain(`auth.sso.require is not met for ${claim}"`);
+    expect(jsonOf(await post(strict, "terminal/poll", poll))).toEqual({});
+    expect((await strict.admin.api("GET", "users")).body.toString()).not.toContain("outsider");
+  });
+
+  test("ends a person's logins at the first refusal, unless a fault of the provider caused it", async () => {
+    provider.people.set("erin", inside);
+    provider.idClaims = { hd: "example.com" };
+    const erin = strict.as(`Bearer ${field(await finish("browser/finish", "erin"), "token")}`);
+
+    provider.answers.set("/me", [503, {}]);
+    expect(refusalIn(await finish("browser/finish", "erin"))).toContain("userinfo endpoint failed");
+    expect((await erin.get("/v2/")).status).toBe(200);
+
+    provider.answers.clear();
+    provider.people.set("erin", { ...inside, groups: [] });
+    expectStatus(await finish("browser/password", "erin", { label: "renewed" }), 403);
+    expect((await erin.get("/v2/")).status).toBe(401);
+  });
+});
+
 test("a client without a secret serves both flows", async () => {
   const sso = { issuer: provider.config.issuer, clientId: PUBLIC_CLIENT_ID, consoleUrls: [BALANCER] };
   await using node = await startSecuredNode({ auth: { sso } });
@@ -270,10 +483,11 @@ test("a stranger who starts many logins is held back before the provider, and ot
 });
 
 test("rotate-key ends logins, also those under way", async () => {
-  const [alice, underWay] = [await logIn(), await returned()];
+  const [alice, underWay, { typed }] = [await logIn(), await returned(), await startCode()];
   expectStatus(await eu.admin.api("POST", "access/rotate-key"), 200);
 
   expect(await pull(eu, alice)).toBe(401);
   expect((await eu.admin.api("GET", "users")).body.toString()).not.toMatch(/"logins":[1-9]/);
   await expectRefused(underWay, /not started here/);
+  expectStatus(await post(eu, "terminal/check", typed), 403);
 });

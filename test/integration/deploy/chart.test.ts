@@ -17,7 +17,12 @@ const FULL_VALUES = {
   auth: {
     adminPasswordSecret: "admin",
     htpasswdSecret: "users",
-    sso: { issuer: "https://id.example.com", clientId: "0123", clientSecretSecret: "sso" },
+    sso: {
+      issuer: "https://id.example.com",
+      clientId: "0123",
+      clientSecretSecret: "sso",
+      require: { groups: ["ops"] },
+    },
   },
   trustedProxies: ["10.0.0.0/8"],
   peers: {
@@ -121,6 +126,7 @@ describe("the Helm chart", needs("helm"), () => {
             issuer: "https://id.example.com",
             clientId: "0123",
             clientSecretFile: "/etc/meridian/sso/clientSecret",
+            require: { groups: ["ops"] },
           },
         },
         storage: { driver: "s3", s3: { bucket: "images", diskCacheSize: "0B" }, cacheBytes: 1024 },

@@ -329,7 +329,10 @@ describe("Harbor", () => {
 
     // These are questions with a body. A session, like a token, is signed and not stored.
     // Single sign-on writes only the login that the body proves.
-    const sso = ["browser", "browser/finish", "device", "device/poll", "logout"].map((step) => `/api/v1/sso/${step}`);
+    const terminal = ["terminal", "terminal/check", "terminal/confirm", "terminal/poll"];
+    const sso = ["browser", "browser/finish", "browser/password", ...terminal, "device", "device/poll", "logout"].map(
+      (step) => `/api/v1/sso/${step}`,
+    );
     expect(open.map(({ path }) => path)).toEqual(["/api/v1/wait", "/api/v1/sessions", ...sso, "/token"]);
   });
 

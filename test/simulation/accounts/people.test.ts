@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { RecordedLogin } from "../../../nodes/cluster/accounts/person-logins.ts";
-import { PERSON_LOGINS_MAX } from "../../../shared/auth/person.ts";
+import { confirmationId, PERSON_LOGINS_MAX } from "../../../shared/auth/person.ts";
 import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { AUTH, accountsOf, credentialsOf } from "./secure-cluster.ts";
 
@@ -148,4 +148,23 @@ test("a login at a node that took itself for a new cluster needs admission, and 
 
   expect(holding(node, own, foreign)).toEqual([true, false]);
   expect(accountsOf(node).directory.current.rights.groupsOf(own.name)).toEqual(["team"]);
+});
+
+test("a code that is collected at both sides of a cut gives one login, which a logout ends, and stays used", async () => {
+  const { eu, ap, settle, duringCut } = await start();
+  const keyId = accountsOf(eu).directory.current.keys[0]?.id ?? "";
+  const vouched = { issuer: "http://127.0.0.1", subject: "1", label: "alice", groups: [] };
+  const terms = { id: confirmationId("r"), begunMs: 0, expiresMs: Number.MAX_SAFE_INTEGER, keyId };
+  const { name } = await eu.run(async ({ accounts }) => await accounts.personLogins.start(vouched, terms));
+  const collect = async (member: Member) =>
+    await member.run(async ({ accounts }) => await accounts.personLogins.collect("r", { keyId, sessionMs: 3_600_000 }));
+  const held = (member: Member) => credentialsOf(member, name).flatMap(({ id }) => (id === "" ? [] : id));
+
+  await duringCut(async () => [await collect(eu), await collect(ap)]);
+  expect([held(eu), held(ap)]).toEqual([["r"], ["r"]]);
+  await ap.run(async ({ accounts }) => await accounts.personLogins.revoke(name, "r"));
+  await settle();
+
+  await expect(collect(eu)).rejects.toThrow("used already");
+  expect([held(eu), held(ap)]).toEqual([[], []]);
 });

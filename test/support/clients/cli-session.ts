@@ -26,12 +26,14 @@ export type TypedIn = {
   readonly signal?: AbortSignal;
   /** Receives standard output while the command runs. */
   readonly onOut?: (text: string) => void;
+  /** The same for standard error. */
+  readonly onErr?: (text: string) => void;
 };
 
 /** Runs `meridian` with `words`. It finds no lab of the machine unless `environment` names one. */
 export async function type(
   words: readonly string[],
-  { environment = {}, isTerminal = false, input, signal, onOut }: TypedIn = {},
+  { environment = {}, isTerminal = false, input, signal, onOut, onErr }: TypedIn = {},
 ): Promise<Typed> {
   const out: Buffer[] = [];
   const err: Buffer[] = [];
@@ -39,9 +41,13 @@ export async function type(
     out.push(Buffer.from(data));
     onOut?.(Buffer.from(data).toString("utf8"));
   };
+  const writeErr = (data: string | Uint8Array): void => {
+    err.push(Buffer.from(data));
+    onErr?.(Buffer.from(data).toString("utf8"));
+  };
   const session: Session = {
     out: { write, isTerminal, columns: 100 },
-    err: { write: (data) => void err.push(Buffer.from(data)), isTerminal, columns: 100 },
+    err: { write: writeErr, isTerminal, columns: 100 },
     input: input === undefined ? new PassThrough() : Object.assign(new PassThrough().end(input), { isTTY: isTerminal }),
     environment: { MERIDIAN_LAB_STATE: "/nonexistent/lab.json", ...environment },
     signal: signal ?? new AbortController().signal,

@@ -11,7 +11,7 @@ import { readAcceptedPassword } from "../../terminal/password.ts";
 import { askLine, isInteractive } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
-import { logInByDevice } from "./device-login.ts";
+import { logInByCode } from "./code-login.ts";
 import { exchangeToken } from "./exchange-token.ts";
 
 type LoginOptions = OutputOptions &
@@ -52,7 +52,7 @@ export function define(program: Command, session: Session): void {
         password,
         expires,
       } = options.sso === true
-        ? await logInByDevice(new ManagementClient(base, httpClientFor(options, session, "none")), session)
+        ? await logInByCode(new ManagementClient(base, httpClientFor(options, session, "none")), base.origin, session)
         : await logInByPassword(base, options, session);
 
       const store = await storeCredentials(base.host, { username, secret: password }, session);

@@ -1,10 +1,12 @@
 import { SSO_API } from "../../../../shared/api/sso.ts";
+import { usableLogins } from "../../../../shared/auth/person.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 import { verifyToken } from "../../auth/bearer-token.ts";
 import { verifySession } from "../../auth/session-password.ts";
-import type { HandlerDeps, Route } from "../../request/call.ts";
+import { type HandlerDeps, pathParam, type Route } from "../../request/call.ts";
+import { defined } from "../../response/json-fields.ts";
 import type { SingleSignOn } from "../../sso/single-sign-on.ts";
-import { apiRoute } from "../api-route.ts";
+import { apiRoute, changeApiRoute } from "../api-route.ts";
 
 const FOR_STRANGERS = { access: "none", bodyBytesMax: 32 * 1024 } as const;
 
@@ -17,16 +19,41 @@ export const SSO_ROUTES: readonly Route[] = [
   apiRoute(SSO_API.startBrowser, {
     ...FOR_STRANGERS,
     summary: "Starts the console's login at the provider",
-    handle: async ({ json }, deps) => await (await ssoOf(deps)).startBrowser(json.origin),
+    handle: async ({ json }, deps) => await (await ssoOf(deps)).startBrowser(json.origin, json.scopeChoice),
   }),
   apiRoute(SSO_API.finishBrowser, {
     ...FOR_STRANGERS,
     summary: "Exchanges the provider's answer for a bearer token",
     handle: async ({ json, client }, deps) => await (await ssoOf(deps)).finishBrowser(json, client),
   }),
+  apiRoute(SSO_API.newPassword, {
+    ...FOR_STRANGERS,
+    summary: "Exchanges the provider's answer for a password",
+    handle: async ({ json, client }, deps) => await (await ssoOf(deps)).newPassword(json, client),
+  }),
+  apiRoute(SSO_API.startTerminal, {
+    ...FOR_STRANGERS,
+    summary: "Starts a login that the person confirms in the console",
+    handle: async ({ json }, deps) => await (await ssoOf(deps)).startTerminal(json.origin),
+  }),
+  apiRoute(SSO_API.checkCode, {
+    ...FOR_STRANGERS,
+    summary: "Refuses a code that is mistyped, used or expired",
+    handle: async ({ json }, deps) => ({ expires: new Date((await ssoOf(deps)).checkCode(json)).toISOString() }),
+  }),
+  apiRoute(SSO_API.confirmCode, {
+    ...FOR_STRANGERS,
+    summary: "Gives the login in the provider's answer to the terminal that shows the code",
+    handle: async ({ json, client }, deps) => await (await ssoOf(deps)).confirmCode(json, client),
+  }),
+  apiRoute(SSO_API.pollTerminal, {
+    ...FOR_STRANGERS,
+    summary: "Returns a password, once, when the person has confirmed in the console",
+    handle: async ({ json, client }, deps) => await (await ssoOf(deps)).pollTerminal(json.flow, client),
+  }),
   apiRoute(SSO_API.startDevice, {
     access: "none",
-    summary: "Starts a login that the person confirms in any browser",
+    summary: "Starts a login that the person confirms at the provider, by its device flow",
     handle: async ({ client }, deps) => await (await ssoOf(deps)).startDevice(client),
   }),
   apiRoute(SSO_API.pollDevice, {
@@ -44,6 +71,32 @@ export const SSO_ROUTES: readonly Route[] = [
       const login = (await verifySession(secret, context)) ?? (await verifyToken(secret, context));
       if (login?.write === undefined || login.scopes !== undefined) return { revoked: false };
       return { revoked: await accounts.personLogins.end({ ...login, write: login.write }) };
+    },
+  }),
+  apiRoute(SSO_API.logins, {
+    access: "account",
+    summary: "The caller's logins by single sign-on, the latest first",
+    handle: ({ caller }, { authenticator, operations: { accounts } }) => {
+      const { keys, nowMs } = authenticator.tokenContext();
+      const person = accounts.directory.current.people.get(caller.name);
+      const logins = (person === undefined ? [] : usableLogins(person, keys, nowMs))
+        .toSorted((left, right) => right.startedMs - left.startedMs)
+        .map(({ id, label, startedMs, expiresMs }) => ({
+          id,
+          ...defined({ label }),
+          started: new Date(startedMs).toISOString(),
+          expires: new Date(expiresMs).toISOString(),
+          current: id === caller.login?.credentialId,
+        }));
+      return { logins };
+    },
+  }),
+  changeApiRoute(SSO_API.revokeLogin, {
+    access: "account",
+    summary: "Ends one of the caller's logins by single sign-on, in all regions",
+    handle: async (call, { operations: { accounts } }) => {
+      const isPerson = accounts.directory.current.people.has(call.actor);
+      return { revoked: isPerson && (await accounts.personLogins.revoke(call.actor, pathParam(call, "id"))) };
     },
   }),
 ];

@@ -7,6 +7,7 @@ import {
   ROBOT_OVERLAP_MS_DEFAULT,
 } from "../../../../shared/api/accounts.ts";
 import type { StoredAccount } from "../../../../shared/auth/account.ts";
+import { usableLogins } from "../../../../shared/auth/person.ts";
 import { hashSecret } from "../../../../shared/auth/secret-hash.ts";
 import type { Credential } from "../../../cluster/accounts/account-directory.ts";
 import { authorize } from "../../auth/authorize.ts";
@@ -126,11 +127,10 @@ function listAccounts({ operations: { accounts } }: HandlerDeps): readonly Accou
 
 function listPeople({ operations: { accounts }, authenticator }: HandlerDeps): PersonJson[] {
   const { keys, nowMs } = authenticator.tokenContext();
-  return [...accounts.directory.current.people].map(([name, { issuer, subject, lastLoginMs, logins }]) => {
-    const valid = logins.filter(
-      ({ isEnded, expiresMs, keyId }) => isEnded !== true && nowMs < expiresMs && keys.some(({ id }) => id === keyId),
-    );
-    return { name, kind: "sso", issuer, subject, lastLogin: new Date(lastLoginMs).toISOString(), logins: valid.length };
+  return [...accounts.directory.current.people].map(([name, person]) => {
+    const { issuer, subject, lastLoginMs } = person;
+    const logins = usableLogins(person, keys, nowMs).length;
+    return { name, kind: "sso", issuer, subject, lastLogin: new Date(lastLoginMs).toISOString(), logins };
   });
 }
 

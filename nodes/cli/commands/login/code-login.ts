@@ -1,0 +1,111 @@
+/**
+ * `login --sso` shows a code for the console, and one for the provider's device flow if that starts, and takes the first
+ * that is confirmed. It cannot choose for the person: a provider may block its device flow only on the last page, and a
+ * client that was registered for that flow alone has no console login. Only the node talks to the provider.
+ */
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { type DeviceFlowJson, type PasswordJson, SSO_API } from "../../../../shared/api/sso.ts";
+import type { ManagementClient } from "../../remote/management-client.ts";
+import { CliError, EXIT, hasExitCode, isExplained, unlessFailing } from "../../terminal/cli-error.ts";
+import { warn } from "../../terminal/output.ts";
+import type { Session } from "../../terminal/session.ts";
+import { safeText } from "../../terminal/table.ts";
+
+/** Source: RFC 8628, section 3.5. */
+const SLOW_DOWN_MS = 5_000;
+
+type Poll = typeof SSO_API.pollTerminal | typeof SSO_API.pollDevice;
+
+export async function logInByCode(node: ManagementClient, origin: string, session: Session): Promise<PasswordJson> {
+  // A node of an earlier release has only the device flow.
+  const inConsole = await unlessFailing(
+    [EXIT.notFound],
+    node.request(SSO_API.startTerminal, { json: { origin }, attemptsMax: 2 }, session.signal),
+  );
+  const done = new AbortController();
+  const waiting = { ...session, signal: AbortSignal.any([session.signal, done.signal]) };
+  try {
+    const login = await (inConsole === undefined ? byDevice(node, waiting) : byEither(node, inConsole, waiting));
+    if (login.warning !== undefined) warn(session, safeText(login.warning));
+    return login;
+  } finally {
+    done.abort();
+  }
+}
+
+async function byDevice(node: ManagementClient, session: Session): Promise<PasswordJson> {
+  const started = await node.request(SSO_API.startDevice, { attemptsMax: 2 }, session.signal);
+  session.err.write(`open ${safeText(started.url)} in a browser, and confirm the code ${safeText(started.userCode)}\n`);
+  return await awaitLogin(node, SSO_API.pollDevice, started, session);
+}
+
+async function byEither(node: ManagementClient, started: DeviceFlowJson, session: Session): Promise<PasswordJson> {
+  session.err.write(`open ${safeText(started.url)} in a browser, and enter the code ${safeText(started.userCode)}\n`);
+  const inConsole = awaitLogin(node, SSO_API.pollTerminal, started, session);
+  return await Promise.race([
+    inConsole,
+    byDeviceIfAllowed(node, session).then(async (login) => login ?? (await inConsole)),
+  ]);
+}
+
+/** Returns `undefined` if the provider does not let this client use its device flow. The node logs the reason. */
+async function byDeviceIfAllowed(node: ManagementClient, session: Session): Promise<PasswordJson | undefined> {
+  const started = await node
+    .request(SSO_API.startDevice, { attemptsMax: 1 }, session.signal)
+    .catch((cause: unknown) => {
+      if (!isExplained(cause)) throw cause;
+      if (hasExitCode(cause, EXIT.unreachable) && !session.signal.aborted) {
+        warn(session, `the device flow did not start: ${cause.message}`);
+      }
+    });
+  if (started === undefined) return undefined;
+  session.err.write(
+    `or open ${safeText(started.url)} in a browser, and confirm the code ${safeText(started.userCode)}\n`,
+  );
+  try {
+    return await awaitLogin(node, SSO_API.pollDevice, started, session);
+  } catch (cause) {
+    // A refusal of the person would be the same in the console.
+    if (!isExplained(cause) || !isAboutFlow(cause.message)) throw cause;
+    warn(session, `the second code no longer works, so use the first: ${cause.message}`);
+    return undefined;
+  }
+}
+
+function isAboutFlow(problem: string): boolean {
+  return /the provider answered (?!access_denied)|not confirmed in time|took too long/.test(problem);
+}
+
+async function awaitLogin(
+  node: ManagementClient,
+  poll: Poll,
+  { flow, intervalMs, expiresInMs }: DeviceFlowJson,
+  session: Session,
+): Promise<PasswordJson> {
+  const { signal } = session;
+  const deadlineMs = Date.now() + expiresInMs;
+  let pauseMs = intervalMs;
+  // The node counts from a moment earlier, and would refuse a poll at the very end.
+  while (Date.now() + pauseMs + intervalMs < deadlineMs) {
+    await sleep(pauseMs, undefined, { signal });
+    try {
+      const { login, slowDown } = await node.request(poll, { json: { flow }, attemptsMax: 1 }, signal);
+      if (login !== undefined) return login;
+      if (slowDown === true) pauseMs += SLOW_DOWN_MS;
+    } catch (cause) {
+      // A balancer has chosen a node of an earlier release.
+      if (poll === SSO_API.pollTerminal && hasExitCode(cause, EXIT.notFound)) continue;
+      // The code outlasts a busy or restarting node.
+      if (signal.aborted || !hasExitCode(cause, EXIT.failed, EXIT.timedOut, EXIT.unreachable)) throw cause;
+      warn(session, `${cause.message}; still waiting`);
+      pauseMs += intervalMs;
+    }
+  }
+  throw new CliError({
+    exitCode: EXIT.timedOut,
+    what: "the code was not confirmed in time",
+    where: node.host,
+    hint: "run the command again for a new code",
+  });
+}

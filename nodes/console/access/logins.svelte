@@ -1,0 +1,70 @@
+<script lang="ts">
+  import { SSO_API } from "../../../shared/api/sso.ts";
+  import { call } from "../api/http.ts";
+  import { singleSignOn } from "../api/single-sign-on.svelte.ts";
+  import { Action } from "../state/action.svelte.ts";
+  import { Query } from "../state/query.svelte.ts";
+  import Card from "../ui/card.svelte";
+  import Copy from "../ui/copy.svelte";
+  import Dialog from "../ui/dialog.svelte";
+  import Form from "../ui/form.svelte";
+  import Loaded from "../ui/loaded.svelte";
+  import Problem from "../ui/problem.svelte";
+  import Time from "../ui/time.svelte";
+
+  const query = new Query(() => call(SSO_API.logins, {}));
+  const action = new Action();
+  let label = $state("");
+
+  async function add() {
+    await singleSignOn.start("#/access", { kind: "password", label: label.trim() || "Docker" });
+    return "";
+  }
+
+  async function revoke(id: string, name: string) {
+    const question = { title: `Revoke ${name}?`, text: "It stops working in every region.", button: "Revoke" };
+    await action.run(async () => {
+      const { revoked } = await call(SSO_API.revokeLogin, { params: { id } });
+      return revoked ? `${name} was revoked` : `This node knows no valid login ${name}`;
+    }, question);
+  }
+</script>
+
+<Card title="Your logins" hint="Browsers, terminals and passwords for Docker">
+  <Problem text={action.error || singleSignOn.error} />
+  <Loaded {query}>
+    {#snippet children({ logins })}
+      <ul class="list">
+        {#each logins as { id, label: given, started, expires, current } (id)}
+          {const name = $derived(given ?? "login")}
+          <li class="row">
+            <strong>{name}</strong>
+            <span class="muted small grow">began <Time at={started} />, expires <Time at={expires} /></span>
+            {#if current}
+              <span class="badge">this browser</span>
+            {:else}
+              <button type="button" class="bad" aria-label="Revoke {name}" onclick={() => revoke(id, name)}>
+                Revoke
+              </button>
+            {/if}
+          </li>
+        {/each}
+      </ul>
+    {/snippet}
+  </Loaded>
+  <div class="footer">
+    <Form button="New password for Docker" submit={add}>
+      <label>Used on <input bind:value={label} maxlength="64" placeholder="my laptop" autocomplete="off"></label>
+    </Form>
+  </div>
+</Card>
+
+{#if singleSignOn.password}
+  {const { name, password, expires } = $derived(singleSignOn.password)}
+  <Dialog title="Password for Docker" onclose={() => (singleSignOn.password = undefined)}>
+    <p class="muted">Run this, and paste the password when Docker asks for it.</p>
+    <Copy text="docker login {location.host} -u {name}" />
+    <p class="muted">Copy the password now: it is not shown again. It expires <Time at={expires} />.</p>
+    <Copy text={password} />
+  </Dialog>
+{/if}

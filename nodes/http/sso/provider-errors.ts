@@ -1,0 +1,61 @@
+/** Reads what openid-client throws: one message for the caller, and the provider's own reason for the log. */
+
+import * as openid from "openid-client";
+import { isJsonObject } from "../../../shared/encoding/json.ts";
+import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+
+const REASON_LENGTH_MAX = 500;
+
+/** An answer of 429 or 5xx, with its body. */
+export class ProviderFault extends Error {
+  override readonly name = "ProviderFault";
+  readonly body: unknown;
+
+  constructor(cause: RegistryError, body: unknown) {
+    super(cause.message, { cause });
+    this.body = body;
+  }
+}
+
+/** The library wraps what the HTTP client throws. */
+export function ownErrorIn(error: unknown): RegistryError | undefined {
+  if (error instanceof RegistryError) return error;
+  return error instanceof Error ? ownErrorIn(error.cause) : undefined;
+}
+
+export function errorCodeOf(error: unknown): string | undefined {
+  return fieldOf(error, "error");
+}
+
+/** Leaves out the provider's own description, which is not for strangers. */
+export function describe(error: unknown): string {
+  const own = ownErrorIn(error);
+  if (own !== undefined) return own.message;
+  const code = errorCodeOf(error);
+  if (code !== undefined) return `the provider answered ${/^\w{1,64}$/.test(code) ? code : "with an error"}`;
+  const inner = error instanceof openid.ClientError ? error.cause : undefined;
+  if (inner instanceof Response) return `${messageOf(error)} (${inner.status})`;
+  return messageOf(inner instanceof Error ? inner : error);
+}
+
+/** The provider's own description, without the `secrets` of the request, which it may quote. */
+export function reasonOf(error: unknown, secrets: readonly (string | null | undefined)[]): string | undefined {
+  let reason = fieldOf(error, "error_description");
+  for (const secret of secrets) {
+    if (typeof secret !== "string" || secret === "") continue;
+    const posted = new URLSearchParams({ "": secret }).toString().slice(1);
+    for (const spelling of [secret, posted, encodeURIComponent(secret)]) reason = reason?.replaceAll(spelling, "…");
+  }
+  return reason?.slice(0, REASON_LENGTH_MAX);
+}
+
+/** Sources: RFC 6749, sections 4.1.2.1 and 5.2; RFC 6750, section 3. */
+function fieldOf(error: unknown, name: "error" | "error_description"): string | undefined {
+  if (error instanceof openid.WWWAuthenticateChallengeError) return error.cause[0]?.parameters[name];
+  if (error instanceof openid.ResponseBodyError || error instanceof openid.AuthorizationResponseError) {
+    return error[name];
+  }
+  if (!(error instanceof ProviderFault)) return error instanceof Error ? fieldOf(error.cause, name) : undefined;
+  const value = isJsonObject(error.body) ? error.body[name] : undefined;
+  return typeof value === "string" ? value : undefined;
+}
