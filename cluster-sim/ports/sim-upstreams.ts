@@ -1,25 +1,35 @@
 /** Other registries, in the time of the world. A test publishes content, sets faults and reads the log of requests. */
+import { Notifier } from "../../nodes/cluster/runtime/notifier.ts";
 import type {
   RateLimit,
   UpstreamBlobRead,
+  UpstreamChange,
+  UpstreamDigests,
   UpstreamManifest,
   UpstreamSource,
   Upstreams,
 } from "../../nodes/ports/upstreams.ts";
 import { UpstreamError } from "../../shared/cluster/upstream-error.ts";
 import type { JsonObject } from "../../shared/encoding/json.ts";
-import { type Digest, digestOf } from "../../shared/oci/digest.ts";
+import { type Digest, digestOf, isDigest } from "../../shared/oci/digest.ts";
 import { parseManifest, referrerDescriptorOf } from "../../shared/oci/manifest.ts";
-import { parseTag, type Reference, type Tag } from "../../shared/oci/reference.ts";
+import {
+  parseRepositoryName,
+  parseTag,
+  type Reference,
+  type RepositoryName,
+  type Tag,
+} from "../../shared/oci/reference.ts";
 import type { World } from "../world.ts";
 import { SimTimers } from "./sim-timers.ts";
 
 const CHUNK_BYTES = 64 * 1024;
+const KEEP_ALIVE_MS = 15_000;
 const SILENCE_MS = 24 * 3_600_000;
 
 export type UpstreamRequest = {
   readonly node: string;
-  readonly call: Exclude<keyof Upstreams, "rateLimit" | "loginFor">;
+  readonly call: Exclude<keyof Upstreams, "rateLimit" | "loginFor" | "isMeridian">;
   readonly remote: string;
   /** The tag or digest; empty for a list of tags. */
   readonly name: string;
@@ -42,12 +52,26 @@ export class SimUpstream {
   rateLimit: RateLimit | undefined;
   /** Is asked before each answer, and before each chunk of a blob with its offset. */
   fault: (request: UpstreamRequest, offset: number) => UpstreamFault | undefined = () => undefined;
+  hasCatalog = true;
+  isMeridian = false;
+  /** Names that its lists of repositories and tags leave out. */
+  readonly unlisted = new Set<string>();
+  /** `NAME:TAG`, for the tags whose history ends with a delete. */
+  readonly deletedTags = new Set<string>();
+  readonly #changes: { readonly atMs: number; readonly change: UpstreamChange }[] = [];
+  readonly #listeners = new Set<Notifier>();
+  readonly #world: World;
   readonly #timers: SimTimers;
   readonly #repositories = new Map<string, Repository>();
   readonly #sentBytes = new Map<Digest, number>();
 
   constructor(world: World) {
+    this.#world = world;
     this.#timers = new SimTimers(world);
+  }
+
+  get names(): readonly RepositoryName[] {
+    return [...this.#repositories.keys()].filter((name) => !this.unlisted.has(name)).map(parseRepositoryName);
   }
 
   /** `image` is `NAME` or `NAME:TAG`. */
@@ -62,6 +86,8 @@ export class SimUpstream {
     repository.manifests.set(digest, { digest, bytes, mediaType: parseManifest(bytes, undefined).mediaType });
     for (const blob of blobs) repository.blobs.set(digestOf(blob), blob);
     if (tag !== undefined) repository.tags.set(parseTag(tag), digest);
+    this.deletedTags.delete(image);
+    this.#announce(remote, tag === undefined ? {} : { tag: parseTag(tag) });
     return digest;
   }
 
@@ -79,6 +105,32 @@ export class SimUpstream {
       repository?.blobs.delete(digestOf(bytes));
     } else if (tag === undefined) this.#repositories.delete(remote);
     else repository?.tags.delete(parseTag(tag));
+    if (tag !== undefined) this.deletedTags.add(image);
+    this.#announce(remote, bytes === undefined ? {} : { removed: digestOf(bytes) });
+  }
+
+  async *changes(node: string, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {
+    const request = { node, call: "changes", remote: "", name: "" } as const;
+    await this.answer(request, signal);
+    const notifier = new Notifier();
+    this.#listeners.add(notifier);
+    try {
+      let position = this.#changes.filter(({ atMs }) => atMs < this.#world.nowMs - agoMs).length;
+      while (!signal.aborted) {
+        await this.#applyFault(request, 0, signal);
+        yield undefined;
+        for (; position < this.#changes.length; position += 1) yield this.#changes[position]?.change;
+        await notifier.nextWithin(this.#timers, KEEP_ALIVE_MS, signal);
+      }
+    } finally {
+      this.#listeners.delete(notifier);
+    }
+  }
+
+  #announce(remote: string, change: Omit<UpstreamChange, "remote">): void {
+    if (!this.isMeridian) return;
+    this.#changes.push({ atMs: this.#world.nowMs, change: { ...change, remote: parseRepositoryName(remote) } });
+    for (const listener of this.#listeners) listener.notify();
   }
 
   /** Refuses every request, and breaks the bodies that are being sent. */
@@ -141,13 +193,22 @@ export class SimUpstreams {
     return this.#upstreams.getOrInsertComputed(url, () => new SimUpstream(this.#world));
   }
 
-  portOf(node: string): Upstreams {
+  /** A process that has crashed gets no more answers. */
+  portOf(node: string, hasCrashed = (): boolean => false): Upstreams {
+    const whileAlive = async <Answer>(answer: Promise<Answer>): Promise<Answer> =>
+      await answer.finally(async () => (hasCrashed() ? await new Promise(() => undefined) : undefined));
+    const stream = <Item>(items: AsyncGenerator<Item>): AsyncIterable<Item> => ({
+      [Symbol.asyncIterator]: () => ({
+        next: async () => await whileAlive(items.next()),
+        return: async () => await items.return(undefined),
+      }),
+    });
     const ask = async (
       { url, remote }: UpstreamSource,
       call: UpstreamRequest["call"],
       name: string,
       signal: AbortSignal,
-    ) => await this.at(url).answer({ node, call, remote, name }, signal);
+    ) => await whileAlive(this.at(url).answer({ node, call, remote, name }, signal));
     return {
       resolve: async (source, reference, signal) =>
         manifestIn(await ask(source, "resolve", nameOf(reference), signal), reference)?.digest,
@@ -156,10 +217,29 @@ export class SimUpstreams {
       blobSize: async (source, digest, signal) =>
         (await ask(source, "blobSize", digest, signal))?.blobs.get(digest)?.length,
       readBlob: ({ url, remote }, read, signal) =>
-        this.at(url).send({ node, call: "readBlob", remote, name: read.digest }, read, signal),
-      tags: async (source, signal) => (await ask(source, "tags", "", signal))?.tags.keys().toArray().toSorted(),
+        stream(this.at(url).send({ node, call: "readBlob", remote, name: read.digest }, read, signal)),
+      tags: async (source, signal) =>
+        (await ask(source, "tags", "", signal))?.tags
+          .keys()
+          .filter((tag) => !this.at(source.url).unlisted.has(tag))
+          .toArray()
+          .toSorted(),
       referrers: async (source, subject, signal) =>
         referrersIn(await ask(source, "referrers", subject, signal), subject),
+      catalog: async ({ url }, signal) => {
+        await whileAlive(this.at(url).answer({ node, call: "catalog", remote: "", name: "" }, signal));
+        return this.at(url).hasCatalog ? this.at(url).names : undefined;
+      },
+      isMeridian: (url) => this.at(url).isMeridian,
+      digests: async (source, signal) => {
+        const repository = await ask(source, "digests", "", signal);
+        return repository && digestsIn(repository);
+      },
+      wasDeleted: async (source, tag, signal) => {
+        await ask(source, "wasDeleted", tag, signal);
+        return this.at(source.url).deletedTags.has(`${source.remote}:${tag}`);
+      },
+      changes: ({ url }, agoMs, signal) => stream(this.at(url).changes(node, agoMs, signal)),
       rateLimit: (url) => this.at(url).rateLimit,
       loginFor: () => undefined,
     };
@@ -180,4 +260,12 @@ function referrersIn(repository: Repository | undefined, subject: Digest): reado
     const manifest = parseManifest(bytes, mediaType);
     return manifest.subject?.digest === subject ? [referrerDescriptorOf(manifest, digest, bytes.length)] : [];
   });
+}
+
+function digestsIn({ tags, manifests }: Repository): UpstreamDigests {
+  const referrers = [...manifests.values()].flatMap(({ digest, mediaType, bytes }) => {
+    const subject = parseManifest(bytes, mediaType).subject?.digest ?? "";
+    return isDigest(subject) ? [{ subject, digest }] : [];
+  });
+  return { tags: [...tags].map(([tag, digest]) => ({ tag, digest })), referrers };
 }

@@ -7,11 +7,12 @@ import type { UpstreamManifest } from "./upstreams.ts";
 
 /** `method` is that of the `Upstreams` port. */
 export type UpstreamQuestion =
-  | { readonly method: "resolve" | "manifest"; readonly reference: Reference }
+  | { readonly method: "resolve" | "manifest"; readonly reference: Reference; readonly isFollowing?: boolean }
   | { readonly method: "tags" }
-  | { readonly method: "referrers"; readonly subject: Digest };
+  | { readonly method: "catalog" }
+  | { readonly method: "referrers"; readonly subject: Digest; readonly isFollowing?: boolean };
 
-/** `repo` has its prefix. The callee only compares `url` with that of its own policy. */
+/** `repo` has its prefix, and for `catalog` stands only for that. The callee only compares `url` with that of its own policy. */
 export type RelayedQuestion = UpstreamQuestion & { readonly repo: RepositoryName; readonly url: string };
 
 /** Has the field of the method, or `failure`, or none if the upstream has no such thing. */
@@ -20,5 +21,6 @@ export type UpstreamAnswer = {
   readonly manifest?: UpstreamManifest | undefined;
   readonly tags?: readonly Tag[] | undefined;
   readonly referrers?: readonly JsonObject[] | undefined;
+  readonly catalog?: readonly RepositoryName[] | undefined;
   readonly failure?: UpstreamError | undefined;
 };

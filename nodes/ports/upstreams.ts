@@ -3,7 +3,24 @@ import type { Digest } from "../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.ts";
 
 /** A repository at another registry. `url` is an origin. */
-export type UpstreamSource = { readonly url: string; readonly remote: RepositoryName };
+export type UpstreamSource = {
+  readonly url: string;
+  readonly remote: RepositoryName;
+  /** No client waits: a Meridian takes `resolve` for no pull, and `referrers` leaves the fallback tag to the caller. */
+  readonly isFollowing?: boolean | undefined;
+};
+
+/** A registry, or one project of it. The names that calls with it return do not have the project. */
+export type UpstreamRoot = { readonly url: string; readonly project: string };
+
+export type UpstreamDigests = {
+  readonly tags: readonly { readonly tag: Tag; readonly digest: Digest }[];
+  /** Release 0.2.0 does not tell. */
+  readonly referrers: readonly { readonly subject: Digest; readonly digest: Digest }[] | undefined;
+};
+
+/** `tag` has been set or moved. `removed` is a manifest. */
+export type UpstreamChange = { readonly remote: RepositoryName; readonly tag?: Tag; readonly removed?: Digest };
 
 /** `digest` is that of `bytes`, and is the one that was asked for. */
 export type UpstreamManifest = { readonly digest: Digest; readonly mediaType: string; readonly bytes: Uint8Array };
@@ -31,6 +48,19 @@ export type Upstreams = {
   readonly tags: (source: UpstreamSource, signal: AbortSignal) => Promise<readonly Tag[] | undefined>;
   /** Descriptors, from the referrers API or else from the fallback tag. */
   readonly referrers: (source: UpstreamSource, subject: Digest, signal: AbortSignal) => Promise<readonly JsonObject[]>;
+  /** The repositories that the login may see. */
+  readonly catalog: (root: UpstreamRoot, signal: AbortSignal) => Promise<readonly RepositoryName[] | undefined>;
+  /** Known after its first answer. Only a Meridian is asked the next three. */
+  readonly isMeridian: (url: string) => boolean;
+  readonly digests: (source: UpstreamSource, signal: AbortSignal) => Promise<UpstreamDigests | undefined>;
+  /** Whether the tag's history ends with a delete. */
+  readonly wasDeleted: (source: UpstreamSource, tag: Tag, signal: AbortSignal) => Promise<boolean>;
+  /** Begins `agoMs` ago, and ends with the login. Yields `undefined` as a sign of life. */
+  readonly changes: (
+    root: UpstreamRoot,
+    agoMs: number,
+    signal: AbortSignal,
+  ) => AsyncIterable<UpstreamChange | undefined>;
   /** As the registry last reported it. */
   readonly rateLimit: (url: string) => RateLimit | undefined;
   /** Names the entry or helper of `upstreamAuthFile` that the last call has used, if any. It is no secret. */

@@ -13,7 +13,7 @@ import type { Policy } from "../../shared/policy/policy.ts";
 import { firstMatch } from "../../shared/policy/rule.ts";
 import type { RetentionRule } from "../../shared/policy/sections/retention.ts";
 import { mayDeleteManifests } from "../../shared/policy/sections/retention.ts";
-import type { ExpiringUpstream } from "../../shared/policy/sections/upstreams.ts";
+import { type ExpiringUpstream, followRuleOf, upstreamOf } from "../../shared/policy/sections/upstreams.ts";
 import type { Ages } from "./ages.ts";
 
 export type TagFacts = {
@@ -209,6 +209,7 @@ function longer(left: Terms | undefined, right: Terms | undefined): Terms | unde
 
 function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts, ages: Ages): Expired[] {
   const expired: Expired[] = [];
+  const from = upstreamOf(policy.upstreams, repo);
   const newestFirst = tags.toSorted((left, right) => Number(right.hlc - left.hlc));
   for (const [rule, own] of Map.groupBy(newestFirst, ({ tag }) => firstMatch(policy.retention, repo, tag))) {
     if (rule?.keep === undefined) continue;
@@ -219,7 +220,9 @@ function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts,
         images.has(facts.digest) ||
         (keep.forMs !== undefined && !ages.hasAge(wallMsOf(facts.hlc), keep.forMs)) ||
         keep.tags.some((glob) => glob.matches(facts.tag)) ||
-        firstMatch(policy.immutable, repo, facts.tag) !== undefined;
+        firstMatch(policy.immutable, repo, facts.tag) !== undefined ||
+        // The next round would bring it back.
+        followRuleOf(from, facts.tag) !== undefined;
       if (!isKept) expired.push({ kind: "tag", rule, pulledForMs: rule.pulledForMs ?? 0, ...facts });
     }
   }

@@ -4,7 +4,11 @@
  */
 import type { Hlc } from "../../shared/crdt/hlc.ts";
 import { type Digest, isDigest } from "../../shared/oci/digest.ts";
-import type { ExpiringUpstream } from "../../shared/policy/sections/upstreams.ts";
+import {
+  type ExpiringUpstream,
+  followRuleOf,
+  type UpstreamRepository,
+} from "../../shared/policy/sections/upstreams.ts";
 import type { Ages } from "./ages.ts";
 import { type Expired, type PullFacts, type TagFacts, usedSince } from "./retention.ts";
 
@@ -22,6 +26,15 @@ export type CachedManifest = {
 };
 
 export type CacheFacts = { readonly manifests: ReadonlyMap<Digest, CachedManifest> };
+
+/** What is followed does not expire. */
+export function withFollowedPinned({ manifests }: CacheFacts, from: UpstreamRepository | undefined): CacheFacts {
+  const pinned = manifests.entries().map(([digest, one]) => {
+    const isFollowed = one.tags.some(({ tag }) => followRuleOf(from, tag) !== undefined);
+    return [digest, isFollowed ? { ...one, isPinned: true } : one] as const;
+  });
+  return { manifests: new Map(pinned) };
+}
 
 /** `nextMs` is the first time at which the same facts may let more expire; infinite if there is none. */
 export function decideUnused(

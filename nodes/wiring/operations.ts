@@ -30,9 +30,11 @@ import { AwaitFreshness } from "../registry/consistency/await-freshness.ts";
 import { AwaitVersion } from "../registry/consistency/await-version.ts";
 import { NodesAhead } from "../registry/consistency/nodes-ahead.ts";
 import { SpreadChanges } from "../registry/consistency/spread-changes.ts";
+import { PlanFollow } from "../registry/follow/plan-follow.ts";
 import { CollectEverywhere } from "../registry/gc/collect-everywhere.ts";
 import { Purge } from "../registry/gc/purge.ts";
 import { ListConflicts } from "../registry/lists/list-conflicts.ts";
+import { ListDigests } from "../registry/lists/list-digests.ts";
 import { ListHistory } from "../registry/lists/list-history.ts";
 import { ListReferrers } from "../registry/lists/list-referrers.ts";
 import { ListRepositories } from "../registry/lists/list-repositories.ts";
@@ -183,6 +185,7 @@ function policyOperations(parts: Parts) {
     describeScan,
     requestScan,
     planGate,
+    planFollow: new PlanFollow({ ...core, upstreamAccess: parts.upstreamAccess }),
     searchVulnerabilities: new SearchVulnerabilities({ ...core, pulls, vulnerabilityIndex, clusterView }),
   };
 }
@@ -227,6 +230,7 @@ function listings(parts: Parts) {
     repeatedPush: new RepeatedPush({ ...runtime, policy, placement, pulls, datedTags }),
     listTags: new ListTags({ reader, lists, policy, upstreamCache }),
     listTagStates: new ListTagStates({ ...runtime, ...members, reader, lists, pulls }),
+    listDigests: new ListDigests({ reader, lists, datedTags }),
     listReferrers: new ListReferrers({ reader, lists, policy, upstreamCache }),
     listRepositories: new ListRepositories({ lists }),
     manifestTags: reader,

@@ -60,6 +60,7 @@ import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
 import { PushBlob } from "../registry/blobs/push-blob.ts";
 import { AskPeers } from "../registry/consistency/ask-peers.ts";
 import { FetchAhead } from "../registry/fetch-ahead/fetch-ahead.ts";
+import { Follow } from "../registry/follow/follow.ts";
 import { OverruleDeletes } from "../registry/overrule/overrule-deletes.ts";
 import { PushedImages } from "../registry/policy/pushed-images.ts";
 import { Quotas } from "../registry/policy/quotas.ts";
@@ -279,6 +280,8 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const claims = { unfinished, placement, overrule, retention, transfers };
   const gc: Collector = new Collector({ ...core, ...claims, config, feed, evictionWindow });
+  const caching = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
+  sync.add(new Follow({ ...caching, watchDisk, startCatchUp: below.startCatchUp }));
   return {
     ...below,
     unfinished,
@@ -291,15 +294,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
     gc,
     earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, followThreshold }),
     copies: new Copies({ ...core, self: metadata.self, feed, images: feed.images, map: placement.map, reports }),
-    upstreamCache: new UpstreamCache({
-      ...core,
-      ...transfers,
-      quotas,
-      signatures,
-      upstreamAccess,
-      probeMiss,
-      gate,
-    }),
+    upstreamCache: new UpstreamCache({ ...caching, gate }),
     fetchAhead: new FetchAhead({ ...runtime, ...storage, ...transfers, gate }),
     backups: new Backups({ ...runtime, ...storage, ...members, ...transfers, newNode }),
     pushedImages: new PushedImages({ ...core, feed }),

@@ -160,6 +160,20 @@ const GATE_PLAN = Type.Object({
 });
 export type GatePlanJson = Static<typeof GATE_PLAN>;
 
+const FOLLOW_PLAN = Type.Object({
+  rule: Type.String({ description: "Its place in the policy, such as upstreams[0].follow[1]." }),
+  match: Type.String({ description: "The rule's glob on repositories." }),
+  remote: Type.String({ description: "The address of the upstream." }),
+  repositories: count("Those that were compared."),
+  tags: count("Their tags at the upstream that the rule matches."),
+  toCopy: count("Those of `tags` that are missing here, or show another image."),
+  toPrune: count("Tags that it would delete here."),
+  copies: Type.Array(Type.String(), { description: "The first few of `toCopy`." }),
+  prunes: Type.Array(Type.String(), { description: "The first few of `toPrune`." }),
+  problem: Type.Optional(Type.String({ description: "Why the numbers are incomplete." })),
+});
+export type FollowPlanJson = Static<typeof FOLLOW_PLAN>;
+
 export const PolicyPlanSchema = Type.Object({
   images: count("All images of the registry."),
   regions: Type.Array(
@@ -179,6 +193,7 @@ export const PolicyPlanSchema = Type.Object({
   quotas: Type.Array(QUOTA_USAGE),
   security: Type.Optional(GATE_PLAN),
   upstreams: Type.Optional(Type.Array(UpstreamSchema)),
+  follow: Type.Optional(Type.Array(FOLLOW_PLAN)),
   coverage: COVERAGE,
   removedProtections: REMOVED_PROTECTIONS,
   warnings: WARNINGS,

@@ -36,6 +36,14 @@ export const TagsSchema = Type.Object({
 });
 export type TagsJson = Static<typeof TagsSchema>;
 
+const DigestsSchema = Type.Object({
+  name: Type.String({ description: "Repository." }),
+  tags: Type.Array(Type.Object({ tag: Type.String(), digest: Type.String() }), { description: "In any order." }),
+  referrers: Type.Array(Type.Object({ subject: Type.String(), digest: Type.String() }), {
+    description: "The manifests that have a subject.",
+  }),
+});
+
 export const HistorySchema = Type.Object({
   name: Type.String({ description: "Repository." }),
   tag: Type.String({ description: "Tag." }),
@@ -90,6 +98,7 @@ export type ConflictsJson = Static<typeof ConflictsSchema>;
 export const REPOSITORIES_API = {
   list: { method: "GET", path: "/repositories", query: PageQuerySchema, response: RepositoriesSchema },
   tags: { method: "GET", path: "/repositories/<name>/tags", query: PageQuerySchema, response: TagsSchema },
+  digests: { method: "GET", path: "/repositories/<name>/digests", response: DigestsSchema },
   history: { method: "GET", path: "/repositories/<name>/tags/<tag>/history", response: HistorySchema },
   conflicts: { method: "GET", path: "/conflicts", query: PageQuerySchema, response: ConflictsSchema },
 } as const;

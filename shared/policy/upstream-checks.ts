@@ -5,7 +5,7 @@ import { covers, mayOverlap } from "../glob/compare.ts";
 import { hostnameOf, isLoopbackHost } from "../host-port.ts";
 import type { Problem } from "../yaml/problem.ts";
 import type { Policy } from "./policy.ts";
-import { formatRule, ruleJson } from "./rule.ts";
+import { formatRule, type Rule, ruleJson } from "./rule.ts";
 import { isExpiring, isHub, type UpstreamRule } from "./sections/upstreams.ts";
 
 const section = "upstreams";
@@ -36,12 +36,20 @@ function contains(outer: UpstreamRule, inner: UpstreamRule): boolean {
 }
 
 export function* upstreamWarnings({ upstreams, retention }: Policy): Generator<PolicyWarningJson> {
-  for (const { prefix, url, allow } of upstreams) {
+  for (const { prefix, url, allow, follow } of upstreams) {
     if (url.startsWith("http:") && !isLoopbackHost(hostnameOf(new URL(url)))) {
       yield { section, message: `upstream ${prefix} is read without TLS, so its tags can be forged on the way` };
     }
     if (allow.pattern.startsWith(`${prefix}/`)) {
       yield { section, message: `upstream ${prefix}: allow is matched against names without the prefix` };
+    }
+    for (const { match } of follow) {
+      const start = `upstream ${prefix}: follow ${match.pattern}`;
+      if (match.pattern.startsWith(`${prefix}/`)) {
+        yield { section, message: `${start} is matched against names without the prefix` };
+      } else if (!mayOverlap(match, allow)) {
+        yield { section, message: `${start} copies nothing, because it is outside allow` };
+      }
     }
   }
   for (const rule of retention) {
@@ -84,8 +92,15 @@ function lossesOf(
     next.allow.pattern !== old.allow.pattern &&
       !covers(old.allow, next.allow) &&
       `more than ${old.allow.pattern} can be fetched`,
+    ...next.follow
+      .filter((rule) => rule.prunes && !old.follow.some((was) => was.prunes && formatGlobs(was) === formatGlobs(rule)))
+      .map((rule) => `${formatGlobs(rule)} is deleted here when the upstream deletes it`),
     isExpiring(next) &&
       next.unusedForMs < unusedForMs &&
       `images are deleted after ${formatDuration(next.unusedForMs)} without a pull`,
   ];
+}
+
+function formatGlobs({ match, tags }: Rule): string {
+  return tags === undefined ? match.pattern : `${match.pattern}:${tags.pattern}`;
 }

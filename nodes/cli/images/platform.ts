@@ -4,9 +4,9 @@ import { jsonIn } from "../../../shared/encoding/json-in.ts";
 import { INDEX_DEPTH_MAX, MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
 import { formatPlatform, isRunnable, isSupported, type Platform, platformOf } from "../../../shared/oci/descriptor.ts";
 import { isImageConfigMediaType, isImageMediaType } from "../../../shared/oci/media-types.ts";
+import { platformDistance } from "../../../shared/oci/platform-match.ts";
 import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
 import type { ImageReader } from "./image.ts";
-import { platformDistance } from "./platform-match.ts";
 import { manifestIn } from "./transfer.ts";
 
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: "amd64", ia32: "386", ppc64: "ppc64le" };

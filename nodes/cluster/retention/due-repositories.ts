@@ -109,7 +109,8 @@ export class DueRepositories {
         tags,
         hasKeys: signers !== undefined,
       }));
-      return fingerprintOf(retention, immutable, signed, upstreams.filter(isExpiring));
+      const keeping = upstreams.filter((rule) => isExpiring(rule) || rule.follow.length > 0);
+      return fingerprintOf(retention, immutable, signed, keeping);
     });
   }
 }

@@ -7,10 +7,15 @@ import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { ruleJson } from "../../../shared/policy/rule.ts";
-import { type ExpiringUpstream, expiringUpstreamOf, isExpiring } from "../../../shared/policy/sections/upstreams.ts";
+import {
+  type ExpiringUpstream,
+  expiringUpstreamOf,
+  isExpiring,
+  upstreamOf,
+} from "../../../shared/policy/sections/upstreams.ts";
 import type { Expired, PullFacts, RetentionDecision } from "../../protocol/retention.ts";
 import { decideRetention, NO_PULLS, nameOf, nextExpiryMs, remainingTags } from "../../protocol/retention.ts";
-import { decideUnused } from "../../protocol/unused-images.ts";
+import { decideUnused, withFollowedPinned } from "../../protocol/unused-images.ts";
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import { readCacheFacts } from "../../storage/images/cache-facts.ts";
 import { withExemptions } from "../../storage/images/retention-exemptions.ts";
@@ -112,7 +117,8 @@ async function scanCache(
   repo: RepositoryName,
   { upstream, signal, isMarkingOnly }: Required<ScanOptions> & { readonly upstream: ExpiringUpstream },
 ): Promise<ScannedRepository> {
-  const facts = await readCacheFacts(deps.store, repo, policy, signal);
+  const stored = await readCacheFacts(deps.store, repo, policy, signal);
+  const facts = stored && withFollowedPinned(stored, upstreamOf(policy.upstreams, repo));
   const ages = deps.ageClock.now();
   const atMs = ages.nowMs;
   const nothing: ScannedRepository = {

@@ -3,14 +3,15 @@ import { backoffMs } from "../../../shared/backoff.ts";
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { JsonObject } from "../../../shared/encoding/json.ts";
-import { unreachable } from "../../../shared/invariant.ts";
+import { invariant, unreachable } from "../../../shared/invariant.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName, type Reference, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
-import { expectKnown } from "../../../shared/policy/policy.ts";
+import { expectKnown, type Policy } from "../../../shared/policy/policy.ts";
 import {
+  cachedAs,
   isHub,
   projectOf,
   type UpstreamRepository,
@@ -20,7 +21,15 @@ import {
 } from "../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { RelayedQuestion, UpstreamAnswer, UpstreamQuestion } from "../../ports/upstream-questions.ts";
-import type { UpstreamBlobRead, UpstreamManifest, UpstreamSource, Upstreams } from "../../ports/upstreams.ts";
+import type {
+  UpstreamBlobRead,
+  UpstreamChange,
+  UpstreamDigests,
+  UpstreamManifest,
+  UpstreamRoot,
+  UpstreamSource,
+  Upstreams,
+} from "../../ports/upstreams.ts";
 import { PeerRoutes, type PeerRoutesDeps } from "./peer-routes.ts";
 import { UpstreamBackoff, type UpstreamCall } from "./upstream-backoff.ts";
 import { type ManifestResult, UpstreamCounters } from "./upstream-counters.ts";
@@ -29,9 +38,12 @@ import { type ManifestResult, UpstreamCounters } from "./upstream-counters.ts";
 const ATTEMPTS_MAX = 3;
 const RETRY = { firstMs: 200 };
 const RETRY_WAIT_MS_MAX = 5_000;
+/** The name under which the request for the catalogue is paused, counted and passed to peers. */
+const CATALOG = parseRepositoryName("catalog");
 
 type Deps = Pick<Ports, "upstreams" | "clock" | "telemetry"> & PeerRoutesDeps & { readonly isRescue: boolean };
 
+type Asked = UpstreamRepository & Pick<UpstreamSource, "isFollowing">;
 type Request = Pick<UpstreamCall, "method" | "item">;
 
 /**
@@ -51,8 +63,20 @@ export class UpstreamAccess {
     this.routes = new PeerRoutes(deps);
   }
 
-  async resolve(from: UpstreamRepository, reference: Reference, signal: AbortSignal): Promise<Digest | undefined> {
-    return (await this.#ask(from, { method: "resolve", reference }, signal)).digest;
+  /** Returns an access that obeys a policy which is not in force, and counts nothing. */
+  forDraft(draft: Policy): UpstreamAccess {
+    const ignore = (): void => undefined;
+    const telemetry = { log: ignore, count: ignore, set: ignore, observe: ignore };
+    return new UpstreamAccess({ ...this.#deps, telemetry, policy: { current: () => draft } });
+  }
+
+  /** Lets the next calls through, although earlier ones have failed. */
+  resume({ url }: UpstreamRule): void {
+    this.#backoff.resume(url);
+  }
+
+  async resolve(from: Asked, reference: Reference, signal: AbortSignal): Promise<Digest | undefined> {
+    return (await this.#ask(from, { method: "resolve", reference, ...purposeOf(from) }, signal)).digest;
   }
 
   async manifest(
@@ -72,13 +96,39 @@ export class UpstreamAccess {
     return (await this.#ask(from, { method: "tags" }, signal)).tags;
   }
 
-  async referrers(from: UpstreamRepository, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
-    return (await this.#ask(from, { method: "referrers", subject }, signal)).referrers ?? [];
+  async referrers(from: Asked, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
+    return (await this.#ask(from, { method: "referrers", subject, ...purposeOf(from) }, signal)).referrers ?? [];
+  }
+
+  async catalog(rule: UpstreamRule, signal: AbortSignal): Promise<readonly RepositoryName[] | undefined> {
+    const from = cachedAs(rule, CATALOG);
+    invariant(from !== undefined, "a prefix leaves room for a short name");
+    return (await this.#ask(from, { method: "catalog" }, signal)).catalog;
+  }
+
+  /** Whether the next three may be asked. No peer asks them for this node. */
+  isMeridian(rule: UpstreamRule): boolean {
+    return this.#deps.upstreams?.isMeridian(rootOf(rule).url) === true && this.routes.relayFor(rule.url) === undefined;
+  }
+
+  async digests(from: UpstreamRepository, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
+    const request = { method: "digests", item: "" } as const;
+    return await this.#call(from, request, async (port, source) => await port.digests(source, signal), signal);
+  }
+
+  async wasDeleted(from: UpstreamRepository, tag: Tag, signal: AbortSignal): Promise<boolean> {
+    const request = { method: "wasDeleted", item: tag } as const;
+    return await this.#call(from, request, async (port, source) => await port.wasDeleted(source, tag, signal), signal);
+  }
+
+  async *changes(rule: UpstreamRule, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {
+    this.counters.noteRequest(rule);
+    yield* this.#deps.upstreams?.changes(rootOf(rule), agoMs, signal) ?? [];
   }
 
   /** Asks the upstream for a peer in `region`, by this node's own route, policy and login. */
   async answerPeer(region: Region, question: RelayedQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
-    const from = this.#allowed(question, region);
+    const from = this.#allowed(question, question, region);
     if (from.rule.url === question.url) return await this.#askDirectly(from, question, signal);
     const message = `the policy of this node has another upstream for ${from.repo}`;
     throw new RegistryError("DENIED", { repository: from.repo }, { message });
@@ -136,7 +186,7 @@ export class UpstreamAccess {
   }
 
   async #ask(asked: UpstreamRepository, question: UpstreamQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
-    const from = this.#allowed(asked);
+    const from = this.#allowed(asked, question);
     const answer = await this.routes.ask({ from, question }, this.#askDirectly(from, question, signal), signal);
     if (answer.failure !== undefined) throw answer.failure;
     return answer;
@@ -152,7 +202,7 @@ export class UpstreamAccess {
       return await this.#call(
         from,
         request,
-        async (port, source) => await answerOf(port, source, question, signal),
+        async (port, source) => await answerOf(port, { ...source, ...rootOf(from.rule) }, question, signal),
         signal,
       );
     } catch (cause) {
@@ -197,7 +247,7 @@ export class UpstreamAccess {
   }
 
   #begin(from: UpstreamRepository, request: Request) {
-    const { rule, remote } = this.#allowed(from);
+    const { rule, remote } = this.#allowed(from, request);
     const port = this.#deps.upstreams;
     if (port === undefined) throw new UpstreamError("unreachable", "this node has no client for other registries");
     const source = sourceOf(rule, remote);
@@ -208,14 +258,18 @@ export class UpstreamAccess {
   }
 
   /** Looks the repository up again, because the caller's rule may be from an earlier policy. */
-  #allowed({ repo }: Pick<UpstreamRepository, "repo">, region = this.#deps.metadata.self.region): UpstreamRepository {
+  #allowed(
+    { repo }: Pick<UpstreamRepository, "repo">,
+    { method }: Pick<Request, "method">,
+    region = this.#deps.metadata.self.region,
+  ): UpstreamRepository {
     const policy = this.#deps.policy.current();
     const denied = (message: string): RegistryError => new RegistryError("DENIED", { repository: repo }, { message });
     expectKnown(policy);
     if (this.#deps.isRescue) throw denied("this node was started with --rescue and fetches nothing from upstreams");
     const current = upstreamOf(policy.upstreams, repo);
     if (current === undefined) throw denied(`the policy has no upstream for ${repo} any more`);
-    if (!current.rule.allow.matches(current.remote)) {
+    if (method !== "catalog" && !current.rule.allow.matches(current.remote)) {
       if (isHub(current.rule)) throw denied(`this edge follows only ${current.rule.allow.pattern} of its hub`);
       throw denied(`the policy does not allow ${current.remote} from the upstream ${current.rule.prefix}`);
     }
@@ -228,32 +282,46 @@ export class UpstreamAccess {
 
 /** Harbor and Artifactory take the project as the first part of a repository's name. */
 function sourceOf(rule: UpstreamRule, remote: RepositoryName): UpstreamSource {
+  const { url, project } = rootOf(rule);
+  return { url, remote: project === "" ? remote : parseRepositoryName(`${project}/${remote}`) };
+}
+
+function rootOf(rule: UpstreamRule): UpstreamRoot {
   const url = new URL(rule.url);
-  const project = projectOf(url);
-  return { url: url.origin, remote: project === "" ? remote : parseRepositoryName(`${project}/${remote}`) };
+  return { url: url.origin, project: projectOf(url) };
+}
+
+function purposeOf({ isFollowing }: Asked): { readonly isFollowing?: true } {
+  return isFollowing === true ? { isFollowing } : {};
 }
 
 function itemOf(question: UpstreamQuestion): string {
-  if (question.method === "tags") return "";
+  if (question.method === "tags" || question.method === "catalog") return "";
   if (question.method === "referrers") return question.subject;
   return question.reference.kind === "tag" ? question.reference.tag : question.reference.digest;
 }
 
 async function answerOf(
   port: Upstreams,
-  source: UpstreamSource,
+  source: UpstreamSource & UpstreamRoot,
   question: UpstreamQuestion,
   signal: AbortSignal,
 ): Promise<UpstreamAnswer> {
   switch (question.method) {
     case "resolve":
-      return { digest: await port.resolve(source, question.reference, signal) };
+      return {
+        digest: await port.resolve({ ...source, isFollowing: question.isFollowing }, question.reference, signal),
+      };
     case "manifest":
       return { manifest: await port.manifest(source, question.reference, signal) };
     case "tags":
       return { tags: await port.tags(source, signal) };
     case "referrers":
-      return { referrers: await port.referrers(source, question.subject, signal) };
+      return {
+        referrers: await port.referrers({ ...source, isFollowing: question.isFollowing }, question.subject, signal),
+      };
+    case "catalog":
+      return { catalog: await port.catalog(source, signal) };
     default:
       return unreachable(question);
   }

@@ -17,7 +17,7 @@ const OUTAGE_REPOSITORIES = 3;
 const PAUSES_MAX = 10_000;
 
 export type UpstreamCall = UpstreamSource & {
-  readonly method: Exclude<keyof Upstreams, "rateLimit" | "loginFor">;
+  readonly method: Exclude<keyof Upstreams, "rateLimit" | "loginFor" | "isMeridian" | "changes">;
   /** The tag or digest, if any. */
   readonly item: string;
 };
@@ -40,6 +40,13 @@ export class UpstreamBackoff {
       if (pause === undefined) continue;
       const leftMs = pause.untilMs - this.#clock.monotonicMs();
       if (leftMs > 0) throw new UpstreamError(pause.error.kind, pause.error.message, leftMs);
+    }
+  }
+
+  /** Ends the pauses for an upstream, but for those that it has asked for. */
+  resume(url: string): void {
+    for (const [key, { error }] of [...this.#pauses]) {
+      if (key.startsWith(`${url} `) && error.kind !== "limited") this.#pauses.delete(key);
     }
   }
 

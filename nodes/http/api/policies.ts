@@ -59,6 +59,7 @@ export const POLICY_ROUTES: readonly Route[] = [
       const quotas = await operations.quotas.usage(policy, signal);
       const security = await operations.planGate.run(policy, signal, onRead);
       const { coverage, warnings } = await operations.ruleCoverage.run(policy, signal, { onRead });
+      const follow = await operations.planFollow.run(policy, signal);
       const removedProtections = operations.applyPolicy.removedBy(policy);
       return {
         images,
@@ -68,6 +69,7 @@ export const POLICY_ROUTES: readonly Route[] = [
         quotas,
         ...defined({ security }),
         ...(policy.upstreams.length === 0 ? {} : { upstreams: policy.upstreams.map(upstreamJson) }),
+        ...(follow.length === 0 ? {} : { follow }),
         ...(coverage.length === 0 ? {} : { coverage }),
         removedProtections,
         ...warningsJson([...operations.applyPolicy.warningsOf(policy), ...warnings]),

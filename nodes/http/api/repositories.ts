@@ -44,6 +44,17 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       return { name, tags, ...pullCoverageJson(pulls), ...defined({ next }) };
     },
   }),
+  apiRoute(REPOSITORIES_API.digests, {
+    access: "pull",
+    summary: "All tags and referrers of a repository in one answer, for a registry that follows it",
+    handle: async (call, { operations: { listDigests }, scans }) => {
+      const name = parseRepositoryName(pathParam(call, "name"));
+      return await scans.run(name, async () => {
+        call.signal.throwIfAborted();
+        return { name, ...(await listDigests.run(name)) };
+      });
+    },
+  }),
   apiRoute(REPOSITORIES_API.history, {
     access: "pull",
     summary: "Who moved a tag, where, when, from what to what",

@@ -6,11 +6,14 @@ import { LRUCache } from "lru-cache";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { JsonObject } from "../../../shared/encoding/json.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { isTag, type Reference, type Tag } from "../../../shared/oci/reference.ts";
+import { isTag, type Reference, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type {
   RateLimit,
   UpstreamBlobRead,
+  UpstreamChange,
+  UpstreamDigests,
   UpstreamManifest,
+  UpstreamRoot,
   UpstreamSource,
   Upstreams,
 } from "../../ports/upstreams.ts";
@@ -19,7 +22,8 @@ import { byTag, RegistryClient } from "../registry-client/registry-client.ts";
 import { unlessRemoteFails } from "../registry-client/remote-error.ts";
 import { Dialer, type Network } from "./dialer.ts";
 import { upstreamFailure } from "./failure.ts";
-import { forOneList } from "./list-pages.ts";
+import { forOneList, nameBelow } from "./list-pages.ts";
+import { MeridianApi } from "./meridian-api.ts";
 import { Session, type SessionOptions } from "./session.ts";
 
 const SESSIONS_MAX = 256;
@@ -39,7 +43,8 @@ export class HttpUpstreams implements Upstreams {
   }
 
   async resolve(source: UpstreamSource, reference: Reference, signal: AbortSignal): Promise<Digest | undefined> {
-    return (await answerOf(source, this.#client(source).find(source.remote, reference, signal, "pull")))?.digest;
+    const purpose = source.isFollowing === true ? "inspect" : "pull";
+    return (await answerOf(source, this.#client(source).find(source.remote, reference, signal, purpose)))?.digest;
   }
 
   async manifest(
@@ -84,6 +89,7 @@ export class HttpUpstreams implements Upstreams {
 
   /** An empty list proves nothing: a proxy may answer the API from its own store, and pass only the tag on. */
   async referrers(source: UpstreamSource, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
+    if (source.isFollowing === true) return bounded((await this.#listedReferrers(source, subject, signal)) ?? []);
     const listed = await orFailure(this.#listedReferrers(source, subject, signal));
     const hasList = listed !== undefined && !(listed instanceof UpstreamError);
     if (hasList && listed.length > 0) return bounded(listed);
@@ -115,6 +121,34 @@ export class HttpUpstreams implements Upstreams {
     return entriesOf(await this.manifest(source, tag, signal), subject) ?? [];
   }
 
+  async catalog({ url, project }: UpstreamRoot, signal: AbortSignal): Promise<readonly RepositoryName[] | undefined> {
+    const session = this.#sessions.memo(url);
+    const client = new RegistryClient(session.base, forOneList(session.senderFor(project)));
+    const names = await answerOf({ url }, Array.fromAsync(client.catalog(signal)));
+    return names?.flatMap((name) => nameBelow(project, name) ?? []);
+  }
+
+  isMeridian(url: string): boolean {
+    return this.#sessions.peek(url)?.isMeridian === true;
+  }
+
+  async digests(source: UpstreamSource, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
+    return await answerOf(source, this.#api(source.url, source.remote).digests(source.remote, signal));
+  }
+
+  async wasDeleted(source: UpstreamSource, tag: Tag, signal: AbortSignal): Promise<boolean> {
+    const asking = this.#api(source.url, source.remote).wasDeleted(source.remote, tag, signal);
+    return (await answerOf(source, asking)) === true;
+  }
+
+  async *changes(root: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {
+    try {
+      yield* this.#api(root.url, root.project).changes(root.project, agoMs, signal);
+    } catch (cause) {
+      throw upstreamFailure(cause, new URL(root.url).host);
+    }
+  }
+
   rateLimit(url: string): RateLimit | undefined {
     return this.#sessions.peek(url)?.rateLimit;
   }
@@ -125,6 +159,11 @@ export class HttpUpstreams implements Upstreams {
 
   async close(): Promise<void> {
     await this.#dialer.close();
+  }
+
+  #api(url: string, path: string): MeridianApi {
+    const session = this.#sessions.memo(url);
+    return new MeridianApi(session.base, session.senderFor(path));
   }
 
   #client({ url, remote }: UpstreamSource): RegistryClient {
@@ -138,7 +177,10 @@ export class HttpUpstreams implements Upstreams {
   }
 }
 
-async function answerOf<Answer>({ url }: UpstreamSource, call: Promise<Answer>): Promise<Answer | undefined> {
+async function answerOf<Answer>(
+  { url }: Pick<UpstreamSource, "url">,
+  call: Promise<Answer>,
+): Promise<Answer | undefined> {
   try {
     return await unlessRemoteFails(["notFound"], call);
   } catch (cause) {

@@ -20,6 +20,13 @@ export function lazyUpstreams(options: HttpUpstreamsOptions): ClosableUpstreams 
     },
     tags: async (...args) => await (await load()).tags(...args),
     referrers: async (...args) => await (await load()).referrers(...args),
+    catalog: async (...args) => await (await load()).catalog(...args),
+    isMeridian: (url) => loaded?.isMeridian(url) === true,
+    digests: async (...args) => await (await load()).digests(...args),
+    wasDeleted: async (...args) => await (await load()).wasDeleted(...args),
+    async *changes(...args) {
+      yield* (await load()).changes(...args);
+    },
     rateLimit: (url) => loaded?.rateLimit(url),
     loginFor: (source) => loaded?.loginFor(source),
     close: async () => await loaded?.close(),

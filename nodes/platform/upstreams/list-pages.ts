@@ -1,4 +1,5 @@
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { isRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Sender } from "../registry-client/client.ts";
 
 const PAGES_MAX = 1_000;
@@ -28,4 +29,11 @@ export function forOneList(sender: Sender): Sender {
       return { ...response, bytes };
     },
   };
+}
+
+/** Returns the name without the project, unless it is that of another project's repository. */
+export function nameBelow(project: string, name: string): RepositoryName | undefined {
+  const start = project === "" ? "" : `${project}/`;
+  const rest = name.slice(start.length);
+  return name.startsWith(start) && isRepositoryName(rest) ? rest : undefined;
 }

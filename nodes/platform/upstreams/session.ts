@@ -9,7 +9,7 @@ import type { RateLimit } from "../../ports/upstreams.ts";
 import type { Environment } from "../outbound/choose-proxy.ts";
 import type { Credentials } from "../registry-client/auth/credentials.ts";
 import { HttpClient, type Sender } from "../registry-client/client.ts";
-import type { HttpRequest, HttpResponse } from "../registry-client/http/message.ts";
+import { type HttpRequest, type HttpResponse, isFromMeridian } from "../registry-client/http/message.ts";
 import { RemoteError } from "../registry-client/remote-error.ts";
 import type { AuthFile } from "./auth-file.ts";
 import { type Dialer, IDLE_MS_MAX } from "./dialer.ts";
@@ -26,6 +26,7 @@ export type SessionOptions = {
 export class Session {
   readonly base: URL;
   rateLimit: RateLimit | undefined;
+  isMeridian = false;
   readonly #dialer: Dialer;
   readonly #options: SessionOptions;
   /** By their credentials. */
@@ -58,6 +59,7 @@ export class Session {
       if (!isDeepStrictEqual(latest, credentials)) outcome = await this.#attempt(latest, request, signal);
     }
     if (outcome instanceof UpstreamError) throw outcome;
+    this.isMeridian ||= isFromMeridian(outcome);
     this.rateLimit = rateLimitIn(outcome) ?? this.rateLimit;
     return outcome;
   }

@@ -1,10 +1,11 @@
 import { REFERRERS_PAGE_BYTES_MAX, REFERRERS_SKIPPED_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import { isHub, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import { followRuleOf, isHub, type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { isSignatureArtifact } from "../../../shared/security/cosign.ts";
 import { ImageReader } from "../../cluster/scanning/image-reader.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Lists, Referrer } from "../../storage/reader/lists.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { staleWarning } from "../upstreams/shared-calls.ts";
@@ -63,15 +64,23 @@ export class ListReferrers {
     if (from === undefined) return await pageOfReferrers(lists.referrers(repo, subject, after), request);
 
     const own = (await Array.fromAsync(lists.referrers(repo, subject))).flat();
-    // An edge copies the referrers with their subject, and must serve both without its hub.
-    const isAtEdge = isHub(from.rule) && (await this.#deps.reader.manifest(repo, subject)) !== undefined;
-    const isOwnEnough = isAtEdge || (await this.#isEnough(own, request));
+    const isOwnEnough = (await this.#isEnough(own, request)) || (await this.#isFollowed(from, subject));
     const call = upstreamCache.lists.referrers(from, subject);
     const { value: theirs = [], failure } = await (isOwnEnough ? call.timely : call.ended);
     if (failure !== undefined && !isOwnEnough) throw failure;
     const all = inDigestOrder([...theirs, ...own]).filter(({ digest }) => digest > (after ?? ""));
     const page = await pageOfReferrers([all], request);
     return failure === undefined ? page : { ...page, warning: staleWarning(failure.message) };
+  }
+
+  /** The referrers of a followed image are copied with it. An edge must serve all that it has without its hub. */
+  async #isFollowed(from: UpstreamRepository, subject: Digest): Promise<boolean> {
+    if (from.rule.follow.length === 0) return false;
+    if (isHub(from.rule)) return (await this.#deps.reader.manifest(from.repo, subject)) !== undefined;
+    const graph = new RepositoryGraph(this.#deps.reader.view, from.repo);
+    const isFollowed = (tag: Tag): boolean => followRuleOf(from, tag) !== undefined;
+    if ((await graph.tagsOf(subject)).some(isFollowed)) return true;
+    return (await graph.rootsOf(subject)).some(({ tags }) => tags.some(isFollowed));
   }
 
   /** Verifiers ignore warnings, so the cached referrers answer only if they have what the client is looking for. */

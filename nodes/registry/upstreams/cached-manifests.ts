@@ -12,8 +12,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
-import { firstMatch } from "../../../shared/policy/rule.ts";
-import { isHub, type UpstreamRepository, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
+import { followRuleOf, type UpstreamRepository, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
 import { markPlatform } from "../../cluster/placement/mark-platform.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
@@ -83,11 +82,10 @@ export class CachedManifests {
 
   /** Returns `undefined` if the tag, which shows `version`, is due for a check. */
   freshnessOf(from: UpstreamRepository, tag: Tag, version: Version): Freshness | undefined {
-    if (!isFromUpstream(version)) return HIT;
+    // A followed tag is checked in the background, so that no pull waits for an upstream that is away.
+    if (!isFromUpstream(version) || followRuleOf(from, tag) !== undefined) return HIT;
     const moving = this.#moving(from, tag, version);
     if (moving !== undefined) return moving;
-    // An edge must answer at once while its hub hangs, and following keeps the tag current.
-    if (isHub(from.rule) && firstMatch(from.rule.follow, from.remote, tag) !== undefined) return HIT;
     const { tagTtlMs } = from.rule;
     // The write was a check too, on whichever node. Its clock may be ahead.
     const writtenAgoMs = Math.abs(this.#deps.clock.wallMs() - wallMsOf(version.hlc));

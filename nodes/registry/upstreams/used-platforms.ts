@@ -11,7 +11,7 @@ import { type PlatformUse, platformUse } from "../../storage/images/platform-use
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 /** BuildKit's link from an attestation to its image. Docker pulls the two together. */
-const ATTESTED = "vnd.docker.reference.digest";
+export const ATTESTED = "vnd.docker.reference.digest";
 
 export type UsedPlatformsDeps = {
   readonly metadata: Pick<Metadata, "reader">;

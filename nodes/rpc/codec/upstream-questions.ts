@@ -12,33 +12,37 @@ import { parsedTag } from "./last-values.ts";
 
 export function upstreamQuestionToMessage(question: RelayedQuestion): UpstreamRequest {
   const { method, repo, url } = question;
-  if (question.method === "tags") return { method, url, repository: repo };
-  if (question.method === "referrers") return { method, url, repository: repo, reference: question.subject };
-  return { method, url, ...imageRequestToMessage(repo, question.reference) };
+  if (question.method === "tags" || question.method === "catalog") return { method, url, repository: repo };
+  const common = { method, url, isFollowing: question.isFollowing === true };
+  if (question.method === "referrers") return { ...common, repository: repo, reference: question.subject };
+  return { ...common, ...imageRequestToMessage(repo, question.reference) };
 }
 
 export function upstreamQuestionFromMessage(message: UpstreamRequest__Output): RelayedQuestion {
   const { method, url, repository: repo, reference } = message;
-  if (method === "resolve" || method === "manifest") return { method, url, ...imageRequestFromMessage(message) };
+  const common = message.isFollowing ? { url, isFollowing: true } : { url };
+  if (method === "resolve" || method === "manifest") return { method, ...common, ...imageRequestFromMessage(message) };
   if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
-  if (method === "tags") return { method, url, repo };
-  if (method === "referrers") return { method, url, repo, subject: parsedDigest(reference) };
+  if (method === "tags" || method === "catalog") return { method, url, repo };
+  if (method === "referrers") return { method, ...common, repo, subject: parsedDigest(reference) };
   throw new MalformedMessageError("a request for an upstream has an unknown method");
 }
 
-export function upstreamAnswerToMessage({ digest, manifest, tags, referrers, failure }: UpstreamAnswer): UpstreamReply {
+export function upstreamAnswerToMessage(answer: UpstreamAnswer): UpstreamReply {
+  const { digest, manifest, tags, referrers, catalog, failure } = answer;
   if (failure !== undefined) {
     const { kind, message, retryAfterMs } = failure;
     return { failure: { kind, message, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) } };
   }
   if (manifest !== undefined) return { manifest };
+  if (catalog !== undefined) return { catalog: { entries: [...catalog] } };
   if (tags !== undefined) return { tags: { entries: [...tags] } };
   if (referrers !== undefined) return { referrers: { entries: referrers.map((entry) => JSON.stringify(entry)) } };
   return digest === undefined ? {} : { digest };
 }
 
 export function upstreamAnswerFromMessage(message: UpstreamReply__Output): UpstreamAnswer {
-  const { digest, manifest, tags, referrers, failure } = message;
+  const { digest, manifest, tags, referrers, catalog, failure } = message;
   if (failure !== null) {
     const kind = UPSTREAM_FAILURES.find((known) => known === failure.kind);
     const waitMs = failure.retryAfterMs === undefined ? undefined : milliseconds(failure.retryAfterMs);
@@ -48,6 +52,7 @@ export function upstreamAnswerFromMessage(message: UpstreamReply__Output): Upstr
     const { mediaType } = manifest;
     return { manifest: { digest: parsedDigest(manifest.digest), mediaType, bytes: bytes(manifest.bytes) } };
   }
+  if (catalog !== null) return { catalog: catalog.entries.filter(isRepositoryName) };
   if (tags !== null) return { tags: tags.entries.map((tag) => parsedTag(tag)) };
   if (referrers !== null) return { referrers: referrers.entries.map((entry) => parsedDescriptor(entry)) };
   return digest === undefined ? {} : { digest: parsedDigest(digest) };

@@ -45,6 +45,15 @@ export class Lists {
     return groups.flatMap((rows) => rows.map(({ key }) => keys.repositoryPart(key, 0)));
   }
 
+  /** Every manifest of `repo` that has a subject. */
+  async allReferrers(repo: RepositoryName): Promise<{ readonly subject: string; readonly digest: Digest }[]> {
+    const referrers = [];
+    for await (const rows of this.#view.groups(keys.referrersIn(repo))) {
+      for (const { key } of rows) referrers.push({ subject: keys.subjectPart(key), digest: keys.digestPart(key, 2) });
+    }
+    return referrers;
+  }
+
   /** Yields the manifests of `repo` that name `subject`, after `after`, in groups and in byte order of their digests. */
   async *referrers(repo: RepositoryName, subject: string, after?: string): AsyncIterable<readonly Referrer[]> {
     for await (const rows of this.#view.groups(keys.referrersOf(repo, subject, after))) {

@@ -158,6 +158,11 @@ export function repositoryPart(key: Uint8Array, index: number): RepositoryName {
   return part;
 }
 
+/** The subject in a row of `referrersIn`. It may be a digest that this registry does not support. */
+export function subjectPart(key: Uint8Array): string {
+  return partAt(key, 1);
+}
+
 export function digestPart(key: Uint8Array, index: number): Digest {
   const part = partAt(key, index);
   invariant(isDigest(part), "a key names a digest");

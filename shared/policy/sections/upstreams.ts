@@ -5,9 +5,9 @@ import { UPSTREAM_ACTOR_PREFIX } from "../../crdt/register.ts";
 import { compileGlob, type Glob, repositoryGlobField } from "../../glob/glob.ts";
 import { ACTOR_LENGTH_MAX } from "../../limits.ts";
 import { isDockerHub } from "../../oci/docker-hub.ts";
-import { isRepositoryName, type RepositoryName } from "../../oci/reference.ts";
+import { isRepositoryName, type RepositoryName, type Tag } from "../../oci/reference.ts";
 import { closedObject, durationField, millisecondsOf } from "../../yaml/fields.ts";
-import { parseRule, type Rule } from "../rule.ts";
+import { firstMatch, parseRule, type Rule } from "../rule.ts";
 import { FOLLOW_RULE, type FollowRule, parseFollowRule } from "./follow.ts";
 
 const DEFAULT_TAG_TTL = "5m";
@@ -101,6 +101,12 @@ export function upstreamOf(rules: readonly UpstreamRule[], repo: RepositoryName)
     if (isRepositoryName(remote)) return { rule, repo, remote };
   }
   return undefined;
+}
+
+/** Returns the rule that follows the tag, if any. */
+export function followRuleOf(from: UpstreamRepository | undefined, tag: Tag): FollowRule | undefined {
+  const rule = from && firstMatch(from.rule.follow, from.remote, tag);
+  return rule !== undefined && from?.rule.allow.matches(from.remote) === true ? rule : undefined;
 }
 
 /** Returns the upstream whose `unusedFor` takes the place of the retention rules in the repository. */

@@ -113,6 +113,7 @@ export class Member {
   #settings: Settings = {};
   #node: Node | undefined;
   #timers: SimTimers | undefined;
+  #crashes = 0;
 
   constructor(cluster: BlobCluster, name: string) {
     this.#cluster = cluster;
@@ -153,11 +154,12 @@ export class Member {
     const ports = { clock, disk, kv, telemetry, random, timers: this.#timers, peers: network.peers };
     const advertise = { registry: `http://${name}.test:5000`, peer: `${name}.test:7000` };
     this.#settings = settings;
+    const crashes = this.#crashes;
     this.#node = await world.run(
       createNode(
         parsed.config,
         advertise,
-        { ...ports, scanner: settings.scanner, upstreams: upstreams.portOf(name) },
+        { ...ports, scanner: settings.scanner, upstreams: upstreams.portOf(name, () => this.#crashes > crashes) },
         { blobInlineBytesMax: 0, ...settings.tunables },
       ),
     );
@@ -172,6 +174,7 @@ export class Member {
   /** Cuts the power. */
   async crash(): Promise<void> {
     this.#timers?.stop();
+    this.#crashes += 1;
     this.#cluster.network.kill(this.name);
     // What the broken calls set off must not run beside the next process.
     await this.#cluster.world.runFor(1);

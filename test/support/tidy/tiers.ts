@@ -81,6 +81,7 @@ const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: rea
   { packages: /^undici$/, paths: ["nodes/cli/", "nodes/http/", "nodes/platform/", "test/"] },
   { packages: /^(?:@peculiar\/x509|reflect-metadata)$/, paths: ["nodes/platform/", "test/"] },
   { packages: /^(?:proper-lockfile|eventsource-parser)$/, paths: ["nodes/cli/"] },
+  { packages: /^eventsource-parser$/, paths: ["nodes/platform/"] },
   { packages: /^tar-stream$/, paths: ["nodes/cli/", "test/"] },
   { packages: /^standardwebhooks$/, paths: ["nodes/platform/", "test/"] },
   // A test reads what the project publishes: compose files, dashboards, schemas.

@@ -1,9 +1,9 @@
 import type { Command } from "commander";
 import { formatPlatform } from "../../../../shared/oci/descriptor.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
+import { platformDistance } from "../../../../shared/oci/platform-match.ts";
 import type { ImageReader, ImageWriter } from "../../images/image.ts";
 import { configuredPlatform, forPlatform, ownPlatform, parsePlatform } from "../../images/platform.ts";
-import { platformDistance } from "../../images/platform-match.ts";
 import { type FilePlace, parseTargetName } from "../../images/source-name.ts";
 import { transferImage } from "../../images/transfer.ts";
 import { createArchive } from "../../images/write/archive-writer.ts";

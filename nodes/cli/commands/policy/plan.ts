@@ -1,5 +1,10 @@
 import type { Command } from "commander";
-import type { PolicyPlanJson, QuotaUsageJson, RuleCoverageJson } from "../../../../shared/api/policies.ts";
+import type {
+  FollowPlanJson,
+  PolicyPlanJson,
+  QuotaUsageJson,
+  RuleCoverageJson,
+} from "../../../../shared/api/policies.ts";
 import type { UpstreamJson } from "../../../../shared/api/upstreams.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
 import { describeCoverage } from "../../../../shared/policy/plan-text.ts";
@@ -52,6 +57,7 @@ export function policyPlanText(plan: PolicyPlanJson): string {
     formatTable(COLUMNS, rows),
     ...(plan.coverage === undefined ? [] : [plan.coverage.map(coverageLine).join("")]),
     ...(plan.upstreams === undefined ? [] : [plan.upstreams.map(upstreamLine).join("")]),
+    ...(plan.follow === undefined ? [] : [plan.follow.map(followText).join("")]),
     ...(plan.retention.rules.length === 0 ? [] : [retentionText(plan.retention, RETENTION_ROWS_MAX)]),
     ...(plan.quotas.length === 0 ? [] : [plan.quotas.map(quotaLine).join("")]),
     ...(plan.security === undefined ? [] : [gateText(plan.security)]),
@@ -76,6 +82,18 @@ function coverageLine(coverage: RuleCoverageJson): string {
 function upstreamLine(upstream: UpstreamJson): string {
   const name = `${upstream.prefix}${upstream.default ? " (default)" : ""}`;
   return `upstream ${safeText(name)} caches ${safeText(upstream.url)}: ${upstreamTerms(upstream)}\n`;
+}
+
+function followText({ rule, match, remote, tags, toCopy, toPrune, copies, prunes, problem }: FollowPlanJson): string {
+  const names = (verb: string, first: readonly string[], all: number): readonly string[] =>
+    all === 0 ? [] : [`  ${verb} ${first.join(", ")}${all > first.length ? ", …" : ""}`];
+  const lines = [
+    `${rule} (${match}) would copy ${toCopy} of ${tags} tags from ${remote}, and prune ${toPrune}`,
+    ...names("copy", copies, toCopy),
+    ...names("prune", prunes, toPrune),
+    ...(problem === undefined ? [] : [`! the numbers of ${rule} are incomplete: ${problem}`]),
+  ];
+  return lines.map((line) => `${safeText(line)}\n`).join("");
 }
 
 function quotaLine({ rule, usedBytes, uploadBytes = 0, limitBytes, isCounting }: QuotaUsageJson): string {

@@ -10,6 +10,7 @@ export interface UpstreamReply {
   'tags'?: (_meridian_v1_UpstreamList | null);
   'referrers'?: (_meridian_v1_UpstreamList | null);
   'failure'?: (_meridian_v1_UpstreamFailure | null);
+  'catalog'?: (_meridian_v1_UpstreamList | null);
   '_digest'?: "digest";
 }
 
@@ -19,5 +20,6 @@ export interface UpstreamReply__Output {
   'tags': (_meridian_v1_UpstreamList__Output | null);
   'referrers': (_meridian_v1_UpstreamList__Output | null);
   'failure': (_meridian_v1_UpstreamFailure__Output | null);
+  'catalog': (_meridian_v1_UpstreamList__Output | null);
   '_digest'?: "digest";
 }

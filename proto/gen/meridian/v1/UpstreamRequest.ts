@@ -6,6 +6,7 @@ export interface UpstreamRequest {
   'repository'?: (string);
   'reference'?: (string);
   'url'?: (string);
+  'isFollowing'?: (boolean);
 }
 
 export interface UpstreamRequest__Output {
@@ -13,4 +14,5 @@ export interface UpstreamRequest__Output {
   'repository': (string);
   'reference': (string);
   'url': (string);
+  'isFollowing': (boolean);
 }

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { parsePlatform } from "../../../../nodes/cli/images/platform.ts";
-import { platformDistance } from "../../../../nodes/cli/images/platform-match.ts";
+import { platformDistance } from "../../../../shared/oci/platform-match.ts";
 
 const OFFERED = ["amd64/v3", "386", "amd64", "arm/v6", "arm", "arm64/v8.7", "arm64/v8.2", "arm64", "s390x"];
 

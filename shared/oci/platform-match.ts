@@ -1,5 +1,5 @@
 /** Which images run on which platform, by the rules of containerd (the `Only` matcher of containerd/platforms). */
-import type { Platform } from "../../../shared/oci/descriptor.ts";
+import type { Platform } from "./descriptor.ts";
 
 const ALIASES: ReadonlyMap<string, readonly [architecture: string, variant?: string]> = new Map([
   ["i386", ["386"]],

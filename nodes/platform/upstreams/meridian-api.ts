@@ -1,0 +1,117 @@
+/** What a follower reads from the management API of an upstream that is a Meridian. The right to pull is enough. */
+import { createParser } from "eventsource-parser";
+import { API_PREFIX } from "../../../shared/api/endpoint.ts";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
+import { jsonIn } from "../../../shared/encoding/json-in.ts";
+import { PAGE_ENTRIES_MAX } from "../../../shared/limits.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import type { UpstreamChange, UpstreamDigests } from "../../ports/upstreams.ts";
+import type { Sender } from "../registry-client/client.ts";
+import { isFromMeridian } from "../registry-client/http/message.ts";
+import { failureOf } from "../registry-client/http/response-failure.ts";
+import { nameBelow } from "./list-pages.ts";
+
+const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
+const PAGES_MAX = 200;
+const EVENT_LENGTH_MAX = 1024 * 1024;
+/** A scan may open the gate for an image that the upstream has refused so far. */
+const EVENT_TYPES = "image.pushed,image.deleted,tag.moved,scan.finished";
+
+export class MeridianApi {
+  readonly #base: URL;
+  readonly #sender: Sender;
+
+  constructor(base: URL, sender: Sender) {
+    this.#base = base;
+    this.#sender = sender;
+  }
+
+  async digests(remote: RepositoryName, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
+    const whole = await this.#json(`/repositories/${remote}/digests`, signal);
+    if (whole === undefined) return await this.#pagedTags(remote, signal);
+    const referrers = objectsIn(whole, "referrers").flatMap(({ subject, digest }) =>
+      isDigestText(subject) && isDigestText(digest) ? [{ subject, digest }] : [],
+    );
+    return { tags: tagsIn(whole), referrers };
+  }
+
+  async wasDeleted(remote: RepositoryName, tag: Tag, signal: AbortSignal): Promise<boolean> {
+    const history = await this.#json(`/repositories/${remote}/tags/${tag}/history`, signal);
+    const current = history && objectsIn(history, "moves").find(({ outcome }) => outcome === "current");
+    return current !== undefined && current["to"] === undefined;
+  }
+
+  async *changes(project: string, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {
+    const url = new URL(`${API_PREFIX}/events?types=${EVENT_TYPES}&since=${Math.ceil(agoMs / 1000)}s`, this.#base);
+    const request = { method: "GET", url, scopes: ["registry:catalog:*"] } as const;
+    const response = await this.#sender.send(request, signal);
+    if (response.status !== 200) throw await failureOf(request, response);
+    const texts: string[] = [];
+    const parser = createParser({
+      maxBufferSize: EVENT_LENGTH_MAX,
+      onEvent: ({ data }) => void texts.push(data),
+      onError: () => {
+        throw new UpstreamError("invalid", "its answer is no stream of events");
+      },
+    });
+    const decoder = new TextDecoder();
+    for await (const chunk of response.body) {
+      parser.feed(decoder.decode(chunk, { stream: true }));
+      for (const text of texts.splice(0)) yield changeIn(jsonIn(Buffer.from(text)), project);
+    }
+  }
+
+  /** For release 0.2.0, which lacks `digests`. */
+  async #pagedTags(remote: RepositoryName, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
+    const pages: UpstreamDigests["tags"][] = [];
+    for (let after = ""; pages.length < PAGES_MAX; ) {
+      const page = await this.#json(`/repositories/${remote}/tags?n=${PAGE_ENTRIES_MAX}${after}`, signal);
+      if (page === undefined) return undefined;
+      pages.push(tagsIn(page));
+      if (typeof page["next"] !== "string") return { tags: pages.flat(), referrers: undefined };
+      after = `&last=${encodeURIComponent(page["next"])}`;
+    }
+    throw new UpstreamError("invalid", `the list has more than ${PAGES_MAX} pages`);
+  }
+
+  /** Returns `undefined` also if a proxy passes only /v2 on. It names no scope, so that one token serves all repositories. */
+  async #json(path: string, signal: AbortSignal): Promise<JsonObject | undefined> {
+    const request = { method: "GET", url: new URL(`${API_PREFIX}${path}`, this.#base) } as const;
+    const response = await this.#sender.send(request, signal);
+    if (response.status === 404 || (response.status < 429 && !isFromMeridian(response))) {
+      response.discard();
+      return undefined;
+    }
+    if (response.status !== 200) throw await failureOf(request, response);
+    const json = jsonIn(await response.bytes(ANSWER_BYTES_MAX));
+    if (isJsonObject(json)) return json;
+    throw new UpstreamError("invalid", "its answer is no JSON object");
+  }
+}
+
+function objectsIn(json: JsonObject, field: string): readonly JsonObject[] {
+  const list = json[field];
+  if (isJsonArray(list)) return list.filter(isJsonObject);
+  throw new UpstreamError("invalid", `its answer lists no ${field}`);
+}
+
+function tagsIn(json: JsonObject): UpstreamDigests["tags"] {
+  return objectsIn(json, "tags").flatMap(({ tag, digest }) =>
+    typeof tag === "string" && isTag(tag) && isDigestText(digest) ? [{ tag, digest }] : [],
+  );
+}
+
+function isDigestText(value: unknown): value is Digest {
+  return typeof value === "string" && isDigest(value);
+}
+
+function changeIn(event: unknown, project: string): UpstreamChange | undefined {
+  if (!isJsonObject(event) || !isJsonObject(event["data"])) return undefined;
+  const { repository, tag, digest } = event["data"];
+  const remote = typeof repository === "string" ? nameBelow(project, repository) : undefined;
+  if (remote === undefined || !isDigestText(digest)) return remote && { remote };
+  if (event["type"] === "image.deleted") return { remote, removed: digest };
+  return typeof tag === "string" && isTag(tag) ? { remote, tag } : { remote };
+}

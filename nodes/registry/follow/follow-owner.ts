@@ -1,0 +1,81 @@
+/**
+ * Which node follows for the cluster: the first live member by name that can store blobs. A repository that its region may
+ * not hold falls to the next. While nodes disagree, two follow, and write the same.
+ */
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import type { ClusterMember } from "../../../shared/cluster/member.ts";
+import { supports } from "../../../shared/cluster/protocol-features.ts";
+import { mayOverlap } from "../../../shared/glob/compare.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { isNever } from "../../../shared/policy/evaluate.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
+import type { WatchDisk } from "../../cluster/health/watch-disk.ts";
+import { askReport } from "../../cluster/membership/ask-report.ts";
+import type { Membership } from "../../cluster/membership/membership.ts";
+import type { PeerDirectory } from "../../cluster/membership/peer-directory.ts";
+import type { Timers } from "../../ports/timers.ts";
+import { ownersOf } from "../../protocol/placement.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+
+const ASK_TIMEOUT_MS = 2_000;
+
+export type FollowOwnerDeps = {
+  readonly metadata: Pick<Metadata, "self" | "fenceReason">;
+  readonly membership: Pick<Membership, "members">;
+  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly watchDisk: Pick<WatchDisk, "shortage">;
+  readonly timers: Timers;
+};
+
+export class FollowOwner {
+  readonly #deps: FollowOwnerDeps;
+  #passedOver: readonly NodeId[] = [];
+
+  constructor(deps: FollowOwnerDeps) {
+    this.#deps = deps;
+  }
+
+  /** Gossip does not tell of a full or failed disk. If all have one, the first goes on, and reports it. */
+  async checkDisks(signal: AbortSignal): Promise<void> {
+    const nodes = this.#inOrder(() => true);
+    for (const [at, node] of nodes.entries()) {
+      if (await this.#refusesBlobs(node, signal)) continue;
+      this.#passedOver = nodes.slice(0, at);
+      return;
+    }
+    this.#passedOver = [];
+  }
+
+  owns(repo: RepositoryName): boolean {
+    return this.#isFirst(({ region }) => !isNever(this.#deps.policy.current(), repo, region));
+  }
+
+  /** Whether it may own any of the upstream's repositories. */
+  hasShareOf({ match }: UpstreamRule): boolean {
+    const { policy, metadata } = this.#deps;
+    const isSplit = policy.current().neverRules.some((rule) => mayOverlap(rule.match, match));
+    return this.#isFirst(({ region }) => !isSplit || region === metadata.self.region);
+  }
+
+  #isFirst(isEligible: (member: ClusterMember) => boolean): boolean {
+    const nodes = this.#inOrder(isEligible);
+    return (nodes.find((node) => !this.#passedOver.includes(node)) ?? nodes[0]) === this.#deps.metadata.self.node;
+  }
+
+  #inOrder(isEligible: (member: ClusterMember) => boolean): readonly NodeId[] {
+    const able = this.#deps.membership
+      .members()
+      .filter((one) => one.status === "alive" && one.labels.role !== "witness" && supports(one, "follow"));
+    return ownersOf({ kind: "singleton" }, able.filter(isEligible));
+  }
+
+  async #refusesBlobs(node: NodeId, signal: AbortSignal): Promise<boolean> {
+    const { metadata, watchDisk, directory } = this.#deps;
+    if (node === metadata.self.node) return metadata.fenceReason() !== undefined || watchDisk.shortage !== undefined;
+    const peer = directory.reachable().find(({ nodeInfo }) => nodeInfo.node === node);
+    const report = peer && (await askReport(this.#deps, peer, { timeoutMs: ASK_TIMEOUT_MS, signal }, "brief"));
+    return report?.refusesBlobs === true;
+  }
+}

@@ -1,0 +1,144 @@
+/** Finds the repositories of a follow rule, and their tags at the upstream and here. */
+import type { SyncRule } from "../../../shared/api/sync.ts";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
+import { type FollowRule, namesIn } from "../../../shared/policy/sections/follow.ts";
+import {
+  cachedAs,
+  isHub,
+  type UpstreamRepository,
+  type UpstreamRule,
+  upstreamOf,
+} from "../../../shared/policy/sections/upstreams.ts";
+import { unlessAborted, within } from "../../cluster/runtime/deadline.ts";
+import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
+import type { Timers } from "../../ports/timers.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+
+/** The client gives up on silence much sooner. This is for an answer that trickles. */
+const ANSWER_MS_MAX = 5 * 60_000;
+const PAGE_REPOSITORIES = 500;
+
+export type ListingDeps = {
+  readonly upstreamAccess: UpstreamAccess;
+  readonly metadata: Pick<Metadata, "reader" | "lists">;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly timers: Timers;
+};
+
+export type Followed = { readonly upstream: UpstreamRule; readonly rule: FollowRule };
+export type FollowedRepository = UpstreamRepository & { readonly isFollowing: true };
+
+export type Listing = {
+  readonly exists: boolean;
+  /** Only a Meridian tells the digests. */
+  readonly tags: ReadonlyMap<Tag, Digest | undefined>;
+  /** By subject; `undefined` if each has to be asked for. */
+  readonly referrers: ReadonlyMap<Digest, readonly { readonly digest: Digest }[]> | undefined;
+  /** The tags here just before, so that none of them is newer than the list. */
+  readonly held: readonly Tag[];
+};
+
+export function followedIn({ upstreams }: Policy): readonly Followed[] {
+  return upstreams.flatMap((upstream) => upstream.follow.map((rule) => ({ upstream, rule })));
+}
+
+export function describeRule({ upstream, rule }: Followed): SyncRule {
+  // An edge has its rule from the configuration.
+  const name = isHub(upstream) ? "follow" : `upstreams[${upstream.number - 1}].follow[${rule.number - 1}]`;
+  return { kind: "follow", rule: name, match: rule.match.pattern, remote: upstream.url };
+}
+
+/** Returns the repository for a name at the upstream, if the rule is about it. */
+export function repositoryFor(
+  { policy }: Pick<ListingDeps, "policy">,
+  { upstream, rule }: Followed,
+  remote: RepositoryName,
+): FollowedRepository | undefined {
+  const from = rule.match.matches(remote) && upstream.allow.matches(remote) ? cachedAs(upstream, remote) : undefined;
+  const isOurs =
+    from !== undefined && upstreamOf(policy.current().upstreams, from.repo)?.rule.prefix === upstream.prefix;
+  return isOurs ? { ...from, isFollowing: true } : undefined;
+}
+
+/** Asks for the catalogue only if `match` has a wildcard. */
+export async function listedNames(
+  deps: ListingDeps,
+  { upstream, rule }: Followed,
+  signal: AbortSignal,
+): Promise<readonly RepositoryName[]> {
+  const advice =
+    "`match` can have a wildcard only with a catalogue, so name the repositories, as in {team/app,team/web}";
+  try {
+    const list = async (limit: AbortSignal) => await deps.upstreamAccess.catalog(upstream, limit);
+    const names = namesIn(rule.match.pattern) ?? (await answered(deps, list, signal));
+    if (names !== undefined) return names;
+  } catch (cause) {
+    if (!(cause instanceof UpstreamError) || cause.kind !== "denied") throw cause;
+    const login = "check the login in upstreamAuthFile";
+    const hint = deps.upstreamAccess.isMeridian(upstream) ? login : `${login}; ${advice}`;
+    throw new UpstreamError("denied", `it refuses to list its repositories (${cause.message}): ${hint}`);
+  }
+  throw new UpstreamError("missing", `it has no catalogue of repositories, or is no registry: ${advice}`);
+}
+
+/** Adds the repositories that are here: a catalogue leaves out those that are deleted, and those that the login has lost. */
+export async function repositoriesOf(
+  deps: ListingDeps,
+  followed: Followed,
+  listed: readonly RepositoryName[],
+): Promise<readonly FollowedRepository[]> {
+  const { upstream } = followed;
+  const names = new Set(listed);
+  for (let after: string | undefined = isHub(upstream) ? undefined : `${upstream.prefix}/`; ; ) {
+    const page: readonly RepositoryName[] = await deps.metadata.lists.repositories({ after, limit: PAGE_REPOSITORIES });
+    const below = page.flatMap((repo) => upstreamOf([upstream], repo)?.remote ?? []);
+    for (const remote of below) names.add(remote);
+    if (below.length < PAGE_REPOSITORIES) break;
+    after = page.at(-1);
+  }
+  return [...names].flatMap((remote) => repositoryFor(deps, followed, remote) ?? []);
+}
+
+export async function listTags(deps: ListingDeps, from: FollowedRepository, signal: AbortSignal): Promise<Listing> {
+  const { upstreamAccess, metadata } = deps;
+  const held = await metadata.lists.tags(from.repo, { limit: Number.POSITIVE_INFINITY });
+  const listNames = async (): Promise<Listing> => {
+    const tags = await answered(deps, async (limit) => await upstreamAccess.tags(from, limit), signal);
+    return {
+      exists: tags !== undefined,
+      tags: new Map(tags?.map((tag) => [tag, undefined])),
+      referrers: undefined,
+      held,
+    };
+  };
+  // The first answer tells whether it is a Meridian.
+  const names = upstreamAccess.isMeridian(from.rule) ? undefined : await listNames();
+  if (names !== undefined && !upstreamAccess.isMeridian(from.rule)) return names;
+  const digests = await answered(deps, async (limit) => await upstreamAccess.digests(from, limit), signal);
+  if (digests === undefined) return names ?? (await listNames());
+  const tags = new Map(digests.tags.map(({ tag, digest }) => [tag, digest]));
+  const referrers = digests.referrers && Map.groupBy(digests.referrers, ({ subject }) => subject);
+  return { exists: true, tags, referrers, held };
+}
+
+/** Asks by HEAD, which no registry meters. */
+export async function digestAtUpstream(
+  deps: ListingDeps,
+  from: FollowedRepository,
+  reference: Reference,
+  signal: AbortSignal,
+): Promise<Digest | undefined> {
+  return await answered(deps, async (limit) => await deps.upstreamAccess.resolve(from, reference, limit), signal);
+}
+
+export async function answered<Answer>(
+  { timers }: Pick<ListingDeps, "timers">,
+  ask: (limit: AbortSignal) => Promise<Answer>,
+  signal: AbortSignal,
+): Promise<Answer> {
+  signal.throwIfAborted();
+  return await within(timers, ANSWER_MS_MAX, async (limit) => await unlessAborted(ask(limit), limit), signal);
+}

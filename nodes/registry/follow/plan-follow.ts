@@ -1,0 +1,90 @@
+import type { FollowPlanJson } from "../../../shared/api/policies.ts";
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { isFromUpstream } from "../../../shared/crdt/register.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import type { Policy } from "../../../shared/policy/policy.ts";
+import { followRuleOf } from "../../../shared/policy/sections/upstreams.ts";
+import { within } from "../../cluster/runtime/deadline.ts";
+import type { Store } from "../../storage/rows/view.ts";
+import {
+  describeRule,
+  digestAtUpstream,
+  type Followed,
+  type FollowedRepository,
+  followedIn,
+  type ListingDeps,
+  listedNames,
+  listTags,
+  repositoriesOf,
+} from "./listing.ts";
+import { type Comparison, staleTags } from "./prune.ts";
+
+const DEADLINE_MS = 10_000;
+const AT_ONCE = 4;
+const NAMES_MAX = 5;
+
+type Deps = ListingDeps & { readonly store: Store };
+
+/** Tells what the follow rules of a policy would copy and prune. It reads only lists, and asks by HEAD. */
+export class PlanFollow {
+  readonly #deps: Deps;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  async run(draft: Policy, signal: AbortSignal): Promise<FollowPlanJson[]> {
+    const rules = followedIn(draft);
+    if (rules.length === 0) return [];
+    const upstreamAccess = this.#deps.upstreamAccess.forDraft(draft);
+    const deps = { ...this.#deps, upstreamAccess, policy: { current: () => draft } };
+    const planAll = async (limit: AbortSignal): Promise<FollowPlanJson[]> =>
+      await Promise.all(rules.map(async (followed) => await planRule(deps, followed, limit)));
+    return await within(deps.timers, DEADLINE_MS, planAll, signal);
+  }
+}
+
+async function planRule(deps: Deps, followed: Followed, signal: AbortSignal): Promise<FollowPlanJson> {
+  const { rule, match, remote } = describeRule(followed);
+  const none = { repositories: 0, tags: 0, toCopy: 0, toPrune: 0 };
+  const plan: FollowPlanJson = { rule, match, remote, ...none, copies: [], prunes: [] };
+  const attempt = async (subject: string, work: () => Promise<void>): Promise<void> => {
+    try {
+      await work();
+    } catch (cause) {
+      if (cause instanceof InvariantError) throw cause;
+      const late = `${remote} could not be asked for everything within ${DEADLINE_MS / 1000} s`;
+      plan.problem ??= signal.aborted ? late : `${subject}: ${messageOf(cause)}`;
+    }
+  };
+  const planOne = async (from: FollowedRepository): Promise<void> => {
+    const listing = await listTags(deps, from, signal);
+    if (!listing.exists && listing.held.length === 0) plan.problem ??= `${remote} has no repository ${from.remote}`;
+    await planRepository(deps, { from, rule: followed.rule, listing, signal }, plan);
+  };
+  await attempt(`${remote} could not be asked`, async () => {
+    const all = await repositoriesOf(deps, followed, await listedNames(deps, followed, signal));
+    await forEachConcurrently(all, AT_ONCE, async (from) => await attempt(from.repo, async () => await planOne(from)));
+  });
+  return plan;
+}
+
+async function planRepository(deps: Deps, comparison: Comparison, plan: FollowPlanJson): Promise<void> {
+  const { from, rule, listing, signal } = comparison;
+  const own = [...listing.tags].filter(([tag]) => followRuleOf(from, tag) === rule);
+  plan.repositories += 1;
+  plan.tags += own.length;
+  await forEachConcurrently(own, AT_ONCE, async ([tag, listed]) => {
+    const shown = await deps.metadata.reader.tag(from.repo, tag);
+    if (shown !== undefined) {
+      if (!isFromUpstream(shown.version)) return;
+      if ((listed ?? (await digestAtUpstream(deps, from, { kind: "tag", tag }, signal))) === shown.digest) return;
+    }
+    plan.toCopy += 1;
+    if (plan.copies.length < NAMES_MAX) plan.copies.push(`${from.repo}:${tag}`);
+  });
+  const stale = rule.prunes ? await staleTags(deps, comparison) : [];
+  plan.toPrune += stale.length;
+  plan.prunes.push(...stale.slice(0, NAMES_MAX - plan.prunes.length).map(({ tag }) => `${from.repo}:${tag}`));
+}

@@ -1,0 +1,111 @@
+import { expect, test } from "vitest";
+import type { SimUpstream } from "../../../cluster-sim/ports/sim-upstreams.ts";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { artifact, descriptorOf, EMPTY, index } from "../../support/fixtures/oci-fixtures.ts";
+import { Signer, signatureTag } from "../../support/security/signer.ts";
+import { REPO } from "./caching-regions.ts";
+import { Following, policyOf, ROUND_MS } from "./following.ts";
+
+const DENIED = new UpstreamError("denied", "403");
+const DOWN = new UpstreamError("unreachable", "500");
+
+async function pruning(isMeridian = false) {
+  const it = await Following.start();
+  it.source.isMeridian = isMeridian;
+  const images = ["v1", "v2", "v3"].map((tag) => it.publish(`app:${tag}`));
+  await it.follow(policyOf([{ match: "**", prune: true }]));
+  return { it, images, before: await it.tags() };
+}
+
+test.for([false, true])("prune deletes what the upstream has deleted, and no more (Meridian: %s)", async (isMeridian) => {
+  const it = await Following.start();
+  it.source.isMeridian = isMeridian;
+  const [shared, own] = [it.publish("app", "shared"), it.publish("app", "own")];
+  const kept = it.store("app:v1", index([descriptorOf(shared)]));
+  const deleted = it.store("app:v2", index([descriptorOf(shared), descriptorOf(own)]));
+  const signature = it.store(`app:${signatureTag(deleted.digest)}`, ...new Signer().sign(deleted.digest));
+  const withdrawn = it.store("app", artifact(kept, "application/spdx+json"), [EMPTY]);
+  const untagged = it.publish("app:v3");
+  await it.follow(policyOf([{ tags: "v*", prune: true }]));
+
+  for (const tag of ["v2", "v3", signatureTag(deleted.digest)]) it.source.withdraw(`app:${tag}`);
+  for (const { bytes } of [deleted, own, signature, withdrawn]) it.source.withdraw("app", bytes);
+  await it.pass(isMeridian ? 2_000 : ROUND_MS);
+
+  expect(await it.tags()).toEqual({ v1: kept.digest });
+  for (const content of [kept, shared, untagged]) expect(await it.holds(content)).toBe(true);
+  for (const content of [deleted, own, signature, withdrawn]) expect(await it.holds(content)).toBe(false);
+  expect(await it.status()).toMatchObject({ state: "current", pruned: 7 });
+});
+
+const DOUBTS: Readonly<Record<string, readonly [kind: string, (source: SimUpstream) => void]>> = {
+  "the list of tags fails": ["unreachable", (source) => (source.fault = ({ call }) => (call === "tags" ? DOWN : undefined))],
+  "the catalogue fails": ["unreachable", (source) => (source.fault = ({ call }) => (call === "catalog" ? DOWN : undefined))],
+  "the list is partial": ["unpruned", (source) => source.unlisted.add("v2")],
+  "the list is empty": ["unpruned", (source) => ["v2", "v3"].forEach((tag) => source.withdraw(`app:${tag}`))],
+  "the repository is gone": ["unpruned", (source) => source.withdraw("app")],
+  "the right is lost": [
+    "denied",
+    (source) => {
+      source.unlisted.add("app");
+      source.fault = ({ remote }) => (remote === "app" ? DENIED : undefined);
+    },
+  ],
+};
+
+test.for(Object.entries(DOUBTS))("nothing is pruned, and that is reported, when %s", async ([, [kind, doubt]]) => {
+  const { it, before } = await pruning();
+
+  it.source.withdraw("app:v1");
+  doubt(it.source);
+  await it.pass(2 * ROUND_MS);
+
+  expect(await it.tags()).toEqual(before);
+  expect(await it.status()).toMatchObject({ state: "failing", pruned: 0, problems: [{ kind }] });
+});
+
+test("a repository is emptied when a Meridian has deleted its tags, but not when it has lost them", async () => {
+  const { it, images, before } = await pruning(true);
+
+  it.source.withdraw("app");
+  await it.pass(ROUND_MS);
+  expect(await it.tags()).toEqual(before);
+
+  for (const tag of Object.keys(before)) it.source.withdraw(`app:${tag}`);
+  await it.pass(ROUND_MS);
+  for (const content of images) expect(await it.holds(content)).toBe(false);
+  expect(await it.status()).toMatchObject({ state: "current", pruned: 6 });
+});
+
+test("an immutable tag stays, and so does an image of a rule without prune, with its signature", async () => {
+  const it = await Following.start();
+  const [, locked, archived] = [it.publish("app:v1"), it.publish("app:v2"), it.publish("app:archive")];
+  const tag = signatureTag(archived.digest);
+  const signature = it.store(`app:${tag}`, ...new Signer().sign(archived.digest));
+  const immutable = [{ match: "hub/app", tags: "v2" }];
+  await it.follow({ ...policyOf([{ tags: "v*", prune: true }, { tags: "archive" }]), immutable });
+  const before = await it.tags();
+
+  for (const name of ["v2", "archive", tag]) it.source.withdraw(`app:${name}`);
+  for (const { bytes } of [locked, archived, signature]) it.source.withdraw("app", bytes);
+  await it.pass(ROUND_MS);
+
+  expect(await it.tags()).toEqual(before);
+  expect(await it.status()).toMatchObject({ pruned: 0, problems: [{ kind: "unpruned" }] });
+});
+
+test("what a region has pushed while it was cut off from the new policy is never pruned", async () => {
+  const it = await Following.start(["eu-1", "us-1"]);
+  it.publish("app:v1");
+  const us = it.cluster.at("us-1");
+  const heal = it.cluster.isolate(us);
+  const pushed = await us.push("hub/app", Buffer.from("config"), Buffer.from("layer"));
+  await it.follow(policyOf([{ prune: true }]));
+
+  heal();
+  await it.pass(2 * ROUND_MS);
+
+  const reference = { kind: "digest", digest: pushed } as const;
+  expect(await us.run(async ({ pullManifest }) => await pullManifest.resolve(REPO, reference))).toBe(pushed);
+  expect(await it.status()).toMatchObject({ state: "current", copied: 1, pruned: 0 });
+});
