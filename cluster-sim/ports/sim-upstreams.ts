@@ -87,7 +87,7 @@ export class SimUpstream {
     for (const blob of blobs) repository.blobs.set(digestOf(blob), blob);
     if (tag !== undefined) repository.tags.set(parseTag(tag), digest);
     this.deletedTags.delete(image);
-    this.#announce(remote, tag === undefined ? {} : { tag: parseTag(tag) });
+    this.#announce(remote, tag === undefined ? {} : { moved: { tag: parseTag(tag), digest } });
     return digest;
   }
 
@@ -195,8 +195,13 @@ export class SimUpstreams {
 
   /** A process that has crashed gets no more answers. */
   portOf(node: string, hasCrashed = (): boolean => false): Upstreams {
-    const whileAlive = async <Answer>(answer: Promise<Answer>): Promise<Answer> =>
-      await answer.finally(async () => (hasCrashed() ? await new Promise(() => undefined) : undefined));
+    const whileAlive = async <Answer>(answer: Promise<Answer>): Promise<Answer> => {
+      try {
+        return await answer;
+      } finally {
+        if (hasCrashed()) await Promise.withResolvers<never>().promise;
+      }
+    };
     const stream = <Item>(items: AsyncGenerator<Item>): AsyncIterable<Item> => ({
       [Symbol.asyncIterator]: () => ({
         next: async () => await whileAlive(items.next()),

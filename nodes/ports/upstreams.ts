@@ -19,8 +19,12 @@ export type UpstreamDigests = {
   readonly referrers: readonly { readonly subject: Digest; readonly digest: Digest }[] | undefined;
 };
 
-/** `tag` has been set or moved. `removed` is a manifest. */
-export type UpstreamChange = { readonly remote: RepositoryName; readonly tag?: Tag; readonly removed?: Digest };
+export type UpstreamChange = {
+  readonly remote: RepositoryName;
+  readonly moved?: { readonly tag: Tag; readonly digest: Digest };
+  /** A manifest. */
+  readonly removed?: Digest;
+};
 
 /** `digest` is that of `bytes`, and is the one that was asked for. */
 export type UpstreamManifest = { readonly digest: Digest; readonly mediaType: string; readonly bytes: Uint8Array };

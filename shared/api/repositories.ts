@@ -43,6 +43,7 @@ const DigestsSchema = Type.Object({
     description: "The manifests that have a subject.",
   }),
 });
+export type DigestsJson = Static<typeof DigestsSchema>;
 
 export const HistorySchema = Type.Object({
   name: Type.String({ description: "Repository." }),

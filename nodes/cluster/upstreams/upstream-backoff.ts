@@ -45,9 +45,8 @@ export class UpstreamBackoff {
 
   /** Ends the pauses for an upstream, but for those that it has asked for. */
   resume(url: string): void {
-    for (const [key, { error }] of [...this.#pauses]) {
-      if (key.startsWith(`${url} `) && error.kind !== "limited") this.#pauses.delete(key);
-    }
+    const ended = [...this.#pauses].filter(([key, { error }]) => key.startsWith(`${url} `) && error.kind !== "limited");
+    for (const [key] of ended) this.#pauses.delete(key);
   }
 
   succeeded(call: UpstreamCall): void {

@@ -51,7 +51,7 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       const name = parseRepositoryName(pathParam(call, "name"));
       return await scans.run(name, async () => {
         call.signal.throwIfAborted();
-        return { name, ...(await listDigests.run(name)) };
+        return await listDigests.run(name);
       });
     },
   }),

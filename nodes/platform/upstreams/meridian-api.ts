@@ -113,5 +113,5 @@ function changeIn(event: unknown, project: string): UpstreamChange | undefined {
   const remote = typeof repository === "string" ? nameBelow(project, repository) : undefined;
   if (remote === undefined || !isDigestText(digest)) return remote && { remote };
   if (event["type"] === "image.deleted") return { remote, removed: digest };
-  return typeof tag === "string" && isTag(tag) ? { remote, tag } : { remote };
+  return typeof tag === "string" && isTag(tag) ? { remote, moved: { tag, digest } } : { remote };
 }

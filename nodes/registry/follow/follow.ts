@@ -83,7 +83,9 @@ export class Follow implements SyncWork {
   }
 
   #adjust(stopping: AbortSignal): void {
-    const own = this.#deps.policy.current().upstreams.filter((one) => one.follow.length > 0 && this.#owner.hasShareOf(one));
+    const own = this.#deps.policy
+      .current()
+      .upstreams.filter((one) => one.follow.length > 0 && this.#owner.hasShareOf(one));
     const wanted = new Map(own.map((upstream) => [keyOf(upstream), upstream]));
     for (const [key, { stop }] of this.#running) {
       if (wanted.has(key)) continue;
@@ -101,7 +103,9 @@ export class Follow implements SyncWork {
   }
 
   #followersOf(upstream: UpstreamRule): readonly Follower[] {
-    return upstream.follow.map((rule) => new Follower(this.#deps, { upstream, rule }, (repo) => this.#owner.owns(repo)));
+    return upstream.follow.map(
+      (rule) => new Follower(this.#deps, { upstream, rule }, (repo) => this.#owner.owns(repo)),
+    );
   }
 }
 

@@ -48,6 +48,8 @@ export type FollowerDeps = CachedManifestsDeps & PruneDeps & Pick<Ports, "teleme
 
 type Run = Pick<Copy, "isForced" | "signal">;
 
+type MovedTag = { readonly from: FollowedRepository; readonly tag: Tag; readonly digest: Digest };
+
 type RepositoryState = {
   readonly from: FollowedRepository;
   readonly comparisons: OneAtATime;
@@ -60,17 +62,17 @@ type RepositoryState = {
 
 export class Follower {
   readonly progress: FollowProgress;
-  /** Whether the upstream's events are being read. */
-  isListening = false;
   readonly #deps: FollowerDeps;
   readonly #followed: Followed;
   readonly #owns: (repo: RepositoryName) => boolean;
   readonly #copier: ImageCopier;
   readonly #repositories = new Map<RepositoryName, RepositoryState>();
-  readonly #movedTags = new Map<string, { readonly from: FollowedRepository; readonly tag: Tag }>();
+  readonly #movedTags = new Map<string, MovedTag>();
   readonly #roundWanted = new Notifier();
   readonly #changed = new Notifier();
   readonly #busy = { tags: 0, repositories: 0 };
+  /** Whether the upstream's events are being read. */
+  #isListening = false;
   #catalogue: "failed" | "empty" | "listed" = "empty";
   #comparedMs = Number.NEGATIVE_INFINITY;
 
@@ -100,13 +102,18 @@ export class Follower {
     });
   }
 
-  /** For when events may have been missed. */
-  wantRound(): void {
+  /** Events may have been missed, so a round begins. */
+  noteGap(): void {
+    this.#isListening = false;
     for (const { confirmed } of this.#repositories.values()) confirmed.clear();
     this.#roundWanted.notify();
   }
 
-  note({ remote, tag, removed }: UpstreamChange): void {
+  /** `undefined` only shows that the stream of events is open. */
+  note(change: UpstreamChange | undefined): void {
+    this.#isListening = true;
+    if (change === undefined) return;
+    const { remote, moved, removed } = change;
     const from = repositoryFor(this.#deps, this.#followed, remote);
     if (from === undefined || !this.#owns(from.repo)) return;
     const state = this.#stateOf(from);
@@ -114,7 +121,9 @@ export class Follower {
     state.dueMs = Math.min(state.dueMs, this.#deps.clock.monotonicMs() + GATHER_MS);
     state.looksLeft = 2;
     // A release does not wait for its repository's comparison, which may be copying many older images.
-    if (tag !== undefined && this.#isOurs(from, tag)) this.#movedTags.set(`${from.repo} ${tag}`, { from, tag });
+    if (moved !== undefined && this.#isOurs(from, moved.tag)) {
+      this.#movedTags.set(`${from.repo} ${moved.tag}`, { from, ...moved });
+    }
     this.#changed.notify();
   }
 
@@ -156,14 +165,10 @@ export class Follower {
         this.#changed.notify();
       });
     };
-    for (const [key, { from, tag }] of this.#movedTags) {
+    for (const [key, moved] of this.#movedTags) {
       if (this.#busy.tags === CHANGES_AT_ONCE) break;
       this.#movedTags.delete(key);
-      const copy = { ...run, from, platforms: this.#followed.rule.platforms };
-      begin(
-        "tags",
-        async () => await this.#attempt(copy, tag, async () => await this.#copier.copyTag(copy, tag, undefined)),
-      );
+      begin("tags", async () => await this.#copyMoved(moved, run));
     }
     const nowMs = this.#deps.clock.monotonicMs();
     let nextMs = Number.POSITIVE_INFINITY;
@@ -174,6 +179,15 @@ export class Follower {
       }
     }
     return nextMs;
+  }
+
+  /** The event may be a repeat, or outdated, so the upstream is asked what the tag shows now. */
+  async #copyMoved({ from, tag, digest }: MovedTag, run: Run): Promise<void> {
+    const copy = { ...run, from, platforms: this.#followed.rule.platforms };
+    await this.#attempt(copy, tag, async () => {
+      const shown = await this.#deps.metadata.reader.tag(from.repo, tag);
+      if (shown?.digest !== digest) await this.#copier.copyTag(copy, tag, undefined);
+    });
   }
 
   /** Reports whether the upstream has listed the repository. */
@@ -205,7 +219,7 @@ export class Follower {
     const { rule } = this.#followed;
     const copy = { ...run, from, platforms: rule.platforms };
     const held = new Set(listing.held);
-    const own = [...listing.tags.keys().filter((tag) => this.#isOurs(from, tag))];
+    const own = [...listing.tags.keys()].filter((tag) => this.#isOurs(from, tag));
     for (const tag of own) if (!held.has(tag)) this.progress.wait(from.repo, tag);
     const followed = await this.#copyImages(copy, listing, own);
 
@@ -213,7 +227,7 @@ export class Follower {
       throw new UpstreamError("missing", `it has no repository ${from.remote}`);
     }
     if (!rule.prunes || this.#catalogue === "failed") return;
-    if (run.isForced || !this.isListening) confirmed.clear();
+    if (run.isForced || !this.#isListening) confirmed.clear();
     const onPruned = (): void => void (this.progress.pruned += 1);
     const hasOthers = this.#catalogue === "listed";
     await prune(this.#deps, { ...run, from, rule, listing, followed, confirmed, hasOthers, onPruned });

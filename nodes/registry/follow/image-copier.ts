@@ -148,8 +148,9 @@ export class ImageCopier {
       if (!wasHeld) this.#expectMayFetch(copy, key);
       try {
         const fetched = await answered(deps, async (limit) => await fetchManifest(deps, from, digest, limit), signal);
-        if (fetched === undefined)
+        if (fetched === undefined) {
           throw new UpstreamError("missing", `it names the manifest ${digest}, but does not have it`);
+        }
         if (!wasHeld) await storeManifest(deps, from, fetched);
         return fetched;
       } catch (cause) {

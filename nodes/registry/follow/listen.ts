@@ -24,46 +24,46 @@ export type ListenDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & { reado
 
 /** Ends when `signal` aborts. */
 export async function listen(
-  { upstreamAccess, clock, timers, telemetry }: ListenDeps,
+  deps: ListenDeps,
   upstream: UpstreamRule,
   followers: readonly Follower[],
   signal: AbortSignal,
 ): Promise<void> {
+  const { upstreamAccess, clock, timers, telemetry } = deps;
   // By the wall clock, which also runs while the machine is suspended.
   let heardMs = clock.wallMs();
   let failures = 0;
-  const wantRounds = (): void => followers.forEach((follower) => follower.wantRound());
-  while (!signal.aborted) {
-    for (let looks = 1; !upstreamAccess.isMeridian(upstream) && !signal.aborted; looks += 1) {
-      await pause(timers, backoffMs(RECOGNIZE, looks), signal);
-    }
+  while (await isRecognized(deps, upstream, signal)) {
     const gapMs = Math.abs(clock.wallMs() - heardMs);
     const isLost = failures > 0 || gapMs > GAP_MS_MAX;
     let isOpen = false;
     let problem = "the stream has ended at once";
     try {
-      signal.throwIfAborted();
       for await (const change of upstreamAccess.changes(upstream, isLost ? OVERLAP_MS : gapMs + OVERLAP_MS, signal)) {
-        if (!isOpen && isLost) wantRounds();
+        if (!isOpen && isLost) for (const follower of followers) follower.noteGap();
         isOpen = true;
         heardMs = clock.wallMs();
-        for (const follower of followers) {
-          follower.isListening = true;
-          if (change !== undefined) follower.note(change);
-        }
+        for (const follower of followers) follower.note(change);
       }
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       problem = messageOf(cause);
     }
-    if (signal.aborted) return;
     failures = isOpen ? 0 : failures + 1;
-    if (failures === 1) {
+    if (failures === 1 && !signal.aborted) {
       telemetry.log("warn", "cannot read the events of an upstream", { url: upstream.url, problem });
-      for (const follower of followers) follower.isListening = false;
-      // The round shows an outage or a revoked login in `sync status`.
-      wantRounds();
+      // The round that follows shows an outage or a revoked login in `sync status`.
+      for (const follower of followers) follower.noteGap();
     }
     await pause(timers, isOpen ? RECONNECT_MS : backoffMs(RETRY, failures), signal);
   }
+}
+
+/** Waits until the upstream has shown itself to be a Meridian. Returns false when `signal` aborts. */
+async function isRecognized(deps: ListenDeps, upstream: UpstreamRule, signal: AbortSignal): Promise<boolean> {
+  for (let looks = 1; !signal.aborted; looks += 1) {
+    if (deps.upstreamAccess.isMeridian(upstream)) return true;
+    await pause(deps.timers, backoffMs(RECOGNIZE, looks), signal);
+  }
+  return false;
 }

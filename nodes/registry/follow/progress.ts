@@ -58,9 +58,8 @@ export class FollowProgress {
       const level = entry.problem?.kind === problem.kind ? "debug" : "warn";
       this.#deps.telemetry.log(level, "following failed", { rule, repo, reference, problem: why });
       // A blob whose download is paused fails without saying why again.
-      if (!(cause instanceof RegistryError && cause.code === "UNAVAILABLE" && cause.cause === undefined))
-        entry.problem = problem;
-      entry.problem ??= problem;
+      const isVague = cause instanceof RegistryError && cause.code === "UNAVAILABLE" && cause.cause === undefined;
+      entry.problem = isVague ? (entry.problem ?? problem) : problem;
       return undefined;
     }
   }

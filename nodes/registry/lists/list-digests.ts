@@ -1,3 +1,4 @@
+import type { DigestsJson } from "../../../shared/api/repositories.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { DatedTags } from "../../storage/reader/dated-tags.ts";
@@ -15,10 +16,10 @@ export class ListDigests {
   }
 
   /** @throws {RegistryError} `NAME_UNKNOWN` */
-  async run(repo: RepositoryName) {
+  async run(repo: RepositoryName): Promise<DigestsJson> {
     const { reader, lists, datedTags } = this.#deps;
     if (!(await reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
     const tags = (await datedTags.of(repo)).map(({ tag, digest }) => ({ tag, digest }));
-    return { tags, referrers: await lists.allReferrers(repo) };
+    return { name: repo, tags, referrers: await lists.allReferrers(repo) };
   }
 }

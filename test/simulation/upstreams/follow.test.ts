@@ -20,7 +20,12 @@ test("one node copies the matching tags before anybody pulls, and later rounds f
   const us = it.cluster.at("us-1");
   expect(await it.tags(us)).toEqual({ v1: release.digest });
   expect([await it.holds(release, us), await it.holds(nightly, us)]).toEqual([true, false]);
-  expect(await it.status(us)).toMatchObject({ rule: "upstreams[0].follow[0]", state: "current", nodes: ["eu-1"], copied: 1 });
+  expect(await it.status(us)).toMatchObject({
+    rule: "upstreams[0].follow[0]",
+    state: "current",
+    nodes: ["eu-1"],
+    copied: 1,
+  });
   expect(it.asked("manifest")).toEqual([{ node: "eu-1", call: "manifest", remote: "app", name: release.digest }]);
   await it.first.stop();
   await it.first.start();
@@ -32,7 +37,10 @@ test("only the chosen platforms are copied, with their attestations", async () =
   const it = await Following.start();
   const parts = ["amd64", "386", "arm64"].flatMap((architecture) => {
     const [own, attestation] = [it.publish("app", architecture), it.publish("app", `about ${architecture}`)];
-    const about = { platform: { os: "unknown", architecture: "unknown" }, annotations: { "vnd.docker.reference.digest": own.digest } };
+    const about = {
+      platform: { os: "unknown", architecture: "unknown" },
+      annotations: { "vnd.docker.reference.digest": own.digest },
+    };
     return [
       { content: own, entry: { ...descriptorOf(own), platform: { os: "linux", architecture } } },
       { content: attestation, entry: { ...descriptorOf(attestation), ...about } },
@@ -46,20 +54,23 @@ test("only the chosen platforms are copied, with their attestations", async () =
   expect(held).toEqual([true, true, false, false, false, false]);
 });
 
-test.for([false, true])("signatures of both formats follow their image, also later (Meridian: %s)", async (isMeridian) => {
-  const it = await Following.start();
-  it.source.isMeridian = isMeridian;
-  const release = it.publish("app:v1");
-  await it.follow(policyOf([{ tags: "v*" }]));
+test.for([false, true])(
+  "signatures of both formats follow their image, also later (Meridian: %s)",
+  async (isMeridian) => {
+    const it = await Following.start();
+    it.source.isMeridian = isMeridian;
+    const release = it.publish("app:v1");
+    await it.follow(policyOf([{ tags: "v*" }]));
 
-  const tagged = it.store(`app:${signatureTag(release.digest)}`, ...new Signer().sign(release.digest));
-  const bundle = it.store("app", artifact(release, BUNDLE), [EMPTY]);
-  const nested = it.store("app", artifact(bundle, BUNDLE), [EMPTY]);
-  await it.pass(isMeridian ? 2_000 : ROUND_MS);
+    const tagged = it.store(`app:${signatureTag(release.digest)}`, ...new Signer().sign(release.digest));
+    const bundle = it.store("app", artifact(release, BUNDLE), [EMPTY]);
+    const nested = it.store("app", artifact(bundle, BUNDLE), [EMPTY]);
+    await it.pass(isMeridian ? 2_000 : ROUND_MS);
 
-  expect([await it.holds(tagged), await it.holds(bundle), await it.holds(nested)]).toEqual([true, true, true]);
-  expect(await it.tags()).toEqual({ v1: release.digest, [signatureTag(release.digest)]: tagged.digest });
-});
+    expect([await it.holds(tagged), await it.holds(bundle), await it.holds(nested)]).toEqual([true, true, true]);
+    expect(await it.tags()).toEqual({ v1: release.digest, [signatureTag(release.digest)]: tagged.digest });
+  },
+);
 
 test("a followed image is served without waiting for an upstream that is silent", async () => {
   const it = await Following.start();
@@ -71,8 +82,16 @@ test("a followed image is served without waiting for an upstream that is silent"
   const startedMs = it.cluster.world.nowMs;
   expect(await pull(it.first)).toBe(release.digest);
   expect(it.cluster.world.nowMs - startedMs).toBeLessThan(100);
-  const request = { repo: REPO, subject: parseDigest(release.digest), artifactTypes: [], after: undefined, limit: undefined };
-  expect(await it.first.run(async ({ listReferrers }) => await listReferrers.run(request))).toMatchObject({ entries: [] });
+  const request = {
+    repo: REPO,
+    subject: parseDigest(release.digest),
+    artifactTypes: [],
+    after: undefined,
+    limit: undefined,
+  };
+  expect(await it.first.run(async ({ listReferrers }) => await listReferrers.run(request))).toMatchObject({
+    entries: [],
+  });
 });
 
 test("wrong bytes leave the tag with its image, are reported, and cost one manifest", async () => {
@@ -150,7 +169,10 @@ test.for([1, 2])("all regions end with the upstream's tags after crashes, cuts a
   it.source.isMeridian = seed % 2 === 0;
   it.source.bytesPerMs = 100;
   const published = new Map([["base", it.publish("app:base")]]);
-  await it.follow({ ...policyOf([{ match: "**", every: "10s", prune: true }]), replication: [{ match: "**", regions: { "*": "eager" } }] });
+  await it.follow({
+    ...policyOf([{ match: "**", every: "10s", prune: true }]),
+    replication: [{ match: "**", regions: { "*": "eager" } }],
+  });
 
   for (let step = 0; step < 12; step += 1) {
     const [member, tag] = [prng.pick(it.cluster.members), `v${prng.integer(1, 3)}`];
@@ -218,7 +240,10 @@ test("a Meridian is asked nothing per tag, its release follows at once, and so d
 
   it.source.kill();
   await it.pass(ROUND_MS);
-  expect(await it.status()).toMatchObject({ state: "failing", problems: expect.arrayContaining([expect.objectContaining({ kind: "unreachable" })]) });
+  expect(await it.status()).toMatchObject({
+    state: "failing",
+    problems: expect.arrayContaining([expect.objectContaining({ kind: "unreachable" })]),
+  });
   // Its event is not kept.
   it.source.isMeridian = false;
   const missed = it.publish("app:v1", "missed");
@@ -229,18 +254,21 @@ test("a Meridian is asked nothing per tag, its release follows at once, and so d
   expect(await it.status()).toMatchObject({ state: "current" });
 });
 
-test.for([{ unusedFor: "1m" }, {}])("neither unusedFor nor retention deletes what is followed: %o", async (upstream) => {
-  const it = await Following.start();
-  const release = it.publish("app:v1");
-  it.publish("app:nightly");
-  const retention = [{ match: "**", keepFor: "1m" }];
-  await it.follow({ ...policyOf([{ tags: "v*", every: "1d" }], upstream), retention });
-  await pull(it.first, "nightly");
+test.for([{ unusedFor: "1m" }, {}])(
+  "neither unusedFor nor retention deletes what is followed: %o",
+  async (upstream) => {
+    const it = await Following.start();
+    const release = it.publish("app:v1");
+    it.publish("app:nightly");
+    const retention = [{ match: "**", keepFor: "1m" }];
+    await it.follow({ ...policyOf([{ tags: "v*", every: "1d" }], upstream), retention });
+    await pull(it.first, "nightly");
 
-  await it.pass(10 * 60_000);
+    await it.pass(10 * 60_000);
 
-  expect(await it.tags()).toEqual({ v1: release.digest });
-});
+    expect(await it.tags()).toEqual({ v1: release.digest });
+  },
+);
 
 test("a plan tells what a new rule would copy and prune, fetches nothing, and says when the upstream is silent", async () => {
   const it = await Following.start();

@@ -74,7 +74,9 @@ export class Following {
   /** Whether the cluster has the manifest, and the node its blobs. No upstream is asked. */
   async holds({ digest, bytes }: Content, member = this.first): Promise<boolean> {
     const resolved = await member
-      .run(async ({ pullManifest }) => await pullManifest.resolve(parseRepositoryName("hub/app"), parseReference(digest)))
+      .run(
+        async ({ pullManifest }) => await pullManifest.resolve(parseRepositoryName("hub/app"), parseReference(digest)),
+      )
       .catch(() => undefined);
     const { blobs } = parseManifest(bytes, undefined);
     return resolved === digest && blobs.every((blob) => member.disk.image().has(blob.digest));

@@ -17,32 +17,41 @@ async function pruning(isMeridian = false) {
   return { it, images, before: await it.tags() };
 }
 
-test.for([false, true])("prune deletes what the upstream has deleted, and no more (Meridian: %s)", async (isMeridian) => {
-  const it = await Following.start();
-  it.source.isMeridian = isMeridian;
-  const [shared, own] = [it.publish("app", "shared"), it.publish("app", "own")];
-  const kept = it.store("app:v1", index([descriptorOf(shared)]));
-  const deleted = it.store("app:v2", index([descriptorOf(shared), descriptorOf(own)]));
-  const signature = it.store(`app:${signatureTag(deleted.digest)}`, ...new Signer().sign(deleted.digest));
-  const withdrawn = it.store("app", artifact(kept, "application/spdx+json"), [EMPTY]);
-  const untagged = it.publish("app:v3");
-  await it.follow(policyOf([{ tags: "v*", prune: true }]));
+test.for([false, true])(
+  "prune deletes what the upstream has deleted, and no more (Meridian: %s)",
+  async (isMeridian) => {
+    const it = await Following.start();
+    it.source.isMeridian = isMeridian;
+    const [shared, own] = [it.publish("app", "shared"), it.publish("app", "own")];
+    const kept = it.store("app:v1", index([descriptorOf(shared)]));
+    const deleted = it.store("app:v2", index([descriptorOf(shared), descriptorOf(own)]));
+    const signature = it.store(`app:${signatureTag(deleted.digest)}`, ...new Signer().sign(deleted.digest));
+    const withdrawn = it.store("app", artifact(kept, "application/spdx+json"), [EMPTY]);
+    const untagged = it.publish("app:v3");
+    await it.follow(policyOf([{ tags: "v*", prune: true }]));
 
-  for (const tag of ["v2", "v3", signatureTag(deleted.digest)]) it.source.withdraw(`app:${tag}`);
-  for (const { bytes } of [deleted, own, signature, withdrawn]) it.source.withdraw("app", bytes);
-  await it.pass(isMeridian ? 2_000 : ROUND_MS);
+    for (const tag of ["v2", "v3", signatureTag(deleted.digest)]) it.source.withdraw(`app:${tag}`);
+    for (const { bytes } of [deleted, own, signature, withdrawn]) it.source.withdraw("app", bytes);
+    await it.pass(isMeridian ? 2_000 : ROUND_MS);
 
-  expect(await it.tags()).toEqual({ v1: kept.digest });
-  for (const content of [kept, shared, untagged]) expect(await it.holds(content)).toBe(true);
-  for (const content of [deleted, own, signature, withdrawn]) expect(await it.holds(content)).toBe(false);
-  expect(await it.status()).toMatchObject({ state: "current", pruned: 7 });
-});
+    expect(await it.tags()).toEqual({ v1: kept.digest });
+    for (const content of [kept, shared, untagged]) expect(await it.holds(content)).toBe(true);
+    for (const content of [deleted, own, signature, withdrawn]) expect(await it.holds(content)).toBe(false);
+    expect(await it.status()).toMatchObject({ state: "current", pruned: 7 });
+  },
+);
 
 const DOUBTS: Readonly<Record<string, readonly [kind: string, (source: SimUpstream) => void]>> = {
-  "the list of tags fails": ["unreachable", (source) => (source.fault = ({ call }) => (call === "tags" ? DOWN : undefined))],
-  "the catalogue fails": ["unreachable", (source) => (source.fault = ({ call }) => (call === "catalog" ? DOWN : undefined))],
+  "the list of tags fails": [
+    "unreachable",
+    (source) => (source.fault = ({ call }) => (call === "tags" ? DOWN : undefined)),
+  ],
+  "the catalogue fails": [
+    "unreachable",
+    (source) => (source.fault = ({ call }) => (call === "catalog" ? DOWN : undefined)),
+  ],
   "the list is partial": ["unpruned", (source) => source.unlisted.add("v2")],
-  "the list is empty": ["unpruned", (source) => ["v2", "v3"].forEach((tag) => source.withdraw(`app:${tag}`))],
+  "the list is empty": ["unpruned", (source) => source.unlisted.add("v2").add("v3")],
   "the repository is gone": ["unpruned", (source) => source.withdraw("app")],
   "the right is lost": [
     "denied",
