@@ -21,7 +21,8 @@ async function start() {
   const follow = [{ match: "**", every: "1d", prune: true }];
   await writeFile(policy, JSON.stringify({ upstreams: [{ prefix: "hub", url: `http://${front.address}`, follow }] }));
   const node = stack.use(await startConfiguredNode({ data: join(hub.folder, "site"), upstreamAuthFile }));
-  const meridian = async (line: string) => await type(line.split(" "), { environment: { MERIDIAN_SERVER: node.registry } });
+  const meridian = async (line: string) =>
+    await type(line.split(" "), { environment: { MERIDIAN_SERVER: node.registry } });
   return {
     hub,
     front,
@@ -30,7 +31,8 @@ async function start() {
     meridian,
     status: async (): Promise<unknown> => JSON.parse((await meridian("sync status --format json")).out),
     /** What the node has, without asking the hub. */
-    held: async (repo = "shop/app"): Promise<unknown> => jsonOf(await node.client.get(`/api/v1/repositories/hub/${repo}/digests`)),
+    held: async (repo = "shop/app"): Promise<unknown> =>
+      jsonOf(await node.client.get(`/api/v1/repositories/hub/${repo}/digests`)),
     push: async (repo: string, tag: string, seed = tag): Promise<Content> => {
       const manifest = image({ config: config(seed), layers: [layer(seed)] });
       await hub.admin.pushManifest(repo, tag, manifest, [config(seed), layer(seed)]);
@@ -57,7 +59,9 @@ test("releases, their signatures and deletes follow from a Meridian's events, al
   await expect.poll(async () => await held()).toMatchObject({ tags: [{ tag: "v1", digest: second.digest }] });
   const signature = artifact(second, "application/vnd.dev.sigstore.bundle.v0.3+json");
   await hub.admin.pushManifest("shop/app", signature.digest, signature, [EMPTY]);
-  await expect.poll(async () => await held()).toMatchObject({ referrers: [{ subject: second.digest, digest: signature.digest }] });
+  await expect
+    .poll(async () => await held())
+    .toMatchObject({ referrers: [{ subject: second.digest, digest: signature.digest }] });
 
   await push("shop/web", "v1");
   await expect.poll(async () => await held("shop/web")).toMatchObject({ tags: [{ tag: "v1" }] });
@@ -80,10 +84,15 @@ test("a round over a Meridian's unchanged tags asks nothing about them", async (
   await meridian(`policy apply ${policy}`);
   expect(await meridian("sync run")).toMatchObject({ exitCode: 0 });
   const perTag = async (): Promise<readonly string[]> =>
-    (await hub.metrics()).split("\n").filter((line) => /^meridian_http_requests_total.*(?:manifests|referrers)/.test(line));
+    (await hub.metrics())
+      .split("\n")
+      .filter((line) => /^meridian_http_requests_total.*(?:manifests|referrers)/.test(line));
   // After a restart it remembers nothing, and no request is under way.
   await site.node.stop();
-  await using other = await startConfiguredNode({ data: join(hub.folder, "site"), upstreamAuthFile: join(hub.folder, "auth.json") });
+  await using other = await startConfiguredNode({
+    data: join(hub.folder, "site"),
+    upstreamAuthFile: join(hub.folder, "auth.json"),
+  });
   const run = async () => await type(["sync", "run"], { environment: { MERIDIAN_SERVER: other.registry } });
   const before = await perTag();
 
@@ -104,7 +113,10 @@ test("a lost right and a removed robot delete nothing, are reported, and end wha
 
   expect(await hub.admin.access("revoke site pull shop/**")).toBe(200);
   const { exitCode, out } = await meridian("sync run");
-  expect([exitCode, out]).toEqual([6, expect.stringMatching(/hub\/shop\/app, since .* upstreams\[0\]\.follow\[0\]: .* answered 403/)]);
+  expect([exitCode, out]).toEqual([
+    6,
+    expect.stringMatching(/hub\/shop\/app, since .* upstreams\[0\]\.follow\[0\]: .* answered 403/),
+  ]);
 
   expect(await hub.admin.access("grant site pull shop/**")).toBe(200);
   expectStatus(await hub.admin.api("DELETE", "robots/site"), 200);
