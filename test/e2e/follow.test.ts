@@ -123,8 +123,9 @@ test(
       const puller = new RegistryClient("127.0.0.1", portOf(node.registry));
       for (const [tag, { manifest, blobs }] of tagged) {
         expect((await puller.getManifest("old/team/app", tag)).body).toEqual(manifest.bytes);
-        for (const { digest, bytes } of blobs)
+        for (const { digest, bytes } of blobs) {
           expect((await puller.getBlob("old/team/app", digest)).body.equals(bytes)).toBe(true);
+        }
       }
       expect(await json(node, "repositories/old/team/app/digests")).toMatchObject({
         referrers: [{ digest: bundle.digest }],

@@ -33,6 +33,9 @@ export async function listen(
   // By the wall clock, which also runs while the machine is suspended.
   let heardMs = clock.wallMs();
   let failures = 0;
+  const noteGap = (): void => {
+    for (const follower of followers) follower.noteGap();
+  };
   while (await isRecognized(deps, upstream, signal)) {
     const gapMs = Math.abs(clock.wallMs() - heardMs);
     const isLost = failures > 0 || gapMs > GAP_MS_MAX;
@@ -40,7 +43,7 @@ export async function listen(
     let problem = "the stream has ended at once";
     try {
       for await (const change of upstreamAccess.changes(upstream, isLost ? OVERLAP_MS : gapMs + OVERLAP_MS, signal)) {
-        if (!isOpen && isLost) for (const follower of followers) follower.noteGap();
+        if (!isOpen && isLost) noteGap();
         isOpen = true;
         heardMs = clock.wallMs();
         for (const follower of followers) follower.note(change);
@@ -53,7 +56,7 @@ export async function listen(
     if (failures === 1 && !signal.aborted) {
       telemetry.log("warn", "cannot read the events of an upstream", { url: upstream.url, problem });
       // The round that follows shows an outage or a revoked login in `sync status`.
-      for (const follower of followers) follower.noteGap();
+      noteGap();
     }
     await pause(timers, isOpen ? RECONNECT_MS : backoffMs(RETRY, failures), signal);
   }
