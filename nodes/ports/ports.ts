@@ -2,6 +2,7 @@ import type { BlobStore } from "./blob-store.ts";
 import type { Clock } from "./clock.ts";
 import type { Disk } from "./disk.ts";
 import type { DiskCache } from "./disk-cache.ts";
+import type { ExportTargets } from "./export-targets.ts";
 import type { Kv } from "./kv.ts";
 import type { NodeInfo, Peers } from "./peers.ts";
 import type { Random } from "./random.ts";
@@ -34,5 +35,7 @@ export type Ports = {
   readonly scanner?: Scanner | undefined;
   /** Needed only if the policy has upstreams. */
   readonly upstreams?: Upstreams | undefined;
+  /** Needed only if the policy has exports. */
+  readonly exportTargets?: ExportTargets | undefined;
   readonly telemetry: Telemetry;
 };

@@ -3,15 +3,24 @@ import { messageOf } from "../../shared/oci/errors.ts";
 import type { RunConfig } from "../node.ts";
 import { systemClock } from "../platform/system/system-clock.ts";
 import type { AuthFile } from "../platform/upstreams/auth-file.ts";
+import { type ClosableExportTargets, lazyExportTargets } from "../platform/upstreams/lazy-export-targets.ts";
 import { type ClosableUpstreams, lazyUpstreams } from "../platform/upstreams/lazy-upstreams.ts";
 import { StartError } from "./start-error.ts";
 
-type Opened = { readonly upstreams: ClosableUpstreams; readonly authFile: AuthFile | undefined };
+type Opened = {
+  readonly upstreams: ClosableUpstreams;
+  readonly exportTargets: ClosableExportTargets;
+  readonly authFile: AuthFile | undefined;
+};
 
 /** @throws {StartError} when `upstreamAuthFile` is unusable. */
 export async function openUpstreams({ upstreamAuthFile: path, isRescue }: RunConfig): Promise<Opened> {
   const authFile = path === undefined || isRescue === true ? undefined : await openAuthFile(path);
-  return { upstreams: lazyUpstreams({ environment: process.env, authFile }), authFile };
+  return {
+    upstreams: lazyUpstreams({ environment: process.env, authFile }),
+    exportTargets: lazyExportTargets({ environment: process.env, authFile }),
+    authFile,
+  };
 }
 
 async function openAuthFile(path: string): Promise<AuthFile> {

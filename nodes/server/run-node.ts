@@ -144,7 +144,7 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
   undo.push(store.close);
   const timers = new SystemTimers();
   const grpc = createGrpc(telemetry, certificates.peer);
-  const { upstreams, authFile } = await openUpstreams(config);
+  const { upstreams, exportTargets, authFile } = await openUpstreams(config);
   const ports: Ports = {
     clock: systemClock,
     timers,
@@ -157,6 +157,7 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
     sendWebhook: await openWebhooks(config, telemetry),
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),
     upstreams,
+    exportTargets,
     peers: hasPeers(config) ? grpc.peers : NO_PEERS,
     telemetry,
   };
@@ -194,7 +195,7 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
       await stopServing({ node, http, peers, store }, config.shutdownGrace.ms);
       await Promise.all([stopMaintenance(), stopAuthFiles()]);
       await node.stop();
-      await upstreams.close();
+      await Promise.all([upstreams.close(), exportTargets.close()]);
       await store.close();
       await data.close();
       await watchdog.stop();

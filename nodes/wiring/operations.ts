@@ -50,6 +50,7 @@ import { RollbackTag } from "../registry/manifests/rollback-tag.ts";
 import { ApplyPolicy } from "../registry/policy/apply-policy.ts";
 import { expectPushable } from "../registry/policy/cached-names.ts";
 import { ListQuotas } from "../registry/policy/list-quotas.ts";
+import { PlanExports } from "../registry/policy/plan-exports.ts";
 import { PolicyAlerts } from "../registry/policy/policy-alerts.ts";
 import { PolicyHistory } from "../registry/policy/policy-history.ts";
 import { RuleCoverage } from "../registry/policy/rule-coverage.ts";
@@ -186,6 +187,7 @@ function policyOperations(parts: Parts) {
     requestScan,
     planGate,
     planFollow: new PlanFollow({ ...core, upstreamAccess: parts.upstreamAccess }),
+    planExports: new PlanExports({ ...parts.ports, ...storage, transfers: parts.transfers, images: parts.feed.images }),
     searchVulnerabilities: new SearchVulnerabilities({ ...core, pulls, vulnerabilityIndex, clusterView }),
   };
 }

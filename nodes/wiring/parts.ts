@@ -16,6 +16,7 @@ import type { FollowThreshold } from "../cluster/early-copy/offer-uploads.ts";
 import { Events } from "../cluster/events/events.ts";
 import { LateEvents } from "../cluster/events/late-events.ts";
 import { addExpiryWorkers } from "../cluster/expiry/expiry-workers.ts";
+import { Exports } from "../cluster/exports/exports.ts";
 import { Collector } from "../cluster/gc/collector.ts";
 import { ScrubBlobs } from "../cluster/health/scrub-blobs.ts";
 import { StartCatchUp } from "../cluster/health/start-catch-up.ts";
@@ -272,6 +273,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const pushBlob = new PushBlob({ uploads: allowedUploads(uploads, { names: residency, unnamed }) });
   const security = new Security({ ...core, config, feed, transfers, pushBlob, windowScans, scanner: ports.scanner });
   const { gate } = security;
+  sync.add(new Exports({ ...below, ...core, gate, exportTargets: ports.exportTargets }));
   const askPeers = new AskPeers({ ...runtime, ...storage, ...members, pins: blobs.pins, self: metadata.self });
   const overrule = new OverruleDeletes({ ...core, askPeers, fetchContent });
   const signatures = new SignatureGuard({ ...runtime, ...storage, policy, content: new BlobContent(transfers) });

@@ -174,6 +174,18 @@ const FOLLOW_PLAN = Type.Object({
 });
 export type FollowPlanJson = Static<typeof FOLLOW_PLAN>;
 
+const EXPORT_PLAN = Type.Object({
+  rule: RULE,
+  to: Type.String(),
+  images: count("Those that the rule matches."),
+  toCopy: count("Those of which the target lacks the manifest or a tag, or about which it could not be asked."),
+  bytes: count("The size of their blobs, some of which the target may have."),
+  blocked: count("Those that a security rule holds back."),
+  barred: count("Those that a `never` rule holds back."),
+  problem: Type.Optional(Type.String({ description: "The first failure of a question to the target." })),
+});
+export type ExportPlanJson = Static<typeof EXPORT_PLAN>;
+
 export const PolicyPlanSchema = Type.Object({
   images: count("All images of the registry."),
   regions: Type.Array(
@@ -191,6 +203,7 @@ export const PolicyPlanSchema = Type.Object({
   unreachable: Type.Array(Type.String(), { description: "Members that could not be asked, and are left out." }),
   retention: RetentionPlanSchema,
   quotas: Type.Array(QUOTA_USAGE),
+  exports: Type.Optional(Type.Array(EXPORT_PLAN)),
   security: Type.Optional(GATE_PLAN),
   upstreams: Type.Optional(Type.Array(UpstreamSchema)),
   follow: Type.Optional(Type.Array(FOLLOW_PLAN)),

@@ -40,6 +40,8 @@ export const FIRST_PROTOCOL_WITH = {
   upstreams: 3,
 
   askUpstream: 4,
+  /** Carries out the policy's `exports`. */
+  exports: 4,
   /** Obeys `follow` on an upstream. */
   follow: 4,
   /** Keeps the gaps in its tag histories, and answers `historyCoverage` and `histories`. */

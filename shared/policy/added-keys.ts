@@ -18,6 +18,7 @@ import type { StoredPolicy } from "./stored-policy.ts";
  * after a release needs a new `PROTOCOL_VERSION_MAX`.
  */
 export const ADDED_KEYS: Readonly<Record<string, number>> = {
+  exports: FIRST_PROTOCOL_WITH.exports,
   "retention[].keepImages": FIRST_PROTOCOL_WITH.keepImages,
   "retention[].keepPulledFor": FIRST_PROTOCOL_WITH.lastPulls,
   "security[].enforce": FIRST_PROTOCOL_WITH.gateModes,

@@ -1,6 +1,6 @@
 /** Sentences of a plan that the command line and the console share. */
-import type { RetentionPlanJson, RuleCoverageJson } from "../api/policies.ts";
-import { counted, formatDuration } from "../format.ts";
+import type { ExportPlanJson, RetentionPlanJson, RuleCoverageJson } from "../api/policies.ts";
+import { counted, formatDuration, formatSize } from "../format.ts";
 
 type OfKeptImages = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages"]>;
 
@@ -19,4 +19,14 @@ export function describeCoverage({ repositories, tags, partial }: RuleCoverageJs
   const ofTags = tags === undefined ? "" : `${counted(tags, "tag")} in `;
   const amount = `${partial === true ? "at least " : ""}${ofTags}${counted(repositories, "repository")}`;
   return `covers ${amount}`;
+}
+
+/** Completes a sentence that begins with the rule. */
+export function describeExport({ to, images, toCopy, bytes, blocked, barred, problem }: ExportPlanJson): string {
+  return [
+    `would copy ${toCopy} of ${counted(images, "image")} to ${to}${toCopy === 0 ? "" : `, at most ${formatSize(bytes)}`}`,
+    ...(blocked === 0 ? [] : [`a security rule holds back ${blocked}`]),
+    ...(barred === 0 ? [] : [`a never rule holds back ${barred}, unless you set overrideNever`]),
+    ...(problem === undefined ? [] : [problem]),
+  ].join("; ");
 }

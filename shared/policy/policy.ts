@@ -9,6 +9,7 @@ import { closedObject } from "../yaml/fields.ts";
 import type { Rule } from "./rule.ts";
 import { parseRule } from "./rule.ts";
 import { BANDWIDTH_RULE, type BandwidthRule, parseBandwidthRule } from "./sections/bandwidth.ts";
+import { EXPORT_RULE, type ExportRule, parseExportRule } from "./sections/exports.ts";
 import { IMMUTABLE_RULE } from "./sections/immutable.ts";
 import type { QuotaRule } from "./sections/quotas.ts";
 import { parseQuotaRule, QUOTA_RULE } from "./sections/quotas.ts";
@@ -34,6 +35,7 @@ export const POLICY_SCHEMA = closedObject({
   security: section(SECURITY_RULE, "Which images may be pulled."),
   trustedRoot: Type.Optional(TRUSTED_ROOT),
   upstreams: section(UPSTREAM_RULE, "Other registries whose images are cached."),
+  exports: section(EXPORT_RULE, "Images that are pushed to other registries."),
 });
 
 export type PolicyDocument = Static<typeof POLICY_SCHEMA>;
@@ -57,6 +59,8 @@ export type Policy = {
   readonly upstreams: readonly UpstreamRule[];
   /** Nothing can be pushed below these. Includes the prefixes of conflicting versions. */
   readonly upstreamPrefixes: readonly string[];
+  /** All that match apply. */
+  readonly exports: readonly ExportRule[];
 };
 
 export function parsePolicy(document: PolicyDocument): Policy {
@@ -74,6 +78,7 @@ export function parsePolicy(document: PolicyDocument): Policy {
     security: security === undefined ? [] : [security],
     upstreams: (document.upstreams ?? []).map(parseUpstreamRule),
     upstreamPrefixes: (document.upstreams ?? []).map(({ prefix }) => prefix),
+    exports: (document.exports ?? []).map(parseExportRule),
   };
 }
 

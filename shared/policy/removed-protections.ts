@@ -8,6 +8,7 @@ import { SEVERITIES } from "../api/scans.ts";
 import { formatDuration, formatSize } from "../format.ts";
 import { covers, mayOverlap } from "../glob/compare.ts";
 import type { Signers } from "../security/signers.ts";
+import { exportLosses } from "./export-checks.ts";
 import type { Policy } from "./policy.ts";
 import { namedRegions } from "./region-checks.ts";
 import { formatRule, type Rule, ruleJson } from "./rule.ts";
@@ -54,6 +55,7 @@ export function removedProtections(before: Policy, after: Policy, regions: reado
     ...compare("quotas", before.quotas, after.quotas, quotaLosses),
     ...before.security.flatMap((rules) => compare("security", rules, after.security.flat(), securityLosses)),
     ...upstreamLosses(before, after),
+    ...exportLosses(before, after),
   ];
   // Conflicting versions have most of their rules in common.
   return [...new Map(removed.map((one) => [one.message, one])).values()];

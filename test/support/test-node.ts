@@ -16,6 +16,7 @@ import { HttpClient } from "../../nodes/platform/outbound/http-client.ts";
 import { systemClock } from "../../nodes/platform/system/system-clock.ts";
 import { systemRandom } from "../../nodes/platform/system/system-random.ts";
 import { SystemTimers } from "../../nodes/platform/system/system-timers.ts";
+import { lazyExportTargets } from "../../nodes/platform/upstreams/lazy-export-targets.ts";
 import { lazyUpstreams } from "../../nodes/platform/upstreams/lazy-upstreams.ts";
 import type { Clock } from "../../nodes/ports/clock.ts";
 import type { Labels, LogFields, Telemetry } from "../../nodes/ports/telemetry.ts";
@@ -219,7 +220,8 @@ async function run(config: NodeConfig, clock: Clock, telemetry: Telemetry, patie
   const grpc = createGrpc(telemetry);
   const { peers } = grpc;
   const upstreams = lazyUpstreams({ environment: {} });
-  const ports = { clock, timers, random: systemRandom, disk, kv, peers, upstreams, telemetry };
+  const exportTargets = lazyExportTargets({ environment: {} });
+  const ports = { clock, timers, random: systemRandom, disk, kv, peers, upstreams, exportTargets, telemetry };
   const node = await createNode(config, advertise, ports);
 
   const { self, operations, health, peerService } = node;
@@ -249,7 +251,7 @@ async function run(config: NodeConfig, clock: Clock, telemetry: Telemetry, patie
       await http.stop();
       await rpc.stop(STOP_GRACE_MS);
       await node.stop();
-      await upstreams.close();
+      await Promise.all([upstreams.close(), exportTargets.close()]);
     },
   };
 }

@@ -1,4 +1,5 @@
 /** Finds what is attached to an image: signatures, SBOMs and attestations, as referrers or under cosign's tags. */
+import { COSIGN_SUFFIXES, isDigestTag } from "../../../shared/oci/cosign-tags.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { ManifestContent } from "../../platform/registry-client/content.ts";
@@ -9,18 +10,7 @@ import type { ImageReader } from "../images/image.ts";
 import { closureOf, manifestIn } from "../images/transfer.ts";
 import { EXIT, unlessFailing } from "../terminal/cli-error.ts";
 
-const DIGEST_IN_TAG = /^sha(?:256|512)-[0-9a-f]{64}/;
-const COSIGN_SUFFIXES = [".sig", ".att", ".sbom"];
-
 export type Attachment = { readonly digest: Digest; readonly tag?: Tag };
-
-export function isCosignTag(tag: Tag): boolean {
-  return COSIGN_SUFFIXES.includes(tag.replace(DIGEST_IN_TAG, ""));
-}
-
-export function isDigestTag(tag: string): boolean {
-  return tag.replace(DIGEST_IN_TAG, "") === "";
-}
 
 /** Mirroring tools tag images by their digests in the same form, but the entries of those have no subject. */
 export async function isReferrersList(tag: Tag, image: ImageReader, signal: AbortSignal): Promise<boolean> {

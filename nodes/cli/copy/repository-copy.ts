@@ -1,5 +1,6 @@
 /** Copies images, and what is attached to them, from one repository to another. */
 
+import { isCosignTag, isDigestTag, keepsEntries } from "../../../shared/oci/cosign-tags.ts";
 import { type Digest, parseDigest } from "../../../shared/oci/digest.ts";
 import { parseTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import { UnreachableError } from "../../platform/registry-client/http/network-failure.ts";
@@ -15,7 +16,7 @@ import { EXIT, type Explained, exitCodeOf, isExplained, unlessFailing } from "..
 import { warn } from "../terminal/output.ts";
 import { createProgress } from "../terminal/progress.ts";
 import type { Session } from "../terminal/session.ts";
-import { type Attachment, isCosignTag, isDigestTag, isReferrersList } from "./attachments.ts";
+import { type Attachment, isReferrersList } from "./attachments.ts";
 import type { OwnTag } from "./renew-newer-tags.ts";
 import { SourceImages } from "./source-images.ts";
 
@@ -234,17 +235,10 @@ export class RepositoryCopy {
     else if ((await this.#copyIfMissing(attachment, tag)) !== "skipped") this.#copied.add(digest);
   }
 
-  /** Cosign keeps all signatures of an image as the layers of one manifest, so replacing it can remove some. */
   async #wouldLoseSignatures({ root }: ImageReader, tag: Tag | undefined): Promise<boolean> {
     if (tag === undefined || !isCosignTag(tag)) return false;
     const name = imageIn(this.target, { tag });
-    const [ours, theirs] = [root, (await readFromRegistry(name, this.#session.signal, "inspect")).root].map(
-      (content) => {
-        const manifest = manifestIn(content);
-        return manifest.kind === "image" ? manifest.layers.map((layer) => JSON.stringify(layer)) : [content.digest];
-      },
-    );
-    if (new Set(theirs).isSubsetOf(new Set(ours))) return false;
+    if (keepsEntries((await readFromRegistry(name, this.#session.signal, "inspect")).root, root)) return false;
     warn(this.#session, `${name.told} is kept: it has entries that the source lacks. Remove that tag to replace it`);
     return true;
   }

@@ -2,7 +2,7 @@
   import type { Snippet } from "svelte";
   import type { PolicyPlanJson } from "../../../shared/api/policies.ts";
   import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
-  import { describeClockJump, describeCoverage, describeTakenTags } from "../../../shared/policy/plan-text.ts";
+  import { describeClockJump, describeCoverage, describeExport, describeTakenTags } from "../../../shared/policy/plan-text.ts";
   import Card from "../ui/card.svelte";
   import { shorten } from "../ui/format.ts";
   import GatePlan from "./gate-plan.svelte";
@@ -71,6 +71,12 @@
   {/if}
   {#each plan.upstreams ?? [] as { prefix, url }}
     <p class="footer"><code>{prefix}</code> caches {url}, and refuses pushes.</p>
+  {/each}
+  {#each plan.exports ?? [] as one}
+    <p class={["footer", { "note warn": one.problem !== undefined }]}>
+      The export of <code>{one.rule.match}</code>
+      {describeExport(one)}.
+    </p>
   {/each}
   {#each quotas as { rule, usedBytes, limitBytes, isCounting }}
     <p class={["footer", { "note warn": usedBytes >= limitBytes }]}>

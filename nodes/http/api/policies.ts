@@ -58,6 +58,7 @@ export const POLICY_ROUTES: readonly Route[] = [
       const retention = await operations.retention.plan(policy, signal, onRead);
       const quotas = await operations.quotas.usage(policy, signal);
       const security = await operations.planGate.run(policy, signal, onRead);
+      const exports = await operations.planExports.run(policy, signal, onRead);
       const { coverage, warnings } = await operations.ruleCoverage.run(policy, signal, { onRead });
       const follow = await operations.planFollow.run(policy, signal);
       const removedProtections = operations.applyPolicy.removedBy(policy);
@@ -67,7 +68,7 @@ export const POLICY_ROUTES: readonly Route[] = [
         unreachable: [...unreachable],
         retention,
         quotas,
-        ...defined({ security }),
+        ...defined({ exports, security }),
         ...(policy.upstreams.length === 0 ? {} : { upstreams: policy.upstreams.map(upstreamJson) }),
         ...(follow.length === 0 ? {} : { follow }),
         ...(coverage.length === 0 ? {} : { coverage }),

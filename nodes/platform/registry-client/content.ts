@@ -8,7 +8,7 @@ export type ManifestContent = { readonly digest: Digest; readonly mediaType: str
 export type BlobArrival = "sent" | "stored" | "mounted" | "already there";
 
 export type BlobOffer = {
-  readonly descriptor: SupportedDescriptor;
+  readonly descriptor: Pick<SupportedDescriptor, "digest" | "size">;
   /** Returns the bytes from the start. Throws at the end instead of finishing when the digest or the size is wrong. */
   readonly open: () => AsyncIterable<Uint8Array>;
 };

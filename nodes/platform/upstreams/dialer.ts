@@ -37,8 +37,11 @@ const SYSTEM_NETWORK: Network = {
 };
 
 export class Dialer extends Agents {
-  constructor(network = SYSTEM_NETWORK) {
-    super({ idleMs: IDLE_MS_MAX, connector: network.connector(checked(network.lookup)) });
+  readonly idleMs: number;
+
+  constructor(network = SYSTEM_NETWORK, idleMs = IDLE_MS_MAX) {
+    super({ idleMs, connector: network.connector(checked(network.lookup)) });
+    this.idleMs = idleMs;
   }
 
   /** @throws {UpstreamError} */

@@ -93,7 +93,7 @@ export class Session {
       credentials: async () => credentials,
       environment: this.#options.environment,
       agents: this.#dialer,
-      idleMs: IDLE_MS_MAX,
+      idleMs: this.#dialer.idleMs,
       loginMsMax: IDLE_MS_MAX,
       attemptsMax: 1,
     });

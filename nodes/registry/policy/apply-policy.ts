@@ -6,6 +6,7 @@ import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { decodeText } from "../../../shared/encoding/text.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { storedTextOf } from "../../../shared/policy/added-keys.ts";
+import { exportWarnings } from "../../../shared/policy/export-checks.ts";
 import { expectKnown, type Policy, type PolicyView } from "../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../shared/policy/read-policy.ts";
 import { regionWarnings } from "../../../shared/policy/region-checks.ts";
@@ -118,6 +119,7 @@ export class ApplyPolicy {
   warningsOf(policy: Policy): PolicyWarningJson[] {
     const { retention } = policy;
     const warnings = [...shadowedRules(policy), ...upstreamWarnings(policy), ...regionWarnings(policy, this.regions())];
+    warnings.push(...exportWarnings(policy));
     const old = outdatedMembers(this.#deps, "formerTags").map(({ name }) => name);
     const dependsOnTags =
       retention.some(({ tags }) => tags !== undefined) && retention.some(({ untaggedMs }) => untaggedMs !== undefined);

@@ -23,11 +23,7 @@ export const UPSTREAM_RULE = closedObject({
     () =>
       'must be the start of a repository name, such as "docker.io": lower case, without a port, glob or final slash',
   ),
-  url: Type.Refine(
-    Type.String({ description: "Scheme, host and port of the upstream, and optionally the path of a project there." }),
-    (url) => problemOfUrl(url) === undefined,
-    (url) => problemOfUrl(url) ?? "",
-  ),
+  url: registryUrlField("Scheme, host and port of the upstream, and optionally the path of a project there."),
   allow: Type.Optional(repositoryGlobField()),
   tagTtl: Type.Optional(durationField({ description: `How long a tag is trusted. Default: ${DEFAULT_TAG_TTL}.` })),
   unusedFor: Type.Optional(durationField({ description: "Delete an image this long after its last pull." })),
@@ -128,7 +124,15 @@ export function projectOf({ pathname }: URL): string {
   return pathname.slice(1).replace(/\/$/, "");
 }
 
-function addressOf(url: URL): string {
+export function registryUrlField(description: string) {
+  return Type.Refine(
+    Type.String({ description }),
+    (url) => problemOfUrl(url) === undefined,
+    (url) => problemOfUrl(url) ?? "",
+  );
+}
+
+export function addressOf(url: URL): string {
   return projectOf(url) === "" ? url.origin : `${url.origin}/${projectOf(url)}`;
 }
 

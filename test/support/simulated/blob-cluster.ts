@@ -3,12 +3,14 @@ import type { LineQuality } from "../../../cluster-sim/network/sim-line.ts";
 import { SimNetwork } from "../../../cluster-sim/network/sim-network.ts";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { SimDisk } from "../../../cluster-sim/ports/sim-disk.ts";
+import { SimTarget } from "../../../cluster-sim/ports/sim-export-targets.ts";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { SimUpstreams } from "../../../cluster-sim/ports/sim-upstreams.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { createNode, type Node, type Tunables } from "../../../nodes/node.ts";
+import type { ExportTargets } from "../../../nodes/ports/export-targets.ts";
 import type { Scanner } from "../../../nodes/ports/scanner.ts";
 import type { Operations } from "../../../nodes/wiring/operations.ts";
 import { type NodeId, parseNodeId } from "../../../shared/cluster/identity.ts";
@@ -26,7 +28,12 @@ export const SIGNAL = new AbortController().signal;
 export const ROUND_TRIP_MS = 100;
 const actor = "test";
 
-type Settings = { readonly config?: object; readonly tunables?: Tunables; readonly scanner?: Scanner };
+type Settings = {
+  readonly config?: object;
+  readonly tunables?: Tunables;
+  readonly scanner?: Scanner;
+  readonly exportTargets?: ExportTargets;
+};
 
 /** Returns a manifest with the first blob as its config, and the others as layers. */
 export function manifestOf(blobs: readonly Buffer[], note = ""): Buffer {
@@ -44,10 +51,17 @@ export class BlobCluster {
   readonly world = new World();
   readonly network = new SimNetwork(this.world);
   readonly upstreams = new SimUpstreams(this.world);
+  /** Takes the exports to any address. */
+  readonly target = new SimTarget(this.world);
   readonly members: readonly Member[];
 
   private constructor(names: readonly string[]) {
     this.members = names.map((name) => new Member(this, name));
+  }
+
+  /** For a test that starts each member in its own way. */
+  static unstarted(names: readonly string[]): BlobCluster {
+    return new BlobCluster(names);
   }
 
   static async start(
@@ -139,7 +153,7 @@ export class Member {
 
   /** Goes as far as a start that then cannot open its ports. */
   async open(settings = this.#settings): Promise<void> {
-    const { world, network, members, upstreams } = this.#cluster;
+    const { world, network, members, upstreams, target } = this.#cluster;
     const { name, region, clock, disk, telemetry } = this;
     const { kv } = this.rowsRead;
     const parsed = parseNodeConfig({
@@ -159,7 +173,12 @@ export class Member {
       createNode(
         parsed.config,
         advertise,
-        { ...ports, scanner: settings.scanner, upstreams: upstreams.portOf(name, () => this.#crashes > crashes) },
+        {
+          ...ports,
+          scanner: settings.scanner,
+          upstreams: upstreams.portOf(name, () => this.#crashes > crashes),
+          exportTargets: settings.exportTargets ?? target.portOf(name),
+        },
         { blobInlineBytesMax: 0, ...settings.tunables },
       ),
     );

@@ -1,5 +1,6 @@
 import type { Command } from "commander";
 import type {
+  ExportPlanJson,
   FollowPlanJson,
   PolicyPlanJson,
   QuotaUsageJson,
@@ -7,7 +8,7 @@ import type {
 } from "../../../../shared/api/policies.ts";
 import type { UpstreamJson } from "../../../../shared/api/upstreams.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
-import { describeCoverage } from "../../../../shared/policy/plan-text.ts";
+import { describeCoverage, describeExport } from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 import type { ServerOptions } from "../../options.ts";
 import { examples } from "../../options.ts";
@@ -58,6 +59,7 @@ export function policyPlanText(plan: PolicyPlanJson): string {
     ...(plan.coverage === undefined ? [] : [plan.coverage.map(coverageLine).join("")]),
     ...(plan.upstreams === undefined ? [] : [plan.upstreams.map(upstreamLine).join("")]),
     ...(plan.follow === undefined ? [] : [plan.follow.map(followText).join("")]),
+    ...(plan.exports === undefined ? [] : [plan.exports.map(exportLine).join("")]),
     ...(plan.retention.rules.length === 0 ? [] : [retentionText(plan.retention, RETENTION_ROWS_MAX)]),
     ...(plan.quotas.length === 0 ? [] : [plan.quotas.map(quotaLine).join("")]),
     ...(plan.security === undefined ? [] : [gateText(plan.security)]),
@@ -94,6 +96,10 @@ function followText({ rule, match, remote, tags, toCopy, toPrune, copies, prunes
     ...(problem === undefined ? [] : [`! the numbers of ${rule} are incomplete: ${problem}`]),
   ];
   return lines.map((line) => `${safeText(line)}\n`).join("");
+}
+
+function exportLine(plan: ExportPlanJson): string {
+  return `${plan.problem === undefined ? "" : "! "}${safeText(`exports ${formatRule(plan.rule)} ${describeExport(plan)}`)}\n`;
 }
 
 function quotaLine({ rule, usedBytes, uploadBytes = 0, limitBytes, isCounting }: QuotaUsageJson): string {

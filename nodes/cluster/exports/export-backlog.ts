@@ -1,0 +1,193 @@
+/**
+ * The images that one rule has yet to compare or export, and which of them is next. A failure delays its image, and
+ * its repository or the whole rule if these would fail alike. An image that has just changed goes first and is tried
+ * in any case, so that no refusal or long backlog holds up a release.
+ */
+import { SYNC_PROBLEMS_MAX, type SyncProblem, type SyncReport } from "../../../shared/api/sync.ts";
+import { type Backoff, backoffMs } from "../../../shared/backoff.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { formatManifestName } from "../../storage/images/images.ts";
+import type { ManifestName } from "../../storage/images/repository-graph.ts";
+import type { ExportFailure } from "./export-failure.ts";
+
+const IMAGES_AT_ONCE = 4;
+const CHANGED_IMAGES_AT_ONCE = 6;
+const OUTAGE_RETRY: Backoff = { firstMs: 1_000, maxMs: 30_000 };
+const REFUSAL_RETRY: Backoff = { firstMs: 5_000, maxMs: 5 * 60_000 };
+/** What lifts a block is mostly a change, which makes the image due at once. */
+const BLOCK_RETRY: Backoff = { firstMs: 60 * 60_000, maxMs: 60 * 60_000 };
+const WHOLE_RULE = "";
+
+/** `dueMs` is monotonic, `sinceMs` a Unix time. */
+type Delay = { readonly failure: ExportFailure; readonly count: number; readonly sinceMs: number; dueMs: number };
+
+export type Waiting = ManifestName & {
+  readonly sinceMs: number;
+  /** For reports. */
+  reference: string;
+  /** Whether an attempt has to begin for what is known now. */
+  isUntried: boolean;
+  /** Whether this node is to export it, whoever owns the repository. */
+  isForced: boolean;
+  deferredUntilMs: number | undefined;
+  delay: Delay | undefined;
+};
+
+export class ExportBacklog {
+  readonly #clock: Clock;
+  readonly #images = new Map<string, Waiting>();
+  readonly #changed = new Set<Waiting>();
+  readonly #running = new Set<Waiting>();
+  /** By repository, or `WHOLE_RULE`. */
+  readonly #delays = new Map<string, Delay>();
+  #turns = this.#images.values();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get size(): number {
+    return this.#images.size;
+  }
+
+  /** Whether each image has had its attempt, or waits behind a failure that has come twice. */
+  get isSettled(): boolean {
+    const isHeld = (scope: string): boolean => (this.#delays.get(scope)?.count ?? 0) > 1;
+    if (this.#running.size > 0) return false;
+    return isHeld(WHOLE_RULE) || this.#images.values().every(({ isUntried, repo }) => !isUntried || isHeld(repo));
+  }
+
+  get isTargetFailing(): boolean {
+    return this.#delays.has(WHOLE_RULE);
+  }
+
+  has(name: ManifestName): boolean {
+    return this.#images.has(formatManifestName(name));
+  }
+
+  add({ repo, digest }: ManifestName, reference: string, why: "changed" | "compared" | "forced"): void {
+    const known = { repo, digest, reference, sinceMs: this.#clock.wallMs(), isUntried: true, isForced: false };
+    const fresh = { ...known, deferredUntilMs: undefined, delay: undefined };
+    const image = this.#images.getOrInsert(formatManifestName(known), fresh);
+    image.reference = reference;
+    image.isUntried = true;
+    image.isForced ||= why === "forced";
+    if (why === "changed") this.#changed.add(image);
+  }
+
+  /** Gives the images of some repositories another attempt, if a rule has blocked them. */
+  retryBlocked(repos: ReadonlySet<RepositoryName>): void {
+    for (const image of this.#images.values()) {
+      if (image.delay?.failure.kind === "blocked" && repos.has(image.repo)) image.isUntried = true;
+    }
+  }
+
+  retryAll(): void {
+    this.#delays.clear();
+    for (const image of this.#images.values()) image.isUntried = true;
+  }
+
+  endForcing(): void {
+    for (const image of this.#images.values()) image.isForced = false;
+  }
+
+  /** Returns an image to attempt now. Follow it with `succeed`, `defer` or `fail`. */
+  take(): Waiting | undefined {
+    if (this.#running.size >= CHANGED_IMAGES_AT_ONCE) return undefined;
+    const image = this.#changed.values().find((one) => this.#isDue(one)) ?? this.#nextInTurn();
+    if (image === undefined) return undefined;
+    this.#changed.delete(image);
+    this.#running.add(image);
+    image.isUntried = false;
+    return image;
+  }
+
+  /** The image stays if it has changed meanwhile. Only an attempt that `hasReached` the target ends its delays. */
+  succeed(image: Waiting, hasReached: boolean): void {
+    this.#running.delete(image);
+    [image.delay, image.deferredUntilMs] = [undefined, undefined];
+    if (!image.isUntried) this.#images.delete(formatManifestName(image));
+    if (hasReached) for (const scope of [WHOLE_RULE, image.repo]) this.#delays.delete(scope);
+    if (this.#images.size === 0) this.#delays.clear();
+  }
+
+  defer(image: Waiting, delayMs: number): void {
+    this.#running.delete(image);
+    this.#changed.add(image);
+    [image.isUntried, image.deferredUntilMs] = [true, this.#clock.monotonicMs() + delayMs];
+  }
+
+  fail(image: Waiting, failure: ExportFailure): void {
+    const retries = { unreachable: OUTAGE_RETRY, limited: OUTAGE_RETRY, blocked: BLOCK_RETRY };
+    const { kind, scope } = failure;
+    this.#running.delete(image);
+    image.delay = this.#longer(image.delay, failure, new Map(Object.entries(retries)).get(kind) ?? REFUSAL_RETRY);
+    if (scope !== "target") this.#delays.delete(WHOLE_RULE);
+    if (scope === "image" || kind === "blocked") return;
+    const key = scope === "target" ? WHOLE_RULE : image.repo;
+    const delay = this.#delays.get(key);
+    // Attempts that ran side by side count once.
+    if (!this.#isAhead(delay?.dueMs)) this.#delays.set(key, this.#longer(delay, failure, OUTAGE_RETRY));
+  }
+
+  /** What a rule blocks is a problem, but not behind: no waiting would bring it to the target. */
+  progress(): Pick<SyncReport, "behind" | "behindSince" | "problems"> {
+    const problems = new Map<string, Omit<SyncProblem, "since"> & { readonly sinceMs: number }>();
+    let [behind, sinceMs] = [0, Number.POSITIVE_INFINITY];
+    for (const image of this.#images.values()) {
+      const { repo: repository, reference, delay } = image;
+      if (delay?.failure.kind !== "blocked") [behind, sinceMs] = [behind + 1, Math.min(sinceMs, image.sinceMs)];
+      if (delay === undefined) continue;
+      const { kind, message, scope } = delay.failure;
+      const place = { target: {}, repository: { repository }, image: { repository, reference } }[scope];
+      problems.getOrInsert(`${Object.values(place).join()} ${kind}`, {
+        ...place,
+        kind,
+        message,
+        sinceMs: delay.sinceMs,
+      });
+    }
+    // Blocked images may be many and stay for ever, and must not hide a failure.
+    const shown = [...problems.values()]
+      .toSorted((one, other) => Number(one.kind === "blocked") - Number(other.kind === "blocked") || byAge(one, other))
+      .slice(0, SYNC_PROBLEMS_MAX)
+      .toSorted(byAge);
+    return {
+      behind,
+      ...(behind === 0 ? {} : { behindSince: new Date(sinceMs).toISOString() }),
+      problems: shown.map(({ sinceMs: atMs, ...problem }) => ({ ...problem, since: new Date(atMs).toISOString() })),
+    };
+  }
+
+  #nextInTurn(): Waiting | undefined {
+    if (this.#running.size >= IMAGES_AT_ONCE || this.#isAhead(this.#delays.get(WHOLE_RULE)?.dueMs)) return undefined;
+    const isNext = (image: Waiting): boolean =>
+      this.#isDue(image) && !this.#isAhead(this.#delays.get(image.repo)?.dueMs);
+    // The iterator of a map stays open when `find` has found something.
+    const next = this.#turns.find(isNext);
+    if (next !== undefined) return next;
+    this.#turns = this.#images.values();
+    return this.#turns.find(isNext);
+  }
+
+  #isDue(image: Waiting): boolean {
+    if (this.#running.has(image) || this.#isAhead(image.deferredUntilMs)) return false;
+    return image.isUntried || !this.#isAhead(image.delay?.dueMs);
+  }
+
+  #isAhead(dueMs: number | undefined): boolean {
+    return dueMs !== undefined && dueMs > this.#clock.monotonicMs();
+  }
+
+  #longer(last: Delay | undefined, failure: ExportFailure, retry: Backoff): Delay {
+    const same = last?.failure.kind === failure.kind ? last : undefined;
+    const count = (same?.count ?? 0) + 1;
+    const dueMs = this.#clock.monotonicMs() + Math.max(backoffMs(retry, count), failure.retryAfterMs ?? 0);
+    return { failure, count, dueMs, sinceMs: same?.sinceMs ?? this.#clock.wallMs() };
+  }
+}
+
+function byAge(one: { readonly sinceMs: number }, other: { readonly sinceMs: number }): number {
+  return one.sinceMs - other.sinceMs;
+}

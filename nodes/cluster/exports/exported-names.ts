@@ -1,0 +1,37 @@
+/** What a rule exports of an image, and where to. */
+import { isRepositoryName, type Reference, type RepositoryName } from "../../../shared/oci/reference.ts";
+import { type ExportRule, exportedName } from "../../../shared/policy/sections/exports.ts";
+import type { ExportTarget } from "../../ports/export-targets.ts";
+import type { ImageRoot } from "../../storage/images/repository-graph.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { ExportFailure } from "./export-failure.ts";
+
+/** Registries that copy to each other below a path make a name longer with each round. */
+const PATH_THREE_TIMES = /(?:^|\/)((?:[^/]+\/)+)\1\1/;
+
+/** @throws {ExportFailure} */
+export function targetFor(rule: ExportRule, repo: RepositoryName): ExportTarget {
+  const remote = exportedName(rule, repo);
+  if (!isRepositoryName(remote)) throw new ExportFailure("invalid", "its name would be too long", "repository");
+  if (!PATH_THREE_TIMES.test(remote)) return { url: new URL(rule.to).origin, remote };
+  const message = "its name repeats a path, so copies seem to come back from the target; narrow the rule's match";
+  throw new ExportFailure("blocked", message, "repository");
+}
+
+/** Answers from memory. `referencesFor` may still find nothing, because `tags` has those of lost conflicts too. */
+export function mayExport({ tags }: ExportRule, image: ImageRoot): boolean {
+  return tags === undefined || image.tags.some((tag) => tags.matches(tag));
+}
+
+/** Returns the matching tags that show the image; if there are none and the rule has no `tags`, its digest. */
+export async function referencesFor(
+  rule: ExportRule,
+  { repo, digest, tags }: ImageRoot,
+  reader: MetadataReader,
+): Promise<readonly Reference[]> {
+  const references: Reference[] = [];
+  for (const tag of tags.filter((one) => rule.tags?.matches(one) ?? true)) {
+    if ((await reader.tag(repo, tag))?.digest === digest) references.push({ kind: "tag", tag });
+  }
+  return references.length === 0 && rule.tags === undefined ? [{ kind: "digest", digest }] : references;
+}

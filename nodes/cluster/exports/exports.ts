@@ -1,0 +1,255 @@
+/**
+ * Carries out the policy's `exports`. Every node follows the image feed, and works on the repositories that it owns. An
+ * image stays in the pending set until every rule is done with it, which survives a restart. When owners change, each
+ * node compares its repositories with the targets, so nothing has to be handed over. So it does once a day, which
+ * restores what a target has lost.
+ */
+import type { SyncReport, SyncRule } from "../../../shared/api/sync.ts";
+import { invariant } from "../../../shared/invariant.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { type Fingerprint, fingerprintOf } from "../../../shared/policy/fingerprint.ts";
+import { type ExportRule, isExported } from "../../../shared/policy/sections/exports.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Ring } from "../../protocol/placement.ts";
+import type { ImageRoot, ManifestName } from "../../storage/images/repository-graph.ts";
+import type { StartCatchUp } from "../health/start-catch-up.ts";
+import type { ImageFeed } from "../images/image-feed.ts";
+import type { FeedPage } from "../images/subscriber.ts";
+import type { Subscription } from "../images/subscription.ts";
+import { currentRing } from "../membership/current-ring.ts";
+import type { Membership } from "../membership/membership.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { pause } from "../runtime/deadline.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Progress, Workers } from "../runtime/worker.ts";
+import type { SyncWork } from "../sync/sync-work.ts";
+import { ExportBacklog, type Waiting } from "./export-backlog.ts";
+import { failureOf } from "./export-failure.ts";
+import { ExportOwners } from "./export-owners.ts";
+import { mayExport } from "./exported-names.ts";
+import { ImageExport, type ImageExportDeps } from "./image-export.ts";
+
+const BATCH_MS = 100;
+const POLL_MS = 1_000;
+const RUN_POLL_MS = 100;
+const DEFERRAL = { leastMs: 1_000, spreadMs: 4_000 };
+
+type ExportsDeps = Omit<ImageExportDeps, "images" | "targets"> &
+  Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "exportTargets"> & {
+    readonly feed: ImageFeed;
+    readonly workers: Workers;
+    readonly directory: PeerDirectory;
+    readonly membership: Membership;
+    readonly startCatchUp: Pick<StartCatchUp, "check">;
+    readonly isRescue: boolean;
+  };
+
+/** The work on one rule. It lasts through edits of the policy that only move the rule. */
+type Job = {
+  rule: ExportRule;
+  readonly backlog: ExportBacklog;
+  readonly removed: AbortController;
+  copied: number;
+  isComparing: boolean;
+  checkedAtMs: number | undefined;
+};
+
+export class Exports implements SyncWork {
+  readonly #deps: ExportsDeps;
+  readonly #subscription: Subscription;
+  readonly #ring: () => Ring;
+  readonly #woken = new Notifier();
+  #jobs: readonly Job[] = [];
+  /** Absent while nothing may be exported. */
+  #owners: ExportOwners | undefined;
+
+  constructor(deps: ExportsDeps) {
+    this.#deps = deps;
+    this.#ring = currentRing(deps.membership);
+    this.#subscription = deps.feed.subscribe({
+      name: "export-feed",
+      batchMs: BATCH_MS,
+      sweepsDaily: true,
+      fingerprint: () => this.#fingerprint(),
+      handle: async (page) => await this.#handle(page),
+    });
+    this.#applyPolicy();
+    for (const job of this.#jobs) [job.isComparing, job.checkedAtMs] = [false, this.#subscription.cursor.sweptAtMs];
+    deps.policy.onChange(() => this.#applyPolicy());
+    deps.workers.add(this.#subscription);
+    deps.workers.add({
+      name: "exports",
+      work: async () => this.#step(),
+      waitForWork: async (signal) =>
+        await (this.#jobs.length === 0
+          ? this.#woken.next(signal)
+          : this.#woken.nextWithin(deps.timers, POLL_MS, signal)),
+      backlog: () => this.#jobs.reduce((sum, { backlog }) => sum + backlog.size, 0),
+    });
+  }
+
+  rules(): readonly SyncRule[] {
+    return this.#jobs.map(({ rule }) => syncRuleOf(rule));
+  }
+
+  reports(): readonly SyncReport[] {
+    return this.#jobs.map(({ rule, backlog, copied, checkedAtMs }) => {
+      const checked = checkedAtMs === undefined ? {} : { checkedAt: new Date(checkedAtMs).toISOString() };
+      return { ...syncRuleOf(rule), ...checked, ...backlog.progress(), copied, pruned: 0 };
+    });
+  }
+
+  async runNow(signal: AbortSignal): Promise<readonly SyncReport[]> {
+    const { feed, timers } = this.#deps;
+    const jobs = this.#jobs;
+    if (jobs.length === 0 || this.#deps.isRescue) return this.reports();
+    try {
+      for (const job of jobs) job.backlog.retryAll();
+      for await (const images of feed.images.all({ isWanted: (repo) => this.#jobsFor(repo).length > 0 })) {
+        signal.throwIfAborted();
+        for (const image of images) this.#add(image, "forced");
+      }
+      for (const job of jobs) job.isComparing = true;
+      this.#step();
+      while (jobs.some(({ backlog, removed }) => !backlog.isSettled && !removed.signal.aborted)) {
+        await timers.sleep(RUN_POLL_MS, signal);
+      }
+      this.#step();
+      return this.reports();
+    } finally {
+      for (const { backlog } of jobs) backlog.endForcing();
+    }
+  }
+
+  #applyPolicy(): void {
+    const { policy, clock } = this.#deps;
+    const left = new Set(this.#jobs);
+    this.#jobs = policy.current().exports.map((rule) => {
+      const kept = left.values().find((job) => fingerprintOf([job.rule]).hash === fingerprintOf([rule]).hash);
+      const fresh = { backlog: new ExportBacklog(clock), removed: new AbortController(), checkedAtMs: undefined };
+      if (kept === undefined) return { ...fresh, rule, copied: 0, isComparing: true };
+      left.delete(kept);
+      kept.rule = rule;
+      kept.backlog.retryAll();
+      return kept;
+    });
+    for (const { removed } of left) removed.abort(new Error("the rule was removed"));
+    this.#subscription.revisit();
+    this.#woken.notify();
+  }
+
+  #fingerprint(): Fingerprint | "off" | "paused" {
+    const { exports, neverRules, upstreams } = this.#deps.policy.current();
+    const { pending } = this.#subscription;
+    // Without rules it goes on until it has emptied the pending set.
+    if (this.#deps.isRescue || exports.length + pending.storedSize + pending.unsavedEdits === 0) return "off";
+    if (this.#owners === undefined && exports.length > 0) return "paused";
+    const sources = upstreams.map(({ prefix, url }) => `${prefix} ${url}`).join();
+    return { global: `${this.#owners?.fingerprint ?? ""} ${sources}`, rules: fingerprintOf(exports, neverRules).rules };
+  }
+
+  async #handle({ source, names, changes, images }: FeedPage): Promise<void> {
+    const judged = new Set(changes.flatMap(({ kind, repo }) => (kind === "verdict" ? [repo] : [])));
+    if (judged.size > 0) for (const { backlog } of this.#jobs) backlog.retryBlocked(judged);
+    const repos = new Set(names.map(({ repo }) => repo));
+    const own = new Set(repos.values().filter((repo) => this.#jobsFor(repo).length > 0 && this.#isOwn(repo)));
+    for (const image of own.size === 0 ? [] : await images()) {
+      if (own.has(image.repo)) this.#add(image, source === "changes" ? "changed" : "compared");
+    }
+    if (source === "pending") for (const name of names) this.#release(name);
+    if (source === "sweep") for (const job of this.#jobs) job.isComparing = true;
+    this.#woken.notify();
+  }
+
+  #add(image: ImageRoot, why: Parameters<ExportBacklog["add"]>[2]): void {
+    for (const { rule, backlog } of this.#jobsFor(image.repo).filter((job) => mayExport(job.rule, image))) {
+      backlog.add(image, image.tags.find((tag) => rule.tags?.matches(tag) ?? true) ?? image.digest, why);
+      this.#subscription.pending.add(image);
+    }
+  }
+
+  #release(name: ManifestName): void {
+    if (this.#jobs.some(({ backlog }) => backlog.has(name))) return;
+    this.#subscription.pending.delete(name);
+    this.#subscription.requestCheckpoint();
+  }
+
+  #jobsFor(repo: RepositoryName): readonly Job[] {
+    const { upstreams } = this.#deps.policy.current();
+    return this.#jobs.filter(({ rule }) => isExported(rule, upstreams, repo));
+  }
+
+  #isOwn(repo: RepositoryName): boolean {
+    return this.#owners?.isOwn(this.#deps.policy.current(), repo) ?? true;
+  }
+
+  #step(): Progress {
+    const { workers, clock } = this.#deps;
+    this.#updateOwners();
+    if (this.#owners === undefined) return "idle";
+    const { sweep, fingerprint } = this.#subscription.cursor;
+    for (const job of this.#jobs) {
+      const { backlog } = job;
+      for (let next = backlog.take(); next !== undefined; next = backlog.take()) {
+        const waiting = next;
+        workers.begin(async () => await this.#attempt(job, waiting));
+      }
+      const isSwept = job.isComparing && sweep === undefined && fingerprint !== undefined;
+      if (isSwept && !backlog.isTargetFailing && backlog.isSettled) {
+        [job.isComparing, job.checkedAtMs] = [false, clock.wallMs()];
+      }
+    }
+    return "idle";
+  }
+
+  /** A node that has just started, or cannot read the policy, may not know of a new `never` or gate. */
+  #updateOwners(): void {
+    const { policy, startCatchUp, metadata, directory, isRescue } = this.#deps;
+    const before = this.#owners;
+    const isReady = !isRescue && startCatchUp.check().isPassing && policy.unreadable() === undefined;
+    const reached = directory.reachable().map(({ nodeInfo }) => nodeInfo);
+    this.#owners = isReady ? new ExportOwners(this.#ring(), metadata.self, reached) : undefined;
+    if (before?.fingerprint === this.#owners?.fingerprint) return;
+    for (const { backlog } of this.#jobs) backlog.retryAll();
+    // The feed would miss a change that is undone before its next step, by when images may have been left to another.
+    if (before !== undefined && this.#jobs.length > 0) this.#subscription.requestSweep("all");
+    this.#subscription.wake();
+  }
+
+  async #attempt(job: Job, waiting: Waiting): Promise<void> {
+    const { feed, exportTargets: targets, workers, random, telemetry, timers } = this.#deps;
+    invariant(targets !== undefined, "a node whose policy has exports can reach other registries");
+    const { rule, backlog } = job;
+    const { repo, digest } = waiting;
+    const signal = AbortSignal.any([workers.signal, job.removed.signal]);
+    let attempt: ImageExport | undefined;
+    try {
+      const isWanted = this.#jobsFor(repo).includes(job) && (waiting.isForced || this.#isOwn(repo));
+      const [image] = isWanted ? await feed.images.graphOf(repo).asRoot(digest) : [];
+      const asked = image && { rule, image, mayDefer: waiting.deferredUntilMs === undefined };
+      attempt = asked && new ImageExport({ ...this.#deps, images: feed.images, targets }, asked, signal);
+      await attempt?.run();
+      if (attempt?.isDeferred !== true) backlog.succeed(waiting, attempt !== undefined);
+    } catch (cause) {
+      const failure = failureOf(cause);
+      if (signal.aborted) return;
+      const fields = { rule: syncRuleOf(rule).rule, repo, digest, problem: failure.message };
+      const isNew = failure.message !== waiting.delay?.failure.message && failure.kind !== "blocked";
+      telemetry.log(isNew ? "warn" : "debug", "an image was not exported", fields);
+      if (attempt?.isDeferred !== true) backlog.fail(waiting, failure);
+    }
+    if (attempt?.hasCopied === true) job.copied += 1;
+    for (const successor of attempt?.successors ?? []) this.#subscription.addPending({ repo, digest: successor });
+    this.#release(waiting);
+    this.#woken.notify();
+    if (attempt?.isDeferred !== true) return;
+    const delayMs = DEFERRAL.leastMs + random.fraction() * DEFERRAL.spreadMs;
+    backlog.defer(waiting, delayMs);
+    await pause(timers, delayMs, signal);
+    this.#woken.notify();
+  }
+}
+
+function syncRuleOf({ number, match, to }: ExportRule): SyncRule {
+  return { kind: "export", rule: `exports[${number - 1}]`, match: match.pattern, remote: to };
+}

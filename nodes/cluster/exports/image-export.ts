@@ -1,0 +1,241 @@
+/**
+ * One attempt to make the target of a rule hold an image: its parts, then its tags, then its attachments. The target is
+ * asked what it lacks, and nothing is recorded here, so any node can repeat it at any time.
+ *
+ * Moving a tag there is the only write that can do harm, in two ways:
+ *
+ * - A node that is cut off or behind would set the tag back. So it replaces only a digest that the tag has had here,
+ *   unless it has caught up with every member.
+ * - Two registries that export to each other could swap two digests for ever. So a move to an image that the target
+ *   had already is `deferred` once, for a random time in which the other side's move arrives.
+ */
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { isCosignTag, isDigestTag, keepsEntries } from "../../../shared/oci/cosign-tags.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { type ExportRule, whyBarred } from "../../../shared/policy/sections/exports.ts";
+import { TRIVY_REPORT } from "../../../shared/security/content-kind.ts";
+import { SCANNER_ACTOR } from "../../../shared/security/verdict.ts";
+import type { ExportTarget, ExportTargets } from "../../ports/export-targets.ts";
+import type { UpstreamManifest } from "../../ports/upstreams.ts";
+import { describeUnserved, type Part } from "../../storage/images/direct-parts.ts";
+import type { Images } from "../../storage/images/images.ts";
+import { type ImageRoot, type RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { type SyncBarrierDeps, syncBarrier } from "../replication/sync-barrier.ts";
+import { BlobContent } from "../scanning/blob-content.ts";
+import type { Transfers } from "../transfer/transfers.ts";
+import { ExportFailure, failureOf } from "./export-failure.ts";
+import { referencesFor, targetFor } from "./exported-names.ts";
+
+const BLOBS_AT_ONCE = 3;
+const BARRIER_MS = 5_000;
+
+type Objection = { readonly reason: string; readonly message: string };
+
+export type ImageExportDeps = SyncBarrierDeps & {
+  readonly metadata: Metadata;
+  readonly images: Images;
+  readonly policy: PolicyView;
+  readonly transfers: Pick<Transfers, "fetchBlob" | "residency">;
+  readonly gate: { check(part: "manifest", repo: RepositoryName, digest: Digest): Promise<Objection | undefined> };
+  readonly targets: ExportTargets;
+};
+
+export class ImageExport {
+  hasCopied = false;
+  isDeferred = false;
+  /** What tags have come to name while they were put. These images need another attempt. */
+  readonly successors: Digest[] = [];
+  readonly #deps: ImageExportDeps;
+  readonly #rule: ExportRule;
+  readonly #image: ImageRoot;
+  readonly #mayDefer: boolean;
+  readonly #signal: AbortSignal;
+  readonly #graph: RepositoryGraph;
+  readonly #sent = new Set<Digest>();
+  readonly #failures: ExportFailure[] = [];
+
+  constructor(
+    deps: ImageExportDeps,
+    { rule, image, mayDefer }: { readonly rule: ExportRule; readonly image: ImageRoot; readonly mayDefer: boolean },
+    signal: AbortSignal,
+  ) {
+    this.#deps = deps;
+    this.#rule = rule;
+    this.#image = image;
+    this.#mayDefer = mayDefer;
+    this.#signal = signal;
+    this.#graph = deps.images.graphOf(image.repo);
+  }
+
+  get #target(): ExportTarget {
+    return targetFor(this.#rule, this.#image.repo);
+  }
+
+  /** A refused tag or attachment does not stop the others. @throws what `failureOf` understands. */
+  async run(): Promise<void> {
+    const { digest } = this.#image;
+    const references = await referencesFor(this.#rule, this.#image, this.#deps.metadata.reader);
+    if (references.length === 0 || (await this.#isLeftOut(digest, references))) return;
+    await this.#put(digest, references);
+
+    const manifests = new Set([digest]);
+    for (const next of manifests) {
+      const tags = (await this.#graph.tagsOf(next)).filter((tag) => subjectOfTag(tag) !== undefined);
+      const named = tags.map((tag) => ({ kind: "tag", tag }) as const);
+      if (await this.#isLeftOut(next, next === digest ? references : [])) continue;
+      await this.#noteFailure(this.#attach(next, named));
+      for (const child of await this.#graph.childrenOf(next)) manifests.add(child.digest);
+      for (const attachment of await this.#graph.attachmentsOf(next)) manifests.add(attachment);
+    }
+    const failure = this.#failures.find(({ kind }) => kind !== "blocked") ?? this.#failures[0];
+    if (failure !== undefined) throw failure;
+  }
+
+  /** The target keeps its own lists of referrers, and the scanner replaces its reports, which would pile up there. */
+  async #isLeftOut(digest: Digest, references: readonly Reference[]): Promise<boolean> {
+    const linked = await this.#graph.linked(digest);
+    if (linked === undefined) return true;
+    if (references.some(({ kind }) => kind === "tag")) return false;
+    const { manifest, pushes } = linked;
+    if (manifest?.artifactType === TRIVY_REPORT) return pushes.every(({ author }) => author.actor === SCANNER_ACTOR);
+    if (manifest?.kind !== "index") return false;
+    return (await this.#graph.tagsOf(digest)).some((tag) => isDigestTag(tag) && subjectOfTag(tag) !== digest);
+  }
+
+  /** Does nothing for a mere part, which has come with the manifest above it. */
+  async #attach(digest: Digest, tags: readonly Reference[]): Promise<void> {
+    const isReferrer = (await this.#graph.linked(digest))?.manifest?.subject !== undefined;
+    if (tags.length > 0 || isReferrer) await this.#put(digest, tags.length > 0 ? tags : [{ kind: "digest", digest }]);
+    // Also if it was there: an earlier attempt may have ended between storing and listing it.
+    if (isReferrer) await this.#deps.targets.listAsReferrer(this.#target, await this.#manifest(digest), this.#signal);
+  }
+
+  async #put(digest: Digest, references: readonly Reference[]): Promise<void> {
+    const lacking: Reference[] = [];
+    for (const reference of references)
+      if ((await this.#resolve(reference, digest)) !== digest) lacking.push(reference);
+    if (lacking.length === 0) return;
+    await this.#expectAllowed(digest);
+    const wasThere = lacking[0]?.kind === "tag" && (await this.#isThere(digest));
+    if (!wasThere) await this.#sendParts(digest);
+    for (const reference of lacking) {
+      if (reference.kind === "digest") await this.#putManifest(digest, reference);
+      else await this.#noteFailure(this.#putTag(reference.tag, digest, wasThere));
+    }
+  }
+
+  async #sendParts(digest: Digest): Promise<void> {
+    const linked = await this.#graph.linked(digest);
+    const parts = linked === undefined ? [] : await this.#graph.directPartsOf(linked);
+    const unserved = parts.find(({ state }) => state !== "linked");
+    if (unserved !== undefined) throw new ExportFailure("missing", describeUnserved(unserved));
+    for (const child of parts.filter(({ kind }) => kind === "manifest")) {
+      if (this.#sent.has(child.digest) || (await this.#isThere(child.digest))) continue;
+      await this.#expectAllowed(child.digest);
+      await this.#sendParts(child.digest);
+      await this.#putManifest(child.digest, { kind: "digest", digest: child.digest });
+    }
+    const blobs = new Map(parts.filter(({ kind }) => kind === "blob").map((part) => [part.digest, part]));
+    await forEachConcurrently(blobs.values(), BLOBS_AT_ONCE, async (blob) => {
+      await this.#deps.targets.putBlob(this.#target, { ...blob, open: () => this.#read(blob) }, this.#signal);
+    });
+  }
+
+  /** What this node lacks comes as a background transfer, which obeys the policy's `bandwidth`. */
+  async *#read({ digest, size }: Part): AsyncGenerator<Uint8Array> {
+    const { transfers } = this.#deps;
+    const { repo } = this.#image;
+    await transfers.fetchBlob.prefetch(digest, this.#signal, "background", { size, repo });
+    for await (const chunk of new BlobContent(transfers).chunks(repo, digest, size, this.#signal)) {
+      yield Buffer.from(chunk);
+    }
+  }
+
+  async #putTag(tag: Tag, digest: Digest, wasThere: boolean): Promise<void> {
+    const shown = async () => (await this.#deps.metadata.reader.tag(this.#image.repo, tag))?.digest;
+    // Asked again, because the layers may have taken long.
+    const replaced = await this.#resolve({ kind: "tag", tag }, digest);
+    if (replaced === digest || (await shown()) !== digest) return;
+    if (replaced !== undefined) {
+      if (wasThere && this.#mayDefer) {
+        this.isDeferred = true;
+        return;
+      }
+      await this.#expectReplaceable(tag, replaced, digest);
+      if ((await shown()) !== digest) return;
+    }
+    try {
+      await this.#putManifest(digest, { kind: "tag", tag });
+    } catch (cause) {
+      const { kind, message, scope } = failureOf(cause);
+      // A refused move says nothing about the repository: the tag may be immutable.
+      if (scope === "target" || (scope === "repository" && replaced === undefined)) throw cause;
+      throw new ExportFailure(kind, `the tag ${tag} cannot be ${replaced === undefined ? "set" : "moved"}: ${message}`);
+    } finally {
+      const successor = await shown();
+      if (successor !== undefined && successor !== digest) this.successors.push(successor);
+    }
+  }
+
+  async #expectReplaceable(tag: Tag, replaced: Digest, digest: Digest): Promise<void> {
+    const { metadata, targets } = this.#deps;
+    if (isCosignTag(tag)) {
+      const theirs = await targets.manifest(this.#target, replaced, this.#signal);
+      if (keepsEntries(theirs, await this.#manifest(digest))) return;
+    }
+    const moves = await metadata.reader.history(this.#image.repo, tag);
+    if (moves.some(({ from, to }) => from === replaced || to === replaced)) return;
+    const unheard = await syncBarrier(this.#deps, BARRIER_MS, this.#signal);
+    if (unheard.length > 0) {
+      const message = `the tag ${tag} names an image there that may come from ${unheard.join(", ")}, which cannot be reached`;
+      throw new ExportFailure("unreachable", message);
+    }
+    if (isCosignTag(tag) && (await metadata.reader.tag(this.#image.repo, tag))?.digest === digest) {
+      throw new ExportFailure("invalid", `the tag ${tag} has entries there that it lacks here; remove it there`);
+    }
+  }
+
+  async #putManifest(digest: Digest, reference: Reference): Promise<void> {
+    // A scan may have ended while the layers were sent.
+    await this.#expectAllowed(digest);
+    await this.#deps.targets.putManifest(this.#target, reference, await this.#manifest(digest), this.#signal);
+    this.#sent.add(digest);
+    this.hasCopied = true;
+  }
+
+  async #expectAllowed(digest: Digest): Promise<void> {
+    const { policy, gate } = this.#deps;
+    const barred = whyBarred(this.#rule, policy.current().neverRules, this.#image.repo);
+    if (barred !== undefined) throw new ExportFailure("blocked", barred, "repository");
+    const objection = await gate.check("manifest", this.#image.repo, digest);
+    if (objection === undefined) return;
+    throw new ExportFailure(objection.reason === "unverified" ? "unreachable" : "blocked", objection.message);
+  }
+
+  async #isThere(digest: Digest): Promise<boolean> {
+    return (await this.#resolve({ kind: "digest", digest }, digest)) !== undefined;
+  }
+
+  async #resolve(reference: Reference, beforePush: Digest): Promise<Digest | undefined> {
+    return await this.#deps.targets.resolve(this.#target, { reference, beforePush }, this.#signal);
+  }
+
+  async #manifest(digest: Digest): Promise<UpstreamManifest> {
+    const manifest = await this.#deps.metadata.reader.manifest(this.#image.repo, digest);
+    if (manifest === undefined) throw new ExportFailure("missing", `its manifest ${digest} was deleted`);
+    return manifest;
+  }
+
+  async #noteFailure(step: Promise<void>): Promise<void> {
+    try {
+      await step;
+    } catch (cause) {
+      const failure = failureOf(cause);
+      if (failure.scope === "target" || this.#signal.aborted) throw failure;
+      this.#failures.push(failure);
+    }
+  }
+}

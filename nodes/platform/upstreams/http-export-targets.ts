@@ -1,0 +1,121 @@
+/** The `ExportTargets` port on the registry client, with the logins and the checked connections of the upstreams. */
+import { LRUCache } from "lru-cache";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
+import type { ExportedBlob, ExportTarget, ExportTargets } from "../../ports/export-targets.ts";
+import type { UpstreamManifest } from "../../ports/upstreams.ts";
+import type { Sender } from "../registry-client/client.ts";
+import { listAsReferrer } from "../registry-client/referrers.ts";
+import { byDigest, RegistryClient } from "../registry-client/registry-client.ts";
+import { Dialer } from "./dialer.ts";
+import { upstreamFailure } from "./failure.ts";
+import { Session, type SessionOptions } from "./session.ts";
+
+/** A registry may be silent for minutes while it moves a large layer into its storage. */
+const IDLE_MS = 5 * 60_000;
+const SESSIONS_MAX = 256;
+const LOCATIONS_MAX = 10_000;
+/** Nothing else of an answer is repeated, because servers quote credentials. ECR sends the first two. */
+const MEANINGS: Readonly<Record<string, string>> = {
+  NAME_UNKNOWN: "the repository does not exist there; create it",
+  TAG_INVALID: "the tag may be immutable there",
+  NAME_INVALID: "it does not take this name",
+  MANIFEST_INVALID: "it does not take this manifest",
+  MANIFEST_BLOB_UNKNOWN: "it lacks a part that the manifest names",
+  DIGEST_INVALID: "the bytes did not match their digest",
+  UNSUPPORTED: "it does not take this kind of content, or is read-only",
+};
+
+export class HttpExportTargets implements ExportTargets {
+  readonly #dialer = new Dialer(undefined, IDLE_MS);
+  readonly #sessions: LRUCache<string, Session>;
+  /** For the other hosts to which a registry sends an upload. They get no credentials. */
+  readonly #anonymous: LRUCache<string, Session>;
+  /** By registry and blob, a repository from which it can be mounted. */
+  readonly #locations = new LRUCache<string, RepositoryName>({ max: LOCATIONS_MAX });
+  /** The list under a fallback tag is read, changed and written. */
+  readonly #listEdits = new LRUCache<string, OneAtATime>({ max: LOCATIONS_MAX, memoMethod: () => new OneAtATime() });
+
+  constructor({ environment, authFile }: SessionOptions) {
+    const sessions = (options: SessionOptions): LRUCache<string, Session> =>
+      new LRUCache({ max: SESSIONS_MAX, memoMethod: (url) => new Session(new URL(url), this.#dialer, options) });
+    this.#sessions = sessions({ environment, authFile });
+    this.#anonymous = sessions({ environment });
+  }
+
+  async resolve(
+    target: ExportTarget,
+    { reference, beforePush }: Parameters<ExportTargets["resolve"]>[1],
+    signal: AbortSignal,
+  ): Promise<Digest | undefined> {
+    const why = beforePush === undefined ? "inspect" : { beforePush };
+    return (await this.#ask(target, async (client) => await client.find(target.remote, reference, signal, why)))
+      ?.digest;
+  }
+
+  async manifest(target: ExportTarget, digest: Digest, signal: AbortSignal): Promise<UpstreamManifest> {
+    return await this.#ask(target, async (client) => await client.manifest(target.remote, byDigest(digest), signal));
+  }
+
+  async putBlob(target: ExportTarget, { digest, size, open }: ExportedBlob, signal: AbortSignal): Promise<void> {
+    const key = `${target.url} ${digest}`;
+    const from = this.#locations.get(key);
+    // If the mount is what fails, the next attempt goes without.
+    this.#locations.delete(key);
+    const offer = { descriptor: { digest, size }, open };
+    await this.#ask(target, async (client) => await client.putBlob(target.remote, offer, from, signal));
+    this.#locations.set(key, target.remote);
+  }
+
+  async putManifest(
+    target: ExportTarget,
+    reference: Reference,
+    manifest: UpstreamManifest,
+    signal: AbortSignal,
+  ): Promise<void> {
+    await this.#ask(target, async (client) => await client.putManifest(target.remote, reference, manifest, signal));
+  }
+
+  async listAsReferrer(target: ExportTarget, manifest: UpstreamManifest, signal: AbortSignal): Promise<void> {
+    const list = async (client: RegistryClient) =>
+      await listAsReferrer({ client, repo: target.remote }, manifest, signal);
+    await this.#listEdits.memo(`${target.url}/${target.remote}`).run(async () => await this.#ask(target, list));
+  }
+
+  async close(): Promise<void> {
+    await this.#dialer.close();
+  }
+
+  async #ask<Answer>(
+    { url, remote }: ExportTarget,
+    call: (client: RegistryClient) => Promise<Answer>,
+  ): Promise<Answer> {
+    const session = this.#sessions.memo(url);
+    const send: Sender["send"] = async (request, signal) => {
+      const asked = request.url.origin === session.base.origin ? session : this.#anonymous.memo(request.url.origin);
+      if (asked.base.origin === request.url.origin) return await asked.senderFor(remote).send(request, signal);
+      throw new UpstreamError("invalid", `${session.base.host} sends the upload to ${request.url.host}`);
+    };
+    const client = new RegistryClient(session.base, { mayResume: true, send }, { explainsMisses: false });
+    client.intendPush(remote);
+    try {
+      return await call(client);
+    } catch (cause) {
+      const failure = upstreamFailure(cause, session.base.host);
+      if (!(failure instanceof UpstreamError)) throw failure;
+      const detail = failure.kind === "denied" ? describeLogin(session.loginFor(remote)) : describeCode(cause);
+      throw new UpstreamError(failure.kind, `${failure.message}${detail}`, failure.retryAfterMs);
+    }
+  }
+}
+
+function describeLogin(login: string | undefined): string {
+  return login === undefined ? "; upstreamAuthFile has no login for it" : ` to the login from ${login}`;
+}
+
+function describeCode(cause: unknown): string {
+  const [, code = ""] = /\(([A-Z_]+)\)$/.exec(cause instanceof Error ? cause.message : "") ?? [];
+  return MEANINGS[code] === undefined ? "" : ` ${code}: ${MEANINGS[code]}`;
+}

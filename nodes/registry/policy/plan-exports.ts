@@ -1,0 +1,108 @@
+/** Tells what the `exports` of a draft would copy. It asks the targets, and so also tries their addresses and logins. */
+import type { ExportPlanJson } from "../../../shared/api/policies.ts";
+import type { OnRead } from "../../../shared/api/progress.ts";
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
+import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
+import type { Policy } from "../../../shared/policy/policy.ts";
+import { ruleJson } from "../../../shared/policy/rule.ts";
+import { type ExportRule, isExported, whyBarred } from "../../../shared/policy/sections/exports.ts";
+import { dayOf } from "../../../shared/policy/sections/security.ts";
+import { failureOf } from "../../cluster/exports/export-failure.ts";
+import { referencesFor, targetFor } from "../../cluster/exports/exported-names.ts";
+import { within } from "../../cluster/runtime/deadline.ts";
+import { BlobContent } from "../../cluster/scanning/blob-content.ts";
+import { Classifier } from "../../cluster/scanning/classifier.ts";
+import { ImageReader } from "../../cluster/scanning/image-reader.ts";
+import type { Transfers } from "../../cluster/transfer/transfers.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Image, Images } from "../../storage/images/images.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { checkManifest } from "../security/gate/check-rules.ts";
+
+const IMAGES_AT_ONCE = 8;
+const IMAGE_MS_MAX = 10_000;
+
+type PlanExportsDeps = Pick<Ports, "clock" | "timers" | "exportTargets"> & {
+  readonly reader: MetadataReader;
+  readonly images: Images;
+  readonly transfers: Transfers;
+};
+
+export class PlanExports {
+  readonly #deps: PlanExportsDeps;
+  readonly #content: BlobContent;
+  readonly #classifier: Classifier;
+
+  constructor(deps: PlanExportsDeps) {
+    this.#deps = deps;
+    this.#content = new BlobContent(deps.transfers);
+    this.#classifier = new Classifier(this.#content);
+  }
+
+  /** Returns `undefined` for a policy without exports. */
+  async run(draft: Policy, signal: AbortSignal, onRead?: OnRead): Promise<ExportPlanJson[] | undefined> {
+    if (draft.exports.length === 0) return undefined;
+    return await Array.fromAsync(draft.exports, async (rule) => await this.#plan(draft, rule, signal, onRead));
+  }
+
+  async #plan(draft: Policy, rule: ExportRule, signal: AbortSignal, onRead?: OnRead): Promise<ExportPlanJson> {
+    const { images, reader, timers } = this.#deps;
+    const counts = { images: 0, toCopy: 0, bytes: 0, blocked: 0, barred: 0 };
+    const plan: ExportPlanJson = { rule: ruleJson(rule), to: rule.to, ...counts };
+    const blobs = new Set<Digest>();
+    /** Repositories that have been refused, and "" once the target has failed. */
+    const unasked = new Set<string>();
+    const isThere = async (image: Image, references: readonly Reference[]): Promise<boolean> => {
+      if (unasked.has("") || unasked.has(image.repo)) return false;
+      try {
+        const ask = async (limit: AbortSignal) => await this.#isThere(rule, image, references, limit);
+        return await within(timers, IMAGE_MS_MAX, ask, signal);
+      } catch (cause) {
+        const { kind, scope, message } = failureOf(cause);
+        const isSilent = kind === "unreachable" && scope === "image";
+        plan.problem ??= isSilent ? `${new URL(rule.to).host} does not answer` : message;
+        unasked.add(scope === "repository" ? image.repo : "");
+        return false;
+      }
+    };
+
+    const isWanted = (repo: RepositoryName): boolean => isExported(rule, draft.upstreams, repo);
+    for await (const page of images.all({ isWanted })) {
+      await forEachConcurrently(page, IMAGES_AT_ONCE, async (image) => {
+        signal.throwIfAborted();
+        const references = await referencesFor(rule, image, reader);
+        if (references.length === 0) return;
+        plan.images += 1;
+        if (whyBarred(rule, draft.neverRules, image.repo) !== undefined) plan.barred += 1;
+        else if (await isThere(image, references)) return;
+        else if (await this.#isBlocked(draft, image, signal)) plan.blocked += 1;
+        else {
+          plan.toCopy += 1;
+          for (const { digest, size } of image.blobs) if (blobs.size < blobs.add(digest).size) plan.bytes += size;
+        }
+        onRead?.("images", 1);
+      });
+    }
+    return plan;
+  }
+
+  async #isThere(rule: ExportRule, image: Image, all: readonly Reference[], signal: AbortSignal): Promise<boolean> {
+    const target = targetFor(rule, image.repo);
+    for (const reference of all) {
+      if ((await this.#deps.exportTargets?.resolve(target, { reference }, signal)) !== image.digest) return false;
+    }
+    return true;
+  }
+
+  async #isBlocked(draft: Policy, { repo, digest }: Image, signal: AbortSignal): Promise<boolean> {
+    const { reader, clock, timers } = this.#deps;
+    const rules = securityRulesFor(draft, repo).filter(({ isEnforced }) => isEnforced);
+    if (rules.length === 0) return false;
+    const sources = { images: new ImageReader(reader, repo), content: this.#content, classifier: this.#classifier };
+    const context = { ...sources, rules, day: dayOf(clock.wallMs()) };
+    const check = async (limit: AbortSignal) => await checkManifest({ ...context, signal: limit }, digest);
+    return (await within(timers, IMAGE_MS_MAX, check, signal)) !== undefined;
+  }
+}

@@ -1,0 +1,27 @@
+/** The tags under which cosign attaches to an image, such as `sha256-<hex>.sig`. */
+import type { Digest } from "./digest.ts";
+import { readManifest } from "./manifest.ts";
+import type { Tag } from "./reference.ts";
+
+const DIGEST_IN_TAG = /^sha(?:256|512)-[0-9a-f]{64}/;
+export const COSIGN_SUFFIXES = [".sig", ".att", ".sbom"];
+
+type Content = { readonly digest: Digest; readonly mediaType: string; readonly bytes: Uint8Array };
+
+export function isCosignTag(tag: Tag): boolean {
+  return COSIGN_SUFFIXES.includes(tag.replace(DIGEST_IN_TAG, ""));
+}
+
+export function isDigestTag(tag: string): boolean {
+  return tag.replace(DIGEST_IN_TAG, "") === "";
+}
+
+/** Cosign keeps all signatures of an image as the layers of one manifest, so replacing it can remove some. */
+export function keepsEntries(replaced: Content, replacement: Content): boolean {
+  return entriesOf(replaced).isSubsetOf(entriesOf(replacement));
+}
+
+function entriesOf({ bytes, mediaType, digest }: Content): ReadonlySet<string> {
+  const manifest = readManifest(bytes, mediaType);
+  return new Set(manifest?.kind === "image" ? manifest.layers.map((layer) => JSON.stringify(layer)) : [digest]);
+}

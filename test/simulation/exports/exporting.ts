@@ -1,0 +1,46 @@
+/** What the tests of exports share. */
+import type { SyncRuleJson } from "../../../shared/api/sync.ts";
+import { invariant } from "../../../shared/invariant.ts";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { type Content, config, image, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { type BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+
+export const TO = "https://other.test/mirror";
+export type Built = readonly [Content, readonly Content[]];
+
+export function built(seed: string): Built {
+  const [own, parts] = [config(seed), [layer(seed)]];
+  return [image({ config: own, layers: parts }), [own, ...parts]];
+}
+
+export function pushRequest(repo: string, reference: string, bytes: Uint8Array) {
+  const name = { repo: parseRepositoryName(repo), reference: parseReference(reference), tags: [] };
+  const precondition = { oneOf: undefined, noneOf: undefined };
+  return { ...name, bytes, contentType: undefined, precondition, actor: "test" };
+}
+
+/** `name` is `REPOSITORY` or `REPOSITORY:TAG`. */
+export async function push(member: Member, name: string, [{ bytes, digest }, parts]: Built): Promise<string> {
+  const [repo = "", reference = digest] = name.split(":");
+  for (const part of parts) await member.upload(repo, part.bytes);
+  await member.run(async ({ pushManifest }) => await pushManifest.run(pushRequest(repo, reference, bytes), SIGNAL));
+  return digest;
+}
+
+export async function statusAt(member: Member): Promise<SyncRuleJson> {
+  const [rule] = (await member.run(async ({ describeSync }) => await describeSync.status(SIGNAL))).rules;
+  invariant(rule !== undefined, "the policy has a rule");
+  return rule;
+}
+
+export function tagsAt({ target }: BlobCluster): Record<string, string> {
+  return Object.fromEntries(target.tags);
+}
+
+/** Returns the node that has last written to the target, and another. */
+export function writerAndOther({ target, members }: BlobCluster): readonly [Member, Member] {
+  const name = target.requests.findLast(({ call }) => call === "putManifest")?.node;
+  const [writer, other] = [members.find((one) => one.name === name), members.find((one) => one.name !== name)];
+  invariant(writer !== undefined && other !== undefined, "one of several nodes has exported");
+  return [writer, other];
+}

@@ -1,0 +1,255 @@
+import { expect, test } from "vitest";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { parseDigest } from "../../../shared/oci/digest.ts";
+import type { PolicyDocument } from "../../../shared/policy/policy.ts";
+import { artifact, EMPTY, index } from "../../support/fixtures/oci-fixtures.ts";
+import { Signer, signatureTag } from "../../support/security/signer.ts";
+import { alpineWithMusl } from "../../support/security/trivy-data.ts";
+import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { addScanner } from "../security/scanning-cluster.ts";
+import { built, push, statusAt, TO, tagsAt, writerAndOther } from "./exporting.ts";
+
+const RULE = { match: "prod/**", to: TO };
+const POLICY = { exports: [RULE] };
+const [ONE, TWO, THREE] = [built("1"), built("2"), built("3")];
+
+async function exporting(names: readonly string[], policy: PolicyDocument = POLICY) {
+  const cluster = await BlobCluster.start(names);
+  await cluster.apply(policy);
+  return { cluster, world: cluster.world, target: cluster.target, eu: cluster.at("eu-1") };
+}
+
+test("a rule exports the matching images that exist and those that arrive, through one node", async () => {
+  const { cluster, world, target, eu } = await exporting(["eu-1", "us-1", "ap-1"], {});
+  await push(eu, "prod/app:v1", ONE);
+  await push(eu, "prod/app:nightly", THREE);
+  await push(eu, "test/app:v1", THREE);
+  await cluster.apply({ exports: [{ ...RULE, tags: "v*" }] });
+  await push(cluster.at("us-1"), "prod/app:v2", TWO);
+  await world.runFor(3_000);
+
+  expect(tagsAt(cluster)).toEqual({ "mirror/prod/app:v1": ONE[0].digest, "mirror/prod/app:v2": TWO[0].digest });
+  expect(target.manifests.size).toBe(2);
+  expect(new Set(target.requests.map(({ node }) => node)).size).toBe(1);
+  expect(await statusAt(eu)).toMatchObject({ rule: "exports[0]", state: "current", behind: 0, copied: 2 });
+});
+
+test("an index arrives with its platforms, and with what is attached to them then or later", async () => {
+  const { cluster, world, target, eu } = await exporting(["eu-1"], { exports: [{ ...RULE, tags: "v*" }] });
+  const list = index([ONE[0], TWO[0]]);
+  const sbom = artifact(ONE[0], "application/spdx+json");
+  const note = artifact(sbom, "application/vnd.example.note");
+  const signature = new Signer().sign(list.digest);
+  for (const one of [ONE, TWO, [sbom, [EMPTY]] as const]) await push(eu, "prod/app", one);
+  await push(eu, `prod/app:${ONE[0].digest.replace(":", "-")}`, [index([sbom]), []]);
+  await push(eu, "prod/app:v1", [list, []]);
+  await world.runFor(3_000);
+  await push(eu, "prod/app", [note, []]);
+  await push(eu, `prod/app:${signatureTag(list.digest)}`, signature);
+  await world.runFor(3_000);
+
+  const named = (...all: readonly { digest: string }[]) =>
+    new Set(all.map(({ digest }) => `mirror/prod/app@${digest}`));
+  expect(new Set(target.manifests.keys())).toEqual(named(list, ONE[0], TWO[0], sbom, note, signature[0]));
+  expect(target.listedReferrers).toEqual(named(sbom, note));
+  expect(tagsAt(cluster)).toEqual({
+    "mirror/prod/app:v1": list.digest,
+    [`mirror/prod/app:${signatureTag(list.digest)}`]: signature[0].digest,
+  });
+});
+
+test("a tag moves there too, also back, and a delete removes nothing", async () => {
+  const { cluster, world, target, eu } = await exporting(["eu-1"]);
+  const seen: unknown[] = [];
+  for (const one of [ONE, TWO, ONE]) {
+    await push(eu, "prod/app:latest", one);
+    await world.runFor(7_000);
+    seen.push(tagsAt(cluster)["mirror/prod/app:latest"]);
+  }
+  await eu.deleteManifest("prod/app", await eu.putManifest("prod/app", ONE[0].bytes));
+  await world.runFor(7_000);
+
+  expect(seen).toEqual([ONE[0].digest, TWO[0].digest, ONE[0].digest]);
+  expect([target.manifests.size, target.tags.size]).toEqual([2, 1]);
+  expect(await statusAt(eu)).toMatchObject({ state: "current" });
+});
+
+test("signatures that only the target has are kept", async () => {
+  const { cluster, world, target, eu } = await exporting(["eu-1"], {});
+  const tag = signatureTag(await push(eu, "prod/app:v1", ONE));
+  await push(eu, `prod/app:${tag}`, new Signer().sign(ONE[0].digest));
+  const [theirs] = new Signer().sign(ONE[0].digest);
+  const digest = parseDigest(theirs.digest);
+  target.manifests.set(`mirror/prod/app@${digest}`, { ...theirs, digest });
+  target.tags.set(`mirror/prod/app:${tag}`, digest);
+  await cluster.apply(POLICY);
+  await world.runFor(3_000);
+
+  expect(tagsAt(cluster)).toEqual({ "mirror/prod/app:v1": ONE[0].digest, [`mirror/prod/app:${tag}`]: digest });
+  expect((await statusAt(eu)).problems).toMatchObject([{ message: expect.stringContaining("has entries there") }]);
+});
+
+test("an outage shows since when it lasts, costs few requests, and is made up for after a crash", async () => {
+  const { cluster, world, target, eu } = await exporting(["eu-1"]);
+  target.fault = () => new UpstreamError("unreachable", "other.test refuses connections");
+  for (let at = 0; at < 30; at += 1) await push(eu, `prod/app:v${at}`, built(`${at}`));
+  await world.runFor(60_000);
+  const [during, asked] = [await statusAt(eu), target.requests.length];
+  await world.runFor(60_000);
+  expect(during).toMatchObject({ state: "failing", behind: 30, behindSince: expect.any(String) });
+  expect(during.problems).toEqual([
+    { kind: "unreachable", message: "other.test refuses connections", since: expect.any(String) },
+  ]);
+  expect(target.requests.length - asked).toBeLessThanOrEqual(12);
+
+  await eu.crash();
+  target.fault = () => undefined;
+  await eu.start();
+  await world.runFor(10_000);
+  expect(Object.keys(tagsAt(cluster))).toHaveLength(30);
+  expect(await statusAt(eu)).toMatchObject({ state: "current", problems: [] });
+
+  target.requests.length = 0;
+  await eu.stop();
+  await eu.start();
+  await world.runFor(10_000);
+  expect(target.requests).toEqual([]);
+});
+
+test("another node takes over what a dead one has left undone", async () => {
+  const replication = [{ match: "**", regions: { "*": "eager" as const } }];
+  const { cluster, world, target, eu } = await exporting(["eu-1", "us-1", "ap-1"], { ...POLICY, replication });
+  await push(eu, "prod/app:v1", ONE);
+  await world.runFor(3_000);
+  const [writer, other] = writerAndOther(cluster);
+  target.fault = () => new UpstreamError("unreachable", "down");
+  await push(other, "prod/app:v1", TWO);
+  await world.runFor(10_000);
+  await writer.crash();
+  target.fault = () => undefined;
+  await world.runFor(30_000);
+
+  expect(tagsAt(cluster)).toEqual({ "mirror/prod/app:v1": TWO[0].digest });
+});
+
+test("both sides of a cut export their pushes, and the side that is behind sets no tag back", async () => {
+  const { cluster, world, target, eu } = await exporting(["eu-1", "us-1"]);
+  await push(eu, "prod/app:latest", ONE);
+  await world.runFor(3_000);
+  const [writer, other] = writerAndOther(cluster);
+  const heal = cluster.isolate(other);
+  await push(writer, "prod/app:latest", TWO);
+  await push(other, "prod/app:v3", THREE);
+  await world.runFor(60_000);
+  const expected = { "mirror/prod/app:latest": TWO[0].digest, "mirror/prod/app:v3": THREE[0].digest };
+  expect(tagsAt(cluster)).toEqual(expected);
+  expect(target.requests.filter(({ call, name }) => call === "putManifest" && name === "latest")).toHaveLength(2);
+
+  await push(other, "prod/app:latest", THREE);
+  heal();
+  await world.runFor(60_000);
+  expect(tagsAt(cluster)).toEqual({ ...expected, "mirror/prod/app:latest": THREE[0].digest });
+  expect(await statusAt(eu)).toMatchObject({ state: "current", problems: [] });
+});
+
+test("a refused repository or tag holds up no other, and `sync run` tries it at once", async () => {
+  const { cluster, world, target, eu } = await exporting(["eu-1"], {});
+  target.fault = ({ call, remote, name }) => {
+    if (call === "putBlob" && remote === "mirror/prod/absent") return new UpstreamError("missing", "no repository");
+    return call === "putManifest" && name === "fixed" ? new UpstreamError("invalid", "immutable") : undefined;
+  };
+  for (let at = 0; at < 20; at += 1) await push(eu, `prod/absent:v${at}`, built(`${at}`));
+  for (const tag of ["fixed", "v1"]) await push(eu, `prod/app:${tag}`, ONE);
+  await cluster.apply(POLICY);
+  await world.runFor(2_000);
+
+  expect(tagsAt(cluster)).toEqual({ "mirror/prod/app:v1": ONE[0].digest });
+  expect((await statusAt(eu)).problems).toMatchObject([
+    { repository: "prod/absent", kind: "missing", message: "no repository" },
+    { repository: "prod/app", reference: "fixed", kind: "invalid", message: "the tag fixed cannot be set: immutable" },
+  ]);
+
+  const run = async () => (await eu.run(async ({ describeSync }) => await describeSync.runNow(SIGNAL))).rules;
+  expect(await run()).toMatchObject([{ state: "failing", behind: 21 }]);
+  target.fault = () => undefined;
+  expect(await run()).toMatchObject([{ state: "current", behind: 0 }]);
+  expect(target.tags.size).toBe(22);
+});
+
+test("an unsigned image stays here until its signature comes", async () => {
+  const signer = new Signer();
+  const security = [{ match: "prod/**", signedBy: [signer.publicKey] }];
+  const { cluster, world, target, eu } = await exporting(["eu-1"], { ...POLICY, security });
+  const list = index([ONE[0]]);
+  await push(eu, "prod/app", ONE);
+  await push(eu, "prod/app:v1", [list, []]);
+  await world.runFor(3_000);
+  expect(target.blobs.size + target.manifests.size).toBe(0);
+  expect(await statusAt(eu)).toMatchObject({ behind: 0, problems: [{ kind: "blocked", reference: "v1" }] });
+
+  await push(eu, `prod/app:${signatureTag(list.digest)}`, signer.sign(list.digest));
+  await world.runFor(3_000);
+  expect(tagsAt(cluster)).toMatchObject({ "mirror/prod/app:v1": list.digest });
+  expect(await statusAt(eu)).toMatchObject({ state: "current", problems: [] });
+});
+
+test("an image waits for its scan, and a vulnerable one for a policy that lets it pass", async () => {
+  const security = (blockSeverity: "critical" | "high") => [
+    { match: "**", blockSeverity, unscanned: "block" as const },
+  ];
+  const { cluster, world, target, eu } = await exporting(["eu-1"], { ...POLICY, security: security("critical") });
+  const scanner = await addScanner(cluster, "eu-1");
+  await push(eu, "prod/app:v1", alpineWithMusl("1"));
+  await world.runFor(1_000);
+  expect(target.blobs.size).toBe(0);
+  await world.runFor(5_000);
+  expect([...target.tags.keys()]).toEqual(["mirror/prod/app:v1"]);
+
+  scanner.severity = "CRITICAL";
+  await push(eu, "prod/app:v2", alpineWithMusl("2"));
+  await world.runFor(10_000);
+  expect([...target.tags.keys()]).toEqual(["mirror/prod/app:v1"]);
+  await cluster.apply(POLICY);
+  await world.runFor(2_000);
+  expect([...target.tags.keys()]).toEqual(["mirror/prod/app:v1", "mirror/prod/app:v2"]);
+});
+
+test("layers under a never rule leave only with overrideNever, and pass through no barred region", async () => {
+  const replication = [{ match: "prod/**", regions: { eu: "eager" as const, "*": "never" as const } }];
+  const { cluster, world, target, eu } = await exporting(["eu-1", "us-1", "ap-1"], { ...POLICY, replication });
+  await push(eu, "prod/app:v1", ONE);
+  await world.runFor(3_000);
+  expect(target.blobs.size + target.manifests.size).toBe(0);
+  expect((await statusAt(eu)).problems).toMatchObject([{ repository: "prod/app", kind: "blocked" }]);
+
+  await cluster.apply({ exports: [{ ...RULE, overrideNever: true }], replication });
+  await world.runFor(3_000);
+  expect(tagsAt(cluster)).toEqual({ "mirror/prod/app:v1": ONE[0].digest });
+  expect(ONE[1].flatMap(({ bytes }) => cluster.holders(bytes))).toEqual(["eu-1", "eu-1"]);
+});
+
+test("a removed rule stops, and leaves nothing pending", async () => {
+  const { cluster, world, target, eu } = await exporting(["eu-1"]);
+  target.fault = () => new UpstreamError("unreachable", "down");
+  await push(eu, "prod/app:v1", ONE);
+  await world.runFor(10_000);
+  await cluster.apply({});
+  target.requests.length = 0;
+  await world.runFor(60_000);
+
+  expect(target.requests).toEqual([]);
+  const workers = eu.node.operations.workers.status().filter(({ name }) => name.startsWith("export"));
+  expect(workers.map(({ backlog }) => backlog)).toEqual([0, 0]);
+});
+
+test("what the target has lost is back within a day", async () => {
+  const { cluster, world, target, eu } = await exporting(["eu-1"]);
+  await push(eu, "prod/app:v1", ONE);
+  await world.runFor(3_000);
+  for (const held of [target.tags, target.manifests, target.blobs]) held.clear();
+  eu.clock.shift(24 * 3_600_000);
+  await push(eu, "other/app:v1", TWO);
+  await world.runFor(3_000);
+
+  expect(tagsAt(cluster)).toEqual({ "mirror/prod/app:v1": ONE[0].digest });
+});
