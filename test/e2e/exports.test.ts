@@ -82,7 +82,7 @@ async function expectSameDigests(): Promise<void> {
   await vi.waitFor(async () => expect(await there()).toEqual(pushed), { timeout: WITHIN_MS, interval: 250 });
 }
 
-describe("exports to a docker-registry", { ...needs("docker-registry"), timeout: 3 * WITHIN_MS }, () => {
+describe("exports to a docker-registry", { ...needs("distribution"), timeout: 3 * WITHIN_MS }, () => {
   beforeAll(start, 2 * WITHIN_MS);
   afterAll(async () => await cleanup.disposeAsync());
 

@@ -150,7 +150,8 @@ export class ExportBacklog {
     }
     // Blocked images may be many and stay for ever, and must not hide a failure.
     const shown = [...problems.values()]
-      .toSorted((one, other) => Number(one.kind === "blocked") - Number(other.kind === "blocked") || byAge(one, other))
+      .toSorted(byAge)
+      .toSorted((one, other) => Number(one.kind === "blocked") - Number(other.kind === "blocked"))
       .slice(0, SYNC_PROBLEMS_MAX)
       .toSorted(byAge);
     return {

@@ -115,8 +115,9 @@ export class ImageExport {
 
   async #put(digest: Digest, references: readonly Reference[]): Promise<void> {
     const lacking: Reference[] = [];
-    for (const reference of references)
+    for (const reference of references) {
       if ((await this.#resolve(reference, digest)) !== digest) lacking.push(reference);
+    }
     if (lacking.length === 0) return;
     await this.#expectAllowed(digest);
     const wasThere = lacking[0]?.kind === "tag" && (await this.#isThere(digest));

@@ -1,5 +1,5 @@
 /** The `upstreams` section: other registries whose images are fetched on a miss. See docs/upstreams.md. */
-import { type Static, Type } from "typebox";
+import { type Static, type TString, Type } from "typebox";
 import type { UpstreamJson } from "../../api/upstreams.ts";
 import { UPSTREAM_ACTOR_PREFIX } from "../../crdt/register.ts";
 import { compileGlob, type Glob, repositoryGlobField } from "../../glob/glob.ts";
@@ -124,7 +124,7 @@ export function projectOf({ pathname }: URL): string {
   return pathname.slice(1).replace(/\/$/, "");
 }
 
-export function registryUrlField(description: string) {
+export function registryUrlField(description: string): TString {
   return Type.Refine(
     Type.String({ description }),
     (url) => problemOfUrl(url) === undefined,

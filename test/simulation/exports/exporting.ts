@@ -1,4 +1,5 @@
 /** What the tests of exports share. */
+import type { PushManifestRequest } from "../../../nodes/registry/manifests/push-manifest.ts";
 import type { SyncRuleJson } from "../../../shared/api/sync.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
@@ -13,7 +14,7 @@ export function built(seed: string): Built {
   return [image({ config: own, layers: parts }), [own, ...parts]];
 }
 
-export function pushRequest(repo: string, reference: string, bytes: Uint8Array) {
+export function pushRequest(repo: string, reference: string, bytes: Uint8Array): PushManifestRequest {
   const name = { repo: parseRepositoryName(repo), reference: parseReference(reference), tags: [] };
   const precondition = { oneOf: undefined, noneOf: undefined };
   return { ...name, bytes, contentType: undefined, precondition, actor: "test" };
