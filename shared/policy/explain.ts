@@ -6,6 +6,7 @@ import type { RepositoryName, Tag } from "../oci/reference.ts";
 import { modeOf, neverRuleFor, placementOf, securityRulesFor } from "./evaluate.ts";
 import type { Policy } from "./policy.ts";
 import { firstMatch, ruleJson } from "./rule.ts";
+import { isExported } from "./sections/exports.ts";
 import { DEFAULT_RULE } from "./sections/replication.ts";
 import { type UpstreamRepository, upstreamJson, upstreamOf } from "./sections/upstreams.ts";
 
@@ -23,6 +24,9 @@ export function explainPolicy(
     quotas: firstMatch(policy.quotas, repo),
     security: securityRulesFor(policy, repo)[0],
   };
+  const exports = policy.exports.filter(
+    (one) => firstMatch([one], repo, tag) !== undefined && isExported(one, policy.upstreams, repo),
+  );
   return {
     ...(rule === DEFAULT_RULE ? {} : { rule: ruleJson(rule) }),
     regions: regions.map((region) => {
@@ -33,8 +37,8 @@ export function explainPolicy(
     copies: rule.copies,
     minRegions,
     writeConcern: rule.writeConcern,
-    otherRules: Object.entries(others).flatMap(([section, met]) =>
-      met === undefined ? [] : [{ section, rule: ruleJson(met) }],
+    otherRules: [...Object.entries(others), ...exports.map((met) => ["exports", met] as const)].flatMap(
+      ([section, met]) => (met === undefined ? [] : [{ section, rule: ruleJson(met) }]),
     ),
     ...(cached === undefined ? {} : { upstream: explainUpstream(cached) }),
   };

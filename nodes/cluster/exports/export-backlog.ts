@@ -76,10 +76,11 @@ export class ExportBacklog {
     if (why === "changed") this.#changed.add(image);
   }
 
-  /** Gives the images of some repositories another attempt, if a rule has blocked them. */
+  /** Gives the images of some repositories another attempt, if a rule has blocked them or is about to. */
   retryBlocked(repos: ReadonlySet<RepositoryName>): void {
     for (const image of this.#images.values()) {
-      if (image.delay?.failure.kind === "blocked" && repos.has(image.repo)) image.isUntried = true;
+      const mayBeBlocked = image.delay?.failure.kind === "blocked" || this.#running.has(image);
+      if (mayBeBlocked && repos.has(image.repo)) image.isUntried = true;
     }
   }
 
