@@ -31,10 +31,12 @@ export class SimTarget {
     this.#timers = new SimTimers(world);
   }
 
-  portOf(node: string): ExportTargets {
+  /** A process that has crashed gets no more answers. */
+  portOf(node: string, hasCrashed: () => boolean): ExportTargets {
     const arrive = async (call: TargetRequest["call"], { remote }: ExportTarget, name: string, signal: AbortSignal) => {
       this.requests.push({ node, call, remote, name });
       await this.#timers.sleep(this.roundTripMs, signal);
+      if (hasCrashed()) await Promise.withResolvers<never>().promise;
       const fault = this.fault({ node, call, remote, name });
       if (fault !== undefined) throw fault;
       return `${remote}${name.includes(":") ? "@" : ":"}${name}`;

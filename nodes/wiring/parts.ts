@@ -273,7 +273,6 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const pushBlob = new PushBlob({ uploads: allowedUploads(uploads, { names: residency, unnamed }) });
   const security = new Security({ ...core, config, feed, transfers, pushBlob, windowScans, scanner: ports.scanner });
   const { gate } = security;
-  sync.add(new Exports({ ...below, ...core, gate, exportTargets: ports.exportTargets }));
   const askPeers = new AskPeers({ ...runtime, ...storage, ...members, pins: blobs.pins, self: metadata.self });
   const overrule = new OverruleDeletes({ ...core, askPeers, fetchContent });
   const signatures = new SignatureGuard({ ...runtime, ...storage, policy, content: new BlobContent(transfers) });
@@ -284,6 +283,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const gc: Collector = new Collector({ ...core, ...claims, config, feed, evictionWindow });
   const caching = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
   sync.add(new Follow({ ...caching, watchDisk, startCatchUp: below.startCatchUp }));
+  sync.add(new Exports({ ...below, ...core, gate, exportTargets: ports.exportTargets }));
   return {
     ...below,
     unfinished,

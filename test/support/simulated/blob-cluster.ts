@@ -177,7 +177,7 @@ export class Member {
           ...ports,
           scanner: settings.scanner,
           upstreams: upstreams.portOf(name, () => this.#crashes > crashes),
-          exportTargets: settings.exportTargets ?? target.portOf(name),
+          exportTargets: settings.exportTargets ?? target.portOf(name, () => this.#crashes > crashes),
         },
         { blobInlineBytesMax: 0, ...settings.tunables },
       ),
