@@ -36,7 +36,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly blobs: Blobs;
   readonly overrule: GcDeps["overrule"];
   readonly gc: Pick<Collector, "perform" | "purgeStep">;
-  readonly pulls: Pick<PullRecorder, "lastPulls">;
+  readonly pulls: Pick<PullRecorder, "lastPulls" | "repositoryPulls">;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
   readonly replicate: Replicate;
@@ -87,6 +87,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     histories: async (question) => await readHistoriesPage(metadata.reader.view, question),
     describeImage: async (repo, reference) => await deps.clusterView.describeImage(repo, reference),
     lastPulls: async (repo, names) => await deps.pulls.lastPulls(repo, names),
+    repositoryPulls: async (after) => await deps.pulls.repositoryPulls(after),
     depart: async (request, signal) => await deps.departures.answer(request, signal),
     report: async (_signal, detail) =>
       await Promise.resolve(detail === "brief" ? deps.clusterView.briefReport(caller.node) : deps.clusterView.report()),

@@ -4,6 +4,7 @@ import { SESSION_ROUTES } from "./api/accounts/sessions.ts";
 import { SSO_ROUTES } from "./api/accounts/sso.ts";
 import { USER_ROUTES } from "./api/accounts/users.ts";
 import { BACKUP_ROUTES } from "./api/backups.ts";
+import { CATALOG_ROUTE } from "./api/catalog.ts";
 import { CLUSTER_ROUTES } from "./api/cluster.ts";
 import { COPIES_ROUTES } from "./api/copies.ts";
 import { DELETED_ROUTES } from "./api/deleted.ts";
@@ -48,6 +49,7 @@ export const ROUTES: readonly Route[] = [
   ...TAG_ROUTES,
   ...DELETED_ROUTES,
   ...IMAGE_ROUTES,
+  CATALOG_ROUTE,
   ...LAB_ROUTES,
   ...VERIFY_ROUTES,
   ...BACKUP_ROUTES,

@@ -241,6 +241,13 @@ export type PullTimes = {
   readonly wallMs: number;
 };
 
+/** A page of the last pulls from one node, by repository. */
+export type RepositoryPullTimes = Pick<PullTimes, "completeSinceMs" | "wallMs"> & {
+  readonly pulledMs: ReadonlyMap<RepositoryName, number>;
+  /** The next page begins after this one. */
+  readonly next: RepositoryName | undefined;
+};
+
 /** What one node reports about itself and its links. */
 export type NodeReport = {
   readonly nodeInfo: NodeInfo;
@@ -389,6 +396,8 @@ export type PeerCalls = {
     names: readonly (Tag | Digest)[],
     signal: AbortSignal,
   ) => Promise<PullTimes>;
+  /** Returns when clients last pulled from each repository at the callee. Since protocol 4. */
+  readonly repositoryPulls: (after: RepositoryName | undefined, signal: AbortSignal) => Promise<RepositoryPullTimes>;
   /** Resolves with `undefined` when the callee has left or rejoined, which may take minutes. Since protocol 3. */
   readonly depart: (request: DepartureRequest, signal: AbortSignal) => Promise<DepartureRefusal | undefined>;
   /** A brief report lacks `lag` and `stateHash`, whose cost grows with the cluster. Before protocol 4 none is brief. */

@@ -1,6 +1,7 @@
 /** Builds the operations from the parts of a node, whose groups the README explains. */
 import type { RepositoryName } from "../../shared/oci/reference.ts";
 import { DEFAULT_POLICY } from "../../shared/policy/policy.ts";
+import { RepositoryPulls } from "../cluster/pulls/repository-pulls.ts";
 import { ChangeRights } from "../registry/accounts/change-rights.ts";
 import { ManageAccounts } from "../registry/accounts/manage-accounts.ts";
 import { ManageGroups } from "../registry/accounts/manage-groups.ts";
@@ -13,10 +14,13 @@ import { LocateUpload } from "../registry/blobs/locate-upload.ts";
 import { MountBlob } from "../registry/blobs/mount-blob.ts";
 import { PullBlob } from "../registry/blobs/pull-blob.ts";
 import { PushBlob } from "../registry/blobs/push-blob.ts";
+import { Catalog } from "../registry/browse/catalog.ts";
+import { CountedTotals } from "../registry/browse/counted-totals.ts";
 import { InspectImage } from "../registry/browse/inspect-image.ts";
 import { Search } from "../registry/browse/search.ts";
 import { SortedTags } from "../registry/browse/sorted-tags.ts";
 import { SummarizeScan } from "../registry/browse/summarize-scan.ts";
+import { UntaggedImages } from "../registry/browse/untagged-images.ts";
 import { ChangeMember } from "../registry/cluster/change-member.ts";
 import { DescribeCluster } from "../registry/cluster/describe-cluster.ts";
 import { DescribeFreshness } from "../registry/cluster/describe-freshness.ts";
@@ -217,7 +221,7 @@ function imageWrites(parts: Parts) {
     listDeleted: new ListDeleted(restoring),
     deleteRepository: refuseDeletes ? REFUSE_DELETE : new DeleteRepository(core),
     deleteManifest,
-    deleteAsSeen: new DeleteAsSeen({ ...core, deleteManifest }),
+    deleteAsSeen: new DeleteAsSeen({ ...core, deleteManifest, reader: metadata.reader }),
     deleteBlob: refuseDeletes ? REFUSE_DELETE : new DeleteBlob({ signatures, policy, metadata, askPeers }),
   };
 }
@@ -237,6 +241,13 @@ function listings(parts: Parts) {
     listRepositories: new ListRepositories({ lists }),
     manifestTags: reader,
     search: new Search({ reader, lists }),
+    catalog: new Catalog({
+      ...runtime,
+      lists,
+      totals: new CountedTotals({ ...runtime, metadata }),
+      pulls: new RepositoryPulls({ ...runtime, ...members, pulls }),
+    }),
+    untaggedImages: new UntaggedImages({ metadata }),
     sortedTags: new SortedTags({ ...runtime, ...members, reader, pulls, datedTags }),
     summarizeScan: new SummarizeScan({ ...runtime, describeScan: security.describeScan }),
     listQuotas: new ListQuotas({ policy: parts.policy, quotas, lists }),

@@ -31,6 +31,8 @@ import type { OpBatch as _meridian_v1_OpBatch, OpBatch__Output as _meridian_v1_O
 import type { PublisherFrame as _meridian_v1_PublisherFrame, PublisherFrame__Output as _meridian_v1_PublisherFrame__Output } from './meridian/v1/PublisherFrame.ts';
 import type { PullFrame as _meridian_v1_PullFrame, PullFrame__Output as _meridian_v1_PullFrame__Output } from './meridian/v1/PullFrame.ts';
 import type { PullRequest as _meridian_v1_PullRequest, PullRequest__Output as _meridian_v1_PullRequest__Output } from './meridian/v1/PullRequest.ts';
+import type { RepositoryPullsAnswer as _meridian_v1_RepositoryPullsAnswer, RepositoryPullsAnswer__Output as _meridian_v1_RepositoryPullsAnswer__Output } from './meridian/v1/RepositoryPullsAnswer.ts';
+import type { RepositoryPullsRequest as _meridian_v1_RepositoryPullsRequest, RepositoryPullsRequest__Output as _meridian_v1_RepositoryPullsRequest__Output } from './meridian/v1/RepositoryPullsRequest.ts';
 import type { SubscriberFrame as _meridian_v1_SubscriberFrame, SubscriberFrame__Output as _meridian_v1_SubscriberFrame__Output } from './meridian/v1/SubscriberFrame.ts';
 import type { Unapplied as _meridian_v1_Unapplied, Unapplied__Output as _meridian_v1_Unapplied__Output } from './meridian/v1/Unapplied.ts';
 import type { UnappliedOp as _meridian_v1_UnappliedOp, UnappliedOp__Output as _meridian_v1_UnappliedOp__Output } from './meridian/v1/UnappliedOp.ts';
@@ -75,6 +77,8 @@ export interface ProtoGrpcType {
       PublisherFrame: MessageTypeDefinition<_meridian_v1_PublisherFrame, _meridian_v1_PublisherFrame__Output>
       PullFrame: MessageTypeDefinition<_meridian_v1_PullFrame, _meridian_v1_PullFrame__Output>
       PullRequest: MessageTypeDefinition<_meridian_v1_PullRequest, _meridian_v1_PullRequest__Output>
+      RepositoryPullsAnswer: MessageTypeDefinition<_meridian_v1_RepositoryPullsAnswer, _meridian_v1_RepositoryPullsAnswer__Output>
+      RepositoryPullsRequest: MessageTypeDefinition<_meridian_v1_RepositoryPullsRequest, _meridian_v1_RepositoryPullsRequest__Output>
       SubscriberFrame: MessageTypeDefinition<_meridian_v1_SubscriberFrame, _meridian_v1_SubscriberFrame__Output>
       Unapplied: MessageTypeDefinition<_meridian_v1_Unapplied, _meridian_v1_Unapplied__Output>
       UnappliedOp: MessageTypeDefinition<_meridian_v1_UnappliedOp, _meridian_v1_UnappliedOp__Output>

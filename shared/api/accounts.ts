@@ -143,6 +143,14 @@ export const WhoAmISchema = Type.Object({
 });
 export type Identity = Static<typeof WhoAmISchema>;
 
+const AuditQuerySchema = Type.Object({
+  ...PageQuerySchema.properties,
+  actor: Type.Optional(Type.String({ description: "Only entries by this account: its whole name, in any case." })),
+  action: Type.Optional(Type.String({ description: "Only this action, such as user.add, or its kind, such as user." })),
+  since: Type.Optional(Type.String({ description: "Only entries from this time on: RFC 3339, or a day in UTC." })),
+  until: Type.Optional(Type.String({ description: "Only entries before this time." })),
+});
+
 export const AuditLogSchema = Type.Object({
   entries: Type.Array(
     Type.Object({
@@ -165,7 +173,7 @@ export const ACCOUNTS_API = {
   revoke: { method: "POST", path: "/access/revoke", body: ChangeRightsSchema, response: RightsChangedSchema },
   testAccess: { method: "GET", path: "/access/test", query: AccessTestQuerySchema, response: AccessTestSchema },
   rotateKey: { method: "POST", path: "/access/rotate-key", response: RotatedKeySchema },
-  audit: { method: "GET", path: "/audit", query: PageQuerySchema, response: AuditLogSchema },
+  audit: { method: "GET", path: "/audit", query: AuditQuerySchema, response: AuditLogSchema },
   users: { method: "GET", path: "/users", response: UsersSchema },
   addUser: { method: "POST", path: "/users", body: AddUserSchema, response: AccountSchema },
   setPassword: { method: "PUT", path: "/users/<account>/password", body: SetPasswordSchema, response: AccountSchema },

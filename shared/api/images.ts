@@ -54,21 +54,30 @@ const ScanSummarySchema = Type.Object(
 );
 export type ScanSummaryJson = Static<typeof ScanSummarySchema>;
 
-export const TaggedImagesSchema = Type.Object({
-  images: Type.Array(
-    Type.Object({
-      tag: Type.String(),
-      ...SUMMARY_FIELDS,
-      ...AUTHOR_FIELDS,
-      lastPulled: LAST_PULLED,
-      sizeBytes: count("Of all platforms."),
-      regions: ReplicationSchema.properties.regions,
-      scan: Type.Optional(ScanSummarySchema),
-    }),
-  ),
-  ...RIGHTS_FIELDS,
-  ...PullCoverageSchema.properties,
-  next: NEXT_PAGE,
+const ListedImageSchema = Type.Object({
+  ...SUMMARY_FIELDS,
+  ...AUTHOR_FIELDS,
+  lastPulled: LAST_PULLED,
+  sizeBytes: count("Of all platforms."),
+  regions: ReplicationSchema.properties.regions,
+  scan: Type.Optional(ScanSummarySchema),
+  hasSignature: Type.Optional(Type.Boolean({ description: "A signature is attached. It is not verified here." })),
+});
+
+const TaggedImageSchema = Type.Object({
+  tag: Type.String(),
+  ...ListedImageSchema.properties,
+  isImmutable: Type.Optional(Type.Boolean({ description: "The policy lets nobody move or delete the tag." })),
+});
+export type ListedImageJson = Static<typeof ListedImageSchema> & Partial<Static<typeof TaggedImageSchema>>;
+
+const LIST_FIELDS = { ...RIGHTS_FIELDS, ...PullCoverageSchema.properties, next: NEXT_PAGE };
+
+export const TaggedImagesSchema = Type.Object({ images: Type.Array(TaggedImageSchema), ...LIST_FIELDS });
+
+export const UntaggedImagesSchema = Type.Object({
+  images: Type.Array(ListedImageSchema, { description: "Newest first, without the parts and attachments of others." }),
+  ...LIST_FIELDS,
 });
 
 const PART_FIELDS = { digest: Type.String(), mediaType: Type.String(), sizeBytes: count("As stored.") };
@@ -105,5 +114,11 @@ export type ImageDetailsJson = Static<typeof ImageDetailsSchema>;
 export const IMAGES_API = {
   search: { method: "GET", path: "/search", query: SearchQuerySchema, response: FoundRepositoriesSchema },
   list: { method: "GET", path: "/repositories/<name>/images", query: TagsQuerySchema, response: TaggedImagesSchema },
+  untagged: {
+    method: "GET",
+    path: "/repositories/<name>/untagged",
+    query: PageQuerySchema,
+    response: UntaggedImagesSchema,
+  },
   details: { method: "GET", path: "/image", query: ImageQuerySchema, response: ImageDetailsSchema },
 } as const;

@@ -33,6 +33,28 @@ const DeleteTagSchema = Type.Object(
   CLOSED,
 );
 
+const DeleteSeveralSchema = Type.Object(
+  {
+    images: Type.Array(
+      Type.Object(
+        {
+          tag: Type.Optional(Type.String({ description: "Deletes this tag alone; without it, an untagged image." })),
+          digest: Type.String({ description: "The image, or what the caller has seen the tag point to." }),
+        },
+        CLOSED,
+      ),
+      { minItems: 1, maxItems: 100 },
+    ),
+  },
+  CLOSED,
+);
+
+const SeveralDeletedSchema = Type.Object({
+  deleted: Type.Array(Type.String(), { description: "Tags and digests." }),
+  refused: Type.Array(Type.Object({ reference: Type.String(), reason: Type.String() })),
+});
+export type SeveralDeletedJson = Static<typeof SeveralDeletedSchema>;
+
 export const TAGS_API = {
   rollback: {
     method: "POST",
@@ -53,5 +75,11 @@ export const TAGS_API = {
     path: "/repositories/<name>/manifests/<digest>/delete",
     body: DeleteImageSchema,
     response: ManifestTagsSchema,
+  },
+  deleteSeveral: {
+    method: "POST",
+    path: "/repositories/<name>/deletes",
+    body: DeleteSeveralSchema,
+    response: SeveralDeletedSchema,
   },
 } as const;

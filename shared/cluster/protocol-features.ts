@@ -54,6 +54,7 @@ export const FIRST_PROTOCOL_WITH = {
   keyless: 4,
   /** Compares the part of a range that it has passed on, if the holder breaks off. */
   rangeChecks: 4,
+  repositoryPulls: 4,
   /** Lets a cached manifest grant only the blobs that its upstream has sent, also as a fetcher or a gateway. */
   sentMarks: 4,
   /** Takes a path in the `url` of an upstream. */

@@ -21,6 +21,9 @@ export class ImageNameError extends Error {
   override readonly name = "ImageNameError";
 }
 
+/** Put before a name, it keeps a first part such as `a.b` from being read as the host. No repository has a colon. */
+export const ANY_HOST = "localhost:5000";
+
 const NAME_LENGTH_MAX = 1024;
 const TAG_DEFAULT = parseTag("latest");
 
@@ -53,6 +56,11 @@ export function parseImageName(text: string): ImageName {
 export function formatImageName({ registry, repo, tag, digest }: ImageName): string {
   const host = registry === undefined ? "" : `${registry}/`;
   return `${host}${repo}${tag === undefined ? "" : `:${tag}`}${digest === undefined ? "" : `@${digest}`}`;
+}
+
+/** Spells a name for the management API, which then needs no guess as to where the repository begins. */
+export function formatForApi(name: ImageName): string {
+  return formatImageName({ ...name, registry: ANY_HOST });
 }
 
 /** Returns the digest if there is one, because it is more exact; else the tag; else the tag `latest`. */

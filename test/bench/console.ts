@@ -3,6 +3,7 @@ import { join } from "node:path";
 import process from "node:process";
 import type { Browser } from "playwright-core";
 import { availability } from "../support/runner/requirements.ts";
+import { findingNumber, resultWith } from "../support/security/scan-results.ts";
 import { withServerPool } from "./harness/contestants.ts";
 import { fillWithImages } from "./harness/fill-with-images.ts";
 import { atMost, type Judgement, medianOf } from "./harness/results.ts";
@@ -11,11 +12,20 @@ const REPOSITORIES = Number(process.env["REPOSITORIES"] ?? 10_000);
 const LOADS = Number(process.env["ROUNDS"] ?? 5);
 const LAST = `app${REPOSITORIES - 1}`;
 
+const TOTAL = `${REPOSITORIES.toLocaleString("en")} repositories, `;
+
+/** The text of a list of repositories shows only once all sizes are counted. */
 const PAGES = [
-  { name: "repositories", path: "repositories", text: "bench/app0" },
+  { name: "repositories", path: "repositories", text: TOTAL },
+  { name: "repositories by size", path: "repositories?grouped=false&sort=-size", text: TOTAL },
+  { name: "group by last pull", path: "repositories?prefix=bench/&sort=-pulled", text: TOTAL },
   { name: "search", path: `repositories?text=${LAST}`, text: `bench/${LAST}` },
   { name: "tags", path: "repositories/bench/app0", text: "by bench in us" },
+  { name: "untagged images", path: "repositories/bench/app0?show=untagged", text: "No untagged image" },
   { name: "image", path: "repositories/bench/app0:v0", text: "Layers" },
+  { name: "vulnerabilities", path: "vulnerabilities", text: "bench/app0:v0" },
+  { name: "audit log", path: "audit?actor=nobody", text: "No entry matches" },
+  { name: "storage", path: "storage", text: "us-1" },
   { name: "overview", path: "", text: "Nodes reachable" },
 ];
 
@@ -27,8 +37,12 @@ export async function measureConsole(): Promise<readonly Judgement[]> {
   }
   const { launchBrowser } = await import("../support/clients/browser.ts");
   return await withServerPool(async (pool) => {
+    const result = resultWith([findingNumber(1)]);
     const data = join(pool.folder, "data");
-    await fillWithImages(data, REPOSITORIES, { repositories: REPOSITORIES });
+    await fillWithImages(data, REPOSITORIES, {
+      repositories: REPOSITORIES,
+      resultOf: (index) => (index % 100 === 0 ? result : undefined),
+    });
     const { address } = await pool.startNode("us-1", [], { cluster: "lab", region: "us", data });
     const origin = `http://${address.host}:${address.port}`;
     // Waits for the count of copies with which a node starts.
@@ -36,6 +50,11 @@ export async function measureConsole(): Promise<readonly Judgement[]> {
     const { headers } = await fetch(`${origin}/assets/console.js`, { method: "HEAD" });
 
     await using browser = await launchBrowser();
+    await loadMs(browser, `${origin}/#/none`, "Page not found");
+    // The first look after a start, while the node has yet to count the sizes.
+    const firstMs = await loadMs(browser, `${origin}/#/repositories`, "bench/app0");
+    const countedMs = await loadMs(browser, `${origin}/#/repositories`, TOTAL);
+    console.log(`all sizes show ${(firstMs + countedMs).toFixed(0)} ms after the first look`);
     const pages = await Array.fromAsync(PAGES, async ({ name, path, text }) => {
       const times = await Array.fromAsync(
         { length: LOADS },
@@ -43,7 +62,11 @@ export async function measureConsole(): Promise<readonly Judgement[]> {
       );
       return atMost(`console ${name} with ${REPOSITORIES} repositories, ms`, medianOf(times), 1_000);
     });
-    return [atMost("console script, compressed KB", Number(headers.get("content-length")) / 1000, 150), ...pages];
+    return [
+      atMost("console script, compressed KB", Number(headers.get("content-length")) / 1000, 150),
+      atMost(`console first look at ${REPOSITORIES} repositories, ms`, firstMs, 1_000),
+      ...pages,
+    ];
   });
 }
 

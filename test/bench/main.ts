@@ -115,7 +115,7 @@ const SOLO_CELLS = {
   gc: measureGc,
   scale: measureScale,
   vulnerabilities: measureVulnerabilities,
-  console: measureConsole,
+  "console-pages": measureConsole,
 };
 
 async function main(): Promise<void> {

@@ -141,6 +141,9 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         expect(await link.lastPulls(REPO, [LAYER, LAYER], NEVER)).toEqual(
           await plain.lastPulls(REPO, [LAYER, LAYER], NEVER),
         );
+        for (const after of [undefined, REPO]) {
+          expect(await link.repositoryPulls(after, NEVER)).toEqual(await plain.repositoryPulls(after, NEVER));
+        }
         expect(await link.collect("plan", NEVER)).toEqual(await plain.collect("plan", NEVER));
       });
       expect(asked).toEqual([options, undefined, 5, 6, US.region, [US.node], "plan"]);

@@ -302,6 +302,47 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
     await page.getByText("This broke").waitFor({ state: "detached" });
   });
 
+  test("deletes several tags after one question, says which stay and why, and undoes it", async () => {
+    await page.goto("#/repositories/team/web?sort=name");
+    await sees("immutable", page.getByRole("row", { name: /v1/ }));
+    await page.getByLabel("Select this page").check();
+    await page.getByLabel("Select late").uncheck();
+    await button("Delete 3 tags").click();
+    await sees("beta, edge, v1", page.getByRole("dialog"));
+    await button("Delete 3 tags", page.getByRole("dialog")).click();
+
+    await sees("Deleted 2 tags; 1 refused");
+    await sees("team/web:v1 is immutable");
+    await expect.poll(listedTags).toEqual(["late", "v1"]);
+    await expectAccessible();
+    await button("Undo").click();
+    await expect.poll(listedTags).toEqual(["beta", "edge", "late", "v1"]);
+  });
+
+  test("lists the image that a tag has left behind, and deletes it", async () => {
+    const short = (await push(eu, "team/left:v1", "left behind")).digest.slice(7, 19);
+    await push(eu, "team/left:v1", "in its place");
+    await page.goto("#/repositories/team/left");
+    await page.getByRole("link", { name: "Untagged images" }).click();
+    await expect.poll(listedTags).toEqual([short]);
+    await expectAccessible();
+
+    await page.getByLabel(`Select ${short}`).check();
+    await button("Delete 1 image").click();
+    await button("Delete 1 image", page.getByRole("dialog")).click();
+    await sees("No untagged image");
+  });
+
+  test("groups repositories by their first part, and sorts a group by size", async () => {
+    await page.goto("#/repositories");
+    await expect.poll(listedTags).toEqual(["private/billing", "team/"]);
+    await expectAccessible();
+
+    await page.getByRole("link", { name: "team/", exact: true }).click();
+    await button("Size").click();
+    await expect.poll(async () => (await listedTags())[0]).toBe("team/web");
+  });
+
   test("shows quotas and the collection of every node", async () => {
     await page.getByRole("link", { name: "Storage" }).click();
 
@@ -380,6 +421,15 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
 
     await page.getByRole("link", { name: "Next page" }).click();
     await sees("robot.add", page.locator("tbody"));
+  });
+
+  test("finds an entry of the audit log that is not on its first page", async () => {
+    await page.goto("#/audit");
+    await submit(page, { "From (UTC)": "2001-01-01T00:00", "Person or robot": "admin", Action: "robot" });
+
+    await expect.poll(async () => await page.locator("tbody code").allInnerTexts()).toEqual(["robot.add"]);
+    await submit(page, { "Person or robot": "dev" });
+    await sees("No entry matches");
   });
 
   test("shows a user neither a private repository nor controls beyond the user's rights", async () => {

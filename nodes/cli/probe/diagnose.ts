@@ -31,7 +31,7 @@ type Mistake = { readonly what: string; readonly hint: string; readonly kind?: F
 /** @throws {RemoteError} unless a node gave the answer, or the storage that a node redirects to. */
 export async function expectFromNode(request: HttpRequest, response: HttpResponse): Promise<void> {
   const isElsewhere = response.url.origin !== request.url.origin;
-  const isBlobRead = request.method === "GET" && request.url.pathname.includes("/blobs/");
+  const isBlobRead = request.method === "GET" && /\/blobs\/[^/]+[:%][^/]+$/.test(request.url.pathname);
   if (isElsewhere ? isBlobRead : isFromMeridian(response)) return;
   const described = await describeAnswer(response);
   const mistake = isElsewhere ? redirection(request, response) : foreignAnswer(request, response, described);

@@ -1,8 +1,10 @@
 /** The steps of a probe. One runs whenever those that it needs have succeeded, so that a run finds several mistakes. */
+
 import { ACCOUNTS_API } from "../../../shared/api/accounts.ts";
 import { pathOf } from "../../../shared/api/endpoint.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import { formatSize } from "../../../shared/format.ts";
+import { ANY_HOST } from "../../../shared/oci/image-name.ts";
 import { displayUrl, type HttpResponse } from "../../platform/registry-client/http/message.ts";
 import { isConnectionReset, UnreachableError } from "../../platform/registry-client/http/network-failure.ts";
 import { failureOf } from "../../platform/registry-client/http/response-failure.ts";
@@ -202,8 +204,7 @@ export class Steps {
   readonly #regions: Examine = async (signal) => {
     const { image, waitMs } = this.#deps;
     const client = new ManagementClient(this.#base, this.#client);
-    // The host keeps a repository whose first part has a dot from being read as one.
-    return await awaitArrival(client, { image: `localhost/${image.place.repo}:${image.tag}`, waitMs }, signal);
+    return await awaitArrival(client, { image: `${ANY_HOST}/${image.place.repo}:${image.tag}`, waitMs }, signal);
   };
 
   readonly #pull: Examine = async (signal) => {

@@ -2,6 +2,7 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { isDockerHub } from "../../../shared/oci/docker-hub.ts";
 import {
+  ANY_HOST,
   formatImageName,
   type ImageName,
   ImageNameError,
@@ -140,8 +141,7 @@ function parseName(text: string): ImageName {
   try {
     const [, origin, path] = WITH_URL.exec(text) ?? [];
     if (origin === undefined) return parseImageName(text.replace(/^docker:\/\//i, ""));
-    // The placeholder keeps a repository whose first part has a dot from being read as a host.
-    return { ...parseImageName(`localhost/${path}`), registry: origin };
+    return { ...parseImageName(`${ANY_HOST}/${path}`), registry: origin };
   } catch (cause) {
     if (!(cause instanceof ImageNameError)) throw cause;
     throw new CliError({

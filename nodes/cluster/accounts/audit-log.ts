@@ -15,8 +15,20 @@ import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { Enforcement } from "./enforcement.ts";
 
 const ACCOUNTS_SHOWN_MAX = 10;
+/** An entry's ID begins with its node's wall clock, but its time is a hybrid timestamp, which another node may have advanced. */
+const ID_SKEW_MS = 24 * 60 * 60 * 1000;
 
 export type AuditRecord = AuditEntry & Pick<Version, "hlc" | "author"> & { readonly id: string };
+
+type AuditFilter = {
+  /** The whole name, in any case. */
+  readonly actor?: string | undefined;
+  /** Such as `user.add`, or `user` for all that begin with `user.`. */
+  readonly action?: string | undefined;
+  /** Unix times: the first is included, the second is not. */
+  readonly sinceMs?: number | undefined;
+  readonly untilMs?: number | undefined;
+};
 
 type Deps = Pick<Ports, "clock" | "telemetry"> & {
   readonly metadata: Metadata;
@@ -71,19 +83,24 @@ export class AuditLog {
     }
   }
 
-  /** Newest first. */
-  async list({ after, limit }: Page): Promise<readonly AuditRecord[]> {
+  /** Newest first. Reads on until the page is full, however few entries pass the filter. */
+  async list({ after, limit }: Page, filter: AuditFilter = {}): Promise<readonly AuditRecord[]> {
+    const { sinceMs = 0, untilMs } = filter;
+    const newest = untilMs === undefined ? undefined : sortable(Math.max(0, untilMs) + ID_SKEW_MS);
+    const oldest = sortable(Math.max(0, sinceMs - ID_SKEW_MS));
+    const range = { after: after === undefined || (newest ?? after) < after ? newest : after, reverse: true };
     const records: AuditRecord[] = [];
-    for await (const {
-      name,
-      versions: [version],
-    } of this.#deps.metadata.reader.documents(AUDIT_LOG, { after, reverse: true })) {
+    for await (const { name, versions } of this.#deps.metadata.reader.documents(AUDIT_LOG, range)) {
+      const [version] = versions;
       if (version?.value !== undefined) {
-        records.push({ ...version.value, id: name, hlc: version.hlc, author: version.author });
+        const record = { ...version.value, id: name, hlc: version.hlc, author: version.author };
+        if (passes(record, filter)) records.push(record);
       }
-      if (records.length >= limit) break;
+      if (records.length >= limit || name < oldest) break;
     }
-    const sums = (await this.#failedLogins()).filter(({ id }) => after === undefined || id < after);
+    const sums = (await this.#failedLogins()).filter(
+      (sum) => (after === undefined || sum.id < after) && passes(sum, filter),
+    );
     return [...records, ...sums].toSorted((left, right) => (left.id < right.id ? 1 : -1)).slice(0, limit);
   }
 
@@ -114,6 +131,17 @@ export class AuditLog {
     this.#deps.telemetry.log("warn", "an audit entry waits until this node can write", { actor, ...entry });
     this.#unwritten.push({ actor, entry });
   }
+}
+
+function passes({ author, action, hlc }: AuditRecord, filter: AuditFilter): boolean {
+  const { actor = "", action: wanted = "", sinceMs = 0, untilMs = Number.POSITIVE_INFINITY } = filter;
+  const atMs = wallMsOf(hlc);
+  return (
+    (actor === "" || author.actor.toLowerCase() === actor.toLowerCase()) &&
+    (wanted === "" || `${action}.`.startsWith(`${wanted.toLowerCase()}.`)) &&
+    sinceMs <= atMs &&
+    atMs < untilMs
+  );
 }
 
 function describeSum({ count, accounts }: FailedLoginSum): string {

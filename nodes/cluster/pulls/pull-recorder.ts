@@ -12,7 +12,7 @@ import { descendsFrom, TRACED_STARTS } from "../../../shared/cluster/identity.ts
 import { isOfCluster } from "../../../shared/cluster/member.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { PullTimes } from "../../ports/peers.ts";
+import type { PullTimes, RepositoryPullTimes } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import {
@@ -21,6 +21,7 @@ import {
   putPull,
   readCheckpoint,
   readPulls,
+  readRepositoryPulls,
   type Start,
 } from "../../storage/images/pull-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -34,6 +35,8 @@ const FLUSH_DELAY_MS = 60_000;
 const FLUSH_AT_PULLS = 10_000;
 export const PENDING_PULLS_MAX = 50_000;
 const PULLS_PER_TRANSACTION = 250;
+/** So many of the longest names fit in a message. */
+const PAGE_PULLS = 5_000;
 
 type PullRecorderDeps = Pick<Ports, "timers"> & {
   readonly workers: Workers;
@@ -96,16 +99,36 @@ export class PullRecorder {
     const pending = wanted.map((one) => this.#pending.get(keyOf(one))?.atMs ?? 0);
     const stored = await readPulls(this.#deps.store, wanted);
     const times = stored.map((atMs, index) => Math.max(atMs, pending[index] ?? 0));
+    const { ages, ...basis } = this.#answerBasis();
+    return {
+      pulledMs: times.slice(0, names.length).map((atMs) => ages.forPeerMs(atMs)),
+      pushedMs: times.slice(names.length).map((atMs) => ages.forPeerMs(atMs)),
+      ...basis,
+    };
+  }
+
+  /** Answers `PeerCalls.repositoryPulls`. */
+  async repositoryPulls(after: RepositoryName | undefined): Promise<RepositoryPullTimes> {
+    const pending = [...this.#pending.values()];
+    const { pulledMs, next } = await readRepositoryPulls(this.#deps.store, after, PAGE_PULLS);
+    for (const { kind, repo, atMs } of pending) {
+      const isOnPage = repo > (after ?? "") && (next === undefined || repo <= next);
+      if (kind === "pull" && isOnPage) pulledMs.set(repo, Math.max(pulledMs.get(repo) ?? 0, atMs));
+    }
+    const { ages, ...basis } = this.#answerBasis();
+    return {
+      pulledMs: new Map(pulledMs.entries().map(([repo, atMs]) => [repo, ages.forPeerMs(atMs)])),
+      next,
+      ...basis,
+    };
+  }
+
+  #answerBasis() {
     this.#checkMembers();
     const ages = this.#deps.ageClock.now();
     // A loss that a wrong clock has dated would pause retention until that date.
     this.#completeSinceMs = Math.min(this.#completeSinceMs, ages.nowMs);
-    return {
-      pulledMs: times.slice(0, names.length).map((atMs) => ages.forPeerMs(atMs)),
-      pushedMs: times.slice(names.length).map((atMs) => ages.forPeerMs(atMs)),
-      completeSinceMs: ages.forPeerMs(this.#completeSinceMs),
-      wallMs: this.#nowMs(),
-    };
+    return { ages, completeSinceMs: ages.forPeerMs(this.#completeSinceMs), wallMs: this.#nowMs() };
   }
 
   /**

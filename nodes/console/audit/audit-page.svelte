@@ -1,20 +1,58 @@
 <script lang="ts">
   import { ACCOUNTS_API } from "../../../shared/api/accounts.ts";
-  import { call } from "../api/http.ts";
+  import { call, withQuery } from "../api/http.ts";
   import Pager from "../repositories/pager.svelte";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
   import Heading from "../ui/heading.svelte";
   import Loaded from "../ui/loaded.svelte";
 
-  const query = new Query(() => call(ACCOUNTS_API.audit, { query: { n: "25", last: address.list.last } }));
+  /** A filter may have the node read the whole log. */
+  const REFRESH_MS = 15_000;
+  const KINDS = ["access", "backup", "gc", "group", "key", "login", "member", "policy", "providers", "robot", "user"];
+
+  const [actor, action, since, until] = $derived(
+    ["actor", "action", "since", "until"].map((name) => address.parameter(name)),
+  );
+  const isFiltered = $derived(Boolean(actor || action || since || until));
+  const query = new Query(
+    () => call(ACCOUNTS_API.audit, { query: { n: "25", last: address.list.last, actor, action, since, until } }),
+    REFRESH_MS,
+  );
+
+  /** The fields show times in UTC, as the table does. */
+  function filter(event: SubmitEvent & { currentTarget: HTMLFormElement }): void {
+    event.preventDefault();
+    const fields = [...new FormData(event.currentTarget)].map(([name, value]) => {
+      const text = String(value).trim();
+      return [name, text !== "" && (name === "since" || name === "until") ? `${text}Z` : text];
+    });
+    location.hash = withQuery(address.path, Object.fromEntries(fields));
+  }
 </script>
 
 <Heading title="Audit log">Of all regions, newest first</Heading>
+<form class="card padded fields" aria-label="Filter the audit log" onsubmit={filter}>
+  <label>Person or robot<input name="actor" value={actor} placeholder="whole name"></label>
+  <label>Action<input name="action" value={action} list="audit-actions" placeholder="user, or user.add"></label>
+  <datalist id="audit-actions">
+    {#each KINDS as kind (kind)}
+      <option value={kind}></option>
+    {/each}
+  </datalist>
+  <label class="time">From (UTC)<input type="datetime-local" name="since" value={since?.replace("Z", "")}></label>
+  <label class="time">Before (UTC)<input type="datetime-local" name="until" value={until?.replace("Z", "")}></label>
+  <button type="submit" class="primary">Filter</button>
+  {#if isFiltered}
+    <a class="button" href="#/audit">Clear</a>
+  {/if}
+</form>
 <div class="card">
   <Loaded {query}>
     {#snippet children({ entries, next })}
-      {#if entries.length === 0}
+      {#if entries.length === 0 && isFiltered}
+        <p class="empty"><strong>No entry matches</strong>The whole log was searched.</p>
+      {:else if entries.length === 0}
         <p class="empty"><strong>No entries</strong>Changes of accounts, rights, the policy and members show here.</p>
       {:else}
         <table class="responsive">
@@ -27,11 +65,19 @@
             </tr>
           </thead>
           <tbody>
-            {#each entries as { at, actor, node, action, subject, detail }}
+            {#each entries as entry}
+              {const { at, node, subject, detail } = $derived(entry)}
               <tr>
                 <td><time class="nowrap" datetime={at}>{at.slice(0, 19).replace("T", " ")}</time></td>
-                <td data-label="By">{actor} <span class="muted small nowrap">at {node}</span></td>
-                <td data-label="Action"><code class="nowrap">{action}</code></td>
+                <td data-label="By">
+                  <a href={address.linkWith({ actor: entry.actor, last: "" })}>{entry.actor}</a>
+                  <p class="muted small nowrap">at {node}</p>
+                </td>
+                <td data-label="Action">
+                  <a href={address.linkWith({ action: entry.action, last: "" })}
+                    ><code class="nowrap">{entry.action}</code></a
+                  >
+                </td>
                 <td data-label="Subject" class="subject">
                   {subject}
                   <p class="muted small">{detail}</p>
@@ -47,6 +93,9 @@
 </div>
 
 <style>
+  form .time {
+    flex-basis: 13rem;
+  }
   .subject {
     grid-column: 1 / -1;
   }

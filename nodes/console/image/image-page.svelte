@@ -17,8 +17,8 @@
   import Vulnerabilities from "./vulnerabilities.svelte";
 
   const { name, image, tag }: { name: string; image: string; tag: string | undefined } = $props();
-  // The API drops a host, and would take a first part such as docker.io for one.
-  const withHost = $derived(`localhost/${image}`);
+  // After a host with a port, the API takes all the rest for the name.
+  const withHost = $derived(`localhost:5000/${image}`);
   const query = new Query(() => call(IMAGES_API.details, { query: { image: withHost } }));
   const deletion = new Deletion();
 </script>

@@ -5,7 +5,11 @@
   import { shorten } from "../ui/format.ts";
   import Time from "../ui/time.svelte";
 
+  const TAGS_SHOWN = 6;
+
   const { name, details }: { name: string; details: ImageDetailsJson } = $props();
+  let isUnfolded = $state(false);
+  const tags = $derived(isUnfolded ? details.tags : details.tags.slice(0, TAGS_SHOWN));
 </script>
 
 {#snippet texts(title: string, entries: [string, string][])}
@@ -27,11 +31,16 @@
     <dd><Time at={details.at} /> by {details.actor} at {details.node}</dd>
     <dt>Tags</dt>
     <dd class="row">
-      {#each details.tags as tag (tag)}
+      {#each tags as tag (tag)}
         <a class="badge" href={linkTo(`${name}:${tag}`)}>{tag}</a>
       {:else}
         none
       {/each}
+      {#if details.tags.length > TAGS_SHOWN}
+        <button type="button" aria-expanded={isUnfolded} onclick={() => (isUnfolded = !isUnfolded)}>
+          {isUnfolded ? "Show fewer" : `Show ${details.tags.length - TAGS_SHOWN} more`}
+        </button>
+      {/if}
     </dd>
     {#if details.platforms.length > 0}
       <dt>Platforms</dt>

@@ -1,86 +1,98 @@
 <script lang="ts">
   import type { Identity } from "../../../shared/api/accounts.ts";
-  import { IMAGES_API } from "../../../shared/api/images.ts";
+  import { CATALOG_API } from "../../../shared/api/catalog.ts";
+  import { counted, spacedSize } from "../../../shared/format.ts";
   import { call } from "../api/http.ts";
+  import { refreshQueries } from "../api/refresh.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
-  import { linkTo, linkToDeleted } from "../state/route.ts";
+  import { linkToDeleted } from "../state/route.ts";
   import Heading from "../ui/heading.svelte";
-  import Icon from "../ui/icon.svelte";
   import Loaded from "../ui/loaded.svelte";
   import FirstPush from "./first-push.svelte";
+  import OrderSelect from "./order-select.svelte";
+  import { REPOSITORY_ORDERS as orders, parseOrder } from "./orders.ts";
   import Pager from "./pager.svelte";
+  import PullCoverage from "./pull-coverage.svelte";
+  import RepositoryRow from "./repository-row.svelte";
   import SearchBox from "./search-box.svelte";
+  import SortHeading from "./sort-heading.svelte";
 
   const { me }: { me: Identity } = $props();
-  // Events announce pushes and deletes; the timer is for changed rights.
-  const found = new Query(
-    async () => ({ ...address.list, ...(await call(IMAGES_API.search, { query: address.list })) }),
-    15_000,
-  );
+  const prefix = $derived(address.parameter("prefix"));
+  const mayGroup = $derived(prefix === "" && address.list.text === "");
+  const isGrouped = $derived(mayGroup && address.parameter("grouped") !== "false");
+
+  // Events announce pushes and deletes; the timer is for pulls and changed rights.
+  const found = new Query(async () => {
+    const sort = parseOrder(orders, address.parameter("sort"));
+    const query = { ...address.list, prefix, sort, grouped: isGrouped ? "true" : "false" } as const;
+    const page = await call(CATALOG_API.list, { query });
+    if (page.isCounting) refreshQueries();
+    return { ...query, ...page };
+  }, 15_000);
 </script>
 
 <div class="row">
-  <Heading title="Repositories">{me.admin ? "Of all regions" : "Those that you may pull"}</Heading>
+  <Heading title={prefix || "Repositories"}>
+    {#if prefix}
+      <a href={address.linkWith({ prefix: "", text: "", last: "" })}>Repositories</a> / {prefix}
+    {:else}
+      {me.admin ? "Of all regions" : "Those that you may pull"}
+    {/if}
+  </Heading>
+  {#if mayGroup}
+    <label class="row">
+      <input
+        type="checkbox"
+        checked={isGrouped}
+        onchange={(event) => address.refine({ grouped: event.currentTarget.checked ? "" : "false" })}
+      >
+      Group by first part
+    </label>
+  {/if}
+  <OrderSelect {orders} />
   <SearchBox label="Search repositories" />
 </div>
 <div class="card">
   <Loaded query={found}>
-    {#snippet children({ repositories, next, text, last })}
-      {#if repositories.length > 0}
+    {#snippet children(page)}
+      {const { entries, total, text } = $derived(page)}
+      {#if page.isCounting && page.sort !== "name" && page.sort !== "-name"}
+        <p class="note info" role="status">Some figures are still being counted, so the order may change.</p>
+      {/if}
+      {#if entries.length > 0}
         <table class="responsive">
           <thead>
             <tr>
-              <th>Name</th>
-              <th>Tags</th>
-              <th class="end">Manifests</th>
+              <SortHeading label="Name" column="name" {orders} />
+              <th>Contents</th>
+              <SortHeading label="Size" column="size" {orders} />
+              <SortHeading label="Last push" column="pushed" {orders} />
+              <SortHeading label="Last pull" column="pulled" {orders} />
             </tr>
           </thead>
           <tbody>
-            {#each repositories as { name, tags, manifests, firstTags } (name)}
-              <tr>
-                <td>
-                  <a class="row" href={linkTo(name)}><Icon name="repository" /><strong>{name}</strong></a>
-                </td>
-                <td class="tags">
-                  <div class="row muted small">
-                    {#each firstTags as tag (tag)}
-                      <a class="badge" href={linkTo(`${name}:${tag}`)}>{tag}</a>
-                    {:else}
-                      none
-                    {/each}
-                    {#if tags > firstTags.length}
-                      and {(tags - firstTags.length).toLocaleString("en")} more
-                    {/if}
-                  </div>
-                </td>
-                <td class="end muted wide-only">{manifests.toLocaleString("en")}</td>
-              </tr>
+            {#each entries as entry (entry.name)}
+              <RepositoryRow {entry} {page} />
             {/each}
           </tbody>
         </table>
-      {:else if text || last}
+        <p class="footer muted small">
+          {counted(total.repositories, "repository")}{total.sizeBytes === undefined
+            ? ""
+            : `, ${spacedSize(total.sizeBytes)}`}. A layer counts once in each repository that has it.
+        </p>
+        <PullCoverage coverage={page} />
+      {:else if text || page.last || page.prefix}
         <p class="empty"><strong>No repository matches</strong>Try a shorter part of its name.</p>
       {:else}
         <FirstPush {me} />
       {/if}
-      {#if linkToDeleted(text) && !repositories.some(({ name }) => name === text)}
+      {#if linkToDeleted(text) && !entries.some(({ name }) => name === text)}
         <p class="footer muted small">Was it deleted? <a href={linkToDeleted(text)}>Deleted images of {text}</a></p>
       {/if}
-      <Pager {next} />
+      <Pager next={page.next} />
     {/snippet}
   </Loaded>
 </div>
-
-<style>
-  .tags {
-    grid-column: 1 / -1;
-  }
-  .badge {
-    max-width: 10rem;
-    padding-block: 0.2rem;
-    overflow: hidden;
-    text-overflow: ellipsis;
-    white-space: nowrap;
-  }
-</style>

@@ -6,10 +6,14 @@ class Address {
   readonly path = $derived(this.hash.slice(1).split("?")[0] ?? "");
   readonly #query = $derived(new URLSearchParams(this.hash.slice(this.path.length + 1)));
   readonly list = $derived({ text: this.#query.get("text") ?? "", last: this.#query.get("last") ?? "" });
-  readonly sort = $derived(this.#query.get("sort") ?? "");
 
   /** Where a login leads back to. */
   previous = "#/repositories";
+
+  /** Returns the empty text for a parameter that is not given. */
+  parameter(name: string): string {
+    return this.#query.get(name) ?? "";
+  }
 
   follow(): void {
     this.previous = this.hash === "" ? "#/" : this.hash;

@@ -1,15 +1,16 @@
 <script lang="ts">
   import type { InputOf } from "../../../shared/api/endpoint.ts";
   import { VULNERABILITIES_API } from "../../../shared/api/vulnerabilities.ts";
-  import { fixOf, namesOf, pullDoubts, searchDoubts, searchedText } from "../../../shared/security/search-text.ts";
+  import { fixOf, pullDoubts, searchDoubts, searchedText } from "../../../shared/security/search-text.ts";
   import { call } from "../api/http.ts";
   import Pager from "../repositories/pager.svelte";
   import { Query } from "../state/query.svelte.ts";
   import { linkTo } from "../state/route.ts";
   import Card from "../ui/card.svelte";
-  import { SEVERITY_TONES, shorten } from "../ui/format.ts";
+  import { SEVERITY_TONES } from "../ui/format.ts";
   import Loaded from "../ui/loaded.svelte";
   import Time from "../ui/time.svelte";
+  import ImageNames from "./image-names.svelte";
 
   const REFRESH_MS = 15_000;
 
@@ -36,12 +37,7 @@
           <tbody>
             {#each page.images as image (`${image.name}@${image.digest}`)}
               <tr>
-                <td>
-                  {#each namesOf(image) as name}
-                    <p><a href={linkTo(name)}>{name.replace(/(?<=@).*/, (digest) => shorten(digest))}</a></p>
-                  {/each}
-                  <p class="muted small">{image.platform} <code>{shorten(image.digest)}</code></p>
-                </td>
+                <td class="image"><ImageNames {image} /></td>
                 <td class="findings">
                   {#each image.findings as finding}
                     <p>
@@ -88,6 +84,11 @@
 <style>
   td {
     vertical-align: top;
+  }
+  @media (width >= 48rem) {
+    .image {
+      width: 35%;
+    }
   }
   .doubt::first-letter {
     text-transform: uppercase;

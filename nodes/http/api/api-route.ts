@@ -11,7 +11,6 @@ import {
 } from "../../../shared/api/endpoint.ts";
 import { ErrorsSchema } from "../../../shared/api/fields.ts";
 import { type OnRead, PROGRESS_TYPE } from "../../../shared/api/progress.ts";
-import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Call, HandlerDeps, Route } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
 import { progressReply } from "../response/progress-reply.ts";
@@ -22,8 +21,8 @@ type ApiCall<Of> = Call & { readonly query: QueryOf<Of>; readonly json: BodyOf<O
 type ApiRoute<Of, Result> = Pick<Route, "access" | "isScan" | "bodyBytesMax"> & {
   readonly summary: string;
   readonly contentType?: string;
-  /** The repository to which `access` applies, if the path has no `<name>`. */
-  readonly repository?: (call: ApiCall<Of>) => RepositoryName;
+  /** The image to whose repository `access` applies, if the path has no `<name>`. */
+  readonly image?: (call: ApiCall<Of>) => string | undefined;
   readonly handle: (call: ApiCall<Of>, deps: HandlerDeps) => Promise<Result> | Result;
 };
 

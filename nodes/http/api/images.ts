@@ -1,12 +1,13 @@
 import type { QueryOf } from "../../../shared/api/endpoint.ts";
 import { IMAGES_API } from "../../../shared/api/images.ts";
-import { parseRepositoryName, type RepositoryName, type TagName } from "../../../shared/oci/reference.ts";
+import { parseRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
+import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { SortedPage } from "../../registry/browse/sorted-tags.ts";
+import type { TaggedDigest } from "../../registry/lists/list-tag-states.ts";
 import { prefixAbove } from "../../registry/policy/cached-names.ts";
 import type { Operations } from "../../wiring/operations.ts";
-import { type Call, type HandlerDeps, pathParam, type Route } from "../request/call.ts";
+import { type Call, type HandlerDeps, imageOf, type NamedImage, pathParam, type Route } from "../request/call.ts";
 import { type PageRequest, parsePage } from "../request/page.ts";
-import { parseImage } from "../request/parse-image.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 import { lastPullJson, pullCoverageJson } from "./last-pulls.ts";
@@ -33,36 +34,37 @@ export const IMAGE_ROUTES: readonly Route[] = [
     access: "pull",
     summary: "Tags by parts of their names, with size, platforms, verdict and the level in each region",
     handle: async (call, deps) => {
-      const { signal } = call;
-      const { operations } = deps;
       const repo = parseRepositoryName(pathParam(call, "name"));
-      const page = await findTags(call, deps, repo);
-      const rows = await Promise.all(page.entries.map(async (tag) => await rowOf(operations, { repo, tag }, signal)));
-      const images = rows.filter((row) => row !== undefined);
-      const [pulls, scans] = await Promise.all([
-        operations.listTagStates.lastPulls(repo, images, signal),
-        Promise.all(images.map(async ({ digest }) => await operations.summarizeScan.run({ repo, digest }, signal))),
-      ]);
-      return {
-        images: images.map((image, at) => ({
-          ...image,
-          ...lastPullJson(pulls, image),
-          ...defined({ scan: scans[at] }),
-        })),
-        ...rightsJson(call, operations, repo),
-        ...pullCoverageJson({ ...pulls, unanswered: [...new Set([...pulls.unanswered, ...page.unanswered])] }),
-        ...defined({ next: page.next }),
-      };
+      const { entries, ...page } = await findTags(call, deps, repo);
+      const { immutable } = deps.operations.policy.current();
+      const rows = entries.map(async (tag) => {
+        const row = await rowOf(deps.operations, { repo, reference: { kind: "tag", tag } }, call.signal);
+        return row && { tag, ...row, isImmutable: firstMatch(immutable, repo, tag) !== undefined };
+      });
+      return await listJson(call, deps.operations, repo, { rows: await Promise.all(rows), ...page });
+    },
+  }),
+  apiRoute(IMAGES_API.untagged, {
+    access: "pull",
+    summary: "Images without a tag, newest first, described like tags",
+    handle: async (call, { operations, scans }) => {
+      const repo = parseRepositoryName(pathParam(call, "name"));
+      const page = pageOf(call);
+      const { entries, next } = await scans.run(repo, async () => await operations.untaggedImages.run(repo, page));
+      const rows = entries.map(
+        async (digest) => await rowOf(operations, { repo, reference: { kind: "digest", digest } }, call.signal),
+      );
+      return await listJson(call, operations, repo, { rows: await Promise.all(rows), next, unanswered: [] });
     },
   }),
   apiRoute(IMAGES_API.details, {
     access: "pull",
     summary: "Layers, platforms, labels and attachments of an image",
-    repository: ({ query, upstreams }) => parseImage(query.image, upstreams).repo,
-    handle: async ({ query, caller, signal, upstreams }, { operations }) => {
-      const { repo, reference } = parseImage(query.image, upstreams);
-      const { version, ...details } = await operations.inspectImage.details(repo, reference, signal);
-      return { ...details, ...authorJson(version.hlc, version.author), ...rightsJson({ caller }, operations, repo) };
+    image: ({ query }) => query.image,
+    handle: async (call, { operations }) => {
+      const { repo, reference } = imageOf(call);
+      const { version, ...details } = await operations.inspectImage.details(repo, reference, call.signal);
+      return { ...details, ...authorJson(version.hlc, version.author), ...rightsJson(call, operations, repo) };
     },
   }),
 ];
@@ -83,16 +85,38 @@ async function findTags(
   return { entries, next: hasMore ? entries.at(-1) : undefined, unanswered: [] };
 }
 
-async function rowOf({ inspectImage, clusterView }: Operations, { repo, tag }: TagName, signal: AbortSignal) {
+async function rowOf({ inspectImage, clusterView }: Operations, { repo, reference }: NamedImage, signal: AbortSignal) {
   const [found, replication] = await Promise.all([
-    inspectImage.summary(repo, tag, signal),
-    clusterView.replication(repo, { kind: "tag", tag }, signal),
+    inspectImage.summary(repo, reference, signal),
+    clusterView.replication(repo, reference, signal),
   ]);
   if (found === undefined) return undefined;
   const { version, ...summary } = found;
-  const { regions } = replicationJson(tag, replication);
+  const { regions } = replicationJson(repo, replication);
   const sizeBytes = Math.max(0, ...regions.map(({ bytesTotal }) => bytesTotal));
-  return { tag, ...summary, ...authorJson(version.hlc, version.author), sizeBytes, regions };
+  const hasSignature = await inspectImage.hasSignature(repo, summary.digest);
+  return { ...summary, ...authorJson(version.hlc, version.author), sizeBytes, regions, hasSignature };
+}
+
+/** Adds last pulls and verdicts. A row is `undefined` if its image has gone meanwhile. */
+async function listJson<Row extends TaggedDigest>(
+  call: Call,
+  operations: Operations,
+  repo: RepositoryName,
+  { rows, next, unanswered }: Omit<SortedPage, "entries"> & { readonly rows: readonly (Row | undefined)[] },
+) {
+  const { signal } = call;
+  const images = rows.filter((row) => row !== undefined);
+  const [pulls, scans] = await Promise.all([
+    operations.listTagStates.lastPulls(repo, images, signal),
+    Promise.all(images.map(async ({ digest }) => await operations.summarizeScan.run({ repo, digest }, signal))),
+  ]);
+  return {
+    images: images.map((image, at) => ({ ...image, ...lastPullJson(pulls, image), ...defined({ scan: scans[at] }) })),
+    ...rightsJson(call, operations, repo),
+    ...pullCoverageJson({ ...pulls, unanswered: [...new Set([...pulls.unanswered, ...unanswered])] }),
+    ...defined({ next }),
+  };
 }
 
 function rightsJson({ caller }: Pick<Call, "caller">, { policy }: Operations, repo: RepositoryName) {

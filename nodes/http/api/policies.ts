@@ -12,7 +12,7 @@ import { targetsOf } from "../../protocol/image-targets.ts";
 import type { ApplyPolicyRequest } from "../../registry/policy/apply-policy.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import type { Route } from "../request/call.ts";
-import { parseImage } from "../request/parse-image.ts";
+import { resolveImage } from "../request/parse-image.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
 import { apiRoute, longApiRoute } from "./api-route.ts";
 
@@ -89,9 +89,10 @@ export const POLICY_ROUTES: readonly Route[] = [
   apiRoute(POLICIES_API.test, {
     access: "manage",
     summary: "The rules that an image meets",
-    handle: async ({ json }, { operations: { applyPolicy, placement } }) => {
-      const policy = await applyPolicy.draftOrCurrent(json.text);
-      const { repo, reference } = parseImage(json.image, policy.upstreams);
+    handle: async (call, deps) => {
+      const { applyPolicy, placement } = deps.operations;
+      const policy = await applyPolicy.draftOrCurrent(call.json.text);
+      const { repo, reference } = await resolveImage(call.json.image, { ...call, upstreams: policy.upstreams }, deps);
       const tag = reference.kind === "tag" ? reference.tag : undefined;
       const image = reference.kind === "tag" ? `${repo}:${reference.tag}` : `${repo}@${reference.digest}`;
       const { copies } = targetsOf(policy, placement.map.ring, {

@@ -2,8 +2,7 @@ import { REPLICATION_API, type ReplicationJson } from "../../../shared/api/repli
 import { isRegion, type Region } from "../../../shared/cluster/identity.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PlacedReplication } from "../../cluster/status/image-placement.ts";
-import type { Route } from "../request/call.ts";
-import { parseImage } from "../request/parse-image.ts";
+import { imageOf, type Route } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 
@@ -11,24 +10,23 @@ export const REPLICATION_ROUTES: readonly Route[] = [
   apiRoute(REPLICATION_API.status, {
     access: "pull",
     summary: "How much of an image each region has",
-    repository: ({ query, upstreams }) => parseImage(query.image, upstreams).repo,
-    handle: async ({ query, signal, upstreams }, { operations }) => {
-      const image = query.image ?? "";
-      const { repo, reference } = parseImage(image, upstreams);
-      const state = await operations.clusterView.replication(repo, reference, signal);
-      return replicationJson(image, state);
+    image: ({ query }) => query.image,
+    handle: async (call, { operations }) => {
+      const { repo, reference } = imageOf(call);
+      const state = await operations.clusterView.replication(repo, reference, call.signal);
+      return replicationJson(call.query.image ?? "", state);
     },
   }),
   apiRoute(REPLICATION_API.wait, {
     access: "pull",
     summary: "Waits until regions have an image",
-    repository: ({ json, upstreams }) => parseImage(json.image, upstreams).repo,
-    handle: async ({ json, signal, upstreams }, { operations }) => {
-      const { image, regions, level, timeoutMs } = json;
-      const { repo, reference } = parseImage(image, upstreams);
+    image: ({ json }) => json.image,
+    handle: async (call, { operations }) => {
+      const { image, regions, level, timeoutMs } = call.json;
+      const { repo, reference } = imageOf(call);
       const { clusterView } = operations;
       const request = { repo, reference, regions: parseRegions(regions), level, timeoutMs };
-      const { isReached, ...state } = await clusterView.wait(request, signal);
+      const { isReached, ...state } = await clusterView.wait(request, call.signal);
       return { reached: isReached, ...replicationJson(image, state) };
     },
   }),

@@ -60,4 +60,16 @@ export const TAG_ROUTES: readonly Route[] = [
       return { tags: [tag] };
     },
   }),
+  changeApiRoute(TAGS_API.deleteSeveral, {
+    access: "delete",
+    summary: "Delete up to 100 tags or untagged images, each unless it has changed or is protected",
+    handle: async (call, { operations }) => {
+      const repo = parseRepositoryName(pathParam(call, "name"));
+      const images = call.json.images.map(({ tag, digest }) => ({
+        tag: tag === undefined ? undefined : parseTag(tag),
+        digest: parseDigest(digest),
+      }));
+      return await operations.deleteAsSeen.several({ repo, images, actor: call.actor }, call.signal);
+    },
+  }),
 ];

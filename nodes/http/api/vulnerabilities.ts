@@ -1,6 +1,7 @@
 import { VULNERABILITIES_API } from "../../../shared/api/vulnerabilities.ts";
 import { compileGlob, type Glob, isWellFormedGlob } from "../../../shared/glob/glob.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { ANY_HOST } from "../../../shared/oci/image-name.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Route } from "../request/call.ts";
 import { parsePage } from "../request/page.ts";
@@ -48,8 +49,7 @@ function parseGlob(pattern: string): Glob {
 }
 
 function parseCursor(text: string): ManifestName {
-  // A cursor has no host, even if its first part looks like one.
-  const { repo, reference } = parseImage(`localhost/${text}`);
+  const { repo, reference } = parseImage(`${ANY_HOST}/${text}`);
   if (reference.kind === "digest") return { repo, digest: reference.digest };
   throw badRequest("last must be the `next` of an earlier page");
 }

@@ -5,7 +5,7 @@ import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import type { FairQueue } from "../../../shared/collections/fair-queue.ts";
 import { formatHostPort, type HostPort } from "../../../shared/host-port.ts";
 import { invariant } from "../../../shared/invariant.ts";
-import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
 import type { Health } from "../../node.ts";
 import type { Operations } from "../../wiring/operations.ts";
@@ -19,6 +19,8 @@ import type { RequestBody } from "./request-body.ts";
 import type { RequestSource } from "./request-source.ts";
 import type { Target } from "./target.ts";
 
+export type NamedImage = { readonly repo: RepositoryName; readonly reference: Reference };
+
 /** One request, routed and authorized. */
 export type Call = {
   readonly method: string;
@@ -30,6 +32,8 @@ export type Call = {
   /** The query and the JSON body, if the route has schemas for them. */
   readonly query: unknown;
   readonly json: unknown;
+  /** What `Route.image` has named. It is resolved once, so that the handler gets what was authorized. */
+  readonly image?: NamedImage;
   readonly caller: Principal;
   /** The caller's name, as history shows it. */
   readonly actor: string;
@@ -82,8 +86,8 @@ export type Route = {
   /** `<word>` stands for one segment, and `<name>` for a repository, which has one or more. */
   readonly path: string;
   readonly access: AccessKind;
-  /** The repository to which `access` applies, if the query or the body names it instead of the path. */
-  readonly repository?: (call: Call) => RepositoryName;
+  /** The image to whose repository `access` applies, if the query or the body names it instead of the path. */
+  readonly image?: (call: Call) => string | undefined;
   readonly schema?: FastifySchema;
   /** The handler reads the body itself, and changes nothing before its end. Others begin only after that end. */
   readonly readsBody?: true;
@@ -124,4 +128,9 @@ export function hostOf(
 ): string {
   const host = source.forwardedHost ?? headers.host ?? "";
   return HOST.test(host) ? host : formatHostPort(deps.registryAddress());
+}
+
+export function imageOf({ image }: Call): NamedImage {
+  invariant(image !== undefined, "the route names an image");
+  return image;
 }

@@ -1,20 +1,40 @@
+/** Images that a query or a body names: `NAME:TAG` or `NAME@DIGEST`; without either the tag is `latest`. */
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { ImageNameError, parseImageName, referenceOf } from "../../../shared/oci/image-name.ts";
-import { parseRepositoryName, type Reference, type RepositoryName } from "../../../shared/oci/reference.ts";
+import { ANY_HOST, ImageNameError, parseImageName, referenceOf } from "../../../shared/oci/image-name.ts";
+import { isRepositoryName, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
 import { canonicalName } from "../../../shared/policy/upstream-names.ts";
+import type { Call, HandlerDeps, NamedImage } from "./call.ts";
 
 /**
- * Parses `NAME:TAG` or `NAME@DIGEST`; without either the tag is `latest`. The host of a registry is ignored, but an
- * upstream's prefix such as `docker.io` is no host, and its images get the name under which they are cached.
+ * A registry's host in front is ignored. But `a.b/app` and `localhost/app` are also names of repositories, so a first
+ * part without a port belongs to the name if the registry has that repository, or an upstream with that prefix.
+ *
+ * Only a repository that the caller may pull counts, or the answer would show that it exists. The host of the request
+ * is always a host, lest a repository that is named after it stand in for another.
  */
-export function parseImage(
-  text = "",
-  upstreams: readonly UpstreamRule[] = [],
-): { readonly repo: RepositoryName; readonly reference: Reference } {
+export async function resolveImage(
+  text: string,
+  { upstreams, caller, headers }: Pick<Call, "upstreams" | "caller" | "headers">,
+  { operations }: Pick<HandlerDeps, "operations">,
+): Promise<NamedImage> {
+  if (upstreams.some(({ prefix }) => prefix.includes(".") && text.startsWith(`${prefix}/`))) {
+    return parseImage(`${ANY_HOST}/${text}`, upstreams);
+  }
+  const [whole = ""] = text.split(/[:@]/, 1);
+  const isWhole =
+    isRepositoryName(whole) &&
+    /^(?:localhost|[^/]*\.[^/]*)\//.test(whole) &&
+    !whole.startsWith(`${headers.host ?? ""}/`) &&
+    caller.hasRight("pull", whole) &&
+    (await operations.search.exists(whole));
+  return parseImage(isWhole ? `${ANY_HOST}/${text}` : text, upstreams);
+}
+
+/** Drops whatever looks like a host. An upstream's image gets the name under which it is cached. */
+export function parseImage(text: string, upstreams: readonly UpstreamRule[] = []): NamedImage {
   try {
-    const hasPrefix = upstreams.some(({ prefix }) => prefix.includes(".") && text.startsWith(`${prefix}/`));
-    const name = parseImageName(hasPrefix ? `localhost/${text}` : text);
+    const name = parseImageName(text);
     return { repo: parseRepositoryName(canonicalName(upstreams, name.repo)), reference: referenceOf(name) };
   } catch (cause) {
     if (!(cause instanceof ImageNameError)) throw cause;

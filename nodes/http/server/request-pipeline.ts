@@ -26,6 +26,7 @@ import type { Call, HandlerDeps, Route } from "../request/call.ts";
 import { challengeHeader } from "../request/challenge.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
 import { readJson, validatorOf } from "../request/json-body.ts";
+import { resolveImage } from "../request/parse-image.ts";
 import { expectPermitted } from "../request/read-only.ts";
 import { ClientGoneError } from "../request/request-body.ts";
 import type { RequestSources } from "../request/request-source.ts";
@@ -150,7 +151,7 @@ export class RequestPipeline {
     if (!request.raw.socket.writable) throw new ClientGoneError("the client went away");
     if (route.schema !== undefined && route.method !== "GET") expectSameOrigin({ headers, source });
     // A repository in the query or the body is known, and authorized, only after parsing.
-    if (route.repository === undefined) {
+    if (route.image === undefined) {
       authorize(caller, route.access, params.get("name"));
       if (!this.responder.isClosing && this.fastPath.answer(exchange, routed, caller)) return;
     }
@@ -183,14 +184,17 @@ export class RequestPipeline {
   async #handle(request: FastifyRequest): Promise<Reply> {
     const { handlerDeps: deps, telemetry } = this.#deps;
     const { route, call: admitted } = admittedOf(request);
-    const call = { ...admitted, query: request.query, json: request.body };
+    let call: Call = { ...admitted, query: request.query, json: request.body };
     const isSkipped = route.readsBody !== true && call.body.isUnread;
     if (isSkipped) await call.body.skip();
     const hasWaited = deps.operations.newNode.isNew && needsCatchUp(route);
     if (hasWaited) await deps.operations.newNode.awaitCatchUp(call.signal);
-    if (route.repository !== undefined) authorize(call.caller, route.access, route.repository(call));
-    // A client can hold its body back until its rights have ended.
-    else if (isSkipped || hasWaited || call.json !== undefined) {
+    if (route.image !== undefined) {
+      const image = await resolveImage(route.image(call) ?? "", call, deps);
+      authorize(call.caller, route.access, image.repo);
+      call = { ...call, image };
+    } else if (isSkipped || hasWaited || call.json !== undefined) {
+      // A client can hold its body back until its rights have ended.
       authorize(call.caller, route.access, call.params.get("name"));
     }
 
@@ -212,7 +216,7 @@ async function parseBody(request: FastifyRequest): Promise<unknown> {
   const { route, call } = admittedOf(request);
   if (route.schema?.body === undefined) return undefined;
   // These learn from the body which right is needed.
-  const isBeforeRights = route.repository !== undefined || route.access === "account" || route.access === "team";
+  const isBeforeRights = route.image !== undefined || route.access === "account" || route.access === "team";
   return await readJson(call, isBeforeRights ? UNAUTHORIZED_BODY_BYTES_MAX : route.bodyBytesMax);
 }
 

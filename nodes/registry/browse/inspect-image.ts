@@ -12,12 +12,13 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import { isImageConfigMediaType } from "../../../shared/oci/media-types.ts";
-import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { type ImageConfig, type ImageConfigDeps, readImageConfig } from "./image-config.ts";
 
 const LISTED_MAX = 100;
+const PREDICATE_TYPE = "dev.sigstore.bundle.predicateType";
 
 /** The first pattern that matches the type of an attachment names its kind. */
 const ATTACHMENT_KINDS: readonly (readonly [RegExp, AttachmentJson["kind"]])[] = [
@@ -42,9 +43,21 @@ export class InspectImage {
     this.#deps = deps;
   }
 
-  async summary(repo: RepositoryName, tag: Tag, signal: AbortSignal): Promise<Summary | undefined> {
-    const found = await this.#find(repo, { kind: "tag", tag });
+  async summary(repo: RepositoryName, reference: Reference, signal: AbortSignal): Promise<Summary | undefined> {
+    const found = await this.#find(repo, reference);
     return found && summaryOf(found, await readImageConfig(this.#deps, repo, found.manifest, signal));
+  }
+
+  /** Reports whether something that claims to be a signature is attached to the manifest itself. */
+  async hasSignature(repo: RepositoryName, subject: Digest): Promise<boolean> {
+    const attached = await new RepositoryGraph(this.#deps.reader.view, repo).attachmentsOf(subject);
+    for (const digest of attached.slice(0, LISTED_MAX)) {
+      const manifest = await this.#manifest(repo, digest);
+      if (manifest === undefined || attachmentOf(digest, manifest).kind !== "signature") continue;
+      // cosign gives the bundle of an attestation the same type as that of a signature.
+      if (manifest.annotations?.[PREDICATE_TYPE]?.includes("/cosign/sign/") !== false) return true;
+    }
+    return false;
   }
 
   /** @throws {RegistryError} `MANIFEST_UNKNOWN` */

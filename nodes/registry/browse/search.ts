@@ -34,6 +34,10 @@ export class Search {
     return { entries: await Promise.all(found), hasMore };
   }
 
+  async exists(repo: RepositoryName): Promise<boolean> {
+    return await this.#deps.reader.repositoryExists(repo);
+  }
+
   /** @throws {RegistryError} `NAME_UNKNOWN` */
   async tags(repo: RepositoryName, text: string, page: Page): Promise<ListPage<Tag>> {
     const { reader, lists } = this.#deps;

@@ -17,12 +17,11 @@ import {
 } from "../../storage/reader/dated-tags.ts";
 import type { Page } from "../../storage/reader/lists.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { rankedPage } from "./ranked-page.ts";
 import { matcherOf } from "./search.ts";
 
 const PULLS_AGE_MS_MAX = 30_000;
 const PULLS_CONCURRENCY = 8;
-/** The time of a pull is corrected for its node's clock, so it differs a little from one answer to the next. */
-const PULL_JITTER_MS = 2_000;
 
 type SortedTagsDeps = LastPullsDeps & {
   readonly datedTags: DatedTags;
@@ -31,7 +30,6 @@ type SortedTagsDeps = LastPullsDeps & {
 };
 type SortRequest = Page & { readonly repo: RepositoryName; readonly order: TagOrder; readonly text: string };
 type Pulls = Pick<LastPulls, "pulledMs" | "unanswered">;
-type Position = { readonly rank: bigint; readonly tag: string };
 
 export type SortedPage = {
   readonly entries: readonly Tag[];
@@ -58,30 +56,19 @@ export class SortedTags {
   }
 
   /**
-   * Cuts a page from the result of `all`. A cursor holds a position, so it outlasts a move or a delete of its tag.
+   * Cuts a page from the result of `all`.
    * @throws {RegistryError} `UNSUPPORTED` (400) when `after` is no cursor.
    */
-  async page(tags: readonly DatedTag[], { repo, order, text, after = "", limit }: SortRequest): Promise<SortedPage> {
-    const cursor = after === "" ? undefined : parseCursor(after);
+  async page(tags: readonly DatedTag[], { repo, order, text, ...page }: SortRequest): Promise<SortedPage> {
     const pulls = order.endsWith("pulled") ? await this.#recentPulls(repo, tags) : undefined;
     const rankOf = ({ tag, digest, hlc }: DatedTag): bigint => {
       if (pulls === undefined) return order.endsWith("pushed") ? hlc : 0n;
       return BigInt(Math.max(pulls.pulledMs.get(tag) ?? 0, pulls.pulledMs.get(digest) ?? 0));
     };
     const matches = matcherOf(text);
-    const ranked = tags.filter(({ tag }) => matches(tag)).map((one) => ({ tag: one.tag, rank: rankOf(one) }));
-
-    const start = cursor !== undefined && pulls !== undefined ? withoutJitter(cursor, ranked) : cursor;
-    const sign = order.startsWith("-") ? -1 : 1;
-    const rest = ranked
-      .filter((one) => start === undefined || sign * compare(one, start) > 0)
-      .toSorted((left, right) => sign * compare(left, right));
-    const last = rest.length > limit ? rest[limit - 1] : undefined;
-    return {
-      entries: rest.slice(0, limit).map(({ tag }) => tag),
-      next: last && `${last.rank}:${last.tag}`,
-      unanswered: pulls?.unanswered ?? [],
-    };
+    const ranked = tags.filter(({ tag }) => matches(tag)).map((one) => ({ name: one.tag, rank: rankOf(one) }));
+    const { entries, next } = rankedPage(ranked, order, page);
+    return { entries: entries.map(({ name }) => name), next, unanswered: pulls?.unanswered ?? [] };
   }
 
   /** Callers share one question, which goes on when one of them gives up. */
@@ -106,23 +93,4 @@ export class SortedTags {
       unanswered: [...new Set(answers.flatMap(({ unanswered }) => unanswered))],
     };
   }
-}
-
-function compare(left: Position, right: Position): number {
-  if (left.rank !== right.rank) return left.rank < right.rank ? -1 : 1;
-  return Number(left.tag > right.tag) - Number(left.tag < right.tag);
-}
-
-function withoutJitter(cursor: Position, ranked: readonly Position[]): Position {
-  const now = ranked.find(({ tag }) => tag === cursor.tag);
-  return now !== undefined && Math.abs(Number(now.rank - cursor.rank)) < PULL_JITTER_MS ? now : cursor;
-}
-
-function parseCursor(text: string): Position {
-  const [, rank, tag] = /^(\d{1,20}):(.+)$/.exec(text) ?? [];
-  if (rank !== undefined && tag !== undefined) return { rank: BigInt(rank), tag };
-  throw new RegistryError("UNSUPPORTED", undefined, {
-    status: 400,
-    message: "with sort, last must be the value of next on the page before",
-  });
 }

@@ -6,7 +6,7 @@ import type { MetadataReader, TagState } from "../../storage/reader/metadata-rea
 import { type ListPage, pageOf } from "./list-page.ts";
 
 export type NamedTagState = TagState & { readonly tag: Tag };
-export type TaggedDigest = Pick<NamedTagState, "tag" | "digest">;
+export type TaggedDigest = Pick<TagState, "digest"> & { readonly tag?: Tag };
 
 type ListTagStatesDeps = LastPullsDeps & { readonly reader: MetadataReader; readonly lists: Lists };
 
@@ -20,7 +20,7 @@ export class ListTagStates {
 
   /** Asks all members about the tags of a page, and about their images. */
   async lastPulls(repo: RepositoryName, tags: readonly TaggedDigest[], signal: AbortSignal): Promise<LastPulls> {
-    const names = tags.flatMap(({ tag, digest }) => [tag, digest]);
+    const names = tags.flatMap(({ tag, digest }) => (tag === undefined ? [digest] : [tag, digest]));
     return await askLastPulls(this.#deps, repo, names, signal);
   }
 

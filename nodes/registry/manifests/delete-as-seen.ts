@@ -1,14 +1,25 @@
+import type { SeveralDeletedJson } from "../../../shared/api/tags.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
 import type { DeleteManifest } from "./delete-manifest.ts";
 
-type DeleteAsSeenDeps = SyncBarrierDeps & { readonly deleteManifest: Pick<DeleteManifest, "run"> };
+type DeleteAsSeenDeps = SyncBarrierDeps & {
+  readonly deleteManifest: Pick<DeleteManifest, "run">;
+  readonly reader: MetadataReader;
+};
 
 /** A tag that pointed to the digest, or the image with all the tags that it had. */
 type Seen = { readonly tag: Tag } | { readonly tags: ReadonlySet<Tag> };
 type DeleteAsSeenRequest = Seen & { readonly repo: RepositoryName; readonly digest: Digest; readonly actor: string };
+type DeleteSeveralRequest = Pick<DeleteAsSeenRequest, "repo" | "actor"> & {
+  /** Tags, and images that had none. */
+  readonly images: readonly { readonly tag: Tag | undefined; readonly digest: Digest }[];
+};
 
 /** Deletes what a person has confirmed, unless it has changed since, here or in a region that answers. */
 export class DeleteAsSeen {
@@ -19,9 +30,41 @@ export class DeleteAsSeen {
   }
 
   /** @throws {RegistryError} as `DeleteManifest` does. */
-  async run({ repo, digest, actor, ...seen }: DeleteAsSeenRequest, signal: AbortSignal): Promise<void> {
+  async run(request: DeleteAsSeenRequest, signal: AbortSignal): Promise<void> {
     // As the later write, the delete would beat a move that is still on its way here.
     await catchUpBriefly(this.#deps, signal);
+    await this.#delete(request);
+  }
+
+  /**
+   * Deletes each by itself, so a refusal of one leaves the others deleted.
+   * @throws {RegistryError} `UNSUPPORTED` at a node that refuses all deletes.
+   */
+  async several({ repo, images, actor }: DeleteSeveralRequest, signal: AbortSignal): Promise<SeveralDeletedJson> {
+    await catchUpBriefly(this.#deps, signal);
+    const result: SeveralDeletedJson = { deleted: [], refused: [] };
+    for (const { tag, digest } of images) {
+      signal.throwIfAborted();
+      try {
+        if (tag === undefined) await this.#expectNoIndex(repo, digest);
+        await this.#delete({ repo, digest, actor, ...(tag === undefined ? { tags: new Set() } : { tag }) });
+        result.deleted.push(tag ?? digest);
+      } catch (cause) {
+        if (!(cause instanceof RegistryError) || cause.code === "UNSUPPORTED") throw cause;
+        result.refused.push({ reference: tag ?? digest, reason: reasonOf(cause, tag) });
+      }
+    }
+    return result;
+  }
+
+  /** The platforms of an index look like untagged images while it is being pushed. */
+  async #expectNoIndex(repo: RepositoryName, digest: Digest): Promise<void> {
+    for await (const index of new RepositoryGraph(this.#deps.reader.view, repo).ancestorsOf(digest)) {
+      throw new RegistryError("DENIED", undefined, { message: `it is a part of the index ${index}` });
+    }
+  }
+
+  async #delete({ repo, digest, actor, ...seen }: DeleteAsSeenRequest): Promise<void> {
     const precondition = { oneOf: [digest], noneOf: undefined };
     await this.#deps.deleteManifest.run(
       "tag" in seen
@@ -29,4 +72,10 @@ export class DeleteAsSeen {
         : { repo, actor, reference: { kind: "digest", digest }, expectedTags: seen.tags },
     );
   }
+}
+
+function reasonOf({ code, status, message }: RegistryError, tag: Tag | undefined): string {
+  if (code === "MANIFEST_UNKNOWN") return "it is no longer there";
+  if (status !== 412) return message;
+  return tag === undefined ? "it has a tag now" : "it has moved to another image meanwhile";
 }

@@ -50,7 +50,7 @@ import {
   probeToMessage,
 } from "../codec/members.ts";
 import { offersToMessage } from "../codec/offers.ts";
-import { pullTimesFromMessage } from "../codec/pulls.ts";
+import { pullTimesFromMessage, repositoryPullsFromMessage } from "../codec/pulls.ts";
 import { purgeAnswerFromMessage, purgeStepToMessage } from "../codec/purge.ts";
 import {
   publisherFrameFromMessage,
@@ -240,6 +240,8 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
         (answer) => pullTimesFromMessage(answer, names.length),
         signal,
       ),
+    repositoryPulls: async (after, signal) =>
+      await metadata.ask(proto.metadata.RepositoryPulls, { after: after ?? "" }, repositoryPullsFromMessage, signal),
     audit: unary(metadata, proto.metadata.Audit, auditRequestToMessage, auditAnswerFromMessage),
     auditLane: (lane, known, signal) =>
       metadata.stream(proto.metadata.AuditLane, auditLaneRequestToMessage(lane, known), laneFrameFromMessage, signal),

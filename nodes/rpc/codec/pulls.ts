@@ -1,10 +1,14 @@
 /** Messages about clients' last pulls. */
 import type { LastPullsAnswer__Output } from "../../../proto/gen/meridian/v1/LastPullsAnswer.ts";
 import type { LastPullsRequest__Output } from "../../../proto/gen/meridian/v1/LastPullsRequest.ts";
+import type {
+  RepositoryPullsAnswer,
+  RepositoryPullsAnswer__Output,
+} from "../../../proto/gen/meridian/v1/RepositoryPullsAnswer.ts";
 import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { isRepositoryName, isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
-import type { PullTimes } from "../../ports/peers.ts";
+import type { PullTimes, RepositoryPullTimes } from "../../ports/peers.ts";
 import { integer, MalformedMessageError, parsedDigest } from "./fields.ts";
 
 type AskedPulls = { readonly repo: RepositoryName; readonly names: readonly (Tag | Digest)[] };
@@ -23,4 +27,31 @@ export function pullTimesFromMessage(message: LastPullsAnswer__Output, asked: nu
     completeSinceMs: integer(message.completeSinceMs),
     wallMs: integer(message.wallMs),
   };
+}
+
+/** Parses `after` and `next`. */
+export function repositoryCursorFromMessage(text: string): RepositoryName | undefined {
+  return text === "" ? undefined : parsedRepository(text);
+}
+
+export function repositoryPullsToMessage({ pulledMs, next, ...times }: RepositoryPullTimes): RepositoryPullsAnswer {
+  return { ...times, repositories: [...pulledMs.keys()], pulledMs: [...pulledMs.values()], next: next ?? "" };
+}
+
+export function repositoryPullsFromMessage(message: RepositoryPullsAnswer__Output): RepositoryPullTimes {
+  const { repositories, pulledMs } = message;
+  if (pulledMs.length !== repositories.length) {
+    throw new MalformedMessageError("an answer has not one time for each name");
+  }
+  return {
+    pulledMs: new Map(pulledMs.map((atMs, index) => [parsedRepository(repositories[index] ?? ""), integer(atMs)])),
+    completeSinceMs: integer(message.completeSinceMs),
+    wallMs: integer(message.wallMs),
+    next: repositoryCursorFromMessage(message.next),
+  };
+}
+
+function parsedRepository(text: string): RepositoryName {
+  if (isRepositoryName(text)) return text;
+  throw new MalformedMessageError("a message names no repository");
 }

@@ -9,7 +9,7 @@ import {
 import { historiesQuestionFromMessage, historiesToMessage, historyCoverageToMessage } from "../codec/histories.ts";
 import { imageRequestFromMessage, imageStateToMessage } from "../codec/images.ts";
 import { lastValuesQuestionFromMessage, lastValuesToMessage } from "../codec/last-values.ts";
-import { lastPullsRequestFromMessage } from "../codec/pulls.ts";
+import { lastPullsRequestFromMessage, repositoryCursorFromMessage, repositoryPullsToMessage } from "../codec/pulls.ts";
 import {
   publisherFrameToMessage,
   pullFrameToMessage,
@@ -48,6 +48,9 @@ export function metadataService(answers: Answers): MetadataHandlers {
       const times = await calls.lastPulls(repo, names, signal);
       return { ...times, pulledMs: [...times.pulledMs], pushedMs: [...times.pushedMs] };
     }),
+    RepositoryPulls: answers.unary(async (calls, { after }, signal) =>
+      repositoryPullsToMessage(await calls.repositoryPulls(repositoryCursorFromMessage(after), signal)),
+    ),
     Audit: answers.unary(async (calls, request, signal) =>
       auditAnswerToMessage(await calls.audit(auditRequestFromMessage(request), signal)),
     ),

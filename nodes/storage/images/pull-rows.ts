@@ -39,6 +39,28 @@ export async function readPulls(
   return rows.map((row) => (row === undefined ? 0 : decodeNumber(row)));
 }
 
+/** Returns the last pull from each repository after `after`. A page ends with a repository, once it has read `rowsMax`. */
+export async function readRepositoryPulls(
+  store: Pick<Store, "groups">,
+  after: RepositoryName | undefined,
+  rowsMax: number,
+): Promise<{ readonly pulledMs: Map<RepositoryName, number>; readonly next: RepositoryName | undefined }> {
+  const pulledMs = new Map<RepositoryName, number>();
+  let last: RepositoryName | undefined;
+  let read = 0;
+  for await (const rows of store.groups(keys.pullsAfter(after))) {
+    for (const { key, value } of rows) {
+      const repo = keys.repositoryPart(key, 0);
+      if (repo !== last && read >= rowsMax) return { pulledMs, next: last };
+      last = repo;
+      read += 1;
+      // The key of a noted push has a third part.
+      if (keys.partsOf(key).length === 2) pulledMs.set(repo, Math.max(pulledMs.get(repo) ?? 0, decodeNumber(value)));
+    }
+  }
+  return { pulledMs, next: undefined };
+}
+
 export async function putPull(transaction: Transaction, { kind, repo, name, atMs }: Pull): Promise<void> {
   const pulled = isDigest(name) ? await transaction.manifestLink(repo, name) : await transaction.tag(repo, name);
   if (pulled !== undefined) transaction.putLocal(ROWS[kind](repo, name), encodeNumber(atMs));

@@ -7,12 +7,14 @@ import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { fromIndex, isShownTag } from "../registers/undeleted-index.ts";
 import type { StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { decodeReferrer, type ReferrerRow, showsTag } from "../schema/rows.ts";
+import { decodeReferrer, decodeRepository, type ReferrerRow, type RepositoryRow, showsTag } from "../schema/rows.ts";
 
 /** `after` is exclusive and need not exist. */
 export type Page = { readonly after?: string | undefined; readonly limit: number };
 
 export type Referrer = ReferrerRow & { readonly digest: Digest };
+
+export type CountedRepository = RepositoryRow & { readonly name: RepositoryName };
 
 export class Lists {
   readonly #view: StoredView;
@@ -52,6 +54,14 @@ export class Lists {
       for (const { key } of rows) referrers.push({ subject: keys.subjectPart(key), digest: keys.digestPart(key, 2) });
     }
     return referrers;
+  }
+
+  /** Like `repositories`, with their numbers of manifests and tags. */
+  async countedRepositories({ after, limit }: Page): Promise<readonly CountedRepository[]> {
+    const groups = await Array.fromAsync(this.#view.groups(keys.repositories(after), { limit }));
+    return groups.flatMap((rows) =>
+      rows.map(({ key, value }) => ({ name: keys.repositoryPart(key, 0), ...decodeRepository(value) })),
+    );
   }
 
   /** Yields the manifests of `repo` that name `subject`, after `after`, in groups and in byte order of their digests. */

@@ -361,6 +361,12 @@ export function lastPullRow(repo: RepositoryName, name: Tag | Digest): Key {
   return text("s", repo, name);
 }
 
+/** The last pulls and noted pushes of the repositories after this one. */
+export function pullsAfter(repo: RepositoryName | undefined): KeySpan {
+  const all = allOf("s");
+  return repo === undefined ? all : { from: under(text("s", repo)).to, to: all.to };
+}
+
 export function notedPushRow(repo: RepositoryName, name: Tag | Digest): Key {
   return text("s", repo, name, "push");
 }
@@ -401,6 +407,10 @@ export function tagAtRow(repo: RepositoryName, digest: Digest, tag: Tag): Key {
 
 export function tagsAt(repo: RepositoryName, digest: Digest): KeySpan {
   return under(text("T", repo, digest));
+}
+
+export function tagsAtAnyIn(repo: RepositoryName): KeySpan {
+  return under(text("T", repo));
 }
 
 export function repositoryRow(repo: RepositoryName): Key {

@@ -55,11 +55,11 @@ const TABLE: readonly (readonly [RegExp, Allowed])[] = [
   [/ \/(sso\/callback|api\/v1\/sso(\/.+)?)$/, () => EVERYBODY],
   [/ \/v2\/(_catalog|_oci\/ext\/discover|)$/, () => [...ACCOUNTS, "anonymous"]],
   [
-    /^GET \/api\/v1\/(whoami|freshness|search|repositories|conflicts|vulnerabilities|events)$/,
+    /^GET \/api\/v1\/(whoami|freshness|search|catalog|repositories|conflicts|vulnerabilities|events)$/,
     () => [...ACCOUNTS, "anonymous"],
   ],
   [/\/blobs\/uploads\/|^PUT \/v2\/|<tag>\/rollback$|\/undelete$|\/scan\/again$/, inTeam("pusher")],
-  [/^DELETE (\/v2\/|.*<name>\/images$)|>\/delete$/, inTeam("deleter")],
+  [/^DELETE (\/v2\/|.*<name>\/images$)|>\/deletes?$/, inTeam("deleter")],
   [/^(GET|HEAD) .*<name>|\/v1\/(image|replication|wait|scan)$/, readers],
   [/\/v1\/access\/(grant|revoke|test)$/, inTeam()],
   [/\/v1\/logins(\/<id>)?$/, () => ACCOUNTS],

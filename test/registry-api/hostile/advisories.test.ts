@@ -153,6 +153,9 @@ describe("distribution", () => {
       await eu.client.delete(`${api}/images`),
       await eu.client.post(`${api}/tags/v1/delete`, { body: JSON.stringify({ digest: kept.digest }) }),
       await eu.client.post(`${api}/manifests/${kept.digest}/delete`, { body: JSON.stringify({ tags: ["v1"] }) }),
+      await eu.client.post(`${api}/deletes`, {
+        body: JSON.stringify({ images: [{ tag: "v1", digest: kept.digest }] }),
+      }),
     ];
 
     expect(replies.map(({ status }) => status)).toEqual(

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { REPLICATION_API, type ReplicationJson } from "../../../../shared/api/replication.ts";
 import { formatSize } from "../../../../shared/format.ts";
-import { formatImageName } from "../../../../shared/oci/image-name.ts";
+import { formatForApi } from "../../../../shared/oci/image-name.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -30,11 +30,8 @@ export function define(program: Command, session: Session): void {
     )
     .action(async (text: string, options: OutputOptions & WireOptions) => {
       const { client, image } = await findManagedImage(text, options, session);
-      const state = await client.request(
-        REPLICATION_API.status,
-        { query: { image: formatImageName(image.name) } },
-        session.signal,
-      );
+      const query = { image: formatForApi(image.name) };
+      const state = { ...(await client.request(REPLICATION_API.status, { query }, session.signal)), image: image.told };
       await printResult(session, options.format, { value: state, text: replicationText(state) });
       if (state.digest !== undefined) return;
       throw new CliError({

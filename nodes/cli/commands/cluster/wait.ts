@@ -7,7 +7,7 @@ import {
   type WaitRequestJson,
 } from "../../../../shared/api/replication.ts";
 import { formatDuration } from "../../../../shared/format.ts";
-import { formatImageName } from "../../../../shared/oci/image-name.ts";
+import { formatForApi } from "../../../../shared/oci/image-name.ts";
 import {
   caFileOption,
   examples,
@@ -64,7 +64,7 @@ async function wait(text: string, options: WaitOptions, session: Session): Promi
   const timeout = Math.min(IDLE_MS_DEFAULT, options.timeout + ANSWER_MS_MAX);
   const { client, image } = await findManagedImage(text, { ...options, timeout }, session);
   const asked = {
-    image: formatImageName(image.name),
+    image: formatForApi(image.name),
     regions: parseRegions(options.regions),
     level: options.level,
   };
@@ -72,7 +72,8 @@ async function wait(text: string, options: WaitOptions, session: Session): Promi
   const first = await client.request(REPLICATION_API.wait, { json: { ...asked, timeoutMs: 0 } }, session.signal);
   warnOfUnknownRegions(asked.regions, first, session);
   const leftMs = options.timeout - (performance.now() - startedMs);
-  const outcome = first.reached || leftMs <= 0 ? first : await askUntil(client, asked, leftMs, session.signal);
+  const last = first.reached || leftMs <= 0 ? first : await askUntil(client, asked, leftMs, session.signal);
+  const outcome = { ...last, image: image.told };
   const tookMs = performance.now() - startedMs;
   await printResult(session, options.format, { value: { ...outcome, tookMs }, text: replicationText(outcome) });
   if (outcome.reached) note(session, options.quiet, `${options.level} after ${formatDuration(tookMs)}`);

@@ -9,7 +9,7 @@ import {
   type Severity,
 } from "../../../../shared/api/scans.ts";
 import { formatDuration } from "../../../../shared/format.ts";
-import { formatImageName } from "../../../../shared/oci/image-name.ts";
+import { ANY_HOST, formatForApi } from "../../../../shared/oci/image-name.ts";
 import { severitiesFrom } from "../../../../shared/security/verdict.ts";
 import {
   caFileOption,
@@ -67,13 +67,13 @@ export function define(program: Command, session: Session): void {
 async function scan(text: string, options: ScanOptions, session: Session): Promise<void> {
   const { signal } = session;
   const { client, image } = await findManagedImage(text, { ...options, timeout: IDLE_MS_DEFAULT }, session);
-  const given = formatImageName(image.name);
+  const given = formatForApi(image.name);
   const request = options.again && (await client.request(SCANS_API.again, { json: { image: given } }, signal));
   // The tag may move meanwhile, and a load balancer may choose a node that has not heard of the request.
   const ask = async (digest: string | undefined, findings: boolean): Promise<ScanJson> => {
-    const name = digest === undefined ? given : `${image.name.registry}/${image.repo}@${digest}`;
+    const name = digest === undefined ? given : `${ANY_HOST}/${image.repo}@${digest}`;
     const query = { image: name, findings: `${findings}`, minVersion: request?.version } as const;
-    const answer = { ...(await client.request(SCANS_API.result, { query }, signal)), image: given };
+    const answer = { ...(await client.request(SCANS_API.result, { query }, signal)), image: image.told };
     const isAwaited = request !== undefined && answer.platforms.some(({ isRequested }) => isRequested === true);
     return isAwaited ? { ...answer, status: "pending" } : answer;
   };

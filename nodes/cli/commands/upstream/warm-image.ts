@@ -4,7 +4,7 @@ import type { WaitRequestJson } from "../../../../shared/api/replication.ts";
 import { formatDuration } from "../../../../shared/format.ts";
 import { compileGlob } from "../../../../shared/glob/glob.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
-import { formatImageName, type ImageName } from "../../../../shared/oci/image-name.ts";
+import { formatForApi, formatImageName, type ImageName } from "../../../../shared/oci/image-name.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT, type ExitCode } from "../../terminal/cli-error.ts";
 import { warn } from "../../terminal/output.ts";
@@ -70,14 +70,13 @@ async function reach(
   endMs: number,
   { api, regions, timeoutMs, session }: Warming,
 ) {
-  // The API drops a host, and would take a prefix such as docker.io for one.
-  const asked = { image: formatImageName({ ...name, registry: "localhost" }), regions, level };
+  const asked = { image: formatForApi(name), regions, level };
   const outcome = await askUntil(api, asked, endMs - performance.now(), session.signal);
   const wanted = outcome.regions.filter(({ region, mode }) =>
     regions === "all" ? mode !== "never" : regions.includes(region),
   );
   if (outcome.reached) return { digest: outcome.digest, regions: wanted.map(({ region }) => region).toSorted() };
-  const { exitCode, message } = notReached(asked.image, asked, outcome, timeoutMs);
+  const { exitCode, message } = notReached(formatImageName(name), asked, outcome, timeoutMs);
   const reasons = wanted.flatMap(({ region, why }) => (why === undefined ? [] : `${region}: ${why}`));
   throw failure(exitCode, [message, ...reasons].join("; "), `${STATUS_HINT}, meridian lag the links`);
 }

@@ -5,6 +5,7 @@ import { granteeOf, groupIn } from "../../../../shared/auth/group.ts";
 import { isPersonName } from "../../../../shared/auth/person-name.ts";
 import { isWithin, type Rights } from "../../../../shared/auth/rights.ts";
 import { PAGE_ENTRIES_DEFAULT } from "../../../../shared/limits.ts";
+import { RegistryError } from "../../../../shared/oci/errors.ts";
 import { parseRepositoryName } from "../../../../shared/oci/reference.ts";
 import type { RightsChange } from "../../../registry/accounts/change-rights.ts";
 import { unknownAccount, unknownGroup } from "../../../registry/accounts/refusals.ts";
@@ -71,11 +72,17 @@ export const ACCESS_ROUTES: readonly Route[] = [
     access: "manage",
     summary: "Who changed accounts, rights, the policy and members; backups, purges and failed logins",
     isScan: true,
-    handle: async ({ target }, { operations: { accounts } }) => {
+    handle: async ({ target, query }, { operations: { accounts } }) => {
       accounts.expectReady();
+      const filter = {
+        actor: query.actor,
+        action: query.action,
+        sinceMs: parseTime("since", query.since),
+        untilMs: parseTime("until", query.until),
+      };
       const page = await pageOf(
         parsePage(target.query, PAGE_ENTRIES_DEFAULT),
-        async (more) => await accounts.auditLog.list(more),
+        async (more) => await accounts.auditLog.list(more, filter),
       );
       const entries = page.entries.map(({ hlc, author, action, subject, detail }) => ({
         ...authorJson(hlc, author),
@@ -87,6 +94,15 @@ export const ACCESS_ROUTES: readonly Route[] = [
     },
   }),
 ];
+
+/** A time without a zone is refused: `Date.parse` would take that of this node. */
+function parseTime(field: string, text = ""): number | undefined {
+  if (text === "") return undefined;
+  const atMs = /^\d{4}-\d\d-\d\d(?:T[\d:.]+(?:Z|[+-]\d\d:\d\d))?$/.test(text) ? Date.parse(text) : Number.NaN;
+  if (!Number.isNaN(atMs)) return atMs;
+  const message = `${field} must be a day such as 2026-03-01, or a time such as 2026-03-01T14:30:00Z`;
+  throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
+}
 
 function changeRoute(action: RightsChange["action"], summary: string): Route {
   return changeApiRoute(ACCOUNTS_API[action], {

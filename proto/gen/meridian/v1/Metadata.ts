@@ -20,6 +20,8 @@ import type { LookupAnswer as _meridian_v1_LookupAnswer, LookupAnswer__Output as
 import type { PublisherFrame as _meridian_v1_PublisherFrame, PublisherFrame__Output as _meridian_v1_PublisherFrame__Output } from '../../meridian/v1/PublisherFrame.ts';
 import type { PullFrame as _meridian_v1_PullFrame, PullFrame__Output as _meridian_v1_PullFrame__Output } from '../../meridian/v1/PullFrame.ts';
 import type { PullRequest as _meridian_v1_PullRequest, PullRequest__Output as _meridian_v1_PullRequest__Output } from '../../meridian/v1/PullRequest.ts';
+import type { RepositoryPullsAnswer as _meridian_v1_RepositoryPullsAnswer, RepositoryPullsAnswer__Output as _meridian_v1_RepositoryPullsAnswer__Output } from '../../meridian/v1/RepositoryPullsAnswer.ts';
+import type { RepositoryPullsRequest as _meridian_v1_RepositoryPullsRequest, RepositoryPullsRequest__Output as _meridian_v1_RepositoryPullsRequest__Output } from '../../meridian/v1/RepositoryPullsRequest.ts';
 import type { SubscriberFrame as _meridian_v1_SubscriberFrame, SubscriberFrame__Output as _meridian_v1_SubscriberFrame__Output } from '../../meridian/v1/SubscriberFrame.ts';
 
 export interface MetadataClient extends grpc.Client {
@@ -101,6 +103,15 @@ export interface MetadataClient extends grpc.Client {
   replicate(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_meridian_v1_SubscriberFrame, _meridian_v1_PublisherFrame__Output>;
   replicate(options?: grpc.CallOptions): grpc.ClientDuplexStream<_meridian_v1_SubscriberFrame, _meridian_v1_PublisherFrame__Output>;
   
+  RepositoryPulls(argument: _meridian_v1_RepositoryPullsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_RepositoryPullsAnswer__Output>): grpc.ClientUnaryCall;
+  RepositoryPulls(argument: _meridian_v1_RepositoryPullsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_RepositoryPullsAnswer__Output>): grpc.ClientUnaryCall;
+  RepositoryPulls(argument: _meridian_v1_RepositoryPullsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_RepositoryPullsAnswer__Output>): grpc.ClientUnaryCall;
+  RepositoryPulls(argument: _meridian_v1_RepositoryPullsRequest, callback: grpc.requestCallback<_meridian_v1_RepositoryPullsAnswer__Output>): grpc.ClientUnaryCall;
+  repositoryPulls(argument: _meridian_v1_RepositoryPullsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_RepositoryPullsAnswer__Output>): grpc.ClientUnaryCall;
+  repositoryPulls(argument: _meridian_v1_RepositoryPullsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_RepositoryPullsAnswer__Output>): grpc.ClientUnaryCall;
+  repositoryPulls(argument: _meridian_v1_RepositoryPullsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_RepositoryPullsAnswer__Output>): grpc.ClientUnaryCall;
+  repositoryPulls(argument: _meridian_v1_RepositoryPullsRequest, callback: grpc.requestCallback<_meridian_v1_RepositoryPullsAnswer__Output>): grpc.ClientUnaryCall;
+  
 }
 
 export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
@@ -124,6 +135,8 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
   
   Replicate: grpc.handleBidiStreamingCall<_meridian_v1_SubscriberFrame__Output, _meridian_v1_PublisherFrame>;
   
+  RepositoryPulls: grpc.handleUnaryCall<_meridian_v1_RepositoryPullsRequest__Output, _meridian_v1_RepositoryPullsAnswer>;
+  
 }
 
 export interface MetadataDefinition extends grpc.ServiceDefinition {
@@ -137,4 +150,5 @@ export interface MetadataDefinition extends grpc.ServiceDefinition {
   Lookup: MethodDefinition<_meridian_v1_ImageRequest, _meridian_v1_LookupAnswer, _meridian_v1_ImageRequest__Output, _meridian_v1_LookupAnswer__Output>
   Pull: MethodDefinition<_meridian_v1_PullRequest, _meridian_v1_PullFrame, _meridian_v1_PullRequest__Output, _meridian_v1_PullFrame__Output>
   Replicate: MethodDefinition<_meridian_v1_SubscriberFrame, _meridian_v1_PublisherFrame, _meridian_v1_SubscriberFrame__Output, _meridian_v1_PublisherFrame__Output>
+  RepositoryPulls: MethodDefinition<_meridian_v1_RepositoryPullsRequest, _meridian_v1_RepositoryPullsAnswer, _meridian_v1_RepositoryPullsRequest__Output, _meridian_v1_RepositoryPullsAnswer__Output>
 }

@@ -1,0 +1,74 @@
+/** Asks every member when its clients last pulled from each repository, and keeps the answer for a while. */
+
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { PeerCalls } from "../../ports/peers.ts";
+import type { Ports } from "../../ports/ports.ts";
+import { type AskMembersDeps, askMembers } from "../membership/ask-members.ts";
+import type { Workers } from "../runtime/worker.ts";
+import type { LastPulls } from "./last-pulls.ts";
+import type { PullRecorder } from "./pull-recorder.ts";
+
+const ASK_TIMEOUT_MS = 5_000;
+/** Every member reads all its records, so an answer is kept many times as long as it took. */
+const KEPT_PER_MS = 20;
+const KEPT_MS_MAX = 30_000;
+
+type RepositoryPullsDeps = AskMembersDeps &
+  Pick<Ports, "clock"> & {
+    readonly pulls: Pick<PullRecorder, "repositoryPulls">;
+    readonly workers: Pick<Workers, "signal">;
+  };
+
+export type PullsByRepository = Pick<LastPulls, "completeSinceMs" | "unanswered"> & {
+  readonly pulledMs: ReadonlyMap<RepositoryName, number>;
+};
+
+export class RepositoryPulls {
+  readonly #deps: RepositoryPullsDeps;
+  #latest: PullsByRepository | undefined;
+  #keptUntilMs = Number.NEGATIVE_INFINITY;
+  #asking: Promise<void> | undefined;
+
+  constructor(deps: RepositoryPullsDeps) {
+    this.#deps = deps;
+  }
+
+  /** `undefined` until the first `refresh` has ended. */
+  get latest(): PullsByRepository | undefined {
+    return this.#latest;
+  }
+
+  /** Callers share one question, which goes on when they stop waiting. */
+  async refresh(): Promise<void> {
+    if (this.#deps.clock.monotonicMs() < this.#keptUntilMs) return;
+    this.#asking ??= this.#ask().finally(() => (this.#asking = undefined));
+    await this.#asking;
+  }
+
+  async #ask(): Promise<void> {
+    const { clock, pulls, workers } = this.#deps;
+    const beganMs = clock.monotonicMs();
+    const pulledMs = new Map<RepositoryName, number>();
+    let completeSinceMs = 0;
+    const ask = async (node: Pick<PeerCalls, "repositoryPulls">, limit: AbortSignal): Promise<void> => {
+      let after: RepositoryName | undefined;
+      do {
+        const askedMs = Math.floor(clock.wallMs());
+        const page = await node.repositoryPulls(after, limit);
+        // As in `askLastPulls`.
+        const behindMs = Math.max(0, askedMs - page.wallMs);
+        if (page.completeSinceMs > 0) completeSinceMs = Math.max(completeSinceMs, page.completeSinceMs + behindMs);
+        for (const [repo, atMs] of page.pulledMs) {
+          pulledMs.set(repo, Math.max(pulledMs.get(repo) ?? 0, atMs + behindMs));
+        }
+        after = page.next;
+      } while (after !== undefined);
+    };
+
+    const options = { needs: "repositoryPulls", timeoutMs: ASK_TIMEOUT_MS, signal: workers.signal } as const;
+    const [{ unanswered }] = await Promise.all([askMembers(this.#deps, options, ask), ask(pulls, workers.signal)]);
+    this.#latest = { pulledMs, completeSinceMs, unanswered: [...unanswered.keys()].toSorted() };
+    const endedMs = clock.monotonicMs();
+    this.#keptUntilMs = endedMs + Math.min(KEPT_MS_MAX, KEPT_PER_MS * (endedMs - beganMs));
+  }
+}

@@ -1,0 +1,126 @@
+<script lang="ts">
+  import type { ListedImageJson } from "../../../shared/api/images.ts";
+  import type { PullCoverageJson } from "../../../shared/api/repositories.ts";
+  import { spacedSize } from "../../../shared/format.ts";
+  import { linkTo } from "../state/route.ts";
+  import Copy from "../ui/copy.svelte";
+  import { shorten, shortenTag } from "../ui/format.ts";
+  import Icon from "../ui/icon.svelte";
+  import Time from "../ui/time.svelte";
+  import type { Deletion } from "./deletion.svelte.ts";
+  import LastPull from "./last-pull.svelte";
+  import Level from "./level.svelte";
+  import { referenceOf, type Selection } from "./selection.svelte.ts";
+  import { verdictBadges } from "./verdict.ts";
+
+  type Props = {
+    name: string;
+    image: ListedImageJson;
+    page: PullCoverageJson & { mayPush: boolean; mayDelete?: boolean };
+    deletion: Deletion;
+    selection: Selection;
+  };
+
+  const { name, image, page, deletion, selection }: Props = $props();
+  const { tag, digest } = $derived(image);
+  const fullName = $derived(tag === undefined ? `${name}@${digest}` : `${name}:${tag}`);
+  const label = $derived(tag === undefined ? shorten(digest) : shortenTag(tag));
+</script>
+
+<tr>
+  <td>
+    <div class="name">
+      {#if page.mayDelete}
+        <input
+          type="checkbox"
+          aria-label="Select {label}"
+          checked={selection.images.has(referenceOf(image))}
+          onchange={(event) => selection.set([image], event.currentTarget.checked)}
+        >
+      {/if}
+      <div>
+        <a href={linkTo(fullName)}><strong>{label}</strong></a>
+        <p class="row muted">
+          {#if tag !== undefined}
+            <code class="nowrap">{shorten(digest)}</code>
+          {/if}
+          {#if image.isImmutable}
+            <span class="badge nowrap" title="The policy lets nobody move or delete this tag.">immutable</span>
+          {/if}
+          {#if image.hasSignature}
+            <span class="badge nowrap info" title="A signature is attached. Only a security rule verifies it.">
+              signed
+            </span>
+          {/if}
+        </p>
+      </div>
+    </div>
+  </td>
+  <td data-label="Platforms">{image.platforms.join(", ") || image.artifactType || "–"}</td>
+  <td data-label="Size" class="nowrap">{spacedSize(image.sizeBytes)}</td>
+  <td data-label="Verdict" title={image.scan?.gate?.reason}>
+    <div class="row">
+      {#each verdictBadges(image.scan) as badge (badge.label)}
+        <span class="badge nowrap {badge.tone}">{badge.label}</span>
+      {/each}
+    </div>
+  </td>
+  <td data-label="Pushed">
+    <Time at={image.at} />
+    <p class="muted small">by {image.actor} in {image.region}</p>
+  </td>
+  <td data-label="Last pull"><LastPull at={image.lastPulled} coverage={page} /></td>
+  <td data-label="Regions">
+    <div class="row">
+      {#each image.regions as { region, level } (region)}
+        <Level {region} {level} />
+      {/each}
+    </div>
+  </td>
+  <td>
+    <div class="actions">
+      <div class="wide-only">
+        <Copy
+          text="{image.artifactType ? "oras" : "docker"} pull {location.host}/{fullName}"
+          label="Copy the pull command of {label}"
+        />
+      </div>
+      {#if page.mayDelete}
+        <button
+          type="button"
+          class="icon"
+          aria-label="Delete {label}"
+          title="Delete"
+          aria-busy={deletion.action.isBusy}
+          onclick={() => deletion.ask({ name, tag, digest, mayPush: page.mayPush })}
+        >
+          <Icon name="trash" />
+        </button>
+      {/if}
+    </div>
+  </td>
+</tr>
+
+<style>
+  .name {
+    display: flex;
+    align-items: center;
+    gap: 0.75rem;
+  }
+  input {
+    flex: none;
+  }
+  td:first-child {
+    min-width: 11rem;
+  }
+  td:nth-child(2) {
+    min-width: 8rem;
+  }
+  td:last-child {
+    grid-column: 1 / -1;
+  }
+  .actions {
+    display: flex;
+    justify-content: end;
+  }
+</style>

@@ -1,0 +1,13 @@
+<script lang="ts">
+  import type { PullCoverageJson } from "../../../shared/api/repositories.ts";
+
+  const { coverage }: { coverage: PullCoverageJson } = $props();
+  const { pullsMissingFrom, pullsCompleteSince } = $derived(coverage);
+</script>
+
+{#if pullsMissingFrom}
+  <p class="footer muted small">Pulls from {pullsMissingFrom.join(", ")} are left out.</p>
+{/if}
+{#if pullsCompleteSince}
+  <p class="footer muted small">Pulls before {new Date(pullsCompleteSince).toLocaleString()} may be missing.</p>
+{/if}

@@ -1,0 +1,83 @@
+<script lang="ts">
+  import type { CatalogEntryJson, CatalogJson } from "../../../shared/api/catalog.ts";
+  import { counted, spacedSize } from "../../../shared/format.ts";
+  import { address } from "../state/address.svelte.ts";
+  import { linkTo } from "../state/route.ts";
+  import Icon from "../ui/icon.svelte";
+  import Time from "../ui/time.svelte";
+  import LastPull from "./last-pull.svelte";
+
+  const { entry, page }: { entry: CatalogEntryJson; page: CatalogJson } = $props();
+  const { name, group, tags, firstTags = [], sizeBytes, lastPushed, lastPulled } = $derived(entry);
+  const shown = $derived(group?.firstNames ?? firstTags);
+  const more = $derived((group?.repositories ?? tags) - shown.length);
+</script>
+
+<tr>
+  <td>
+    <a class="name" href={group ? address.linkWith({ prefix: name, last: "" }) : linkTo(name)}>
+      <Icon name={group ? "group" : "repository"} /><strong>{name}</strong>
+    </a>
+    <p class="muted small count">
+      {group ? counted(group.repositories, "repository") : counted(tags, "tag")}
+    </p>
+  </td>
+  <td class="contents">
+    <div class="row muted small">
+      {#each shown as one (one)}
+        <a class="badge" title={one} href={linkTo(group ? one : `${name}:${one}`)}>{one}</a>
+      {:else}
+        {counted(entry.manifests, "manifest")}
+      {/each}
+      {#if more > 0}
+        <span class="nowrap">and {more.toLocaleString("en")} more</span>
+      {/if}
+    </div>
+  </td>
+  <td data-label="Size" class={["nowrap", { muted: sizeBytes === undefined }]}>
+    {sizeBytes === undefined ? "counting…" : spacedSize(sizeBytes)}
+  </td>
+  <td data-label="Last push">
+    {#if lastPushed}
+      <Time at={lastPushed} />
+    {:else}
+      <span class="muted">–</span>
+    {/if}
+  </td>
+  <td data-label="Last pull">
+    {#if page.isCounting && !lastPulled}
+      <span class="muted">–</span>
+    {:else}
+      <LastPull at={lastPulled} coverage={page} />
+    {/if}
+  </td>
+</tr>
+
+<style>
+  .name {
+    display: flex;
+    align-items: center;
+    gap: 0.55rem;
+  }
+  .count {
+    margin-left: 1.55rem;
+  }
+  .contents {
+    grid-column: 1 / -1;
+  }
+  .badge {
+    max-width: 11rem;
+    padding-block: 0.2rem;
+    overflow: hidden;
+    text-overflow: ellipsis;
+    white-space: nowrap;
+  }
+  td:first-child {
+    min-width: 13rem;
+  }
+  @media (width < 48rem) {
+    tr {
+      grid-template-columns: repeat(3, 1fr);
+    }
+  }
+</style>

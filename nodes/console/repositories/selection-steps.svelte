@@ -1,0 +1,67 @@
+<script lang="ts">
+  import { counted } from "../../../shared/format.ts";
+  import Dialog from "../ui/dialog.svelte";
+  import { shorten, shortenTag } from "../ui/format.ts";
+  import type { Selection } from "./selection.svelte.ts";
+
+  type Props = { name: string; selection: Selection; noun: "tag" | "image"; mayPush: boolean };
+
+  const { name, selection, noun, mayPush }: Props = $props();
+  const chosen = $derived(counted(selection.images.size, noun));
+  const immutable = $derived([...selection.images.values()].filter(({ isImmutable }) => isImmutable).length);
+  const attaching = $derived([...selection.images.keys()].filter((tag) => shortenTag(tag) !== tag).length);
+  const short = (reference: string) => shortenTag(shorten(reference));
+  const focus = (element: HTMLElement) => element.focus();
+
+  async function answer(choice: string): Promise<void> {
+    selection.isAsking = false;
+    if (choice === "delete") await selection.delete(name);
+  }
+</script>
+
+{#if selection.isAsking}
+  <Dialog title="Delete {chosen} of {name}?" onclose={answer}>
+    <p><strong>{[...selection.images.keys()].map(short).join(", ")}</strong></p>
+    <p class="muted">
+      {noun === "tag"
+        ? "Only the tags go, in every region. Their images stay, unless retention removes them."
+        : "They go in every region, and whoever pulls them by digest will fail. The platforms of an index stay, and are listed here next."}
+    </p>
+    {#if immutable > 0}
+      <p class="note warn">{counted(immutable, "immutable tag")} will stay.</p>
+    {/if}
+    {#if attaching > 0}
+      <p class="note warn">
+        This includes {counted(attaching, "tag")} by which an image has its signature or another attachment.
+      </p>
+    {/if}
+    <form method="dialog" class="row end">
+      <button type="submit">Cancel</button>
+      <button type="submit" class="bad" value="delete">Delete {chosen}</button>
+    </form>
+  </Dialog>
+{/if}
+{#if selection.action.error}
+  <p class="note bad" role="alert" tabindex="-1" {@attach focus}>{selection.action.error}</p>
+{/if}
+{#key selection.result}
+  {#if selection.result}
+    {const { deleted, refused } = $derived(selection.result)}
+    <div class="note stack tight {refused.length > 0 ? "warn" : "info"}" role="status" tabindex="-1" {@attach focus}>
+      <div class="row">
+        <strong class="grow">
+          Deleted {counted(deleted.length, noun)}{refused.length > 0 ? `; ${refused.length} refused:` : "."}
+        </strong>
+        {#if mayPush && deleted.length > 0}
+          <button type="button" aria-busy={selection.action.isBusy} onclick={() => selection.undo(name)}>Undo</button>
+        {/if}
+      </div>
+      {#each refused as { reference, reason } (reference)}
+        <p><code>{short(reference)}</code> – {reason}</p>
+      {/each}
+    </div>
+  {/if}
+{/key}
+{#each selection.warnings as warning}
+  <p class="note warn" role="status">{warning}</p>
+{/each}

@@ -1,0 +1,82 @@
+import { SvelteMap } from "svelte/reactivity";
+import { DELETED_API } from "../../../shared/api/deleted.ts";
+import type { ListedImageJson } from "../../../shared/api/images.ts";
+import { type SeveralDeletedJson, TAGS_API } from "../../../shared/api/tags.ts";
+import { apiErrorOf, call } from "../api/http.ts";
+import { Action } from "../state/action.svelte.ts";
+import { shorten } from "../ui/format.ts";
+import { undeleteWarnings } from "./deletion.svelte.ts";
+
+/** What the node takes in one request. */
+const REQUEST_IMAGES_MAX = 100;
+
+export function referenceOf({ tag, digest }: ListedImageJson): string {
+  return tag ?? digest;
+}
+
+/** The tags or untagged images that are ticked, on any page of a list, and their delete. */
+export class Selection {
+  readonly action = new Action();
+  /** As they were when they were ticked, so a tag that has moved since is refused. */
+  readonly images = new SvelteMap<string, ListedImageJson>();
+  isAsking = $state(false);
+  result = $state.raw<SeveralDeletedJson>();
+  warnings = $state.raw<readonly string[]>([]);
+  #sent: readonly ListedImageJson[] = [];
+
+  set(images: readonly ListedImageJson[], isSelected: boolean): void {
+    for (const image of images) {
+      const reference = referenceOf(image);
+      if (!isSelected) this.images.delete(reference);
+      else if (!this.images.has(reference)) this.images.set(reference, image);
+    }
+  }
+
+  async delete(name: string): Promise<void> {
+    const all = [...this.images.values()];
+    await this.action.run(async () => {
+      this.#sent = all;
+      this.result = undefined;
+      this.warnings = [];
+      for (let at = 0; at < all.length; at += REQUEST_IMAGES_MAX) {
+        const part = all.slice(at, at + REQUEST_IMAGES_MAX);
+        const images = part.map(({ tag, digest }) => (tag === undefined ? { digest } : { tag, digest }));
+        this.#add(await call(TAGS_API.deleteSeveral, { params: { name }, json: { images } }));
+        this.set(part, false);
+      }
+      return "";
+    });
+  }
+
+  async undo(name: string): Promise<void> {
+    const { deleted = [] } = this.result ?? {};
+    await this.action.run(async () => {
+      const warnings: string[] = [];
+      for (const image of this.#sent) {
+        if (deleted.includes(referenceOf(image))) warnings.push(...(await restore(name, image)));
+      }
+      this.warnings = warnings;
+      this.result = undefined;
+      return warnings.length === 0 ? "Restored" : "";
+    });
+  }
+
+  #add({ deleted, refused }: SeveralDeletedJson): void {
+    this.result = {
+      deleted: [...(this.result?.deleted ?? []), ...deleted],
+      refused: [...(this.result?.refused ?? []), ...refused],
+    };
+  }
+}
+
+/** Returns what did not come back as it was. */
+async function restore(name: string, image: ListedImageJson): Promise<readonly string[]> {
+  const reference = referenceOf(image);
+  try {
+    const answer = await call(DELETED_API.undelete, { params: { name }, json: { reference } });
+    const isRestored = answer.images.some(({ digest }) => digest === image.digest);
+    return isRestored ? undeleteWarnings(answer) : [`The tag ${reference} was pushed again meanwhile.`];
+  } catch (cause) {
+    return [`${shorten(reference)} was not restored: ${apiErrorOf(cause).message}`];
+  }
+}

@@ -1,0 +1,159 @@
+/** Lists repositories with their sizes, last pushes and last pulls, in any of these orders, singly or in groups. */
+import type { CatalogEntryJson, CatalogJson, CatalogOrder } from "../../../shared/api/catalog.ts";
+import type { Caller } from "../../../shared/auth/caller.ts";
+import type { PullsByRepository, RepositoryPulls } from "../../cluster/pulls/repository-pulls.ts";
+import type { Timers } from "../../ports/timers.ts";
+import type { CountedRepository, Lists, Page } from "../../storage/reader/lists.ts";
+import type { CountedTotals } from "./counted-totals.ts";
+import { rankedPage } from "./ranked-page.ts";
+import { matcherOf } from "./search.ts";
+
+/** After that, a page is shown with the figures that are known, and the others follow. */
+const WAIT_MS_MAX = 250;
+const FIRST_NAMES = 3;
+
+type CatalogDeps = {
+  readonly lists: Lists;
+  readonly totals: CountedTotals;
+  readonly pulls: RepositoryPulls;
+  readonly timers: Timers;
+};
+
+type CatalogRequest = Page & {
+  readonly text: string;
+  readonly prefix: string;
+  readonly isGrouped: boolean;
+  readonly order: CatalogOrder;
+};
+
+type CatalogPage = Pick<CatalogJson, "entries" | "total" | "isCounting"> & {
+  readonly next: string | undefined;
+  readonly pulls: PullsByRepository | undefined;
+};
+
+/** Of one repository or the sum of several. A time of 0 is none. */
+type Figures = {
+  readonly tags: number;
+  readonly manifests: number;
+  /** `undefined` while any of them has yet to be counted. */
+  readonly sizeBytes: number | undefined;
+  readonly pushedMs: number;
+  readonly pulledMs: number;
+};
+type Repository = CountedRepository & Figures & { readonly rank: bigint };
+type Row = Figures & { readonly name: string; readonly rank: bigint; readonly members: readonly Repository[] };
+
+export class Catalog {
+  readonly #deps: CatalogDeps;
+
+  constructor(deps: CatalogDeps) {
+    this.#deps = deps;
+  }
+
+  async all(): Promise<readonly CountedRepository[]> {
+    return await this.#deps.lists.countedRepositories({ limit: Number.POSITIVE_INFINITY });
+  }
+
+  /**
+   * Cuts a page from the result of `all`. Repositories that the caller may not list leave no trace in it.
+   * @throws {RegistryError} `UNSUPPORTED` (400) when `after` is no cursor.
+   */
+  async page(all: readonly CountedRepository[], request: CatalogRequest, caller: Caller): Promise<CatalogPage> {
+    const { totals, pulls: asked } = this.#deps;
+    const { text, prefix, isGrouped, order } = request;
+    await this.#waitBriefly(Promise.all([totals.refresh(all), asked.refresh()]));
+
+    const pulls = asked.latest;
+    const matches = matcherOf(text);
+    const shown = all
+      .filter(({ name }) => name.startsWith(prefix) && matches(name) && caller.mayList(name))
+      .map(({ name, tags, manifests }): Repository => {
+        const { sizeBytes, pushedMs = 0 } = totals.of(name) ?? {};
+        const pulledMs = pulls?.pulledMs.get(name) ?? 0;
+        return {
+          name,
+          tags,
+          manifests,
+          sizeBytes,
+          pushedMs,
+          pulledMs,
+          rank: rankOf({ sizeBytes, pushedMs, pulledMs }, order),
+        };
+      });
+    const groups = Map.groupBy(shown, ({ name }): string => (isGrouped ? groupOf(name) : name));
+    const rows = Array.from(groups, ([group, members]) => rowOf(group, members, order));
+
+    const { entries, next } = rankedPage(rows, order, request);
+    const { sizeBytes } = sumOf(shown);
+    return {
+      entries: await Promise.all(entries.map(async (row) => await this.#entryOf(row, order))),
+      total: { repositories: shown.length, ...(sizeBytes === undefined ? {} : { sizeBytes }) },
+      isCounting: sizeBytes === undefined || pulls === undefined,
+      next,
+      pulls,
+    };
+  }
+
+  async #waitBriefly(work: Promise<unknown>): Promise<void> {
+    const late = Promise.withResolvers<undefined>();
+    const timer = this.#deps.timers.after(WAIT_MS_MAX, () => late.resolve(undefined));
+    try {
+      await Promise.race([work, late.promise]);
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  async #entryOf(row: Row, order: CatalogOrder): Promise<CatalogEntryJson> {
+    const { name, tags, manifests, sizeBytes, pushedMs, pulledMs, members } = row;
+    const figures = {
+      name,
+      tags,
+      manifests,
+      ...(sizeBytes === undefined ? {} : { sizeBytes }),
+      ...(sizeBytes === undefined || pushedMs === 0 ? {} : { lastPushed: new Date(pushedMs).toISOString() }),
+      ...(pulledMs === 0 ? {} : { lastPulled: new Date(pulledMs).toISOString() }),
+    };
+    const [only, other] = members;
+    if (only !== undefined && other === undefined) {
+      return { ...figures, firstTags: [...(await this.#deps.lists.tags(only.name, { limit: FIRST_NAMES }))] };
+    }
+    const firstNames = rankedPage(members, order, { limit: FIRST_NAMES }).entries.map((member) => member.name);
+    return { ...figures, group: { repositories: members.length, firstNames } };
+  }
+}
+
+/** With its slash, the group `team/` is apart from the repository `team`. */
+function groupOf(name: string): string {
+  return name.includes("/") ? name.slice(0, name.indexOf("/") + 1) : name;
+}
+
+/** A group of one is shown as its repository. */
+function rowOf(group: string, members: readonly Repository[], order: CatalogOrder): Row {
+  const [only, other] = members;
+  if (only !== undefined && other === undefined) return { ...only, members };
+  const sum = sumOf(members);
+  return { ...sum, name: group, rank: rankOf(sum, order), members };
+}
+
+function sumOf(members: readonly Figures[]): Figures {
+  let [tags, manifests, pushedMs, pulledMs] = [0, 0, 0, 0];
+  let sizeBytes: number | undefined = 0;
+  for (const one of members) {
+    tags += one.tags;
+    manifests += one.manifests;
+    pushedMs = Math.max(pushedMs, one.pushedMs);
+    pulledMs = Math.max(pulledMs, one.pulledMs);
+    sizeBytes = sizeBytes === undefined || one.sizeBytes === undefined ? undefined : sizeBytes + one.sizeBytes;
+  }
+  return { tags, manifests, sizeBytes, pushedMs, pulledMs };
+}
+
+function rankOf(
+  { sizeBytes = 0, pushedMs, pulledMs }: Omit<Figures, "tags" | "manifests">,
+  order: CatalogOrder,
+): bigint {
+  if (order.endsWith("size")) return BigInt(sizeBytes);
+  if (order.endsWith("pushed")) return BigInt(pushedMs);
+  return order.endsWith("pulled") ? BigInt(pulledMs) : 0n;
+}

@@ -1,0 +1,128 @@
+/**
+ * Keeps the size and the last push of every repository in memory. Stored totals would cost every push a write, for a
+ * page that few look at. So nothing is counted until somebody asks: then all repositories once, and at each later
+ * question those that the change log has named since.
+ */
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { Notifier } from "../../cluster/runtime/notifier.ts";
+import type { Progress, Workers } from "../../cluster/runtime/worker.ts";
+import type { Ports } from "../../ports/ports.ts";
+import { type RepositoryTotal, readTotals } from "../../storage/images/repository-totals.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { CountedRepository } from "../../storage/reader/lists.ts";
+
+/** A step ends with the repository that takes it past this. */
+const STEP_MANIFESTS = 2_000;
+/** A large repository that changes all the time is counted again only after so long for each hundred manifests. */
+const REST_MS_PER_HUNDRED = 200;
+const EMPTY: RepositoryTotal = { sizeBytes: 0, pushedMs: 0 };
+
+type CountedTotalsDeps = Pick<Ports, "clock"> & {
+  readonly metadata: Pick<Metadata, "changeLog" | "passing">;
+  readonly workers: Pick<Workers, "add">;
+};
+
+/** Repositories that follow each other in the store, and are read by one scan. */
+type Run = CountedRepository[];
+type Counted = { readonly total: Readonly<RepositoryTotal>; readonly restsUntilMs: number };
+
+export class CountedTotals {
+  readonly #deps: CountedTotalsDeps;
+  readonly #totals = new Map<RepositoryName, Counted>();
+  /** Those that were counted, or are being counted, and have not changed since that began. */
+  readonly #current = new Set<RepositoryName>();
+  readonly #asked = new Notifier();
+  #runs: Run[] = [];
+  #done: PromiseWithResolvers<void> | undefined;
+
+  constructor(deps: CountedTotalsDeps) {
+    this.#deps = deps;
+    deps.metadata.changeLog.onAppended((changes) => {
+      if (this.#current.size === 0) return;
+      for (const { kind, repo } of changes) if (kind === "manifest") this.#current.delete(repo);
+    });
+    deps.workers.add({
+      name: "repository-totals",
+      work: async () => await this.#count(),
+      waitForWork: async (signal) => await this.#asked.next(signal),
+      backlog: () => this.#runs.reduce((sum, run) => sum + run.length, 0),
+    });
+  }
+
+  /** `undefined` until it has been counted once. */
+  of(repo: RepositoryName): Readonly<RepositoryTotal> | undefined {
+    return this.#totals.get(repo)?.total;
+  }
+
+  /** `all` are all repositories, in byte order. Resolves when nothing is left to count, which a stop may prevent. */
+  async refresh(all: readonly CountedRepository[]): Promise<void> {
+    if (this.#totals.size > all.length) this.#forgetAllBut(all);
+    this.#runs = this.#runsOf(all);
+    if (this.#runs.length > 0) {
+      this.#done ??= Promise.withResolvers();
+      this.#asked.notify();
+    }
+    await this.#done?.promise;
+  }
+
+  #runsOf(all: readonly CountedRepository[]): Run[] {
+    const nowMs = this.#deps.clock.monotonicMs();
+    const runs: Run[] = [];
+    let room = 0;
+    for (const repository of all) {
+      const { name, manifests } = repository;
+      if (this.#current.has(name) || nowMs < (this.#totals.get(name)?.restsUntilMs ?? nowMs)) {
+        room = 0;
+        continue;
+      }
+      if (room <= 0) {
+        runs.push([]);
+        room = STEP_MANIFESTS;
+      }
+      runs.at(-1)?.push(repository);
+      room -= manifests;
+    }
+    return runs;
+  }
+
+  async #count(): Promise<Progress> {
+    for (let left = STEP_MANIFESTS; left > 0; ) {
+      const run = this.#runs.shift();
+      if (run === undefined) break;
+      await this.#countRun(run);
+      // A scan by itself costs about as much as ten manifests.
+      left -= run.reduce((sum, { manifests }) => sum + manifests, 10);
+    }
+    if (this.#runs.length > 0) return "busy";
+    this.#done?.resolve();
+    this.#done = undefined;
+    return "idle";
+  }
+
+  async #countRun(run: Run): Promise<void> {
+    const { metadata, clock } = this.#deps;
+    const [first, last] = [run[0], run.at(-1)];
+    if (first === undefined || last === undefined) return;
+    for (const { name } of run) this.#current.add(name);
+    try {
+      const totals = await readTotals(metadata.passing, first.name, last.name);
+      const nowMs = clock.monotonicMs();
+      for (const { name, manifests } of run) {
+        const restsUntilMs = nowMs + REST_MS_PER_HUNDRED * Math.floor(manifests / 100);
+        this.#totals.set(name, { total: totals.get(name) ?? EMPTY, restsUntilMs });
+      }
+    } catch (cause) {
+      for (const { name } of run) this.#current.delete(name);
+      throw cause;
+    }
+  }
+
+  #forgetAllBut(all: readonly CountedRepository[]): void {
+    const names = new Set(all.map(({ name }) => name));
+    for (const name of this.#totals.keys()) {
+      if (names.has(name)) continue;
+      this.#totals.delete(name);
+      this.#current.delete(name);
+    }
+  }
+}

@@ -1,0 +1,48 @@
+import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Store } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeTagRow } from "../schema/rows.ts";
+import { servedManifests } from "./served-manifests.ts";
+
+export type RepositoryTotal = {
+  /** Its manifests and the blobs that they name, each once, by the sizes that they state. */
+  sizeBytes: number;
+  /** The last write of a manifest or tag that it still has; 0 for none. */
+  pushedMs: number;
+};
+
+/** Adds up each repository from `first` up to and including `last`. Leaves out those that serve nothing. */
+export async function readTotals(
+  store: Store,
+  first: RepositoryName,
+  last: RepositoryName,
+): Promise<ReadonlyMap<RepositoryName, Readonly<RepositoryTotal>>> {
+  const totals = new Map<RepositoryName, RepositoryTotal>();
+  const notePush = (repo: RepositoryName, hlc: Hlc): RepositoryTotal => {
+    const total = totals.getOrInsert(repo, { sizeBytes: 0, pushedMs: 0 });
+    total.pushedMs = Math.max(total.pushedMs, wallMsOf(hlc));
+    return total;
+  };
+
+  const counted = new Set<string>();
+  for await (const batch of servedManifests(store, first, last)) {
+    for (const { repo, hlc, manifest, ...own } of batch) {
+      if (!totals.has(repo)) counted.clear();
+      const total = notePush(repo, hlc);
+      for (const { digest, size } of [own, ...(manifest?.blobs ?? []), ...(manifest?.others ?? [])]) {
+        if (!counted.has(digest)) total.sizeBytes += size;
+        counted.add(digest);
+      }
+    }
+  }
+
+  const tags = { from: keys.tagsOf(first, undefined).from, to: keys.tagsOf(last, undefined).to };
+  for await (const rows of store.groups(tags)) {
+    for (const { key, value } of rows) {
+      const { visible } = decodeTagRow(value);
+      if (visible?.value.kind === "tag") notePush(keys.repositoryPart(key, 0), visible.hlc);
+    }
+  }
+  return totals;
+}

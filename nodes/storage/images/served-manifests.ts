@@ -1,0 +1,56 @@
+/** Reads all manifests of a range of repositories in few trips to the store, for sums and lists over them. */
+import { decodeRegister } from "../../../shared/crdt/change.ts";
+import type { Hlc } from "../../../shared/crdt/hlc.ts";
+import { winnerOf } from "../../../shared/crdt/register.ts";
+import { MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
+import { readManifest } from "../../../shared/oci/manifest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Store } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import { decodeContent } from "../schema/rows.ts";
+import type { Linked, ManifestName } from "./repository-graph.ts";
+
+/** Parsing more at once would hold up requests. */
+const BATCH_MANIFESTS_MAX = 256;
+
+type Link = ManifestName & { readonly mediaType: string; readonly size: number; readonly hlc: Hlc };
+export type ServedManifest = Link & Pick<Linked, "manifest">;
+
+/** Yields them in groups, in the order of their keys, from `first` up to and including `last`. */
+export async function* servedManifests(
+  store: Store,
+  first: RepositoryName,
+  last = first,
+): AsyncGenerator<readonly ServedManifest[], void> {
+  const span = { from: keys.manifestRegistersIn(first).from, to: keys.manifestRegistersIn(last).to };
+  let batch: Link[] = [];
+  let bytes = 0;
+  for await (const rows of store.groups(span)) {
+    for (const { key, value } of rows) {
+      const winner = winnerOf(decodeRegister(value));
+      if (winner?.value.kind !== "manifest") continue;
+      const { mediaType, size } = winner.value;
+      batch.push({
+        repo: keys.repositoryPart(key, 0),
+        digest: keys.digestPart(key, 1),
+        mediaType,
+        size,
+        hlc: winner.hlc,
+      });
+      bytes += size;
+      if (batch.length < BATCH_MANIFESTS_MAX && bytes < MANIFEST_BYTES_MAX) continue;
+      yield await withContents(store, batch);
+      [batch, bytes] = [[], 0];
+    }
+  }
+  if (batch.length > 0) yield await withContents(store, batch);
+}
+
+async function withContents(store: Store, links: readonly Link[]): Promise<readonly ServedManifest[]> {
+  const rows = await store.getMany(links.map(({ digest }) => keys.contentRow(digest)));
+  return links.flatMap((link, index) => {
+    const row = rows[index];
+    const content = row && decodeContent(row);
+    return content?.isComplete === true ? [{ ...link, manifest: readManifest(content.bytes, link.mediaType) }] : [];
+  });
+}
