@@ -1,5 +1,4 @@
 /** Other registries, in the time of the world. A test publishes content, sets faults and reads the log of requests. */
-import { Notifier } from "../../nodes/cluster/runtime/notifier.ts";
 import type {
   RateLimit,
   UpstreamBlobRead,
@@ -59,7 +58,7 @@ export class SimUpstream {
   /** `NAME:TAG`, for the tags whose history ends with a delete. */
   readonly deletedTags = new Set<string>();
   readonly #changes: { readonly atMs: number; readonly change: UpstreamChange }[] = [];
-  readonly #listeners = new Set<Notifier>();
+  #changed = new AbortController();
   readonly #world: World;
   readonly #timers: SimTimers;
   readonly #repositories = new Map<string, Repository>();
@@ -112,25 +111,21 @@ export class SimUpstream {
   async *changes(node: string, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {
     const request = { node, call: "changes", remote: "", name: "" } as const;
     await this.answer(request, signal);
-    const notifier = new Notifier();
-    this.#listeners.add(notifier);
-    try {
-      let position = this.#changes.filter(({ atMs }) => atMs < this.#world.nowMs - agoMs).length;
-      while (!signal.aborted) {
-        await this.#applyFault(request, 0, signal);
-        yield undefined;
-        for (; position < this.#changes.length; position += 1) yield this.#changes[position]?.change;
-        await notifier.nextWithin(this.#timers, KEEP_ALIVE_MS, signal);
-      }
-    } finally {
-      this.#listeners.delete(notifier);
+    let position = this.#changes.filter(({ atMs }) => atMs < this.#world.nowMs - agoMs).length;
+    while (!signal.aborted) {
+      const woken = AbortSignal.any([signal, this.#changed.signal]);
+      await this.#applyFault(request, 0, signal);
+      yield undefined;
+      for (; position < this.#changes.length; position += 1) yield this.#changes[position]?.change;
+      await this.#timers.sleep(KEEP_ALIVE_MS, woken).catch(() => undefined);
     }
   }
 
   #announce(remote: string, change: Omit<UpstreamChange, "remote">): void {
     if (!this.isMeridian) return;
     this.#changes.push({ atMs: this.#world.nowMs, change: { ...change, remote: parseRepositoryName(remote) } });
-    for (const listener of this.#listeners) listener.notify();
+    this.#changed.abort();
+    this.#changed = new AbortController();
   }
 
   /** Refuses every request, and breaks the bodies that are being sent. */

@@ -160,6 +160,8 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         [{ method: "tags" }, { tags: [tag] }],
         [{ method: "tags" }, { tags: [] }],
         [{ method: "tags" }, {}],
+        [{ method: "catalog" }, { catalog: [REPO] }],
+        [{ method: "referrers", subject: LAYER, isFollowing: true }, { referrers: [] }],
         [{ method: "tags" }, { failure: new UpstreamError("limited", "429", 1_500) }],
         [{ method: "tags" }, { failure: new UpstreamError("denied", "401") }],
         [{ method: "referrers", subject: LAYER }, { referrers: [{ digest: LAYER, annotations: { a: "b" } }] }],

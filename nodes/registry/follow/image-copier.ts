@@ -22,7 +22,7 @@ import { fetchManifest } from "../upstreams/fetch-manifest.ts";
 import { expectWritable, type Fetched, storeManifest } from "../upstreams/store-manifest.ts";
 import { ATTESTED } from "../upstreams/used-platforms.ts";
 import { answered, digestAtUpstream, type FollowedRepository } from "./listing.ts";
-import { type FollowProgress, kindOf } from "./progress.ts";
+import { BlockedError, type FollowProgress, kindOf } from "./progress.ts";
 
 const BLOBS_AT_ONCE = 4;
 const PLATFORMS_AT_ONCE = 4;
@@ -66,6 +66,16 @@ export class ImageCopier {
 
   /** `listed` is its digest in the upstream's list. Returns the manifests of its image that are followed. */
   async copyTag(copy: Copy, tag: Tag, listed: Digest | undefined): Promise<readonly Digest[]> {
+    try {
+      return await this.#copyTag(copy, tag, listed);
+    } catch (cause) {
+      // A Meridian has just granted the right to pull, by listing the digest.
+      if (listed === undefined || !(cause instanceof UpstreamError) || cause.kind !== "denied") throw cause;
+      throw new BlockedError(`a gate at ${copy.from.rule.url} blocks the image`);
+    }
+  }
+
+  async #copyTag(copy: Copy, tag: Tag, listed: Digest | undefined): Promise<readonly Digest[]> {
     const { from, signal } = copy;
     const shown = await this.#deps.metadata.reader.tag(from.repo, tag);
     if (shown !== undefined && !isFromUpstream(shown.version)) return [];

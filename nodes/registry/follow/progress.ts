@@ -13,6 +13,9 @@ export const WHOLE = "";
 /** A guard has stopped `prune`. */
 export class UnprunedError extends Error {}
 
+/** The upstream lists an image to this login, but a gate there holds it back. Nothing is behind. */
+export class BlockedError extends Error {}
+
 type Entry = {
   readonly sinceMs: number;
   isWaiting: boolean;
@@ -27,6 +30,7 @@ export class FollowProgress {
   /** By repository, and then by tag or digest. */
   readonly #entries = new Map<string, Map<string, Entry>>();
   #checkedMs: number | undefined;
+  #lastLogged: string | undefined;
 
   constructor(deps: Pick<Ports, "clock" | "telemetry">, rule: SyncRule) {
     this.#deps = deps;
@@ -51,11 +55,13 @@ export class FollowProgress {
     } catch (cause) {
       if (cause instanceof InvariantError || signal.aborted) throw cause;
       const { rule, remote } = this.#rule;
-      const isExplained = cause instanceof RegistryError || cause instanceof UnprunedError;
-      const why = isExplained ? cause.message : `cannot follow ${remote}: ${messageOf(cause)}`;
+      const isExplained = [RegistryError, UnprunedError, BlockedError].some((type) => cause instanceof type);
+      const why = isExplained ? messageOf(cause) : `cannot follow ${remote}: ${messageOf(cause)}`;
       const entry = this.#entry(repo, reference);
       const problem = { kind: kindOf(cause), message: `${rule}: ${why}`.slice(0, MESSAGE_LENGTH_MAX) };
-      const level = entry.problem?.kind === problem.kind ? "debug" : "warn";
+      // An outage amid a round fails thousands of tags alike.
+      const level = entry.problem?.kind === problem.kind || this.#lastLogged === why ? "debug" : "warn";
+      this.#lastLogged = why;
       this.#deps.telemetry.log(level, "following failed", { rule, repo, reference, problem: why });
       // A blob whose download is paused fails without saying why again.
       const isVague = cause instanceof RegistryError && cause.code === "UNAVAILABLE" && cause.cause === undefined;
@@ -83,13 +89,16 @@ export class FollowProgress {
 
   noteChecked(): void {
     this.#checkedMs = this.#deps.clock.wallMs();
+    this.#lastLogged = undefined;
   }
 
   report(): SyncReport {
     const all = [...this.#entries]
       .flatMap(([repo, entries]) => [...entries].map(([reference, entry]) => ({ repo, reference, entry })))
       .toSorted((left, right) => left.entry.sinceMs - right.entry.sinceMs);
-    const failed = all.filter(({ entry }) => entry.problem !== undefined).slice(0, SYNC_PROBLEMS_MAX);
+    const open = all.filter(({ entry }) => entry.problem?.kind !== "blocked");
+    // Blocked images come last, so that they hide no failure.
+    const failed = [...open, ...all.filter(({ entry }) => entry.problem?.kind === "blocked")].filter(({ entry }) => entry.problem !== undefined).slice(0, SYNC_PROBLEMS_MAX);
     const problems = failed.flatMap(({ repo, reference, entry: { problem, sinceMs } }) =>
       problem === undefined
         ? []
@@ -100,11 +109,11 @@ export class FollowProgress {
             since: new Date(sinceMs).toISOString(),
           },
     );
-    const [oldest] = all;
+    const [oldest] = open;
     return {
       ...this.#rule,
       ...(this.#checkedMs === undefined ? {} : { checkedAt: new Date(this.#checkedMs).toISOString() }),
-      behind: all.filter(({ entry }) => entry.isWaiting).length,
+      behind: open.filter(({ entry }) => entry.isWaiting).length,
       ...(oldest === undefined ? {} : { behindSince: new Date(oldest.entry.sinceMs).toISOString() }),
       copied: this.copied,
       pruned: this.pruned,
@@ -122,6 +131,7 @@ export class FollowProgress {
 export function kindOf(cause: unknown): string {
   if (cause instanceof UpstreamError) return cause.kind;
   if (cause instanceof UnprunedError) return "unpruned";
+  if (cause instanceof BlockedError) return "blocked";
   if (cause instanceof QuotaExceededError) return "quota";
   if (!(cause instanceof RegistryError)) return "unreachable";
   if (cause.cause instanceof UpstreamError) return cause.cause.kind;

@@ -6,6 +6,7 @@ import { type } from "../../support/clients/cli-session.ts";
 import { expectStatus, jsonOf } from "../../support/clients/registry-client.ts";
 import { eventually } from "../../support/eventually.ts";
 import { artifact, type Content, config, EMPTY, image, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { startRoundRobin } from "../../support/servers/round-robin.ts";
 import { startSecuredNode } from "../accounts/secured-node.ts";
@@ -124,4 +125,20 @@ test("a lost right and a removed robot delete nothing, are reported, and end wha
   // The open stream ends, and the next is refused.
   await eventually(async () => JSON.stringify(await status()).includes("check the login in upstreamAuthFile"));
   expect(await held()).toEqual(before);
+});
+
+test("an image that a gate at the Meridian blocks is no failure, and follows once it is signed", async () => {
+  await using site = await start();
+  const { hub, policy, meridian, status, held, push } = site;
+  const signer = new Signer();
+  const text = JSON.stringify({ security: [{ match: "shop/**", signedBy: [signer.publicKey] }] });
+  expectStatus(await hub.admin.api("PUT", "policies", { text }), 200);
+  const { digest } = await push("shop/app", "v1");
+  await meridian(`policy apply ${policy}`);
+  await expect.poll(status).toMatchObject({ rules: [{ state: "current", problems: [{ reference: "v1", kind: "blocked" }] }] });
+
+  await hub.admin.pushManifest("shop/app", signatureTag(digest), ...signer.sign(digest));
+
+  await expect.poll(async () => await held()).toMatchObject({ tags: expect.arrayContaining([{ tag: "v1", digest }]) });
+  await expect.poll(status).toMatchObject({ rules: [{ state: "current", problems: [] }] });
 });

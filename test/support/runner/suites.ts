@@ -36,7 +36,7 @@ const BASIC = [
   "simulation/runner/first-seeds",
   "simulation/security/gate",
   "simulation/space/margin",
-  "simulation/upstreams/manifests",
+  "simulation/upstreams/{manifests,prune}",
   "e2e/readme",
 ];
 

@@ -5,7 +5,7 @@ import { mergeConflicting, parsePolicy } from "../../../../shared/policy/policy.
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
 import { removedProtections } from "../../../../shared/policy/removed-protections.ts";
 import { upstreamJson } from "../../../../shared/policy/sections/upstreams.ts";
-import { upstreamWarnings } from "../../../../shared/policy/upstream-checks.ts";
+import { upstreamLosses, upstreamWarnings } from "../../../../shared/policy/upstream-checks.ts";
 import { upstreamForHost } from "../../../../shared/policy/upstream-names.ts";
 
 const url = "https://hub.test";
@@ -21,6 +21,9 @@ test.each([
   [{ default: true }, "default is set for hub/a too"],
   [{ allow: "app,web" }, "{app,web}"],
   [{ unusedFor: "0s" }, "unusedFor must be more than 0"],
+  [{ follow: [{ match: "app,web" }] }, "{app,web}"],
+  [{ follow: [{ match: "app", every: "0s" }] }, "every must be at least 1s"],
+  [{ follow: [{ match: "app", platforms: ["amd64"] }] }, 'a platform such as "linux/amd64"'],
   [{ url: WITH_PASSWORD }, "upstreamAuthFile"],
   [{ url: `${url}/v2?secret` }, "without a query"],
   [{ url: `${url}/v2/project` }, "as in the name of an image"],
@@ -116,4 +119,29 @@ test("a plan does not promise that cached images stay when retention takes over 
     expect(text).toContain("retention rule 2 (**) takes the place of unusedFor");
     expect(text).not.toContain("stays");
   }
+});
+
+test("release 0.2.0 is shown an upstream without its follow rules", () => {
+  const { extended, later } = storedTextOf("as written", { upstreams: [{ ...hub, follow: [{ match: "app" }] }] });
+
+  expect(extended?.text).toContain(JSON.stringify({ upstreams: [hub] }));
+  expect(later).toEqual([{ text: "as written", keys: ["upstreams[].follow"], protocol: 4 }]);
+});
+
+test("a follow rule finds Docker Hub's official images by their short names", () => {
+  const { upstreams } = parsePolicy({ upstreams: [{ prefix: "docker.io", url, follow: [{ match: "{nginx,acme/app}" }] }] });
+
+  expect(upstreams[0]?.follow[0]?.match.pattern).toBe("{library/nginx,acme/app}");
+});
+
+test("a plan points out a follow rule that can match nothing, and one that begins to prune", () => {
+  const follow = [{ match: "hub/a/app" }, { match: "web" }, { match: "app", tags: "v*", prune: true }];
+  const before = parsePolicy({ upstreams: [{ ...hub, allow: "app" }] });
+  const after = parsePolicy({ upstreams: [{ ...hub, allow: "app", follow }] });
+
+  expect([...upstreamWarnings(after), ...upstreamLosses(before, after)].map(({ message }) => message)).toEqual([
+    "upstream hub/a: follow hub/a/app is matched against names without the prefix",
+    "upstream hub/a: follow web copies nothing, because it is outside allow",
+    "upstream hub/a: app:v* is deleted here when the upstream deletes it",
+  ]);
 });
