@@ -98,7 +98,9 @@ export class FollowProgress {
       .toSorted((left, right) => left.entry.sinceMs - right.entry.sinceMs);
     const open = all.filter(({ entry }) => entry.problem?.kind !== "blocked");
     // Blocked images come last, so that they hide no failure.
-    const failed = [...open, ...all.filter(({ entry }) => entry.problem?.kind === "blocked")].filter(({ entry }) => entry.problem !== undefined).slice(0, SYNC_PROBLEMS_MAX);
+    const failed = [...open, ...all.filter(({ entry }) => entry.problem?.kind === "blocked")]
+      .filter(({ entry }) => entry.problem !== undefined)
+      .slice(0, SYNC_PROBLEMS_MAX);
     const problems = failed.flatMap(({ repo, reference, entry: { problem, sinceMs } }) =>
       problem === undefined
         ? []

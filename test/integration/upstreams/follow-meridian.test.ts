@@ -135,7 +135,9 @@ test("an image that a gate at the Meridian blocks is no failure, and follows onc
   expectStatus(await hub.admin.api("PUT", "policies", { text }), 200);
   const { digest } = await push("shop/app", "v1");
   await meridian(`policy apply ${policy}`);
-  await expect.poll(status).toMatchObject({ rules: [{ state: "current", problems: [{ reference: "v1", kind: "blocked" }] }] });
+  await expect
+    .poll(status)
+    .toMatchObject({ rules: [{ state: "current", problems: [{ reference: "v1", kind: "blocked" }] }] });
 
   await hub.admin.pushManifest("shop/app", signatureTag(digest), ...signer.sign(digest));
 

@@ -129,7 +129,9 @@ test("release 0.2.0 is shown an upstream without its follow rules", () => {
 });
 
 test("a follow rule finds Docker Hub's official images by their short names", () => {
-  const { upstreams } = parsePolicy({ upstreams: [{ prefix: "docker.io", url, follow: [{ match: "{nginx,acme/app}" }] }] });
+  const { upstreams } = parsePolicy({
+    upstreams: [{ prefix: "docker.io", url, follow: [{ match: "{nginx,acme/app}" }] }],
+  });
 
   expect(upstreams[0]?.follow[0]?.match.pattern).toBe("{library/nginx,acme/app}");
 });
