@@ -109,6 +109,8 @@ export class ImageCopier {
     await expectTagWritable(metadata.reader, policy.current(), { repo: from.repo, tag }, digest);
     const wasHeld = (await metadata.reader.manifest(from.repo, digest)) !== undefined;
     const manifests = await this.#complete(copy, digest, 0, true);
+    // An event, a pull or another node may have been faster.
+    if ((await metadata.reader.tag(from.repo, tag))?.digest !== shown) return manifests;
     await storeManifest(this.#deps, from, await this.#manifest(copy, digest), { tag, shown, wasHeld });
     this.#progress.copied += 1;
     return manifests;

@@ -76,6 +76,9 @@ export async function listedNames(
     const names = namesIn(rule.match.pattern) ?? (await answered(deps, list, signal));
     if (names !== undefined) return names;
   } catch (cause) {
+    if (cause instanceof UpstreamError && cause.kind === "invalid") {
+      throw new UpstreamError("invalid", `its catalogue cannot be read (${cause.message}): check the url`);
+    }
     if (!(cause instanceof UpstreamError) || cause.kind !== "denied") throw cause;
     const login = "check the login in upstreamAuthFile";
     const hint = deps.upstreamAccess.isMeridian(upstream) ? login : `${login}; ${advice}`;
