@@ -25,6 +25,7 @@ import { type Cell, chosenCells, isChosen } from "./cells.ts";
 import { judgeFourNodes, judgeTwentyFourNodes } from "./cluster.ts";
 import { type ColdPair, pullCold } from "./cold-pull.ts";
 import { measureConsole } from "./console.ts";
+import { judgeEdgeRelease, judgeEdgeRound, judgeIdleEdges } from "./edge.ts";
 import { measureGc } from "./gc.ts";
 import {
   type BenchServer,
@@ -107,6 +108,9 @@ const SOLO_CELLS = {
   "upstream-second-region": judgeUpstreamSecondRegion,
   "upstream-hit": judgeUpstreamHit,
   "upstream-memory": judgeUpstreamMemory,
+  "edge-release": judgeEdgeRelease,
+  "edge-idle": judgeIdleEdges,
+  "edge-round": judgeEdgeRound,
   "transfer-memory": judgeTransferMemory,
   "small-images": judgeSmallImages,
   "cluster-4": judgeFourNodes,

@@ -5,7 +5,11 @@ import { type Address, Exchange, expectStatus, requestHead } from "./exchange.ts
 import type { Dataset } from "./measure.ts";
 
 /** Adds `tags` tags to the repository of `stock`. */
-export async function crowd(address: Address, { repository, parts }: Dataset, tags: number): Promise<void> {
+export async function crowd(
+  address: Address,
+  { repository, parts }: Pick<Dataset, "repository" | "parts">,
+  tags: number,
+): Promise<void> {
   const image = uniqueManifest(...parts);
   const target = `/v2/${repository}/manifests/${digestOf(image.bytes)}`;
   const exchange = new Exchange(address);
