@@ -23,7 +23,7 @@ const SyncRuleSchema = Type.Object(RULE_FIELDS);
 export type SyncRule = Static<typeof SyncRuleSchema>;
 
 const PROGRESS_FIELDS = {
-  checkedAt: Type.Optional(Type.String({ description: "When everything that the rule matches was last compared." })),
+  checkedAt: Type.Optional(Type.String({ description: "When the last round over all that the rule matches ended." })),
   behind: count("Images that are still to be copied."),
   behindSince: Type.Optional(Type.String({ description: "Since when an image has waited, or the rule has failed." })),
   copied: count("Images, since the node's start."),
@@ -39,7 +39,7 @@ export const SyncReportsSchema = Type.Array(SyncReportSchema);
 const RULE_STATUS = Type.Object({
   ...RULE_FIELDS,
   state: Type.Enum(["current", "behind", "failing", "unknown"], {
-    description: "unknown: no node that answered has compared both sides yet.",
+    description: "unknown: no node that answered has ended a round yet.",
   }),
   nodes: Type.Array(Type.String(), { description: "Those that work on the rule. The numbers are their sums." }),
   ...PROGRESS_FIELDS,

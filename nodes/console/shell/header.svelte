@@ -104,7 +104,7 @@
     overflow: hidden;
     text-overflow: ellipsis;
   }
-  @media (width < 78rem) {
+  @media (width < 80rem) {
     header {
       gap: 0;
     }

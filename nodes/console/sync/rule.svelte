@@ -34,7 +34,7 @@
       It fell behind <Time at={behindSince} />.
     {/if}
     {#if checkedAt}
-      Both sides were compared <Time at={checkedAt} />.
+      Last checked <Time at={checkedAt} />.
     {/if}
   </p>
 </Card>
