@@ -12,6 +12,7 @@ const QUERIES: ReadonlySet<string> = new Set(["/token", pathOf(POLICIES_API.test
 const UPKEEP = [
   "/sessions",
   "/sso",
+  "/logins",
   "/policies/plan",
   "/wait",
   "/verify",
