@@ -123,15 +123,16 @@ describe("exports to a docker-registry", { ...needs("distribution"), timeout: 3 
     await expectSameDigests();
   });
 
-  test("an upload that kill -9 breaks off is repeated", async () => {
+  test("a large layer arrives whole after kill -9 at the start of its export", async () => {
     const bytes = randomBytes(30_000_000);
+    const digest = sha256(bytes);
     await push("eu", "large", bytes);
-    await eventually(async () => target.logged.some((line) => line.includes(sha256(bytes))), WITHIN_MS);
+    await eventually(async () => target.logged.some((line) => line.includes(digest)), WITHIN_MS);
     for (const node of lab.nodes) await node.kill();
     await Promise.all(lab.nodes.map(async (node) => await node.restart()));
 
     await expectSameDigests();
-    expect(sha256(await read(`blobs/${sha256(bytes)}`))).toBe(sha256(bytes));
+    expect(sha256(await read(`blobs/${digest}`))).toBe(digest);
   });
 
   test("each side of a cut exports its pushes, and a tag that both have moved ends as it does here", async () => {
