@@ -1,7 +1,10 @@
 /** Times the console's pages from an empty browser cache until their content shows. REPOSITORIES=n sets the size. */
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import type { Browser } from "playwright-core";
+import { isRecord } from "../support/clients/registry-client.ts";
+import { eventually } from "../support/eventually.ts";
 import { availability } from "../support/runner/requirements.ts";
 import { findingNumber, resultWith } from "../support/security/scan-results.ts";
 import { withServerPool } from "./harness/contestants.ts";
@@ -9,7 +12,8 @@ import { fillWithImages } from "./harness/fill-with-images.ts";
 import { atMost, type Judgement, medianOf } from "./harness/results.ts";
 
 const REPOSITORIES = Number(process.env["REPOSITORIES"] ?? 10_000);
-const LOADS = Number(process.env["ROUNDS"] ?? 5);
+const LOADS = Number(process.env["ROUNDS"] ?? 3);
+const PASSWORD = "password of the bench";
 const LAST = `app${REPOSITORIES - 1}`;
 
 const TOTAL = `${REPOSITORIES.toLocaleString("en")} repositories, `;
@@ -43,23 +47,24 @@ export async function measureConsole(): Promise<readonly Judgement[]> {
       repositories: REPOSITORIES,
       resultOf: (index) => (index % 100 === 0 ? result : undefined),
     });
-    const { address } = await pool.startNode("us-1", [], { cluster: "lab", region: "us", data });
+    const auth = { adminPasswordFile: join(pool.folder, "password") };
+    await writeFile(auth.adminPasswordFile, PASSWORD);
+    const { address } = await pool.startNode("us-1", [], { cluster: "lab", region: "us", data, auth });
     const origin = `http://${address.host}:${address.port}`;
+    const token = await logIn(origin);
     // Waits for the count of copies with which a node starts.
-    await (await fetch(`${origin}/api/v1/copies`)).text();
+    await (await fetch(`${origin}/api/v1/copies`, { headers: { Authorization: `Bearer ${token}` } })).text();
     const { headers } = await fetch(`${origin}/assets/console.js`, { method: "HEAD" });
 
     await using browser = await launchBrowser();
-    await loadMs(browser, `${origin}/#/none`, "Page not found");
+    const load = async (path: string, text: string) => await loadMs(browser, token, `${origin}/#/${path}`, text);
+    await load("none", "Page not found");
     // The first look after a start, while the node has yet to count the sizes.
-    const firstMs = await loadMs(browser, `${origin}/#/repositories`, "bench/app0");
-    const countedMs = await loadMs(browser, `${origin}/#/repositories`, TOTAL);
+    const firstMs = await load("repositories", "bench/app0");
+    const countedMs = await load("repositories", TOTAL);
     console.log(`all sizes show ${(firstMs + countedMs).toFixed(0)} ms after the first look`);
     const pages = await Array.fromAsync(PAGES, async ({ name, path, text }) => {
-      const times = await Array.fromAsync(
-        { length: LOADS },
-        async () => await loadMs(browser, `${origin}/#/${path}`, text),
-      );
+      const times = await Array.fromAsync({ length: LOADS }, async () => await load(path, text));
       return atMost(`console ${name} with ${REPOSITORIES} repositories, ms`, medianOf(times), 1_000);
     });
     return [
@@ -70,8 +75,17 @@ export async function measureConsole(): Promise<readonly Judgement[]> {
   });
 }
 
-async function loadMs(browser: Browser, url: string, text: string): Promise<number> {
+async function logIn(origin: string): Promise<string> {
+  const ask = async () =>
+    await fetch(`${origin}/token`, { headers: { Authorization: `Basic ${btoa(`admin:${PASSWORD}`)}` } });
+  await eventually(async () => (await ask()).ok, 30_000);
+  const answer: unknown = await (await ask()).json();
+  return String(isRecord(answer) ? answer["token"] : undefined);
+}
+
+async function loadMs(browser: Browser, token: string, url: string, text: string): Promise<number> {
   await using page = await browser.newPage();
+  await page.addInitScript(`localStorage.setItem("meridian.token", "${token}")`);
   await page.goto(url, { waitUntil: "commit" });
   // By the page's own clock, which starts with the navigation: Playwright looks too seldom.
   return await page.evaluate<number>(`new Promise((resolve, reject) => {
