@@ -143,6 +143,14 @@ describe("in a region without a scanner", needs("trivy"), () => {
     await page.getByRole("row", { name: /team\/app:v1.*arm64.*musl.*fixed in 1.2.5-r1/ }).waitFor();
     expect(await axeFindings(page)).toEqual([]);
 
+    for (const tag of ["v1-a", "v1-b"]) await ap.admin.pushManifest("team/app", tag, BOTH);
+    await page.reload();
+    await page.getByText("2 more tags").waitFor();
+    expect(await page.getByRole("link", { name: "v1-b" }).count()).toBe(0);
+    await page.getByText("2 more tags").click();
+    await page.getByRole("link", { name: "v1-b" }).waitFor();
+    for (const tag of ["v1-a", "v1-b"]) await ap.admin.delete(`/v2/team/app/manifests/${tag}`);
+
     await page.getByRole("link", { name: "team/app:v1" }).click();
     await page.getByText("Pulls get a warning").waitFor();
     await page.getByText("1 critical").waitFor();
