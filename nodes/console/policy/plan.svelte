@@ -2,7 +2,12 @@
   import type { Snippet } from "svelte";
   import type { PolicyPlanJson } from "../../../shared/api/policies.ts";
   import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
-  import { describeClockJump, describeCoverage, describeExport, describeTakenTags } from "../../../shared/policy/plan-text.ts";
+  import {
+    describeClockJump,
+    describeCoverage,
+    describeExport,
+    describeTakenTags,
+  } from "../../../shared/policy/plan-text.ts";
   import Card from "../ui/card.svelte";
   import { shorten } from "../ui/format.ts";
   import GatePlan from "./gate-plan.svelte";

@@ -32,9 +32,7 @@ export type FollowRule = Rule & {
 };
 
 export function parseFollowRule(rule: Static<typeof FOLLOW_RULE>, index: number, isOfDockerHub = false): FollowRule {
-  const names = isOfDockerHub ? namesIn(rule.match) : undefined;
-  const full = names?.map((name) => (name.includes("/") ? name : `library/${name}`));
-  const match = full === undefined ? rule.match : full.length === 1 ? full.join("") : `{${full.join(",")}}`;
+  const match = isOfDockerHub ? withLibrary(rule.match) : rule.match;
   return {
     ...parseRule({ ...rule, match }, index),
     platforms: rule.platforms?.map((text) => {
@@ -50,4 +48,11 @@ export function parseFollowRule(rule: Static<typeof FOLLOW_RULE>, index: number,
 export function namesIn(pattern: string): readonly RepositoryName[] | undefined {
   const alternatives = expand(pattern);
   return alternatives?.every(isRepositoryName) === true ? [...new Set(alternatives)] : undefined;
+}
+
+/** At Docker Hub a name of one part is below `library/`. A glob with a wildcard stays as it is. */
+function withLibrary(match: string): string {
+  const names = namesIn(match)?.map((name) => (name.includes("/") ? name : `library/${name}`));
+  if (names === undefined) return match;
+  return names.length === 1 ? names.join("") : `{${names.join(",")}}`;
 }
