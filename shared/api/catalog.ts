@@ -43,7 +43,9 @@ export type CatalogEntryJson = Static<typeof EntrySchema>;
 export const CatalogSchema = Type.Object({
   entries: Type.Array(EntrySchema),
   total: Type.Object({ repositories: count("On all pages."), sizeBytes: SIZE }),
-  isCounting: Type.Boolean({ description: "Some figures are still missing, so the order may change. Ask again." }),
+  isCounting: Type.Boolean({
+    description: "Some figures are still missing or old, so the order may change. Ask again.",
+  }),
   ...PullCoverageSchema.properties,
   next: NEXT_PAGE,
 });

@@ -6,7 +6,14 @@
 import { X509Certificate } from "node:crypto";
 import { BUNDLE_V01_MEDIA_TYPE, type Bundle, bundleFromJSON } from "@sigstore/bundle";
 import { TrustedRoot as RootMessage } from "@sigstore/protobuf-specs";
-import { toSignedEntity, toTrustMaterial, VerificationError, Verifier } from "@sigstore/verify";
+import {
+  type SignedEntity,
+  type Signer,
+  toSignedEntity,
+  toTrustMaterial,
+  VerificationError,
+  Verifier,
+} from "@sigstore/verify";
 import { Type } from "typebox";
 import { sha256 } from "../encoding/sha256.ts";
 import { messageOf } from "../oci/errors.ts";
@@ -55,12 +62,23 @@ function verifiedSigner(signature: KeylessSignature, root: TrustedRoot): Identit
     const bundle = bundleFromJSON(signature.format === "bundle" ? signature.bundle : bundleOf(signature));
     const entity = toSignedEntity(bundle, signature.format === "simple" ? Buffer.from(signature.payload) : undefined);
     if (entity.tlogEntries.length === 0) return "has no entry in a transparency log";
-    const { subjectAlternativeName: identity, extensions } = verifierFor(root, bundle).verify(entity).identity ?? {};
+    const { subjectAlternativeName: identity, extensions } = verify(verifierFor(root, bundle), entity).identity ?? {};
     const issuer = extensions?.issuer;
     return identity === undefined || issuer === undefined ? "names no identity and issuer" : { identity, issuer };
   } catch (cause) {
     // The library's parsers throw errors of any class.
     return cause instanceof VerificationError ? faultOf(cause) : `is malformed (${shown(messageOf(cause))})`;
+  }
+}
+
+/** The library refuses any timestamp that it cannot verify, although the log's signed time is enough. */
+function verify(verifier: Verifier, entity: SignedEntity): Signer {
+  try {
+    return verifier.verify(entity);
+  } catch (cause) {
+    if (!(cause instanceof VerificationError) || cause.code !== "TIMESTAMP_ERROR") throw cause;
+    const timestamps = entity.timestamps.filter(({ $case }) => $case === "transparency-log");
+    return verifier.verify({ ...entity, timestamps });
   }
 }
 

@@ -11,7 +11,9 @@ import type { PullRecorder } from "./pull-recorder.ts";
 const ASK_TIMEOUT_MS = 5_000;
 /** Every member reads all its records, so an answer is kept many times as long as it took. */
 const KEPT_PER_MS = 20;
-const KEPT_MS_MAX = 30_000;
+const KEPT_MS_MAX = 20_000;
+/** Until then an answer is still shown while the next is on its way. */
+const SHOWN_MS_MAX = 30_000;
 
 type RepositoryPullsDeps = AskMembersDeps &
   Pick<Ports, "clock"> & {
@@ -26,6 +28,7 @@ export type PullsByRepository = Pick<LastPulls, "completeSinceMs" | "unanswered"
 export class RepositoryPulls {
   readonly #deps: RepositoryPullsDeps;
   #latest: PullsByRepository | undefined;
+  #askedMs = Number.NEGATIVE_INFINITY;
   #keptUntilMs = Number.NEGATIVE_INFINITY;
   #asking: Promise<void> | undefined;
 
@@ -33,9 +36,9 @@ export class RepositoryPulls {
     this.#deps = deps;
   }
 
-  /** `undefined` until the first `refresh` has ended. */
+  /** `undefined` until a `refresh` has ended, and again when that is long ago. */
   get latest(): PullsByRepository | undefined {
-    return this.#latest;
+    return this.#deps.clock.monotonicMs() - this.#askedMs <= SHOWN_MS_MAX ? this.#latest : undefined;
   }
 
   /** Callers share one question, which goes on when they stop waiting. */
@@ -68,6 +71,7 @@ export class RepositoryPulls {
     const options = { needs: "repositoryPulls", timeoutMs: ASK_TIMEOUT_MS, signal: workers.signal } as const;
     const [{ unanswered }] = await Promise.all([askMembers(this.#deps, options, ask), ask(pulls, workers.signal)]);
     this.#latest = { pulledMs, completeSinceMs, unanswered: [...unanswered.keys()].toSorted() };
+    this.#askedMs = beganMs;
     const endedMs = clock.monotonicMs();
     this.#keptUntilMs = endedMs + Math.min(KEPT_MS_MAX, KEPT_PER_MS * (endedMs - beganMs));
   }

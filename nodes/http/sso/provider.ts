@@ -84,11 +84,11 @@ export class Provider {
         const hasNext = scopeChoice + 1 < this.#scopeChoices(configuration).length;
         throw refusal(`${describe(cause)}; check auth.sso.scopes`, hasNext ? { scopeChoice: scopeChoice + 1 } : {});
       });
-      return await this.#answerIn(tokens, configuration);
+      return await this.#answerIn(tokens, configuration, scopeChoice);
     }, secrets);
   }
 
-  async startDevice(scopeChoice = 0): Promise<openid.DeviceAuthorizationResponse> {
+  async startDevice(scopeChoice = 0): Promise<openid.DeviceAuthorizationResponse & { readonly scopeChoice: number }> {
     return await this.#call(async (configuration) => {
       if (configuration.serverMetadata().device_authorization_endpoint === undefined) {
         throw refusal("the provider does not offer the device flow", {
@@ -96,21 +96,23 @@ export class Provider {
         });
       }
       const [scope = "openid", next] = this.#scopeChoices(configuration).slice(scopeChoice);
-      return await openid.initiateDeviceAuthorization(configuration, { scope }).catch(async (cause: unknown) => {
+      try {
+        return { ...(await openid.initiateDeviceAuthorization(configuration, { scope })), scopeChoice };
+      } catch (cause) {
         if (errorCodeOf(cause) !== "invalid_scope" || next === undefined) throw cause;
         this.#logFailure(cause, []);
         return await this.startDevice(scopeChoice + 1);
-      });
+      }
     });
   }
 
   /** Asks once. Source: RFC 8628, section 3.5. */
-  async pollDevice(deviceCode: string): Promise<Answer | "authorization_pending" | "slow_down"> {
+  async pollDevice(deviceCode: string, scopeChoice: number): Promise<Answer | "authorization_pending" | "slow_down"> {
     return await this.#call(
       async (configuration) => {
         try {
           const tokens = await openid.genericGrantRequest(configuration, DEVICE_GRANT, { device_code: deviceCode });
-          return await this.#answerIn(tokens, configuration);
+          return await this.#answerIn(tokens, configuration, scopeChoice);
         } catch (cause) {
           const code = errorCodeOf(cause);
           if (code === "authorization_pending" || code === "slow_down") return code;
@@ -121,7 +123,7 @@ export class Provider {
     );
   }
 
-  async #answerIn(tokens: Tokens, configuration: openid.Configuration): Promise<Answer> {
+  async #answerIn(tokens: Tokens, configuration: openid.Configuration, scopeChoice: number): Promise<Answer> {
     const signed = tokens.claims();
     if (signed === undefined || signed.sub === "") throw refusal("the provider sent no ID token with a subject");
     const { iss: issuer, sub: subject } = signed;
@@ -131,7 +133,10 @@ export class Provider {
     const claims = { ...more.claims, ...signed };
     const { groups, problem = more.problem } = groupsIn(claims, this.#settings.groupsClaim);
     const person = { issuer, subject, label: labelIn(claims) ?? subject, groups };
-    return { person, unmet: unmetIn(claims, groups, this.#settings), problem };
+    const unmet = unmetIn(claims, groups, this.#settings);
+    const scope = this.#scopeChoices(configuration)[scopeChoice] ?? "openid";
+    const fewerScopes = `the login asked only for the scopes ${scope}; check auth.sso.scopes`;
+    return { person, unmet, problem: problem ?? (unmet.length > 0 && scopeChoice > 0 ? fewerScopes : undefined) };
   }
 
   /** The ID token has said who the person is, so a failure here stops no login. */
@@ -156,7 +161,8 @@ export class Provider {
     const { scopes } = this.#settings;
     if (scopes !== undefined) return [[...new Set(["openid", ...scopes])].join(" ")];
     const hasGroups = configuration.serverMetadata().scopes_supported?.includes("groups") === true;
-    return [...(hasGroups ? ["openid profile email groups"] : []), "openid profile email", "openid"];
+    const choices = ["openid profile email groups", "openid profile email", "openid groups", "openid"];
+    return choices.filter((scope) => hasGroups || !scope.endsWith("groups"));
   }
 
   /** `secrets` are those that the call sends, besides the client's. */

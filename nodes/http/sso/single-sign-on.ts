@@ -39,7 +39,7 @@ const POLL_SECONDS_DEFAULT = 5;
 const TERMINAL_POLL_MS = 1_000;
 const LABELS = { console: "console", terminal: "meridian login" } as const;
 
-const DEVICE_FLOW = Type.Object({ deviceCode: Type.String() });
+const DEVICE_FLOW = Type.Object({ deviceCode: Type.String(), scopeChoice: Type.Optional(Type.Integer()) });
 const TERMINAL_FLOW = Type.Object({ request: Type.String() });
 
 type Terms = { readonly label: string; readonly id?: string; readonly expiresMs?: number };
@@ -122,7 +122,7 @@ export class SingleSignOn {
     const started = await this.#provider.startDevice();
     const expiresInMs = Math.min(started.expires_in * 1000, FLOW_MS_MAX);
     return {
-      flow: await this.#seal({ deviceCode: started.device_code }, expiresInMs),
+      flow: await this.#seal({ deviceCode: started.device_code, scopeChoice: started.scopeChoice }, expiresInMs),
       url: started.verification_uri_complete ?? started.verification_uri,
       userCode: started.user_code,
       intervalMs: (started.interval ?? POLL_SECONDS_DEFAULT) * 1000,
@@ -134,7 +134,7 @@ export class SingleSignOn {
     const { flow, begunMs } = await openFlow(sealed, DEVICE_FLOW, this.#context());
     this.#budget.spend("pollDevice", client);
     return await this.#attempt(client, async () => {
-      const answer = await this.#provider.pollDevice(flow.deviceCode);
+      const answer = await this.#provider.pollDevice(flow.deviceCode, flow.scopeChoice ?? 0);
       if (typeof answer === "string") return { slowDown: answer === "slow_down" };
       return { login: await passwordOf(await this.#admit(answer, client, { begunMs, label: LABELS.terminal })) };
     });

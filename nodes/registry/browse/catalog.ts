@@ -58,7 +58,11 @@ export class Catalog {
    * Cuts a page from the result of `all`. Repositories that the caller may not list leave no trace in it.
    * @throws {RegistryError} `UNSUPPORTED` (400) when `after` is no cursor.
    */
-  async page(all: readonly CountedRepository[], request: CatalogRequest, caller: Caller): Promise<CatalogPage> {
+  async page(
+    all: readonly CountedRepository[],
+    request: CatalogRequest,
+    caller: Pick<Caller, "mayList">,
+  ): Promise<CatalogPage> {
     const { totals, pulls: asked } = this.#deps;
     const { text, prefix, isGrouped, order } = request;
     await this.#waitBriefly(Promise.all([totals.refresh(all), asked.refresh()]));
@@ -88,7 +92,7 @@ export class Catalog {
     return {
       entries: await Promise.all(entries.map(async (row) => await this.#entryOf(row, order))),
       total: { repositories: shown.length, ...(sizeBytes === undefined ? {} : { sizeBytes }) },
-      isCounting: sizeBytes === undefined || pulls === undefined,
+      isCounting: sizeBytes === undefined || totals.isOverdue || pulls === undefined,
       next,
       pulls,
     };

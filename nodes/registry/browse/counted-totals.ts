@@ -15,6 +15,8 @@ import type { CountedRepository } from "../../storage/reader/lists.ts";
 const STEP_MANIFESTS = 2_000;
 /** A large repository that changes all the time is counted again only after so long for each hundred manifests. */
 const REST_MS_PER_HUNDRED = 200;
+/** Until then the earlier totals count as complete while the changes are being counted. */
+const OVERDUE_MS = 30_000;
 const EMPTY: RepositoryTotal = { sizeBytes: 0, pushedMs: 0 };
 
 type CountedTotalsDeps = Pick<Ports, "clock"> & {
@@ -33,6 +35,7 @@ export class CountedTotals {
   readonly #current = new Set<RepositoryName>();
   readonly #asked = new Notifier();
   #runs: Run[] = [];
+  #finishedMs = Number.NEGATIVE_INFINITY;
   #done: PromiseWithResolvers<void> | undefined;
 
   constructor(deps: CountedTotalsDeps) {
@@ -49,6 +52,11 @@ export class CountedTotals {
     });
   }
 
+  /** Whether counting is under way, and the totals are from long ago meanwhile. */
+  get isOverdue(): boolean {
+    return this.#deps.clock.monotonicMs() - this.#finishedMs > OVERDUE_MS;
+  }
+
   /** `undefined` until it has been counted once. */
   of(repo: RepositoryName): Readonly<RepositoryTotal> | undefined {
     return this.#totals.get(repo)?.total;
@@ -63,6 +71,7 @@ export class CountedTotals {
       this.#asked.notify();
     }
     await this.#done?.promise;
+    this.#finishedMs = this.#deps.clock.monotonicMs();
   }
 
   #runsOf(all: readonly CountedRepository[]): Run[] {

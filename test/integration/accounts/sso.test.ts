@@ -294,10 +294,13 @@ describe("a code for the console", () => {
     },
   );
 
-  test("still works when the provider blocks the device flow after it has started", async () => {
-    provider.answers.set("/token", [400, { error: "invalid_grant", error_description: "blocked by a policy" }]);
+  test.each([
+    ["the provider", 400, { error: "invalid_grant", error_description: "blocked by a policy" }, "blocked by a policy"],
+    ["a firewall", 403, {}, "status code (403)"],
+  ])("still works when %s blocks the device flow after it has started", async (_, status, body, logged) => {
+    provider.answers.set("/token", [status, body]);
     const { url, code, ended } = await startTerminal(eu.registry, environmentOfClient());
-    await eventually(async () => eu.logged.join().includes("blocked by a policy"), 30_000);
+    await eventually(async () => eu.logged.join().includes(logged), 30_000);
     provider.answers.clear();
     expectStatus(await post(eu, "terminal/confirm", { ...(await returned()), ...typedFrom(url, code) }), 200);
 
@@ -390,6 +393,7 @@ describe("what is optional at the provider stops no login", () => {
 
     expect(refused).toMatch(/auth\.sso\.scopes.*"scopeChoice":1/);
     expect(await scopeOf({ scopeChoice: 1 })).toBe("openid profile email");
+    expect(await scopeOf({ scopeChoice: 2 })).toBe("openid groups");
     expect(await scopeOf({})).toBe("openid profile email groups");
     expect((await logInByDevice(eu.registry)).exitCode).toBe(0);
   });
@@ -414,8 +418,8 @@ describe("auth.sso.require", () => {
     return strict.stop;
   });
 
-  async function finish(path: string, subject: string, json = {}): Promise<Reply> {
-    const started = await post(strict, "browser", { origin: BALANCER });
+  async function finish(path: string, subject: string, json = {}, scopes = {}): Promise<Reply> {
+    const started = await post(strict, "browser", { origin: BALANCER, ...scopes });
     const url = await provider.logIn(field(started, "url"), subject);
     return await post(strict, path, { flow: field(started, "flow"), url, ...json });
   }
@@ -454,6 +458,18 @@ describe("auth.sso.require", () => {
     expect((await erin.get("/v2/")).status).toBe(200);
 
     provider.answers.clear();
+    provider.refusedScopes = ["groups"];
+    const device = await post(strict, "device");
+    await provider.logIn(field(device, "url"), "erin");
+    for (const reply of [
+      await finish("browser/finish", "erin", {}, { scopeChoice: 1 }),
+      await post(strict, "device/poll", { flow: field(device, "flow") }),
+    ]) {
+      expect(refusalIn(reply)).toContain("asked only for the scopes openid profile email;");
+    }
+    expect((await erin.get("/v2/")).status).toBe(200);
+
+    provider.refusedScopes = [];
     provider.people.set("erin", { ...inside, groups: [] });
     expectStatus(await finish("browser/password", "erin", { label: "renewed" }), 403);
     expect((await erin.get("/v2/")).status).toBe(401);

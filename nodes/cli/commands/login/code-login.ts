@@ -74,7 +74,9 @@ async function byDeviceIfAllowed(node: ManagementClient, session: Session): Prom
 }
 
 function isAboutFlow(problem: string): boolean {
-  return /the provider answered (?!access_denied)|not confirmed in time|took too long/.test(problem);
+  return /the provider answered (?!access_denied)|unexpected (?:HTTP )?response|not confirmed in time|took too long/.test(
+    problem,
+  );
 }
 
 async function awaitLogin(

@@ -107,6 +107,12 @@ test("a log entry without a signed time needs a timestamp by an authority of the
   expect(await check(await sigstore.sign(IMAGE, "bundle", { logEntry: "proof" }))).toContain("has no trusted time");
 });
 
+test("the log's signed time is enough beside a timestamp by an authority that the root does not have", async () => {
+  const stamped = await sigstore.sign(IMAGE, "bundle", { hasTimestamp: true });
+
+  expect(await check(stamped, { ...trustedRoot, timestampAuthorities: [] })).toBe("valid");
+});
+
 test("an attestation by the trusted identity is no signature", async () => {
   const predicateType = "https://slsa.dev/provenance/v1";
 
