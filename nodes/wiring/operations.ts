@@ -168,7 +168,12 @@ function clusterOperations(parts: Parts) {
     changeMember: new ChangeMember({ ...members, accounts, departures }),
     departures,
     /** Why the node may refuse clients' writes. */
-    restrictions: { isRescue: parts.isRescue, isReadOnly: config.readOnly, hubUrl: config.follow?.url },
+    restrictions: {
+      isRescue: parts.isRescue,
+      isReadOnly: config.readOnly,
+      hubUrl: config.follow?.url,
+      hasAccounts: config.auth !== undefined,
+    },
   };
 }
 
@@ -236,7 +241,7 @@ function listings(parts: Parts) {
     repeatedPush: new RepeatedPush({ ...runtime, policy, placement, pulls, datedTags }),
     listTags: new ListTags({ reader, lists, policy, upstreamCache }),
     listTagStates: new ListTagStates({ ...runtime, ...members, reader, lists, pulls }),
-    listDigests: new ListDigests({ reader, lists, datedTags }),
+    listDigests: new ListDigests({ ...runtime, reader, lists, datedTags, policy, upstreamCache }),
     listReferrers: new ListReferrers({ reader, lists, policy, upstreamCache }),
     listRepositories: new ListRepositories({ lists }),
     manifestTags: reader,

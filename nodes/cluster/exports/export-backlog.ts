@@ -22,6 +22,8 @@ const WHOLE_RULE = "";
 /** `dueMs` is monotonic, `sinceMs` a Unix time. */
 type Delay = { readonly failure: ExportFailure; readonly count: number; readonly sinceMs: number; dueMs: number };
 
+export type Reason = "changed" | "compared" | "forced";
+
 export type Waiting = ManifestName & {
   readonly sinceMs: number;
   /** For reports. */
@@ -30,6 +32,8 @@ export type Waiting = ManifestName & {
   isUntried: boolean;
   /** Whether this node is to export it, whoever owns the repository. */
   isForced: boolean;
+  /** Whether this node has seen its tags move, or had just heard from every member when it found them. */
+  isRecent: boolean;
   deferredUntilMs: number | undefined;
   delay: Delay | undefined;
 };
@@ -66,13 +70,14 @@ export class ExportBacklog {
     return this.#images.has(formatManifestName(name));
   }
 
-  add({ repo, digest }: ManifestName, reference: string, why: "changed" | "compared" | "forced"): void {
+  add({ repo, digest }: ManifestName, reference: string, why: Reason, isInTouch: boolean): void {
     const known = { repo, digest, reference, sinceMs: this.#clock.wallMs(), isUntried: true, isForced: false };
-    const fresh = { ...known, deferredUntilMs: undefined, delay: undefined };
+    const fresh = { ...known, isRecent: false, deferredUntilMs: undefined, delay: undefined };
     const image = this.#images.getOrInsert(formatManifestName(known), fresh);
     image.reference = reference;
     image.isUntried = true;
     image.isForced ||= why === "forced";
+    image.isRecent ||= why === "changed" || isInTouch;
     if (why === "changed") this.#changed.add(image);
   }
 

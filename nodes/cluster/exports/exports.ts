@@ -18,12 +18,13 @@ import type { FeedPage } from "../images/subscriber.ts";
 import type { Subscription } from "../images/subscription.ts";
 import { currentRing } from "../membership/current-ring.ts";
 import type { Membership } from "../membership/membership.ts";
+import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { SyncWork } from "../sync/sync-work.ts";
-import { ExportBacklog, type Waiting } from "./export-backlog.ts";
+import { ExportBacklog, type Reason, type Waiting } from "./export-backlog.ts";
 import { failureOf } from "./export-failure.ts";
 import { ExportOwners } from "./export-owners.ts";
 import { mayExport } from "./exported-names.ts";
@@ -32,6 +33,8 @@ import { ImageExport, type ImageExportDeps } from "./image-export.ts";
 const BATCH_MS = 100;
 const POLL_MS = 1_000;
 const RUN_POLL_MS = 100;
+/** Long enough to take over from a node that has died, and too short for people there to roll a tag back. */
+const IN_TOUCH_MS = 30_000;
 const DEFERRAL = { leastMs: 1_000, spreadMs: 4_000 };
 
 type ExportsDeps = Omit<ImageExportDeps, "images" | "targets"> &
@@ -60,6 +63,7 @@ export class Exports implements SyncWork {
   readonly #ring: () => Ring;
   readonly #woken = new Notifier();
   #jobs: readonly Job[] = [];
+  #reachedAllMs = Number.NEGATIVE_INFINITY;
   /** Absent while nothing may be exported. */
   #owners: ExportOwners | undefined;
 
@@ -161,9 +165,10 @@ export class Exports implements SyncWork {
     this.#woken.notify();
   }
 
-  #add(image: ImageRoot, why: Parameters<ExportBacklog["add"]>[2]): void {
+  #add(image: ImageRoot, why: Reason): void {
+    const isInTouch = this.#deps.clock.monotonicMs() - this.#reachedAllMs < IN_TOUCH_MS;
     for (const { rule, backlog } of this.#jobsFor(image.repo).filter((job) => mayExport(job.rule, image))) {
-      backlog.add(image, image.tags.find((tag) => rule.tags?.matches(tag) ?? true) ?? image.digest, why);
+      backlog.add(image, image.tags.find((tag) => rule.tags?.matches(tag) ?? true) ?? image.digest, why, isInTouch);
       this.#subscription.pending.add(image);
     }
   }
@@ -204,10 +209,13 @@ export class Exports implements SyncWork {
 
   /** A node that has just started, or cannot read the policy, may not know of a new `never` or gate. */
   #updateOwners(): void {
-    const { policy, startCatchUp, metadata, directory, isRescue } = this.#deps;
+    const { policy, startCatchUp, metadata, directory, membership, clock, isRescue } = this.#deps;
     const before = this.#owners;
     const isReady = !isRescue && startCatchUp.check().isPassing && policy.unreadable() === undefined;
     const reached = directory.reachable().map(({ nodeInfo }) => nodeInfo);
+    const names = new Set(reached.map(({ node }) => node));
+    const reachesAll = otherMembers(directory, membership).every(({ node }) => names.has(node));
+    if (reachesAll) this.#reachedAllMs = clock.monotonicMs();
     this.#owners = isReady ? new ExportOwners(this.#ring(), metadata.self, reached) : undefined;
     if (before?.fingerprint === this.#owners?.fingerprint) return;
     for (const { backlog } of this.#jobs) backlog.retryAll();
@@ -226,7 +234,12 @@ export class Exports implements SyncWork {
     try {
       const isWanted = this.#jobsFor(repo).includes(job) && (waiting.isForced || this.#isOwn(repo));
       const [image] = isWanted ? await feed.images.graphOf(repo).asRoot(digest) : [];
-      const asked = image && { rule, image, mayDefer: waiting.deferredUntilMs === undefined };
+      const asked = image && {
+        rule,
+        image,
+        isRecent: waiting.isRecent,
+        mayDefer: waiting.deferredUntilMs === undefined,
+      };
       attempt = asked && new ImageExport({ ...this.#deps, images: feed.images, targets }, asked, signal);
       await attempt?.run();
       if (attempt?.isDeferred !== true) backlog.succeed(waiting, attempt !== undefined);

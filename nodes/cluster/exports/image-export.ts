@@ -4,8 +4,8 @@
  *
  * Moving a tag there is the only write that can do harm, in two ways:
  *
- * - A node that is cut off or behind would set the tag back. So it replaces only a digest that the tag has had here,
- *   unless it has caught up with every member.
+ * - A node that is cut off or behind would set the tag back. So it first catches up with every member, unless its
+ *   knowledge is recent and it replaces a digest that the tag has had here. Later, that digest may be another's rollback.
  * - Two registries that export to each other could swap two digests for ever. So a move to an image that the target
  *   had already is `deferred` once, for a random time in which the other side's move arrives.
  */
@@ -43,6 +43,13 @@ export type ImageExportDeps = SyncBarrierDeps & {
   readonly targets: ExportTargets;
 };
 
+type Asked = {
+  readonly rule: ExportRule;
+  readonly image: ImageRoot;
+  readonly mayDefer: boolean;
+  readonly isRecent: boolean;
+};
+
 export class ImageExport {
   hasCopied = false;
   isDeferred = false;
@@ -52,20 +59,18 @@ export class ImageExport {
   readonly #rule: ExportRule;
   readonly #image: ImageRoot;
   readonly #mayDefer: boolean;
+  readonly #isRecent: boolean;
   readonly #signal: AbortSignal;
   readonly #graph: RepositoryGraph;
   readonly #sent = new Set<Digest>();
   readonly #failures: ExportFailure[] = [];
 
-  constructor(
-    deps: ImageExportDeps,
-    { rule, image, mayDefer }: { readonly rule: ExportRule; readonly image: ImageRoot; readonly mayDefer: boolean },
-    signal: AbortSignal,
-  ) {
+  constructor(deps: ImageExportDeps, { rule, image, mayDefer, isRecent }: Asked, signal: AbortSignal) {
     this.#deps = deps;
     this.#rule = rule;
     this.#image = image;
     this.#mayDefer = mayDefer;
+    this.#isRecent = isRecent;
     this.#signal = signal;
     this.#graph = deps.images.graphOf(image.repo);
   }
@@ -188,13 +193,14 @@ export class ImageExport {
       if (keepsEntries(theirs, await this.#manifest(digest))) return;
     }
     const moves = await metadata.reader.history(this.#image.repo, tag);
-    if (moves.some(({ from, to }) => from === replaced || to === replaced)) return;
+    const wasHere = moves.some(({ from, to }) => from === replaced || to === replaced);
+    if (wasHere && this.#isRecent) return;
     const unheard = await syncBarrier(this.#deps, BARRIER_MS, this.#signal);
     if (unheard.length > 0) {
       const message = `the tag ${tag} names an image there that may come from ${unheard.join(", ")}, which cannot be reached`;
       throw new ExportFailure("unreachable", message);
     }
-    if (isCosignTag(tag) && (await metadata.reader.tag(this.#image.repo, tag))?.digest === digest) {
+    if (!wasHere && isCosignTag(tag) && (await metadata.reader.tag(this.#image.repo, tag))?.digest === digest) {
       throw new ExportFailure("invalid", `the tag ${tag} has entries there that it lacks here; remove it there`);
     }
   }

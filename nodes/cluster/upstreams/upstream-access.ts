@@ -12,7 +12,7 @@ import { isNever } from "../../../shared/policy/evaluate.ts";
 import { expectKnown, type Policy } from "../../../shared/policy/policy.ts";
 import {
   cachedAs,
-  isHub,
+  expectFollowed,
   projectOf,
   type UpstreamRepository,
   type UpstreamRule,
@@ -270,7 +270,7 @@ export class UpstreamAccess {
     const current = upstreamOf(policy.upstreams, repo);
     if (current === undefined) throw denied(`the policy has no upstream for ${repo} any more`);
     if (method !== "catalog" && !current.rule.allow.matches(current.remote)) {
-      if (isHub(current.rule)) throw denied(`this edge follows only ${current.rule.allow.pattern} of its hub`);
+      expectFollowed(current);
       throw denied(`the policy does not allow ${current.remote} from the upstream ${current.rule.prefix}`);
     }
     if (isNever(policy, repo, region)) {

@@ -30,16 +30,25 @@ const IMAGES = ["/v2/", `${API_PREFIX}/repositories/`];
 /** Answers with a status after which clients do not try again. @throws {HttpError} 405 */
 export function expectPermitted({ method, path }: Route, restrictions: Operations["restrictions"]): void {
   if (method === "GET" || method === "HEAD" || QUERIES.has(path)) return;
-  const why = whyRefused(`${path}/`, restrictions);
+  const why = whyRefused(method, `${path}/`, restrictions);
   if (why === undefined) return;
   const message = `this node is read-only: ${why}`;
   throw new HttpError("UNSUPPORTED", undefined, { status: 405, message, headers: { Allow: "GET, HEAD" } });
 }
 
-/** An edge has accounts and a policy of its own, which no other node could change for it. */
-function whyRefused(path: string, { isRescue, isReadOnly, hubUrl }: Operations["restrictions"]): string | undefined {
+/**
+ * An edge may have accounts and a policy of its own, which no other node could change for it, and copies that it cannot
+ * prune. Without accounts anybody could change them, and an upstream in its policy would replace the hub's images.
+ */
+function whyRefused(method: string, path: string, restrictions: Operations["restrictions"]): string | undefined {
+  const { isRescue, isReadOnly, hubUrl, hasAccounts } = restrictions;
   const isAmong = (starts: readonly string[]): boolean => starts.some((start) => path.startsWith(start));
   if (isRescue) return "it was started with --rescue";
-  if (hubUrl !== undefined && isAmong(IMAGES)) return `it is an edge of ${hubUrl}; push and delete there`;
-  return isReadOnly && !isAmong(UPKEEP) ? "it has readOnly: true; use a node that takes writes" : undefined;
+  if (isAmong(UPKEEP)) return undefined;
+  const isOwnDelete = hasAccounts && method === "DELETE";
+  if (hubUrl !== undefined && isAmong(IMAGES) && !isOwnDelete) {
+    return `it is an edge of ${hubUrl}; push and delete there`;
+  }
+  if (hubUrl !== undefined && !hasAccounts) return "it is an edge without accounts; set auth to change it";
+  return isReadOnly ? "it has readOnly: true; use a node that takes writes" : undefined;
 }

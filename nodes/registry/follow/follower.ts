@@ -30,7 +30,7 @@ import {
   repositoryFor,
 } from "./listing.ts";
 import { FollowProgress, WHOLE } from "./progress.ts";
-import { type PruneDeps, prune } from "./prune.ts";
+import { absentTags, type PruneDeps, prune } from "./prune.ts";
 
 const REPOSITORIES_AT_ONCE = 4;
 const IMAGES_AT_ONCE = 4;
@@ -55,6 +55,8 @@ type RepositoryState = {
   readonly comparisons: OneAtATime;
   /** Untagged manifests that the upstream has confirmed, while its events would tell of their deletion. */
   readonly confirmed: Set<Digest>;
+  /** See `lostTags`. */
+  lost?: ReadonlySet<Tag>;
   dueMs: number;
   looksLeft: number;
   failures: number;
@@ -116,6 +118,8 @@ export class Follower {
     const { remote, moved, removed } = change;
     const from = repositoryFor(this.#deps, this.#followed, remote);
     if (from === undefined || !this.#owns(from.repo)) return;
+    // The last round may have failed for want of any repository.
+    if (this.#repositories.size === 0) this.#roundWanted.notify();
     const state = this.#stateOf(from);
     if (removed !== undefined) state.confirmed.delete(removed);
     state.dueMs = Math.min(state.dueMs, this.#deps.clock.monotonicMs() + GATHER_MS);
@@ -134,6 +138,13 @@ export class Follower {
     const list = async (): Promise<readonly FollowedRepository[]> => {
       const names = await listedNames(this.#deps, this.#followed, signal);
       const all = await repositoriesOf(this.#deps, this.#followed, names);
+      if (all.length === 0 && !this.#isByName()) {
+        const problem = `it lists no repository that matches ${this.#followed.rule.match.pattern}`;
+        throw new UpstreamError(
+          "missing",
+          `${problem}: check \`match\`, the login in upstreamAuthFile, and its rights`,
+        );
+      }
       this.#catalogue = names.length > 0 && !this.#isByName() ? "listed" : "empty";
       return all;
     };
@@ -215,8 +226,12 @@ export class Follower {
     return isListed;
   }
 
-  async #copyAndPrune({ from, confirmed }: RepositoryState, listing: Listing, run: Run): Promise<void> {
+  async #copyAndPrune(state: RepositoryState, listing: Listing, run: Run): Promise<void> {
+    const { from, confirmed } = state;
     const { rule } = this.#followed;
+    const comparison = { from, rule, listing, signal: run.signal };
+    const absent = rule.prunes ? await absentTags(this.#deps, comparison, state.lost) : undefined;
+    if (absent !== undefined) state.lost = absent.lost;
     const copy = { ...run, from, platforms: rule.platforms };
     const held = new Set(listing.held);
     const own = [...listing.tags.keys()].filter((tag) => this.#isOurs(from, tag));
@@ -226,11 +241,11 @@ export class Follower {
     if (!listing.exists && held.size === 0 && this.#isByName()) {
       throw new UpstreamError("missing", `it has no repository ${from.remote}`);
     }
-    if (!rule.prunes || this.#catalogue === "failed") return;
+    if (absent === undefined || this.#catalogue === "failed") return;
     if (run.isForced || !this.#isListening) confirmed.clear();
     const onPruned = (): void => void (this.progress.pruned += 1);
     const hasOthers = this.#catalogue === "listed";
-    await prune(this.#deps, { ...run, from, rule, listing, followed, confirmed, hasOthers, onPruned });
+    await prune(this.#deps, { ...comparison, absent, followed, confirmed, hasOthers, onPruned });
   }
 
   /** Copies the tags, then what is attached to their manifests, then what is attached to that. Returns all manifests. */

@@ -10,6 +10,7 @@ import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import { INDEX_DEPTH_MAX } from "../../../shared/limits.ts";
 import { isRunnable, type Platform } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import { platformDistance } from "../../../shared/oci/platform-match.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
@@ -78,7 +79,10 @@ export class ImageCopier {
   async #copyTag(copy: Copy, tag: Tag, listed: Digest | undefined): Promise<readonly Digest[]> {
     const { from, signal } = copy;
     const shown = await this.#deps.metadata.reader.tag(from.repo, tag);
-    if (shown !== undefined && !isFromUpstream(shown.version)) return [];
+    if (shown !== undefined && !isFromUpstream(shown.version)) {
+      const message = "an image that was pushed here has this tag, and hides the upstream's; delete it here";
+      throw new RegistryError("DENIED", undefined, { message });
+    }
     // The list may be old by now, and must not move a tag back.
     const isUnchanged = listed !== undefined && listed === shown?.digest;
     const digest = isUnchanged ? listed : await digestAtUpstream(this.#deps, from, { kind: "tag", tag }, signal);

@@ -18,7 +18,7 @@ import {
   listTags,
   repositoriesOf,
 } from "./listing.ts";
-import { type Comparison, staleTags } from "./prune.ts";
+import { absentTags, type Comparison, expectDeleted, expectNoneLost } from "./prune.ts";
 
 const DEADLINE_MS = 10_000;
 const AT_ONCE = 4;
@@ -84,7 +84,11 @@ async function planRepository(deps: Deps, comparison: Comparison, plan: FollowPl
     plan.toCopy += 1;
     if (plan.copies.length < NAMES_MAX) plan.copies.push(`${from.repo}:${tag}`);
   });
-  const stale = rule.prunes ? await staleTags(deps, comparison) : [];
+  if (!rule.prunes) return;
+  const absent = await absentTags(deps, comparison);
+  await expectDeleted(deps, comparison, absent);
+  const stale = absent.deleted;
   plan.toPrune += stale.length;
   plan.prunes.push(...stale.slice(0, NAMES_MAX - plan.prunes.length).map(({ tag }) => `${from.repo}:${tag}`));
+  expectNoneLost(comparison, absent);
 }

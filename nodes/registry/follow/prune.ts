@@ -1,24 +1,25 @@
 /**
  * Deletes from one repository what its upstream has deleted. A list only nominates: each tag and manifest is asked for by
- * itself, and if a tag that the list lacks is still served, nothing goes. Absence alone never empties a repository, because
- * a registry that has lost its storage looks the same. A Meridian can prove a delete by the tag's history.
+ * itself, and if a tag that the list lacks is still served, nothing goes. What the upstream may have lost stays too.
  */
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { isFromUpstream, RETENTION_ACTOR_PREFIX, winnerOf } from "../../../shared/crdt/register.ts";
+import { counted } from "../../../shared/format.ts";
 import { ACTOR_LENGTH_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { FollowRule } from "../../../shared/policy/sections/follow.ts";
-import { followRuleOf, isHub, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
+import { followRuleOf, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
 import type { CacheFacts } from "../../protocol/unused-images.ts";
 import { readCacheFacts } from "../../storage/images/cache-facts.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import { DeleteManifest, type DeleteManifestDeps, type DeleteManifestRequest } from "../manifests/delete-manifest.ts";
-import { answered, digestAtUpstream, type FollowedRepository, type Listing, type ListingDeps } from "./listing.ts";
+import { digestAtUpstream, type FollowedRepository, type Listing, type ListingDeps } from "./listing.ts";
+import { lostTags } from "./lost-tags.ts";
 import { UnprunedError } from "./progress.ts";
 
 const QUESTIONS_AT_ONCE = 4;
@@ -36,6 +37,7 @@ export type Comparison = {
 };
 
 type Pruning = Comparison & {
+  readonly absent: Absent;
   /** The manifests that the list leads to. */
   readonly followed: ReadonlySet<Digest>;
   /** Others that the upstream is known to have. Those that it confirms are added. */
@@ -47,28 +49,36 @@ type Pruning = Comparison & {
 
 type StaleTag = { readonly tag: Tag; readonly digest: Digest };
 
-/** @throws {UnprunedError} if the list cannot be believed. */
-export async function staleTags(deps: StaleDeps, comparison: Comparison): Promise<readonly StaleTag[]> {
-  const { from, listing, signal } = comparison;
-  const { upstreamAccess } = deps;
+/** The rule's tags that the list lacks. */
+export type Absent = { readonly deleted: readonly StaleTag[]; readonly lost: ReadonlySet<Tag> };
+
+/** Call it before anything of the list is copied. `lostBefore` is `lost` of the last call. */
+export async function absentTags(
+  deps: StaleDeps,
+  comparison: Comparison,
+  lostBefore?: ReadonlySet<Tag>,
+): Promise<Absent> {
   const stale = await unlistedTags(deps, comparison);
-  await forEachConcurrently(stale, QUESTIONS_AT_ONCE, async ({ tag }) => {
-    const wasDeleted = async (limit: AbortSignal): Promise<boolean> =>
-      await upstreamAccess.wasDeleted(from, tag, limit);
-    if (
-      listing.tags.size === 0 &&
-      !(upstreamAccess.isMeridian(from.rule) && (await answered(deps, wasDeleted, signal)))
-    ) {
-      throw new UnprunedError(
-        `${from.rule.url} suddenly lists no tags, so nothing is pruned${isHub(from.rule) ? "" : "; if that is right, delete them here"}`,
-      );
-    }
+  const lost = await lostTags(deps, { ...comparison, unlisted: stale.map(({ tag }) => tag), lostBefore });
+  return { deleted: stale.filter(({ tag }) => !lost.has(tag)), lost };
+}
+
+/** @throws {UnprunedError} if the upstream still serves one of the tags. */
+export async function expectDeleted(deps: StaleDeps, { from, signal }: Comparison, { deleted }: Absent): Promise<void> {
+  await forEachConcurrently(deleted, QUESTIONS_AT_ONCE, async ({ tag }) => {
     if ((await digestAtUpstream(deps, from, { kind: "tag", tag }, signal)) === undefined) return;
     throw new UnprunedError(
       `the list of ${from.rule.url} is partial, so nothing is pruned: it lacks ${tag}, which exists`,
     );
   });
-  return stale;
+}
+
+/** @throws {UnprunedError} */
+export function expectNoneLost({ from }: Comparison, { lost }: Absent): void {
+  const [first] = lost;
+  if (first === undefined) return;
+  const what = `${from.rule.url} may have lost ${counted(lost.size, "tag")}, such as ${first}, which are kept`;
+  throw new UnprunedError(`${what}; copy them back there, or delete them here`);
 }
 
 /** @throws {UnprunedError} also if something had to stay, such as an immutable tag. */
@@ -91,10 +101,13 @@ export async function prune(deps: PruneDeps, pruning: Pruning): Promise<void> {
     await deps.timers.sleep(DELETE_PAUSE_MS, signal);
   };
 
-  const tags = await staleTags(deps, pruning);
+  const tags = pruning.absent.deleted;
+  await expectDeleted(deps, pruning, pruning.absent);
   for (const { tag, digest } of tags) {
     await remove({ reference: { kind: "tag", tag }, precondition: { oneOf: [digest], noneOf: undefined } });
   }
+  // Manifests have no history, so they all stay: the signatures of a lost image would look deleted.
+  expectNoneLost(pruning, pruning.absent);
   const isEmptied =
     deps.upstreamAccess.isMeridian(from.rule) && (listing.exists || tags.length > 0 || pruning.hasOthers);
   for (const digest of listing.tags.size > 0 || isEmptied ? await staleManifests(deps, pruning) : []) {

@@ -6,7 +6,12 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
-import { type UpstreamRepository, upstreamName, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import {
+  expectFollowed,
+  type UpstreamRepository,
+  upstreamName,
+  upstreamOf,
+} from "../../../shared/policy/sections/upstreams.ts";
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
@@ -144,6 +149,7 @@ export class PullManifest {
   async #pullThrough(from: UpstreamRepository, reference: Reference, puller: Reader): Promise<PulledManifest> {
     const { upstreamCache, upstreamAccess, gate } = this.#deps;
     const { repo, rule } = from;
+    expectFollowed(from);
     const { result, warning, arriving } = await upstreamCache.manifests.ensure(
       from,
       reference,

@@ -5,6 +5,7 @@ import { UPSTREAM_ACTOR_PREFIX } from "../../crdt/register.ts";
 import { compileGlob, type Glob, repositoryGlobField } from "../../glob/glob.ts";
 import { ACTOR_LENGTH_MAX } from "../../limits.ts";
 import { isDockerHub } from "../../oci/docker-hub.ts";
+import { RegistryError } from "../../oci/errors.ts";
 import { isRepositoryName, type RepositoryName, type Tag } from "../../oci/reference.ts";
 import { closedObject, durationField, millisecondsOf } from "../../yaml/fields.ts";
 import { firstMatch, parseRule, type Rule } from "../rule.ts";
@@ -75,6 +76,13 @@ export function parseUpstreamRule(rule: Static<typeof UPSTREAM_RULE>, index: num
 /** Whether it comes from `serve --follow`, and not from the policy. */
 export function isHub({ prefix }: Pick<UpstreamRule, "prefix">): boolean {
   return prefix === "";
+}
+
+/** An edge serves only what it follows, because the rest would no longer be updated or pruned. @throws {RegistryError} */
+export function expectFollowed({ rule, repo, remote }: UpstreamRepository): void {
+  if (!isHub(rule) || rule.allow.matches(remote)) return;
+  const message = `this edge follows only ${rule.allow.pattern} of its hub`;
+  throw new RegistryError("DENIED", { repository: repo }, { message });
 }
 
 /** What messages, headers and metrics call the upstream: its prefix, or the host of a hub. */

@@ -6,6 +6,7 @@ import { type } from "../../support/clients/cli-session.ts";
 import { eventually } from "../../support/eventually.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
+import { startSecuredNode } from "../accounts/secured-node.ts";
 import { expectImages, pushImage, REPO } from "../storage/images.ts";
 
 const folder = await temporaryFolder();
@@ -42,7 +43,7 @@ test("an edge serves the hub's images by their names, refuses changes to them, a
     expect((await meridian(line)).err).toContain(`read-only: it is an edge of http://${hub.registry}`);
   }
   const policy = 'quotas: [{ match: "**", size: 1GiB }]';
-  expect(await meridian(`policy apply - --server ${edge.registry}`, policy)).toMatchObject({ exitCode: 0 });
+  expect((await meridian(`policy apply - --server ${edge.registry}`, policy)).err).toContain("edge without accounts");
   expect((await meridian(`upstream status --server ${edge.registry}`)).out).toContain(`\n${hub.registry} `);
   expect((await meridian(`config client containerd --server ${edge.registry}`)).out).toBe(
     `# /etc/containerd/certs.d/${hub.registry}/hosts.toml
@@ -57,6 +58,24 @@ capabilities = ["pull", "resolve", "push"]
 dial_timeout = "3s"
 `,
   );
+});
+
+test("the administrator of an edge with accounts can set its policy and delete its copies, but not push", async () => {
+  await using hub = await startConfiguredNode({ data: newData() });
+  await pushImage(hub.client, "v1");
+  await using edge = await startSecuredNode({ config: { follow: { url: `http://${hub.registry}` } } });
+  const path = `/v2/${REPO}/manifests/v1`;
+  await eventually(async () => (await edge.admin.get(path)).status === 200);
+
+  const replies = [
+    await edge.admin.api("PUT", "policies", { text: 'quotas: [{ match: "**", size: 1GiB }]' }),
+    await edge.admin.delete(path),
+    await edge.admin.api("POST", `repositories/${REPO}/tags/v1/rollback`, {}),
+  ];
+
+  expect(replies.map(({ status }) => status)).toEqual([200, 202, 405]);
+  expect((await edge.admin.send("POST", `/v2/${REPO}/blobs/uploads/`)).status).toBe(405);
+  expect(await statusOf(hub.registry, path)).toBe(200);
 });
 
 test("a read-only member replicates, refuses writes, and leaves a front's clients to one that takes them", async () => {

@@ -152,6 +152,25 @@ test("both sides of a cut export their pushes, and the side that is behind sets 
   expect(await statusAt(eu)).toMatchObject({ state: "current", problems: [] });
 });
 
+test("a node that has missed a rollback does not undo it at the target", async () => {
+  const { cluster, world, eu } = await exporting(["eu-1", "us-1"]);
+  const us = cluster.at("us-1");
+  for (const image of [ONE, TWO]) {
+    await push(eu, "prod/app:live", image);
+    await world.runFor(10_000);
+  }
+  await us.stop();
+  await push(eu, "prod/app:live", ONE);
+  await world.runFor(30_000);
+
+  cluster.isolate(us);
+  await us.start();
+  await world.runFor(120_000);
+
+  expect(tagsAt(cluster)).toEqual({ "mirror/prod/app:live": ONE[0].digest });
+  expect((await statusAt(us)).problems).toMatchObject([{ message: expect.stringContaining("may come from eu-1") }]);
+});
+
 test("a refused repository or tag holds up no other, and `sync run` tries it at once", async () => {
   const { cluster, world, target, eu } = await exporting(["eu-1"], {});
   target.fault = ({ call, remote, name }) => {

@@ -3,6 +3,7 @@ import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
 import { BlobCluster, manifestOf } from "../../support/simulated/blob-cluster.ts";
+import { built, push, statusAt } from "../exports/exporting.ts";
 import { BLOBS, CONFIG, HUB, LAYER, pullingImage, pullManifest, timesSent } from "./cached-image.ts";
 
 const APP = parseRepositoryName("shop/app");
@@ -74,4 +75,30 @@ test("downloads share upstreamBandwidth, also those for which clients wait", asy
 
   expect(Math.round((world.nowMs - startedMs) / 4_000) * 4).toBe((2 * LAYER.length) / (32 * 1024));
   expect(timesSent(hub)).toEqual([1, 1]);
+});
+
+test("what a narrower match leaves out is no longer served", async () => {
+  const { edge, world } = await startEdge();
+  await world.run(pullingImage(edge, APP));
+  await edge.stop();
+
+  await edge.start({ config: { join: [], follow: { url: HUB.url, match: "web/**" } } });
+
+  await expect(pullManifest(edge, "v1", APP)).rejects.toThrow("this edge follows only web/** of its hub");
+});
+
+test("an image that was pushed before the node became an edge is reported if it hides a tag of the hub", async () => {
+  const cluster = await BlobCluster.start(["shop-1"], { config: { join: [] } });
+  const edge = cluster.at("shop-1");
+  cluster.upstreams.at(HUB.url).publish(`${APP}:v1`, manifestOf(BLOBS), BLOBS);
+  await push(edge, `${APP}:v1`, built("own"));
+  await edge.stop();
+
+  await edge.start({ config: { join: [], follow: { url: HUB.url } } });
+  await cluster.world.runFor(10_000);
+
+  expect(await statusAt(edge)).toMatchObject({
+    state: "failing",
+    problems: [{ reference: "v1", message: expect.stringContaining("was pushed here") }],
+  });
 });

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
+import { parseReference } from "../../../shared/oci/reference.ts";
 import { parsePolicy } from "../../../shared/policy/policy.ts";
 import { artifact, descriptorOf, EMPTY, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
@@ -288,4 +289,32 @@ test("a plan tells what a new rule would copy and prune, fetches nothing, and sa
   expect(it.asked("manifest")).toEqual([]);
   it.source.fault = () => "silent";
   expect(await plan()).toMatchObject([{ problem: `${URL} could not be asked for everything within 10 s` }]);
+});
+
+test("a wildcard that matches nothing is reported, until a repository appears", async () => {
+  const it = await Following.start();
+  it.source.isMeridian = true;
+  it.publish("other:v1");
+  await it.follow(policyOf([{ match: "shop/**", every: "1d" }]));
+  await it.pass(3_600_000);
+  expect(await it.status()).toMatchObject({
+    state: "failing",
+    problems: [{ kind: "missing", message: expect.stringContaining("lists no repository that matches shop/**") }],
+  });
+
+  it.publish("shop/app:v1");
+  await it.pass(5_000);
+
+  expect(await it.status()).toMatchObject({ state: "current", copied: 1 });
+});
+
+test("the list for followers checks the tags that are only cached, so that they do not freeze at an edge", async () => {
+  const it = await Following.start();
+  it.publish("app:v1");
+  await it.follow(policyOf([]));
+  await it.first.run(async ({ pullManifest }) => await pullManifest.run(REPO, parseReference("v1")));
+  const moved = it.publish("app:v1", "moved");
+  await it.pass(600_000);
+
+  expect(await it.tags()).toEqual({ v1: moved.digest });
 });

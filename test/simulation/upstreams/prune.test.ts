@@ -83,8 +83,39 @@ test("a repository is emptied when a Meridian has deleted its tags, but not when
   for (const tag of Object.keys(before)) it.source.withdraw(`app:${tag}`);
   await it.pass(ROUND_MS);
   for (const content of images) expect(await it.holds(content)).toBe(false);
-  expect(await it.status()).toMatchObject({ state: "current", pruned: 6 });
+  expect(await it.status()).toMatchObject({
+    pruned: 6,
+    problems: [{ message: expect.stringContaining("lists no repository that matches") }],
+  });
 });
+
+test.for([false, true])(
+  "pushes to an upstream that has lost its storage delete nothing, also after a restart (Meridian: %s)",
+  async (isMeridian) => {
+    const { it, images, before } = await pruning(isMeridian);
+    const signature = it.store("app", artifact(it.publish("app:v1"), "application/spdx+json"), [EMPTY]);
+    await it.pass(ROUND_MS);
+
+    it.source.withdraw("app");
+    const again = it.publish("app:v3", "built again");
+    await it.pass(2 * ROUND_MS);
+    await it.first.stop();
+    await it.first.start();
+    await it.pass(ROUND_MS);
+    for (const tag of ["v4", "v5", "v6"]) it.publish(`app:${tag}`);
+    await it.pass(ROUND_MS);
+    it.source.withdraw("app:v4");
+    await it.pass(ROUND_MS);
+
+    expect(Object.keys(await it.tags()).toSorted()).toEqual(["v1", "v2", "v3", "v5", "v6"]);
+    expect(await it.tags()).toMatchObject({ ...before, v3: again.digest });
+    for (const content of [...images, signature]) expect(await it.holds(content)).toBe(true);
+    expect(await it.status()).toMatchObject({
+      state: "failing",
+      problems: [{ kind: "unpruned", message: expect.stringContaining("may have lost 2 tags, such as v1") }],
+    });
+  },
+);
 
 test("an immutable tag stays, and so does an image of a rule without prune, with its signature", async () => {
   const it = await Following.start();

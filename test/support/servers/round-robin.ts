@@ -1,7 +1,7 @@
 /** A load balancer that sends each request to the next server, and checks no health. */
 import { once } from "node:events";
 import { createServer, request } from "node:http";
-import { pipeline } from "node:stream";
+import { pipeline } from "node:stream/promises";
 import { reservedPort } from "../reserved-port.ts";
 
 export type RoundRobin = AsyncDisposable & {
@@ -23,7 +23,8 @@ export async function startRoundRobin(servers: readonly string[]): Promise<Round
     turn += 1;
     passed.on("response", (got) => {
       answer.writeHead(got.statusCode ?? 502, got.headers).flushHeaders();
-      pipeline(got, answer, () => undefined);
+      // The client may have gone meanwhile.
+      pipeline(got, answer).catch(() => got.destroy());
     });
     passed.on("error", () => answer.destroy());
     asked.pipe(passed);

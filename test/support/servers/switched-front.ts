@@ -51,7 +51,9 @@ export class SwitchedFront {
       const headers = { ...passed, "x-forwarded-host": host, "x-forwarded-proto": "https" };
       const options = { ...this.#node, method: incoming.method, path: incoming.url, headers, ca: tls.ca, agent: false };
       const forwarded = request(options, (answer) => {
-        pipeline(answer, outgoing.writeHead(answer.statusCode ?? 502, answer.headers), () => undefined);
+        // `pipeline` throws if the client has gone meanwhile.
+        if (outgoing.destroyed) answer.destroy();
+        else pipeline(answer, outgoing.writeHead(answer.statusCode ?? 502, answer.headers), () => undefined);
       });
       incoming.pipe(forwarded.on("error", () => outgoing.destroy()));
     });
