@@ -13,6 +13,7 @@ import { atMost, type Judgement, medianOf } from "./harness/results.ts";
 
 const REPOSITORIES = Number(process.env["REPOSITORIES"] ?? 10_000);
 const LOADS = Number(process.env["ROUNDS"] ?? 3);
+const FIRST_START_MS_MAX = 300_000;
 const PASSWORD = "password of the bench";
 const LAST = `app${REPOSITORIES - 1}`;
 
@@ -52,13 +53,17 @@ export async function measureConsole(): Promise<readonly Judgement[]> {
     const { address } = await pool.startNode("us-1", [], { cluster: "lab", region: "us", data, auth });
     const origin = `http://${address.host}:${address.port}`;
     const token = await logIn(origin);
-    // Waits for the count of copies with which a node starts.
-    await (await fetch(`${origin}/api/v1/copies`, { headers: { Authorization: `Bearer ${token}` } })).text();
+    const read = async (path: string): Promise<string> =>
+      await (await fetch(`${origin}/api/v1/${path}`, { headers: { Authorization: `Bearer ${token}` } })).text();
+    // The first start on this data reads every image, which the cell `scale` measures.
+    await read("copies");
+    await eventually(async () => !(await read("cluster")).includes('"state":"busy"'), FIRST_START_MS_MAX);
     const { headers } = await fetch(`${origin}/assets/console.js`, { method: "HEAD" });
 
     await using browser = await launchBrowser();
     const load = async (path: string, text: string) => await loadMs(browser, token, `${origin}/#/${path}`, text);
-    await load("none", "Page not found");
+    const emptyMs = await Array.fromAsync({ length: 1 + LOADS }, async () => await load("none", "Page not found"));
+    console.log(`a page without content takes ${medianOf(emptyMs.slice(1)).toFixed(0)} ms`);
     // The first look after a start, while the node has yet to count the sizes.
     const firstMs = await load("repositories", "bench/app0");
     const countedMs = await load("repositories", TOTAL);

@@ -13,13 +13,18 @@ export class EventFeed {
   recent = $state.raw<readonly EventJson[]>([]);
   #cursor: string | undefined;
 
-  constructor() {
-    // A broken stream needs no message: queries go on polling, and report what is wrong.
-    $effect(() => repeatWhileVisible((signal) => this.#follow(signal).catch(() => undefined), RECONNECT_MS));
+  /** A busy registry has thousands of events in ten minutes, so they are read only while `recent` is shown. */
+  constructor(isShown: () => boolean) {
+    $effect(() => {
+      const since = isShown() ? "10m" : "2s";
+      this.#cursor = undefined;
+      // A broken stream needs no message: queries go on polling, and report what is wrong.
+      return repeatWhileVisible((signal) => this.#follow(since, signal).catch(() => undefined), RECONNECT_MS);
+    });
   }
 
-  async #follow(signal: AbortSignal): Promise<void> {
-    const from = this.#cursor === undefined ? { since: "10m" } : { after: this.#cursor };
+  async #follow(since: string, signal: AbortSignal): Promise<void> {
+    const from = this.#cursor === undefined ? { since } : { after: this.#cursor };
     const { body } = await send(withQuery(pathOf(EVENTS_API.stream), from), { signal });
     await body
       ?.pipeThrough(new TextDecoderStream())

@@ -21,11 +21,12 @@
   import Login from "./login.svelte";
 
   const { me }: { me: Identity } = $props();
-  const feed = new EventFeed();
   // Derived, so that the overview does not reload with each new copy of `me`.
   const isAdmin = $derived(me.admin);
   const isMember = $derived(!isGuest(me));
   const route = $derived(parseRoute(address.path));
+  const isOverview = $derived(route.page === "overview");
+  const feed = new EventFeed(() => isOverview);
 
   $effect(() => {
     if (route.page === "login" && !isGuest(me)) location.replace(address.previous);
