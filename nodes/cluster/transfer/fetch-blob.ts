@@ -151,6 +151,12 @@ export class FetchBlob {
     if (!this.#isUnderWay(digest) && !this.#stopping.signal.aborted) this.#begin(repo, digest);
   }
 
+  /** Resolves when the blobs whose last bytes clients may have already are stored and marked, or have failed. */
+  async settled(signal: AbortSignal): Promise<void> {
+    const verified = this.#transfers.values().filter(({ target }) => target.blob?.isVerified === true);
+    await unlessAborted(Promise.allSettled(verified.map(async ({ finished }) => await finished)), signal);
+  }
+
   /** Returns how far the transfer of the blob has come; 0 without one. */
   receivedBytes(digest: Digest): number {
     return this.#transfers.get(digest)?.target.receivedBytes ?? 0;

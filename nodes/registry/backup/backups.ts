@@ -31,7 +31,7 @@ export type BackupsDeps = Pick<Ports, "kv" | "random" | "timers" | "telemetry"> 
     readonly residency: Pick<Residency, "allows">;
     readonly metadata: Pick<Metadata, "self" | "reader">;
     readonly blobs: Pick<Blobs, "open" | "suspendRemoval">;
-    readonly fetchBlob: Pick<FetchBlob, "open">;
+    readonly fetchBlob: Pick<FetchBlob, "open" | "settled">;
   };
 
 type Lease = { readonly suspension: Disposable; readonly expiry: Timer };
@@ -76,6 +76,8 @@ export class Backups {
   async metadata(id: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
     this.#lease(id);
     await this.#deps.newNode.giveTime(signal);
+    // A pull ends before its copy is stored and marked as sent.
+    await this.#deps.fetchBlob.settled(signal);
     return dumpMetadata(this.#deps.kv);
   }
 

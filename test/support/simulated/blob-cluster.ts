@@ -117,8 +117,15 @@ export class BlobCluster {
 export class Member {
   readonly name: NodeId;
   readonly region: string;
-  readonly storageFaults = { takenBytes: 0 };
-  readonly disk = new SimDisk({ capacityBytes: 2 ** 40, takenBytes: () => this.storageFaults.takenBytes });
+  readonly storageFaults = { takenBytes: 0, diskMs: 0 };
+  readonly disk = new SimDisk({
+    capacityBytes: 2 ** 40,
+    takenBytes: () => this.storageFaults.takenBytes,
+    pause: async () => {
+      const { diskMs } = this.storageFaults;
+      await (diskMs === 0 ? Promise.resolve() : this.#cluster.world.delay(diskMs));
+    },
+  });
   readonly kv = new SimKv();
   readonly rowsRead = new RowCounter(this.kv);
   readonly telemetry = new SimTelemetry();
