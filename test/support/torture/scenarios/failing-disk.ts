@@ -67,10 +67,14 @@ export async function loseSectors(place: string): Promise<FailingDiskReport> {
   // This also takes the blob out of the page cache.
   await copyUnmounted(disk, disk.image, whole);
   const store = await meridian()(disk.path);
-  await truncate(disk.image, await middleOf(blob.path));
+  const middle = await middleOf(blob.path);
+  // A write beyond the cut would extend the image again, and the lost sectors would then read as zeros.
+  await run("fsfreeze", ["--freeze", disk.path]);
+  await truncate(disk.image, middle);
   const reply = await store.client.getBlob(blob.repo, blob.digest).catch(() => undefined);
   if (reply?.status === 200) failing.find("unreadable", `answered with 200 and ${digestOf(reply.body)}`);
   const { text } = await readiness(store);
+  await run("fsfreeze", ["--unfreeze", disk.path]);
   await store.kill();
   await copyUnmounted(disk, whole, disk.image);
   await failing.expectWhole();
