@@ -71,12 +71,15 @@ function verifiedSigner(signature: KeylessSignature, root: TrustedRoot): Identit
   }
 }
 
-/** The library refuses any timestamp that it cannot verify, although the log's signed time is enough. */
+/**
+ * The library refuses any timestamp that it cannot verify, although the log's signed time is enough. It also throws a
+ * plain error for one with a fraction of other than three digits, which RFC 3161, section 2.4.2, allows.
+ */
 function verify(verifier: Verifier, entity: SignedEntity): Signer {
   try {
     return verifier.verify(entity);
   } catch (cause) {
-    if (!(cause instanceof VerificationError) || cause.code !== "TIMESTAMP_ERROR") throw cause;
+    if (cause instanceof VerificationError && cause.code !== "TIMESTAMP_ERROR") throw cause;
     const timestamps = entity.timestamps.filter(({ $case }) => $case === "transparency-log");
     return verifier.verify({ ...entity, timestamps });
   }

@@ -40,6 +40,8 @@ type Signing = Partial<Identity> & {
   readonly logEntry?: "none" | "other" | "proof";
   /** For a bundle. */
   readonly hasTimestamp?: boolean;
+  /** The milliseconds of the timestamp. By default it has whole seconds, as those of Sigstore's own authority. */
+  readonly timestampMs?: number;
   readonly predicateType?: string;
 };
 
@@ -54,7 +56,15 @@ type LogEntry = {
   };
 };
 
-type Parts = { readonly ca: CA; readonly log: TLog; readonly tsa: TSA; readonly certificateLogKey: Buffer | undefined };
+type Parts = {
+  readonly ca: CA;
+  readonly log: TLog;
+  readonly tsa: TSA;
+  /** What `tsa` takes for the present time. */
+  readonly tsaClock: Date;
+  readonly delayMs: number;
+  readonly certificateLogKey: Buffer | undefined;
+};
 
 export class MockSigstore {
   readonly trustedRoot;
@@ -75,11 +85,14 @@ export class MockSigstore {
   static async create({ delayMs = 0, hasCertificateLog = true }: Options = {}): Promise<MockSigstore> {
     const later = delayMs === 0 ? undefined : new Date(Date.now() + delayMs);
     const certificateLog = hasCertificateLog ? await initializeCTLog(newKeys()) : undefined;
+    const tsaClock = new Date();
     return new MockSigstore({
       ca: await initializeCA(newKeys(), certificateLog),
       // Not the name in the root, as with a Rekor that calls itself by its machine's name.
       log: await initializeTLog("http://rekor-0", newKeys(), later),
-      tsa: await initializeTSA(newKeys(), later),
+      tsa: await initializeTSA(newKeys(), tsaClock),
+      tsaClock,
+      delayMs,
       certificateLogKey: certificateLog && bytesOf(certificateLog.publicKey),
     });
   }
@@ -152,16 +165,19 @@ export class MockSigstore {
     const verificationMaterial = {
       certificate: { rawBytes: new X509Certificate(signer.certificate).raw.toString("base64") },
       tlogEntries: logEntry === "none" ? [] : [bundled(entry, logEntry !== "proof")],
-      timestampVerificationData: { rfc3161Timestamps: hasTimestamp ? [await this.#timestamp(sig)] : [] },
+      timestampVerificationData: { rfc3161Timestamps: hasTimestamp ? [await this.#timestamp(sig, signing)] : [] },
     };
     const bundle = content(JSON.stringify({ mediaType: BUNDLE, verificationMaterial, dsseEnvelope }), BUNDLE);
     return [image({ layers: [bundle], fields: { artifactType: BUNDLE } }), [EMPTY, bundle]];
   }
 
-  async #timestamp(signature: string): Promise<object> {
+  async #timestamp(signature: string, { timestampMs = 0 }: Signing): Promise<object> {
+    const { tsa, tsaClock, delayMs } = this.#parts;
+    tsaClock.setTime(Date.now() + delayMs);
+    tsaClock.setMilliseconds(timestampMs);
     const artifactHash = hash("sha256", Buffer.from(signature, "base64"), "buffer");
     const request = { artifactHash, hashAlgorithmOID: SHA256_OID, nonce: 1, policyOID: "1.2.3" };
-    return { signedTimestamp: bytesOf(await this.#parts.tsa.timestamp(request)).toString("base64") };
+    return { signedTimestamp: bytesOf(await tsa.timestamp(request)).toString("base64") };
   }
 }
 

@@ -113,6 +113,16 @@ test("the log's signed time is enough beside a timestamp by an authority that th
   expect(await check(stamped, { ...trustedRoot, timestampAuthorities: [] })).toBe("valid");
 });
 
+test.each([100, 120, 123])("a signature counts whose timestamp has %i milliseconds", async (timestampMs) => {
+  expect(await check(await sigstore.sign(IMAGE, "bundle", { hasTimestamp: true, timestampMs }))).toBe("valid");
+});
+
+test("a timestamp that cannot be read does not stand for the log's signed time", async () => {
+  const stamped = await sigstore.sign(IMAGE, "bundle", { logEntry: "proof", hasTimestamp: true, timestampMs: 120 });
+
+  expect(await check(stamped)).toContain("has no trusted time");
+});
+
 test("an attestation by the trusted identity is no signature", async () => {
   const predicateType = "https://slsa.dev/provenance/v1";
 
