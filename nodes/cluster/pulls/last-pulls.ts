@@ -10,6 +10,7 @@ import { NO_PULLS, type PullFacts } from "../../protocol/retention.ts";
 import type { AskMembersDeps } from "../membership/ask-members.ts";
 import { askMembers } from "../membership/ask-members.ts";
 import { within } from "../runtime/deadline.ts";
+import { MergedPulls } from "./merged-pulls.ts";
 import type { PullRecorder } from "./pull-recorder.ts";
 
 const ASK_TIMEOUT_MS = 2_000;
@@ -34,29 +35,20 @@ export async function askLastPulls(
 ): Promise<LastPulls & { readonly tooOld: readonly NodeId[] }> {
   const { pulls, clock, timers } = deps;
   const names = [...new Set(wanted)];
-  const pulledMs = new Map<Tag | Digest, number>();
-  const pushedMs = new Map<Tag | Digest, number>();
-  let completeSinceMs = 0;
+  const merged = new MergedPulls<Tag | Digest>();
   const ask = async (node: Pick<PeerCalls, "lastPulls">): Promise<{ readonly behindMs: number }> => {
     let behindMs = 0;
     for (let at = 0; at < names.length; at += DIGESTS_ASKED_MAX) {
       const page = names.slice(at, at + DIGESTS_ASKED_MAX);
-      const askedMs = Math.floor(clock.wallMs());
+      const askedMs = clock.wallMs();
       const answer = await within(
         timers,
         ASK_TIMEOUT_MS,
         async (limit) => await node.lastPulls(repo, page, limit),
         signal,
       );
-      // A node whose clock is behind goes on serving pulls, which must not look older than they are.
-      behindMs = Math.max(0, askedMs - answer.wallMs);
-      if (answer.completeSinceMs > 0) completeSinceMs = Math.max(completeSinceMs, answer.completeSinceMs + behindMs);
-      for (const [index, name] of page.entries()) {
-        const atMs = answer.pulledMs[index] ?? 0;
-        if (atMs > 0) pulledMs.set(name, Math.max(pulledMs.get(name) ?? 0, atMs + behindMs));
-        const pushMs = answer.pushedMs[index] ?? 0;
-        if (pushMs > 0) pushedMs.set(name, Math.max(pushedMs.get(name) ?? 0, pushMs + behindMs));
-      }
+      const named = (times: readonly number[]) => page.map((name, index) => [name, times[index] ?? 0] as const);
+      behindMs = merged.add(askedMs, { ...answer, pulledMs: named(answer.pulledMs), pushedMs: named(answer.pushedMs) });
     }
     return { behindMs };
   };
@@ -66,6 +58,7 @@ export async function askLastPulls(
   const behind = [...answers].flatMap(([node, { behindMs }]) => (behindMs > CLOCK_PARKED_MS ? node : []));
   const aheadOf = 2 * behind.length >= answers.size + unanswered.size + 1 ? behind.toSorted() : [];
   const tooOld = [...unanswered].flatMap(([node, { reason }]) => (reason === "too-old" ? node : []));
+  const { pulledMs, pushedMs, completeSinceMs } = merged;
   return { pulledMs, pushedMs, completeSinceMs, unanswered: [...unanswered.keys()].toSorted(), tooOld, aheadOf };
 }
 

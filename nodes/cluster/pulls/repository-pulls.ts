@@ -6,6 +6,7 @@ import type { Ports } from "../../ports/ports.ts";
 import { type AskMembersDeps, askMembers } from "../membership/ask-members.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { LastPulls } from "./last-pulls.ts";
+import { MergedPulls } from "./merged-pulls.ts";
 import type { PullRecorder } from "./pull-recorder.ts";
 
 const ASK_TIMEOUT_MS = 5_000;
@@ -51,25 +52,20 @@ export class RepositoryPulls {
   async #ask(): Promise<void> {
     const { clock, pulls, workers } = this.#deps;
     const beganMs = clock.monotonicMs();
-    const pulledMs = new Map<RepositoryName, number>();
-    let completeSinceMs = 0;
+    const merged = new MergedPulls<RepositoryName>();
     const ask = async (node: Pick<PeerCalls, "repositoryPulls">, limit: AbortSignal): Promise<void> => {
       let after: RepositoryName | undefined;
       do {
-        const askedMs = Math.floor(clock.wallMs());
+        const askedMs = clock.wallMs();
         const page = await node.repositoryPulls(after, limit);
-        // As in `askLastPulls`.
-        const behindMs = Math.max(0, askedMs - page.wallMs);
-        if (page.completeSinceMs > 0) completeSinceMs = Math.max(completeSinceMs, page.completeSinceMs + behindMs);
-        for (const [repo, atMs] of page.pulledMs) {
-          pulledMs.set(repo, Math.max(pulledMs.get(repo) ?? 0, atMs + behindMs));
-        }
+        merged.add(askedMs, page);
         after = page.next;
       } while (after !== undefined);
     };
 
     const options = { needs: "repositoryPulls", timeoutMs: ASK_TIMEOUT_MS, signal: workers.signal } as const;
     const [{ unanswered }] = await Promise.all([askMembers(this.#deps, options, ask), ask(pulls, workers.signal)]);
+    const { pulledMs, completeSinceMs } = merged;
     this.#latest = { pulledMs, completeSinceMs, unanswered: [...unanswered.keys()].toSorted() };
     this.#askedMs = beganMs;
     const endedMs = clock.monotonicMs();
