@@ -1,6 +1,12 @@
 import { type Static, Type } from "typebox";
 import { CLOSED } from "./fields.ts";
 
+/**
+ * The `kind` in the `detail` of a refusal that is about one attempt or one way to log in, so another may still work. A
+ * refusal of the person, or of what the provider says of them, has none.
+ */
+export const FLOW_REFUSAL = "flow";
+
 const FLOW = Type.String({ description: "The state of this login, encrypted. Keep it secret, and send it back." });
 const NAME = Type.String({ description: "Name of the person." });
 const WARNING = Type.Optional(Type.String({ description: "Why the person may lack groups." }));

@@ -27,6 +27,13 @@ export function errorCodeOf(error: unknown): string | undefined {
   return fieldOf(error, "error");
 }
 
+/** Whether the provider, or a firewall before it, has refused the request without deciding about the person. */
+export function isFlowBlocked(error: unknown): boolean {
+  const code = errorCodeOf(error);
+  if (code !== undefined) return code !== "access_denied";
+  return error instanceof openid.ClientError && error.cause instanceof Response;
+}
+
 /** Leaves out the provider's own description, which is not for strangers. */
 export function describe(error: unknown): string {
   const own = ownErrorIn(error);

@@ -3,11 +3,12 @@
 import { LRUCache } from "lru-cache";
 import * as openid from "openid-client";
 import { type Static, Type } from "typebox";
+import { FLOW_REFUSAL } from "../../../shared/api/sso.ts";
 import type { Vouched } from "../../../shared/auth/person.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { groupsIn, isComplete, labelIn, unmetIn } from "./claims.ts";
 import { discover, unavailable } from "./discover.ts";
-import { describe, errorCodeOf, ownErrorIn, reasonOf } from "./provider-errors.ts";
+import { describe, errorCodeOf, isFlowBlocked, ownErrorIn, reasonOf } from "./provider-errors.ts";
 import { refusal } from "./refusal.ts";
 import type { SsoSettings } from "./settings.ts";
 
@@ -175,7 +176,7 @@ export class Provider {
     });
     return await call(configuration).catch((cause: unknown) => {
       if (errorCodeOf(cause) !== undefined) this.#logFailure(cause, secrets);
-      throw ownErrorIn(cause) ?? refusal(describe(cause));
+      throw ownErrorIn(cause) ?? refusal(describe(cause), isFlowBlocked(cause) ? { kind: FLOW_REFUSAL } : {});
     });
   }
 

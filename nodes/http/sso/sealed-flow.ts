@@ -7,6 +7,7 @@ import { hkdfSync } from "node:crypto";
 import { EncryptJWT, errors, jwtDecrypt } from "jose";
 import type { Static, TSchema } from "typebox";
 import { Check } from "typebox/schema";
+import { FLOW_REFUSAL } from "../../../shared/api/sso.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { TokenContext } from "../auth/bearer-token.ts";
 import { refusal } from "./refusal.ts";
@@ -52,7 +53,7 @@ export async function openFlow<Schema extends TSchema>(
   } catch (cause) {
     if (!(cause instanceof errors.JOSEError)) throw cause;
   }
-  throw refusal("this login took too long, or was not started here");
+  throw refusal("this login took too long, or was not started here", { kind: FLOW_REFUSAL });
 }
 
 function sealingKey(secret: string): Uint8Array {

@@ -11,6 +11,8 @@ export type RemoteFailure = {
   readonly hint: string;
   /** Of the answer that refused the request. */
   readonly status?: number | undefined;
+  /** The `detail` of that answer's first error. */
+  readonly detail?: unknown;
   readonly cause?: unknown;
 };
 
@@ -21,13 +23,15 @@ export class RemoteError extends Error {
   readonly where: string | undefined;
   readonly hint: string;
   readonly status: number | undefined;
+  readonly detail: unknown;
 
-  constructor({ kind, what, where, hint, status, cause }: RemoteFailure) {
+  constructor({ kind, what, where, hint, status, detail, cause }: RemoteFailure) {
     super(what, cause === undefined ? {} : { cause });
     this.kind = kind;
     this.where = where;
     this.hint = hint;
     this.status = status;
+    this.detail = detail;
   }
 }
 

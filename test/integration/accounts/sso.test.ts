@@ -307,6 +307,12 @@ describe("a code for the console", () => {
     expect((await ended).exitCode).toBe(0);
   });
 
+  test("is not given up for a device flow that has expired, because that refusal is of the kind flow", async () => {
+    expect(jsonOf(await post(eu, "device/poll", { flow: "expired" }))).toMatchObject({
+      errors: [{ code: "DENIED", detail: { kind: "flow" } }],
+    });
+  });
+
   test("may meet another node at each step, and is confirmed once and collected once", async () => {
     const { poll, typed } = await startCode(us);
     expect(jsonOf(await post(eu, "terminal/poll", poll))).toEqual({});
@@ -446,6 +452,14 @@ describe("auth.sso.require", () => {
     for (const reply of replies) expect(refusalIn(reply)).toContain(`auth.sso.require is not met for ${claim}"`);
     expect(jsonOf(await post(strict, "terminal/poll", poll))).toEqual({});
     expect((await strict.admin.api("GET", "users")).body.toString()).not.toContain("outsider");
+  });
+
+  test("ends login --sso, also if the refusal quotes a fault of the provider", async () => {
+    provider.answers.set("/me", [403, {}]);
+    const { exitCode, err } = await logInByDevice(strict.registry);
+
+    expect(err).toMatch(/auth\.sso\.require is not met.*status code \(403\)/);
+    expect(exitCode).toBe(4);
   });
 
   test("ends a person's logins at the first refusal, unless a fault of the provider caused it", async () => {

@@ -5,9 +5,10 @@
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { type DeviceFlowJson, type PasswordJson, SSO_API } from "../../../../shared/api/sso.ts";
+import { type DeviceFlowJson, FLOW_REFUSAL, type PasswordJson, SSO_API } from "../../../../shared/api/sso.ts";
+import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
-import { CliError, EXIT, hasExitCode, isExplained, unlessFailing } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, type Explained, hasExitCode, isExplained, unlessFailing } from "../../terminal/cli-error.ts";
 import { warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
@@ -67,16 +68,16 @@ async function byDeviceIfAllowed(node: ManagementClient, session: Session): Prom
     return await awaitLogin(node, SSO_API.pollDevice, started, session);
   } catch (cause) {
     // A refusal of the person would be the same in the console.
-    if (!isExplained(cause) || !isAboutFlow(cause.message)) throw cause;
+    if (session.signal.aborted || !isExplained(cause) || !isAboutFlow(cause)) throw cause;
     warn(session, `the second code no longer works, so use the first: ${cause.message}`);
     return undefined;
   }
 }
 
-function isAboutFlow(problem: string): boolean {
-  return /the provider answered (?!access_denied)|unexpected (?:HTTP )?response|not confirmed in time|took too long/.test(
-    problem,
-  );
+/** The node says so, or `awaitLogin` has seen the code expire. */
+function isAboutFlow(error: Explained): boolean {
+  const kind = "detail" in error && isJsonObject(error.detail) ? error.detail["kind"] : undefined;
+  return kind === FLOW_REFUSAL || hasExitCode(error, EXIT.timedOut);
 }
 
 async function awaitLogin(

@@ -36,6 +36,7 @@ export async function failureOf(
     where: `${request.method} ${displayUrl(request.url)}`,
     hint: hintIn(refusal.detail) ?? hintForOthers(request, response) ?? hint,
     status: response.status,
+    detail: refusal.detail,
   };
   if (response.status !== 429) return new RemoteError(failure);
   return new RateLimitError(failure, retryAfterMs(response) ?? spentWindowMs(response));
