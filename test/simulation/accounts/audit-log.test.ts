@@ -124,3 +124,27 @@ test("an entry whose write is refused says when the backup began, not when it wa
 
   expect(await world.run(auditLog.list({ limit: 9 }))).toMatchObject([{ detail: "at 2026-01-01T00:00:00.000Z" }]);
 });
+
+test("a filter applies to the sums of failed logins too", async () => {
+  const { world, auditLog, failedLogins } = await openLog("ready");
+  failedLogins.count(undefined);
+  await world.run(failedLogins.write());
+  await world.run(auditLog.recordRead("admin", { action: "backup.start", subject: "eu-1" }));
+  const actionsOf = async (action: string) =>
+    (await world.run(auditLog.list({ limit: 9 }, { action }))).map((entry) => entry.action);
+
+  expect([await actionsOf("backup"), await actionsOf("login")]).toEqual([["backup.start"], ["login.fail"]]);
+});
+
+test("a filter by time finds the entries of a node whose clock is behind their timestamps", async () => {
+  const { world, clock, auditLog } = await openLog("ready");
+  const sinceMs = Math.floor(clock.wallMs());
+  for (const subject of ["a", "b", "c"]) {
+    await world.run(auditLog.recordRead("admin", { action: "backup.start", subject }));
+    clock.shift(-10_000);
+  }
+
+  const found = await world.run(auditLog.list({ limit: 9 }, { sinceMs }));
+
+  expect(found.map(({ subject }) => subject)).toEqual(["a", "b", "c"]);
+});

@@ -168,3 +168,24 @@ test("a code that is collected at both sides of a cut gives one login, which a l
   await expect(collect(eu)).rejects.toThrow("used already");
   expect([held(eu), held(ap)]).toEqual([[], []]);
 });
+
+test.for(["eu-1", "ap-1"])("a code that two people confirm in a cut is used once %s has collected it", async (name) => {
+  const { cluster, eu, ap, duringCut } = await start();
+  const keyId = accountsOf(eu).directory.current.keys[0]?.id ?? "";
+  const terms = { id: confirmationId("r"), begunMs: 0, expiresMs: Number.MAX_SAFE_INTEGER, keyId };
+  const confirm = async (member: Member, label: string) => {
+    const vouched = { issuer: "http://127.0.0.1", subject: label, label, groups: [] };
+    await member.run(async ({ accounts }) => await accounts.personLogins.start(vouched, terms));
+  };
+  const collect = async (member: Member) =>
+    await member.run(async ({ accounts }) => await accounts.personLogins.collect("r", { keyId, sessionMs: 3_600_000 }));
+
+  await duringCut(async () => {
+    await confirm(eu, "alice");
+    await confirm(ap, "bob");
+    await collect(cluster.at(name));
+  });
+
+  for (const member of [eu, ap]) await expect(collect(member)).rejects.toThrow("used already");
+  await expect(confirm(eu, "alice")).rejects.toThrow("used already");
+});
