@@ -93,6 +93,7 @@ export function createOperations(parts: Parts) {
     ...runtime,
     ...storage,
     ...transfers,
+    policy,
     gate: pullGate,
     rules: gate,
     held,
@@ -104,7 +105,7 @@ export function createOperations(parts: Parts) {
     pullManifest: new PullManifest({ ...sources, pulls, fetchAhead, gate: pullGate, warnings: gate }),
     ...imageWrites(parts),
 
-    headBlob: new HeadBlob({ cachedBlobs, reader, held, blobs, pushes, residency, askPeers }),
+    headBlob: new HeadBlob({ cachedBlobs, reader, held, blobs, pushes, policy, residency, askPeers }),
     pullBlob,
     pushBlob: new PushBlob({ uploads }),
     mountBlob: new MountBlob({ ...storage, policy, residency, gate, pushes, quotas, askPeers }),

@@ -49,6 +49,8 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
     summary: "All tags and referrers of a repository in one answer, for a registry that follows it",
     handle: async (call, { operations: { listDigests }, scans }) => {
       const name = parseRepositoryName(pathParam(call, "name"));
+      // Only the scan is queued: other scans must not wait for this request's upstream.
+      await listDigests.checkCachedTags(name);
       return await scans.run(name, async () => {
         call.signal.throwIfAborted();
         return await listDigests.run(name);

@@ -1,7 +1,8 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { upstreamName } from "../../../shared/policy/sections/upstreams.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { expectFollowed, upstreamName, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { PushesUnderWay } from "../../cluster/leaving/pushes-under-way.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { CachedBlobs } from "../../cluster/transfer/upstream/cached-blobs.ts";
@@ -17,6 +18,7 @@ export type BlobSeen = { readonly size: number; readonly source: BlobSource };
 export type HeadBlobDeps = {
   readonly reader: MetadataReader;
   readonly held: HeldBlobs;
+  readonly policy: Pick<PolicyView, "current">;
   readonly residency: Pick<Residency, "allows" | "expectAllowed">;
   readonly blobs: Pick<Blobs, "pins" | "confirm">;
   readonly pushes: Pick<PushesUnderWay, "noteFound">;
@@ -50,7 +52,8 @@ export class HeadBlob {
 
   /** @throws {RegistryError} `BLOB_UNKNOWN`, with the detail `known` when only its holders are out of reach. */
   async run(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<BlobSeen> {
-    const { reader, held, blobs, residency, askPeers } = this.#deps;
+    const { reader, held, blobs, policy, residency, askPeers } = this.#deps;
+    expectFollowed(upstreamOf(policy.current().upstreams, repo));
     residency.expectAllowed(repo);
     // If the file is gone, this client may have the last copy.
     const isHeld = (await held.sizeOf(repo, digest)) !== undefined;

@@ -3,6 +3,8 @@ import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { expectFollowed, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
 import type { FetchRange } from "../../cluster/transfer/fetch-range.ts";
 import { type FetchedBlob, type FetchedFrom, localBlob } from "../../cluster/transfer/fetched-blob.ts";
@@ -41,6 +43,7 @@ export type PullBlobDeps = {
   readonly cachedBlobs: Pick<CachedBlobs, "counterFor">;
   readonly fetchAhead: Pick<FetchAhead, "afterBlob">;
   readonly layerReads: Pick<LayerReads, "note">;
+  readonly policy: Pick<PolicyView, "current">;
   readonly residency: Pick<Residency, "allows" | "expectAllowed">;
   readonly gate: Pick<PullGate, "isKnownToPass" | "expectBlob">;
   readonly rules: Pick<Gate, "check">;
@@ -82,6 +85,7 @@ export class PullBlob {
     signal: AbortSignal,
     options: PullBlobOptions = {},
   ): Promise<PulledBlob> {
+    expectFollowed(upstreamOf(this.#deps.policy.current().upstreams, repo));
     this.#deps.residency.expectAllowed(repo);
     await this.#deps.gate.expectBlob(repo, digest, options);
     const { plan, isPartial = false, isInspecting = false } = options;

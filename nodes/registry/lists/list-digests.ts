@@ -3,7 +3,7 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import { type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import { expectFollowed, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Timers } from "../../ports/timers.ts";
@@ -36,22 +36,26 @@ export class ListDigests {
 
   /** @throws {RegistryError} `NAME_UNKNOWN` */
   async run(repo: RepositoryName): Promise<DigestsJson> {
-    const { reader, lists, datedTags, policy } = this.#deps;
+    const { reader, lists, datedTags } = this.#deps;
     if (!(await reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
-    const from = upstreamOf(policy.current().upstreams, repo);
-    if (from !== undefined && !this.#checking.has(repo)) await this.#checkTags(from);
     const tags = (await datedTags.of(repo)).map(({ tag, digest }) => ({ tag, digest }));
     return { name: repo, tags, referrers: await lists.allReferrers(repo) };
   }
 
-  /** A cached tag is otherwise checked by a pull, and the pulls at a follower never come here. */
-  async #checkTags(from: UpstreamRepository): Promise<void> {
-    const { datedTags, upstreamCache, workers, timers } = this.#deps;
+  /**
+   * Call it before `run`. A cached tag is otherwise checked by a pull, and the pulls at a follower never come here.
+   * @throws {RegistryError} `DENIED` at an edge that does not follow the repository.
+   */
+  async checkCachedTags(repo: RepositoryName): Promise<void> {
+    const { datedTags, policy, upstreamCache, workers, timers } = this.#deps;
+    const from = upstreamOf(policy.current().upstreams, repo);
+    expectFollowed(from);
+    if (from === undefined || this.#checking.has(repo)) return;
     const ended = new Notifier();
-    this.#checking.add(from.repo);
+    this.#checking.add(repo);
     workers.begin(async () => {
       try {
-        for (const { tag } of await datedTags.of(from.repo)) {
+        for (const { tag } of await datedTags.of(repo)) {
           workers.signal.throwIfAborted();
           await upstreamCache.manifests.ensure(from, { kind: "tag", tag });
         }
@@ -59,7 +63,7 @@ export class ListDigests {
         // The tags stay as they are, and `upstream status` has the upstream's errors.
         if (cause instanceof InvariantError) throw cause;
       } finally {
-        this.#checking.delete(from.repo);
+        this.#checking.delete(repo);
         ended.notify();
       }
     });

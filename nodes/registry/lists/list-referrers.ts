@@ -2,7 +2,13 @@ import { REFERRERS_PAGE_BYTES_MAX, REFERRERS_SKIPPED_BYTES_MAX } from "../../../
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import { followRuleOf, isHub, type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import {
+  expectFollowed,
+  followRuleOf,
+  isHub,
+  type UpstreamRepository,
+  upstreamOf,
+} from "../../../shared/policy/sections/upstreams.ts";
 import { isSignatureArtifact } from "../../../shared/security/cosign.ts";
 import { ImageReader } from "../../cluster/scanning/image-reader.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
@@ -61,6 +67,7 @@ export class ListReferrers {
     const { lists, policy, upstreamCache } = this.#deps;
     const { repo, subject, after, isCacheOnly = false } = request;
     const from = isCacheOnly ? undefined : upstreamOf(policy.current().upstreams, repo);
+    expectFollowed(from);
     if (from === undefined) return await pageOfReferrers(lists.referrers(repo, subject, after), request);
 
     const own = (await Array.fromAsync(lists.referrers(repo, subject))).flat();

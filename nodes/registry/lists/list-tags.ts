@@ -1,7 +1,7 @@
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import { isHub, upstreamName, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import { expectFollowed, isHub, upstreamName, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { Lists, Page } from "../../storage/reader/lists.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { staleWarning } from "../upstreams/shared-calls.ts";
@@ -32,6 +32,7 @@ export class ListTags {
     const { reader, lists, policy, upstreamCache } = this.#deps;
     const exists = await reader.repositoryExists(repo);
     const upstream = isCacheOnly ? undefined : upstreamOf(policy.current().upstreams, repo);
+    expectFollowed(upstream);
     // An edge lists what it has, so that a hub which hangs delays nobody.
     const from = exists && upstream !== undefined && isHub(upstream.rule) ? undefined : upstream;
     const call = from && upstreamCache.lists.tags(from);

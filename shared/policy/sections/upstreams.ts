@@ -79,10 +79,10 @@ export function isHub({ prefix }: Pick<UpstreamRule, "prefix">): boolean {
 }
 
 /** An edge serves only what it follows, because the rest would no longer be updated or pruned. @throws {RegistryError} */
-export function expectFollowed({ rule, repo, remote }: UpstreamRepository): void {
-  if (!isHub(rule) || rule.allow.matches(remote)) return;
-  const message = `this edge follows only ${rule.allow.pattern} of its hub`;
-  throw new RegistryError("DENIED", { repository: repo }, { message });
+export function expectFollowed(from: UpstreamRepository | undefined): void {
+  if (from === undefined || !isHub(from.rule) || from.rule.allow.matches(from.remote)) return;
+  const message = `this edge follows only ${from.rule.allow.pattern} of its hub`;
+  throw new RegistryError("DENIED", { repository: from.repo }, { message });
 }
 
 /** What messages, headers and metrics call the upstream: its prefix, or the host of a hub. */

@@ -1,8 +1,9 @@
 import { expect, test } from "vitest";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, manifestOf } from "../../support/simulated/blob-cluster.ts";
+import { BlobCluster, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { built, push, statusAt } from "../exports/exporting.ts";
 import { BLOBS, CONFIG, HUB, LAYER, pullingImage, pullManifest, timesSent } from "./cached-image.ts";
 
@@ -84,7 +85,21 @@ test("what a narrower match leaves out is no longer served", async () => {
 
   await edge.start({ config: { join: [], follow: { url: HUB.url, match: "web/**" } } });
 
-  await expect(pullManifest(edge, "v1", APP)).rejects.toThrow("this edge follows only web/** of its hub");
+  const { operations } = edge.node;
+  const [subject, page] = [digestOf(manifestOf(BLOBS)), { after: undefined, limit: 10 }];
+  const reads = {
+    manifest: async () => await operations.pullManifest.run(APP, parseReference("v1")),
+    layer: async () => await edge.pulling(APP, LAYER),
+    layerHead: async () => await operations.headBlob.run(APP, digestOf(LAYER), SIGNAL),
+    tags: async () => await operations.listTags.run(APP, page),
+    referrers: async () => await operations.listReferrers.run({ repo: APP, subject, artifactTypes: [], ...page }),
+    digests: async () => await operations.listDigests.checkCachedTags(APP),
+  };
+  for (const [name, read] of Object.entries(reads)) {
+    await expect.soft(world.run<unknown>(read()), name).rejects.toThrow("this edge follows only web/** of its hub");
+  }
+  // Its administrator can still find what to delete.
+  expect((await world.run(operations.listTags.run(APP, page, true))).entries).toEqual(["v1"]);
 });
 
 test("an image that was pushed before the node became an edge is reported if it hides a tag of the hub", async () => {

@@ -1,5 +1,9 @@
 import { expect, test } from "vitest";
+import { REPOSITORY_ROUTES } from "../../../nodes/http/api/repositories.ts";
+import { pathOf } from "../../../shared/api/endpoint.ts";
+import { REPOSITORIES_API } from "../../../shared/api/repositories.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { FairQueue } from "../../../shared/collections/fair-queue.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference } from "../../../shared/oci/reference.ts";
 import { parsePolicy } from "../../../shared/policy/policy.ts";
@@ -316,5 +320,32 @@ test("the list for followers checks the tags that are only cached, so that they 
   const moved = it.publish("app:v1", "moved");
   await it.pass(600_000);
 
+  await it.cluster.world.run(askingForDigests(it, new FairQueue()));
+
   expect(await it.tags()).toEqual({ v1: moved.digest });
 });
+
+test("the list for followers holds up no other scan while it waits for an upstream", async () => {
+  const it = await Following.start();
+  it.publish("app:v1");
+  await it.follow(policyOf([]));
+  await it.first.run(async ({ pullManifest }) => await pullManifest.run(REPO, parseReference("v1")));
+  await it.pass(600_000);
+  it.source.fault = () => "silent";
+  const scans = new FairQueue();
+  const ended: string[] = [];
+
+  const listing = askingForDigests(it, scans).then(() => ended.push("list"));
+  await it.pass(100);
+  const scanning = scans.run(REPO, async () => ended.push("other scan"));
+  await it.cluster.world.run(Promise.all([listing, scanning]));
+
+  expect(ended).toEqual(["other scan", "list"]);
+});
+
+async function askingForDigests({ first }: Following, scans: FairQueue): Promise<void> {
+  const route = REPOSITORY_ROUTES.find(({ path }) => path === pathOf(REPOSITORIES_API.digests));
+  const call = { params: new Map([["name", REPO]]), signal: SIGNAL };
+  // @ts-expect-error TS2345: a simulated node has no HTTP server, and the handler reads nothing else
+  await route?.handle(call, { operations: first.node.operations, scans });
+}

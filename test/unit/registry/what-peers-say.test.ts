@@ -87,6 +87,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
     rules: { check: never },
     fetchRange: fetchBlob,
     fetchAhead: { afterBlob: () => undefined },
+    policy,
     residency,
     reader,
     held,
@@ -96,7 +97,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   });
 
   await expect(
-    new HeadBlob({ blobs: { ...NO_FILES, pins }, pushes, residency, reader, held, askPeers, cachedBlobs }).run(
+    new HeadBlob({ blobs: { ...NO_FILES, pins }, pushes, policy, residency, reader, held, askPeers, cachedBlobs }).run(
       REPO,
       digest,
       NEVER,
