@@ -233,6 +233,25 @@ test("an image waits for its scan, and a vulnerable one for a policy that lets i
   expect([...target.tags.keys()]).toEqual(["mirror/prod/app:v1", "mirror/prod/app:v2"]);
 });
 
+test("an image that its scan blocks while its layers are sent gets no manifest there", async () => {
+  const security = [{ match: "**", blockSeverity: "critical" as const }];
+  const { cluster, world, target, eu } = await exporting(["eu-1"], { ...POLICY, security });
+  (await addScanner(cluster, "eu-1")).severity = "CRITICAL";
+  const vulnerable = alpineWithMusl("1");
+  // The target is asked for the digest once the gate has let the image pass.
+  target.fault = ({ name }) => {
+    if (name === vulnerable[0].digest) target.roundTripMs = 10_000;
+    return undefined;
+  };
+
+  await push(eu, "prod/app:v1", vulnerable);
+  await world.runFor(60_000);
+
+  const [manifest, parts] = vulnerable;
+  expect(parts.map(({ digest }) => target.blobs.has(`mirror/prod/app@${digest}`))).toEqual([true, true]);
+  expect([target.manifests.has(`mirror/prod/app@${manifest.digest}`), tagsAt(cluster)]).toEqual([false, {}]);
+});
+
 test("layers under a never rule leave only with overrideNever, and pass through no barred region", async () => {
   const replication = [{ match: "prod/**", regions: { eu: "eager" as const, "*": "never" as const } }];
   const { cluster, world, target, eu } = await exporting(["eu-1", "us-1", "ap-1"], { ...POLICY, replication });

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { REPOSITORY_ROUTES } from "../../../nodes/http/api/repositories.ts";
-import { pathOf } from "../../../shared/api/endpoint.ts";
 import { REPOSITORIES_API } from "../../../shared/api/repositories.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
+import { invariant } from "../../../shared/invariant.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference } from "../../../shared/oci/reference.ts";
 import { parsePolicy } from "../../../shared/policy/policy.ts";
@@ -118,6 +118,35 @@ test("wrong bytes leave the tag with its image, are reported, and cost one manif
   const { rules } = await it.first.run(async ({ describeSync }) => await describeSync.runNow(SIGNAL));
   expect(rules).toMatchObject([{ state: "current", behind: 0, problems: [] }]);
   expect(await it.tags()).toEqual({ v1: next.digest });
+});
+
+test("a manifest with other bytes than its digest names leaves the tag with its image, and is reported", async () => {
+  const it = await Following.start();
+  const old = it.publish("app:v1", "old");
+  await it.follow(policyOf([{}]));
+
+  it.publish("app:v1", "new").bytes.set(old.bytes);
+  await it.pass(ROUND_MS);
+
+  expect(await it.tags()).toEqual({ v1: old.digest });
+  const problems = [{ kind: "invalid", message: expect.stringContaining("the bytes have another digest") }];
+  expect(await it.status()).toMatchObject({ state: "failing", problems });
+});
+
+test("a round makes up for the events that were missed while only their stream failed", async () => {
+  const it = await Following.start();
+  it.source.isMeridian = true;
+  it.publish("app:v1");
+  await it.follow(policyOf([{ every: "1d" }]));
+  it.source.fault = ({ call }) => (call === "changes" ? new UpstreamError("unreachable", "502") : undefined);
+  await it.pass(60_000);
+  const missed = it.publish("app:v2");
+  await it.pass(60_000);
+
+  it.source.mend();
+  await it.pass(30_000);
+
+  expect(await it.holds(missed)).toBe(true);
 });
 
 test("an image above the quota is not fetched again at each round", async () => {
@@ -338,14 +367,17 @@ test("the list for followers holds up no other scan while it waits for an upstre
   const listing = askingForDigests(it, scans).then(() => ended.push("list"));
   await it.pass(100);
   const scanning = scans.run(REPO, async () => ended.push("other scan"));
-  await it.cluster.world.run(Promise.all([listing, scanning]));
+  await it.pass(100);
 
+  expect(ended).toEqual(["other scan"]);
+  await it.cluster.world.run(Promise.all([listing, scanning]));
   expect(ended).toEqual(["other scan", "list"]);
 });
 
 async function askingForDigests({ first }: Following, scans: FairQueue): Promise<void> {
-  const route = REPOSITORY_ROUTES.find(({ path }) => path === pathOf(REPOSITORIES_API.digests));
+  const route = REPOSITORY_ROUTES.find(({ path }) => path.endsWith(REPOSITORIES_API.digests.path));
+  invariant(route !== undefined, "the list has a route");
   const call = { params: new Map([["name", REPO]]), signal: SIGNAL };
   // @ts-expect-error TS2345: a simulated node has no HTTP server, and the handler reads nothing else
-  await route?.handle(call, { operations: first.node.operations, scans });
+  await route.handle(call, { operations: first.node.operations, scans });
 }

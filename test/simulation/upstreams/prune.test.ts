@@ -1,8 +1,10 @@
 import { expect, test } from "vitest";
 import type { SimUpstream } from "../../../cluster-sim/ports/sim-upstreams.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { parseReference } from "../../../shared/oci/reference.ts";
 import { artifact, descriptorOf, EMPTY, index } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
+import { built, push } from "../exports/exporting.ts";
 import { REPO } from "./caching-regions.ts";
 import { Following, policyOf, ROUND_MS } from "./following.ts";
 
@@ -136,10 +138,11 @@ test("an immutable tag stays, and so does an image of a rule without prune, with
 
 test("what a region has pushed while it was cut off from the new policy is never pruned", async () => {
   const it = await Following.start(["eu-1", "us-1"]);
-  it.publish("app:v1");
+  const followed = it.publish("app:v1");
   const us = it.cluster.at("us-1");
   const heal = it.cluster.isolate(us);
   const pushed = await us.push("hub/app", Buffer.from("config"), Buffer.from("layer"));
+  const own = await push(us, "hub/app:own", built("own"));
   await it.follow(policyOf([{ prune: true }]));
 
   heal();
@@ -147,5 +150,109 @@ test("what a region has pushed while it was cut off from the new policy is never
 
   const reference = { kind: "digest", digest: pushed } as const;
   expect(await us.run(async ({ pullManifest }) => await pullManifest.resolve(REPO, reference))).toBe(pushed);
+  expect(await it.tags()).toEqual({ v1: followed.digest, own });
   expect(await it.status()).toMatchObject({ state: "current", copied: 1, pruned: 0 });
+});
+
+test("an untagged image stays while a gate at the upstream holds it back", async () => {
+  const { it } = await pruning();
+  const blocked = it.publish("app:v1");
+
+  it.source.withdraw("app:v1");
+  it.source.fault = ({ name }) => (name === blocked.digest ? DENIED : undefined);
+  await it.pass(ROUND_MS);
+
+  expect([Object.keys(await it.tags()).toSorted(), await it.holds(blocked)]).toEqual([["v2", "v3"], true]);
+});
+
+test("an index that stays keeps a platform that the upstream has deleted", async () => {
+  const { it } = await pruning();
+  const platform = it.publish("app", "platform");
+  it.store("app:list", index([descriptorOf(platform)]));
+  await it.pass(ROUND_MS);
+
+  it.source.withdraw("app:list");
+  it.source.withdraw("app", platform.bytes);
+  await it.pass(ROUND_MS);
+
+  expect(await it.holds(platform)).toBe(true);
+  expect(await it.status()).toMatchObject({ pruned: 1 });
+});
+
+test("an empty list deletes no image that was pulled by digest", async () => {
+  const it = await Following.start();
+  const pulled = it.publish("app");
+  await it.follow(policyOf([{ prune: true }]));
+  await it.first.run(async ({ pullManifest }) => await pullManifest.run(REPO, parseReference(pulled.digest)));
+  await it.pass(10_000);
+
+  it.source.withdraw("app", pulled.bytes);
+  await it.pass(ROUND_MS);
+
+  expect(await it.holds(pulled)).toBe(true);
+});
+
+test("a tag that is pushed again while its delete is being confirmed is not pruned", async () => {
+  const it = await Following.start();
+  it.source.isMeridian = true;
+  // One more than are confirmed at once, so that the last answer can be late.
+  const deleted = ["v1", "v2", "v3", "v4", "v5"];
+  for (const tag of [...deleted, "v6"]) it.publish(`app:${tag}`);
+  await it.follow(policyOf([{ prune: true }]));
+  const { roundTripMs } = it.source;
+  it.source.fault = ({ call }) => {
+    if (call === "resolve") it.source.roundTripMs = 10_000;
+    return undefined;
+  };
+  for (const tag of deleted) it.source.withdraw(`app:${tag}`);
+  await it.pass(2_000);
+
+  it.source.mend();
+  it.source.roundTripMs = roundTripMs;
+  const again = it.publish("app:v1", "again");
+  await it.pass(30_000);
+
+  expect(await it.tags()).toMatchObject({ v1: again.digest });
+  expect(await it.status()).toMatchObject({ pruned: 4 });
+});
+
+test("nothing is pruned while concurrent edits of the policy conflict", async () => {
+  const it = await Following.start(["eu-1", "us-1"]);
+  for (const tag of ["v1", "v2"]) it.publish(`app:${tag}`);
+  const heal = it.cluster.isolate(it.first);
+  const text = JSON.stringify(policyOf([{ prune: true, tags: "v*" }]));
+  await it.cluster.at("us-1").run(async ({ applyPolicy }) => await applyPolicy.run({ text, actor: "test" }));
+  await it.follow(policyOf([{ prune: true }]));
+  heal();
+  await it.pass(ROUND_MS);
+
+  it.source.withdraw("app:v1");
+  await it.pass(ROUND_MS);
+
+  expect(Object.keys(await it.tags()).toSorted()).toEqual(["v1", "v2"]);
+  expect(await it.status()).toMatchObject({ problems: [{ message: expect.stringContaining("policy conflict") }] });
+});
+
+test("the only tag of a repository stays when the list is suddenly empty", async () => {
+  const it = await Following.start();
+  const only = it.publish("app:v1");
+  await it.follow(policyOf([{ prune: true }]));
+
+  it.source.withdraw("app:v1");
+  await it.pass(ROUND_MS);
+
+  expect(await it.tags()).toEqual({ v1: only.digest });
+});
+
+test("an immutable image keeps its signature", async () => {
+  const it = await Following.start();
+  it.publish("app:v1");
+  const signature = it.store("app", artifact(it.publish("app:v2"), "application/spdx+json"), [EMPTY]);
+  await it.follow({ ...policyOf([{ prune: true }]), immutable: [{ match: "hub/app", tags: "v2" }] });
+
+  it.source.withdraw("app", signature.bytes);
+  await it.pass(ROUND_MS);
+
+  expect(await it.holds(signature)).toBe(true);
+  expect(await it.status()).toMatchObject({ state: "current", pruned: 0 });
 });
