@@ -1,9 +1,12 @@
 /** Pulls at a node that has no room for the blob. */
 import { describe, expect, test } from "vitest";
+import type { Sendfile } from "../../../nodes/cluster/transfer/sendfile.ts";
 import { STREAM_WAIT_MS } from "../../../nodes/cluster/transfer/single/stream-through.ts";
 import { BLOB_FETCHES_MAX } from "../../../nodes/cluster/transfer/transfer-scheduler.ts";
+import type { IncomingBytes } from "../../../nodes/storage/blobs/incoming-bytes.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { UPLOAD_FREE_BYTES_MIN, UPLOAD_SPACE_CHECK_BYTES } from "../../../shared/limits.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
 import { bytesIn, bytesOf, PullingNode, wholeOf } from "../../support/simulated/pulling-node.ts";
 
@@ -26,6 +29,21 @@ async function fillingNode(onFull = (_node: PullingNode): void => undefined): Pr
   const node = await PullingNode.start({ disk: { fault } });
   node.holder("eu").chunkBytes = 262_144;
   return node;
+}
+
+/** For a pull that should fail: if it does not, printing its bytes would take minutes. */
+async function pulledSize(node: PullingNode, digest: Digest): Promise<number> {
+  return (await node.pull(digest)).length;
+}
+
+/** Gives the node's staging files behaviour of real ones that the simulated disk lacks. */
+function alterStaging(node: PullingNode, changes: (staging: IncomingBytes) => Partial<IncomingBytes>): void {
+  const { partials } = node.fetch;
+  const stage = partials.stage.bind(partials);
+  partials.stage = async (...wanted) => {
+    const staging = await stage(...wanted);
+    return Object.assign(staging, changes(staging));
+  };
 }
 
 describe("a node whose disk is full", () => {
@@ -81,6 +99,43 @@ describe("a node whose disk is full", () => {
     expect(node.telemetry.valueOf("meridian_blob_mismatches_total", { source: "eu" })).toBe(1);
   });
 
+  test("does not let a second holder's right bytes complete a response that began with wrong ones", async () => {
+    const node = await PullingNode.start(FULL);
+    const digest = await node.know(BLOB, ["us"]);
+    node.holder("eu").put(BLOB, WRONG);
+
+    await expect(pulledSize(node, digest)).rejects.toThrow("the transfer started over");
+  });
+
+  test("serves a client that has got none of the wrong bytes from a second holder", async () => {
+    const node = await PullingNode.start(FULL);
+    const digest = await node.know(BLOB, ["us"]);
+    node.holder("eu").put(BLOB, WRONG);
+
+    const bytes = await node.world.run(bytesIn(await node.open(digest), { start: 150, end: 151 }));
+
+    expect(bytes).toEqual(BLOB.subarray(150, 151));
+    expect(node.telemetry.valueOf("meridian_blob_mismatches_total", { source: "eu" })).toBe(1);
+  });
+
+  test("never completes a response that has announced a wrong size", async () => {
+    const node = await PullingNode.start(FULL);
+    const digest = await node.know(BLOB, ["us"]);
+    node.holder("eu").put(BLOB, BLOB.subarray(0, 1));
+    node.holder("eu").announces = 1;
+
+    await expect(pulledSize(node, digest)).rejects.toThrow("the transfer started over");
+  });
+
+  test("gives the place of a finished pull to the next", async () => {
+    const node = await PullingNode.start(FULL);
+    const layer = BLOB.subarray(0, 300_000);
+    const digest = await node.know(layer, ["eu"]);
+    for (let count = 0; count < BLOB_FETCHES_MAX; count += 1) await node.pull(digest);
+
+    expect((await node.pull(digest)).equals(layer)).toBe(true);
+  });
+
   test("ends the read at the holder when the client leaves, and when the node stops", async () => {
     const node = await PullingNode.start(FULL);
     const digest = await node.know(BLOB, ["eu"]);
@@ -110,7 +165,7 @@ describe("a node whose disk is full", () => {
 
     expect((await node.pull(fitting)).equals(small)).toBe(true);
     const startedMs = node.world.nowMs;
-    await expect(node.pull(large)).rejects.toThrow("disk full");
+    await expect(pulledSize(node, large)).rejects.toThrow("disk full");
     expect(node.world.nowMs - startedMs).toBeLessThan(STREAM_WAIT_MS + 1_000);
   });
 
@@ -152,7 +207,58 @@ describe("a disk that fills during a pull", () => {
     const digest = await node.know(BLOB, []);
     node.holder("eu").put(BLOB, WRONG);
 
-    await expect(node.pull(digest)).rejects.toThrow("the transfer started over");
+    await expect(pulledSize(node, digest)).rejects.toThrow("the transfer started over");
+  });
+
+  test("breaks off a response whose bytes the failed write has lost, because they can't be compared", async () => {
+    const node = await fillingNode((filled) => filled.holder("eu").put(BLOB, BLOB));
+    alterStaging(node, (staging) => {
+      const append = staging.append.bind(staging);
+      return {
+        append: async (bytes) => {
+          try {
+            await append(bytes);
+          } catch (cause) {
+            await staging.truncate(50);
+            throw cause;
+          }
+        },
+      };
+    });
+    const digest = await node.know(BLOB, []);
+    node.holder("eu").put(BLOB, WRONG);
+
+    await expect(pulledSize(node, digest)).rejects.toThrow("disk full");
+  });
+
+  test("goes on after the bytes that the system has sent", async () => {
+    const node = await fillingNode();
+    alterStaging(node, () => ({ fileUpTo: async () => await Promise.resolve({}) }));
+    const large = Buffer.concat([BLOB, BLOB, BLOB, BLOB]);
+    const blob = await node.open(await node.know(large, ["eu"]));
+    const got: Buffer[] = [];
+    let systemBytes = 0;
+    const sendfile: Sendfile = async (_file, { start, end }) => {
+      systemBytes += end - start;
+      return await Promise.resolve(got.push(large.subarray(start, end)) > 0);
+    };
+
+    const chunks = blob.read({ start: 0, end: blob.size }, NEVER, sendfile);
+    await node.world.run(Array.fromAsync(chunks, (chunk) => got.push(Buffer.from(chunk))));
+
+    expect([systemBytes > 0, Buffer.concat(got).equals(large)]).toEqual([true, true]);
+  });
+
+  test("goes unnoticed by a slow client if only the commit finds no room", async () => {
+    const fault = (operation: string): Error | undefined =>
+      operation === "commit" ? new DiskFullError("no room") : undefined;
+    const node = await PullingNode.start({ disk: { fault } });
+    const blob = await node.open(await node.know(BLOB, ["eu"]));
+
+    const slowly = async (): Promise<void> => await node.timers.sleep(500);
+    const bytes = await node.world.run(bytesIn(blob, { start: 0, end: blob.size }, slowly));
+
+    expect([bytes.equals(BLOB), node.disk.image().size]).toEqual([true, 0]);
   });
 
   test("ends the copy before it takes the space of the metadata", async () => {

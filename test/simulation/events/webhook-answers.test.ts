@@ -166,7 +166,7 @@ test("events that expire while they wait are counted, and no longer said to wait
   await node.restart(EVENT_RETENTION_MS);
   await node.world.runFor(11 * MINUTE);
 
-  expect([node.counted("expired"), node.status()]).toEqual([2, { endpoint, failures: 0 }]);
+  expect([node.counted("expired"), node.status(), node.delaysMs()]).toEqual([2, { endpoint, failures: 0 }, [0]]);
 });
 
 test("an endpoint that takes events more slowly than they occur shows their delay, until it has caught up", async () => {

@@ -118,6 +118,45 @@ describe("a large file that this process has not hashed", () => {
     expect(Math.max(...gapsMs)).toBeLessThanOrEqual(10_000);
   });
 
+  test("keeps the last byte of a range back during the whole of a slow hash", async () => {
+    const { node, disk, read } = await restarted();
+    node.disk.damage(DIGEST, CORRUPT);
+    disk.pauseMs = 5_000;
+
+    const { problem, size } = await read({ start: 70_000, end: 70_010 });
+
+    expect([problem, size]).toEqual(["the stored blob is corrupt", 9]);
+  });
+
+  test("breaks off a range if the rest of the file can't be read, and does not trust the file afterwards", async () => {
+    const { node, disk } = await restarted();
+    node.disk.damage(DIGEST, CORRUPT);
+    const span = { start: 1_000, end: 1_100 };
+    const blob = await node.world.run(node.blobs.open(DIGEST, { firstSpan: () => span }));
+    invariant(blob !== undefined, "the blob opens");
+
+    const reading = Array.fromAsync(blob.read(span), () => (disk.failure = new Error("EACCES")));
+
+    await expect(node.world.run(reading)).rejects.toMatchObject({ code: "UNAVAILABLE" });
+    await node.world.run(blob.close());
+    disk.failure = undefined;
+    expect((await node.world.run(node.blobs.open(DIGEST)))?.size).toBeUndefined();
+  });
+
+  test("is hashed anew if it is written to while an earlier reader has it open", async () => {
+    const { node, read } = await restarted();
+    const earlier = await node.world.run(node.blobs.open(DIGEST, { firstSpan: wholeSpan }));
+    invariant(earlier !== undefined, "the blob opens");
+    const chunks = earlier.read(WHOLE)[Symbol.asyncIterator]();
+    await node.world.run(chunks.next());
+
+    node.disk.damage(DIGEST, CORRUPT);
+
+    expect((await read(WHOLE)).problem).toBe("the stored blob is corrupt");
+    await node.world.run(Promise.resolve(chunks.return?.()));
+    await node.world.run(earlier.close());
+  });
+
   test("is hashed to its end although the client that waited for it has left", async () => {
     const { node, disk, read } = await restarted();
     node.disk.damage(DIGEST, CORRUPT);
