@@ -11,26 +11,51 @@ const PAGES = globSync(["*.md", "{docs,deploy,nodes,shared,proto,cluster-sim,tes
 const read = (file: string): string => readFileSync(join(ROOT, file), "utf8");
 
 test.each([
-  ["docs/cli.md", cliReference],
-  ["docs/configuration.md", configurationReference],
-  ["docs/metrics.md", metricsReference],
+  ["docs/reference/cli.md", cliReference],
+  ["docs/reference/configuration.md", configurationReference],
+  ["docs/reference/metrics.md", metricsReference],
 ])("%s is as `make docs` writes it", async (file, reference) => {
   await expect(withReference(read(file), await reference())).toMatchFileSnapshot(join(ROOT, file));
 });
 
-test("every link within the project leads to a file", () => {
+/** The anchors that GitHub gives to the headings of a page. */
+function anchorsOf(file: string): readonly string[] {
+  const headings = read(file).replaceAll(/^```[^]*?^```/gm, "").match(/(?<=^#+ ).*/gm) ?? [];
+  return headings.map((heading) => heading.toLowerCase().replaceAll(/[^\w -]/g, "").replaceAll(" ", "-"));
+}
+
+function linksOf(file: string): readonly { readonly target: string; readonly anchor: string }[] {
+  const links = read(file).matchAll(/(?:\]\(|^\[.+\]: )(?!https?:)([^)#\s]*)#?([^)\s]*)/gm);
+  return Array.from(links, ([, path, anchor = ""]) => ({ target: path ? join(dirname(file), path) : file, anchor }));
+}
+
+test("every link within the project leads to a file, and to a heading that it has", () => {
   const broken = PAGES.flatMap((file) =>
-    [...read(file).matchAll(/\]\((?!https?:)([^)#]+)/g)]
-      .filter(([, target = ""]) => !existsSync(join(ROOT, dirname(file), target)))
-      .map(([, target]) => `${file}: ${target}`),
+    linksOf(file)
+      .filter(({ target, anchor }) => !existsSync(join(ROOT, target)) || (anchor && !anchorsOf(target).includes(anchor)))
+      .map(({ target, anchor }) => `${file}: ${target}#${anchor}`),
   );
 
-  expect(PAGES).toContain("docs/concepts.md");
+  expect(PAGES).toContain("docs/reference/concepts.md");
   expect(broken).toEqual([]);
 });
 
-test("the README links every page of the manual", () => {
-  expect(PAGES.filter((file) => file.startsWith("docs/") && !read("README.md").includes(`(${file})`))).toEqual([]);
+test("every page that a message, an alert, the chart or a comment names exists", () => {
+  const sources = globSync("{nodes,shared,cluster-sim,deploy}/**/*.{ts,svelte,yaml,tpl,txt}", { cwd: ROOT });
+  const named = new Set(sources.flatMap((file) => read(file).match(/(?<!containerd, |\/)docs\/[\w/-]+\.md/g) ?? []));
+
+  expect(named).toContain("docs/policy.md");
+  expect([...named].filter((page) => !PAGES.includes(page))).toEqual([]);
+});
+
+test.each([
+  ["README.md", "docs"],
+  ["README.md", "docs/internals"],
+  ["docs/reference/README.md", "docs/reference"],
+])("%s links every page of %s", (index, folder) => {
+  const linked = [index, ...linksOf(index).map(({ target }) => target)];
+
+  expect(PAGES.filter((file) => dirname(file) === folder && !linked.includes(file))).toEqual([]);
 });
 
 test("every metric that a page names exists", () => {

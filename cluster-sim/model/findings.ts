@@ -1,4 +1,4 @@
-/** The invariants that checkers report. docs/simulator.md defines them. */
+/** The invariants that checkers report. docs/internals/simulator.md defines them. */
 export type Invariant =
   | "I1 convergence"
   | "I2 strong eventual consistency"

@@ -20,7 +20,7 @@ export type How =
 export type Row = {
   readonly row: number;
   readonly injects: string;
-  /** The invariants that it is about (docs/simulator.md). Only printed: every checker runs on every story. */
+  /** The invariants that it is about (docs/internals/simulator.md). Only printed: every checker runs on every story. */
   readonly holds: readonly string[];
   readonly how: How;
   /** The test that holds the part of the row which no single story can tell. */

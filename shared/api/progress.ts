@@ -1,6 +1,6 @@
 /**
  * A call that reads the whole registry reports its progress to a client that accepts `PROGRESS_TYPE`: `progress` events,
- * then one `result` or `error`. See docs/api.md.
+ * then one `result` or `error`. See docs/reference/api.md.
  */
 export const PROGRESS_TYPE = "text/event-stream";
 

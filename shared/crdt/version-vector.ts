@@ -2,7 +2,7 @@
  * Which ops a node holds: for each origin everything up to `upto`, its *head*, and single dots beyond it. Dots appear
  * beyond the head during a catch-up session, whose entries may be applied at once although only its end moves the
  * heads. A vector must include them: if it forgot them and the source died, the node would ask for, and offer, the
- * wrong things. See docs/architecture.md, rules R1 and R2.
+ * wrong things. See docs/internals/architecture.md, rules R1 and R2.
  */
 
 import { isOrigin, type Origin } from "../cluster/identity.ts";

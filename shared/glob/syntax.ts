@@ -1,6 +1,7 @@
 /**
- * Which globs are accepted: those that picomatch reads as docs/policy.md says, and of which every alternative can match a
- * name. The others are refused, not read in a new way, so that a glob means the same to the nodes of all releases.
+ * Which globs are accepted: those that picomatch reads as docs/reference/policy.md says, and of which every alternative
+ * can match a name. The others are refused, not read in a new way, so that a glob means the same to the nodes of all
+ * releases.
  */
 import { isRepositoryName, isTag } from "../oci/reference.ts";
 import { quoted } from "../yaml/problem.ts";

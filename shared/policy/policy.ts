@@ -1,4 +1,4 @@
-/** The cluster's policy: its schema, its parsed form, and a node's view of it. See docs/policy.md. */
+/** The cluster's policy: its schema, its parsed form, and a node's view of it. See docs/reference/policy.md. */
 
 import { type Static, type TArray, type TOptional, type TSchema, Type } from "typebox";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../limits.ts";

@@ -1,4 +1,4 @@
-/** A drill: faults at given times, and what must hold after them. docs/failover.md describes the file. */
+/** A drill: faults at given times, and what must hold after them. docs/reference/failover.md describes the file. */
 import { Type } from "typebox";
 import { isJsonArray, isJsonObject } from "../../../shared/encoding/json.ts";
 import { parseDuration } from "../../../shared/units.ts";

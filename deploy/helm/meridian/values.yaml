@@ -32,7 +32,7 @@ auth:
   adminPasswordSecret: ""
   # Secret with the key `htpasswd`.
   htpasswdSecret: ""
-  # Single sign-on: see docs/sso.md.
+  # Single sign-on: see docs/reference/sso.md.
   sso:
     issuer: ""
     clientId: ""

@@ -1,6 +1,6 @@
 /**
  * Wires the copying of blobs whose manifest has yet to be pushed. It only saves time: nothing here is retried or durable,
- * and the reconciler copies whatever is missing when the manifest arrives. See docs/transfers.md.
+ * and the reconciler copies whatever is missing when the manifest arrives. See docs/reference/transfers.md.
  */
 import type { Uploads } from "../../storage/uploads/uploads.ts";
 import type { Placement } from "../placement/placement.ts";

@@ -1,6 +1,6 @@
 /**
  * Runs this node's garbage collection and evictions, on a schedule and on request. Each node decides about its own disk
- * only, and writes nothing that is replicated. See docs/garbage-collection.md.
+ * only, and writes nothing that is replicated. See docs/reference/garbage-collection.md.
  */
 
 import type { GcAction, GcCycle, GcReport, GcState, GcWhy } from "../../../shared/api/gc.ts";

@@ -1,4 +1,4 @@
-/** Wires the parts that put blobs where the policy wants them. See docs/replication.md. */
+/** Wires the parts that put blobs where the policy wants them. See docs/reference/replication.md. */
 
 import type { Region } from "../../../shared/cluster/identity.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";

@@ -8,7 +8,8 @@
  * follower costs it nothing. Ops that are missing here and not on a stream are found by *heads*: a publisher tells a
  * few of its followers at a time the hash of what it holds, and a follower that holds something else asks what it is. A
  * gap that no stream is about to fill is pulled from the nearest holder. A pull is a catch-up session, the same whether
- * one op is missing or all (docs/architecture.md, rules R1 to R4). `pull-scheduler.ts` decides when, and from whom.
+ * one op is missing or all (docs/internals/architecture.md, rules R1 to R4). `pull-scheduler.ts` decides when, and from
+ * whom.
  *
  * The alternative was hinted handoff (queues kept for absent nodes). It ends when the sender's disk is full, and then
  * needs exactly this as its fallback.

@@ -1,5 +1,5 @@
 /**
- * Fetches what a pulling client is about to ask for. See docs/transfers.md.
+ * Fetches what a pulling client is about to ask for. See docs/reference/transfers.md.
  *
  * All of it is a guess: no request waits for it, and nothing is tried twice. Layers travel as background copies, within
  * the bandwidth limits, or one request could move gigabytes past a limit that nobody then reads.

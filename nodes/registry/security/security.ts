@@ -1,4 +1,6 @@
-/** Wires the gate, which every node has, and the scanning of those that have a scanner. See docs/scanning.md. */
+/**
+ * Wires the gate, which every node has, and the scanning of those that have a scanner. See docs/reference/scanning.md.
+ */
 
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { invariant } from "../../../shared/invariant.ts";

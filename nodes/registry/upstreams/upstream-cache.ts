@@ -1,4 +1,4 @@
-/** Wires what reads under an upstream's prefix need besides their blobs. See docs/upstreams.md. */
+/** Wires what reads under an upstream's prefix need besides their blobs. See docs/reference/upstreams.md. */
 import { CachedManifests, type CachedManifestsDeps } from "./cached-manifests.ts";
 import { GateEvidence, type GateEvidenceDeps } from "./gate-evidence.ts";
 import { UpstreamLists } from "./upstream-lists.ts";

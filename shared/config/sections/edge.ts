@@ -1,4 +1,4 @@
-/** `follow` makes the node an edge. See docs/edges.md. */
+/** `follow` makes the node an edge. See docs/reference/edges.md. */
 import { type Static, Type } from "typebox";
 
 import { globProblem } from "../../glob/syntax.ts";

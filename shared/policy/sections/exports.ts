@@ -1,4 +1,4 @@
-/** The `exports` section: images that are pushed to other registries. See docs/edges.md. */
+/** The `exports` section: images that are pushed to other registries. See docs/reference/edges.md. */
 import { type Static, Type } from "typebox";
 import { repositoryGlobField, tagGlobField } from "../../glob/glob.ts";
 import { isDockerHub } from "../../oci/docker-hub.ts";

@@ -1,4 +1,4 @@
-/** The `follow` rules of an upstream: what is copied from it before anybody pulls. See docs/edges.md. */
+/** The `follow` rules of an upstream: what is copied from it before anybody pulls. See docs/reference/edges.md. */
 import { type Static, Type } from "typebox";
 import { repositoryGlobField, tagGlobField } from "../../glob/glob.ts";
 import { expand } from "../../glob/syntax.ts";

@@ -1,4 +1,4 @@
-/** The `upstreams` section: other registries whose images are fetched on a miss. See docs/upstreams.md. */
+/** The `upstreams` section: other registries whose images are fetched on a miss. See docs/reference/upstreams.md. */
 import { type Static, type TString, Type } from "typebox";
 import type { UpstreamJson } from "../../api/upstreams.ts";
 import { UPSTREAM_ACTOR_PREFIX } from "../../crdt/register.ts";

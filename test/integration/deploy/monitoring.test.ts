@@ -51,7 +51,7 @@ test("every alert has a test and a section in the manual", () => {
   const names = matches(alerts, /(?<=alert: )\w+/g);
 
   expect(matches(read(ALERT_TESTS), /(?<=alertname: )\w+/g)).toEqual(names);
-  expect(matches(read("docs/monitoring.md"), /(?<=### )Meridian\w+/g)).toEqual(names);
+  expect(matches(read("docs/reference/monitoring.md"), /(?<=### )Meridian\w+/g)).toEqual(names);
 });
 
 test("a stopped region counts as unreachable until its nodes are evicted", async () => {

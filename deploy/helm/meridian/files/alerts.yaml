@@ -1,4 +1,4 @@
-# Prometheus alerting rules. docs/monitoring.md says what to do about each.
+# Prometheus alerting rules. docs/reference/monitoring.md says what to do about each.
 groups:
   - name: meridian-availability
     rules:
