@@ -20,8 +20,16 @@ test.each([
 
 /** The anchors that GitHub gives to the headings of a page. */
 function anchorsOf(file: string): readonly string[] {
-  const headings = read(file).replaceAll(/^```[^]*?^```/gm, "").match(/(?<=^#+ ).*/gm) ?? [];
-  return headings.map((heading) => heading.toLowerCase().replaceAll(/[^\w -]/g, "").replaceAll(" ", "-"));
+  const headings =
+    read(file)
+      .replaceAll(/^```[^]*?^```/gm, "")
+      .match(/(?<=^#+ ).*/gm) ?? [];
+  return headings.map((heading) =>
+    heading
+      .toLowerCase()
+      .replaceAll(/[^\w -]/g, "")
+      .replaceAll(" ", "-"),
+  );
 }
 
 function linksOf(file: string): readonly { readonly target: string; readonly anchor: string }[] {
@@ -32,7 +40,9 @@ function linksOf(file: string): readonly { readonly target: string; readonly anc
 test("every link within the project leads to a file, and to a heading that it has", () => {
   const broken = PAGES.flatMap((file) =>
     linksOf(file)
-      .filter(({ target, anchor }) => !existsSync(join(ROOT, target)) || (anchor && !anchorsOf(target).includes(anchor)))
+      .filter(
+        ({ target, anchor }) => !existsSync(join(ROOT, target)) || (anchor && !anchorsOf(target).includes(anchor)),
+      )
       .map(({ target, anchor }) => `${file}: ${target}#${anchor}`),
   );
 
