@@ -1,2 +1,2 @@
 /** Version that `meridian version` prints and nodes tell each other; a test holds it equal to that of package.json. */
-export const VERSION = "0.2.0";
+export const VERSION = "0.3.0";

@@ -11,7 +11,7 @@ export function define(program: Command, session: Session): void {
     .addHelpText(
       "after",
       examples([
-        ["meridian version", "0.2.0"],
+        ["meridian version", "0.3.0"],
         ["meridian version --format json", "with the version of Node"],
       ]),
     )
