@@ -3,6 +3,7 @@ import { describe, test } from "vitest";
 import { PROJECT } from "../support/deploy/programs.ts";
 import { typePage } from "../support/manual/typed-page.ts";
 import { needs } from "../support/runner/requirements.ts";
+import { keepCosignOffline } from "../support/security/offline-cosign.ts";
 
 describe("the commands work as written, and print what the guide shows", needs("curl"), () => {
   test("tutorial", async () => await typePage("docs/tutorial.md", { cwd: PROJECT }));
@@ -19,7 +20,10 @@ describe("the commands work as written, and print what the guide shows", needs("
 
   test("accounts", async () => await typePage("docs/accounts.md", { demo: "make demo SECURE=1" }));
 
-  test("scanning", async () => await typePage("docs/scanning.md", { demo: "make demo" }));
+  test("scanning", needs("cosign"), async () => {
+    await keepCosignOffline();
+    await typePage("docs/scanning.md", { demo: "make demo" });
+  });
 
   test("upstreams", async () => await typePage("docs/upstreams.md", { demo: "make demo" }));
 

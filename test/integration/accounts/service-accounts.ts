@@ -6,7 +6,7 @@ import { jsonOf } from "../../support/clients/registry-client.ts";
 import { run } from "../../support/deploy/programs.ts";
 import { basic, startSecuredNode } from "./secured-node.ts";
 
-/** Follows docs/pipelines.md. It borrows the API server of `env`, because one takes long to start. */
+/** Follows docs/reference/pipelines.md. It borrows the API server of `env`, because one takes long to start. */
 export async function expectServiceAccountLogin(env: NodeJS.ProcessEnv): Promise<void> {
   const kubectl = async (line: string): Promise<string> =>
     (await run("kubectl", line.split(" "), { env })).stdout.trim();
