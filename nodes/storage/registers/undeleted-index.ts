@@ -4,6 +4,26 @@
  *
  * Retention also needs the removed tags that a manifest had. They are in the manifest's row, so they go with it, and none
  * can be missing unless the whole row is, which the repository's counters show.
+ *
+ * These still read tombstones:
+ *
+ * - collection, purges, undelete and its list, `rm --all`, backups, the state audit, `verify` and a new node's catch-up;
+ * - the search for last copies, the hand-over of a leaving node, the checks of a delete against immutable tags and their
+ *   signatures, and the search for the images of a foreign or mounted layer;
+ * - retention, in a repository with an untagged image that was deleted before, has lost more than 16 tags, or is from
+ *   before a gap in the histories; and in a round whose reading of the index meets a write.
+ *
+ * A collected image with one tag leaves these rows, about 1.2 kB in all, or 0.8 kB once its history has expired:
+ *
+ *   what                                  key letters  rows  bytes in the journal  in LevelDB
+ *   tombstones of the manifest and tag    m, t         2     247                   130
+ *   their index for peers that catch up   o            2     160                   101
+ *   the tag's history                     c            2     391                   167
+ *   or, after its expiry, the tag's name  i            1     95                    91
+ *
+ * That is for 2,000 images pushed to one node as `ci/app:build-N`, deleted by digest and collected: the size of keys and
+ * values, which a checkpoint copies, and LevelDB's `approximateSize` after a full compaction. The op log and the event
+ * log add about 1.7 kB each until they are trimmed.
  */
 import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { hasDot, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
