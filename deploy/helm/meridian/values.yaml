@@ -86,7 +86,7 @@ ingress:
   tlsSecret: ""
   # A certificate for the host of sharedUrl. By default tlsSecret must name that host too.
   sharedTlsSecret: ""
-  # These override what the chart sets for ingress-nginx. Traefik needs a setting of its own: see docs/kubernetes.md.
+  # These override what the chart sets for ingress-nginx. Traefik needs a setting of its own: see docs/reference/kubernetes.md.
   annotations: {}
 
 # Needs the Gateway API.
