@@ -24,7 +24,7 @@ export function define(program: Command, session: Session): void {
 
 function defineCheck(config: Command, session: Session): void {
   withOutputOptions(config.command("check").argument("<file>"))
-    .description("Check whether a node would start with this file and the current environment.")
+    .description("Check this file and the current environment for mistakes. Keys and passwords are not read.")
     .addHelpText(
       "after",
       examples([["meridian config check node.yaml", "exit code 1 and every mistake, with its line"]]),
