@@ -1,5 +1,6 @@
 /** One call between two nodes of a world: a request, its answers, and perhaps a stream of further requests. */
 import type { NodeInfo, PeerCalls, PeerService } from "../../nodes/ports/peers.ts";
+import { noCommonProtocol } from "../../shared/cluster/no-common-protocol.ts";
 import { OriginInUseError, PeerError } from "../../shared/cluster/peer-error.ts";
 import { MalformedBytesError } from "../../shared/encoding/bytes.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
@@ -199,7 +200,8 @@ export function cancelled(signal: AbortSignal): PeerError {
 function expectNoStranger(caller: NodeInfo, self: NodeInfo): void {
   const isOfCluster = caller.cluster === self.cluster;
   const hasCommonVersion = caller.protocol.min <= self.protocol.max && self.protocol.min <= caller.protocol.max;
-  if (!isOfCluster || !hasCommonVersion) throw new PeerError("refused", `${self.node} does not know ${caller.node}`);
+  if (!isOfCluster) throw new PeerError("refused", `${self.node} does not know ${caller.node}`);
+  if (!hasCommonVersion) throw new PeerError("refused", noCommonProtocol(self, caller));
 }
 
 /** Returns the error that the caller gets: a refusal keeps its code, any other failure only says that it happened. */

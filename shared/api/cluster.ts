@@ -30,6 +30,16 @@ export const MemberSchema = Type.Object({
   capacityBytes: Type.Optional(count("Disk space for layers.")),
   costClass: Type.Optional(Type.String({ description: "Cost class of traffic out of this node." })),
   reachability: Type.Enum(REACHABILITIES, { description: "As the answering node sees it." }),
+  tooOld: Type.Optional(
+    Type.Object(
+      {
+        node: Type.String({ description: "Name of the node that answers at the address." }),
+        protocol: count("The highest peer protocol that it speaks."),
+        protocolNeeded: count("The lowest peer protocol that the cluster's accounts and policy allow."),
+      },
+      { description: "Present if it answers, but is kept out for its version. It then counts as unreachable." },
+    ),
+  ),
   roundTripMs: Type.Optional(Type.Number({ minimum: 0, description: "Distance." })),
   forMs: Type.Number({ minimum: 0, description: "How long the reachability has been unchanged." }),
   uptimeMs: Type.Optional(Type.Number({ minimum: 0, description: "Time since the node started." })),

@@ -19,6 +19,7 @@ import { Tasks } from "../runtime/tasks.ts";
 import { greetOnce } from "./greet-once.ts";
 import { OneWayCallers } from "./one-way-callers.ts";
 import { PeerGauge } from "./peer-gauge.ts";
+import { type TooOld, TooOldPeers } from "./too-old-peers.ts";
 
 /** Another node, or an address where none has answered yet. A snapshot, which does not change. */
 export type Peer = {
@@ -84,6 +85,7 @@ export class PeerDirectory {
   #deniedAtMs = Number.NEGATIVE_INFINITY;
   readonly #roundTrips: PeerGauge;
   readonly #oneWay: OneWayCallers;
+  readonly #tooOld: TooOldPeers;
   /** Last refusal by each peer that refuses this node, until it answers. */
   readonly #refusals = new Map<PeerAddress, string>();
 
@@ -95,6 +97,7 @@ export class PeerDirectory {
     this.#alarm = new Alarm(deps, () => this.#wake());
     this.#roundTrips = new PeerGauge(deps.telemetry, "meridian_peer_round_trip_seconds");
     this.#oneWay = new OneWayCallers(deps.clock);
+    this.#tooOld = new TooOldPeers(deps.clock);
     this.#links = new Map(deps.join.map((address) => [address, deps.peers.dial(address)]));
   }
 
@@ -141,6 +144,11 @@ export class PeerDirectory {
   /** Returns the nodes that keep calling this one, but do not answer at their own address. */
   undialable(): readonly NodeId[] {
     return this.#oneWay.list();
+  }
+
+  /** Returns the node that answers at `address`, if it is kept out for its version. */
+  tooOldAt(address: PeerAddress): TooOld | undefined {
+    return this.#tooOld.at(address, this.#self.protocol.min);
   }
 
   /** Returns the other node that owns the name in `said`; `undefined` when the name is free for it. */
@@ -263,6 +271,7 @@ export class PeerDirectory {
       case "drop":
         this.#links.get(effect.address)?.close();
         this.#links.delete(effect.address);
+        this.#tooOld.forget(effect.address);
         this.#hasNews = true;
         return;
       case "fence":
@@ -305,6 +314,7 @@ export class PeerDirectory {
     if (said === undefined) return this.#give({ kind: "failed", address, handshakeNumber, nowMs });
     this.#refusals.delete(address);
     this.#oneWay.reached(said.node);
+    this.#tooOld.forget(address);
     // The machine has to see copies and twins of this node, whatever they say.
     if (said.node !== this.#self.node && this.#deps.accepts?.(said, address) === false) {
       this.reportBroken(address);
@@ -333,6 +343,7 @@ export class PeerDirectory {
   /** Logs each refusal once: a configuration mistake does not go away by asking again. */
   #tellRefusal(address: PeerAddress, cause: unknown): void {
     if (!(cause instanceof PeerError) || cause.kind !== "refused") return;
+    this.#tooOld.refused(address, cause.message);
     if (cause.code === "DENIED" && this.reachable().length === 0) {
       this.#deniedAtMs = this.#nowMs();
       this.#deps.writeGate.hold("name", cause.message);

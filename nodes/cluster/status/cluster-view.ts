@@ -29,6 +29,7 @@ import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
+import type { TooOld } from "../membership/too-old-peers.ts";
 import type { Placement } from "../placement/placement.ts";
 import type { NewNode } from "../replication/new-node.ts";
 import type { Replicate } from "../replication/replicate.ts";
@@ -79,6 +80,8 @@ export type MemberSeen = {
   readonly labels: MemberLabels | undefined;
   readonly readOnly?: true;
   readonly reachability: LinkState;
+  /** Why it is unreachable, if it answers but is kept out for its version. */
+  readonly tooOld?: TooOld;
   readonly roundTripMs: number | undefined;
   /** Time since the reachability last changed. */
   readonly forMs: number;
@@ -189,12 +192,14 @@ export class ClusterView {
     const byAddress = membership.membersByAddress();
     const others = directory.peers().map(({ nodeInfo, address, reachability, roundTripMs, sinceMs }) => {
       const member = nodeInfo === undefined ? byAddress.get(address) : known.get(nodeInfo.node);
+      const tooOld = directory.tooOldAt(address);
       return {
         ...said(nodeInfo, member),
         address,
         isSelf: false,
         ...statusFields(member, nowMs),
         reachability,
+        ...(tooOld === undefined ? {} : { tooOld }),
         roundTripMs,
         forMs: nowMs - sinceMs,
       };

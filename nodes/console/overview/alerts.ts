@@ -3,6 +3,7 @@ import type { CopiesJson } from "../../../shared/api/copies.ts";
 import type { ConflictsJson } from "../../../shared/api/repositories.ts";
 import { counted, spacedDuration } from "../../../shared/format.ts";
 import { describeLateEvents } from "../../../shared/status/late-events.ts";
+import { describeTooOld } from "../../../shared/status/too-old.ts";
 import { describeUndialable } from "../../../shared/status/undialable.ts";
 import { isActive, type LagEntry, nameOf } from "./topology.ts";
 
@@ -22,6 +23,7 @@ const warn = (title: string, text: string): Alert => ({ tone: "warn", title, tex
 export function alertsOf(cluster: ClusterJson, lag: readonly LagEntry[], conflicts: ConflictsJson): readonly Alert[] {
   return [
     ...cluster.members.flatMap((member) => [...ofMember(member, cluster.node, lag)]),
+    ...describeTooOld(cluster.members).map(({ what, why, advice }) => bad(what, `It ${why}. ${advice}.`)),
     ...describeUndialable(cluster.members).map(({ what, advice }) => bad("One-way link", `${what}: ${advice}.`)),
     ...(cluster.copies === undefined ? [] : ofCopies(cluster.copies)),
     ...ofConflicts(conflicts),
@@ -44,6 +46,8 @@ function* ofMember(member: MemberJson, self: string, lag: readonly LagEntry[]): 
     if (member.self) yield bad(`${name} is no longer a member`, "Open the console of another node.");
     return;
   }
+  // It has an alert of its own.
+  if (member.tooOld !== undefined) return;
   const cutOff = lag
     .filter(({ source, reachable }) => source === name && reachable === false)
     .map(({ target }) => target);

@@ -1,6 +1,7 @@
 <script lang="ts">
   import type { MemberJson } from "../../../shared/api/cluster.ts";
   import { spacedDuration, spacedSize } from "../../../shared/format.ts";
+  import { versionLabel } from "../../../shared/status/too-old.ts";
   import Bar from "../ui/bar.svelte";
   import Card from "../ui/card.svelte";
   import { nameOf, stateOfMember } from "./topology.ts";
@@ -30,7 +31,7 @@
           </td>
           <td data-label="State"><span class="badge dot {tone}">{label}</span></td>
           <td data-label="Up for">{member.uptimeMs === undefined ? "–" : spacedDuration(member.uptimeMs)}</td>
-          <td data-label="Version">{member.version ?? "–"}</td>
+          <td data-label="Version">{versionLabel(member) ?? "–"}</td>
           <td data-label="Disk" class="small">
             {#if member.disk}
               {const { freeBytes, totalBytes } = $derived(member.disk)}

@@ -34,6 +34,7 @@ export function nameOf({ node, address }: MemberJson): string {
 
 export function stateOfMember(member: MemberJson): State {
   if (!isActive(member)) return { label: member.status ?? "", tone: "neutral" };
+  if (member.tooOld !== undefined) return { label: "too old", tone: "bad" };
   if (member.reachability === "unreachable") return { label: "unreachable", tone: "bad" };
   if (member.reachability === "connecting") return { label: "connecting", tone: "warn" };
   if (member.writeRefusal !== undefined) return { label: "refuses writes", tone: "warn" };

@@ -124,6 +124,7 @@ function memberJson(
     ...defined({
       writeRefusal: report?.writeRefusal,
       readOnly: member.readOnly,
+      tooOld: member.tooOld,
       drained: node !== undefined && drain.isDrained(node) ? true : undefined,
       webhooks: report?.webhooks?.slice(),
       undialable: report?.undialable?.slice(),

@@ -1,6 +1,7 @@
 /** Checks who calls, by the greeting that goes with every call. */
 import { type Metadata, status } from "@grpc/grpc-js";
 import type { NodeInfo__Output } from "../../../proto/gen/meridian/v1/NodeInfo.ts";
+import { noCommonProtocol } from "../../../shared/cluster/no-common-protocol.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
 import { nodeInfoFromMessage } from "./control.ts";
 import { MalformedMessageError } from "./fields.ts";
@@ -34,10 +35,7 @@ export function callerOf(
   const { protocol: ours } = self;
   const { protocol: theirs } = caller;
   if (theirs.max < ours.min || theirs.min > ours.max) {
-    throw new StatusError(
-      status.FAILED_PRECONDITION,
-      `no protocol version in common: ${self.node} speaks ${ours.min} to ${ours.max}, ${caller.node} ${theirs.min} to ${theirs.max}`,
-    );
+    throw new StatusError(status.FAILED_PRECONDITION, noCommonProtocol(self, caller));
   }
   const [callee = self.node] = metadata.get(CALLEE_HEADER);
   if (callee !== self.node) {

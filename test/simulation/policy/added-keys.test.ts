@@ -67,6 +67,40 @@ test("an old node that comes later is kept out, also after restarts, until the k
   expect(await policyAt(ap)).toEqual({});
 });
 
+test("every member says that a node is too old, also after a restart, for as long as it answers and is kept out", async () => {
+  const cluster = await BlobCluster.start(NODES);
+  const [eu, us, ap] = [cluster.at("eu-1"), cluster.at("us-1"), cluster.at("ap-1")];
+  const restart = async (member: Member, options = {}): Promise<void> => {
+    await member.stop();
+    await member.start(options);
+  };
+  const expectSeen = async (reachability: string, tooOld?: object): Promise<void> => {
+    await cluster.world.runFor(40_000);
+    for (const member of [eu, us]) {
+      const members = await member.run(async ({ describeCluster }) => await describeCluster.run(SIGNAL));
+      const seen = members.find(({ node }) => node === "ap-1");
+      expect([seen?.reachability, seen?.tooOld]).toEqual([reachability, tooOld]);
+    }
+  };
+  const tooOld = { node: "ap-1", protocol: 2, protocolNeeded: 3 };
+  await cluster.apply(EXTENDED);
+
+  await restart(ap, OLD);
+  await expectSeen("unreachable", tooOld);
+  await restart(us);
+  await expectSeen("unreachable", tooOld);
+  await ap.stop();
+  await expectSeen("unreachable");
+  await ap.start(OLD);
+  await expectSeen("unreachable", tooOld);
+  await restart(ap);
+  await expectSeen("reachable");
+  await restart(ap, OLD);
+  await expectSeen("unreachable", tooOld);
+  await cluster.apply(PLAIN);
+  await expectSeen("reachable");
+});
+
 test("a node that learns the policy after a cut does not relay it on the streams that an old node has open", async () => {
   const cluster = await BlobCluster.start(NODES);
   const [eu, us, ap] = [cluster.at("eu-1"), cluster.at("us-1"), cluster.at("ap-1")];

@@ -1,5 +1,6 @@
 /** What `status` and `members` say about nodes that are out of service, and the images that depend on them. */
 import type { ClusterJson } from "../../../../shared/api/cluster.ts";
+import { describeTooOld } from "../../../../shared/status/too-old.ts";
 import { describeUndialable } from "../../../../shared/status/undialable.ts";
 import { safeText } from "../../terminal/table.ts";
 
@@ -16,6 +17,7 @@ export function memberAlerts({ node: self, members, stranded, unadmitted = [] }:
     ...(writeRefusal === undefined ? [] : [`${node} refuses pushes: ${writeRefusal}`]),
     ...(drained === true ? [`${node} is drained; meridian members undrain ${node} sends it traffic again`] : []),
   ]);
+  alerts.push(...describeTooOld(members).map(({ what, why, advice }) => `${what}: it ${why}. ${advice}`));
   alerts.push(...unadmitted.map(({ node, reason }) => `${node} is not admitted: ${reason}`));
   alerts.push(...describeUndialable(members).map(({ what, advice }) => `${what}: ${advice}`));
   const text = alerts.map((alert) => `\n! ${safeText(alert)}\n`).join("");

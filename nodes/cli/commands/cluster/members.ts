@@ -9,6 +9,7 @@ import {
 } from "../../../../shared/api/cluster.ts";
 import { COPIES_API, type LastCopiesSchema } from "../../../../shared/api/copies.ts";
 import { formatDuration } from "../../../../shared/format.ts";
+import { linkLabel, versionLabel } from "../../../../shared/status/too-old.ts";
 import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
@@ -93,14 +94,14 @@ async function list(options: ServerOptions, session: Session): Promise<void> {
     member.region ?? "",
     `${member.status ?? ""}${member.drained === true ? ", drained" : ""}${member.readOnly === true ? ", read-only" : ""}`,
     member.statusForMs === undefined ? "" : formatDuration(member.statusForMs),
-    member.self ? "this node" : member.reachability,
+    linkLabel(member),
     formatDuration(member.forMs),
     member.self || member.roundTripMs === undefined ? "" : formatDuration(member.roundTripMs),
     member.incarnation === undefined ? "" : String(member.incarnation),
     labelsOf(member),
     member.address,
     member.registry ?? "",
-    member.version ?? "",
+    versionLabel(member) ?? "",
   ]);
   await printResult(session, options.format, { value: { members }, text: formatTable(COLUMNS, rows) });
 }

@@ -9,6 +9,7 @@ import type {
 } from "../../../../shared/api/cluster.ts";
 import { isOfCluster } from "../../../../shared/cluster/member.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
+import { linkLabel } from "../../../../shared/status/too-old.ts";
 import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { printResult } from "../../terminal/output.ts";
@@ -81,7 +82,7 @@ export function statusText(cluster: ClusterJson, lag: LagJson): string {
   const rows = members.map((member) => [
     member.region ?? "",
     member.node ?? member.address,
-    member.self ? "this node" : member.reachability,
+    linkLabel(member),
     member.self || member.roundTripMs === undefined ? "" : formatDuration(member.roundTripMs),
     lagOf(member.node, lag),
     told(member.repositories),
@@ -89,7 +90,9 @@ export function statusText(cluster: ClusterJson, lag: LagJson): string {
     (member.stateHash ?? "").slice(0, HASH_DIGITS),
     member.uptimeMs === undefined ? "" : formatDuration(member.uptimeMs),
   ]);
-  const unheard = members.filter(({ node }) => node === undefined).map(({ address }) => `\n${unheardLine(address)}`);
+  const unheard = members
+    .filter(({ node, tooOld }) => node === undefined && tooOld === undefined)
+    .map(({ address }) => `\n${unheardLine(address)}`);
   const evicted = members.filter(({ self, status }) => self && status === "evicted").map(evictedLine);
   const kept = [
     ...(cluster.parked ?? []).map((parked) => parkedLine(parked, cluster.node)),

@@ -114,6 +114,25 @@ test("a node that was evicted reports that itself", () => {
   );
 });
 
+test.each([
+  [3, 4, "policy needs"],
+  [1, 2, "accounts need"],
+])(
+  "a node of protocol %i is called too old, with what to do, even if it is known only by its address",
+  (protocol, protocolNeeded, cause) => {
+    const tooOld = { node: "ap-1", protocol, protocolNeeded };
+    const old = { address: "127.0.0.1:7003", self: false, reachability: "unreachable", forMs: 0, tooOld } as const;
+
+    const text = statusText({ cluster: "meridian", node: "eu-1", region: "eu", members: [old] }, { entries: [] });
+
+    expect(text.split("\n").filter(Boolean).slice(2)).toEqual([
+      expect.stringMatching(/^- +127\.0\.0\.1:7003 +too old /),
+      `! ap-1 is too old: it speaks peer protocol ${protocol}, and the cluster's ${cause} ${protocolNeeded}. ` +
+        "The others exchange nothing with it, but it still answers clients: take it out of traffic, and upgrade it",
+    ]);
+  },
+);
+
 test("an address that has never answered is listed with what to do if no node lives there", () => {
   const unheard = { address: "127.0.0.1:7081", self: false, reachability: "unreachable", forMs: 0 } as const;
 
