@@ -12,14 +12,22 @@ import { eventually } from "../support/eventually.ts";
 import { reservedPort } from "../support/reserved-port.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 
-/** `newKey` is a part of the policy that the release cannot read. */
+/** `newKey` is a part of the policy that the release cannot read. A release that `caches` is given an upstream. */
 const RELEASES = [
   {
     commit: "4976a135",
     version: "0.1.0",
+    protocol: 2,
+    caches: false,
     newKey: { upstreams: [{ prefix: "hub", url: `http://127.0.0.1:${await reservedPort()}` }] },
   },
-  { commit: "9bd62fee", version: "0.2.0", newKey: { retention: [{ match: "ci/**", keepImages: 3 }] } },
+  {
+    commit: "9bd62fee",
+    version: "0.2.0",
+    protocol: 3,
+    caches: true,
+    newKey: { retention: [{ match: "ci/**", keepImages: 3 }] },
+  },
 ];
 const POLICY = {
   replication: [
@@ -38,18 +46,27 @@ function digestIn(output: string): string {
   return digest;
 }
 
-describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) => {
+describe.each(RELEASES)("release $version", async ({ commit, version, protocol, caches, newKey }) => {
   const { path: root, remove } = await temporaryFolder();
   const released = join(root, "release");
   const access = new LabAccess(root);
   const [eu, us, ap] = [await newRegion("eu"), await newRegion("us"), await newRegion("ap")];
   const regions = [eu, us, ap];
-  const processes = new Map<Region, ChildProcess>();
+  /** A lone node without accounts. */
+  const upstream = await newNode("upstream");
+  const policy = caches
+    ? { ...POLICY, upstreams: [{ prefix: "hub", url: `http://${upstream.listen.registry}` }] }
+    : POLICY;
+  const processes = new Map<NodeConfig, ChildProcess>();
+  type NodeConfig = typeof upstream;
   type Region = typeof eu;
   /** The digest of each image, by name. */
   type Images = Map<string, string>;
   const pushed: Images = new Map();
   const pushedToEuOnly: Images = new Map();
+  const cached: Images = new Map();
+  /** What the release has cached in each region. Nobody pulls it again while the upstream runs. */
+  const cachedByRelease = new Map<string, Images>();
   /** A copy of each data folder as the release left it, with the images that it had served. */
   const copies = new Map<Region, Images>();
 
@@ -58,15 +75,19 @@ describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) 
     await remove();
   });
 
-  async function newRegion(region: string) {
+  async function newNode(region: string) {
     const address = async () => `127.0.0.1:${await reservedPort()}`;
     const listen = { registry: await address(), peer: await address(), ops: await address() };
-    return { node: `${region}-1`, region, data: join(root, region), listen, ...(await access.secure(`${region}-1`)) };
+    return { node: `${region}-1`, region, data: join(root, region), listen };
   }
 
-  async function start(region: Region, project: string): Promise<void> {
+  async function newRegion(region: string) {
+    return { ...(await newNode(region)), ...(await access.secure(`${region}-1`)) };
+  }
+
+  async function start(region: NodeConfig, project: string): Promise<void> {
     const file = `${region.data}.json`;
-    const others = regions.filter(({ node }) => node !== region.node);
+    const others = region === upstream ? [] : regions.filter(({ node }) => node !== region.node);
     await writeFile(file, JSON.stringify({ ...region, join: others.map(({ listen }) => listen.peer) }));
     const words = ["serve", "--config", file, "--stop-with-input"];
     const env = { ...process.env, MERIDIAN_NO_DOWNLOAD: "1" };
@@ -78,15 +99,16 @@ describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) 
     await eventually(isReady, PATIENCE_MS);
   }
 
-  async function stop(region: Region): Promise<void> {
+  async function stop(region: NodeConfig): Promise<void> {
     const child = processes.get(region);
     if (child?.kill() === true) await once(child, "exit");
   }
 
   /** `HOST` in the line stands for the region's address. @throws unless the command succeeds. */
-  async function meridian(who: string, { listen }: Region, line: string, input = ""): Promise<string> {
+  async function meridian(who: string, node: NodeConfig, line: string, input = ""): Promise<string> {
+    const { listen } = node;
     const environment = {
-      MERIDIAN_SERVER: `https://${listen.registry}`,
+      MERIDIAN_SERVER: `${node === upstream ? "http" : "https"}://${listen.registry}`,
       MERIDIAN_CA_FILE: access.caFile,
       DOCKER_CONFIG: join(root, who),
     };
@@ -95,8 +117,8 @@ describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) 
     return out.trim();
   }
 
-  async function applyPolicy(policy: object): Promise<string> {
-    await writeFile(join(root, "policy.yaml"), JSON.stringify(policy));
+  async function applyPolicy(document: object): Promise<string> {
+    await writeFile(join(root, "policy.yaml"), JSON.stringify(document));
     return await meridian("admin", eu, `policy apply ${root}/policy.yaml`);
   }
 
@@ -106,6 +128,7 @@ describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) 
     await run("tar", ["-xf", `${released}.tar`, "-C", released]);
     await symlink(join(PROJECT, "node_modules"), join(released, "node_modules"));
     await Promise.all(regions.map(async (region) => await start(region, released)));
+    if (caches) await start(upstream, PROJECT);
 
     const logIn = async (who: string, password: string) => {
       for (const region of regions) await meridian(who, region, `login HOST -u ${who} --password-stdin`, password);
@@ -115,7 +138,8 @@ describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) 
     const token = await meridian("admin", eu, "robot add ci");
     await meridian("admin", eu, "access grant reader pull team/**");
     await meridian("admin", eu, "access grant ci pull,push team/**");
-    await applyPolicy(POLICY);
+    await meridian("admin", eu, "access grant reader pull hub/**");
+    await applyPolicy(policy);
     for (const [image, sample] of Object.entries(EU_ONLY)) {
       pushedToEuOnly.set(image, digestIn(await meridian("admin", eu, `push ${sample} HOST/${image}`)));
     }
@@ -129,6 +153,14 @@ describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) 
   async function pull(region: Region, image: string, who = "reader"): Promise<string> {
     pulls += 1;
     return digestIn(await meridian(who, region, `pull HOST/${image} oci:${root}/pulled-${pulls}`));
+  }
+
+  /** Publishes a new image at the upstream, and pulls it through the cache at each of `serving` in turn. */
+  async function pullThrough(serving: readonly Region[], images: Images, tag: string): Promise<void> {
+    if (!caches) return;
+    const digest = digestIn(await meridian("stranger", upstream, `push sample:${tag}:256KiB HOST/base/os:${tag}`));
+    images.set(`hub/base/os:${tag}`, digest);
+    for (const region of serving) expect(await pull(region, `hub/base/os:${tag}`)).toBe(digest);
   }
 
   async function expectToServe(region: Region, images: Images, grants: string): Promise<void> {
@@ -145,7 +177,7 @@ describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) 
     await expect(meridian("ci", region, "tag HOST/team/app:v1 v0")).rejects.toThrow("immutable");
   }
 
-  /** Pushes to each of `serving` and pulls from all of them, again and again until `work` is done. */
+  /** Pushes to each of `serving` and pulls from all of them, also through the cache, again and again until `work` is done. */
   async function underLoad(serving: readonly Region[], work = async () => {}): Promise<void> {
     const done = new AbortController();
     const load = async (): Promise<void> => {
@@ -155,6 +187,7 @@ describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) 
           const digest = digestIn(await meridian("ci", region, `push sample:n${pushed.size}:256KiB HOST/${image}`));
           pushed.set(image, digest);
           for (const other of serving) expect(await pull(other, image)).toBe(digest);
+          await pullThrough([region, ...serving.filter((other) => other !== region)], cached, `c${cached.size}`);
         }
       } while (!done.signal.aborted);
     };
@@ -165,7 +198,7 @@ describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) 
     const others = regions.filter((other) => other !== region);
     for (const [image, digest] of pushed) expect(await pull(region, image)).toBe(digest);
     const copy = { ...region, data: `${region.data}-copy` };
-    copies.set(copy, new Map(pushed));
+    copies.set(copy, new Map([...pushed, ...(cachedByRelease.get(region.node) ?? [])]));
     await underLoad(others, async () => {
       await stop(region);
       await cp(region.data, copy.data, { recursive: true });
@@ -174,6 +207,18 @@ describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) 
       await expect.poll(status, { timeout: PATIENCE_MS }).toContain("3 of 3 nodes reachable");
     });
     await underLoad(regions);
+  }
+
+  async function expectCalledTooOld({ node }: Region, others: readonly Region[]): Promise<void> {
+    for (const other of others) {
+      const status = async () => await meridian("admin", other, "status").catch(String);
+      await expect
+        .poll(status, { timeout: PATIENCE_MS })
+        .toContain(`! ${node} is too old: it speaks peer protocol ${protocol}`);
+      expect(await meridian("admin", other, "members")).toMatch(
+        new RegExp(`^${node} .* too old .* protocol ${protocol}$`, "m"),
+      );
+    }
   }
 
   async function versions(): Promise<readonly string[]> {
@@ -186,9 +231,12 @@ describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) 
   test("a cluster is upgraded node by node under pushes and pulls, and loses nothing", {
     timeout: 900_000,
   }, async () => {
-    const withNewKey = { ...POLICY, ...newKey };
+    const withNewKey = { ...policy, ...newKey };
     await startReleasedCluster();
     await underLoad(regions);
+    for (const region of regions) {
+      await pullThrough([region], cachedByRelease.getOrInsert(region.node, new Map()), region.region);
+    }
     const grants = await meridian("admin", eu, "access list");
 
     await upgrade(eu);
@@ -210,8 +258,11 @@ describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) 
 
     await expect.poll(versions).toEqual([VERSION, VERSION, VERSION]);
     expect(new Set(pushed.values()).size).toBeGreaterThanOrEqual(18);
+    expect(new Set(cached.values()).size).toBe(caches ? pushed.size : 0);
+    await stop(upstream);
+    const all = new Map([pushed, cached, ...cachedByRelease.values()].flatMap((images) => [...images]));
     for (const region of regions) {
-      await expectToServe(region, pushed, grants);
+      await expectToServe(region, all, grants);
       await expect(meridian("ci", region, "push sample:other HOST/team/app:v0")).rejects.toThrow("immutable");
     }
     expect(await meridian("admin", ap, "verify --deep")).toMatch(/eu-1 .* equal.*\nus-1 .* equal/);
@@ -219,6 +270,13 @@ describe.each(RELEASES)("release $version", async ({ commit, version, newKey }) 
     expect([await history(us), await history(ap)]).toEqual([await history(eu), await history(eu)]);
     await applyPolicy(withNewKey);
     expect(await meridian("admin", eu, "policy show")).toContain(Object.keys(newKey).join());
+
+    // A node that goes back to the release can no longer obey the policy.
+    await stop(ap);
+    await start(ap, released);
+    await stop(us);
+    await start(us, PROJECT);
+    await expectCalledTooOld(ap, [eu, us]);
 
     // In a cluster, peers would repair what an upgrade lost. So each copy is upgraded with no peer running.
     await Promise.all(regions.map(stop));
