@@ -34,14 +34,18 @@ function anchorsOf(file: string): readonly string[] {
 
 function linksOf(file: string): readonly { readonly target: string; readonly anchor: string }[] {
   const links = read(file).matchAll(/(?:\]\(|^\[.+\]: )(?!https?:)([^)#\s]*)#?([^)\s]*)/gm);
-  return Array.from(links, ([, path, anchor = ""]) => ({ target: path ? join(dirname(file), path) : file, anchor }));
+  return Array.from(links, ([, path = "", anchor = ""]) => ({
+    target: path === "" ? file : join(dirname(file), path),
+    anchor,
+  }));
 }
 
 test("every link within the project leads to a file, and to a heading that it has", () => {
   const broken = PAGES.flatMap((file) =>
     linksOf(file)
       .filter(
-        ({ target, anchor }) => !existsSync(join(ROOT, target)) || (anchor && !anchorsOf(target).includes(anchor)),
+        ({ target, anchor }) =>
+          !existsSync(join(ROOT, target)) || (anchor !== "" && !anchorsOf(target).includes(anchor)),
       )
       .map(({ target, anchor }) => `${file}: ${target}#${anchor}`),
   );

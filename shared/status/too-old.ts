@@ -16,8 +16,7 @@ export function describeTooOld(members: readonly MemberJson[]): readonly TooOldT
     return {
       what: `${node} is too old`,
       why: `speaks peer protocol ${protocol}, and the cluster's ${cause} ${protocolNeeded}`,
-      advice:
-        "The others exchange nothing with it, but it still answers clients: take it out of traffic, and upgrade it",
+      advice: "The others exchange nothing with it, but it still answers clients: stop it, and upgrade it",
     };
   });
 }

@@ -15,7 +15,7 @@ export const GC = section({
         enabled: Type.Optional(
           Type.Boolean({
             description:
-              "Whether this node collects garbage and evicts copies. By default it does, unless the cluster was upgraded from a release without collection.",
+              "Whether this node collects garbage and evicts copies. In a new cluster it does by default; `meridian gc status` shows whether it does.",
           }),
         ),
         grace: Type.Optional(

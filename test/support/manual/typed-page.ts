@@ -25,6 +25,8 @@ const DEMO_PORTS = { registry: 5001, ops: 9001, front: 5201 };
 type Step = { readonly commands: string; readonly shown: string };
 type Environment = Readonly<Record<string, string>>;
 
+type Start = { readonly demo?: string; readonly cwd?: string };
+
 type Demo = {
   /** Where the addresses that a page names are. */
   readonly addresses: ReadonlyMap<string, string>;
@@ -36,7 +38,7 @@ type Demo = {
  * Expects every command to succeed and to print what the page shows. `demo` is the `make demo …` that the page asks its
  * reader to run first. The shell starts in `cwd`, by default in an empty folder with a link to `deploy/`.
  */
-export async function typePage(page: string, { demo = "", cwd = "" } = {}): Promise<void> {
+export async function typePage(page: string, { demo = "", cwd }: Start = {}): Promise<void> {
   const { path: home, remove } = await temporaryFolder();
   onTestFinished(remove);
   await symlink(join(PROJECT, "deploy"), join(home, "deploy"));
@@ -51,7 +53,7 @@ export async function typePage(page: string, { demo = "", cwd = "" } = {}): Prom
   const steps = stepsOf(await onFreePorts(text, addresses));
   const script = PROLOGUE + login + steps.map(({ commands }) => `${commands}echo ${END_OF_STEP}\n`).join("");
 
-  const { stdout } = await run("bash", ["-ec", script], { cwd: cwd || home, env });
+  const { stdout } = await run("bash", ["-ec", script], { cwd: cwd ?? home, env });
 
   const printed = stdout.split(END_OF_STEP);
   expect(steps.filter(({ shown }) => shown !== "").length, "blocks with output").toBeGreaterThan(0);

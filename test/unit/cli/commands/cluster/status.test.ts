@@ -128,7 +128,7 @@ test.each([
     expect(text.split("\n").filter(Boolean).slice(2)).toEqual([
       expect.stringMatching(/^- +127\.0\.0\.1:7003 +too old /),
       `! ap-1 is too old: it speaks peer protocol ${protocol}, and the cluster's ${cause} ${protocolNeeded}. ` +
-        "The others exchange nothing with it, but it still answers clients: take it out of traffic, and upgrade it",
+        "The others exchange nothing with it, but it still answers clients: stop it, and upgrade it",
     ]);
   },
 );
