@@ -113,7 +113,7 @@ export class CanonicalPush {
   }
 
   async #delete(kind: "manifests" | "blobs", reference: string, name: string): Promise<void> {
-    if (this.#oracle.certain(name) === undefined) return;
+    if (this.#oracle.allowed(name).includes(undefined)) return;
     await this.#write(`delete-${kind}`, [this.#begin(name, undefined)], async () => {
       return await this.#client.delete(`/v2/${this.#repo}/${kind}/${reference}`);
     });

@@ -107,6 +107,8 @@ class Exhaustion {
       running = await this.#start(this.#folder);
       this.#report(when, await inspect(running.client, this.#oracle, this.#oracle.touched()));
     }
+    // The client repeats its push. Otherwise its blobs would count as abandoned after a minute, and go at the next fill.
+    this.#expect(when, await push(running, this.#oracle, `full-${step}`), isTaken);
     this.#expect(when, await push(running, this.#oracle, `after-${step}`), isTaken);
     const { status, text } = await readiness(running);
     if (status !== 200) this.#findings.push({ when, what: `not ready: ${text}` });
