@@ -102,6 +102,8 @@ describe("a push in one region", () => {
     const whileFull = [await us.pullBlob("shop/full", blob), await us.pullBlob("shop/full", blob)];
     await lab.node("us").free();
     const withRoom = [await us.pullBlob("shop/full", blob), await us.pullBlob("shop/full", blob)];
+    // A node that needed its reserve refuses the pushes of the next test until its next reading.
+    await eventually(async () => (await fetch(`http://${us.registry}/healthz/region`)).status === 200);
 
     expect([...whileFull, ...withRoom]).toEqual(
       ["peer:eu", "peer:eu", "peer:eu", "local"].map((source) => ({ source, isIntact: true })),
