@@ -12,6 +12,7 @@ import { spawnSync } from "node:child_process";
 import { networkInterfaces } from "node:os";
 import process from "node:process";
 import { codeOf } from "../../../nodes/platform/system/system-error.ts";
+import { LAST_RELEASE } from "../deploy/release.ts";
 
 export type Availability =
   | { readonly available: true; readonly reason: "" }
@@ -29,6 +30,7 @@ export type RequirementName =
   | "kubernetes"
   | "compose"
   | "promtool"
+  | "history"
   | "linux"
   | "ipv6"
   | "root"
@@ -179,6 +181,11 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     remedy: "apt-get install gdnsd",
     // It has no option that only prints its version. Without a configuration it checks its defaults.
     probe: () => probeProgram("gdnsd", ["-c", "/nonexistent", "checkconf"], "gdnsd does not run"),
+  },
+  history: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "git fetch --unshallow",
+    probe: () => probeProgram("git", ["cat-file", "-t", LAST_RELEASE.commit], "the clone lacks the last release"),
   },
   linux: {
     requiredBy: "REQUIRE_ROOT",

@@ -1,0 +1,26 @@
+/** Earlier releases as real programs, from the git history. A test that uses one declares `needs("history")`. */
+import { existsSync } from "node:fs";
+import { mkdir, symlink } from "node:fs/promises";
+import { join } from "node:path";
+import { PROJECT, run } from "./programs.ts";
+
+export const LAST_RELEASE = { commit: "911bdef9", version: "0.3.0" } as const;
+
+const SOURCES = ["package.json", "nodes", "shared", "proto", "cluster-sim"];
+
+/**
+ * Unpacks `commit` into the new `folder`, and returns the path of its `meridian`. It uses this checkout's packages and
+ * has no console, so it downloads nothing.
+ */
+export async function unpackRelease(commit: string, folder: string): Promise<string> {
+  const archive = join(folder, "sources.tar");
+  await mkdir(folder, { recursive: true });
+  // With a Makefile the launcher takes the folder for a checkout, and does not try to build the console.
+  await run("git", ["archive", "--output", archive, commit, "Makefile", ...SOURCES]);
+  await run("tar", ["-xf", archive, "-C", folder]);
+  await symlink(join(PROJECT, "node_modules"), join(folder, "node_modules"));
+  // As released: a bundle also starts in half the time.
+  const build = join(folder, "nodes/bundle/build.ts");
+  if (existsSync(build)) await run(process.execPath, [build]);
+  return join(folder, "nodes/cli/meridian");
+}
