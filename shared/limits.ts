@@ -294,7 +294,13 @@ export const CAUSAL_TOKEN_LENGTH_MAX = 2 * KIB;
 export const CAUSAL_TOKEN_DOTS_MAX: number = TAG_PARAMETERS_MAX + 2;
 
 export const PEERS_MAX = 300;
-/** Connections to the peer listener: four for each peer, twice that while it opens new ones, and some for probes. */
+/** Default and maximum of `peers.maxConnections`: the connections for blobs to one peer, or to an edge's hub. */
+export const POOL_CONNECTIONS_DEFAULT = 16;
+export const POOL_CONNECTIONS_MAX = 64;
+/**
+ * Connections to the peer listener: four for each peer, twice that while it opens new ones, and some for probes. Pools
+ * borrow what is free.
+ */
 export const PEER_CONNECTIONS_MAX = 2 * 4 * PEERS_MAX + 64;
 /** Members that are remembered, including those that left or were evicted, because an old rumour may still name them. */
 export const MEMBERS_MAX = 1_024;

@@ -235,7 +235,8 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
   const feed = await ImageFeed.open({ ...runtime, ...storage });
   const accounts = await Accounts.open({ ...runtime, ...storage, ...members, ...access, config, peers, ownInfo });
   const upstreamAccess = new UpstreamAccess({ ...core, isRescue, upstreams });
-  const transfers = createTransfers({ ...core, upstreamAccess, isRescue, upstreamBandwidth: config.upstreamBandwidth });
+  const linkLimits = { upstreamBandwidth: config.upstreamBandwidth, maxConnections: config.peers?.maxConnections };
+  const transfers = createTransfers({ ...core, ...linkLimits, upstreamAccess, isRescue });
   const placement = new Placement({ ...core, ...transfers, feed });
   const pulls = await PullRecorder.open({ ...runtime, ...storage, ...members, rollbackCheck });
   const watched = { watchDisk, replicate, startCatchUp, drain, findOutage, isReadOnly: config.readOnly };

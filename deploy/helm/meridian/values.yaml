@@ -60,6 +60,8 @@ peers:
   tlsSecret: ""
   # host:port of nodes in other regions. The nodes of this release find each other.
   join: []
+  # Connections over which a node may read blobs from each peer, or an edge from its hub: 1 to 64. 16 by default.
+  maxConnections: null
   # Where other regions reach each node: a name such as "{node}.registry.example.com", or a list with a name or
   # address for each node. By default the pod's DNS name, which works within one Kubernetes cluster.
   hosts: ""

@@ -1,6 +1,7 @@
 import { Type } from "typebox";
 
 import { parseSubnet } from "../../cluster/subnet.ts";
+import { POOL_CONNECTIONS_DEFAULT, POOL_CONNECTIONS_MAX } from "../../limits.ts";
 import { checkedString, closedObject } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
 
@@ -28,6 +29,14 @@ export const TLS = section({
               },
               { description: "Mutual TLS between nodes. The PEM files are reloaded when they change." },
             ),
+          ),
+          maxConnections: Type.Optional(
+            Type.Integer({
+              minimum: 1,
+              maximum: POOL_CONNECTIONS_MAX,
+              default: POOL_CONNECTIONS_DEFAULT,
+              description: `Connections over which this node may read blobs from each peer, or from its hub: 1 to ${POOL_CONNECTIONS_MAX}.`,
+            }),
           ),
         },
         { description: "Connections between nodes." },

@@ -173,7 +173,24 @@ describe("the Helm chart", needs("helm"), () => {
   });
 
   test.each([
+    ["without certificates", { insecure: true, peers: {} }],
+    ["beside certificates", SECURE_VALUES],
+    ["on an edge", { insecure: true, peers: {}, follow: { url: "https://hub.example.com" } }],
+  ])("sets peers.maxConnections %s", async (_, values) => {
+    const usual = configOf(await renderChart("eu", values));
+    const limited = configOf(await renderChart("eu", { ...values, peers: { ...values.peers, maxConnections: 4 } }));
+
+    expect(limited).toEqual({ ...usual, peers: { ...usual.peers, maxConnections: 4 } });
+  });
+
+  test.each([
     ["there is no default password", {}],
+    ["maxConnections", { insecure: true, peers: { maxConnections: 0 } }],
+    ["accounts need peers.tlsSecret", { ...SECURE_VALUES, peers: { maxConnections: 4 } }],
+    [
+      "externalUrl needs peers.tlsSecrets",
+      { insecure: true, externalUrl: "https://eu.example.com", config: { peers: { maxConnections: 4 } } },
+    ],
     ["accounts need peers.tlsSecret", { insecure: true, auth: SECURE_VALUES.auth }],
     ["auth.sso needs issuer and", { insecure: true, auth: { sso: { clientId: "0123" } } }],
     ["auth.sso needs issuer and", { ...SECURE_VALUES, auth: { sso: { issuer: "https://id.example.com" } } }],

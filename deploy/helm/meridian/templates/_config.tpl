@@ -40,16 +40,20 @@ tls:
   certFile: /etc/meridian/tls/tls.crt
   keyFile: /etc/meridian/tls/tls.key
 {{- end }}
+{{- if or $values.peers.maxConnections $values.peers.tlsSecret $values.peers.tlsSecrets }}
+peers:
+{{- end }}
+{{- with $values.peers.maxConnections }}
+  maxConnections: {{ . }}
+{{- end }}
 {{- if and $values.peers.tlsSecret $values.peers.tlsSecrets }}
   {{- fail "set only one of peers.tlsSecret and peers.tlsSecrets" }}
 {{- else if $values.peers.tlsSecrets }}
-peers:
   tls:
     caFile: /etc/meridian/peers/{{ .node.name }}/ca.crt
     certFile: /etc/meridian/peers/{{ .node.name }}/tls.crt
     keyFile: /etc/meridian/peers/{{ .node.name }}/tls.key
 {{- else if $values.peers.tlsSecret }}
-peers:
   tls:
     caFile: /etc/meridian/peers/ca.crt
     certFile: /etc/meridian/peers/{{ .node.name }}.crt
@@ -122,7 +126,7 @@ scanner:
   {{- fail "an edge is one node without peers: with follow, leave replicas at 1 and peers.join empty" }}
 {{- else if and .follow (not (or .insecure .auth)) }}
   {{- fail "an edge has accounts of its own: set auth.adminPasswordSecret and tls.secret, or insecure=true to let everybody pull what it follows" }}
-{{- else if and .auth (not (or .peers .follow)) }}
+{{- else if and .auth (not (or (.peers).tls .follow)) }}
   {{- fail "accounts need peers.tlsSecrets or peers.tlsSecret, because any peer can read and change them" }}
 {{- else if not (or .insecure .auth) }}
   {{- fail "there is no default password: set auth.adminPasswordSecret, peers.tlsSecrets and tls.secret, or insecure=true for a registry that is open to all (see docs/kubernetes.md)" }}

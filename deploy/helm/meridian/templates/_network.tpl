@@ -16,7 +16,7 @@
 
 {{/* The URL that all nodes of the region advertise; empty if each advertises its own. */}}
 {{- define "meridian.regionUrl" -}}
-{{- if or .Values.peers.tlsSecret .Values.peers.tlsSecrets (.Values.config).peers }}
+{{- if or .Values.peers.tlsSecret .Values.peers.tlsSecrets ((.Values.config).peers).tls }}
   {{- include "meridian.externalUrl" . }}
 {{- else if .Values.externalUrl }}
   {{- fail "externalUrl needs peers.tlsSecrets: without it, nodes forward uploads to the URL that each advertises" }}

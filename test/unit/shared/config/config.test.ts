@@ -400,3 +400,13 @@ test("the published schema is plain JSON, allows no unknown keys, and contains e
   });
   expect(schema["required"]).toBeUndefined();
 });
+
+describe("peers.maxConnections", () => {
+  test.each([{}, { follow: { url: "https://hub.example.com" } }])("needs no peers.tls: %j", (others) => {
+    expect(configOf({ ...others, peers: { maxConnections: 64 } }).peers).toEqual({ maxConnections: 64 });
+  });
+
+  test.each([0, 65, 1.5, "many"])("cannot be %j", (maxConnections) => {
+    expect(problemsOf({ peers: { maxConnections } })).toMatchObject([{ path: ["peers", "maxConnections"] }]);
+  });
+});
