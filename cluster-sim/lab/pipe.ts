@@ -3,7 +3,7 @@
  *
  * Bytes are read as the sender writes them, and wait in a queue until they are due. The queue is the wire: it holds
  * what would be in flight. When it is full, nothing more is read from the sender, so its socket fills and it stops,
- * exactly as on a long line with a high bandwidth. The end of the stream travels in the queue, too: a FIN or a reset
+ * exactly as when TCP's window is full. The end of the stream travels in the queue, too: a FIN or a reset
  * arrives after the bytes before it, with the same delay, and is held back by the same cut.
  */
 import { once } from "node:events";
@@ -13,8 +13,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { invariant, unreachable } from "../../shared/invariant.ts";
 import type { LinkDirection } from "./link-direction.ts";
 
-/** Maximum bytes in flight: 105 ms at 150 MB/s. No line of the lab is longer and faster. */
-const IN_FLIGHT_BYTES_MAX = 16 * 1024 * 1024;
+/** About what TCP sends in a round trip with Linux's usual buffers. The kernel sees only loopback here, and sets no limit. */
+const WINDOW_BYTES = 3 * 1024 * 1024;
+/** The other half of a window has arrived, and its acknowledgements are on their way back. */
+const IN_FLIGHT_BYTES_MAX = WINDOW_BYTES / 2;
 const IN_FLIGHT_PIECES_MAX = 8192;
 
 type InFlight =

@@ -198,6 +198,20 @@ test("all connections share the bandwidth", async () => {
   expect(tookMs).toBeGreaterThan(340);
 });
 
+test("a connection carries at most 3 MiB in a round trip, however wide the line is", async () => {
+  const server = await listen(idle);
+  const { proxy, up, down } = await lineTo(server.port);
+  const socket = await dial(proxy);
+  const far = await server.nextSocket();
+  for (const direction of [up, down]) direction.poison({ latency: { latencyMs: 100, jitterMs: 0 } });
+  const startedMs = performance.now();
+
+  socket.end(Buffer.alloc(12 * 1024 * 1024));
+  await once(far.resume(), "end");
+
+  expect(performance.now() - startedMs).toBeGreaterThan(780);
+});
+
 test("a cut holds back bytes in both directions without an error, and releases them when it ends", async () => {
   const server = await listen(echo);
   const { proxy, up, down } = await lineTo(server.port);
@@ -372,7 +386,7 @@ test("the proxy stops reading when the receiver stops, instead of buffering with
   let accepted = 0;
   while (accepted < chunkCountMax) {
     const isTaken = await new Promise<boolean>((resolve) => {
-      const timer = setTimeout(() => resolve(false), accepted < 16 ? 10_000 : 500);
+      const timer = setTimeout(() => resolve(false), accepted < 1 ? 10_000 : 500);
       socket.write(chunk, () => {
         clearTimeout(timer);
         resolve(true);
@@ -382,8 +396,8 @@ test("the proxy stops reading when the receiver stops, instead of buffering with
     accepted += 1;
   }
 
-  expect(accepted).toBeGreaterThanOrEqual(16);
-  expect(accepted).toBeLessThan(64);
+  expect(accepted).toBeGreaterThanOrEqual(1);
+  expect(accepted).toBeLessThan(50);
 });
 
 test("the proxy resets a connection whose target does not listen", async () => {
