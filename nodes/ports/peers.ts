@@ -312,6 +312,8 @@ export type LagFrom = {
   readonly lagMs: number;
   /** Absent while the source is unreachable, and in protocol version 1. */
   readonly roundTripMs?: number | undefined;
+  /** The rate at which blobs have lately arrived from the source. Absent if not measured, as up to release 0.3.0. */
+  readonly throughputBytesPerSecond?: number | undefined;
 };
 
 /** Asks for sums over the registers, by which two nodes compare what they hold: see `nodes/storage/repair/audit-lanes.ts`. */

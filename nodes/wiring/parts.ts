@@ -280,6 +280,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const reported = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
   const clusterView = new ClusterView({ ...core, ...reported, ownInfo, sync, lateEvents: new LateEvents(runtime) });
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
+  const surveyed = { feed, images: feed.images, map: placement.map, reports, clusterView };
   const claims = { unfinished, placement, overrule, retention, transfers };
   const gc: Collector = new Collector({ ...core, ...claims, config, feed, evictionWindow });
   const caching = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
@@ -296,7 +297,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
     clusterView,
     gc,
     earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, followThreshold }),
-    copies: new Copies({ ...core, self: metadata.self, feed, images: feed.images, map: placement.map, reports }),
+    copies: new Copies({ ...core, ...surveyed, self: metadata.self }),
     upstreamCache: new UpstreamCache({ ...caching, gate }),
     fetchAhead: new FetchAhead({ ...runtime, ...storage, ...transfers, gate }),
     backups: new Backups({ ...runtime, ...storage, ...members, ...transfers, newNode }),

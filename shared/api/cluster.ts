@@ -221,6 +221,9 @@ export const LagSchema = Type.Object({
       pendingOps: Type.Optional(count("Changes that the target lacks.")),
       lagMs: Type.Optional(Type.Number({ minimum: 0, description: "Age of the oldest of them." })),
       roundTripMs: Type.Optional(Type.Number({ minimum: 0, description: "As the target measures it." })),
+      throughputBytesPerSecond: Type.Optional(
+        count("The rate at which the target has lately received blobs from the source; absent if not measured."),
+      ),
       pendingBytes: Type.Optional(count("Bytes of blobs that the target has yet to copy from the source.")),
     }),
     { description: "Each pair of nodes, in both directions. Values are absent if the node did not answer." },

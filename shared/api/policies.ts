@@ -196,6 +196,11 @@ export const PolicyPlanSchema = Type.Object({
       bytes: count("Their size."),
       diskBytes: count("Disk space that the region would need, with all copies."),
       durationMs: Type.Optional(Type.Number({ description: "The least time that the bandwidth limits allow." })),
+      estimatedMs: Type.Optional(
+        Type.Number({
+          description: "The time at the measured throughput, within those limits; absent unless each link is measured.",
+        }),
+      ),
       blobsToRemove: count("Copies that `never` would remove."),
       bytesToRemove: count("Their size."),
     }),

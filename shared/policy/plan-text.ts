@@ -1,6 +1,7 @@
 /** Sentences of a plan that the command line and the console share. */
-import type { ExportPlanJson, RetentionPlanJson, RuleCoverageJson } from "../api/policies.ts";
+import type { ExportPlanJson, PolicyPlanJson, RetentionPlanJson, RuleCoverageJson } from "../api/policies.ts";
 import { counted, formatDuration, formatSize } from "../format.ts";
+import { NOT_MEASURED } from "../status/throughput.ts";
 
 type OfKeptImages = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages"]>;
 
@@ -29,4 +30,13 @@ export function describeExport({ to, images, toCopy, bytes, blocked, barred, pro
     ...(barred === 0 ? [] : [`a never rule holds back ${barred}, unless you set overrideNever`]),
     ...(problem === undefined ? [] : [problem]),
   ].join("; ");
+}
+
+/** Says how long the copies to a region would take, and what decides that. Empty if nothing comes from other regions. */
+export function describeEstimate(
+  { bytes, durationMs, estimatedMs }: Pick<PolicyPlanJson["regions"][number], "bytes" | "durationMs" | "estimatedMs">,
+  format: (ms: number) => string,
+): string {
+  if (estimatedMs === undefined) return bytes === 0 ? "" : NOT_MEASURED;
+  return `${format(estimatedMs)} (${estimatedMs === durationMs ? "limit" : "measured"})`;
 }

@@ -2,13 +2,18 @@ import type { OnRead } from "../../../shared/api/progress.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { bandwidthLimitAt } from "../../../shared/policy/sections/bandwidth.ts";
+import { type LinkThroughput, throughputBetween } from "../../../shared/status/throughput.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { Inventory, type InventoryDeps } from "../placement/inventory.ts";
 import type { PlacementMap } from "../placement/placement-map.ts";
 import { type ImageFinding, Survey } from "./survey.ts";
 import { sourceOf } from "./tally.ts";
 
-export type PlanDeps = InventoryDeps & { readonly map: Pick<PlacementMap, "ring">; readonly clock: Clock };
+export type PlanDeps = InventoryDeps & {
+  readonly map: Pick<PlacementMap, "ring">;
+  readonly clock: Clock;
+  readonly clusterView: { readonly lag: (signal: AbortSignal) => Promise<readonly LinkThroughput[]> };
+};
 
 export type RegionPlan = {
   readonly region: Region;
@@ -21,6 +26,8 @@ export type RegionPlan = {
   readonly diskBytes: number;
   /** The least time that the bandwidth limits now in force allow; absent when none applies. */
   readonly durationMs?: number;
+  /** The time at the measured throughput, within those limits; absent unless each link that it needs is measured. */
+  readonly estimatedMs?: number;
   /** Copies that `never` would leave awaiting removal. */
   readonly blobsToRemove: number;
   readonly bytesToRemove: number;
@@ -51,7 +58,8 @@ export async function planPlacement(
     onRead?.("images", 1);
     for (const total of totals) total.add(finding, survey);
   }
-  const regions = totals.map((total) => total.toPlan(policy, deps.clock.wallMs()));
+  const links = totals.some(({ usesLinks }) => usesLinks) ? await deps.clusterView.lag(signal) : [];
+  const regions = totals.map((total) => total.toPlan(policy, links, deps.clock.wallMs()));
   return { images, regions, unreachable: inventory.unreachable };
 }
 
@@ -62,6 +70,10 @@ class RegionTotals {
 
   constructor(region: Region) {
     this.#region = region;
+  }
+
+  get usesLinks(): boolean {
+    return this.#bytesFrom.size > 0;
   }
 
   add(finding: ImageFinding, survey: Survey): void {
@@ -84,12 +96,24 @@ class RegionTotals {
     }
   }
 
-  toPlan(policy: Policy, nowMs: number): RegionPlan {
+  toPlan(policy: Policy, links: readonly LinkThroughput[], nowMs: number): RegionPlan {
     const region = this.#region;
-    const durations = [...this.#bytesFrom].flatMap(([source, bytes]) => {
-      const limit = bandwidthLimitAt(policy.bandwidth, source, region, nowMs);
-      return limit === undefined ? [] : [Math.ceil((1000 * bytes) / limit)];
+    const limited = this.#durationsMs((source) => bandwidthLimitAt(policy.bandwidth, source, region, nowMs));
+    const measured = this.#durationsMs((source) => throughputBetween(links, source, region));
+    const isMeasured = this.usesLinks && measured.length === this.#bytesFrom.size;
+    return {
+      region,
+      ...this.#sums,
+      ...(limited.length === 0 ? {} : { durationMs: Math.max(...limited) }),
+      ...(isMeasured ? { estimatedMs: Math.max(...limited, ...measured) } : {}),
+    };
+  }
+
+  /** Leaves out the sources without a rate. */
+  #durationsMs(bytesPerSecondFrom: (source: Region) => number | undefined): readonly number[] {
+    return [...this.#bytesFrom].flatMap(([source, bytes]) => {
+      const rate = bytesPerSecondFrom(source);
+      return rate === undefined ? [] : [Math.ceil((1000 * bytes) / rate)];
     });
-    return { region, ...this.#sums, ...(durations.length === 0 ? {} : { durationMs: Math.max(...durations) }) };
   }
 }

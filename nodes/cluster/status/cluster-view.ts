@@ -12,7 +12,7 @@ import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import type { ImageState, NodeInfo, NodeReport } from "../../ports/peers.ts";
+import type { ImageState, LagFrom, NodeInfo, NodeReport } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { LinkState } from "../../protocol/reachability/reachability-io.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -50,6 +50,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers"> & {
   readonly directory: PeerDirectory;
   readonly membership: Pick<Membership, "members" | "membersByAddress">;
   readonly replicate: Replicate;
+  readonly pools?: { readonly throughputFrom: (node: NodeId) => number | undefined };
   readonly newNode: Pick<NewNode, "isWaiting" | "soloSinceMs" | "whyRefusing">;
   readonly impairments: Pick<WatchImpairments, "isImpaired" | "outage">;
   readonly pushes: Pick<PushesUnderWay, "repositories">;
@@ -101,6 +102,8 @@ export type LagEntry = {
   readonly lagMs: number | undefined;
   /** As the target measures it. */
   readonly roundTripMs: number | undefined;
+  /** Of blobs from the source to the target; `undefined` unless the target has measured it. */
+  readonly throughputBytesPerSecond: number | undefined;
 };
 
 export class ClusterView {
@@ -114,16 +117,19 @@ export class ClusterView {
   }
 
   report(): NodeReport {
-    const { metadata, replicate, directory } = this.#deps;
-    const roundTrips = new Map<string, number>(
-      directory.reachable().map((peer) => [peer.nodeInfo.node, peer.roundTripMs]),
+    const { metadata, replicate, directory, pools } = this.#deps;
+    const links = new Map<string, Partial<LagFrom>>(
+      directory.reachable().map(({ nodeInfo: { node }, roundTripMs }) => {
+        const rate = pools?.throughputFrom(node);
+        return [node, { roundTripMs, throughputBytesPerSecond: rate === undefined ? undefined : Math.ceil(rate) }];
+      }),
     );
     // Hashes are compared across all members, so they cover only what all of them can apply.
     const withDocuments = !outdatedMembers(this.#deps).some(({ reason }) => reason === "too-old");
     return {
       ...this.briefReport(undefined),
       stateHash: metadata.stateHash({ withDocuments }),
-      lag: replicate.lag().map((from) => ({ ...from, roundTripMs: roundTrips.get(from.source) })),
+      lag: replicate.lag().map((from) => ({ ...from, ...links.get(from.source) })),
     };
   }
 
@@ -350,5 +356,6 @@ function lagBetween(source: NodeAnswer, target: NodeAnswer, head: number): LagEn
     pendingOps,
     lagMs: target.report === undefined ? undefined : (link?.lagMs ?? 0),
     roundTripMs: link?.roundTripMs,
+    throughputBytesPerSecond: link?.throughputBytesPerSecond,
   };
 }

@@ -63,17 +63,20 @@
         </div>
       </div>
     {/each}
-    {#each labelled as { name, label, tone, backlog, labelAt } (name)}
+    {#each labelled as { name, label, tone, throughput, backlog, labelAt } (name)}
       <button
         type="button"
         class="link {tone}"
         style:left="{labelAt.x}%"
         style:top="{labelAt.y}%"
-        aria-label="{name}: {label} {backlog}"
+        aria-label="{name}: {label} {throughput} {backlog}"
         aria-pressed={selected === name}
         onclick={() => select(name)}
       >
         {label}
+        {#if throughput}
+          <small>{throughput}</small>
+        {/if}
         {#if backlog}
           <small>{backlog}</small>
         {/if}

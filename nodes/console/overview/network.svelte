@@ -37,7 +37,7 @@
   {/if}
 {/snippet}
 
-<Card title="Regions" hint="and round trips">
+<Card title="Regions" hint="with round trips and throughput">
   {#snippet actions()}
     {@render command("Heal all links", "heal")}
   {/snippet}
@@ -47,6 +47,7 @@
       {const pair = $derived(`${link.source.name} ${link.target.name}`)}
       <strong>{link.name}</strong>
       <span class="badge {link.tone}">{link.label}</span>
+      <span class="muted">Throughput: {link.throughputByDirection}</span>
       <span class="muted grow">{link.backlog}</span>
       {@render command("Cut", `cut ${pair}`, true)}
       {@render command("Slow", `slow ${pair} 500ms 1MiB/s`)}

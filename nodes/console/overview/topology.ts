@@ -3,6 +3,7 @@
 import type { LagJson, MemberJson } from "../../../shared/api/cluster.ts";
 import type { LabJson } from "../../../shared/api/lab.ts";
 import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
+import { NOT_MEASURED, throughputBetween } from "../../../shared/status/throughput.ts";
 import type { Tone } from "../ui/format.ts";
 
 export type LagEntry = LagJson["entries"][number];
@@ -20,6 +21,9 @@ export type Link = State & {
   readonly labelAt: Point;
   /** Empty when nothing is waiting. */
   readonly backlog: string;
+  /** Of the faster direction. Empty when neither is measured. */
+  readonly throughput: string;
+  readonly throughputByDirection: string;
 };
 
 const LAG_WARNING_MS = 5_000;
@@ -87,9 +91,28 @@ export function linksOf(regions: readonly Region[], lag: readonly LagEntry[], la
         labelAt: { x: one.x + (other.x - one.x) * share, y: one.y + (other.y - one.y) * share },
         ...stateOfLink([...forth, ...back], lab),
         backlog: backlogOf([...forth, ...back]),
+        ...throughputOf([...forth, ...back], one.name, other.name),
       };
     }),
   );
+}
+
+function throughputOf(
+  entries: readonly LagEntry[],
+  one: string,
+  other: string,
+): Pick<Link, "throughput" | "throughputByDirection"> {
+  const [forth, back] = [throughputBetween(entries, one, other), throughputBetween(entries, other, one)];
+  const best = Math.max(forth ?? 0, back ?? 0);
+  return {
+    throughput: best === 0 ? "" : rateText(best),
+    throughputByDirection:
+      best === 0 ? NOT_MEASURED : `${one} → ${other} ${rateText(forth)}, ${other} → ${one} ${rateText(back)}`,
+  };
+}
+
+function rateText(bytesPerSecond: number | undefined): string {
+  return bytesPerSecond === undefined ? NOT_MEASURED : `${spacedSize(bytesPerSecond)}/s`;
 }
 
 function stateOfLink(entries: readonly LagEntry[], lab: LabJson | undefined): State {

@@ -5,6 +5,7 @@
   import {
     describeClockJump,
     describeCoverage,
+    describeEstimate,
     describeExport,
     describeTakenTags,
   } from "../../../shared/policy/plan-text.ts";
@@ -37,16 +38,19 @@
         <th>Would fetch</th>
         <th>Needs on disk</th>
         <th>Takes at least</th>
+        <th>Estimated time</th>
         <th>Would remove</th>
       </tr>
     </thead>
     <tbody>
-      {#each regions as { region, images, bytes, diskBytes, durationMs, blobsToRemove, bytesToRemove } (region)}
+      {#each regions as one (one.region)}
+        {const { region, images, bytes, diskBytes, durationMs, blobsToRemove, bytesToRemove } = $derived(one)}
         <tr>
           <td><strong>{region}</strong></td>
           <td data-label="Would fetch">{images > 0 ? `${counted(images, "image")}, ${spacedSize(bytes)}` : "–"}</td>
           <td data-label="Needs on disk">{diskBytes > 0 ? spacedSize(diskBytes) : "–"}</td>
           <td data-label="Takes at least">{durationMs ? spacedDuration(durationMs) : "–"}</td>
+          <td data-label="Estimated time">{describeEstimate(one, spacedDuration) || "–"}</td>
           <td data-label="Would remove">
             <span class={{ "badge bad": blobsToRemove > 0 }}
               >{blobsToRemove > 0 ? `${counted(blobsToRemove, "blob")}, ${spacedSize(bytesToRemove)}` : "–"}</span

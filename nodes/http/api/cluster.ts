@@ -78,9 +78,9 @@ export const CLUSTER_ROUTES: readonly Route[] = [
         operations.clusterView.lag(signal),
         operations.copies.census.overview(signal),
       ]);
-      const entries = lag.map(({ isReachable, pendingOps, lagMs, roundTripMs, ...pair }) => ({
+      const entries = lag.map(({ isReachable, pendingOps, lagMs, roundTripMs, throughputBytesPerSecond, ...pair }) => ({
         ...pair,
-        ...defined({ reachable: isReachable, pendingOps, lagMs, roundTripMs }),
+        ...defined({ reachable: isReachable, pendingOps, lagMs, roundTripMs, throughputBytesPerSecond }),
         ...(census === undefined || pendingOps === undefined
           ? {}
           : { pendingBytes: census.tally.pendingBytes(pair.target, pair.source) }),

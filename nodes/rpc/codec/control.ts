@@ -76,7 +76,11 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
     repositories,
     tags,
     stateHash,
-    lag: lag.map((from) => ({ ...from, roundTripMs: from.roundTripMs ?? 0 })),
+    lag: lag.map((from) => ({
+      ...from,
+      roundTripMs: from.roundTripMs ?? 0,
+      throughputBytesPerSecond: from.throughputBytesPerSecond ?? 0,
+    })),
     webhooks: [...(report.webhooks ?? [])],
     lateEvents: [...(report.lateEvents ?? [])],
     unadmitted: [...(report.unadmitted ?? [])],
@@ -174,7 +178,9 @@ function placementFromMessage({
   };
 }
 
-function lagFromMessage({ source, region, isReachable, pendingOps, lagMs, roundTripMs }: LagFrom__Output): LagFrom {
+function lagFromMessage(message: LagFrom__Output): LagFrom {
+  const { source, region, isReachable, pendingOps, lagMs, roundTripMs } = message;
+  const throughput = integer(message.throughputBytesPerSecond);
   return {
     source,
     region,
@@ -182,6 +188,7 @@ function lagFromMessage({ source, region, isReachable, pendingOps, lagMs, roundT
     pendingOps: integer(pendingOps),
     lagMs: milliseconds(lagMs),
     roundTripMs: roundTripMs === 0 ? undefined : milliseconds(roundTripMs),
+    throughputBytesPerSecond: throughput === 0 ? undefined : throughput,
   };
 }
 

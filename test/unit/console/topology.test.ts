@@ -30,6 +30,13 @@ test.each([
     { ...WELL, pendingBytes: 1536 },
     { backlog: "1.5 KiB to copy", source: { name: "us" } },
   ],
+  ["no throughput before one is measured", WELL, WELL, { throughput: "", throughputByDirection: "not measured" }],
+  [
+    "the throughput of each direction",
+    WELL,
+    { ...WELL, throughputBytesPerSecond: 40 * 1024 * 1024 },
+    { throughput: "40 MiB/s", throughputByDirection: "eu → us not measured, us → eu 40 MiB/s" },
+  ],
   ["a long lag", { ...WELL, pendingOps: 3, lagMs: 12_000 }, WELL, { tone: "warn", backlog: "12 s behind" }],
   ["that one direction fails", WELL, { reachable: false }, { label: "degraded" }],
   ["a cut that only one end can report", {}, { reachable: false }, { label: "unreachable" }],

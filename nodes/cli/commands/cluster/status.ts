@@ -9,6 +9,7 @@ import type {
 } from "../../../../shared/api/cluster.ts";
 import { isOfCluster } from "../../../../shared/cluster/member.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
+import { NOT_MEASURED } from "../../../../shared/status/throughput.ts";
 import { linkLabel } from "../../../../shared/status/too-old.ts";
 import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
@@ -36,6 +37,7 @@ const COLUMNS: readonly Column[] = [
   { title: "TAGS", align: "right" },
   { title: "CONTENT" },
   { title: "UPTIME", align: "right" },
+  { title: "THROUGHPUT" },
 ];
 
 export function define(program: Command, session: Session): void {
@@ -89,6 +91,7 @@ export function statusText(cluster: ClusterJson, lag: LagJson): string {
     told(member.tags),
     (member.stateHash ?? "").slice(0, HASH_DIGITS),
     member.uptimeMs === undefined ? "" : formatDuration(member.uptimeMs),
+    member.self ? "" : throughputOf(member.node, cluster.node, lag),
   ]);
   const unheard = members
     .filter(({ node, tooOld }) => node === undefined && tooOld === undefined)
@@ -141,6 +144,16 @@ function unappliedLine({ changes, origin, first, reason }: UnappliedJson): strin
 function lagOf(node: string | undefined, { entries }: LagJson): string {
   const behind = entries.filter(({ target }) => target === node).flatMap(({ lagMs }) => lagMs ?? []);
   return behind.length === 0 ? "" : formatDuration(Math.max(...behind));
+}
+
+/** `in` is from the peer to the node that answers. A direction that was not measured is left out. */
+function throughputOf(peer: string | undefined, self: string, { entries }: LagJson): string {
+  const shown = (from: string | undefined, to: string | undefined, direction: string): readonly string[] => {
+    const rate = entries.find(({ source, target }) => source === from && target === to)?.throughputBytesPerSecond;
+    return rate === undefined ? [] : [`${formatSize(rate)}/s ${direction}`];
+  };
+  const rates = [...shown(peer, self, "in"), ...shown(self, peer, "out")];
+  return rates.length === 0 ? NOT_MEASURED : rates.join(", ");
 }
 
 function told(count: number | undefined): string {

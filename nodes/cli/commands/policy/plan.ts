@@ -8,7 +8,7 @@ import type {
 } from "../../../../shared/api/policies.ts";
 import type { UpstreamJson } from "../../../../shared/api/upstreams.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
-import { describeCoverage, describeExport } from "../../../../shared/policy/plan-text.ts";
+import { describeCoverage, describeEstimate, describeExport } from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 import type { ServerOptions } from "../../options.ts";
 import { examples } from "../../options.ts";
@@ -26,6 +26,7 @@ const RETENTION_ROWS_MAX = 10;
 const COLUMNS: readonly Column[] = [
   { title: "REGION" },
   ...["IMAGES", "TO COPY", "DISK", "MIN. TIME", "TO REMOVE"].map((title): Column => ({ title, align: "right" })),
+  { title: "EST. TIME" },
 ];
 
 export function definePlan(parent: Command, session: Session): void {
@@ -46,13 +47,14 @@ export function definePlan(parent: Command, session: Session): void {
 }
 
 export function policyPlanText(plan: PolicyPlanJson): string {
-  const rows = plan.regions.map(({ region, images, bytes, diskBytes, durationMs, bytesToRemove }) => [
-    region,
-    `${images} of ${plan.images}`,
-    formatSize(bytes),
-    formatSize(diskBytes),
-    durationMs === undefined ? "" : formatDuration(durationMs),
-    formatSize(bytesToRemove),
+  const rows = plan.regions.map((one) => [
+    one.region,
+    `${one.images} of ${plan.images}`,
+    formatSize(one.bytes),
+    formatSize(one.diskBytes),
+    one.durationMs === undefined ? "" : formatDuration(one.durationMs),
+    formatSize(one.bytesToRemove),
+    describeEstimate(one, formatDuration),
   ]);
   return [
     formatTable(COLUMNS, rows),

@@ -9,6 +9,7 @@ export interface LagFrom {
   'pendingOps'?: (number | string | Long);
   'lagMs'?: (number | string);
   'roundTripMs'?: (number | string);
+  'throughputBytesPerSecond'?: (number | string | Long);
 }
 
 export interface LagFrom__Output {
@@ -18,4 +19,5 @@ export interface LagFrom__Output {
   'pendingOps': (string);
   'lagMs': (number);
   'roundTripMs': (number);
+  'throughputBytesPerSecond': (string);
 }

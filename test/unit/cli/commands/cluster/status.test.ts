@@ -192,3 +192,26 @@ test("the table of workers says what it cannot show", () => {
   ]);
   expect(workersTable(OLD_NODE)).toBe("\neu-1 runs a release that does not report its workers\n");
 });
+
+test("the throughput from and to each peer is shown only where it was measured", () => {
+  const members = ["eu-1", "us-1", "ap-1", "sa-1"].map(
+    (node) => ({ node, address: node, self: node === "eu-1", reachability: "reachable", forMs: 0 }) as const,
+  );
+  const entries = [
+    { source: "us-1", target: "eu-1", throughputBytesPerSecond: 2048 },
+    { source: "eu-1", target: "us-1", throughputBytesPerSecond: 1024 },
+    { source: "eu-1", target: "ap-1", throughputBytesPerSecond: 3072 },
+    { source: "sa-1", target: "us-1", throughputBytesPerSecond: 4096 },
+    { source: "sa-1", target: "eu-1" },
+  ].map((entry) => ({ ...entry, sourceRegion: "", targetRegion: "" }));
+
+  const text = statusText({ cluster: "meridian", node: "eu-1", region: "eu", members }, { entries });
+
+  const [head = "", ...rows] = text.split("\n").slice(2, 7);
+  expect(rows.map((row) => row.slice(head.indexOf("THROUGHPUT")))).toEqual([
+    "-",
+    "2KiB/s in, 1KiB/s out",
+    "3KiB/s out",
+    "not measured",
+  ]);
+});
