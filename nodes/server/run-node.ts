@@ -26,6 +26,7 @@ import {
   type OtherConnections,
   openFilesMax,
   otherConnections,
+  poolConnections,
   withinOpenFiles,
 } from "../platform/process/open-files.ts";
 import { startTrimming } from "../platform/process/trim-memory.ts";
@@ -82,33 +83,35 @@ const FREE_PORT_TRIES_MAX = 5;
  * @throws {StartError} when it cannot start; then nothing of it stays.
  */
 export async function runNode(written: RunConfig, log: Log): Promise<RunningNode> {
-  const { limits, others } = await limitsOnThisMachine(written, log);
+  const { others, ...fitted } = await limitsOnThisMachine(written, log);
   for (let triesLeft = FREE_PORT_TRIES_MAX - 1; ; triesLeft -= 1) {
     try {
-      return await tryToRun(await withPorts({ ...written, limits }), others, log);
+      return await tryToRun(await withPorts({ ...written, ...fitted }), others, log);
     } catch (cause) {
       if (triesLeft === 0 || !hasLostPort(written, cause)) throw cause;
     }
   }
 }
 
-type MachineLimits = { readonly limits: NodeConfig["limits"]; readonly others: OtherConnections };
+type MachineLimits = Pick<NodeConfig, "limits" | "peers"> & { readonly others: OtherConnections };
 
-async function limitsOnThisMachine({ limits }: NodeConfig, { log }: Log): Promise<MachineLimits> {
+async function limitsOnThisMachine({ limits, peers }: NodeConfig, { log }: Log): Promise<MachineLimits> {
   const filesMax = await openFilesMax();
   const fitted = withinOpenFiles(limits, filesMax);
   const { connections, connectionsPerClient } = fitted;
   const others = otherConnections(filesMax);
+  const maxConnections = poolConnections(filesMax, peers?.maxConnections);
   if (connections < limits.connections || others.peer < PEER_CONNECTIONS_MAX) {
     log("info", "the limit of open files (ulimit -n) bounds the connections", {
       filesMax,
       connections,
       connectionsPerClient,
       peerConnections: others.peer,
+      poolConnections: maxConnections,
       opsConnections: others.ops,
     });
   }
-  return { limits: fitted, others };
+  return { limits: fitted, peers: { ...peers, maxConnections }, others };
 }
 
 async function tryToRun(config: RunConfig, others: OtherConnections, log: Log): Promise<RunningNode> {

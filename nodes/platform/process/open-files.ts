@@ -5,13 +5,15 @@
 import { readFile } from "node:fs/promises";
 
 import type { NodeConfig } from "../../../shared/config/config.ts";
-import { OPS_CONNECTIONS_MAX, PEER_CONNECTIONS_MAX } from "../../../shared/limits.ts";
+import { OPS_CONNECTIONS_MAX, PEER_CONNECTIONS_MAX, POOL_CONNECTIONS_DEFAULT } from "../../../shared/limits.ts";
 
 /** Files of the runtime, its threads, the journal and the store. */
 const OWN_FILES = 128;
 /** The socket, a blob, an upload that waits for its next request, and one towards peers, monitoring and refusals. */
 const FILES_PER_CONNECTION = 4;
 const CONNECTIONS_MIN = 8;
+/** One pool may open a connection for so many of clients, which seldom use all their files at once. */
+const CONNECTIONS_PER_POOLED = 14;
 
 type Limits = NodeConfig["limits"];
 
@@ -38,6 +40,11 @@ export function otherConnections(filesMax: number): OtherConnections {
     peer: Math.min(PEER_CONNECTIONS_MAX, Math.floor(files / 2)),
     ops: Math.min(OPS_CONNECTIONS_MAX, Math.floor(files / 4)),
   };
+}
+
+/** Returns how many connections for blobs the node may open to one peer. 1,024 files allow for the default. */
+export function poolConnections(filesMax: number, wanted = POOL_CONNECTIONS_DEFAULT): number {
+  return Math.min(wanted, Math.ceil(connectionsFor(filesMax) / CONNECTIONS_PER_POOLED));
 }
 
 function connectionsFor(filesMax: number): number {

@@ -29,10 +29,13 @@ export type AnswersDeps = {
   /** Whether callers have certificates. Only then does a name prove anything, and is an eviction enforced. */
   readonly isAuthenticated: boolean;
   readonly isEvicted?: (node: NodeId) => boolean;
+  /** Learns which connections carry blobs, by the address of their remote end. */
+  readonly onBlobRead?: (address: string, reader: NodeId) => void;
   readonly readNodeInfo: (bytes: Buffer) => NodeInfo__Output;
 };
 
-type Call = EventEmitter & Pick<ServerUnaryCall<unknown, unknown>, "metadata" | "getPath" | "getAuthContext">;
+type Call = EventEmitter &
+  Pick<ServerUnaryCall<unknown, unknown>, "metadata" | "getPath" | "getPeer" | "getAuthContext">;
 type OutgoingCall<Response> = Call &
   MessageSink<Response> & { readonly sendMetadata: (metadata: Metadata) => void; readonly end: () => unknown };
 
@@ -114,6 +117,7 @@ export class Answers {
   ): void {
     const run = async (): Promise<void> => {
       const caller = this.#callerOf(call);
+      if (methodName(call.getPath()).startsWith("Blobs/")) this.#deps.onBlobRead?.(call.getPeer(), caller.node);
       const answered = answer(this.#deps.service(caller));
       // An eviction also ends the streams that are already open.
       const whileAllowed = (message: Response): Response => {

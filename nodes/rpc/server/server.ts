@@ -6,7 +6,7 @@
  * shutdown only half-closes them, so that a stop would last until the other side's next ping.
  */
 import { once } from "node:events";
-import { type AddressInfo, createServer, type Server as Listener, type Socket } from "node:net";
+import { type AddressInfo, createServer, type Server as Listener } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { ClientConnections } from "../../../shared/collections/client-connections.ts";
 import { formatHostPort, parseHostPort } from "../../../shared/host-port.ts";
@@ -14,9 +14,10 @@ import { invariant } from "../../../shared/invariant.ts";
 import { PEER_CONNECTIONS_MAX } from "../../../shared/limits.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 import type { Grpc } from "../grpc.ts";
+import { AcceptedSockets } from "./accepted-sockets.ts";
 import type { GrpcServerDeps } from "./grpc-server.ts";
 
-export type PeerServerDeps = Omit<GrpcServerDeps, "proto" | "isAuthenticated"> & {
+export type PeerServerDeps = Omit<GrpcServerDeps, "proto" | "isAuthenticated" | "onBlobRead"> & {
   /** `host:port`; port 0 takes a free one. */
   readonly listen: PeerAddress;
   readonly grpc: Grpc;
@@ -45,9 +46,10 @@ export async function startPeerServer({
   serveForwarded = (socket) => void socket.destroy(),
   ...deps
 }: PeerServerDeps): Promise<PeerServer> {
-  const server = grpc.createServer(deps);
-  const sockets = new Set<Socket>();
-  const callers = new ClientConnections({ connections, connectionsPerClient: Math.ceil(connections / 2) });
+  const limits = { connections, connectionsPerClient: Math.ceil(connections / 2) };
+  const callers = new ClientConnections(limits);
+  const sockets = new AcceptedSockets(limits);
+  const server = grpc.createServer({ ...deps, onBlobRead: (from, reader) => sockets.noteBlobRead(from, reader) });
   const route = (socket: TLSSocket): void =>
     socket.alpnProtocol === "http/1.1" ? serveForwarded(socket) : server.serve(socket);
   const handshakes = grpc.tls?.createListener(route);
@@ -58,7 +60,6 @@ export async function startPeerServer({
       return;
     }
     sockets.add(socket);
-    socket.once("close", () => sockets.delete(socket));
     if (handshakes === undefined) server.serve(socket);
     else handshakes.emit("connection", socket);
   });
@@ -67,9 +68,7 @@ export async function startPeerServer({
   const stop = async (graceMs: number): Promise<void> => {
     const closed = once(listener, "close");
     listener.close();
-    const timer = setTimeout(() => {
-      for (const socket of sockets) socket.destroy();
-    }, graceMs);
+    const timer = setTimeout(() => sockets.destroyAll(), graceMs);
     server.stop(graceMs);
     await closed;
     clearTimeout(timer);

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { withinOpenFiles } from "../../../../nodes/platform/process/open-files.ts";
+import { poolConnections, withinOpenFiles } from "../../../../nodes/platform/process/open-files.ts";
 
 const LIMITS = {
   connections: 1_000,
@@ -17,4 +17,14 @@ test.for([
   { filesMax: 64, connections: 8, connectionsPerClient: 4 },
 ])("$filesMax open files serve $connections connections", ({ filesMax, ...fitted }) => {
   expect(withinOpenFiles(LIMITS, filesMax)).toEqual({ ...LIMITS, ...fitted });
+});
+
+test.for([
+  { filesMax: Number.POSITIVE_INFINITY, wanted: undefined, connections: 16 },
+  { filesMax: 4_096, wanted: 64, connections: 64 },
+  { filesMax: 1_024, wanted: 64, connections: 16 },
+  { filesMax: 256, wanted: undefined, connections: 3 },
+  { filesMax: 64, wanted: undefined, connections: 1 },
+])("$filesMax open files allow a pool of $connections", ({ filesMax, wanted, connections }) => {
+  expect(poolConnections(filesMax, wanted)).toBe(connections);
 });

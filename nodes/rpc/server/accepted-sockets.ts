@@ -1,0 +1,67 @@
+/**
+ * The open sockets of the peer listener. Pools of connections for blobs could fill it, and a member whose control
+ * connection is refused takes this node for dead. What a new connection is for shows only in its first call, so pools
+ * cannot be refused at the door. Instead, a listener that gets crowded closes the newest connection of the largest pool.
+ */
+import type { Socket } from "node:net";
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { type ConnectionLimits, clientOf } from "../../../shared/collections/client-connections.ts";
+
+/** The rest of each limit is room for connections that have made no call yet. */
+const CROWDED_SHARE = 3 / 4;
+/** One for blobs and one for large manifests. */
+const KEPT_PER_PEER = 2;
+
+type Accepted = { readonly socket: Socket; readonly client: string; reader?: NodeId };
+
+export class AcceptedSockets {
+  readonly #limits: ConnectionLimits;
+  /** The oldest first. */
+  readonly #open = new Set<Accepted>();
+  readonly #byAddress = new Map<string, Accepted>();
+
+  constructor(limits: ConnectionLimits) {
+    this.#limits = limits;
+  }
+
+  add(socket: Socket): void {
+    const accepted = { socket, client: clientOf(socket.remoteAddress) };
+    const address = `${socket.remoteAddress}:${socket.remotePort}`;
+    this.#open.add(accepted);
+    this.#byAddress.set(address, accepted);
+    socket.once("close", () => {
+      this.#open.delete(accepted);
+      if (this.#byAddress.get(address) === accepted) this.#byAddress.delete(address);
+    });
+    this.#makeRoom(accepted.client);
+  }
+
+  /** `address` is the remote end of the call's connection, as grpc-js names it. */
+  noteBlobRead(address: string, reader: NodeId): void {
+    const accepted = this.#byAddress.get(address);
+    if (accepted === undefined || accepted.reader !== undefined) return;
+    accepted.reader = reader;
+    this.#makeRoom(accepted.client);
+  }
+
+  destroyAll(): void {
+    for (const { socket } of this.#open) socket.destroy();
+  }
+
+  #makeRoom(client: string): void {
+    const ofClient = [...this.#open].filter((accepted) => accepted.client === client);
+    this.#shrinkLargestPool(ofClient, this.#limits.connectionsPerClient);
+    this.#shrinkLargestPool([...this.#open], this.#limits.connections);
+  }
+
+  #shrinkLargestPool(among: readonly Accepted[], limit: number): void {
+    if (among.length <= CROWDED_SHARE * limit) return;
+    const pools = Map.groupBy(among, ({ reader }) => reader);
+    pools.delete(undefined);
+    const [largest = []] = [...pools.values()].toSorted((left, right) => right.length - left.length);
+    const newest = largest.slice(KEPT_PER_PEER).at(-1);
+    if (newest === undefined) return;
+    this.#open.delete(newest);
+    newest.socket.destroy();
+  }
+}
