@@ -8,7 +8,6 @@
 
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import { isBelievedAlive, isOfCluster } from "../../../shared/cluster/member.ts";
-import { HOLDERS_ASKED_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
@@ -24,7 +23,7 @@ import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob, PrefetchHints } from "../transfer/fetch-blob.ts";
-import { findHolders, type HolderFound } from "../transfer/find-holders.ts";
+import { findHolders } from "../transfer/find-holders.ts";
 import { COPY_RETRY, type CopyQueue } from "./copy-queue.ts";
 import type { DiskBudget } from "./disk-budget.ts";
 import { isStaying } from "./keep-promises.ts";
@@ -220,13 +219,7 @@ export class Reconciler {
   async #sizeToAdmit({ digest, size }: SizedBlob, signal: AbortSignal): Promise<number> {
     const { budget, directory, timers } = this.#deps;
     if (budget.fits(size)) return size;
-    let realSize = size;
-    const onFound = ({ blob }: HolderFound): boolean => {
-      realSize = blob.size;
-      return true;
-    };
-    const question = { repo: undefined, digest, peers: directory.reachable(), askedAtOnce: HOLDERS_ASKED_MAX, onFound };
-    await findHolders(question, timers, signal);
-    return realSize;
+    const { found } = await findHolders({ digests: [digest], peers: directory.reachable() }, timers, signal);
+    return found.get(digest)?.size ?? size;
   }
 }

@@ -1,4 +1,4 @@
-import { BATCHED_BLOB_BYTES_MAX, HOLDERS_ASKED_MAX } from "../../../shared/limits.ts";
+import { BATCHED_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -14,10 +14,10 @@ import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { unlessAborted } from "../runtime/deadline.ts";
 import { BatchFetch } from "./batch/batch-fetch.ts";
 import type { BatchDemand } from "./batch/batched-blob.ts";
-import type { BlobLocations } from "./blob-locations.ts";
 import { type FetchedBlob, localBlob } from "./fetched-blob.ts";
 import { findHolders } from "./find-holders.ts";
 import { type Followers, gatewayFor } from "./gateway.ts";
+import type { HolderCache } from "./holder-cache.ts";
 import { HolderSpeeds } from "./holder-speeds.ts";
 import type { Residency } from "./residency.ts";
 import { BlobTransfer, type BlobTransferDeps } from "./single/blob-transfer.ts";
@@ -35,7 +35,7 @@ export type FetchBlobDeps = UpstreamRoutesDeps &
     readonly blobs: Pick<Blobs, "open" | "stage" | "incoming" | "resumed" | "commit" | "refusalOf">;
     readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
     readonly residency: Pick<Residency, "expectNotBarred" | "isKnownToBeBarred">;
-    readonly locations: Pick<BlobLocations, "recall">;
+    readonly holderCache: Pick<HolderCache, "find">;
     readonly ring: () => Ring;
     readonly followers?: Followers;
     readonly disk: StagingArea;
@@ -331,21 +331,11 @@ export class FetchBlob {
   /** A blob that was uploaded on another node, and that no manifest names yet, is known only there. */
   async #isLinkedAtPeer(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<boolean> {
     const { directory, timers } = this.#deps;
-    let isLinked = false;
-    await findHolders(
-      {
-        repo,
-        digest,
-        peers: directory.reachable(),
-        askedAtOnce: HOLDERS_ASKED_MAX,
-        onFound: ({ blob }) => (isLinked ||= blob.isLinked),
-      },
-      timers,
-      AbortSignal.any([signal, this.#stopping.signal]),
-    );
+    const question = { repo, digests: [digest], peers: directory.reachable(), needsLink: true };
+    const { found } = await findHolders(question, timers, AbortSignal.any([signal, this.#stopping.signal]));
     signal.throwIfAborted();
     this.#throwIfStopping();
-    return isLinked;
+    return found.has(digest);
   }
 
   #begin(repo: RepositoryName | undefined, digest: Digest, proof?: Proof): StoringTransfer {

@@ -5,7 +5,7 @@
 import { crc32 } from "node:zlib";
 import { LRUCache } from "lru-cache";
 import { InvariantError } from "../../../shared/invariant.ts";
-import { BLOB_FETCH_LAST_STALL_MS, HOLDERS_ASKED_MAX, RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
+import { BLOB_FETCH_LAST_STALL_MS, RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
@@ -14,7 +14,7 @@ import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
 import type { FetchBlob, FetchBlobDeps } from "./fetch-blob.ts";
 import type { FetchedBlob, FetchedFrom } from "./fetched-blob.ts";
-import { findHolders, type HolderFound } from "./find-holders.ts";
+import { findHolders, type HolderFound, type HolderQuestion } from "./find-holders.ts";
 
 /** A slow client leaves up to a flow-control window in memory. Beyond this many large reads, the disk is the buffer. */
 const LARGE_READS_MAX = 8;
@@ -65,11 +65,8 @@ export class FetchRange {
   async #nearestHolder(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<HolderFound | undefined> {
     const { directory, timers } = this.#deps;
     const first = Promise.withResolvers<HolderFound>();
-    const onFound = (holder: HolderFound): boolean => {
-      first.resolve(holder);
-      return true;
-    };
-    const question = { repo, digest, peers: directory.reachable(), askedAtOnce: HOLDERS_ASKED_MAX, onFound };
+    const onFound: HolderQuestion["onFound"] = (member, [blob]) => first.resolve({ member, blob });
+    const question = { repo, digests: [digest], peers: directory.reachable(), onFound };
     return await Promise.race([first.promise, findHolders(question, timers, signal).then(() => undefined)]);
   }
 

@@ -1,4 +1,5 @@
-import { HOLDER_SEARCH_TIMEOUT_MS } from "../../../shared/limits.ts";
+/** The search for the holders of blobs. A peer that fails to answer counts as one that holds none, so nothing rejects. */
+import { HOLDER_SEARCH_TIMEOUT_MS, HOLDERS_ASKED_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { BlobFound } from "../../ports/peers.ts";
@@ -16,36 +17,57 @@ type SearchDeps = {
 };
 
 export type HolderQuestion = {
-  readonly repo: RepositoryName | undefined;
-  readonly digest: Digest;
+  readonly repo?: RepositoryName | undefined;
+  readonly digests: readonly Digest[];
   /** In the order in which they are to be asked. */
   readonly peers: readonly ReachablePeer[];
-  readonly askedAtOnce: number;
-  /** Called with each positive answer as it comes. Returns whether it is what was looked for. */
-  readonly onFound: (holder: HolderFound) => boolean;
+  readonly askedAtOnce?: number;
+  /** Whether only a peer at which `repo` links the blob counts as a holder. */
+  readonly needsLink?: boolean;
+  /** Called with each positive answer as it comes, also for blobs that have a holder already. */
+  readonly onFound?: (member: ReachablePeer, blobs: readonly [BlobFound, ...BlobFound[]]) => void;
+};
+
+type SearchResult = {
+  /** The first answer for each blob that has a holder. */
+  readonly found: ReadonlyMap<Digest, BlobFound>;
+  /** The number of peers that were not asked. */
+  readonly peersLeft: number;
 };
 
 /**
- * Asks peers whether they hold a blob: the nearest ones at once, and the next group only when none of these does, so
- * that a pull in a large cluster doesn't ask everybody. Resolves when all that were asked have answered or had their
- * time. A peer that fails to answer counts as one that does not hold the blob. Never rejects.
- * @returns the number of peers that were not asked.
+ * Asks the nearest peers at once, and the next group only for the blobs that none of these holds, so that a pull in a
+ * large cluster doesn't ask everybody. Resolves when all that were asked have answered or had their time.
  */
-export async function findHolders(question: HolderQuestion, timers: Timers, signal: AbortSignal): Promise<number> {
-  let left = question.peers;
-  while (left.length > 0 && !signal.aborted) {
-    const group = left.slice(0, question.askedAtOnce);
-    left = left.slice(group.length);
-    const answers = await askAll(group, question, timers, signal);
-    if (answers.includes(true)) break;
+export async function findHolders(
+  question: HolderQuestion,
+  timers: Timers,
+  signal: AbortSignal,
+): Promise<SearchResult> {
+  const { repo, askedAtOnce = HOLDERS_ASKED_MAX, needsLink = false, onFound } = question;
+  const peers = [...question.peers];
+  const missing = new Set(question.digests);
+  const found = new Map<Digest, BlobFound>();
+  const ask = async (member: ReachablePeer): Promise<void> => {
+    const asked = new Set(missing);
+    const have = { repo, digests: [...asked], timeoutMs: HOLDER_SEARCH_TIMEOUT_MS };
+    const answer = await askHave(timers, member, have, signal);
+    const held = answer.found.filter(({ digest, isLinked }) => asked.delete(digest) && (isLinked || !needsLink));
+    const [first, ...others] = held;
+    if (first === undefined || signal.aborted) return;
+    for (const blob of held) if (missing.delete(blob.digest)) found.set(blob.digest, blob);
+    onFound?.(member, [first, ...others]);
+  };
+  while (peers.length > 0 && missing.size > 0 && !signal.aborted) {
+    await Promise.all(peers.splice(0, askedAtOnce).map(ask));
   }
-  return left.length;
+  return { found, peersLeft: peers.length };
 }
 
 /**
  * Goes on after `findHolders` with the peers that are being greeted for the first time, each as soon as it has answered.
- * A node is ready, and may have heard of an image, before it has met the one that holds its layers. Resolves when one
- * holds the blob, nobody is left to wait for, or the time of a search is over. Never rejects.
+ * A node is ready, and may have heard of an image, before it has met the one that holds its layers. Resolves when a
+ * holder is found, nobody is left to wait for, or the time of a search is over.
  */
 export async function findHoldersAmongNew(
   question: HolderQuestion,
@@ -56,10 +78,11 @@ export async function findHoldersAmongNew(
   const changed = new Notifier();
   const search = async (either: AbortSignal): Promise<void> => {
     while (!either.aborted) {
-      const met = directory.reachable().filter(({ nodeInfo }) => !asked.has(nodeInfo.node));
-      for (const { nodeInfo } of met) asked.add(nodeInfo.node);
-      if (met.length > 0) {
-        if ((await askAll(met, question, timers, either)).includes(true)) return;
+      const peers = directory.reachable().filter(({ nodeInfo }) => !asked.has(nodeInfo.node));
+      for (const { nodeInfo } of peers) asked.add(nodeInfo.node);
+      if (peers.length > 0) {
+        const { found } = await findHolders({ ...question, peers, askedAtOnce: peers.length }, timers, either);
+        if (found.size > 0) return;
         continue;
       }
       if (directory.peers().every(({ reachability }) => reachability !== "connecting")) return;
@@ -72,19 +95,4 @@ export async function findHoldersAmongNew(
   } finally {
     stopListening();
   }
-}
-
-async function askAll(
-  group: readonly ReachablePeer[],
-  { repo, digest, onFound }: HolderQuestion,
-  timers: Timers,
-  signal: AbortSignal,
-): Promise<readonly boolean[]> {
-  const question = { repo, digests: [digest], timeoutMs: HOLDER_SEARCH_TIMEOUT_MS };
-  const asking = group.map(async (member) => {
-    const { found } = await askHave(timers, member, question, signal);
-    const blob = found.find((answer) => answer.digest === digest);
-    return blob !== undefined && !signal.aborted && onFound({ member, blob });
-  });
-  return await Promise.all(asking);
 }

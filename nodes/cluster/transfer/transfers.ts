@@ -7,10 +7,10 @@ import { currentRing } from "../membership/current-ring.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { UpstreamAccess } from "../upstreams/upstream-access.ts";
-import { BlobLocations } from "./blob-locations.ts";
 import { FetchBlob } from "./fetch-blob.ts";
 import { FetchRange } from "./fetch-range.ts";
 import { createFollowers, type Followers } from "./gateway.ts";
+import { HolderCache } from "./holder-cache.ts";
 import { BandwidthLimiter } from "./outbound/bandwidth-limiter.ts";
 import { Pacer } from "./outbound/pacer.ts";
 import { ServeBatches } from "./outbound/serve-batches.ts";
@@ -19,7 +19,6 @@ import { Residency } from "./residency.ts";
 import { BackgroundFetches } from "./upstream/background-fetches.ts";
 import { CachedBlobs } from "./upstream/cached-blobs.ts";
 import { Fetchers } from "./upstream/fetchers.ts";
-import { HolderPrefetch } from "./upstream/holder-prefetch.ts";
 
 export type TransfersDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry"> & {
   readonly metadata: Metadata;
@@ -36,7 +35,6 @@ export type Transfers = {
   /** The only part that has to be started and stopped. */
   readonly fetchBlob: FetchBlob;
   readonly fetchRange: FetchRange;
-  readonly locations: BlobLocations;
   readonly serveBlobs: ServeBlobs;
   readonly serveBatches: ServeBatches;
   readonly limiter: BandwidthLimiter;
@@ -45,7 +43,7 @@ export type Transfers = {
   readonly followers: Followers;
   readonly cachedBlobs: CachedBlobs;
   readonly fetchers: Fetchers;
-  readonly holderPrefetch: HolderPrefetch;
+  readonly holderCache: HolderCache;
 };
 
 export function createTransfers(deps: TransfersDeps): Transfers {
@@ -53,20 +51,18 @@ export function createTransfers(deps: TransfersDeps): Transfers {
   const unbarred = { current: () => DEFAULT_POLICY };
   const residency = new Residency(deps.isRescue === true ? { ...deps, policy: unbarred } : deps);
   const followers = createFollowers();
-  const locations = new BlobLocations(deps);
   const ring = currentRing(deps.membership);
   const cachedBlobs = new CachedBlobs(deps);
   const fetchers = new Fetchers({ ...deps, ring });
-  const holderPrefetch = new HolderPrefetch({ ...deps, locations, fetchers });
-  const upstream = { cachedBlobs, fetchers, holderPrefetch, backgroundFetches: new BackgroundFetches(deps) };
+  const holderCache = new HolderCache({ ...deps, fetchers });
+  const upstream = { cachedBlobs, fetchers, holderCache, backgroundFetches: new BackgroundFetches(deps) };
   const limiter = new BandwidthLimiter({ ...deps, self: deps.metadata.self });
-  const fetchBlob = new FetchBlob({ ...deps, ...upstream, limiter, locations, residency, followers, ring });
+  const fetchBlob = new FetchBlob({ ...deps, ...upstream, limiter, residency, followers, ring });
   const pacer = new Pacer({ ...deps, limiter });
   const serveBlobs = new ServeBlobs({ ...deps, fetchBlob, residency, pacer });
   return {
     fetchBlob,
     fetchRange: new FetchRange({ ...deps, fetchBlob }),
-    locations,
     serveBlobs,
     serveBatches: new ServeBatches({ ...deps, fetchBlob, residency, pacer }),
     limiter,
@@ -75,6 +71,6 @@ export function createTransfers(deps: TransfersDeps): Transfers {
     followers,
     cachedBlobs,
     fetchers,
-    holderPrefetch,
+    holderCache,
   };
 }

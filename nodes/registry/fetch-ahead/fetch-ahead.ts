@@ -33,7 +33,7 @@ const CONFIG_BYTES_MAX = 256 * 1024;
 const REPOSITORIES_MAX = 16;
 
 type FetchAheadDeps = Pick<Ports, "disk" | "clock" | "telemetry"> &
-  Pick<Transfers, "fetchBlob" | "locations" | "residency"> & {
+  Pick<Transfers, "fetchBlob" | "holderCache" | "residency"> & {
     readonly metadata: Pick<Metadata, "reader" | "rowSource">;
     readonly gate: Pick<Gate, "check">;
     readonly workers: Pick<Workers, "signal" | "begin" | "isStarted">;
@@ -83,7 +83,7 @@ export class FetchAhead {
   }
 
   async #examine(repo: RepositoryName, served: ServedManifest): Promise<void> {
-    const { metadata, locations, clock } = this.#deps;
+    const { metadata, holderCache, clock } = this.#deps;
     const manifest = readManifest(served.bytes, served.mediaType);
     if (manifest?.kind !== "image") return;
     // `blobs` leaves out foreign layers.
@@ -100,10 +100,12 @@ export class FetchAhead {
     const wanted = blobs.filter((digest) => !stored.has(digest));
     if (wanted.length === 0) return;
 
-    const onFound = (blob: SizedBlob): void => {
-      if (isPlainConfig(manifest, blob)) this.#attempt(async () => await this.#fetch(repo, blob, "config"));
-    };
-    await locations.locate(repo, wanted, onFound, this.#deps.workers.signal);
+    holderCache.prefetch(repo, wanted, this.#deps.workers.signal);
+    if (config === undefined || stored.has(config.digest)) return;
+    const found = await holderCache.get(repo, config.digest)?.first;
+    if (found !== undefined && isPlainConfig(manifest, found)) {
+      this.#attempt(async () => await this.#fetch(repo, found, "config"));
+    }
   }
 
   #advance(repo: RepositoryName, window: LayerWindow): void {

@@ -6,7 +6,7 @@ import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { type Manifest, parseManifest } from "../../../shared/oci/manifest.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
-import type { HolderPrefetch } from "../../cluster/transfer/upstream/holder-prefetch.ts";
+import type { HolderCache } from "../../cluster/transfer/holder-cache.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { type OlderMembersDeps, proveForOlderMembers } from "./older-members.ts";
@@ -17,7 +17,7 @@ const QUESTIONS_AT_ONCE = 16;
 export type FetchDeps = OlderMembersDeps & {
   readonly metadata: Pick<Metadata, "reader">;
   readonly upstreamAccess: UpstreamAccess;
-  readonly holderPrefetch: Pick<HolderPrefetch, "start">;
+  readonly holderCache: Pick<HolderCache, "prefetchNew">;
 };
 
 /** Takes what the repository has from there, but nothing from another repository. @throws {UpstreamError} */
@@ -46,7 +46,7 @@ export async function fetchManifest(
   const manifest = parseSent(bytes, mediaType, unusable);
 
   const blobs = manifest.blobs.concat(manifest.others);
-  deps.holderPrefetch.start(
+  deps.holderCache.prefetchNew(
     from.repo,
     blobs.map((blob) => blob.digest),
     signal,

@@ -8,7 +8,7 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
-import type { HolderPrefetch } from "../../cluster/transfer/upstream/holder-prefetch.ts";
+import type { HolderCache } from "../../cluster/transfer/holder-cache.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
@@ -17,7 +17,7 @@ const BLOBS_AT_ONCE = 16;
 export type OlderMembersDeps = MemberSources & {
   readonly metadata: Pick<Metadata, "reader">;
   readonly policy: Pick<PolicyView, "current">;
-  readonly holderPrefetch: Pick<HolderPrefetch, "reportOn">;
+  readonly holderCache: Pick<HolderCache, "get">;
   readonly fetchBlob: Pick<FetchBlob, "prove">;
 };
 
@@ -35,7 +35,7 @@ export async function proveForOlderMembers(
 }
 
 async function isFromElsewhere(
-  { metadata: { reader }, policy, holderPrefetch }: OlderMembersDeps,
+  { metadata: { reader }, policy, holderCache }: OlderMembersDeps,
   { repo, rule }: UpstreamRepository,
   digest: Digest,
 ): Promise<boolean> {
@@ -45,5 +45,5 @@ async function isFromElsewhere(
     if (upstreamOf(policy.current().upstreams, other)?.rule.prefix === rule.prefix) return false;
     isKnown = true;
   }
-  return isKnown || (await holderPrefetch.reportOn(repo, digest)?.isHeld) === true;
+  return isKnown || (await holderCache.get(repo, digest)?.first) !== undefined;
 }

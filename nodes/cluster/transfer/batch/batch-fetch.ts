@@ -19,10 +19,10 @@ import type { Metadata } from "../../../storage/metadata/metadata.ts";
 import type { ReachablePeer } from "../../membership/peer-directory.ts";
 import { pause, unlessAborted, within } from "../../runtime/deadline.ts";
 import { Tasks } from "../../runtime/tasks.ts";
+import { findHolders, type HolderQuestion } from "../find-holders.ts";
 import { BatchQueue } from "./batch-queue.ts";
 import type { BatchPart } from "./batch-stream.ts";
 import { type BatchDemand, BatchedBlob, type BatchedBlobDeps } from "./batched-blob.ts";
-import { locateBlobs } from "./locate-blobs.ts";
 import { type ReadBatchDeps, readBatch } from "./read-batch.ts";
 
 const GATHER_MS = 5;
@@ -140,15 +140,25 @@ export class BatchFetch {
     }
   }
 
+  /** Gives each blob to the first peer that holds it. Other regions are asked only for what this one lacks. */
   async #locate(batch: readonly BatchedBlob[]): Promise<void> {
-    const wanted = batch.filter(({ isReleased }) => !isReleased);
-    const left = await locateBlobs(
-      this.#deps,
-      wanted,
-      (holder, held) => this.#route(holder, held),
-      this.#deps.stopping,
-    );
-    for (const blob of left) this.#fallBack(blob);
+    const { self, directory, timers, stopping } = this.#deps;
+    const left = new Map(batch.filter(({ isReleased }) => !isReleased).map((blob) => [blob.digest, blob]));
+    const located = Promise.withResolvers<undefined>();
+    const onFound: HolderQuestion["onFound"] = (holder, blobs) => {
+      const held = blobs.flatMap(({ digest }) => left.get(digest) ?? []);
+      for (const { digest } of held) left.delete(digest);
+      this.#route(holder, held);
+      if (left.size === 0) located.resolve(undefined);
+    };
+    const reachable = directory.reachable();
+    const near = reachable.filter(({ nodeInfo }) => nodeInfo.region === self.region);
+    const far = reachable.filter(({ nodeInfo }) => nodeInfo.region !== self.region && supports(nodeInfo, "readBatch"));
+    for (const peers of [near, far]) {
+      const question = { digests: [...left.keys()], peers, onFound };
+      await Promise.race([located.promise, findHolders(question, timers, stopping)]);
+    }
+    for (const blob of left.values()) this.#fallBack(blob);
   }
 
   #route(holder: ReachablePeer, held: readonly BatchedBlob[]): void {

@@ -10,12 +10,11 @@ import type { Holder } from "../../../protocol/blob-fetch.ts";
 import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
 import type { Tasks } from "../../runtime/tasks.ts";
-import type { BlobLocations } from "../blob-locations.ts";
-import { findHolders, findHoldersAmongNew, type HolderFound } from "../find-holders.ts";
+import { findHolders, findHoldersAmongNew, type HolderFound, type HolderQuestion } from "../find-holders.ts";
 import { type GatewayDeps, gatewayFor } from "../gateway.ts";
+import type { HolderCache } from "../holder-cache.ts";
 import type { HolderSpeeds } from "../holder-speeds.ts";
 import type { Priority } from "../transfer-scheduler.ts";
-import type { HolderPrefetch } from "../upstream/holder-prefetch.ts";
 import type { Sender } from "../verified-copy.ts";
 import type { Read, Source } from "./source.ts";
 import { SpeculativeRead } from "./speculative-read.ts";
@@ -24,8 +23,7 @@ export type HolderSourcesDeps = GatewayDeps & {
   readonly self: Pick<NodeIdentity, "node" | "region">;
   readonly directory: Pick<PeerDirectory, "reachable" | "peers" | "onChanged">;
   readonly reader: Pick<MetadataReader, "blobAuthors">;
-  readonly locations: Pick<BlobLocations, "recall">;
-  readonly holderPrefetch: Pick<HolderPrefetch, "reportOn">;
+  readonly holderCache: Pick<HolderCache, "find">;
   readonly speeds: HolderSpeeds;
   readonly timers: Timers;
 };
@@ -85,24 +83,13 @@ export class HolderSources {
    * delivered, and one that can may be farther away. Returns the number of peers that were not asked.
    */
   async search(round: number): Promise<number> {
-    const { directory, locations, holderPrefetch, timers } = this.#deps;
+    const { directory, holderCache, timers } = this.#deps;
     const { repo, digest, ending } = this.#transfer;
-    const question = {
-      repo,
-      digest,
-      peers: directory.reachable(),
-      askedAtOnce: HOLDERS_ASKED_MAX * 2 ** (round - 1),
-      onFound: (found: HolderFound) => {
-        this.#found(found);
-        return true;
-      },
-    };
-    const report = round === 1 ? holderPrefetch.reportOn(repo, digest) : undefined;
-    // The report may be outdated, so the peers count as not asked: if the upstream fails, a second round asks them.
+    const onFound: HolderQuestion["onFound"] = (member, [blob]) => this.#found({ member, blob });
+    const askedAtOnce = HOLDERS_ASKED_MAX * 2 ** (round - 1);
+    const question = { repo, digests: [digest], peers: directory.reachable(), askedAtOnce, onFound } as const;
     const peersLeft =
-      report !== undefined && !(await report.isHeld)
-        ? question.peers.length
-        : await (locations.recall(question, ending) ?? findHolders(question, timers, ending));
+      round === 1 ? await holderCache.find(question, ending) : (await findHolders(question, timers, ending)).peersLeft;
     // If the anticipated read was not used by now, its node has not answered, and others wait for its place.
     this.abandonAnticipated();
     if (this.#members.size === 0) await findHoldersAmongNew(question, this.#deps, ending);

@@ -18,10 +18,10 @@ import type { Timers } from "../../../ports/timers.ts";
 import { BLOB_FETCH_PROGRESS_BYTES } from "../../../protocol/blob-fetch.ts";
 import type { ReachablePeer } from "../../membership/peer-directory.ts";
 import { pause } from "../../runtime/deadline.ts";
+import type { HolderCache } from "../holder-cache.ts";
 import type { BackgroundFetches } from "./background-fetches.ts";
 import type { CachedBlob } from "./cached-blobs.ts";
 import type { Fetchers } from "./fetchers.ts";
-import type { HolderPrefetch } from "./holder-prefetch.ts";
 import { type Route, RouteAttempt, type RouteAttemptDeps } from "./route-attempt.ts";
 
 /** How often a download that broke off is resumed by the same route, without progress in between. */
@@ -29,7 +29,7 @@ const RESUMPTIONS_MAX = 4;
 
 export type UpstreamRoutesDeps = RouteAttemptDeps & {
   readonly fetchers: Fetchers;
-  readonly holderPrefetch: Pick<HolderPrefetch, "reportOn">;
+  readonly holderCache: Pick<HolderCache, "get">;
   readonly backgroundFetches: BackgroundFetches;
   readonly timers: Timers;
 };
@@ -126,14 +126,14 @@ export class UpstreamRoutes {
 
   /** Finds the upstreams of all who want the blob so far, and returns the first fetcher if there are any. */
   async prepare(): Promise<NodeId | undefined> {
-    const { fetchers, holderPrefetch } = this.#deps;
+    const { fetchers, holderCache } = this.#deps;
     const { digest, ending } = this.#transfer;
     // The loop also visits the repositories that join while it waits.
     for (const repo of this.#repos) {
       if ((this.#blobs.get(repo) ?? []).length === 0) this.#blobs.set(repo, await this.#find(repo));
       const [blob] = this.#blobs.get(repo) ?? [];
       if (blob !== undefined) {
-        this.#firstFetcher ??= holderPrefetch.reportOn(repo, digest)?.fetcher ?? fetchers.agreeOn(blob, ending);
+        this.#firstFetcher ??= holderCache.get(repo, digest)?.fetcher ?? fetchers.agreeOn(blob, ending);
       }
       await this.#firstFetcher;
     }

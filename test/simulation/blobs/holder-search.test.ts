@@ -1,0 +1,32 @@
+import { expect, test } from "vitest";
+import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
+import type { HolderQuestion } from "../../../nodes/cluster/transfer/find-holders.ts";
+import { HolderCache } from "../../../nodes/cluster/transfer/holder-cache.ts";
+import { REPO } from "../../support/fixtures/metadata-fixture.ts";
+import { bytesOf, PullingNode } from "../../support/simulated/pulling-node.ts";
+
+const NEVER = new AbortController().signal;
+const holders = [
+  { region: "eu", distanceMs: 100 },
+  { region: "us", distanceMs: 600 },
+  { region: "sa", distanceMs: 800 },
+];
+
+test.each([
+  ["a search", false, { "eu-1": 100, "us-1": 600 }],
+  ["the cache", true, { "eu-1": 0, "us-1": 400 }],
+])("%s reports each holder when it answers, without waiting for slower peers", async (_, isCached, expected) => {
+  const node = await PullingNode.start({ holders });
+  const { world, directory, timers } = node;
+  const digests = [await node.know(bytesOf(10), ["eu", "us"])] as const;
+  const fetchers = { agreeOnNew: async () => node.metadata.self.node };
+  const cache = new HolderCache({ directory, timers, fetchers, clock: new SimClock(world) });
+  if (isCached) cache.prefetch(REPO, digests, NEVER);
+  await world.runFor(200);
+
+  const [startedMs, foundMs] = [world.nowMs, new Map<string, number>()];
+  const onFound: HolderQuestion["onFound"] = ({ nodeInfo }) => void foundMs.set(nodeInfo.node, world.nowMs - startedMs);
+  await world.run(cache.find({ repo: REPO, digests, peers: directory.reachable(), onFound }, NEVER));
+
+  expect(Object.fromEntries(foundMs)).toEqual(expected);
+});
