@@ -110,12 +110,17 @@ export class FetchBlob {
    * `UNAVAILABLE`, with the likely holders, when `repo` has it but no node that can be reached holds the bytes.
    */
   async open(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob> {
+    const blob = await this.openUncounted(repo, digest, signal);
+    this.#deps.telemetry.count("meridian_blob_source_total", { source: blob.source });
+    return blob;
+  }
+
+  /** Like `open`, for a request that `meridian_blob_source_total` has counted already. */
+  async openUncounted(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob> {
     // Checked first, and by repository: a transfer for one repository must not give the blob to another.
     const isLinked = await this.#deps.metadata.reader.linksBlob(repo, digest);
     if (!isLinked && !(await this.#isLinkedAtPeer(repo, digest, signal))) throw unknown(digest);
-    const blob = await this.#open({ repo, digest, priority: "client", needsGrant: isLinked }, signal);
-    this.#deps.telemetry.count("meridian_blob_source_total", { source: blob.source });
-    return blob;
+    return await this.#open({ repo, digest, priority: "client", needsGrant: isLinked }, signal);
   }
 
   /** Opens a blob for a node that takes this one for the blob's gateway, or for its fetcher. */
@@ -148,13 +153,17 @@ export class FetchBlob {
 
   /** Begins a background transfer for which nobody waits. */
   beginTransfer(repo: RepositoryName, digest: Digest): void {
-    if (!this.#isUnderWay(digest) && !this.#stopping.signal.aborted) this.#begin(repo, digest);
+    if (!this.isUnderWay(digest) && !this.#stopping.signal.aborted) this.#begin(repo, digest);
   }
 
   /** Resolves when the blobs whose last bytes clients may have already are stored and marked, or have failed. */
   async settled(signal: AbortSignal): Promise<void> {
     const verified = this.#transfers.values().filter(({ target }) => target.blob?.isVerified === true);
     await unlessAborted(Promise.allSettled(verified.map(async ({ finished }) => await finished)), signal);
+  }
+
+  isUnderWay(digest: Digest): boolean {
+    return this.#transfers.has(digest) || this.#batches.has(digest);
   }
 
   /** Returns how far the transfer of the blob has come; 0 without one. */
@@ -242,7 +251,7 @@ export class FetchBlob {
     const { digest, repo } = demand;
     await residency.expectNotBarred(digest, metadata.self.region, repo);
     if ((await this.#proofFor({ repo, digest })) !== undefined) return false;
-    const stored = this.#isUnderWay(digest) ? undefined : await this.#openStored(digest);
+    const stored = this.isUnderWay(digest) ? undefined : await this.#openStored(digest);
     if (stored !== undefined) {
       await stored.close();
       return true;
@@ -274,10 +283,6 @@ export class FetchBlob {
   async #openStored(digest: Digest, isRead = false): ReturnType<Blobs["open"]> {
     await this.partials.arrival(digest);
     return await this.#deps.blobs.open(digest, isRead ? { firstSpan: () => undefined } : undefined);
-  }
-
-  #isUnderWay(digest: Digest): boolean {
-    return this.#transfers.has(digest) || this.#batches.has(digest);
   }
 
   /** @throws {RegistryError} `BLOB_UNKNOWN` if a proof is needed, and this node may ask no upstream for it. */
