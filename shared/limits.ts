@@ -186,6 +186,8 @@ export const FOLLOW_TAIL_MS = 2_000;
 export const RPC_MESSAGE_BYTES_MAX = 8 * MIB;
 /** Memory for the requests of all callers of the peer listener together. */
 export const RPC_REQUESTS_BYTES_MAX = 64 * MIB;
+/** Time after which an unused connection of a pool is closed. After packet loss a new one is faster than an old one. */
+export const POOL_IDLE_MS = 5_000;
 export const RPC_BLOB_CHUNK_BYTES = 256 * KIB;
 /**
  * Size of the pieces in which a peer is sent manifests that are too large for their op: at 3 KB/s one arrives every 3

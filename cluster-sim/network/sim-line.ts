@@ -20,6 +20,8 @@ export type LineQuality = {
   readonly loss: number;
   /** Bandwidth of the line; 0 for no limit. */
   readonly bytesPerSecond: number;
+  /** Bandwidth of each connection for blobs, as TCP's window and packet loss limit it; 0 for no limit. */
+  readonly connectionBytesPerSecond: number;
   /** Share of the calls with one request and one answer whose request arrives twice. */
   readonly repeats: number;
 };
@@ -27,7 +29,15 @@ export type LineQuality = {
 /** Calls `deliver` when the message has arrived. `bytes` is its size, which matters where bandwidth is limited. */
 export type Carry = (deliver: () => void, bytes?: number) => void;
 
-const CLEAR: LineQuality = { latencyMs: 1, jitterMs: 0, tailMs: 0, loss: 0, bytesPerSecond: 0, repeats: 0 };
+const CLEAR: LineQuality = {
+  latencyMs: 1,
+  jitterMs: 0,
+  tailMs: 0,
+  loss: 0,
+  bytesPerSecond: 0,
+  connectionBytesPerSecond: 0,
+  repeats: 0,
+};
 /** Size of the frame around each message. */
 const ENVELOPE_BYTES = 60;
 /** Minimum time before a sender sends again, as in Linux; it doubles each time. */
@@ -46,6 +56,8 @@ export class SimLine {
   #stalledUntilMs = 0;
   /** When the line will have sent everything that is queued on it. */
   #freeAtMs = 0;
+  /** The same for each connection. */
+  readonly #connectionFreeAtMs = new Map<number, number>();
 
   constructor(world: World, prng: Prng) {
     this.#world = world;
@@ -94,13 +106,13 @@ export class SimLine {
   }
 
   /** Returns a transport that delivers messages in the order in which they were sent. */
-  transport(): Carry {
+  transport(connection?: number): Carry {
     let lastMs = 0;
     // Each arrival delivers the oldest message: a cut and a stall may release them in another order.
     const underWay: (() => void)[] = [];
     const deliverOldest = (): void => underWay.shift()?.();
     return (deliver, bytes = 0) => {
-      lastMs = Math.max(lastMs, this.#arrivalMs(bytes));
+      lastMs = Math.max(lastMs, this.#arrivalMs(bytes), this.#arrivalMsOn(connection, bytes));
       underWay.push(deliver);
       this.#carryUntil(lastMs, deliverOldest);
     };
@@ -125,6 +137,15 @@ export class SimLine {
       arrivalMs += queuedMs + passingMs;
     }
     return arrivalMs;
+  }
+
+  #arrivalMsOn(connection: number | undefined, bytes: number): number {
+    const { latencyMs, connectionBytesPerSecond } = this.#quality;
+    if (connection === undefined || connectionBytesPerSecond === 0) return 0;
+    const beginsMs = Math.max(this.#world.nowMs, this.#connectionFreeAtMs.get(connection) ?? 0);
+    const freeAtMs = beginsMs + (bytes * 1000) / connectionBytesPerSecond;
+    this.#connectionFreeAtMs.set(connection, freeAtMs);
+    return freeAtMs + latencyMs;
   }
 
   #resendingMs(loss: number, latencyMs: number): number {

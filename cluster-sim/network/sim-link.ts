@@ -14,11 +14,14 @@ import type { Wire } from "./sim-message.ts";
 export const PLANES = ["control", "metadata", "blobs"] as const;
 export type Plane = (typeof PLANES)[number];
 
+/** `connection` is the number of a connection for blobs. */
+export type Route = { readonly plane: Plane; readonly connection?: number };
+
 export type Connections = {
   readonly ask: <Answer>(plane: Plane, question: Question<Answer>, signal: AbortSignal) => Promise<Answer>;
   /** `sent` are the messages that follow the request. */
   readonly stream: <Sent, Answer>(
-    plane: Plane,
+    route: Route,
     ask: Ask<Sent, Answer>,
     signal: AbortSignal,
     sent: AsyncIterable<Sent>,
@@ -45,7 +48,7 @@ export function linkOver(connections: Connections, wire: Wire): PeerLink {
 
     replicate: (acks, signal) =>
       connections.stream(
-        "metadata",
+        { plane: "metadata" },
         (calls, sent, remote) => mapped(calls.replicate(sent, remote), wire.published),
         signal,
         mapped(acks, wire.subscribed),
@@ -109,7 +112,7 @@ function callsOver({ ask, stream }: Connections) {
       ) =>
       (...args: Args): AsyncIterable<Answer> =>
         stream(
-          plane,
+          plane === "blobs" ? { plane, connection: connectionIn(args) } : { plane },
           (calls, _, remote) => mapped(method(calls)(...received(args, request, remote)), answer),
           signalIn(args),
           nothing(),
@@ -130,6 +133,11 @@ function signalIn(args: readonly unknown[]): AbortSignal {
   const signal = args.find((arg) => arg instanceof AbortSignal);
   invariant(signal !== undefined, "every call has a signal");
   return signal;
+}
+
+function connectionIn(args: readonly unknown[]): number {
+  const options = args.at(-1);
+  return typeof options === "object" && options !== null && "connection" in options ? Number(options.connection) : 0;
 }
 
 function same<Value>(value: Value): Value {

@@ -21,7 +21,7 @@ import {
   type Ways,
 } from "./sim-call.ts";
 import { type Carry, type LineQuality, SimLine } from "./sim-line.ts";
-import { linkOver, PLANES, type Plane } from "./sim-link.ts";
+import { linkOver, PLANES, type Plane, type Route } from "./sim-link.ts";
 import { COPYING, type Wire } from "./sim-message.ts";
 
 /** How long a call survives on a cut line, and how long a caller waits for a host that does not answer. */
@@ -35,7 +35,7 @@ type Link = {
   isOpen: boolean;
 };
 
-type Dialled = { readonly link: Link; readonly plane: Plane; readonly signal: AbortSignal };
+type Dialled = Route & { readonly link: Link; readonly signal: AbortSignal };
 
 /** A call that is under way. */
 type Connection = {
@@ -184,7 +184,7 @@ export class SimNetwork {
     return linkOver(
       {
         ask: async (plane, question, signal) => await this.#ask({ link, plane, signal }, question),
-        stream: (plane, ask, signal, sent) => this.#call({ link, plane, signal }, ask, sent),
+        stream: (route, ask, signal, sent) => this.#call({ ...route, link, signal }, ask, sent),
         tcpProbe: async (signal) => await this.#tcpProbe({ link, plane: "control", signal }),
         close: () => this.#close(link),
       },
@@ -276,15 +276,15 @@ export class SimNetwork {
     throw signal.aborted ? cancelled(signal) : unreachableError(link.address);
   }
 
-  #ways({ link: { self }, plane }: Dialled, listener: Listener): Ways {
+  #ways({ link: { self }, plane, connection }: Dialled, listener: Listener): Ways {
     return {
       there: this.#transport(self.node, listener.self.node, plane),
-      back: this.#transport(listener.self.node, self.node, plane),
+      back: this.#transport(listener.self.node, self.node, plane, connection),
     };
   }
 
-  #transport(source: NodeId, target: NodeId, plane: Plane): Carry {
-    const carry = this.#line(source, target, plane).transport();
+  #transport(source: NodeId, target: NodeId, plane: Plane, connection?: number): Carry {
+    const carry = this.#line(source, target, plane).transport(connection);
     const witness = this.#witness;
     if (witness === undefined) return carry;
     return (deliver, bytes) => {

@@ -179,8 +179,18 @@ export type PlacementReport = {
   readonly pauseReason: string | undefined;
 };
 
+/** How a read travels. The callee is not told. */
+export type PooledRead = {
+  /** Number of a connection for blobs, which is opened if necessary. All but 0, the default, close when idle. */
+  readonly connection: number;
+  /** May be called with the bytes that have arrived, before they make a whole chunk. */
+  readonly onProgress: (bytes: number) => void;
+};
+
 /** Nodes of protocol version 1 ignore these. */
-export type ReadOptions = {
+export type ReadOptions = Partial<PooledRead> & {
+  /** The caller reads the blob in pieces and hashes all of it, so the callee need not check its copy. */
+  readonly isPiece?: boolean;
   /** Keeps the read from waiting behind layers. The callee is not told. */
   readonly isManifest?: boolean;
   /** The repository for which a blob is read. */
@@ -431,7 +441,7 @@ export type PeerCalls = {
   /** Resolves at once; the callee copies what it agrees with. Since protocol 3. */
   readonly offer: (offers: readonly Offer[], signal: AbortSignal) => Promise<void>;
   /** Like `readBlob`, for an upload that was offered to the caller. Ends soon after its commit, perhaps incomplete. */
-  readonly readUpload: (upload: UploadNumber, signal: AbortSignal) => AsyncIterable<Uint8Array>;
+  readonly readUpload: (upload: UploadNumber, signal: AbortSignal, via?: PooledRead) => AsyncIterable<Uint8Array>;
   readonly collect: (action: GcAction, signal: AbortSignal) => Promise<GcReport>;
   readonly purge: (step: PurgeStep, signal: AbortSignal) => Promise<PurgeAnswer>;
   /**
@@ -450,7 +460,7 @@ export type PeerCalls = {
     options?: ReadOptions,
   ) => AsyncIterable<Uint8Array>;
   /** Like a background `readBlob` of many blobs: see `cluster/transfer/batch/batch-stream.ts`. Since protocol 3. */
-  readonly readBatch: (request: BatchRequest, signal: AbortSignal) => AsyncIterable<Uint8Array>;
+  readonly readBatch: (request: BatchRequest, signal: AbortSignal, via?: PooledRead) => AsyncIterable<Uint8Array>;
   /** Since protocol version 3. */
   readonly checkStore: (request: StoreCheckRequest, signal: AbortSignal) => Promise<StoreCheckPage>;
   /** Returns the node that is to fetch a blob from its upstream: the first that was proposed. Since protocol 3. */

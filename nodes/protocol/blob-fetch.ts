@@ -7,12 +7,16 @@
  * excluded. If it came from several, nobody is excluded, but from then on a copy must come whole from one holder, so
  * that the next wrong one names its culprit. Either way every byte of a wrong copy is dropped.
  *
+ * A holder checks its own copy only when it sends it whole. So a wrong copy that came in pieces is read once more, in
+ * one stream, before its sender is excluded: a holder that learns of its corrupt copy replaces it.
+ *
  * The rejected alternative, trusting the majority of holders byte by byte, reads everything three times.
  *
  * Why it ends: holders are tried in rounds. A round begins by asking who holds the blob, and tries each holder once.
  * The number of rounds is limited, and starts anew only when the copy has grown longer than any earlier one. Exclusions
  * are permanent, and copies from several senders are allowed only until the first wrong one. A read that this node
- * interrupts itself blames nobody and counts as no round; that happens only when priorities change.
+ * interrupts itself blames nobody and counts as no round; that happens when priorities change, and a few times for a
+ * faster holder.
  *
  * When no holder is left to try, the driver may have *fallbacks*: ways to an upstream. It gives one at a time, which is
  * judged like a holder but forgotten when it breaks off. The driver limits their number.
@@ -26,12 +30,16 @@ import {
   BLOB_FETCH_ROUNDS_MAX,
   RPC_BLOB_CHUNK_BYTES,
 } from "../../shared/limits.ts";
+import { fasterHolder } from "./faster-holder.ts";
 import type { Machine } from "./machine.ts";
 
 /** How long a holder may take to send a chunk before it is left for another. */
 export const BLOB_FETCH_STALL_MS = 10_000;
 /** New bytes that count as progress: a holder that breaks off after each byte must not keep a reader for ever. */
 export const BLOB_FETCH_PROGRESS_BYTES = 1024 * 1024;
+
+/** Changes to a faster holder in one transfer. Each drops the bytes that are in flight. */
+const SWITCHES_MAX = 4;
 
 /** The name of a node, or the one that the driver has given to a fallback. */
 type HolderName = string;
@@ -62,7 +70,13 @@ export type BlobFetchInput = { readonly nowMs: number } & (
   | { readonly kind: "searched"; readonly peersLeft: number; readonly mayFallBack?: boolean }
   | { readonly kind: "fallback"; readonly holder: Holder | undefined }
   /** The holder has been asked for more bytes, and owes them after `graceMs`, or at once. */
-  | { readonly kind: "asked"; readonly read: number; readonly graceMs?: number }
+  | { readonly kind: "asked"; readonly read: number; readonly graceMs?: number; readonly isSplit?: boolean }
+  /** The current speed of each holder that could take over, and of the one that is read from. */
+  | {
+      readonly kind: "measured";
+      readonly read: number;
+      readonly bytesPerMs: ReadonlyMap<HolderName, number | undefined>;
+    }
   /** An earlier transfer left the first `bytes`. Given before anything is received. */
   | { readonly kind: "resumed"; readonly bytes: number }
   | { readonly kind: "received"; readonly read: number; readonly bytes: number }
@@ -91,6 +105,8 @@ export type BlobFetchEffect =
       readonly node: HolderName;
       readonly offset: number;
       readonly size: number;
+      /** Forbids reading it in pieces. */
+      readonly needsOneStream?: true;
     }
   /** Append what was just received. */
   | { readonly kind: "keep" }
@@ -154,6 +170,10 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   #isMixingAllowed = true;
   /** The copy begins with bytes of unknown origin, so nobody is blamed if it is wrong. */
   #isResumed = false;
+  /** Whether some of the copy came in pieces. */
+  #isSplit = false;
+  #needsOneStream = false;
+  #switchesLeft = SWITCHES_MAX;
 
   step(input: BlobFetchInput): readonly BlobFetchEffect[] {
     if (this.#phase.kind === "over") return [];
@@ -170,7 +190,9 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
       case "fallback":
         return this.#onFallback(input.holder, input.nowMs);
       case "asked":
-        return this.#onAsked(input.read, input.nowMs + (input.graceMs ?? 0));
+        return this.#onAsked(input.read, input.nowMs + (input.graceMs ?? 0), input.isSplit === true);
+      case "measured":
+        return this.#onMeasured(input.read, input.bytesPerMs);
       case "resumed":
         return this.#onResumed(input.bytes, input.nowMs);
       case "received":
@@ -221,10 +243,22 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     return this.step({ kind: "interrupted", nowMs });
   }
 
-  #onAsked(read: number, nowMs: number): readonly BlobFetchEffect[] {
+  #onAsked(read: number, nowMs: number, isSplit: boolean): readonly BlobFetchEffect[] {
     if (this.#phase.kind !== "reading" || this.#phase.read !== read) return [];
     this.#phase = { ...this.#phase, owesSinceMs: nowMs };
+    this.#isSplit ||= isSplit;
     return this.#wakeBy(nowMs + BLOB_FETCH_STALL_MS);
+  }
+
+  #onMeasured(read: number, speeds: ReadonlyMap<HolderName, number | undefined>): readonly BlobFetchEffect[] {
+    if (this.#phase.kind !== "reading" || this.#phase.read !== read || this.#switchesLeft === 0) return [];
+    for (const [node, holder] of this.#holders) this.#holders.set(node, { ...holder, bytesPerMs: speeds.get(node) });
+    const current = this.#holders.get(this.#phase.node);
+    const others = this.#untried().filter((other) => other !== current && speeds.has(other.node) && this.#fits(other));
+    const faster = current && fasterHolder(current, others, current.size - this.#received);
+    if (faster === undefined) return [];
+    this.#switchesLeft -= 1;
+    return [{ kind: "leave" }, this.#read(faster)];
   }
 
   #onReceived(read: number, bytes: number, nowMs: number): readonly BlobFetchEffect[] {
@@ -272,14 +306,23 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
       this.#phase = { kind: "over" };
       return [{ kind: "done" }];
     }
+    this.#needsOneStream ||= this.#isSplit;
     if (this.#isResumed) return [...this.#restart(), ...this.#proceed(nowMs)];
     const [sender, ...others] = this.#senders;
-    if (sender !== undefined && others.length === 0) return this.#exclude(sender, "wrong-digest", nowMs);
+    if (sender !== undefined && others.length === 0) return this.#onWrongCopy(sender, nowMs);
 
     const senders = [...this.#senders];
     for (const node of senders) this.#suspected.add(node);
     this.#isMixingAllowed = false;
     return [{ kind: "blame", nodes: senders, fault: "wrong-digest" }, ...this.#restart(), ...this.#proceed(nowMs)];
+  }
+
+  #onWrongCopy(sender: HolderName, nowMs: number): readonly BlobFetchEffect[] {
+    const holder = this.#holders.get(sender);
+    if (!this.#isSplit || holder === undefined) return this.#exclude(sender, "wrong-digest", nowMs);
+    this.#suspected.add(sender);
+    this.#switchesLeft = 0;
+    return [{ kind: "blame", nodes: [sender], fault: "wrong-digest" }, ...this.#restart(), this.#read(holder)];
   }
 
   #onWoke(nowMs: number): readonly BlobFetchEffect[] {
@@ -312,12 +355,14 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   /** Excludes a holder that is proven bad, and drops all bytes. */
   #exclude(node: HolderName, fault: Fault, nowMs: number): readonly BlobFetchEffect[] {
     this.#excluded.add(node);
+    this.#needsOneStream = false;
     return [{ kind: "blame", nodes: [node], fault }, ...this.#restart(), ...this.#proceed(nowMs)];
   }
 
   #restart(): readonly BlobFetchEffect[] {
     this.#senders.clear();
     this.#isResumed = false;
+    this.#isSplit = false;
     if (this.#received === 0) return [];
     this.#received = 0;
     return [{ kind: "restart" }];
@@ -351,7 +396,8 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     this.#reads += 1;
     this.#size = size;
     this.#phase = { kind: "reading", read: this.#reads, node, owesSinceMs: undefined, sentBytes: 0, owedMs: 0 };
-    return { kind: "read", read: this.#reads, node, offset: this.#received, size };
+    const read = { kind: "read", read: this.#reads, node, offset: this.#received, size } as const;
+    return this.#needsOneStream ? { ...read, needsOneStream: true } : read;
   }
 
   #nextRound(nowMs: number): readonly BlobFetchEffect[] {

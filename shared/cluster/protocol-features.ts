@@ -7,6 +7,8 @@ import { PROTOCOL_VERSION_MAX } from "../limits.ts";
 export const FIRST_PROTOCOL_WITH = {
   /** Applies documents, obeys the policy, enforces accounts and pins blobs. */
   documents: 2,
+  /** Obeys the `length` of a read. */
+  readLength: 2,
   /** Relays blobs within its region, and shares a bandwidth limit. */
   relay: 2,
 

@@ -10,6 +10,8 @@ import { isStaying } from "../placement/keep-promises.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
+import type { OpenStream } from "../transfer/pool/connection-pool.ts";
+import type { PeerPools } from "../transfer/pool/peer-pools.ts";
 import type { Residency } from "../transfer/residency.ts";
 
 /** Uploads that a node follows at once. Each takes a stream and a file. */
@@ -26,6 +28,7 @@ export type UploadFollowerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> &
   readonly metadata: Pick<Metadata, "self" | "fenceReason" | "writeGate">;
   readonly budget: Pick<DiskBudget, "fits">;
   readonly residency: Pick<Residency, "allows">;
+  readonly pools: Pick<PeerPools, "stream">;
 };
 
 /** Reads one upload from another region while a client sends it there, and learns its digest at the end. */
@@ -76,15 +79,14 @@ export class UploadFollower {
 
   /** A broken stream just ends, because a transfer can go on from there. */
   async *#chunks(stopping: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { metadata, telemetry } = this.#deps;
+    const { metadata, telemetry, pools } = this.#deps;
     const { link, nodeInfo } = this.#source;
     const route = { source: nodeInfo.region, target: metadata.self.region, kind: "blob" } as const;
     const idle = this.#abortAfter(FOLLOW_IDLE_MS);
     try {
-      for await (const chunk of link.readUpload(
-        this.#offer.upload,
-        AbortSignal.any([stopping, this.#reading.signal]),
-      )) {
+      const signal = AbortSignal.any([stopping, this.#reading.signal]);
+      const open: OpenStream = (via) => link.readUpload(this.#offer.upload, signal, via);
+      for await (const chunk of pools.stream(this.#source, open, { isBackground: true })) {
         idle.heard();
         countWanBytes(telemetry, route, chunk.length);
         yield chunk;

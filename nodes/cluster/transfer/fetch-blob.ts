@@ -18,7 +18,7 @@ import { type FetchedBlob, localBlob } from "./fetched-blob.ts";
 import { findHolders } from "./find-holders.ts";
 import { type Followers, gatewayFor } from "./gateway.ts";
 import type { HolderCache } from "./holder-cache.ts";
-import { HolderSpeeds } from "./holder-speeds.ts";
+import type { PeerPools } from "./pool/peer-pools.ts";
 import type { Residency } from "./residency.ts";
 import { BlobTransfer, type BlobTransferDeps } from "./single/blob-transfer.ts";
 import { joinTransfer, type StoringTransfer } from "./single/join-transfer.ts";
@@ -36,6 +36,7 @@ export type FetchBlobDeps = UpstreamRoutesDeps &
     readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
     readonly residency: Pick<Residency, "expectNotBarred" | "isKnownToBeBarred">;
     readonly holderCache: Pick<HolderCache, "find">;
+    readonly pools: PeerPools;
     readonly ring: () => Ring;
     readonly followers?: Followers;
     readonly disk: StagingArea;
@@ -86,7 +87,7 @@ export class FetchBlob {
     const { signal } = this.#stopping;
     const { metadata } = deps;
     const { self, reader } = metadata;
-    this.#transferDeps = { ...deps, self, reader, scheduler: this.#scheduler, speeds: new HolderSpeeds() };
+    this.#transferDeps = { ...deps, self, reader, scheduler: this.#scheduler };
     this.#streamThrough = new StreamThrough(this.#transferDeps, this.#unfinished, signal);
     this.#batches = new BatchFetch({
       ...deps,

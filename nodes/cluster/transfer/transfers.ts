@@ -15,6 +15,7 @@ import { BandwidthLimiter } from "./outbound/bandwidth-limiter.ts";
 import { Pacer } from "./outbound/pacer.ts";
 import { ServeBatches } from "./outbound/serve-batches.ts";
 import { ServeBlobs } from "./outbound/serve-blobs.ts";
+import { PeerPools } from "./pool/peer-pools.ts";
 import { Residency } from "./residency.ts";
 import { BackgroundFetches } from "./upstream/background-fetches.ts";
 import { CachedBlobs } from "./upstream/cached-blobs.ts";
@@ -27,6 +28,7 @@ export type TransfersDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry
   readonly membership: Pick<Membership, "members">;
   readonly policy: Pick<PolicyView, "current">;
   readonly upstreamAccess: UpstreamAccess;
+  readonly maxConnections?: number | undefined;
   readonly isRescue?: boolean;
   readonly upstreamBandwidth?: string | undefined;
 };
@@ -39,6 +41,7 @@ export type Transfers = {
   readonly serveBatches: ServeBatches;
   readonly limiter: BandwidthLimiter;
   readonly residency: Residency;
+  readonly pools: PeerPools;
   readonly pacer: Pacer;
   readonly followers: Followers;
   readonly cachedBlobs: CachedBlobs;
@@ -57,7 +60,8 @@ export function createTransfers(deps: TransfersDeps): Transfers {
   const holderCache = new HolderCache({ ...deps, fetchers });
   const upstream = { cachedBlobs, fetchers, holderCache, backgroundFetches: new BackgroundFetches(deps) };
   const limiter = new BandwidthLimiter({ ...deps, self: deps.metadata.self });
-  const fetchBlob = new FetchBlob({ ...deps, ...upstream, limiter, residency, followers, ring });
+  const pools = new PeerPools({ ...deps, self: deps.metadata.self });
+  const fetchBlob = new FetchBlob({ ...deps, ...upstream, pools, limiter, residency, followers, ring });
   const pacer = new Pacer({ ...deps, limiter });
   const serveBlobs = new ServeBlobs({ ...deps, fetchBlob, residency, pacer });
   return {
@@ -67,6 +71,7 @@ export function createTransfers(deps: TransfersDeps): Transfers {
     serveBatches: new ServeBatches({ ...deps, fetchBlob, residency, pacer }),
     limiter,
     residency,
+    pools,
     pacer,
     followers,
     cachedBlobs,

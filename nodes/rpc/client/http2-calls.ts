@@ -34,6 +34,8 @@ export type Http2CallsDeps = {
 type Asked<Request> = Pick<Method<Request, unknown>, "path" | "requestSerialize"> & {
   /** Maximum length of a message in the response; a longer one is malformed. */
   readonly bytesMax: number;
+  /** Called with the bytes of the response as they arrive. */
+  readonly onProgress?: ((bytes: number) => void) | undefined;
 };
 
 export class Http2Calls {
@@ -98,7 +100,7 @@ export class Http2Calls {
   }
 
   async *#received<Request>(
-    { path, requestSerialize, bytesMax }: Asked<Request>,
+    { path, requestSerialize, bytesMax, onProgress }: Asked<Request>,
     request: Request,
     signal: AbortSignal,
   ): AsyncGenerator<Buffer, void> {
@@ -118,6 +120,7 @@ export class Http2Calls {
     signal.addEventListener("abort", cancel, { once: true });
     if (signal.aborted) cancel();
     const reception = new MessageReception(stream, bytesMax, (memory) => this.#free(memory, stream));
+    if (onProgress !== undefined) stream.on("data", ({ length }: Buffer) => onProgress(length));
     try {
       yield* reception.messages();
     } finally {

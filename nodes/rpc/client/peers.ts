@@ -3,8 +3,8 @@
  *
  * There are three connections to each peer, because the HTTP/2 streams of one connection share its bandwidth: behind a
  * layer of a gigabyte a probe would wait for seconds, and the peer would look dead. A fourth is opened when a manifest
- * is too large for its op, because a tag waits for it. grpc-js joins channels of equal address and options into one
- * connection unless each has its own subchannel pool.
+ * is too large for its op, because a tag waits for it, and further ones for blobs as `cluster/transfer/pool/` asks.
+ * grpc-js joins channels of equal address and options into one connection unless each has its own subchannel pool.
  *
  * The connections for bulk data announce a flow-control window as large as what is in transit on a long line. The
  * window belongs to the connection as well as to each stream, so a stream that nobody reads takes it from the others: a
@@ -16,7 +16,7 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { mapped } from "../../../shared/collections/mapped.ts";
 import { decodeVersionVector } from "../../../shared/crdt/version-vector.ts";
 import { RPC_MESSAGE_BYTES_MAX, RPC_WINDOW_BYTES } from "../../../shared/limits.ts";
-import type { NodeInfo, PeerAddress, PeerLink, Peers } from "../../ports/peers.ts";
+import type { NodeInfo, PeerAddress, PeerLink, Peers, ReadOptions } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { CHUNK_MESSAGE_BYTES_MAX, chunkData } from "../blob-stream/chunk-message.ts";
 import {
@@ -62,6 +62,7 @@ import { storeCheckPageFromMessage } from "../codec/store-check.ts";
 import { upstreamAnswerFromMessage, upstreamQuestionToMessage } from "../codec/upstream-questions.ts";
 import { LinkTls, type StartTls } from "../tls/link-tls.ts";
 import type { PeerTls } from "../tls/peer-tls.ts";
+import { BlobConnections } from "./blob-connections.ts";
 import { Calls, type Method } from "./calls.ts";
 import { Connection } from "./connection.ts";
 import { openGrpcTransport, SocketOwners } from "./grpc-transport.ts";
@@ -153,7 +154,7 @@ function dial({ proto, telemetry, tls, owners, resolver, metadata }: DialDeps, a
     ...linkOver(proto, onGreeted, {
       control: overGrpc(OPTIONS, metadata, secure?.control),
       metadata: overGrpc(BULK_OPTIONS, withCallee, secure?.data),
-      blobs: overHttp2(),
+      blobs: new BlobConnections(overHttp2),
       manifests: overHttp2(),
     }),
     tcpProbe: async (signal) =>
@@ -173,7 +174,7 @@ function headersOf(proto: Proto, self: NodeInfo): Metadata {
 type Lines = {
   readonly control: Calls;
   readonly metadata: Calls;
-  readonly blobs: Http2Calls;
+  readonly blobs: BlobConnections;
   readonly manifests: Http2Calls;
 };
 
@@ -194,7 +195,7 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
       const theirs = await control.ask(proto.control.Greet, nodeInfoToMessage(nodeInfo), nodeInfoFromMessage, signal);
       onGreeted(theirs.node);
       // Saves two round trips for a client that pulls something that only this peer has.
-      blobs.warm();
+      blobs.first.warm();
       return theirs;
     },
     probe: unary(control, proto.control.Probe, probeToMessage, probeAnswerFromMessage),
@@ -253,6 +254,16 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
 }
 
 function blobCallsOver(proto: Proto, { control, metadata, blobs, manifests }: Lines) {
+  const chunksOf = <Request>(
+    method: Method<Request, unknown>,
+    request: Request,
+    signal: AbortSignal,
+    { connection = 0, onProgress, isManifest }: ReadOptions = {},
+  ): AsyncIterable<Uint8Array> => {
+    const open = (calls: Http2Calls) =>
+      calls.stream({ ...method, bytesMax: CHUNK_MESSAGE_BYTES_MAX, onProgress }, request, chunkData, signal);
+    return isManifest === true ? open(manifests) : blobs.stream(connection, open);
+  };
   return {
     have: async (repo, digests, signal, pinMs) =>
       // Not over the connection for blobs: a client waits for this answer, which would have to wait behind a layer that
@@ -264,7 +275,7 @@ function blobCallsOver(proto: Proto, { control, metadata, blobs, manifests }: Li
         signal,
       ),
     keep: async (digests, signal, pinMs) =>
-      await blobs.ask(
+      await blobs.first.ask(
         proto.blobs.Keep,
         haveRequestToMessage(undefined, digests, pinMs),
         ({ found }) => found.map((blob) => blobFoundFromMessage(blob)),
@@ -289,21 +300,9 @@ function blobCallsOver(proto: Proto, { control, metadata, blobs, manifests }: Li
     askUpstream: unary(metadata, proto.blobs.AskUpstream, upstreamQuestionToMessage, upstreamAnswerFromMessage),
     reserveBandwidth: async (targetRegion, signal) =>
       await control.ask(proto.blobs.ReserveBandwidth, { targetRegion }, ({ waitMs }) => milliseconds(waitMs), signal),
-    readUpload: (upload, signal) =>
-      blobs.stream({ ...proto.blobs.ReadUpload, bytesMax: CHUNK_MESSAGE_BYTES_MAX }, { upload }, chunkData, signal),
-    readBatch: (request, signal) =>
-      blobs.stream(
-        { ...proto.blobs.ReadBatch, bytesMax: CHUNK_MESSAGE_BYTES_MAX },
-        batchRequestToMessage(request),
-        chunkData,
-        signal,
-      ),
+    readUpload: (upload, signal, via) => chunksOf(proto.blobs.ReadUpload, { upload }, signal, via),
+    readBatch: (request, signal, via) => chunksOf(proto.blobs.ReadBatch, batchRequestToMessage(request), signal, via),
     readBlob: (digest, offset, signal, options = {}) =>
-      (options.isManifest === true ? manifests : blobs).stream(
-        { ...proto.blobs.Read, bytesMax: CHUNK_MESSAGE_BYTES_MAX },
-        readRequestToMessage(digest, offset, options),
-        chunkData,
-        signal,
-      ),
+      chunksOf(proto.blobs.Read, readRequestToMessage(digest, offset, options), signal, options),
   } satisfies Partial<PeerLink>;
 }

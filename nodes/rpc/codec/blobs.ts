@@ -51,13 +51,13 @@ export function blobFoundFromMessage({ digest, size, isLinked }: BlobFound__Outp
 export type AskedBytes = { readonly digest: Digest; readonly offset: number; readonly options: ReadOptions };
 
 export function readRequestToMessage(digest: Digest, offset: number, options: ReadOptions): ReadRequest {
-  const { repo, length, isBackground = false, isRelayed = false, isFromUpstream = false } = options;
+  const { repo, length, isBackground = false, isRelayed = false, isFromUpstream = false, isPiece = false } = options;
   const optional = { ...(repo === undefined ? {} : { repository: repo }), ...(length === undefined ? {} : { length }) };
-  return { digest, offset, isBackground, isRelayed, isFromUpstream, ...optional };
+  return { digest, offset, isBackground, isRelayed, isFromUpstream, isPiece, ...optional };
 }
 
 export function readRequestFromMessage(message: ReadRequest__Output): AskedBytes {
-  const { repository: repo, length, isBackground, isRelayed, isFromUpstream } = message;
+  const { repository: repo, length, isBackground, isRelayed, isFromUpstream, isPiece } = message;
   if (repo !== undefined && !isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
   const options = {
     repo,
@@ -65,6 +65,7 @@ export function readRequestFromMessage(message: ReadRequest__Output): AskedBytes
     isBackground,
     isRelayed,
     isFromUpstream,
+    isPiece,
   };
   return { digest: parsedDigest(message.digest), offset: integer(message.offset), options };
 }

@@ -2,7 +2,7 @@
  * Answers calls. The caller is checked, the request is parsed, the service answers, every failure becomes a status, and
  * each call is counted once. The service never sees gRPC; the caller never sees a stack trace.
  */
-import { type EventEmitter, once } from "node:events";
+import type { EventEmitter } from "node:events";
 import {
   type handleBidiStreamingCall,
   type handleServerStreamingCall,
@@ -45,7 +45,6 @@ const CALL_IS_OVER = new StatusError(status.CANCELLED, "the call is over");
 export class Answers {
   readonly #deps: AnswersDeps;
   readonly #endless = new Set<AbortController>();
-  readonly #blobReads = new Set<AbortSignal>();
 
   constructor(deps: AnswersDeps) {
     this.#deps = deps;
@@ -74,10 +73,6 @@ export class Answers {
   ): handleServerStreamingCall<Request, Response> {
     return (call) => {
       const { signal } = cancellationOf(call);
-      if (methodName(call.getPath()) === "Blobs/Read") {
-        this.#blobReads.add(signal);
-        signal.addEventListener("abort", () => this.#blobReads.delete(signal), { once: true });
-      }
       const sink = shorter?.(call);
       if (shorter !== undefined && sink === undefined) this.#deps.telemetry.log("debug", "a call took the slow path");
       this.#streamResponses(call, signal, (calls) => answer(calls, call.request, signal), sink);
@@ -95,11 +90,6 @@ export class Answers {
       signal.addEventListener("abort", () => this.#endless.delete(cancellation), { once: true });
       this.#streamResponses<Response>(call, signal, (calls) => answer(calls, untilOver<Request>(call, signal), signal));
     };
-  }
-
-  /** Resolves when the reads of single blobs that run now are over. */
-  async blobsSent(): Promise<void> {
-    await Promise.all([...this.#blobReads].map(async (signal): Promise<unknown> => await once(signal, "abort")));
   }
 
   /** Ends the calls that would never end by themselves; the others may finish. */

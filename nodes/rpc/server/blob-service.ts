@@ -19,8 +19,9 @@ import { storeCheckRequestFromMessage } from "../codec/store-check.ts";
 import { upstreamAnswerToMessage, upstreamQuestionFromMessage } from "../codec/upstream-questions.ts";
 import type { Answers } from "./answers.ts";
 import { chunkSink } from "./chunk-sink.ts";
+import type { RunningReads } from "./running-reads.ts";
 
-export function blobService(answers: Answers): BlobsHandlers {
+export function blobService(answers: Answers, reads: RunningReads): BlobsHandlers {
   return {
     Have: answers.unary(async (calls, request, signal) => {
       const { repo, digests, pinMs } = haveRequestFromMessage(request);
@@ -41,6 +42,7 @@ export function blobService(answers: Answers): BlobsHandlers {
     }),
     Read: answers.stream((calls, request, signal) => {
       const { digest, offset, options } = readRequestFromMessage(request);
+      reads.add(digest, options.isPiece === true, signal);
       return chunksOf(calls.readBlob(digest, offset, signal, options));
     }, chunkSink),
     ReadBatch: answers.stream(

@@ -12,6 +12,7 @@ import { CallLimits } from "./call-limits.ts";
 import { controlService } from "./control-service.ts";
 import { HealthService } from "./health-service.ts";
 import { metadataService } from "./metadata-service.ts";
+import { RunningReads } from "./running-reads.ts";
 
 export type GrpcServerDeps = Omit<AnswersDeps, "readNodeInfo"> & {
   readonly proto: Proto;
@@ -21,7 +22,7 @@ export type GrpcServerDeps = Omit<AnswersDeps, "readNodeInfo"> & {
 
 export type GrpcServer = {
   readonly serve: (socket: Socket) => void;
-  readonly blobsSent: Answers["blobsSent"];
+  readonly blobsSent: () => Promise<void>;
   /** Ends subscriptions at once and everything else after `graceMs`. */
   readonly stop: (graceMs: number) => void;
 };
@@ -44,18 +45,19 @@ export function createGrpcServer({ proto, isReady = () => true, ...deps }: GrpcS
   setLogVerbosity(logVerbosity.NONE);
   const readNodeInfo = proto.control.Greet.requestType.deserialize;
   const answers = new Answers({ ...deps, readNodeInfo });
+  const reads = new RunningReads();
   const health = new HealthService(["meridian.v1.Control", "meridian.v1.Metadata", "meridian.v1.Blobs"], isReady);
 
   const server = new Server({ ...OPTIONS, interceptors: [new CallLimits(deps.telemetry).intercept] });
   server.addService(proto.control, controlService(answers));
   server.addService(proto.metadata, metadataService(answers));
-  server.addService(proto.blobs, blobService(answers));
+  server.addService(proto.blobs, blobService(answers, reads));
   server.addService(proto.health, health.handlers());
   // Under mutual TLS the listener has already done the handshake.
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
   return {
     serve: (socket) => injector.injectConnection(socket),
-    blobsSent: async () => await answers.blobsSent(),
+    blobsSent: async () => await reads.ended(),
     stop: (graceMs) => {
       health.stop();
       answers.endAll();

@@ -39,6 +39,8 @@ export type ReadPlan = {
   readonly firstSpan: (size: number) => ByteSpan | undefined;
   /** Whether it serves a client's pull, which may be redirected or use the disk cache. */
   readonly isPull?: boolean;
+  /** Whether the bytes go to a node that hashes the whole blob, so that a large file need not be hashed here. */
+  readonly isHashedByReader?: boolean;
   /** Aborts when that client leaves, so that it does not keep a shared download alive. */
   readonly signal?: AbortSignal;
 };
@@ -71,7 +73,7 @@ export class BlobReader {
     if (row.isInline) return await this.#openRow(digest, row.size);
     // A file that has failed once must prove itself before it is served, or counts as a copy again.
     if (!store.isRemote && plan !== undefined && row.size > HASHED_FIRST_BYTES_MAX && !this.#state.isDoubted(digest)) {
-      return await this.#openLargeFile(digest, row.size);
+      return await this.#openLargeFile(digest, row.size, plan);
     }
     const span = store.isRemote ? plan?.firstSpan(row.size) : undefined;
     if (span === undefined) return await this.#openStored(digest, row.size);
@@ -128,11 +130,11 @@ export class BlobReader {
     return await this.#integrity.lose(digest, "row", { size, found: bytes === undefined ? "nothing" : "other bytes" });
   }
 
-  async #openLargeFile(digest: Digest, size: number): Promise<StoredBlob | undefined> {
+  async #openLargeFile(digest: Digest, size: number, plan: ReadPlan): Promise<StoredBlob | undefined> {
     const { verified } = this.#state;
     const blob = await this.#openSized(digest, size);
     if (typeof blob === "string") return undefined;
-    if (verified.isTrusted(digest, blob.stamp)) return blob;
+    if (plan.isHashedByReader === true || verified.isTrusted(digest, blob.stamp)) return blob;
     return verified.checkWhileRead(digest, blob, async (result) => {
       // Before the read fails, so that the client's next try is served from another node.
       if (result === "corrupt") await this.#loseCorrupt(digest, blob);

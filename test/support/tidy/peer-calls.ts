@@ -27,9 +27,8 @@ const STREAMS: Readonly<Record<string, string>> = {
   "nodes/cluster/replication/followed-stream.ts": "replicate",
   "nodes/cluster/replication/pull-session.ts": "pull",
   "nodes/cluster/transfer/batch/read-batch.ts": "readBatch",
-  "nodes/cluster/transfer/single/holder-sources.ts": "readBlob",
+  "nodes/cluster/transfer/single/holder-read.ts": "readBlob",
   "nodes/cluster/transfer/fetch-range.ts": "readBlob",
-  "nodes/cluster/transfer/single/speculative-read.ts": "readBlob",
   "nodes/cluster/transfer/upstream/route-attempt.ts": "readBlob",
 };
 

@@ -5,6 +5,8 @@ import type { Ports } from "../../../ports/ports.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
 import { IdleTimeout } from "../../runtime/idle-timeout.ts";
 import { countWanBytes } from "../../runtime/wan-bytes.ts";
+import type { OpenStream } from "../pool/connection-pool.ts";
+import type { PeerPools } from "../pool/peer-pools.ts";
 import { BatchParser, type BatchPart } from "./batch-stream.ts";
 import type { BatchedBlob } from "./batched-blob.ts";
 
@@ -14,6 +16,7 @@ const DUE_ROUND_TRIPS = 1.5;
 export type ReadBatchDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly self: { readonly region: Region };
   readonly directory: Pick<PeerDirectory, "reachable" | "onChanged">;
+  readonly pools: Pick<PeerPools, "stream">;
   readonly stopping: AbortSignal;
 };
 
@@ -23,14 +26,15 @@ export type ReadBatchDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
  */
 export async function readBatch(
   deps: ReadBatchDeps,
-  { link, nodeInfo: { node, region }, roundTripMs }: ReachablePeer,
+  peer: ReachablePeer,
   blobs: readonly BatchedBlob[],
   onPart: (part: BatchPart<BatchedBlob>) => Promise<void>,
 ): Promise<void> {
-  const { self, directory, clock, telemetry, stopping } = deps;
+  const { self, directory, clock, telemetry, stopping, pools } = deps;
+  const { node, region } = peer.nodeInfo;
   const reading = new AbortController();
   const awaited = new Set(blobs);
-  const dueAtMs = clock.monotonicMs() + DUE_ROUND_TRIPS * roundTripMs;
+  const dueAtMs = clock.monotonicMs() + DUE_ROUND_TRIPS * peer.roundTripMs;
   for (const blob of blobs) {
     const onReleased = (): void => {
       if (awaited.delete(blob) && awaited.size === 0) reading.abort(new Error("the rest is not needed"));
@@ -42,6 +46,9 @@ export async function readBatch(
     isRelayed: blobs.some(({ isFromGateway }) => isFromGateway),
     isBackfill: blobs.every(({ isBackfill }) => isBackfill),
   };
+  const open: OpenStream = (via) => peer.link.readBatch(request, reading.signal, via);
+  const bytes = blobs.reduce((sum, { size }) => sum + size, 0);
+  const storedBytes = request.isRelayed ? undefined : () => bytes;
 
   const parser = new BatchParser(blobs);
   const silence = new IdleTimeout(deps, BLOB_FETCH_LAST_STALL_MS, () => reading.abort(new Error("the batch stalled")));
@@ -52,7 +59,7 @@ export async function readBatch(
   const stop = (): void => reading.abort(stopping.reason);
   stopping.addEventListener("abort", stop);
   try {
-    for await (const chunk of link.readBatch(request, reading.signal)) {
+    for await (const chunk of pools.stream(peer, open, { isBackground: true, storedBytes })) {
       if (chunk.length === 0) continue;
       silence.pause();
       for (const part of parser.parse(chunk)) {

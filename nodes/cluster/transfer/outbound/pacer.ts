@@ -1,13 +1,17 @@
 /** Paces the streams that this node sends to other regions: background copies yield to clients, and obey the limit. */
 import type { Region } from "../../../../shared/cluster/identity.ts";
+import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
+import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import type { BandwidthLimiter } from "./bandwidth-limiter.ts";
 
-/** A yielding stream still sends this much in each pause, or its reader would take it for stalled. */
+/** A yielding copy still sends this much in each pause, or its reader would take it for stalled. */
 const TRICKLE_BYTES = 8 * 1024;
 const TRICKLE_PAUSE_MS = 200;
 /** Client streams that have moved nothing for this long are not using the link. */
 const CLIENT_IDLE_MS = 2_000;
+/** A piece fits in the socket's buffer, so its stream ends while it is still using the link. */
+const PIECE_LINGER_MS = 500;
 
 export type PacerDeps = Pick<Ports, "clock" | "timers"> & {
   readonly limiter: Pick<BandwidthLimiter, "acquire">;
@@ -15,18 +19,20 @@ export type PacerDeps = Pick<Ports, "clock" | "timers"> & {
 
 export class Pacer {
   readonly #deps: PacerDeps;
-  readonly #clients = new Map<Region, { streams: number; lastSentMs: number }>();
+  readonly #clients = new Map<Region, { streams: number; lastSentMs: number; activeUntilMs: number }>();
+  readonly #copies = new Map<string | symbol, { streams: number; readonly pauses: OneAtATime }>();
 
   constructor(deps: PacerDeps) {
     this.#deps = deps;
   }
 
-  async *forClient(chunks: AsyncIterable<Uint8Array>, target: Region): AsyncGenerator<Uint8Array> {
-    const clients = this.#clients.getOrInsert(target, { streams: 0, lastSentMs: 0 });
+  async *forClient(chunks: AsyncIterable<Uint8Array>, target: Region, isPiece: boolean): AsyncGenerator<Uint8Array> {
+    const clients = this.#clients.getOrInsert(target, { streams: 0, lastSentMs: 0, activeUntilMs: 0 });
     clients.streams += 1;
     try {
       for await (const chunk of chunks) {
         clients.lastSentMs = this.#deps.clock.monotonicMs();
+        if (isPiece) clients.activeUntilMs = clients.lastSentMs + PIECE_LINGER_MS;
         yield chunk;
       }
     } finally {
@@ -34,30 +40,41 @@ export class Pacer {
     }
   }
 
+  /** The pieces of one blob, named by `pieceOf`, share one trickle, or many of them would fill the link. */
   async *inBackground(
     chunks: AsyncIterable<Uint8Array>,
     target: Region,
     signal: AbortSignal,
+    pieceOf?: Digest,
   ): AsyncGenerator<Uint8Array> {
     const { limiter, timers } = this.#deps;
-    for await (const chunk of chunks) {
-      for (let rest = chunk; rest.length > 0; ) {
-        const isYielding = this.#isClientActive(target);
-        if (isYielding) await timers.sleep(TRICKLE_PAUSE_MS, signal);
-        const bytes = await limiter.acquire(
-          target,
-          isYielding ? Math.min(rest.length, TRICKLE_BYTES) : rest.length,
-          signal,
-        );
-        yield rest.subarray(0, bytes);
-        rest = rest.subarray(bytes);
+    const key = pieceOf === undefined ? Symbol("stream") : `${target} ${pieceOf}`;
+    const copy = this.#copies.getOrInsertComputed(key, () => ({ streams: 0, pauses: new OneAtATime() }));
+    const pause = async (): Promise<void> => {
+      if (this.#isClientActive(target)) await timers.sleep(TRICKLE_PAUSE_MS, signal);
+    };
+    copy.streams += 1;
+    try {
+      for await (const chunk of chunks) {
+        for (let rest = chunk; rest.length > 0; ) {
+          const isYielding = this.#isClientActive(target);
+          if (isYielding) await copy.pauses.run(pause);
+          const wanted = isYielding ? Math.min(rest.length, TRICKLE_BYTES) : rest.length;
+          const bytes = await limiter.acquire(target, wanted, signal);
+          yield rest.subarray(0, bytes);
+          rest = rest.subarray(bytes);
+        }
       }
+    } finally {
+      copy.streams -= 1;
+      if (copy.streams === 0) this.#copies.delete(key);
     }
   }
 
   #isClientActive(target: Region): boolean {
     const clients = this.#clients.get(target);
-    if (clients === undefined || clients.streams === 0) return false;
-    return this.#deps.clock.monotonicMs() - clients.lastSentMs < CLIENT_IDLE_MS;
+    if (clients === undefined) return false;
+    const nowMs = this.#deps.clock.monotonicMs();
+    return nowMs < clients.activeUntilMs || (clients.streams > 0 && nowMs - clients.lastSentMs < CLIENT_IDLE_MS);
   }
 }

@@ -88,7 +88,15 @@ export class ServeBlobs {
    */
   async *read(read: PeerRead, signal: AbortSignal): AsyncGenerator<Uint8Array, void, void> {
     const { metadata, fetchBlob, residency, pacer } = this.#deps;
-    const { region, digest, repo, isBackground = false, isRelayed = false, isFromUpstream = false } = read;
+    const {
+      region,
+      digest,
+      repo,
+      isBackground = false,
+      isRelayed = false,
+      isFromUpstream = false,
+      isPiece = false,
+    } = read;
     const isNear = region === metadata.self.region;
     if (isFromUpstream) await residency.expectNotBarred(digest, region, repo);
     const priority = isBackground ? "background" : "client";
@@ -101,7 +109,8 @@ export class ServeBlobs {
     try {
       const chunks = this.#blobChunks(blob, read, signal);
       if (isNear) yield* chunks;
-      else yield* isBackground ? pacer.inBackground(chunks, region, signal) : pacer.forClient(chunks, region);
+      else if (isBackground) yield* pacer.inBackground(chunks, region, signal, isPiece ? digest : undefined);
+      else yield* pacer.forClient(chunks, region, isPiece && blob.size > (read.length ?? 0));
     } catch (cause) {
       if (!(cause instanceof CorruptBlobError)) throw cause;
       // This code tells the caller to drop what it was sent. After any other break it goes on at another holder.
@@ -111,23 +120,23 @@ export class ServeBlobs {
     }
   }
 
-  async #openStored({ digest, offset, length, checksRanges }: PeerRead): ReturnType<Blobs["open"]> {
+  async #openStored({ digest, offset, length, checksRanges, isPiece = false }: PeerRead): ReturnType<Blobs["open"]> {
     // An older node relies on every byte of a range, so the file is hashed before the first. A read without a plan does that.
     if (length !== undefined && !checksRanges) return await this.#deps.blobs.open(digest);
     const firstSpan = (size: number): ByteSpan => ({ start: offset, end: Math.min(offset + (length ?? size), size) });
-    return await this.#deps.blobs.open(digest, { firstSpan });
+    return await this.#deps.blobs.open(digest, { firstSpan, isHashedByReader: isPiece });
   }
 
   async *#blobChunks(
     blob: Pick<FetchedBlob, "size" | "read">,
-    { region, digest, repo, offset, length = blob.size }: PeerRead,
+    { region, digest, repo, offset, length = blob.size, isPiece }: PeerRead,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
     const { residency, policy } = this.#deps;
     if (offset > blob.size) throw new RegistryError("BLOB_UNKNOWN", { digest, offset });
     const end = Math.min(offset + length, blob.size);
     let checkedPolicy: unknown;
-    let isFirst = true;
+    let isFirst = isPiece !== true || offset === 0;
     // One span, because a blob that is not verified yet holds back the end of each.
     for await (const chunk of blob.read({ start: offset, end }, signal)) {
       if (signal.aborted) return;

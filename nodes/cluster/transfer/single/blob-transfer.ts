@@ -2,8 +2,8 @@
  * Transfers one blob from other nodes or an upstream. `protocol/blob-fetch` decides what to do, and this file does it:
  * it moves bytes from a `Source` to the `Target`, which the clients read.
  *
- * Only one chunk is in memory at any time: the next is asked for when the target has the last. Work on the target is
- * done in the order in which the machine asked for it.
+ * The source is asked for the next chunk when the target has the last. Work on the target is done in the order in which
+ * the machine asked for it.
  *
  * A transfer with a `proof` looks for no holder. Every byte comes from that one upstream, perhaps through nodes that obey
  * the same rule, and at the end the blob is marked as sent.
@@ -31,7 +31,7 @@ import { markAsSent, type SentMarksDeps } from "../upstream/sent-marks.ts";
 import { type Proof, UpstreamRoutes, type UpstreamRoutesDeps } from "../upstream/upstream-routes.ts";
 import { blameSenders } from "../verified-copy.ts";
 import { HolderSources, type HolderSourcesDeps } from "./holder-sources.ts";
-import { type Read, type Source, upstreamSource } from "./source.ts";
+import { type Read, type Source, type Stream, upstreamSource } from "./source.ts";
 import type { Arriving, Target } from "./target.ts";
 
 export type BlobTransferDeps = UpstreamRoutesDeps &
@@ -62,6 +62,8 @@ type Result = "fetched" | "unavailable" | "mismatched" | "failed" | "aborted";
 
 /** Readers that have had no byte for this long are told why, while the transfer tries further routes to the upstream. */
 const FIRST_BYTE_MS = 30_000;
+/** How often the holder's speed is compared with that of the others. */
+const COMPARE_EVERY_MS = 500;
 /** About what the buffers of a connection to an upstream hold. */
 const IN_FLIGHT_BYTES = 4 * 1024 * 1024;
 
@@ -88,8 +90,8 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   #hasHadClient = false;
   /** Whether another node reads through this one, which then must not wait for a gateway: they might wait for each other. */
   #isRelaying = false;
-  /** Whether the holder is sending at the pace of a background copy. */
-  #isPaced = false;
+  /** The current stream, while its source sends at the pace of a background copy. */
+  #paced: Stream | undefined;
   /** Whether a background copy wants the blob, and will try again if this transfer fails. */
   #isResumable = false;
   #isOver = false;
@@ -169,7 +171,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     if (priority === "background") return;
     this.#readers += 1;
     if (this.#readers === 1) this.#deps.scheduler.reconsider(this);
-    if (this.#isPaced) this.#give({ kind: "interrupted" });
+    this.#endPacing();
     if (this.#hasHadClient || this.wanted.proof !== undefined || !this.#holders.mayAnticipate) return;
     this.#hasHadClient = true;
     this.#tasks.begin(async () => await this.#attempt(async () => await this.#anticipate()));
@@ -217,6 +219,13 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   async stop(message = "the node is shutting down"): Promise<void> {
     this.#end("aborted", new RegistryError("UNAVAILABLE", undefined, { message }));
     await this.#cleared;
+  }
+
+  #endPacing(): void {
+    const paced = this.#paced;
+    this.#paced = undefined;
+    if (paced?.promote !== undefined) paced.promote();
+    else if (paced !== undefined) this.#give({ kind: "interrupted" });
   }
 
   #give(event: WithoutTime<BlobFetchInput>): void {
@@ -296,7 +305,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     const attempt = this.#routes.sourceNamed(read.node);
     const source = attempt === undefined ? this.#holders.sourceFor(read) : upstreamSource(attempt, read);
     this.#current = { read, source };
-    this.#isPaced = false;
+    this.#paced = undefined;
     this.target.expect(read.size);
     const run = async (): Promise<void> => {
       if (!source.reading.signal.aborted) await this.#read(read, source);
@@ -323,21 +332,27 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   }
 
   async #read({ read }: Read, { peer, isHolder, reading: { signal }, open }: Source): Promise<void> {
-    const { clock, telemetry, speeds, self } = this.#deps;
-    const { chunks, graceMs, isPaced } = open(this.isWaitedFor ? "client" : "background");
-    this.#isPaced = isPaced;
+    const { clock, telemetry, self } = this.#deps;
+    const stream = open(this.isWaitedFor ? "client" : "background");
+    const { chunks, graceMs, isSplit = false } = stream;
+    this.#paced = stream.isPaced ? stream : undefined;
     const holder = isHolder ? peer?.nodeInfo.node : undefined;
     const link = { source: peer?.nodeInfo.region ?? self.region, target: self.region, kind: "blob" } as const;
-    const startedMs = clock.monotonicMs();
-    let bytes = 0;
+    let comparedMs = clock.monotonicMs();
     try {
-      this.#give({ kind: "asked", read, graceMs });
+      this.#give({ kind: "asked", read, graceMs, isSplit });
       for await (const chunk of chunks) {
-        // An empty chunk does not count: the holder still owes bytes.
-        if (chunk.length === 0) continue;
-        bytes += chunk.length;
+        // An empty chunk from the holder itself does not count: it still owes bytes.
+        if (chunk.length === 0 && !isSplit) continue;
         if (peer !== undefined) countWanBytes(telemetry, link, chunk.length);
-        await this.#receive(read, chunk);
+        const arrivedMs = clock.monotonicMs();
+        if (chunk.length > 0) await this.#receive(read, chunk);
+        // Never due while the target takes longer than the source: another holder would not help a slow disk or client.
+        comparedMs += 2 * (clock.monotonicMs() - arrivedMs);
+        if (clock.monotonicMs() - comparedMs >= COMPARE_EVERY_MS) {
+          comparedMs = clock.monotonicMs();
+          this.#give({ kind: "measured", read, bytesPerMs: this.#holders.speeds(this.#paced !== undefined) });
+        }
         if (signal.aborted) return;
         this.#give({ kind: "asked", read, graceMs });
       }
@@ -349,8 +364,6 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
       if (holder !== undefined) telemetry.log("warn", "a peer broke off the transfer of a blob", fields);
       const isRetracted = isHolder && cause instanceof PeerError && cause.code === "DIGEST_INVALID";
       this.#give({ kind: isRetracted ? "retracted" : "broke", read });
-    } finally {
-      if (holder !== undefined) speeds.note(holder, bytes, clock.monotonicMs() - startedMs);
     }
   }
 

@@ -13,9 +13,11 @@ import type { Tasks } from "../../runtime/tasks.ts";
 import { findHolders, findHoldersAmongNew, type HolderFound, type HolderQuestion } from "../find-holders.ts";
 import { type GatewayDeps, gatewayFor } from "../gateway.ts";
 import type { HolderCache } from "../holder-cache.ts";
-import type { HolderSpeeds } from "../holder-speeds.ts";
+import type { PeerPools } from "../pool/peer-pools.ts";
+import { SPLIT_BYTES_MIN } from "../pool/piece-reader.ts";
 import type { Priority } from "../transfer-scheduler.ts";
 import type { Sender } from "../verified-copy.ts";
+import { canSplit, readInOneStream, readInPieces } from "./holder-read.ts";
 import type { Read, Source } from "./source.ts";
 import { SpeculativeRead } from "./speculative-read.ts";
 
@@ -24,7 +26,7 @@ export type HolderSourcesDeps = GatewayDeps & {
   readonly directory: Pick<PeerDirectory, "reachable" | "peers" | "onChanged">;
   readonly reader: Pick<MetadataReader, "blobAuthors">;
   readonly holderCache: Pick<HolderCache, "find">;
-  readonly speeds: HolderSpeeds;
+  readonly pools: PeerPools;
   readonly timers: Timers;
 };
 
@@ -72,6 +74,17 @@ export class HolderSources {
     return names.flatMap((name) => this.#members.get(name)?.nodeInfo ?? []);
   }
 
+  /** Returns the speeds of the holders that can be compared. A gateway, or a bandwidth limit, hides that of the link. */
+  speeds(isBackground: boolean): ReadonlyMap<string, number | undefined> {
+    const { pools, directory } = this.#deps;
+    const comparable = directory
+      .reachable()
+      .filter((peer) => !isBackground || pools.limitFrom(peer) === undefined)
+      .map(({ nodeInfo }) => nodeInfo.node)
+      .filter((node) => this.has(node) && !this.isGateway(node));
+    return new Map(comparable.map((node) => [node, pools.currentBytesPerMs(node)]));
+  }
+
   /** Returns the nodes that announced the blob. */
   async authors(): Promise<readonly Author[]> {
     const { repo, digest } = this.#transfer;
@@ -105,7 +118,7 @@ export class HolderSources {
   async anticipate(author: ReachablePeer, isWaitedFor: boolean): Promise<void> {
     const { repo, digest, ending } = this.#transfer;
     if (ending.aborted || this.#members.size > 0 || !isWaitedFor) return;
-    this.#anticipated = new SpeculativeRead(author, digest, { repo });
+    this.#anticipated = new SpeculativeRead({ pools: this.#deps.pools, peer: author, repo, digest });
     await this.#anticipated.over;
   }
 
@@ -130,13 +143,23 @@ export class HolderSources {
       needsPlace: anticipated === undefined && !isRelayed,
       reading,
       open: (priority) => {
-        const isPaced = anticipated === undefined && priority === "background";
-        const options = { repo, isBackground: isPaced, isRelayed };
-        return {
-          chunks: anticipated?.chunks() ?? peer.link.readBlob(digest, read.offset, reading.signal, options),
-          graceMs: isRelayed ? GATEWAY_GRACE_MS[priority] : 0,
-          isPaced,
+        if (anticipated !== undefined) return anticipated.stream(read.size);
+        const isPaced = priority === "background";
+        const wanted = {
+          pools: this.#deps.pools,
+          peer,
+          repo,
+          digest,
+          isBackground: isPaced,
+          isRelayed,
+          signal: reading.signal,
         };
+        if (read.needsOneStream !== true && read.size - read.offset > SPLIT_BYTES_MIN && canSplit(wanted)) {
+          const { chunks, promote } = readInPieces(wanted, { start: read.offset, end: read.size });
+          return { chunks: chunks(), promote, graceMs: 0, isPaced, isSplit: true };
+        }
+        const graceMs = isRelayed ? GATEWAY_GRACE_MS[priority] : 0;
+        return { chunks: readInOneStream(wanted, read.offset, () => read.size), graceMs, isPaced };
       },
       close: async () => await anticipated?.abandon(),
     };
@@ -167,7 +190,7 @@ export class HolderSources {
       isNear: region === this.#deps.self.region,
       size,
       roundTripMs: member.roundTripMs,
-      bytesPerMs: this.#deps.speeds.bytesPerMs(node),
+      bytesPerMs: this.#deps.pools.currentBytesPerMs(node),
     });
   }
 }

@@ -15,6 +15,10 @@ export type Stream = {
   readonly graceMs: number;
   /** Whether it sends at the pace of a background copy. */
   readonly isPaced: boolean;
+  /** Whether it comes in pieces. An empty chunk then means that a later piece has made progress. */
+  readonly isSplit?: boolean;
+  /** Ends the pacing. Without it, a new read has to. */
+  readonly promote?: () => void;
 };
 
 export type Source = {

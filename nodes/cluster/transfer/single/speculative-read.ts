@@ -8,23 +8,28 @@
  */
 
 import type { NodeId } from "../../../../shared/cluster/identity.ts";
-import type { Digest } from "../../../../shared/oci/digest.ts";
-import type { ReadOptions } from "../../../ports/peers.ts";
-import type { ReachablePeer } from "../../membership/peer-directory.ts";
+import type { PieceRead } from "../pool/piece-reader.ts";
+import { canSplit, type HolderRead, readInOneStream, readInPieces } from "./holder-read.ts";
+import type { Stream } from "./source.ts";
+
+/** The first piece. More than a connection that was idle sends before the size is known. */
+const FIRST_PIECE_BYTES = 128 * 1024;
+
+type Begun = { readonly chunks: AsyncIterator<Uint8Array>; readonly first: Promise<IteratorResult<Uint8Array>> };
 
 export class SpeculativeRead {
   readonly node: NodeId;
   readonly reading = new AbortController();
-  readonly #chunks: AsyncIterator<Uint8Array>;
+  readonly #begun: Begun | PieceRead;
   readonly #over = Promise.withResolvers<undefined>();
-  readonly #first: Promise<IteratorResult<Uint8Array>>;
+  #size = 0;
 
-  constructor({ link, nodeInfo }: ReachablePeer, digest: Digest, options: ReadOptions) {
-    this.node = nodeInfo.node;
-    this.#chunks = link.readBlob(digest, 0, this.reading.signal, options)[Symbol.asyncIterator]();
-    this.#first = this.#chunks.next();
-    // A failure reaches whoever reads `chunks`; without a reader it does not matter.
-    this.#first.catch(() => undefined);
+  constructor(wanted: Pick<HolderRead, "pools" | "peer" | "repo" | "digest">) {
+    const read = { ...wanted, isBackground: false, isRelayed: false, signal: this.reading.signal };
+    this.node = wanted.peer.nodeInfo.node;
+    this.#begun = canSplit(read)
+      ? readInPieces(read, { start: 0, end: FIRST_PIECE_BYTES })
+      : begin(readInOneStream(read, 0, () => this.#size));
   }
 
   get over(): Promise<undefined> {
@@ -32,22 +37,37 @@ export class SpeculativeRead {
   }
 
   /** Returns the blob from its first byte on. To be called once. */
-  async *chunks(): AsyncGenerator<Uint8Array, void> {
-    try {
-      for (let next = await this.#first; next.done !== true; next = await this.#chunks.next()) yield next.value;
-    } finally {
-      await this.#chunks.return?.();
-    }
+  stream(size: number): Stream {
+    const begun = this.#begun;
+    this.#size = size;
+    if ("first" in begun) return { chunks: resume(begun), graceMs: 0, isPaced: false };
+    return { chunks: begun.chunks(size), graceMs: 0, isPaced: false, isSplit: size > FIRST_PIECE_BYTES };
   }
 
   /** Ends the read at any stage. Never rejects. */
   async abandon(): Promise<void> {
     this.reading.abort(new Error("this read was not needed"));
     try {
-      await this.#chunks.return?.();
+      if ("first" in this.#begun) await this.#begun.chunks.return?.();
     } catch {
       // The abort makes the read fail.
     }
     this.#over.resolve(undefined);
+  }
+}
+
+function begin(stream: AsyncIterable<Uint8Array>): Begun {
+  const chunks = stream[Symbol.asyncIterator]();
+  const first = chunks.next();
+  // A failure reaches whoever reads the chunks; without a reader it does not matter.
+  first.catch(() => undefined);
+  return { chunks, first };
+}
+
+async function* resume({ chunks, first }: Begun): AsyncGenerator<Uint8Array, void> {
+  try {
+    for (let next = await first; next.done !== true; next = await chunks.next()) yield next.value;
+  } finally {
+    await chunks.return?.();
   }
 }

@@ -5,6 +5,8 @@ import type { Fault } from "../../../protocol/blob-fetch.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
 import type { UpstreamAccess } from "../../upstreams/upstream-access.ts";
 import type { BandwidthLimiter } from "../outbound/bandwidth-limiter.ts";
+import type { OpenStream } from "../pool/connection-pool.ts";
+import type { PeerPools } from "../pool/peer-pools.ts";
 import type { CachedBlob, CachedBlobs } from "./cached-blobs.ts";
 
 const FAULTS: Readonly<Record<Fault, string>> = {
@@ -16,6 +18,7 @@ const FAULTS: Readonly<Record<Fault, string>> = {
 export type RouteAttemptDeps = {
   readonly upstreamAccess: Pick<UpstreamAccess, "readBlob" | "noteError" | "unavailable">;
   readonly cachedBlobs: CachedBlobs;
+  readonly pools: Pick<PeerPools, "stream">;
   readonly limiter: Pick<BandwidthLimiter, "download">;
   readonly directory: Pick<PeerDirectory, "peer" | "onChanged">;
 };
@@ -88,12 +91,13 @@ export class RouteAttempt {
 
   /** The peer may be silent for long while its own transfer is queued, so its loss is learned from the directory. */
   async *#readThrough(
-    { link, nodeInfo: { node } }: ReachablePeer,
+    peer: ReachablePeer,
     offset: number,
     isBackground: boolean,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
-    const { directory } = this.#deps;
+    const { directory, pools } = this.#deps;
+    const { node } = peer.nodeInfo;
     const { kind, blob, isProof = false } = this.route;
     const lost = new AbortController();
     const stopListening = directory.onChanged(() => {
@@ -106,7 +110,9 @@ export class RouteAttempt {
         isRelayed: kind === "gateway",
         isFromUpstream: kind === "fetcher" || isProof,
       };
-      yield* link.readBlob(blob.digest, offset, AbortSignal.any([signal, lost.signal]), options);
+      const reading = AbortSignal.any([signal, lost.signal]);
+      const open: OpenStream = (via) => peer.link.readBlob(blob.digest, offset, reading, { ...options, ...via });
+      yield* pools.stream(peer, open, { isBackground });
     } finally {
       stopListening();
     }

@@ -10,6 +10,7 @@ export interface ReadRequest {
   'isBackground'?: (boolean);
   'isRelayed'?: (boolean);
   'isFromUpstream'?: (boolean);
+  'isPiece'?: (boolean);
   '_length'?: "length";
   '_repository'?: "repository";
 }
@@ -22,6 +23,7 @@ export interface ReadRequest__Output {
   'isBackground': (boolean);
   'isRelayed': (boolean);
   'isFromUpstream': (boolean);
+  'isPiece': (boolean);
   '_length'?: "length";
   '_repository'?: "repository";
 }

@@ -1,0 +1,199 @@
+/**
+ * The connections over which blobs come from one source: which of them are in use, and how fast they are.
+ *
+ * One TCP connection cannot fill a long link. Linux's default buffers hold it to 13 MiB/s at a round trip of 200 ms, and
+ * packet loss to far less. Both limits are per connection, so a pool lifts them without any tuning of the host.
+ */
+import { POOL_CONNECTIONS_DEFAULT } from "../../../../shared/limits.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { PooledRead } from "../../../ports/peers.ts";
+import { PoolSize } from "../../../protocol/pool-size.ts";
+import { type Load, PooledConnection } from "./pooled-connection.ts";
+import { MEASURED_BYTES_MIN, ThroughputMeter } from "./throughput-meter.ts";
+
+/** Below this round trip one connection is as fast as many. */
+const FAR_ROUND_TRIP_MS = 5;
+/** Covers the time that a source takes to begin its answer, which is long at a bucket. */
+const PERIOD_MS_MIN = 100;
+const SAMPLE_PERIODS = 2;
+/** On a thin link a sample lasts until it has this much, or a single retransmission would decide a trial. */
+const SAMPLE_BYTES_MIN = 128 * 1024;
+/** Less than this arrives sooner on a connection that is open than on a new one. */
+export const PENDING_BYTES_MIN = 512 * 1024;
+/** What a stream of unknown length counts for. */
+const OPEN_ENDED_BYTES = PENDING_BYTES_MIN;
+
+export type PoolOptions = {
+  /** 0 for a source that is to get one connection, whatever its distance. */
+  readonly roundTripMs: () => number;
+  /** Whether another connection may do better. */
+  readonly isConnectionError: (cause: unknown) => boolean;
+  readonly maxConnections?: number | undefined;
+};
+
+/** A transfer, for as long as it uses the pool. */
+export type PoolUser = {
+  /** Whether only the link holds it back: no bandwidth limit, upload or other transfer. */
+  readonly isMeasured: boolean;
+  /** Whether it could use another connection. */
+  readonly hasBacklog: boolean;
+};
+
+export type OpenStream = (via: PooledRead) => AsyncIterable<Uint8Array>;
+
+export type StreamOptions = {
+  readonly isBackground: boolean;
+  /** Its length, as far as that is known. Absent if the source may have to wait for the bytes itself. */
+  readonly storedBytes?: (() => number) | undefined;
+  /** Whether a bandwidth limit applies. */
+  readonly isLimited?: boolean;
+};
+
+export class ConnectionPool {
+  readonly meter = new ThroughputMeter();
+  readonly #clock: Clock;
+  readonly #options: PoolOptions;
+  readonly #size: PoolSize;
+  readonly #first = new PooledConnection(0);
+  readonly #connections: readonly PooledConnection[];
+  readonly #users = new Set<PoolUser>();
+  #sample: { readonly sinceMs: number; readonly bytes: number[]; totalBytes: number } | undefined;
+  #roundTripMs: number;
+
+  constructor({ clock }: { readonly clock: Clock }, options: PoolOptions) {
+    const { maxConnections: length = POOL_CONNECTIONS_DEFAULT } = options;
+    this.#clock = clock;
+    this.#options = options;
+    this.#size = new PoolSize(length);
+    this.#connections = Array.from({ length }, (_, at) => (at === 0 ? this.#first : new PooledConnection(at)));
+    this.#roundTripMs = options.roundTripMs();
+  }
+
+  /** Whether the source may get more than one connection. */
+  get isParallel(): boolean {
+    return this.#connections.length > 1 && this.#options.roundTripMs() >= FAR_ROUND_TRIP_MS;
+  }
+
+  /** About the time from a request to its first byte. */
+  get periodMs(): number {
+    return Math.max(PERIOD_MS_MIN, this.#roundTripMs);
+  }
+
+  /** The connections that may take a request; at least one. */
+  usable(): readonly PooledConnection[] {
+    const working = this.#working();
+    return working.length > 0 ? working : [this.#first];
+  }
+
+  /** For a request that cannot wait for room. */
+  leastLoaded(): PooledConnection {
+    const loadOf = (connection: PooledConnection): number =>
+      Math.floor(connection.pendingBytes(true) / PENDING_BYTES_MIN);
+    return this.usable().reduce((best, other) => (loadOf(other) < loadOf(best) ? other : best));
+  }
+
+  enter(user: PoolUser): Disposable {
+    // While the pool is busy, its own queues add to the round trip.
+    const knownMs = this.#users.size === 0 ? Number.POSITIVE_INFINITY : this.#roundTripMs;
+    this.#roundTripMs = Math.min(knownMs, this.#options.roundTripMs());
+    this.#users.add(user);
+    return { [Symbol.dispose]: () => this.#leave(user) };
+  }
+
+  /** Reads one stream that cannot be split. */
+  async *stream(open: OpenStream, { isBackground, storedBytes, isLimited }: StreamOptions): AsyncGenerator<Uint8Array> {
+    using _ = this.enter({
+      get isMeasured() {
+        return isLimited !== true && (storedBytes?.() ?? 0) >= MEASURED_BYTES_MIN;
+      },
+      hasBacklog: false,
+    });
+    for (let hasBegun = false; ; ) {
+      const connection = this.leastLoaded();
+      const load = { isBackground, pendingBytes: storedBytes?.() ?? OPEN_ENDED_BYTES };
+      try {
+        for await (const chunk of this.request(connection, load, open)) {
+          hasBegun = true;
+          if (storedBytes === undefined) load.pendingBytes = OPEN_ENDED_BYTES;
+          yield chunk;
+        }
+        return;
+      } catch (cause) {
+        // A source that refuses further connections still has the first.
+        if (connection === this.#first || !this.#options.isConnectionError(cause)) throw cause;
+        connection.suspend(this.#clock.monotonicMs());
+        if (hasBegun) throw cause;
+      }
+    }
+  }
+
+  /** Makes one request, and counts its bytes as they arrive. */
+  async *request(connection: PooledConnection, load: Load, open: OpenStream): AsyncGenerator<Uint8Array> {
+    // Bytes of chunks that are not complete yet. A transport need not report them.
+    let reportedBytes = 0;
+    const onProgress = (bytes: number): void => {
+      reportedBytes += bytes;
+      load.pendingBytes = Math.max(0, load.pendingBytes - bytes);
+      this.#onReceived(connection, bytes);
+    };
+    connection.add(load, this.#clock.monotonicMs());
+    try {
+      for await (const chunk of open({ connection: connection.number, onProgress })) {
+        if (chunk.length > reportedBytes) onProgress(chunk.length - reportedBytes);
+        reportedBytes -= chunk.length;
+        yield chunk;
+      }
+    } finally {
+      connection.remove(load);
+    }
+  }
+
+  /** Suspends the connection if `cause` is its fault. Returns whether another is left to try. */
+  failOver(connection: PooledConnection, cause: unknown): boolean {
+    if (!this.#options.isConnectionError(cause)) return false;
+    connection.suspend(this.#clock.monotonicMs());
+    return this.#working().length > 0;
+  }
+
+  #working(): readonly PooledConnection[] {
+    const nowMs = this.#clock.monotonicMs();
+    const size = this.#roundTripMs >= FAR_ROUND_TRIP_MS ? this.#size.current : 1;
+    return this.#connections.slice(0, size).filter((connection) => !connection.isSuspended(nowMs));
+  }
+
+  #onReceived(connection: PooledConnection, bytes: number): void {
+    if (this.#users.size === 0) return;
+    const nowMs = this.#clock.monotonicMs();
+    connection.onReceived(bytes, nowMs, this.periodMs);
+    if (this.#isMeasured()) this.meter.add(bytes, nowMs, this.#roundTripMs);
+    if (this.#roundTripMs >= FAR_ROUND_TRIP_MS) this.#addToSample(connection, bytes, nowMs);
+  }
+
+  #addToSample({ number }: PooledConnection, bytes: number, nowMs: number): void {
+    const sample = this.#sample;
+    if (sample !== undefined) {
+      sample.bytes[number] = (sample.bytes[number] ?? 0) + bytes;
+      sample.totalBytes += bytes;
+      const durationMs = nowMs - sample.sinceMs;
+      if (durationMs < SAMPLE_PERIODS * this.periodMs || sample.totalBytes < SAMPLE_BYTES_MIN) return;
+      if (this.#users.size > this.#size.current || this.#users.values().some(({ hasBacklog }) => hasBacklog)) {
+        const bytesPerMs = sample.bytes.map((received) => received / durationMs);
+        this.#size.onSample({ nowMs, roundTripMs: this.#roundTripMs, bytesPerMs });
+      }
+    }
+    this.#sample = { sinceMs: nowMs, bytes: this.#connections.map(() => 0), totalBytes: 0 };
+  }
+
+  #isMeasured(): boolean {
+    for (const { isMeasured } of this.#users) if (isMeasured) return true;
+    return false;
+  }
+
+  #leave(user: PoolUser): void {
+    this.#users.delete(user);
+    if (!this.#isMeasured()) this.meter.pause(this.#clock.monotonicMs());
+    if (this.#users.size > 0) return;
+    this.#sample = undefined;
+    this.#size.onIdle();
+  }
+}

@@ -1,0 +1,39 @@
+/** Decides when a piece that a client waits for is better requested again on another connection. */
+import { RPC_BLOB_CHUNK_BYTES } from "../../../../shared/limits.ts";
+import type { ConnectionPool } from "./connection-pool.ts";
+import type { PooledConnection } from "./pooled-connection.ts";
+
+/** Longer than a handshake with a lost packet, and than the pauses of a holder that is hashing its copy. */
+const SILENCE = { ms: 1_200, periods: 5 };
+/** Assumed of a link that has not been measured. */
+const SLOW_LINK_BYTES_PER_MS = 200;
+/** Another connection has to finish this many times sooner. */
+const SPEEDUP_MIN = 2;
+
+/** Reports whether the connection has delivered nothing for so long that it is probably dead, and another is not. */
+export function isSilent(pool: ConnectionPool, connection: PooledConnection, nowMs: number): boolean {
+  const pauseMs = SILENCE.ms + SILENCE.periods * pool.periodMs;
+  if (connection.silentMs(nowMs) < pauseMs) return false;
+  const others = pool.usable().filter((other) => other.silentMs(nowMs) < pauseMs);
+  // On a thin link its bytes may be queued behind those of the others.
+  const queuedBytes = others.reduce((sum, other) => sum + other.pendingBytes(true), RPC_BLOB_CHUNK_BYTES);
+  const queuedMs = queuedBytes / (pool.meter.peakBytesPerMs ?? SLOW_LINK_BYTES_PER_MS);
+  return others.length > 0 && connection.silentMs(nowMs) >= pauseMs + queuedMs;
+}
+
+/** Returns an idle connection that would deliver `bytes` much sooner than `connection` will. */
+export function fasterThan(
+  pool: ConnectionPool,
+  connection: PooledConnection,
+  bytes: number,
+  nowMs: number,
+): PooledConnection | undefined {
+  const rateOf = (one: PooledConnection): number => one.recentBytes(nowMs, pool.periodMs);
+  const [fastest] = pool
+    .usable()
+    .filter((other) => other.pendingBytes(false) === 0)
+    .toSorted((left, right) => rateOf(right) - rateOf(left));
+  if (fastest === undefined) return undefined;
+  const periodsLeft = connection.pendingBytes(false) / rateOf(connection);
+  return periodsLeft > SPEEDUP_MIN * (1 + bytes / rateOf(fastest)) ? fastest : undefined;
+}

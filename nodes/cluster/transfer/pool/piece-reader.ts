@@ -1,0 +1,291 @@
+/**
+ * Reads stored blobs from one source in pieces, over all connections of its pool, and yields the bytes of each in order.
+ *
+ * Connections differ widely in speed when packets are lost. So a piece is what its connection delivers in about one round
+ * trip, and a connection gets the next while it still owes enough to stay busy until that request has arrived.
+ *
+ * Background pieces are paced by their sender, and so are never late. But the sender cannot hold back what is already in
+ * its socket, so while a client waits, this side requests next to nothing for the background either.
+ */
+import { InvariantError } from "../../../../shared/invariant.ts";
+import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
+import type { PooledRead } from "../../../ports/peers.ts";
+import type { Ports } from "../../../ports/ports.ts";
+import { Alarm } from "../../runtime/alarm.ts";
+import { Tasks } from "../../runtime/tasks.ts";
+import { type ConnectionPool, PENDING_BYTES_MIN } from "./connection-pool.ts";
+import { fasterThan, isSilent } from "./lagging-pieces.ts";
+import { type Piece, PieceWindow } from "./piece-window.ts";
+import type { Load, PooledConnection } from "./pooled-connection.ts";
+
+const KIB = 1024;
+const MIB = 1024 * KIB;
+
+/** Less than this is read in one stream. */
+export const SPLIT_BYTES_MIN = MIB;
+const PIECE_BYTES = { min: 256 * KIB, max: 4 * MIB };
+/** Enough for a connection in slow start, which doubles its rate in each round trip. */
+const PENDING_PERIODS = 2.5;
+/** For all reads together. One read, or all background reads, get only `partial`, which leaves room for a client. */
+export const WINDOW_BYTES = { total: 80 * MIB, partial: 56 * MIB };
+/** Each read may have this much whatever the others hold, so that none stalls. */
+const GUARANTEED = { windowBytes: MIB, pieceBytes: 128 * KIB };
+const YIELDING = { pieceBytes: 40 * KIB, everyMs: 1_000 };
+/** A slow piece that is requested again may cross the link twice, so only this share of all bytes is. */
+const REPEATED_SHARE = 0.04;
+/** Until then a request may be waiting for a handshake and for slow start. */
+const SLOW_AFTER_PERIODS = 6;
+/** A paced piece that its sender has written already arrives within this time. */
+const PACED_DUE_PERIODS = 1.5;
+
+export type PiecesWanted = {
+  readonly span: ByteSpan;
+  readonly isBackground: boolean;
+  /** The bandwidth limit that the source applies to all background reads together, if there is one now. */
+  readonly limitBytesPerSecond?: () => number | undefined;
+  readonly open: (
+    span: ByteSpan,
+    via: PooledRead & { readonly isBackground: boolean },
+    signal: AbortSignal,
+  ) => AsyncIterable<Uint8Array>;
+};
+
+export type PieceRead = {
+  /** See `PieceWindow.chunks`. To be called once. `end` replaces that of the span, for a read that began without a size. */
+  readonly chunks: (end?: number) => AsyncGenerator<Uint8Array>;
+  /** Gives a background read the priority of a client, and keeps what has arrived. */
+  readonly promote: () => void;
+};
+
+type Read = {
+  readonly window: PieceWindow;
+  readonly open: PiecesWanted["open"];
+  readonly limitBytesPerSecond: PiecesWanted["limitBytesPerSecond"];
+  readonly requests: Set<PieceRequest>;
+  isBackground: boolean;
+  promotedMs: number;
+  requestedMs: number;
+};
+
+type PieceRequest = Load & {
+  readonly read: Read;
+  readonly piece: Piece;
+  readonly connection: PooledConnection;
+  readonly sentMs: number;
+  readonly cancellation: AbortController;
+};
+
+/** One error for all, because nobody reads its stack trace. */
+const NOT_NEEDED = new Error("this request is no longer needed");
+
+export class PieceReader {
+  readonly pool: ConnectionPool;
+  readonly #clock: Ports["clock"];
+  readonly #reads = new Set<Read>();
+  readonly #tasks = new Tasks();
+  readonly #alarm: Alarm;
+  #isAlarmSet = false;
+  #repeatableBytes = 0;
+
+  constructor(deps: Pick<Ports, "clock" | "timers">, pool: ConnectionPool) {
+    this.pool = pool;
+    this.#clock = deps.clock;
+    this.#alarm = new Alarm(deps, () => this.#onAlarm());
+  }
+
+  /** Begins at once. It ends with the iteration of its chunks, or when `signal` aborts. */
+  read({ span, isBackground, limitBytesPerSecond, open }: PiecesWanted, signal: AbortSignal): PieceRead {
+    const window = new PieceWindow(span.start, span.end);
+    const longAgoMs = Number.NEGATIVE_INFINITY;
+    const read: Read = {
+      window,
+      open,
+      limitBytesPerSecond,
+      isBackground,
+      requests: new Set(),
+      promotedMs: 0,
+      requestedMs: longAgoMs,
+    };
+    const usage = this.pool.enter({
+      get isMeasured() {
+        return (
+          window.end - span.start >= SPLIT_BYTES_MIN && !(read.isBackground && limitBytesPerSecond?.() !== undefined)
+        );
+      },
+      get hasBacklog() {
+        return window.unrequestedBytes > 0;
+      },
+    });
+    const close = (): void => {
+      if (!this.#reads.delete(read)) return;
+      signal.removeEventListener("abort", close);
+      for (const request of read.requests) this.#cancel(request);
+      usage[Symbol.dispose]();
+      this.#dispatch();
+    };
+    this.#reads.add(read);
+    signal.addEventListener("abort", close);
+    if (signal.aborted) close();
+    this.#dispatch();
+    return {
+      chunks: (end = span.end) => {
+        window.end = end;
+        return this.#chunks(window, close, signal);
+      },
+      promote: () => {
+        read.isBackground = false;
+        read.promotedMs = this.#clock.monotonicMs();
+        this.#dispatch();
+      },
+    };
+  }
+
+  async *#chunks(window: PieceWindow, close: () => void, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    try {
+      this.#dispatch();
+      for await (const chunk of window.chunks(signal)) {
+        yield chunk;
+        this.#dispatch();
+      }
+    } finally {
+      close();
+    }
+  }
+
+  /** Requests pieces until the connections or the window are full. */
+  #dispatch(): void {
+    const nowMs = this.#clock.monotonicMs();
+    const clients = [...this.#reads].filter(({ isBackground }) => !isBackground);
+    const background = [...this.#reads].filter(({ isBackground }) => isBackground);
+    this.#fill(clients, nowMs);
+    const isClientWaiting = clients.some(({ requests }) => requests.size > 0);
+    if (isClientWaiting) {
+      const due = background.filter(({ requestedMs }) => nowMs - requestedMs >= YIELDING.everyMs);
+      this.#keepAlive(due, YIELDING.pieceBytes);
+    } else {
+      this.#fill(background, nowMs);
+    }
+
+    if (!isClientWaiting) this.#alarm.cancel();
+    else if (!this.#isAlarmSet) this.#alarm.setTo(nowMs + this.pool.periodMs / 2);
+    this.#isAlarmSet = isClientWaiting;
+    if (this.#reads.size === 0) this.#repeatableBytes = 0;
+  }
+
+  /** `reads` have the same priority. */
+  #fill(reads: readonly Read[], nowMs: number): void {
+    const [first] = reads;
+    if (first === undefined) return;
+    for (const connection of this.pool.usable()) {
+      const recentBytes = Math.round(connection.recentBytes(nowMs, this.pool.periodMs));
+      const pieceBytes = Math.min(Math.max(recentBytes, PIECE_BYTES.min), PIECE_BYTES.max);
+      while (connection.pendingBytes(first.isBackground) < Math.max(PENDING_BYTES_MIN, PENDING_PERIODS * recentBytes)) {
+        if (this.#isAtLimit(first)) return this.#keepAlive(reads, PIECE_BYTES.min);
+        const [read] = reads
+          .filter((one) => one.window.unrequestedBytes > 0 && this.#roomFor(one) >= PIECE_BYTES.min)
+          .toSorted((left, right) => left.window.reservedBytes - right.window.reservedBytes);
+        if (read === undefined) return;
+        this.#request(read, read.window.nextPiece(Math.min(pieceBytes, this.#roomFor(read))), connection);
+      }
+    }
+    this.#keepAlive(reads, GUARANTEED.pieceBytes);
+  }
+
+  /** Further pieces would only share the bandwidth limit, and an interruption loses those that are not next. */
+  #isAtLimit({ isBackground, limitBytesPerSecond }: Read): boolean {
+    const limit = isBackground ? limitBytesPerSecond?.() : undefined;
+    if (limit === undefined) return false;
+    const pendingBytes = this.pool.usable().reduce((sum, connection) => sum + connection.pendingBytes(true), 0);
+    return pendingBytes >= (PENDING_PERIODS * this.pool.periodMs * limit) / 1000;
+  }
+
+  /** A read without a request would take its source for stalled. */
+  #keepAlive(reads: readonly Read[], pieceBytes: number): void {
+    for (const read of reads) {
+      if (read.window.reservedBytes > 0 || read.window.unrequestedBytes === 0) continue;
+      this.#request(read, read.window.nextPiece(pieceBytes), this.pool.leastLoaded());
+    }
+  }
+
+  #roomFor(read: Read): number {
+    let { total, partial } = WINDOW_BYTES;
+    for (const other of this.#reads) {
+      total -= other.window.reservedBytes;
+      if (other === read || (other.isBackground && read.isBackground)) partial -= other.window.reservedBytes;
+    }
+    return Math.max(Math.min(total, partial), GUARANTEED.windowBytes - read.window.reservedBytes);
+  }
+
+  #request(read: Read, piece: Piece, connection: PooledConnection): void {
+    const sentMs = this.#clock.monotonicMs();
+    const load = { pendingBytes: piece.end - piece.offset, isBackground: read.isBackground };
+    const request = { ...load, read, piece, connection, sentMs, cancellation: new AbortController() };
+    read.requestedMs = sentMs;
+    read.requests.add(request);
+    this.#tasks.begin(async () => await this.#receive(request));
+  }
+
+  async #receive(request: PieceRequest): Promise<void> {
+    const { read, piece, connection, isBackground } = request;
+    const { signal } = request.cancellation;
+    const open = (via: PooledRead) =>
+      read.open({ start: piece.offset, end: piece.end }, { ...via, isBackground }, signal);
+    try {
+      for await (const chunk of this.pool.request(connection, request, open)) {
+        if (signal.aborted) return;
+        read.window.append(piece, chunk);
+        this.#repeatableBytes += REPEATED_SHARE * chunk.length;
+        this.#dispatch();
+      }
+      if (signal.aborted) return;
+      read.window.finish(piece, "ended");
+    } catch (error) {
+      if (error instanceof InvariantError) throw error;
+      if (signal.aborted) return;
+      if (this.pool.failOver(connection, error)) this.#repeat(request, this.pool.leastLoaded());
+      else read.window.finish(piece, { error });
+    }
+    read.requests.delete(request);
+    this.#dispatch();
+  }
+
+  #onAlarm(): void {
+    const nowMs = this.#clock.monotonicMs();
+    const awaited = [...this.#reads].flatMap(({ isBackground, requests }) => (isBackground ? [] : [...requests]));
+    for (const request of awaited) {
+      const connection = this.#betterConnectionFor(request, nowMs);
+      if (connection !== undefined) this.#repeat(request, connection);
+    }
+    this.#isAlarmSet = false;
+    this.#dispatch();
+  }
+
+  #betterConnectionFor(request: PieceRequest, nowMs: number): PooledConnection | undefined {
+    const { read, piece, connection, sentMs } = request;
+    const { pool } = this;
+    if (request.isBackground) {
+      return nowMs - read.promotedMs >= PACED_DUE_PERIODS * pool.periodMs ? pool.leastLoaded() : undefined;
+    }
+    if (nowMs - sentMs < SLOW_AFTER_PERIODS * pool.periodMs) return undefined;
+    if (isSilent(pool, connection, nowMs)) {
+      connection.suspend(nowMs);
+      return pool.leastLoaded();
+    }
+    const bytes = piece.end - piece.offset;
+    const faster = bytes <= this.#repeatableBytes ? fasterThan(pool, connection, bytes, nowMs) : undefined;
+    if (faster !== undefined) this.#repeatableBytes -= bytes;
+    return faster;
+  }
+
+  #repeat(request: PieceRequest, connection: PooledConnection): void {
+    const { read, piece } = request;
+    this.#cancel(request);
+    if (piece.offset < piece.end) this.#request(read, piece, connection);
+  }
+
+  #cancel(request: PieceRequest): void {
+    request.read.requests.delete(request);
+    request.connection.remove(request);
+    request.cancellation.abort(NOT_NEEDED);
+  }
+}

@@ -1,0 +1,91 @@
+import { freeMemory } from "../../../../shared/free-memory.ts";
+import { Notifier } from "../../runtime/notifier.ts";
+
+const NO_BYTES = new Uint8Array();
+
+/** A range of a blob. It may take several requests, each of which goes on at `offset`. */
+export type Piece = {
+  offset: number;
+  readonly end: number;
+  readonly chunks: Uint8Array[];
+  /** Why no more bytes will come although some are missing. */
+  outcome?: "ended" | { readonly error: unknown };
+};
+
+/** Puts the pieces of one read back in order. */
+export class PieceWindow {
+  /** Where the read ends. It may be raised until `chunks` is called. */
+  end: number;
+  readonly #pieces: Piece[] = [];
+  readonly #changed = new Notifier();
+  #requestedTo: number;
+  #yieldedTo: number;
+  #isCutShort = false;
+  #hasReceived = false;
+
+  constructor(start: number, end: number) {
+    this.end = end;
+    this.#requestedTo = start;
+    this.#yieldedTo = start;
+  }
+
+  /** Bytes that are requested or buffered: the memory that the read can come to hold. */
+  get reservedBytes(): number {
+    return this.#requestedTo - this.#yieldedTo;
+  }
+
+  get unrequestedBytes(): number {
+    return this.#isCutShort ? 0 : Math.max(0, this.end - this.#requestedTo);
+  }
+
+  nextPiece(bytesMax: number): Piece {
+    const offset = this.#requestedTo;
+    this.#requestedTo += Math.min(bytesMax, this.unrequestedBytes);
+    const piece = { offset, end: this.#requestedTo, chunks: [] };
+    this.#pieces.push(piece);
+    return piece;
+  }
+
+  /** Copies `chunk`. @throws if it goes beyond the piece. */
+  append(piece: Piece, chunk: Uint8Array): void {
+    if (piece.offset + chunk.length > piece.end) throw new Error("the source sent more than the requested range");
+    if (chunk.length === 0) return;
+    piece.chunks.push(new Uint8Array(chunk));
+    piece.offset += chunk.length;
+    this.#hasReceived = true;
+    this.#changed.notify();
+  }
+
+  /** If the piece is incomplete, the read will end with its bytes. */
+  finish(piece: Piece, outcome: NonNullable<Piece["outcome"]>): void {
+    if (piece.offset === piece.end) return;
+    piece.outcome = outcome;
+    this.#isCutShort = true;
+    this.#changed.notify();
+  }
+
+  /** Each is valid until the next is asked for. An empty one means that a later piece has made progress. */
+  async *chunks(signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    while (this.#yieldedTo < this.end) {
+      signal.throwIfAborted();
+      const [piece] = this.#pieces;
+      const chunk = piece?.chunks.shift();
+      if (chunk !== undefined) {
+        this.#hasReceived = false;
+        this.#yieldedTo += chunk.length;
+        yield chunk;
+        freeMemory(chunk.buffer);
+      } else if (piece?.outcome !== undefined) {
+        if (piece.outcome === "ended") return;
+        throw piece.outcome.error;
+      } else if (piece !== undefined && piece.offset === piece.end) {
+        this.#pieces.shift();
+      } else if (this.#hasReceived) {
+        this.#hasReceived = false;
+        yield NO_BYTES;
+      } else {
+        await this.#changed.next(signal);
+      }
+    }
+  }
+}

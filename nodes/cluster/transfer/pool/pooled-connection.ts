@@ -1,0 +1,75 @@
+import { backoffMs } from "../../../../shared/backoff.ts";
+import { POOL_IDLE_MS } from "../../../../shared/limits.ts";
+
+/** Longer than an idle connection lives, so that the next request gets a new one. */
+const SUSPENSION = { firstMs: POOL_IDLE_MS + 1_000, maxMs: 60_000 };
+/** TCP forgets its congestion window about this soon. Source: RFC 5681, 4.1. */
+const RATE_KEPT_MS = 1_000;
+
+/** A piece or a whole stream, while it is on a connection. */
+export type Load = { pendingBytes: number; readonly isBackground: boolean };
+
+/** What a pool knows of one of its connections. The transport opens it at its first use, and closes it when idle. */
+export class PooledConnection {
+  readonly number: number;
+  readonly #loads = new Set<Load>();
+  /** A sum that decays exponentially while the connection is in use, as it was at `#heardMs`. */
+  #recentBytes = 0;
+  #heardMs = 0;
+  #failures = 0;
+  #suspendedUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(number: number) {
+    this.number = number;
+  }
+
+  get isIdle(): boolean {
+    return this.#loads.size === 0;
+  }
+
+  /** Bytes that a new request would share the connection with. The sender lets a client pass background copies. */
+  pendingBytes(isBackground: boolean): number {
+    let bytes = 0;
+    for (const load of this.#loads) if (isBackground || !load.isBackground) bytes += load.pendingBytes;
+    return bytes;
+  }
+
+  /** About the bytes of the last `periodMs` in which it was in use. */
+  recentBytes(nowMs: number, periodMs: number): number {
+    if (this.isIdle) return nowMs - this.#heardMs < RATE_KEPT_MS ? this.#recentBytes : 0;
+    return this.#recentBytes * Math.exp(-this.silentMs(nowMs) / periodMs);
+  }
+
+  silentMs(nowMs: number): number {
+    return this.isIdle ? 0 : nowMs - this.#heardMs;
+  }
+
+  isSuspended(nowMs: number): boolean {
+    return nowMs < this.#suspendedUntilMs;
+  }
+
+  add(load: Load, nowMs: number): void {
+    if (this.isIdle) {
+      if (nowMs - this.#heardMs >= RATE_KEPT_MS) this.#recentBytes = 0;
+      this.#heardMs = nowMs;
+    }
+    this.#loads.add(load);
+  }
+
+  remove(load: Load): void {
+    this.#loads.delete(load);
+  }
+
+  onReceived(bytes: number, nowMs: number, periodMs: number): void {
+    this.#recentBytes = this.recentBytes(nowMs, periodMs) + bytes;
+    this.#heardMs = nowMs;
+    this.#failures = 0;
+  }
+
+  /** Takes it out of the pool, for longer each time that it is refused, breaks or falls silent. */
+  suspend(nowMs: number): void {
+    if (this.isSuspended(nowMs)) return;
+    this.#failures += 1;
+    this.#suspendedUntilMs = nowMs + backoffMs(SUSPENSION, this.#failures);
+  }
+}

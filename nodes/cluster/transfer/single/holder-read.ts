@@ -1,0 +1,43 @@
+/** Opens one read from another node: in pieces if that node is far and stores the blob, and otherwise as one stream. */
+import { supports } from "../../../../shared/cluster/protocol-features.ts";
+import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
+import type { Digest } from "../../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../../shared/oci/reference.ts";
+import type { ReachablePeer } from "../../membership/peer-directory.ts";
+import type { OpenStream } from "../pool/connection-pool.ts";
+import type { PeerPools } from "../pool/peer-pools.ts";
+import type { PieceRead, PiecesWanted } from "../pool/piece-reader.ts";
+
+export type HolderRead = {
+  readonly pools: PeerPools;
+  readonly peer: ReachablePeer;
+  readonly repo: RepositoryName | undefined;
+  readonly digest: Digest;
+  readonly isBackground: boolean;
+  /** The peer is this region's gateway, at which the blob may still be arriving. */
+  readonly isRelayed: boolean;
+  readonly signal: AbortSignal;
+};
+
+export function canSplit({ pools, peer, isRelayed }: HolderRead): boolean {
+  return !isRelayed && supports(peer.nodeInfo, "readLength") && pools.readerOf(peer).pool.isParallel;
+}
+
+export function readInPieces(
+  { pools, peer, repo, digest, isBackground, signal }: HolderRead,
+  span: ByteSpan,
+): PieceRead {
+  const open: PiecesWanted["open"] = ({ start, end }, via, reading) =>
+    peer.link.readBlob(digest, start, reading, { ...via, repo, length: end - start, isPiece: true });
+  return pools
+    .readerOf(peer)
+    .read({ span, isBackground, limitBytesPerSecond: () => pools.limitFrom(peer), open }, signal);
+}
+
+/** `size` returns the size of the blob, once that is known. */
+export function readInOneStream(read: HolderRead, offset: number, size: () => number): AsyncIterable<Uint8Array> {
+  const { pools, peer, repo, digest, isBackground, isRelayed, signal } = read;
+  const open: OpenStream = (via) =>
+    peer.link.readBlob(digest, offset, signal, { ...via, repo, isBackground, isRelayed });
+  return pools.stream(peer, open, { isBackground, storedBytes: isRelayed ? undefined : () => size() - offset });
+}

@@ -1,0 +1,32 @@
+/** Decides when a transfer leaves a holder that sends, but slowly. */
+
+/** Assumed of a holder without a recent measurement, which would otherwise never get one. */
+const UNMEASURED_BYTES_PER_MS = 20_000;
+/** A holder of the own region is left for another region only below this speed: that costs a second copy over the WAN. */
+const NEAR_BYTES_PER_MS_MIN = 1_000;
+/** What a change costs, in handshakes, slow start and dropped bytes. */
+const SWITCH = { ms: 1_000, roundTrips: 10 };
+const SPEEDUP_MIN = 2;
+
+type Measured = {
+  readonly isNear: boolean;
+  readonly roundTripMs: number | undefined;
+  readonly bytesPerMs: number | undefined;
+};
+
+/** Returns the one of `others` that should deliver `bytesLeft` soonest, if that is much sooner than `current` will. */
+export function fasterHolder<Holder extends Measured>(
+  current: Holder,
+  others: readonly Holder[],
+  bytesLeft: number,
+): Holder | undefined {
+  if (current.bytesPerMs === undefined) return undefined;
+  const stayMs = bytesLeft / current.bytesPerMs;
+  const mayLeaveRegion = !current.isNear || current.bytesPerMs < NEAR_BYTES_PER_MS_MIN;
+  const expectedMs = ({ roundTripMs = 0, bytesPerMs = UNMEASURED_BYTES_PER_MS }: Holder): number =>
+    SWITCH.ms + SWITCH.roundTrips * roundTripMs + bytesLeft / bytesPerMs;
+  return others
+    .filter((other) => (other.isNear || mayLeaveRegion) && SPEEDUP_MIN * expectedMs(other) < stayMs)
+    .toSorted((left, right) => Number(right.isNear) - Number(left.isNear) || expectedMs(left) - expectedMs(right))
+    .at(0);
+}

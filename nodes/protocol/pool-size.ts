@@ -1,0 +1,112 @@
+/**
+ * Decides how many connections a pool uses.
+ *
+ * A thin link and a wide one with packet loss look alike to one connection, so only a trial can tell whether more of them
+ * help: the pool changes its size, and goes back unless the throughput justifies the change. Doubling would take longer
+ * than most pulls, so on a link with a large bandwidth-delay product a trial goes to the maximum at once.
+ */
+import { backoffMs } from "../../shared/backoff.ts";
+
+/** With two, a piece that lags has somewhere else to go. */
+const CONNECTIONS_MIN = 2;
+const SAMPLES_AVERAGED = 4;
+/** New connections need the first half for their handshakes and for slow start. */
+const TRIAL_SAMPLES = 2 * SAMPLES_AVERAGED;
+/** A trial of fewer connections costs throughput if it fails, so only long transfers make one. */
+const SAMPLES_BEFORE_SHRINKING = 75;
+/** The larger of two sizes has to be this many times as fast. */
+const GAIN_MIN = 1.15;
+/** A throughput that differs by this factor from that of the last trial means that the link has changed. */
+const CHANGE_FACTOR = 1.6;
+const LONG_FAT = { bytesPerMs: 2_000, bytesPerRoundTrip: 256 * 1024 };
+const TRIAL_BACKOFF = { firstMs: 15_000, maxMs: 300_000 };
+
+/** About two round trips in which the pool had more to fetch than it had asked for. */
+export type PoolSample = {
+  readonly nowMs: number;
+  readonly roundTripMs: number;
+  /** By the number of the connection. */
+  readonly bytesPerMs: readonly number[];
+};
+
+/** The size before the trial, and its throughput. */
+type Trial = { readonly size: number; bytesPerMs: number };
+
+export class PoolSize {
+  readonly #max: number;
+  #size: number;
+  #trial: Trial | undefined;
+  /** Samples since the pool last changed its size or was idle, and the throughputs of the latest. */
+  #samples = 0;
+  #latest: readonly number[] = [];
+  #settledBytesPerMs = 0;
+  #failedTrials = 0;
+  #growsAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(max: number) {
+    this.#max = max;
+    this.#size = Math.min(CONNECTIONS_MIN, max);
+  }
+
+  get current(): number {
+    return this.#size;
+  }
+
+  /** The size is kept for the next transfer, whose connections will be in slow start again. */
+  onIdle(): void {
+    this.#resize(this.#size);
+  }
+
+  onSample(sample: PoolSample): void {
+    this.#samples += 1;
+    this.#latest = [...this.#latest, sum(sample.bytesPerMs)].slice(-SAMPLES_AVERAGED);
+    const mean = sum(this.#latest) / this.#latest.length;
+    if (this.#trial === undefined) this.#considerTrial(sample, mean);
+    else this.#judge(this.#trial, sample, mean);
+  }
+
+  #considerTrial({ nowMs, roundTripMs, bytesPerMs }: PoolSample, mean: number): void {
+    const latest = sum(bytesPerMs);
+    const isLongFat = latest >= LONG_FAT.bytesPerMs && latest * roundTripMs >= LONG_FAT.bytesPerRoundTrip;
+    const isSteady = this.#samples > SAMPLES_AVERAGED;
+    const hasChanged = Math.max(mean / this.#settledBytesPerMs, this.#settledBytesPerMs / mean) > CHANGE_FACTOR;
+    const mayGrow = nowMs >= this.#growsAtMs ? isSteady || isLongFat : isSteady && hasChanged;
+    if (mayGrow && this.#size < this.#max) this.#beginTrial(isLongFat ? this.#max : 2 * this.#size, mean);
+    else if (this.#samples >= SAMPLES_BEFORE_SHRINKING) this.#shrink(mean);
+  }
+
+  #judge(trial: Trial, { nowMs, bytesPerMs }: PoolSample, mean: number): void {
+    const hasGrown = this.#size > trial.size;
+    // The old connections may have been in slow start. What they gain is no merit of the new ones.
+    if (hasGrown) trial.bytesPerMs = Math.max(trial.bytesPerMs, sum(bytesPerMs.slice(0, trial.size)));
+    if (this.#samples < TRIAL_SAMPLES) return;
+
+    const isKept = hasGrown ? mean >= GAIN_MIN * trial.bytesPerMs : GAIN_MIN * mean > trial.bytesPerMs;
+    this.#trial = undefined;
+    this.#settledBytesPerMs = isKept || hasGrown ? mean : trial.bytesPerMs;
+    if (hasGrown) this.#failedTrials = isKept ? 0 : this.#failedTrials + 1;
+    this.#growsAtMs = hasGrown && isKept ? nowMs : nowMs + backoffMs(TRIAL_BACKOFF, Math.max(1, this.#failedTrials));
+    if (!isKept) this.#resize(trial.size);
+    // Against the first throughput, or small losses would add up.
+    else if (!hasGrown) this.#shrink(trial.bytesPerMs);
+  }
+
+  #shrink(bytesPerMs: number): void {
+    if (this.#size > CONNECTIONS_MIN) this.#beginTrial(Math.ceil(this.#size / 2), bytesPerMs);
+  }
+
+  #beginTrial(size: number, bytesPerMs: number): void {
+    this.#trial = { size: this.#size, bytesPerMs };
+    this.#resize(Math.min(size, this.#max));
+  }
+
+  #resize(size: number): void {
+    this.#size = size;
+    this.#samples = 0;
+    this.#latest = [];
+  }
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
+}
