@@ -40,6 +40,7 @@ export class LinkDirection {
   #toxics: Toxics;
   readonly #changes = new EventTarget();
   #lineFreeAtMs = 0;
+  #sentBytes = 0;
 
   /** `usual` is the state that `heal` returns to. */
   constructor(usual: Toxics = {}) {
@@ -51,6 +52,10 @@ export class LinkDirection {
 
   get toxics(): Toxics {
     return this.#toxics;
+  }
+
+  get sentBytes(): number {
+    return this.#sentBytes;
   }
 
   get isCut(): boolean {
@@ -97,6 +102,7 @@ export class LinkDirection {
    * @returns the time, by `performance.now()`, at which the line has sent them. @throws when `signal` aborts.
    */
   async transmit(byteCount: number, signal: AbortSignal): Promise<number> {
+    this.#sentBytes += byteCount;
     const { bandwidth, slicer } = this.#toxics;
     if (slicer !== undefined && slicer.delayMs > 0) await sleep(slicer.delayMs, undefined, { signal });
     const nowMs = performance.now();

@@ -24,6 +24,7 @@ const NODE_OPTIONS = [
   "--heap-growing-percent=100",
 ];
 const FULL_DISK = packageFile("cluster-sim/lab/full-disk.mjs").href;
+const MERIDIAN: readonly string[] = [process.execPath, ...NODE_OPTIONS, `--import=${FULL_DISK}`, MAIN];
 const POLL_MS = 25;
 const STARTED_WITHIN_MS = 30_000;
 const READY_WITHIN_MS = 5_000;
@@ -43,17 +44,19 @@ export class NodeProcess {
   readonly #name: string;
   readonly #files: NodeFiles;
   readonly #ops: string;
+  readonly #command: readonly string[];
   #child: ChildProcess | undefined;
   #isPaused = false;
   #isServing = false;
   /** Where the output of the latest process begins in the log. */
   #logOffset = 0;
 
-  /** `ops` is host:port of the ops listener, where the node says whether it is ready. */
-  constructor(name: string, files: NodeFiles, ops: string) {
+  /** `ops` is host:port of the ops listener, where the node says whether it is ready. `command` runs Meridian. */
+  constructor(name: string, files: NodeFiles, ops: string, command = MERIDIAN) {
     this.#name = name;
     this.#files = files;
     this.#ops = ops;
+    this.#command = command;
   }
 
   /** `undefined` while it does not run. */
@@ -85,8 +88,8 @@ export class NodeProcess {
     const log = openSync(this.#files.log, "a", 0o600);
     try {
       this.#logOffset = fstatSync(log).size;
-      const serve = [MAIN, "serve", "--config", this.#files.config, "--stop-with-input"];
-      this.#child = spawn(process.execPath, [...NODE_OPTIONS, `--import=${FULL_DISK}`, ...serve], {
+      const [program = "", ...words] = this.#command;
+      this.#child = spawn(program, [...words, "serve", "--config", this.#files.config, "--stop-with-input"], {
         stdio: ["pipe", log, log],
         detached: true,
         env: { ...environmentOfNode(), NODE_NO_WARNINGS: "1", LAB_FULL_DISK_MARKER: this.#files.fullDiskMarker },

@@ -11,16 +11,17 @@
  *   COLD_PEERS="zot=http://asked:port,http://source:port"  a server that fetches from another what it lacks
  *   TLS_PEERS="zot=https://user:password@127.0.0.1:5105"   servers for the TLS cells
  *   OUT=folder          where results.json, results.txt and the picture go (.cache/bench)
- *   CHART=1             replaces the manual's picture, although CELLS leaves some out
+ *   CHART=1             replaces the manual's pictures of the chosen cells, although CELLS leaves some out
  *   PROFILE=folder      where the nodes write CPU profiles
  */
 
-import { copyFile } from "node:fs/promises";
+import { copyFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { TestAuthority } from "../support/fixtures/certificates.ts";
 import { applyPolicy, LAZY_POLICY } from "../support/fixtures/lazy-policy.ts";
+import { whyNoPacketLink } from "../support/wan/packet-link.ts";
 import { type Cell, chosenCells, isChosen } from "./cells.ts";
 import { judgeFourNodes, judgeTwentyFourNodes } from "./cluster.ts";
 import { type ColdPair, pullCold } from "./cold-pull.ts";
@@ -77,13 +78,18 @@ import { measureVulnerabilities } from "./vulnerabilities.ts";
 import { measureBacklog } from "./wan/backlog.ts";
 import { judgeBandwidth } from "./wan/bandwidth.ts";
 import { judgeColdRange } from "./wan/cold-range.ts";
+import { COPIES, measureEagerCopy } from "./wan/eager-copy.ts";
+import { measureFirstPull, PULLS } from "./wan/first-pull.ts";
 import { measureLargeLayer } from "./wan/large-layer.ts";
 import { measureLayeredImage } from "./wan/layered-image.ts";
+import { cellsWithoutPanel, pullChartOf, savePanel } from "./wan/pull-chart.ts";
+import { measureS3Holder } from "./wan/s3-holder.ts";
 
 const ROUNDS = positive("ROUNDS", 5);
 const SECONDS = positive("SECONDS", 0.8);
 const OUT = process.env["OUT"] ?? ".cache/bench";
 const PICTURE = fileURLToPath(new URL("./results.svg", import.meta.url));
+const PULL_PICTURE = fileURLToPath(new URL("./wan/pulls.svg", import.meta.url));
 const IDLE_MIB_MAX = 110;
 const IDLE_MS = 1_500;
 const READY_MS_MAX = 1_000;
@@ -92,8 +98,11 @@ const WARMING_CONNECTIONS = 64;
 const WARMING_SECONDS = 2;
 const MIB = 1024 * 1024;
 
-/** Cells that compare replication with `skopeo sync`. */
+/** Cells that time transfers between two regions. */
 const WAN_CELLS = {
+  ...Object.fromEntries(PULLS.map((pull) => [pull.cell, async () => await measureFirstPull(pull)])),
+  ...Object.fromEntries(COPIES.map((copy) => [copy.cell, async () => await measureEagerCopy(copy)])),
+  "wan-s3": measureS3Holder,
   "wan-backlog": measureBacklog,
   "wan-resident": measureLargeLayer,
   "wan-image": measureLayeredImage,
@@ -137,17 +146,33 @@ async function main(): Promise<void> {
       const result = await run();
       say(...linesOfWan(result));
       await report.keep(result);
+      if (PULLS.some(({ cell }) => cell === name)) await savePanel(OUT, result);
     });
   }
   // The manual's picture is not replaced by accident with one that lacks cells. Solo cells are not in it.
   if ((words === "" || process.env["CHART"] === "1") && !report.hasFailed) {
-    await report.attempt("chart", async () => await copyFile(join(OUT, "results.svg"), PICTURE));
+    await report.attempt("chart", async () => {
+      if (cells.length > 0) await copyFile(join(OUT, "results.svg"), PICTURE);
+      if (PULLS.some(({ cell }) => isChosen(cell, words))) await replacePullChart();
+    });
   }
   for (const [name, judge] of Object.entries(SOLO_CELLS)) {
-    await runIfChosen(name, async () => await report.keepSolo(await judge()));
+    await runIfChosen(name, async () => {
+      const judgements = await judge();
+      say(...judgements.map(lineOf));
+      await report.keepSolo(judgements);
+    });
   }
   say("", ...report.summary, "", `written to ${OUT}`);
   if (report.hasFailed) process.exitCode = 1;
+}
+
+async function replacePullChart(): Promise<void> {
+  if (whyNoPacketLink() !== undefined) return say("the chart of pulls stays as it is: it shows only the packet link");
+  const missing = cellsWithoutPanel(OUT);
+  if (missing.length > 0) return say(`the chart of pulls stays as it is until ${missing.join()} have run`);
+  await writeFile(PULL_PICTURE, await pullChartOf(OUT));
+  say(`drawn: ${PULL_PICTURE}`);
 }
 
 /** Cells that share servers are a group. A failure ends its group, and the first cell names the profiles. */

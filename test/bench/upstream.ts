@@ -29,7 +29,7 @@ const HIT_TIMES_MAX = 1.1;
 const GROWTH_MIB_MAX = 64;
 
 export async function judgeUpstreamMiss(): Promise<readonly Judgement[]> {
-  return await inTwoRegions({ far: "us" }, async ({ pool, source, target }) => {
+  return await inTwoRegions({ far: "us", isOnLoopback: true }, async ({ pool, source, target }) => {
     const { address: upstream } = await pool.startDockerRegistry("upstream");
     await using link = await openLink(upstream, ROUND_TRIP_MS);
     // The proxy may go on downloading after its client has finished.
@@ -61,7 +61,7 @@ export async function judgeUpstreamMiss(): Promise<readonly Judgement[]> {
 
 /** The cluster has the image's first layer already, from a push. */
 export async function judgeUpstreamSharedBase(): Promise<readonly Judgement[]> {
-  return await inTwoRegions({ far: "us" }, async ({ pool, source, target }) => {
+  return await inTwoRegions({ far: "us", isOnLoopback: true }, async ({ pool, source, target }) => {
     const { address: upstream } = await pool.startDockerRegistry("upstream");
     await using link = await openLink(upstream, ROUND_TRIP_MS);
     const node = await startCache(pool, link);
@@ -90,7 +90,7 @@ export async function judgeUpstreamSharedBase(): Promise<readonly Judgement[]> {
 
 /** One region has pulled the image, and the policy copies nothing ahead. The other is as near to the upstream. */
 export async function judgeUpstreamSecondRegion(): Promise<readonly Judgement[]> {
-  return await inTwoRegions({ far: "us" }, async ({ pool, source, target }) => {
+  return await inTwoRegions({ far: "us", isOnLoopback: true }, async ({ pool, source, target }) => {
     const { address: upstream } = await pool.startDockerRegistry("upstream");
     await using link = await openLink(upstream, ROUND_TRIP_MS);
     await cacheFrom(source, link, [{ match: "**", minRegions: 1 }]);

@@ -2,7 +2,7 @@
 import { isDuplicate } from "./contestants.ts";
 import type { WanResult } from "./results.ts";
 
-const WIDTH = 860;
+export const WIDTH = 860;
 const LABELS = 220;
 const RIGHT = 110;
 const TOP = 46;
@@ -15,6 +15,7 @@ const COLOURS = ["#3b7dd8", "#e08a1e", "#2a9d8f", "#a05fb5", "#8c959f", "#c9567a
 const STYLE = `
   text { font: 12px system-ui, sans-serif; fill: #24292f }
   .title { font-size: 15px; font-weight: 600 }
+  .heading { font-weight: 600 }
   .soft, .tick { fill: #57606a }
   .grid { stroke: #d0d7de }
   .one { stroke: #57606a; stroke-width: 1.5 }
@@ -62,14 +63,16 @@ export function chartOf(results: readonly Pick<WanResult, "cell" | "against">[],
     `<path class="${tick === 1 ? "one" : "grid"}" d="M${at(x(tick))} ${TOP - 8}V${y}"/>`,
     text({ x: x(tick), y: y + 16, anchor: "middle", style: "tick" }, `${tick}×`),
   ]);
-  const height = y + 30;
+  return svgOf("How many times faster Meridian is", subtitle, y + 30, [...grid, ...rows]);
+}
+
+export function svgOf(title: string, subtitle: string, height: number, elements: readonly string[]): string {
   return [
-    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}" role="img" aria-label="How many times faster Meridian is">`,
+    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}" role="img" aria-label="${title}">`,
     `<style>${STYLE}\n</style>`,
-    text({ x: 10, y: 20, style: "title" }, "How many times faster Meridian is"),
+    text({ x: 10, y: 20, style: "title" }, title),
     text({ x: WIDTH - 10, y: 20, anchor: "end", style: "soft" }, subtitle),
-    ...grid,
-    ...rows,
+    ...elements,
     "</svg>",
     "",
   ].join("\n");
@@ -82,12 +85,12 @@ function productOf(name: string): string {
 
 type Place = { readonly x: number; readonly y: number; readonly anchor?: string; readonly style?: string };
 
-function text({ x, y, anchor = "start", style }: Place, words: string): string {
+export function text({ x, y, anchor = "start", style }: Place, words: string): string {
   const named = style === undefined ? "" : ` class="${style}"`;
   return `<text x="${at(x)}" y="${at(y)}" text-anchor="${anchor}"${named}>${escaped(words)}</text>`;
 }
 
-function at(value = 0): string {
+export function at(value = 0): string {
   return value.toFixed(1);
 }
 

@@ -14,6 +14,7 @@ import { fileURLToPath } from "node:url";
 import { anyPorts } from "../../../cluster-sim/lab/free-ports.ts";
 import { basicAuthorization } from "../../../nodes/platform/registry-client/http/message.ts";
 import { S3_CREDENTIALS, type S3Server } from "../../support/servers/s3-server.ts";
+import { type Site, THIS_MACHINE } from "../../support/wan/wan-link.ts";
 import { type Address, Exchange, requestHead } from "./exchange.ts";
 import { pidListeningOn } from "./processes.ts";
 import { nameProfiles } from "./profiles.ts";
@@ -28,6 +29,13 @@ export type Started = BenchServer & {
 export type StartedNode = Started & {
   /** Address on which it listens for other nodes. */
   readonly peer: string;
+};
+
+type RegistryOptions = {
+  readonly caFile?: string;
+  readonly tls?: object;
+  readonly auth?: object;
+  readonly site?: Site;
 };
 
 type NodePorts = { readonly registry: number; readonly peer: number; readonly ops: number };
@@ -97,7 +105,7 @@ export class ServerPool {
     name: string,
     upstream?: string,
     s3?: S3Server,
-    { tls, auth, caFile }: { readonly caFile?: string; readonly tls?: object; readonly auth?: object } = {},
+    { tls, auth, caFile, site = THIS_MACHINE }: RegistryOptions = {},
   ): Promise<BenchServer> {
     const folder = join(this.folder, name);
     await mkdir(folder, { recursive: true });
@@ -111,14 +119,15 @@ export class ServerPool {
         delete: { enabled: true },
         maintenance: { uploadpurging: { enabled: false } },
       },
-      http: { addr: `${HOST}:${port}`, tls },
+      http: { addr: `${site.host}:${port}`, tls },
       auth,
       ...(upstream === undefined ? {} : { proxy: { remoteurl: upstream } }),
     };
     const file = join(folder, "config.yml");
     await writeFile(file, JSON.stringify(config));
     const trust = caFile === undefined ? [] : ["env", `SSL_CERT_FILE=${caFile}`];
-    return await this.#start(name, { port, isTls: tls !== undefined }, "/", [
+    return await this.#start(name, { host: site.host, port, isTls: tls !== undefined }, "/", [
+      ...site.prefix,
       ...trust,
       "docker-registry",
       "serve",
@@ -157,7 +166,7 @@ export class ServerPool {
   /** Runs a command, and resolves when it answers `path`. */
   async #start(
     name: string,
-    listener: Omit<Address, "host">,
+    listener: Omit<Address, "host"> & { readonly host?: string },
     path: string,
     command: readonly string[],
   ): Promise<Started> {

@@ -9,6 +9,11 @@ import { type CellResult, type Judgement, lineOf, linesOf, linesOfWan, type WanR
 
 type Settings = { readonly folder: string; readonly rounds: number; readonly seconds: number };
 
+/** This machine cannot run a cell. The message says why. */
+export class SkippedCell extends Error {
+  override readonly name = "SkippedCell";
+}
+
 export class Report {
   readonly #settings: Settings;
   readonly #say: (...lines: readonly string[]) => void;
@@ -46,6 +51,7 @@ export class Report {
     try {
       await work();
     } catch (cause) {
+      if (cause instanceof SkippedCell) return this.#say(`${name} is skipped: ${cause.message}`);
       this.#say(`${name} failed: ${inspect(cause)}`);
       this.#failures.push(`${name}\tFAILED\t${String(cause).split(/\r?\n/)[0]}`);
       await this.#write();

@@ -126,7 +126,7 @@ function judge(cell: Cell, entries: readonly Entry[], against: readonly Against[
   return judgements;
 }
 
-function atLeast(name: string, spread: Spread, target: number): Judgement {
+export function atLeast(name: string, spread: Spread, target: number): Judgement {
   return { name, value: textOf(spread), target: `>= ${target}`, pass: spread.median >= target };
 }
 
@@ -147,7 +147,7 @@ export function textOf({ median, min, max }: Spread): string {
   return `${figure(median)} (${figure(min)}..${figure(max)})`;
 }
 
-function figure(value: number): string {
+export function figure(value: number): string {
   return value >= 100 ? value.toFixed(0) : value.toPrecision(3);
 }
 
@@ -190,7 +190,6 @@ export function linesOfWan({ cell, about, rounds, figures, against, judgements }
   return [
     `${cell}: ${about}; rounds: ${rounds}`,
     ...[...figures, ...ratios].map(({ name, value }) => `  ${name.padEnd(52)}${textOf(value)}`),
-    ...(against.length === 0 ? ["  skopeo did not run"] : []),
     ...judgements.map(lineOf),
   ];
 }

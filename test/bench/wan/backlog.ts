@@ -23,7 +23,7 @@ export async function measureBacklog(): Promise<WanResult> {
   const sample = Math.min(count, SKOPEO_SAMPLE);
   return await inTwoRegions({ far: "ap" }, async (regions) => {
     const { roundTripMs } = regions;
-    await using mirror = await startSkopeoMirror(regions);
+    const mirror = await startSkopeoMirror(regions);
     // Once is enough: skopeo copies one image after another, and its time is a count of round trips.
     const skopeoEachMs = ((await mirror?.run([layerBytes], { count: sample }))?.syncMs ?? Number.NaN) / sample;
     const rounds = await inRounds(async () => await catchUp(regions, count, layerBytes));
@@ -32,7 +32,7 @@ export async function measureBacklog(): Promise<WanResult> {
     const isTiny = layerBytes === TINY_BYTES;
     return {
       cell: "wan-backlog",
-      about: `${count} images with ${rounds[0]?.bytes} bytes of blobs in all, ${describeLink(roundTripMs)}; compared per image, skopeo on a sample of ${sample}`,
+      about: `${count} images with ${rounds[0]?.bytes} bytes of blobs in all, ${describeLink(regions.link)}; compared per image, skopeo on a sample of ${sample}`,
       rounds: rounds.length,
       figures: figuresOf(rounds, {
         "end of the cut to the first manifest, s": ({ firstMs }) => firstMs / 1000,
@@ -54,17 +54,15 @@ export async function measureBacklog(): Promise<WanResult> {
 }
 
 async function catchUp(regions: TwoRegions, count: number, layerBytes: number): Promise<Times> {
-  const { lab, source, watch } = regions;
+  const { link, source, watch } = regions;
   const images = Array.from({ length: count }, (_, index) =>
     uniqueImage(`eager/app-${Math.floor((index * REPOSITORIES) / count)}`, [layerBytes]),
   );
-  await lab.cut("eu", "ap");
+  await link.cut();
   await pushInBulk(source, images);
 
   const elapsedMs = startClock();
-  // `heal` would lift the limit on the bandwidth too.
-  await lab.poison("eu", "ap", { timeout: undefined });
-  await lab.poison("ap", "eu", { timeout: undefined });
+  await link.heal();
   const pushNew = async (): Promise<number> =>
     (await pushUntilResident(regions, uniqueImage("eager/new", [TINY_BYTES]))).residentMs;
   const first = watch.untilKnown(images.slice(0, 1));

@@ -18,17 +18,17 @@ const POLICY = JSON.stringify({
 });
 
 export async function judgeBandwidth(): Promise<readonly Judgement[]> {
-  return await inTwoRegions({ far: "us", nodesEach: 2 }, async ({ lab, authority }) => {
-    const targets = lab.nodes.filter(({ region }) => region === "us");
+  return await inTwoRegions({ far: "us", nodesEach: 2 }, async ({ cluster, authority }) => {
+    const targets = cluster.nodes.filter(({ region }) => region === "us");
     const received = async (): Promise<number> => {
       const reading = targets.map(async (node) => await new RegionClient(node).metric("meridian_wan_bytes_total", {}));
       return (await Promise.all(reading)).reduce((sum, value) => sum + value);
     };
     const images = Array.from({ length: 8 }, () => uniqueImage("lazy/app", [8 * MIB]));
     for (const [index, image] of images.entries()) {
-      await pushLikeDocker(addressOf(lab.node(`eu-${1 + (index % 2)}`).registry), image);
+      await pushLikeDocker(addressOf(cluster.node(`eu-${1 + (index % 2)}`).registry), image);
     }
-    await applyPolicy(lab.node("eu").registry, POLICY);
+    await applyPolicy(cluster.node("eu").registry, POLICY);
     await eventually(async () => (await received()) > LIMIT_BYTES_PER_SECOND, GIVE_UP_MS);
 
     const [before, elapsedMs] = [await received(), startClock()];

@@ -8,10 +8,10 @@ import { inTwoRegions } from "./two-regions.ts";
 
 export async function judgeColdRange(): Promise<readonly Judgement[]> {
   const image = uniqueImage("lazy/app", [Math.ceil(positive("WAN_MIB", 256) / 4) * MIB]);
-  return await inTwoRegions({ far: "us" }, async ({ lab, source, watch, roundTripMs }) => {
+  return await inTwoRegions({ far: "us" }, async ({ cluster, source, watch, roundTripMs }) => {
     await pushLikeDocker(source, image);
     await watch.untilKnown([image]);
-    const url = `http://${lab.node("us").registry}/v2/${image.repository}/blobs/${image.layers[0]?.digest}`;
+    const url = `http://${cluster.node("us").registry}/v2/${image.repository}/blobs/${image.layers[0]?.digest}`;
     const readEnd = async (): Promise<void> => {
       const response = await fetch(url, { headers: { Range: "bytes=-1024" } });
       const isCold = response.headers.get("meridian-source") === "peer:eu";

@@ -1,25 +1,26 @@
 /** One large layer from a client beside the node. It may travel during the upload, so the clock starts at its first byte. */
-import { applyPolicy } from "../../support/fixtures/lazy-policy.ts";
+
 import { medianAtMost, type WanResult } from "../harness/results.ts";
 import { positive } from "../harness/variables.ts";
-import { type Image, pushLikeDocker, uniqueImage } from "./images.ts";
+import { copyAlone } from "./eager-copy.ts";
+import { uniqueImage } from "./images.ts";
 import { describeLink, linkMs, MIB } from "./link.ts";
-import { figuresOf, inPairedRounds, timed } from "./rounds.ts";
+import { figuresOf, inPairedRounds } from "./rounds.ts";
 import { againstSkopeo, startSkopeoMirror } from "./skopeo-mirror.ts";
-import { expectLocal, inTwoRegions, policyOf, pushUntilResident, type TwoRegions } from "./two-regions.ts";
+import { inTwoRegions, pushUntilResident } from "./two-regions.ts";
 
 const LINK_TIMES_MAX = 1.15;
 
 export async function measureLargeLayer(): Promise<WanResult> {
   const bytes = Math.ceil(positive("WAN_MIB", 256)) * MIB;
   return await inTwoRegions({ far: "us" }, async (regions) => {
-    await using mirror = await startSkopeoMirror(regions);
+    const mirror = await startSkopeoMirror(regions);
     // Opens the connection for blobs, which nodes keep.
     await pushUntilResident(regions, uniqueImage("eager/warm-up", [4 * MIB]));
     const rounds = await inPairedRounds(
       async (round) => ({
         ...(await pushUntilResident(regions, uniqueImage("eager/app", [bytes]))),
-        copyMs: await copyAlone(regions, uniqueImage(`lazy/app-${round}`, [bytes])),
+        ...(await copyAlone(regions, uniqueImage(`lazy/app-${round}`, [bytes]))),
       }),
       async () => (await mirror?.run([bytes]))?.totalMs,
     );
@@ -27,7 +28,7 @@ export async function measureLargeLayer(): Promise<WanResult> {
     const linkTimes = rounds.map(({ residentMs }) => residentMs / linkMs(bytes));
     return {
       cell: "wan-resident",
-      about: `a layer of ${bytes / MIB} MiB, ${describeLink(regions.roundTripMs)}; compared from the upload's first byte`,
+      about: `a layer of ${bytes / MIB} MiB, ${describeLink(regions.link)}; compared from the upload's first byte`,
       rounds: rounds.length,
       figures: figuresOf(rounds, {
         "the link's time, s": () => linkMs(bytes) / 1000,
@@ -41,18 +42,4 @@ export async function measureLargeLayer(): Promise<WanResult> {
       judgements: [medianAtMost("wan-resident, first byte to resident / the link's time", linkTimes, LINK_TIMES_MAX)],
     };
   });
-}
-
-/** Pushes while the repository is lazy. The clock starts when the target is given a policy that makes it eager. */
-async function copyAlone(regions: TwoRegions, image: Image): Promise<number> {
-  const { lab, source, watch } = regions;
-  await pushLikeDocker(source, image);
-  await watch.untilKnown([image]);
-  await watch.expectNotStored(image);
-  const [copyMs] = await Promise.all([
-    timed(async () => await watch.untilStored([image])),
-    applyPolicy(lab.node("us").registry, policyOf(image.repository)),
-  ]);
-  await expectLocal(regions, [image]);
-  return copyMs;
 }

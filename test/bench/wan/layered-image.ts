@@ -19,7 +19,7 @@ export async function measureLayeredImage(): Promise<WanResult> {
   const sizes = LAYERS_KB.map((size) => 1000 * Math.ceil((size * megabytes) / LAYERS_MB));
   return await inTwoRegions({ far: "us" }, async (regions) => {
     const { source, roundTripMs } = regions;
-    await using mirror = await startSkopeoMirror(regions);
+    const mirror = await startSkopeoMirror(regions);
     await using toNode = await openLink(source, 0);
     await using toMirror = mirror === undefined ? undefined : await openLink(mirror.source, 0);
     // Opens the connection for blobs, which nodes keep.
@@ -32,7 +32,7 @@ export async function measureLayeredImage(): Promise<WanResult> {
     const uploadTimes = rounds.map(({ residentMs, aloneMs }) => residentMs / aloneMs);
     return {
       cell: "wan-image",
-      about: `${sizes.length} layers of ${megabytes} MB in all, ${describeLink(roundTripMs)}; compared from the upload's first byte`,
+      about: `${sizes.length} layers of ${megabytes} MB in all, ${describeLink(regions.link)}; compared from the upload's first byte`,
       rounds: rounds.length,
       figures: figuresOf(rounds, {
         "the link's time, s": () => linkMs(megabytes * 1e6) / 1000,

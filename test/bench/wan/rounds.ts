@@ -1,5 +1,5 @@
 /** Times the rounds of a replication cell. */
-import { spreadOf, type WanResult } from "../harness/results.ts";
+import { figure, spreadOf, type WanResult } from "../harness/results.ts";
 import { positive } from "../harness/variables.ts";
 
 /** A round takes most of a minute. */
@@ -17,9 +17,17 @@ export async function timed(work: () => Promise<unknown>): Promise<number> {
   return elapsedMs();
 }
 
-export async function inRounds<Times>(measure: (round: number) => Promise<Times>): Promise<readonly Times[]> {
+/** Prints each round as it ends. */
+export async function inRounds<Times extends object>(
+  measure: (round: number) => Promise<Times>,
+): Promise<readonly Times[]> {
   const length = Math.min(ROUNDS_MAX, Math.ceil(positive("ROUNDS", ROUNDS_DEFAULT)));
-  return await Array.fromAsync({ length }, async (_, round) => await measure(round));
+  return await Array.fromAsync({ length }, async (_, round) => {
+    const times = await measure(round);
+    const values = Object.entries(times).map(([name, value]) => `${name} ${figure(Number(value))}`);
+    process.stdout.write(`round ${round + 1} of ${length}: ${values.join(", ")}\n`);
+    return times;
+  });
 }
 
 /** Measures our nodes and skopeo in each round, in an order that is reversed every other time. */

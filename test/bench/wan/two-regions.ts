@@ -1,19 +1,25 @@
-/** A lab of eu and one far region: its own latency, a limited bandwidth, and mutual TLS between the nodes. */
-import { type Lab, startLab } from "../../../cluster-sim/lab/lab.ts";
-import { isMeshedWithin } from "../../../cluster-sim/lab/mesh.ts";
+/** Nodes in eu and in one far region, with a link between the regions and mutual TLS between the nodes. */
+import { addressOf as listenerOf } from "../../../cluster-sim/lab/link-proxy.ts";
 import { WAN } from "../../../cluster-sim/lab/network.ts";
-import { TestAuthority } from "../../support/fixtures/certificates.ts";
+import type { TestAuthority } from "../../support/fixtures/certificates.ts";
 import { applyPolicy } from "../../support/fixtures/lazy-policy.ts";
+import type { S3Server } from "../../support/servers/s3-server.ts";
+import { startRelay } from "../../support/upstreams/relay.ts";
+import { type LinkedNodes, startLinkedNodes } from "../../support/wan/linked-nodes.ts";
+import { openProxyLink } from "../../support/wan/proxy-link.ts";
+import type { LinkShape, WanLink } from "../../support/wan/wan-link.ts";
 import { type ServerPool, withServerPool } from "../harness/contestants.ts";
 import { type Address, headerOf } from "../harness/exchange.ts";
 import { nameProfiles } from "../harness/profiles.ts";
 import { expectServed, type Image, pushLikeDocker } from "./images.ts";
-import { addressOf, LINK_BYTES_PER_SECOND } from "./link.ts";
+import { addressOf, LINK_BYTES_PER_SECOND, openWanLink } from "./link.ts";
 import { startClock } from "./rounds.ts";
-import { GIVE_UP_MS, StoreWatch, WATCHER } from "./store-watch.ts";
+import { StoreWatch, WATCHER } from "./store-watch.ts";
 
 export type TwoRegions = {
-  readonly lab: Lab;
+  readonly cluster: LinkedNodes;
+  readonly link: WanLink;
+  readonly far: string;
   readonly pool: ServerPool;
   readonly authority: TestAuthority;
   readonly roundTripMs: number;
@@ -24,7 +30,16 @@ export type TwoRegions = {
   readonly watch: StoreWatch;
 };
 
-type Layout = { readonly far: "us" | "ap"; readonly nodesEach?: number };
+type Layout = {
+  readonly far: "us" | "ap";
+  readonly nodesEach?: number;
+  /** By default 50 MiB/s, with the lab's round trip to `far`. */
+  readonly shape?: LinkShape;
+  /** Keeps the proxy even as root, for nodes that must reach other servers on loopback. */
+  readonly isOnLoopback?: boolean;
+  /** Stores the blobs of eu. */
+  readonly s3?: S3Server;
+};
 
 /** Repositories below `eager/` and `concern/`, and those of `alsoEager`, are copied. The others stay where they are. */
 export function policyOf(...alsoEager: readonly string[]): string {
@@ -38,31 +53,34 @@ export function policyOf(...alsoEager: readonly string[]): string {
 }
 
 export async function inTwoRegions<Result>(
-  { far, nodesEach = 1 }: Layout,
+  { far, nodesEach = 1, shape = labShapeTo(far), isOnLoopback = false, s3 }: Layout,
   work: (regions: TwoRegions) => Promise<Result>,
 ): Promise<Result> {
   return await withServerPool(async (pool) => {
-    const authority = await TestAuthority.create(pool.folder);
-    const lab = await startLab({
-      regions: [`eu:${nodesEach}`, `${far}:${nodesEach}`],
-      dataDirectory: pool.folder,
-      configuration: { log: { level: "error" } },
-      configure: async (node) => ({ peers: (await authority.configure(node)).peers }),
-    });
-    try {
-      for (const { pid, name } of lab.nodes) nameProfiles(pid(), name);
-      if (!(await isMeshedWithin(lab.nodes, GIVE_UP_MS))) throw new Error("the nodes do not reach each other");
-      await lab.slow("eu", far, { bytesPerSecond: LINK_BYTES_PER_SECOND });
-      await applyPolicy(lab.node("eu").registry, policyOf());
-      for (const { peer } of lab.nodes) await expectMutualTls(peer, authority);
-      using watch = new StoreWatch(lab.node(far).peer, await authority.issue(WATCHER));
-      await watch.have([]);
-      const [source, target] = [addressOf(lab.node("eu").registry), addressOf(lab.node(far).registry)];
-      return await work({ lab, pool, authority, roundTripMs: WAN[`eu-${far}`] ?? Number.NaN, source, target, watch });
-    } finally {
-      await lab.stop();
-    }
+    await using link = isOnLoopback ? openProxyLink(shape) : await openWanLink(shape, pool.folder);
+    // The S3 server listens on loopback, which a namespace does not share.
+    await using relay =
+      s3 && (await startRelay({ host: link.source.gateway, port: 0 }, addressOf(new URL(s3.config.endpoint).host)));
+    const keys = relay && { storage: { driver: "s3", s3: { ...s3.config, endpoint: `http://${listenerOf(relay)}` } } };
+    const plans = Array.from({ length: nodesEach }, (_, index) => [
+      { name: `eu-${index + 1}`, region: "eu", site: link.source, keys },
+      { name: `${far}-${index + 1}`, region: far, site: link.target },
+    ]);
+    await using cluster = await startLinkedNodes(link, pool.folder, plans.flat());
+    const { authority, nodes, node } = cluster;
+
+    for (const { pid, name } of nodes) nameProfiles(pid, name);
+    await applyPolicy(node("eu").registry, policyOf());
+    for (const { peer } of nodes) await expectMutualTls(peer, authority);
+    using watch = new StoreWatch(node(far).peer, await authority.issue(WATCHER));
+    await watch.have([]);
+    const [source, target] = [addressOf(node("eu").registry), addressOf(node(far).registry)];
+    return await work({ cluster, link, far, pool, authority, roundTripMs: shape.roundTripMs, source, target, watch });
   });
+}
+
+function labShapeTo(far: string): LinkShape {
+  return { roundTripMs: WAN[`eu-${far}`] ?? Number.NaN, bytesPerSecond: LINK_BYTES_PER_SECOND, lossPercent: 0 };
 }
 
 /** Both times count from the upload's first byte. */

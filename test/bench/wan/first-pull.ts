@@ -1,0 +1,103 @@
+/** A client beside the near node pulls an image that only the far node has: there, straight, and through a cache. */
+import { DOCKER_REGISTRY } from "../harness/contestants.ts";
+import { atLeast, medianAtMost, spreadOf, type WanResult } from "../harness/results.ts";
+import { pullWithCurl } from "./curl-pull.ts";
+import { bytesOf, type Image, pushLikeDocker, uniqueImage } from "./images.ts";
+import { BYTES_PER_BYTE_MAX, describeLink, longLink, MIB, scaled, settledBytes } from "./link.ts";
+import { figuresOf, inRounds } from "./rounds.ts";
+import { expectLocal, inTwoRegions, type TwoRegions } from "./two-regions.ts";
+
+/** `aim` is how many times as fast as the straight pull the first one should be. */
+export const PULLS = [
+  { cell: "wan-pull-layers", layers: 6, layerMiB: 16, shape: longLink(200, 0), aim: 1.2 },
+  { cell: "wan-pull-large", layers: 1, layerMiB: 192, shape: longLink(200, 0), aim: 2.3 },
+  { cell: "wan-pull-low-loss", layers: 6, layerMiB: 16, shape: longLink(150, 0.01), aim: 1.5 },
+  { cell: "wan-pull-high-loss", layers: 6, layerMiB: 6, shape: longLink(150, 0.1), aim: 2 },
+] as const;
+
+/** Names of the figures that the chart shows. */
+export const WAYS = {
+  first: "first pull at the near node, s",
+  second: "second pull at the near node, s",
+  straight: "straight from the far node, s",
+  cache: "first pull at docker-registry's cache, s",
+} as const;
+
+export async function measureFirstPull({
+  cell,
+  layers,
+  layerMiB,
+  shape,
+  aim,
+}: (typeof PULLS)[number]): Promise<WanResult> {
+  const sizes = Array.from({ length: layers }, () => scaled(layerMiB * MIB));
+  return await inTwoRegions({ far: "ap", shape }, async (regions) => {
+    const { link, cluster, source } = regions;
+    const far = await link.expose(link.source, source.port);
+    await warmUp(regions);
+    // The order is fixed: during the other two pulls the node closes its idle connections, so it has no head start.
+    const rounds = await inRounds(async (round) => {
+      const image = await pushLazily(regions, sizes);
+      const straightMs = await pullWithCurl(link.target, far, image);
+      const cacheMs = await pullThroughCache(regions, `cache-${round}`, far, image);
+      const first = await pullAtNearNode(regions, image);
+      const secondMs = await pullWithCurl(link.target, cluster.node("ap").registry, image);
+      return { ...first, secondMs, straightMs, cacheMs };
+    });
+
+    const toStraight = spreadOf(rounds.map(({ straightMs, firstMs }) => straightMs / firstMs));
+    const carried = rounds.map(({ bytesPerByte }) => bytesPerByte);
+    return {
+      cell,
+      about: `${layers} × ${scaled(layerMiB * MIB) / MIB} MiB, ${describeLink(link)}`,
+      rounds: rounds.length,
+      figures: figuresOf(rounds, {
+        [WAYS.first]: ({ firstMs }) => firstMs / 1000,
+        [WAYS.second]: ({ secondMs }) => secondMs / 1000,
+        [WAYS.straight]: ({ straightMs }) => straightMs / 1000,
+        [WAYS.cache]: ({ cacheMs }) => cacheMs / 1000,
+      }),
+      against: [
+        { name: "straight pull", ratio: toStraight },
+        { name: DOCKER_REGISTRY, ratio: spreadOf(rounds.map(({ cacheMs, firstMs }) => cacheMs / firstMs)) },
+      ],
+      judgements: [
+        atLeast(`${cell} to the straight pull`, toStraight, aim),
+        medianAtMost(`${cell}, bytes on the link per byte`, carried, BYTES_PER_BYTE_MAX),
+      ],
+    };
+  });
+}
+
+/** Starts the nodes' threads, and uses the connection that they keep: under loss, a new one is faster than a used one. */
+export async function warmUp(regions: TwoRegions): Promise<void> {
+  await pullAtNearNode(regions, await pushLazily(regions, [4 * MIB]));
+}
+
+export async function pushLazily({ source, watch }: TwoRegions, layerSizes: readonly number[]): Promise<Image> {
+  const image = uniqueImage("lazy/app", layerSizes);
+  await pushLikeDocker(source, image);
+  await watch.untilKnown([image]);
+  return image;
+}
+
+export async function pullAtNearNode(
+  regions: TwoRegions,
+  image: Image,
+): Promise<{ readonly firstMs: number; readonly bytesPerByte: number }> {
+  const { link, target, watch } = regions;
+  const before = await settledBytes(link);
+  await watch.expectNotStored(image);
+  const firstMs = await pullWithCurl(link.target, `${target.host}:${target.port}`, image);
+  await watch.untilStored([image]);
+  await expectLocal(regions, [image]);
+  return { firstMs, bytesPerByte: ((await settledBytes(link)) - before) / bytesOf([image]) };
+}
+
+/** The cache is stopped afterwards, because it may go on downloading after its client has finished. */
+async function pullThroughCache({ pool, link }: TwoRegions, name: string, far: string, image: Image): Promise<number> {
+  const { address, pid } = await pool.startDockerRegistry(name, `http://${far}`, undefined, { site: link.target });
+  const tookMs = await pullWithCurl(link.target, `${address.host}:${address.port}`, image);
+  await pool.stop(pid);
+  return tookMs;
+}

@@ -1,0 +1,87 @@
+/** Real nodes at the sites of a link, with mutual TLS between them. Clients use plain HTTP. */
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { anyPorts } from "../../../cluster-sim/lab/free-ports.ts";
+import { isMeshedWithin } from "../../../cluster-sim/lab/mesh.ts";
+import { NodeProcess } from "../../../cluster-sim/lab/node-process.ts";
+import { nodesCalled } from "../../../cluster-sim/lab/topology.ts";
+import { invariant } from "../../../shared/invariant.ts";
+import { PROJECT } from "../deploy/programs.ts";
+import { WAIT_MS_MAX } from "../eventually.ts";
+import { TestAuthority } from "../fixtures/certificates.ts";
+import type { Site, WanLink } from "./wan-link.ts";
+
+const MERIDIAN = join(PROJECT, "nodes/cli/meridian");
+
+type NodePlan = {
+  readonly name: string;
+  readonly region: string;
+  readonly site: Site;
+  /** The `meridian` of another release. */
+  readonly program?: string | undefined;
+  /** Further keys of its configuration. */
+  readonly keys?: object | undefined;
+};
+
+/** The listeners are `host:port`. */
+type LinkedNode = Readonly<Record<"name" | "region" | "registry" | "peer" | "ops", string>> & { readonly pid: number };
+
+export type LinkedNodes = AsyncDisposable & {
+  readonly authority: TestAuthority;
+  readonly nodes: readonly LinkedNode[];
+  /** Returns the node with this name, or the first of this region. */
+  readonly node: (name: string) => LinkedNode;
+};
+
+/** Resolves when the nodes reach each other. Their data and logs are in `folder`. */
+export async function startLinkedNodes(
+  link: WanLink,
+  folder: string,
+  plans: readonly NodePlan[],
+): Promise<LinkedNodes> {
+  const authority = await TestAuthority.create(folder, [link.source.host, link.target.host]);
+  await using starting = new AsyncDisposableStack();
+  const { registries, peers, ops, reservation } = await anyPorts(plans.length);
+  starting.use(reservation);
+  const placed = await Array.fromAsync(plans, async (plan, index) => {
+    const at = (ports: readonly number[]): string => `${plan.site.host}:${ports[index]}`;
+    const listen = { registry: at(registries), peer: at(peers), ops: at(ops) };
+    return { ...plan, listen, exposed: await link.expose(plan.site, peers[index] ?? 0) };
+  });
+
+  const configured = await Array.fromAsync(placed, async ({ name, region, site, program = MERIDIAN, keys, listen }) => {
+    const routes = placed
+      .filter((other) => other.name !== name)
+      .map((other) => [other.name, other.site === site ? other.listen.peer : other.exposed]);
+    const data = join(folder, name);
+    const config = {
+      node: name,
+      region,
+      cluster: "lab",
+      data,
+      listen,
+      insecure: true,
+      join: routes.map(([, address]) => address),
+      routes: routes.map((pair) => pair.join("=")),
+      peers: (await authority.configure(name)).peers,
+      log: { level: "error" },
+      ...keys,
+    };
+    const files = { config: `${data}.yaml`, log: `${data}.log`, fullDiskMarker: `${data}.full` };
+    await writeFile(files.config, JSON.stringify(config));
+    const child = new NodeProcess(name, files, listen.ops, [...site.prefix, program]);
+    return { name, region, ...listen, child };
+  });
+  starting.defer(async () => {
+    await Promise.all(configured.map(async ({ child }) => await child.stop()));
+  });
+  const nodes = await Promise.all(
+    configured.map(async ({ child, ...node }) => {
+      await child.start();
+      invariant(child.pid !== undefined, "a node that has started runs");
+      return { ...node, pid: child.pid };
+    }),
+  );
+  if (!(await isMeshedWithin(nodes, WAIT_MS_MAX))) throw new Error("the nodes do not reach each other");
+  return Object.assign(starting.move(), { authority, nodes, node: (name: string) => nodesCalled(name, nodes)[0] });
+}
