@@ -12,7 +12,6 @@ import { spawnSync } from "node:child_process";
 import { networkInterfaces } from "node:os";
 import process from "node:process";
 import { codeOf } from "../../../nodes/platform/system/system-error.ts";
-import { LAST_RELEASE } from "../deploy/release.ts";
 
 export type Availability =
   | { readonly available: true; readonly reason: "" }
@@ -54,6 +53,7 @@ type Requirement = {
 };
 
 const PROBE_TIMEOUT_MS = 20_000;
+const FIRST_RELEASE_COMMIT = "4976a135";
 const AVAILABLE: Availability = { available: true, reason: "" };
 
 function absent(reason: string): Availability {
@@ -185,7 +185,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   history: {
     requiredBy: "REQUIRE_TOOLS",
     remedy: "git fetch --unshallow",
-    probe: () => probeProgram("git", ["cat-file", "-t", LAST_RELEASE.commit], "the clone lacks the last release"),
+    probe: () => probeProgram("git", ["cat-file", "-t", FIRST_RELEASE_COMMIT], "the clone lacks earlier releases"),
   },
   linux: {
     requiredBy: "REQUIRE_ROOT",

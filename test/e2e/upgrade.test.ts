@@ -1,34 +1,53 @@
-/** Upgrades real processes of earlier releases. It takes them from the git history, which a shallow clone lacks. */
+/** Upgrades real processes of the last release, and in a soak those of every release. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { cp, mkdir, readdir, readFile, symlink, writeFile } from "node:fs/promises";
+import { cp, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { LabAccess } from "../../nodes/cli/lab/lab-access.ts";
 import { VERSION } from "../../shared/version.ts";
 import { type } from "../support/clients/cli-session.ts";
-import { PROJECT, run } from "../support/deploy/programs.ts";
+import { PROJECT } from "../support/deploy/programs.ts";
+import { LAST_RELEASE, unpackRelease } from "../support/deploy/release.ts";
 import { eventually } from "../support/eventually.ts";
 import { reservedPort } from "../support/reserved-port.ts";
+import { effort, IS_SOAK } from "../support/runner/effort.ts";
+import { needs } from "../support/runner/requirements.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 
-/** `newKey` is a part of the policy that the release cannot read. A release that `caches` is given an upstream. */
-const RELEASES = [
+type Release = {
+  readonly commit: string;
+  readonly version: string;
+  /** It is given an upstream. */
+  readonly caches: boolean;
+  readonly hasEdges: boolean;
+  /** A part of the policy that it cannot read, and the peer protocol by which others know that. */
+  readonly tooOld?: { readonly newKey: object; readonly protocol: number };
+};
+
+const CURRENT = join(PROJECT, "nodes/cli/meridian");
+/** The cache doubles the pushes and pulls. */
+const LAST: Release = { ...LAST_RELEASE, caches: IS_SOAK, hasEdges: true };
+const EARLIER: readonly Release[] = [
   {
     commit: "4976a135",
     version: "0.1.0",
-    protocol: 2,
     caches: false,
-    newKey: { upstreams: [{ prefix: "hub", url: `http://127.0.0.1:${await reservedPort()}` }] },
+    hasEdges: false,
+    tooOld: {
+      protocol: 2,
+      newKey: { upstreams: [{ prefix: "hub", url: `http://127.0.0.1:${await reservedPort()}` }] },
+    },
   },
   {
     commit: "9bd62fee",
     version: "0.2.0",
-    protocol: 3,
     caches: true,
-    newKey: { retention: [{ match: "ci/**", keepImages: 3 }] },
+    hasEdges: false,
+    tooOld: { protocol: 3, newKey: { retention: [{ match: "ci/**", keepImages: 3 }] } },
   },
 ];
+const RELEASES = effort([LAST], [...EARLIER, LAST]);
 const POLICY = {
   replication: [
     { match: "team/**", regions: { "*": "eager" }, writeConcern: { regions: 2, timeout: "60s" } },
@@ -46,14 +65,15 @@ function digestIn(output: string): string {
   return digest;
 }
 
-describe.each(RELEASES)("release $version", async ({ commit, version, protocol, caches, newKey }) => {
+describe.each(RELEASES)("release $version", async ({ commit, version, caches, hasEdges, tooOld }) => {
   const { path: root, remove } = await temporaryFolder();
-  const released = join(root, "release");
   const access = new LabAccess(root);
   const [eu, us, ap] = [await newRegion("eu"), await newRegion("us"), await newRegion("ap")];
   const regions = [eu, us, ap];
   /** A lone node without accounts. */
   const upstream = await newNode("upstream");
+  /** The first is upgraded before its hub, and the second after it. */
+  const edges = hasEdges ? [await newEdge("shop"), await newEdge("ship")] : [];
   const policy = caches
     ? { ...POLICY, upstreams: [{ prefix: "hub", url: `http://${upstream.listen.registry}` }] }
     : POLICY;
@@ -85,16 +105,23 @@ describe.each(RELEASES)("release $version", async ({ commit, version, protocol, 
     return { ...(await newNode(region)), ...(await access.secure(`${region}-1`)) };
   }
 
-  async function start(region: NodeConfig, project: string): Promise<void> {
+  async function newEdge(name: string) {
+    const follow = { url: `https://${eu.listen.registry}`, match: "team/**" };
+    // The robot's login.
+    return { ...(await newNode(name)), follow, upstreamAuthFile: join(root, "ci/config.json") };
+  }
+
+  function isMember({ node }: NodeConfig): boolean {
+    return regions.some((region) => region.node === node);
+  }
+
+  async function start(region: NodeConfig, program: string): Promise<void> {
     const file = `${region.data}.json`;
-    const others = region === upstream ? [] : regions.filter(({ node }) => node !== region.node);
+    const others = isMember(region) ? regions.filter(({ node }) => node !== region.node) : [];
     await writeFile(file, JSON.stringify({ ...region, join: others.map(({ listen }) => listen.peer) }));
     const words = ["serve", "--config", file, "--stop-with-input"];
-    const env = { ...process.env, MERIDIAN_NO_DOWNLOAD: "1" };
-    processes.set(
-      region,
-      spawn(join(project, "nodes/cli/meridian"), words, { env, stdio: ["pipe", "ignore", "ignore"] }),
-    );
+    const env = { ...process.env, NODE_EXTRA_CA_CERTS: access.caFile };
+    processes.set(region, spawn(program, words, { env, stdio: ["pipe", "ignore", "ignore"] }));
     const isReady = async () => (await fetch(`http://${region.listen.ops}/readyz`).catch(() => undefined))?.ok === true;
     await eventually(isReady, PATIENCE_MS);
   }
@@ -108,7 +135,7 @@ describe.each(RELEASES)("release $version", async ({ commit, version, protocol, 
   async function meridian(who: string, node: NodeConfig, line: string, input = ""): Promise<string> {
     const { listen } = node;
     const environment = {
-      MERIDIAN_SERVER: `${node === upstream ? "http" : "https"}://${listen.registry}`,
+      MERIDIAN_SERVER: `${isMember(node) ? "https" : "http"}://${listen.registry}`,
       MERIDIAN_CA_FILE: access.caFile,
       DOCKER_CONFIG: join(root, who),
     };
@@ -122,13 +149,9 @@ describe.each(RELEASES)("release $version", async ({ commit, version, protocol, 
     return await meridian("admin", eu, `policy apply ${root}/policy.yaml`);
   }
 
-  async function startReleasedCluster(): Promise<void> {
-    await mkdir(released);
-    await run("git", ["archive", "--output", `${released}.tar`, commit]);
-    await run("tar", ["-xf", `${released}.tar`, "-C", released]);
-    await symlink(join(PROJECT, "node_modules"), join(released, "node_modules"));
+  async function startReleasedCluster(released: string): Promise<void> {
     await Promise.all(regions.map(async (region) => await start(region, released)));
-    if (caches) await start(upstream, PROJECT);
+    if (caches) await start(upstream, CURRENT);
 
     const logIn = async (who: string, password: string) => {
       for (const region of regions) await meridian(who, region, `login HOST -u ${who} --password-stdin`, password);
@@ -146,11 +169,12 @@ describe.each(RELEASES)("release $version", async ({ commit, version, protocol, 
     await meridian("admin", eu, "verify");
     await logIn("reader", "a long password");
     await logIn("ci", token);
+    await Promise.all(edges.map(async (edge) => await start(edge, released)));
   }
 
   let pulls = 0;
   /** Pulls into a new folder, so that every layer is read. */
-  async function pull(region: Region, image: string, who = "reader"): Promise<string> {
+  async function pull(region: NodeConfig, image: string, who = "reader"): Promise<string> {
     pulls += 1;
     return digestIn(await meridian(who, region, `pull HOST/${image} oci:${root}/pulled-${pulls}`));
   }
@@ -202,14 +226,28 @@ describe.each(RELEASES)("release $version", async ({ commit, version, protocol, 
     await underLoad(others, async () => {
       await stop(region);
       await cp(region.data, copy.data, { recursive: true });
-      await start(region, PROJECT);
+      await start(region, CURRENT);
       const status = async () => await meridian("admin", region, "status").catch(String);
       await expect.poll(status, { timeout: PATIENCE_MS }).toContain("3 of 3 nodes reachable");
     });
     await underLoad(regions);
   }
 
-  async function expectCalledTooOld({ node }: Region, others: readonly Region[]): Promise<void> {
+  /** Unlike a pull, this fetches nothing: the edges must copy the images by themselves. */
+  async function expectEdgesToFollow(): Promise<void> {
+    for (const edge of edges) {
+      for (const image of pushed.keys()) {
+        await meridian("stranger", edge, `wait HOST/${image} --level resident --timeout ${PATIENCE_MS}ms`);
+      }
+    }
+  }
+
+  async function restart(node: NodeConfig, program: string): Promise<void> {
+    await stop(node);
+    await start(node, program);
+  }
+
+  async function expectCalledTooOld({ node }: Region, others: readonly Region[], protocol: number): Promise<void> {
     for (const other of others) {
       const status = async () => await meridian("admin", other, "status").catch(String);
       await expect
@@ -229,16 +267,24 @@ describe.each(RELEASES)("release $version", async ({ commit, version, protocol, 
   }
 
   test("a cluster is upgraded node by node under pushes and pulls, and loses nothing", {
+    ...needs("history"),
     timeout: 900_000,
   }, async () => {
-    const withNewKey = { ...policy, ...newKey };
-    await startReleasedCluster();
+    const withNewKey = { ...policy, ...tooOld?.newKey };
+    const released = await unpackRelease(commit, join(root, "release"));
+    await startReleasedCluster(released);
     await underLoad(regions);
     for (const region of regions) {
       await pullThrough([region], cachedByRelease.getOrInsert(region.node, new Map()), region.region);
     }
     const grants = await meridian("admin", eu, "access list");
 
+    if (edges[0] !== undefined) {
+      await expectEdgesToFollow();
+      await restart(edges[0], CURRENT);
+      await underLoad(regions);
+      await expectEdgesToFollow();
+    }
     await upgrade(eu);
     expect(await versions()).toEqual([version, version, VERSION]);
     // A tag is moved at a node of each release, and rolled back at one of the other.
@@ -253,7 +299,7 @@ describe.each(RELEASES)("release $version", async ({ commit, version, protocol, 
       expect(digestIn(await meridian("ci", other, "rollback HOST/team/app:stable"))).toBe(previous);
     }
     await upgrade(us);
-    await expect(applyPolicy(withNewKey)).rejects.toThrow("ap-1");
+    if (tooOld !== undefined) await expect(applyPolicy(withNewKey)).rejects.toThrow("ap-1");
     await upgrade(ap);
 
     await expect.poll(versions).toEqual([VERSION, VERSION, VERSION]);
@@ -268,20 +314,27 @@ describe.each(RELEASES)("release $version", async ({ commit, version, protocol, 
     expect(await meridian("admin", ap, "verify --deep")).toMatch(/eu-1 .* equal.*\nus-1 .* equal/);
     const history = async (region: Region) => await meridian("admin", region, "history HOST/team/app:stable");
     expect([await history(us), await history(ap)]).toEqual([await history(eu), await history(eu)]);
-    await applyPolicy(withNewKey);
-    expect(await meridian("admin", eu, "policy show")).toContain(Object.keys(newKey).join());
+    await expectEdgesToFollow();
+    if (tooOld !== undefined) {
+      await applyPolicy(withNewKey);
+      expect(await meridian("admin", eu, "policy show")).toContain(Object.keys(tooOld.newKey).join());
 
-    // A node that goes back to the release can no longer obey the policy.
-    await stop(ap);
-    await start(ap, released);
-    await stop(us);
-    await start(us, PROJECT);
-    await expectCalledTooOld(ap, [eu, us]);
+      // A node that goes back to the release can no longer obey the policy.
+      await restart(ap, released);
+      await restart(us, CURRENT);
+      await expectCalledTooOld(ap, [eu, us], tooOld.protocol);
+    }
 
-    // In a cluster, peers would repair what an upgrade lost. So each copy is upgraded with no peer running.
+    // In a cluster, peers would repair what an upgrade lost. So each edge and copy is upgraded with no peer running.
     await Promise.all(regions.map(stop));
+    for (const edge of edges) {
+      await restart(edge, CURRENT);
+      expect(await readdir(edge.data)).not.toContainEqual(expect.stringContaining("meta.damaged"));
+      for (const [image, digest] of pushed) expect(await pull(edge, image, "stranger")).toBe(digest);
+      await stop(edge);
+    }
     for (const [copy, images] of copies) {
-      await start(copy, PROJECT);
+      await start(copy, CURRENT);
       await expectToServe(copy, images, grants);
       await stop(copy);
     }
