@@ -1,7 +1,6 @@
 /** Bugs planted into the production code must be found, each within some seeds, to prove that the simulator would notice. */
 import { describe, expect, test } from "vitest";
 import { DELIBERATE_BUGS } from "../../support/bugs/deliberate-bugs.ts";
-import { sample } from "../../support/runner/effort.ts";
 import { findingsOf, simulate } from "../../support/simulated/simulate.ts";
 
 /** Number of seeds within which a bug must be found. */
@@ -11,7 +10,7 @@ const SEARCH_MS_MAX = 1_800_000;
 const ANY_PROMISE = /^ {2}(?:I\d+ |counters agree|staleness as told|reports are true|as the story says)/m;
 
 describe("the simulator finds a planted bug", () => {
-  test.for(sample(DELIBERATE_BUGS, 2))("$name", { timeout: SEARCH_MS_MAX }, async (bug) => {
+  test.for(DELIBERATE_BUGS)("$name", { timeout: SEARCH_MS_MAX }, async (bug) => {
     const { name, breaks, scenario = "swarm", seed = 1 } = bug;
     const runs = ["--ticks", "12", "--scenario", scenario];
     const seeds = ["--seed", `${seed}`, "--count", `${SEEDS_OF_BUG}`, "--first"];

@@ -1,13 +1,12 @@
 /** Tests the harness itself: it must catch toy stores with one known fault each, and find nothing in one without. */
 import { describe, expect, test } from "vitest";
-import { effort, sample } from "../support/runner/effort.ts";
 import { needs } from "../support/runner/requirements.ts";
 import { inSandbox } from "../support/torture/enter-sandbox.ts";
 import type { FaultKind } from "../support/torture/harness/oracle.ts";
 import type { ToyFault } from "../support/torture/toy-faults.ts";
 
-/** In a soak, enough for two sharp cuts per kind of operation. */
-const HONEST_CYCLES = effort(4, 32);
+/** Enough for two sharp cuts per kind of operation. */
+const HONEST_CYCLES = 32;
 const CYCLES_MAX = 48;
 const SEED = "toys";
 
@@ -21,7 +20,7 @@ const CAUGHT_AS: readonly (readonly [ToyFault, FaultKind])[] = [
 ];
 
 describe("the torture harness", needs("linux", "root", "mounts"), () => {
-  test.each(sample(CAUGHT_AS, 2))("detects a toy store with the fault %s, by what is %s", async (fault, kind) => {
+  test.each(CAUGHT_AS)("detects a toy store with the fault %s, by what is %s", async (fault, kind) => {
     const { faults } = await inSandbox.cuts("toy", { seed: SEED, cycles: CYCLES_MAX, fault, kind });
 
     expect(faults.map((found) => found.kind)).toContain(kind);
