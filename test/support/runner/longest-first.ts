@@ -1,17 +1,28 @@
-/** Starts the files that take minutes first: the last of them would otherwise run alone, with a processor idle. */
+/** Starts the longest files first: at the end of a phase, one of them would run alone, with a processor idle. */
+import { relative } from "node:path";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
-
-const LONGEST = ["power-cut", "kill-control", "corruption", "seeds", "stories", "replication-schedules", "wire"];
+import { type FileSeconds, RECORDED, readSeconds } from "./file-seconds.ts";
 
 export class LongestFirst extends BaseSequencer {
-  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+  override async sort(specifications: TestSpecification[]): Promise<TestSpecification[]> {
     // oxlint-disable-next-line unicorn/no-array-sort -- the runner's own order of files, and no array's
-    const kinds = Map.groupBy(await super.sort(files), ({ project }) => project.name);
-    return [...kinds.values()].flatMap((kind) => kind.toSorted((left, right) => placeOf(left) - placeOf(right)));
+    const files = (await super.sort(specifications)).map((specification) => ({
+      specification,
+      path: relative(this.ctx.config.root, specification.moduleId),
+      kind: specification.project.name,
+    }));
+    return longestFirst(files, readSeconds(RECORDED)).map(({ specification }) => specification);
   }
 }
 
-function placeOf({ moduleId }: TestSpecification): number {
-  const place = LONGEST.findIndex((name) => moduleId.endsWith(`/${name}.test.ts`));
-  return place < 0 ? LONGEST.length : place;
+/**
+ * The files of a kind stay together, because a worker is replaced whenever the kind changes, and loads the sources anew.
+ * The kind with the longest file comes first. Files without a time end their kind, in the given order.
+ */
+export function longestFirst<File extends { readonly path: string; readonly kind: string }>(
+  files: readonly File[],
+  seconds: FileSeconds,
+): readonly File[] {
+  const sorted = files.toSorted((left, right) => (seconds.get(right.path) ?? 0) - (seconds.get(left.path) ?? 0));
+  return [...Map.groupBy(sorted, ({ kind }) => kind).values()].flat();
 }

@@ -1,11 +1,10 @@
 /** Prints a line as each kind of test ends, records how long each file took, and says how to repeat the run. */
-import { mkdirSync, writeFileSync } from "node:fs";
 import process from "node:process";
 import type { Reporter, TestModule, TestSpecification } from "vitest/node";
 import { IS_SOAK } from "./effort.ts";
+import { LAST_RUN, writeSeconds } from "./file-seconds.ts";
 import type { Suite } from "./suites.ts";
 
-const CACHE = new URL("../../../.cache/", import.meta.url);
 const TARGETS: Readonly<Record<Suite, string>> = { basic: "test", rest: "test-rest", all: "test-all" };
 
 export class ProgressReporter implements Reporter {
@@ -28,10 +27,7 @@ export class ProgressReporter implements Reporter {
   }
 
   onTestRunEnd(modules: readonly TestModule[]): void {
-    const longestFirst = modules.toSorted((left, right) => secondsOf(right) - secondsOf(left));
-    const lines = longestFirst.map((module) => `${secondsOf(module).toFixed(1)}\t${module.relativeModuleId}\n`);
-    mkdirSync(CACHE, { recursive: true });
-    writeFileSync(new URL("test-seconds.tsv", CACHE), lines.join(""));
+    writeSeconds(LAST_RUN, new Map(modules.map((module) => [module.relativeModuleId, secondsOf(module)])));
 
     const failed = modules.filter((module) => !module.ok()).map(({ relativeModuleId }) => relativeModuleId);
     if (failed.length > 0) process.stdout.write(`Replay: ${this.#replay} FILES="${failed.join(" ")}"\n`);
