@@ -15,6 +15,10 @@ OWN_NODE := .node/installed-$(NODE_VERSION)
 export PATH := $(CURDIR)/.node/bin:$(PATH)
 endif
 
+# The make of macOS looks up the program of a simple line on the PATH that it was given, and not on the exported one.
+NODE := env node
+# A version manager may tie `npm` to an older Node, where it refuses this package or leaves out native parts.
+NPM := $(NODE) "$$(npm exec --call 'echo "$$npm_execpath"')"
 BIN := node_modules/.bin
 INSTALLED := node_modules/.installed
 CONSOLE := nodes/console/dist/index.html
@@ -24,7 +28,7 @@ KEYCLOAK := .cache/keycloak-$(KEYCLOAK_VERSION)
 SVELTE_CHECK := .cache/svelte-check
 VITEST := $(BIN)/vitest run --config test/vitest.config.ts
 
-.PHONY: help setup run demo test test-all test-rest check unit sim e2e containers kubernetes keycloak bench fuzz torture soak docs proto image console bundle clean
+.PHONY: help setup run demo test test-all test-rest test-times check unit sim e2e containers kubernetes keycloak bench fuzz torture soak docs proto image console bundle clean
 .PHONY: check-types check-console check-lint check-format check-dead check-tidy
 
 help: ## list the targets
@@ -47,12 +51,15 @@ test-all: console bundle ## run every test that this machine can run; REQUIRE_DO
 test-rest: console bundle ## run what test-all adds to test
 	@MERIDIAN_SUITE=rest MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(FILES)
 
+test-times: setup ## record how long the files of the last run took, so that the longest start first
+	@$(NODE) test/support/runner/record-times.ts
+
 soak: console bundle ## all tests with their sweeps in full: all seeds, power cuts and planted bugs; FILES=… picks some
 	@MERIDIAN_SOAK=1 $(VITEST) $(FILES)
 
-check: setup ## types, lint, format, dead code and the architecture
+check: setup ## types, lint, format, dead code and the architecture; TIDY=0 leaves the last to make test
 	@$(MAKE) --no-print-directory -k -j2 $(if $(filter output-sync,$(.FEATURES)),--output-sync=target) \
-		check-types check-console check-lint check-format check-dead check-tidy
+		check-types check-console check-lint check-format check-dead $(if $(filter 0,$(TIDY)),,check-tidy)
 
 unit: setup ## tests that start no process: tidy, unit, property, contract, storage
 	@$(VITEST) --project tidy --project unit --project property --project contract --project storage
@@ -61,12 +68,12 @@ sim: setup ## run the simulator: SEED=n COUNT=n TICKS=seconds SCENARIO=swarm|…
 ifeq ($(SCENARIO),lab)
 	@LAB_CYCLES=$(or $(COUNT),100) LAB_SEED=$(or $(SEED),1) $(VITEST) --reporter=default --project e2e test/e2e/histories.test.ts
 else ifeq ($(SCENARIO),membership)
-	@node cluster-sim/membership/main.ts --seed $(or $(SEED),1) --count $(or $(COUNT),100) --hours $(or $(HOURS),100) \
+	@$(NODE) cluster-sim/membership/main.ts --seed $(or $(SEED),1) --count $(or $(COUNT),100) --hours $(or $(HOURS),100) \
 		$(if $(NODES),--nodes $(NODES))
 else ifeq ($(SCENARIO),spread)
-	@node --max-old-space-size=8192 cluster-sim/spread/main.ts
+	@$(NODE) --max-old-space-size=8192 cluster-sim/spread/main.ts
 else
-	@node cluster-sim/main.ts --seed $(or $(SEED),1) --count $(or $(COUNT),1) --ticks $(or $(TICKS),60) \
+	@$(NODE) cluster-sim/main.ts --seed $(or $(SEED),1) --count $(or $(COUNT),1) --ticks $(or $(TICKS),60) \
 		--scenario $(or $(SCENARIO),swarm) $(if $(REPLAY),--replay $(REPLAY)) $(if $(SVG),--svg $(SVG)) \
 		$(if $(filter 1,$(TWICE)),--twice) $(if $(filter 1,$(VERBOSE)),--verbose) $(if $(filter 1,$(SHRINK)),--shrink) \
 		$(if $(JOBS),--jobs $(JOBS)) $(if $(filter 1,$(HELP)),--help)
@@ -82,7 +89,7 @@ kubernetes: console bundle ## run the manual's two regions as pods of an isolate
 	@test/kubernetes/sandbox $(VITEST) --reporter=verbose --bail=1
 
 keycloak: console bundle $(KEYCLOAK)/bin/kc.sh ## log in at a real Keycloak, and pull in another region; needs Java 17, Maven, chromium, skopeo
-	@MERIDIAN_TEST_KEYCLOAK=$(abspath $(KEYCLOAK)) $(VITEST) --reporter=verbose
+	@MERIDIAN_TEST_KEYCLOAK="$(abspath $(KEYCLOAK))" $(VITEST) --reporter=verbose
 
 $(KEYCLOAK)/bin/kc.sh:
 	@mvn -q -B dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:$(KEYCLOAK_VERSION):tar.gz -DoutputDirectory=.cache
@@ -90,14 +97,14 @@ $(KEYCLOAK)/bin/kc.sh:
 
 bench: console bundle ## compare with docker-registry and PEERS="name=http://host:port …": CELLS=GET-4K,push ROUNDS=n SECONDS=n
 	@command -v docker-registry >/dev/null || { echo "make bench: needs docker-registry; apt-get install docker-registry" >&2; exit 1; }
-	@node test/bench/main.ts
+	@$(NODE) test/bench/main.ts
 
 fuzz: setup ## fuzz every parser, guided by coverage: SECONDS=n TARGET=name SEED=n KEEP=1 INPUT=file
-	@node test/fuzz/main.ts --seconds $(or $(SECONDS),5) --seed $(or $(SEED),1) $(if $(TARGET),--target $(TARGET)) \
+	@$(NODE) test/fuzz/main.ts --seconds $(or $(SECONDS),5) --seed $(or $(SEED),1) $(if $(TARGET),--target $(TARGET)) \
 		$(if $(filter 1,$(KEEP)),--keep) $(if $(INPUT),--input $(INPUT))
 
 torture: bundle ## cut the power of a node, fill, fail and corrupt its disk for long, as root on Linux: HOURS=n SEED=text
-	@node test/torture/main.ts --hours $(or $(HOURS),1) $(if $(SEED),--seed $(SEED))
+	@$(NODE) test/torture/main.ts --hours $(or $(HOURS),1) $(if $(SEED),--seed $(SEED))
 
 docs: setup ## write the reference parts of docs/ from the help texts, the schema and the metrics table
 	@$(VITEST) test/manual.test.ts --update
@@ -115,7 +122,7 @@ image: console bundle ## build the container image; IMAGE=NAME names it (meridia
 console: $(CONSOLE) ## build the web console, if its sources have changed
 
 bundle: setup ## bundle the sources for a faster start, if they have changed
-	@node nodes/bundle/build.ts
+	@$(NODE) nodes/bundle/build.ts
 
 clean: ## remove what make brought and built; ./data stays
 	@rm -rf node_modules .node .cache coverage nodes/console/dist nodes/dist
@@ -143,7 +150,7 @@ $(CONSOLE): $(CONSOLE_SOURCES) $(INSTALLED)
 
 # svelte-check needs TypeScript 6 under the name that TypeScript 7 has in node_modules, so it gets a folder of its own.
 $(SVELTE_CHECK)/installed: $(INSTALLED)
-	@npm install --prefix $(@D) --ignore-scripts --no-save --no-package-lock --no-audit --no-fund --loglevel=error \
+	@$(NPM) install --prefix $(@D) --ignore-scripts --no-save --no-package-lock --no-audit --no-fund --loglevel=error \
 		svelte-check@4.8.2 typescript@6.0.3 svelte@$$(node -p "require('svelte/package.json').version") >&2
 	@touch $@
 
@@ -159,5 +166,5 @@ $(SVELTE_CHECK)/installed: $(INSTALLED)
 # npm before 11 knows no allow-list for install scripts. No package here needs its script, so there none may run.
 $(INSTALLED): package.json package-lock.json .npmrc | $(OWN_NODE)
 	@command -v npm >/dev/null || { echo "make: npm is not on PATH; install npm and any Node from 20 on" >&2; exit 1; }
-	@npm ci --loglevel=error $$(npm config ls -l 2>/dev/null | grep -q '^allow-scripts-pending' || echo --ignore-scripts)
+	@$(NPM) ci --loglevel=error $$(npm config ls -l 2>/dev/null | grep -q '^allow-scripts-pending' || echo --ignore-scripts)
 	@touch $@

@@ -17,9 +17,10 @@ fill_cache() (
   mv -f "$work/$3" "$1/" 2>/dev/null || [ -e "$1/${3##*/}" ]
 )
 
+# Runs npm on the Node of PATH, even if a version manager has tied it to another.
 npm_install() {
-  npm install --prefix . --no-global --no-save --no-package-lock --no-audit --no-fund --no-update-notifier \
-    --loglevel=error "$@" >/dev/null
+  node "$(npm exec --no-global --no-update-notifier --call 'echo "$npm_execpath"')" install --prefix . --no-global \
+    --no-save --no-package-lock --no-audit --no-fund --no-update-notifier --loglevel=error "$@" >/dev/null
 }
 
 # The npm package `node` fetches the binary of this platform in its install script. Running it names a missing library.
@@ -33,7 +34,7 @@ download_node() {
 provide_node() {
   echo "meridian: needs Node $NODE_MAJOR_MIN or newer; found $(node --version 2>/dev/null || echo none) on PATH" >&2
   if [ -f "$package/Makefile" ]; then
-    echo "try: make -C $package setup" >&2
+    echo "try: make -C '$package' setup" >&2
     exit 1
   fi
   if may_download; then

@@ -397,12 +397,15 @@ describe("a tar archive", () => {
     expect(names).toEqual(["one", `${long}1`, long, "last"]);
   });
 
-  test("that GNU tar wrote can be read", async () => {
+  test("that the system's tar wrote can be read", async () => {
     const deep = join(folder, "in", "a".repeat(90), "b".repeat(90));
     await mkdir(deep, { recursive: true });
     await writeFile(join(deep, "file"), "x".repeat(1000));
-    for (const format of ["gnu", "ustar", "pax"]) {
-      const archive = execFileSync("tar", ["--format", format, "-C", join(folder, "in"), "-cf", "-", "."]);
+    const isBsd = execFileSync("tar", ["--version"], { encoding: "utf8" }).startsWith("bsdtar");
+    // Otherwise macOS adds an entry `._NAME` for each file with extended attributes.
+    const env = { ...process.env, COPYFILE_DISABLE: "1" };
+    for (const format of [isBsd ? "gnutar" : "gnu", "ustar", "pax"]) {
+      const archive = execFileSync("tar", ["--format", format, "-C", join(folder, "in"), "-cf", "-", "."], { env });
 
       expect(await indexOf(archive)).toEqual([`${"a".repeat(90)}/${"b".repeat(90)}/file`]);
     }

@@ -1,0 +1,36 @@
+/** make must run the Node that it has brought, whichever make and npm the machine has. */
+import { copyFile, mkdir, realpath, writeFile } from "node:fs/promises";
+import { delimiter, join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { PROJECT, run } from "./support/deploy/programs.ts";
+import { temporaryFolder } from "./support/temporary-folder.ts";
+import { readText } from "./support/tidy/source-file.ts";
+
+const BARE_NODE = /^\t[@+\- ]*node .*/gm;
+
+test("no recipe begins with node, which the make of macOS looks up without the exported PATH", () => {
+  expect("a:\n\t@node a.ts\n\t@env node b.ts\n".match(BARE_NODE)).toEqual(["\t@node a.ts"]);
+  expect(readText("Makefile").match(BARE_NODE)).toBeNull();
+});
+
+test("make setup works with an npm that is tied to an older Node, as under asdf", async () => {
+  const { path, remove } = await temporaryFolder();
+  onTestFinished(remove);
+  const cwd = join(await realpath(path), "a clone");
+  await mkdir(cwd);
+  for (const file of ["Makefile", ".npmrc"]) await copyFile(join(PROJECT, file), join(cwd, file));
+  const manifest = { engines: { node: ">=26" }, dependencies: { library: "file:library" } };
+  await writeFile(join(cwd, "package.json"), JSON.stringify(manifest));
+  await mkdir(join(cwd, "library"));
+  await writeFile(join(cwd, "library/package.json"), '{"name":"library","version":"1.0.0"}');
+  const offline = { npm_config_offline: "true", npm_config_cache: join(path, "cache") };
+  const npm = (await run("npm", ["exec", "--call", 'echo "$npm_execpath"'], { cwd, env: offline })).stdout.trim();
+  await run(process.execPath, [npm, "install", "--package-lock-only"], { cwd, env: offline });
+  await writeFile(join(path, "old.cjs"), 'Object.defineProperty(process, "version", { value: "v22.20.0" });');
+  const shim = `#!/bin/sh\nexec "${process.execPath}" --require "${path}/old.cjs" "${npm}" "$@"\n`;
+  await writeFile(join(path, "npm"), shim, { mode: 0o755 });
+  const env = { ...offline, MAKEFLAGS: "", PATH: `${path}${delimiter}${process.env["PATH"]}` };
+
+  await expect(run("npm", ["ci"], { cwd, env })).rejects.toThrow("EBADENGINE");
+  expect((await run("make", ["setup"], { cwd, env })).stdout).toContain("added 1 package");
+});
