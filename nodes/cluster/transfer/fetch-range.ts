@@ -1,44 +1,46 @@
 /**
- * Reads parts of a blob that is not here straight from a holder, without storing them. A part has no digest, so this
- * node relies on the holder, which completes no read before it has verified its copy.
+ * Reads ranges of a blob that is not here. The parts of a download share the transfer of the whole blob. Any other range
+ * is read straight from a holder, and not stored. It has no digest, so this node relies on the holder, which completes no
+ * read before it has verified its copy.
  */
-import { crc32 } from "node:zlib";
-import { LRUCache } from "lru-cache";
+
 import { InvariantError } from "../../../shared/invariant.ts";
 import { BLOB_FETCH_LAST_STALL_MS, RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
 import type { FetchBlob, FetchBlobDeps } from "./fetch-blob.ts";
 import type { FetchedBlob, FetchedFrom } from "./fetched-blob.ts";
 import { findHolders, type HolderFound, type HolderQuestion } from "./find-holders.ts";
+import { isLarge, RangeDemand } from "./range/range-demand.ts";
+import { SharedRange } from "./range/shared-range.ts";
 
 /** A slow client leaves up to a flow-control window in memory. Beyond this many large reads, the disk is the buffer. */
 const LARGE_READS_MAX = 8;
 /** Time for a broken connection to come back: a transfer that finds no holder gives up at once. */
 const RECONNECT_MS = 1_000;
-const TRACKED_BLOBS_MAX = 10_000;
 
-export type FetchRangeDeps = Pick<FetchBlobDeps, "metadata" | "directory" | "clock" | "timers" | "telemetry"> & {
-  readonly fetchBlob: Pick<FetchBlob, "open" | "beginTransfer" | "receivedBytes">;
+export type FetchRangeDeps = Pick<
+  FetchBlobDeps,
+  "metadata" | "blobs" | "directory" | "clock" | "timers" | "telemetry"
+> & {
+  readonly fetchBlob: Pick<FetchBlob, "open" | "openUncounted" | "isUnderWay" | "beginTransfer" | "receivedBytes">;
 };
 
 type RemoteBlob = HolderFound & { readonly repo: RepositoryName };
 
-/** The start of a span that a client has from a holder, with its CRC-32. */
-type Given = { readonly bytes: number; readonly checksum: number };
-const NOTHING_GIVEN: Given = { bytes: 0, checksum: 0 };
-
 export class FetchRange {
   readonly #deps: FetchRangeDeps;
-  readonly #bytesRead = new LRUCache<Digest, number>({ maxSize: TRACKED_BLOBS_MAX, sizeCalculation: () => 1 });
+  readonly #demand: RangeDemand;
   #largeReads = 0;
 
   constructor(deps: FetchRangeDeps) {
     this.#deps = deps;
+    this.#demand = new RangeDemand(deps);
   }
 
   /** Like `FetchBlob.open`, for a caller that will read parts. */
@@ -71,31 +73,97 @@ export class FetchRange {
   }
 
   async *#read(remote: RemoteBlob, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { fetchBlob } = this.#deps;
-    const { digest, size } = remote.blob;
-    // A client that resumes a download needs just what the transfer of the whole blob has yet to bring.
-    const isResuming = span.end === size && span.start <= fetchBlob.receivedBytes(digest);
-    const isCrowded = isLarge(span) && this.#largeReads >= LARGE_READS_MAX;
-    const given = isResuming || isCrowded ? NOTHING_GIVEN : yield* this.#readRemote(remote, span, signal);
-    if (span.start + given.bytes === span.end) return this.#prefetchIfPopular(remote, span.end - span.start);
+    const { fetchBlob, timers } = this.#deps;
+    const { repo, blob } = remote;
+    const range = new SharedRange(timers, blob.digest, span, (few, waiting) =>
+      this.#readFewBytes(remote, few, waiting),
+    );
+    if ((await this.#shouldShare(remote, span, signal)) && (yield* this.#readIfStored(remote, range, signal))) return;
 
-    const whole = await fetchBlob.open(remote.repo, digest, signal);
-    try {
-      if (whole.size !== size) {
-        throw new RegistryError("UNAVAILABLE", { digest }, { message: "holders disagree about the size of the blob" });
+    if (!isLarge(span) || this.#largeReads < LARGE_READS_MAX) {
+      yield* range.fromHolder(this.#readDirect(remote, span, signal));
+      if (span.start + range.sentBytes === span.end) {
+        if (this.#demand.noteDirectRead(blob, span)) fetchBlob.beginTransfer(repo, blob.digest);
+        return;
       }
-      yield* after(given, whole.read(span, signal), digest);
+      await timers.sleep(RECONNECT_MS, signal);
+    }
+    const whole = await this.#openWhole(remote, signal);
+    try {
+      yield* range.fromTransfer(whole, signal);
     } finally {
       await whole.close();
     }
   }
 
-  /** Returns what it has yielded, which is less than `span` if the holder failed. */
-  async *#readRemote(
+  async #shouldShare({ member, blob }: RemoteBlob, span: ByteSpan, signal: AbortSignal): Promise<boolean> {
+    const { fetchBlob, metadata } = this.#deps;
+    const { digest, size } = blob;
+    const [receivedBytes, isUnderWay] = [fetchBlob.receivedBytes(digest), fetchBlob.isUnderWay(digest)];
+    // A client that resumes a download needs just what the transfer of the whole blob has yet to bring.
+    if (span.end === size && span.start <= receivedBytes) return true;
+    if (!isLarge(span) || member.nodeInfo.region === metadata.self.region) return false;
+    // The transfer may have ended during the search.
+    if (!isUnderWay && (await metadata.reader.blobSize(digest)) !== undefined) return true;
+    const missing = { digest, size, missingBytes: size - receivedBytes, isUnderWay };
+    if (!(await this.#demand.noteRequest(missing, span, signal))) return false;
+    return isUnderWay || (await this.#canStore(size)) || fetchBlob.isUnderWay(digest);
+  }
+
+  async #canStore(bytes: number): Promise<boolean> {
+    try {
+      // This checks the fence and the free space, and creates no file.
+      await this.#deps.blobs.stage(bytes);
+      return true;
+    } catch (cause) {
+      if (cause instanceof InvariantError) throw cause;
+      return false;
+    }
+  }
+
+  /** Returns false if the disk fills before the range has begun: without a file, each range would cost the whole blob. */
+  async *#readIfStored(
+    remote: RemoteBlob,
+    range: SharedRange,
+    signal: AbortSignal,
+  ): AsyncGenerator<Uint8Array, boolean> {
+    const whole = await this.#openWhole(remote, signal);
+    const full = new AbortController();
+    whole.stored?.catch((cause: unknown) => {
+      if (cause instanceof OutOfSpaceError && range.sentBytes === 0) full.abort(cause);
+    });
+    try {
+      if (whole.isStreamed === true) return false;
+      yield* range.fromTransfer(whole, AbortSignal.any([signal, full.signal]));
+      return true;
+    } catch (cause) {
+      if (cause instanceof OutOfSpaceError && range.sentBytes === 0) return false;
+      throw cause;
+    } finally {
+      await whole.close();
+    }
+  }
+
+  async #openWhole({ repo, blob: { digest, size } }: RemoteBlob, signal: AbortSignal): Promise<FetchedBlob> {
+    const whole = await this.#deps.fetchBlob.openUncounted(repo, digest, signal);
+    if (whole.size === size) return whole;
+    await whole.close();
+    throw new RegistryError("UNAVAILABLE", { digest }, { message: "holders disagree about the size of the blob" });
+  }
+
+  /** Searches anew, because the first holder may be gone after a long wait. */
+  async *#readFewBytes(remote: RemoteBlob, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const holder = await this.#nearestHolder(remote.repo, remote.blob.digest, signal);
+    if (!signal.aborted) yield* this.#readDirect({ ...remote, ...holder }, span, signal, true);
+  }
+
+  /** Yields less than `span` if the holder fails or `signal` aborts. */
+  async *#readDirect(
     { member, blob, repo }: RemoteBlob,
     span: ByteSpan,
     signal: AbortSignal,
-  ): AsyncGenerator<Uint8Array, Given> {
+    isUrgent = false,
+  ): AsyncGenerator<Uint8Array> {
     const { metadata, telemetry } = this.#deps;
     const link = { source: member.nodeInfo.region, target: metadata.self.region, kind: "blob" } as const;
     const stalled = new AbortController();
@@ -103,61 +171,29 @@ export class FetchRange {
       stalled.abort(new Error("the holder has stalled")),
     );
     let at = span.start;
-    let checksum = 0;
     if (isLarge(span)) this.#largeReads += 1;
     try {
-      const options = { repo, length: span.end - span.start };
-      for await (const chunk of member.link.readBlob(
-        blob.digest,
-        at,
-        AbortSignal.any([signal, stalled.signal]),
-        options,
-      )) {
+      // On the connection for manifests, bytes do not queue behind layers.
+      const options = { repo, length: span.end - span.start, isManifest: isUrgent };
+      const reading = AbortSignal.any([signal, stalled.signal]);
+      for await (const chunk of member.link.readBlob(blob.digest, at, reading, options)) {
         countWanBytes(telemetry, link, chunk.length);
         // An older holder ignores the length.
         const part = chunk.subarray(0, span.end - at);
         at += part.length;
-        if (part.length > 0) checksum = crc32(part, checksum);
         idle.pause();
-        yield part;
+        if (part.length > 0) yield part;
         idle.heard();
         if (at === span.end) break;
       }
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
-      signal.throwIfAborted();
+      if (signal.aborted) return;
       const fields = { digest: blob.digest, node: member.nodeInfo.node, problem: messageOf(cause) };
       telemetry.log("warn", "a peer broke off a range; fetching the whole blob", fields);
-      await this.#deps.timers.sleep(RECONNECT_MS, signal);
     } finally {
       idle.cancel();
       if (isLarge(span)) this.#largeReads -= 1;
     }
-    return { bytes: at - span.start, checksum };
   }
-
-  /** Fetches the blob once its ranges have cost as much as a copy: some clients download every layer in ranges. */
-  #prefetchIfPopular({ repo, blob: { digest, size } }: RemoteBlob, bytes: number): void {
-    const total = (this.#bytesRead.get(digest) ?? 0) + bytes;
-    this.#bytesRead.set(digest, total % size);
-    if (total >= size) this.#deps.fetchBlob.beginTransfer(repo, digest);
-  }
-}
-
-/** Yields what follows `given`. A holder that broke off had perhaps not verified those bytes, so they are compared. */
-async function* after(given: Given, chunks: AsyncIterable<Uint8Array>, digest: Digest): AsyncGenerator<Uint8Array> {
-  let [leftBytes, checksum] = [given.bytes, 0];
-  for await (const chunk of chunks) {
-    const known = chunk.subarray(0, leftBytes);
-    if (known.length > 0) checksum = crc32(known, checksum);
-    leftBytes -= known.length;
-    if (leftBytes === 0 && checksum !== given.checksum) {
-      throw new RegistryError("UNAVAILABLE", { digest }, { message: "another node sent wrong bytes" });
-    }
-    if (known.length < chunk.length) yield chunk.subarray(known.length);
-  }
-}
-
-function isLarge({ start, end }: ByteSpan): boolean {
-  return end - start > RPC_BLOB_CHUNK_BYTES;
 }

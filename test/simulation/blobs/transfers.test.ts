@@ -141,20 +141,25 @@ describe("a range of a blob that is not here", () => {
     const cluster = await lazyCluster(["eu-1", "us-1"]);
     await cluster.at("eu-1").push("app", LARGE);
 
-    for (const start of [0, 4 * MIB]) await cluster.at("us-1").pull("app", LARGE, { start, end: start + 4 * MIB });
+    for (let start = 0; start < LARGE.length; start += MIB) {
+      await cluster.at("us-1").pull("app", LARGE, { start, end: start + MIB });
+    }
     await cluster.world.runFor(5_000);
 
     expect(cluster.holders(LARGE)).toEqual(["eu-1", "us-1"]);
   });
 
-  test("is completed from the whole blob when the connection breaks", async () => {
-    const cluster = await lazyCluster(["eu-1", "us-1"]);
-    const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
-    await eu.push("app", LARGE);
-    cluster.world.after(400, () => cluster.network.reset(eu.name, us.name, false));
+  test.each([MIB, 7 * MIB])(
+    "up to byte %i is completed from the whole blob when the connection breaks",
+    async (end) => {
+      const cluster = await lazyCluster(["eu-1", "us-1"]);
+      const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+      await eu.push("app", LARGE);
+      cluster.world.after(270, () => cluster.network.reset(eu.name, us.name, false));
 
-    await us.pull("app", LARGE, { start: 1, end: 7 * MIB });
+      await us.pull("app", LARGE, { start: 1, end });
 
-    expect(cluster.holders(LARGE)).toEqual(["eu-1", "us-1"]);
-  });
+      expect(cluster.holders(LARGE)).toEqual(["eu-1", "us-1"]);
+    },
+  );
 });

@@ -157,9 +157,9 @@ describe("an invariant failure in a call to a peer is not taken for a peer that 
 
   test("by the read of a range", async () => {
     const node = await PullingNode.start({ holders: [{ region: "us", distanceMs: 10 }] });
-    const { world, metadata, directory, timers, telemetry } = node;
+    const { world, metadata, blobs, directory, timers, telemetry } = node;
     const digest = await node.know(bytesOf(2 * RPC_BLOB_CHUNK_BYTES), ["us"]);
-    const deps = { metadata, directory, timers, telemetry, clock: new SimClock(world), fetchBlob: node.fetch };
+    const deps = { metadata, blobs, directory, timers, telemetry, clock: new SimClock(world), fetchBlob: node.fetch };
     const blob = await world.run(new FetchRange(deps).open(REPO, digest, NEVER));
     override(directory, { readBlob: failInvariant });
 

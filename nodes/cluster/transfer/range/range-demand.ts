@@ -1,0 +1,77 @@
+/**
+ * Tells the parts of a download, which should share one transfer, from ranges that want little of a blob. No request says
+ * which it is, and a shared range ends only when the whole blob is verified. So a range shares only if that wait is in
+ * proportion to what clients have asked for.
+ */
+import { LRUCache } from "lru-cache";
+import { RPC_BLOB_CHUNK_BYTES } from "../../../../shared/limits.ts";
+import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
+import type { Digest } from "../../../../shared/oci/digest.ts";
+import type { Ports } from "../../../ports/ports.ts";
+import type { SizedBlob } from "../../../storage/images/repository-graph.ts";
+
+const MIB = 1024 * 1024;
+/** A closed range up to this size is taken for the read of a lazy runtime, however many there are. */
+const SMALL_BYTES_MAX = MIB;
+/** So is one up to this size, if it is less than `PART_SHARE` of its blob. */
+const MEDIUM_BYTES_MAX = 4 * MIB;
+const PART_SHARE = 1 / 16;
+/** Of the missing bytes. It is enough by itself, because a load balancer may give the other parts to other nodes. */
+const LONE_SHARE = 1 / 8;
+/** Of the missing bytes, if there are signs of a download. About this much may cross the link twice before. */
+const DOWNLOAD_SHARE = 1 / 32;
+/** Time for the parts that a client has asked for together to come in. */
+const GATHER_MS = 25;
+const PARTS_KEPT_MS = 10 * 60_000;
+const BLOBS_MAX = 10_000;
+
+type RangeDemandDeps = Pick<Ports, "clock" | "timers">;
+type MissingBlob = SizedBlob & { readonly missingBytes: number; readonly isUnderWay: boolean };
+type Demand = { directBytes: number; partBytes: number; lastPartMs: number };
+
+export class RangeDemand {
+  readonly #deps: RangeDemandDeps;
+  readonly #demands = new LRUCache<Digest, Demand>({ maxSize: BLOBS_MAX, sizeCalculation: () => 1 });
+
+  constructor(deps: RangeDemandDeps) {
+    this.#deps = deps;
+  }
+
+  /** Notes a request for `span`, and reports whether it is a part of a download. */
+  async noteRequest(blob: MissingBlob, span: ByteSpan, signal: AbortSignal): Promise<boolean> {
+    const { digest, size, missingBytes, isUnderWay } = blob;
+    const bytes = span.end - span.start;
+    // containerd begins the transfer with `bytes=0-`. Then it asks for `bytes=N-`, and hangs up after each part.
+    if (span.end === size && isUnderWay) return isLarge(span) && bytes >= missingBytes * DOWNLOAD_SHARE;
+    if (bytes <= SMALL_BYTES_MAX || (bytes <= MEDIUM_BYTES_MAX && bytes < size * PART_SHARE)) return false;
+
+    const demand = this.#demandFor(digest);
+    const nowMs = this.#deps.clock.monotonicMs();
+    const isEnough = bytes >= missingBytes * LONE_SHARE;
+    // A download that is resumed near its end again and again must not add up.
+    const countedBytes = span.end === size && !isEnough ? 0 : bytes;
+    demand.partBytes = countedBytes + (nowMs - demand.lastPartMs < PARTS_KEPT_MS ? demand.partBytes : 0);
+    demand.lastPartMs = nowMs;
+    if (isEnough) return true;
+    await this.#deps.timers.sleep(GATHER_MS, signal);
+    return demand.partBytes - countedBytes >= missingBytes * DOWNLOAD_SHARE;
+  }
+
+  /** Notes a range that was read straight from a holder, and reports whether such reads have now cost as much as a copy. */
+  noteDirectRead({ digest, size }: SizedBlob, { start, end }: ByteSpan): boolean {
+    const demand = this.#demandFor(digest);
+    const total = demand.directBytes + end - start;
+    demand.directBytes = total % size;
+    return total >= size;
+  }
+
+  #demandFor(digest: Digest): Demand {
+    const demand = this.#demands.get(digest) ?? { directBytes: 0, partBytes: 0, lastPartMs: 0 };
+    this.#demands.set(digest, demand);
+    return demand;
+  }
+}
+
+export function isLarge({ start, end }: ByteSpan): boolean {
+  return end - start > RPC_BLOB_CHUNK_BYTES;
+}
