@@ -265,7 +265,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = below;
   const { feed, transfers, placement, impairments, retention, events, sync } = below;
   const { metadata, blobs, uploads, unnamed } = storage;
-  const { fetchBlob, residency } = transfers;
+  const { fetchBlob, residency, pools } = transfers;
   const { windowScans, evictionWindow, followThreshold } = tunables;
 
   const removeAbandoned: Collector["removeAbandoned"] = async (...asked) => await gc.removeAbandoned(...asked);
@@ -278,7 +278,8 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const overrule = new OverruleDeletes({ ...core, askPeers, fetchContent });
   const signatures = new SignatureGuard({ ...runtime, ...storage, policy, content: new BlobContent(transfers) });
   const reported = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
-  const clusterView = new ClusterView({ ...core, ...reported, ownInfo, sync, lateEvents: new LateEvents(runtime) });
+  const lateEvents = new LateEvents(runtime);
+  const clusterView = new ClusterView({ ...core, ...reported, ownInfo, sync, pools, lateEvents });
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const surveyed = { feed, images: feed.images, map: placement.map, reports, clusterView };
   const claims = { unfinished, placement, overrule, retention, transfers };

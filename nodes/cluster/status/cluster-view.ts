@@ -34,6 +34,7 @@ import type { Placement } from "../placement/placement.ts";
 import type { NewNode } from "../replication/new-node.ts";
 import type { Replicate } from "../replication/replicate.ts";
 import type { SyncWork } from "../sync/sync-work.ts";
+import type { PeerPools } from "../transfer/pool/peer-pools.ts";
 import type { UpstreamCounters } from "../upstreams/upstream-counters.ts";
 import { describeImage } from "./describe-image.ts";
 import { type PlacedReplication, withPlacement } from "./image-placement.ts";
@@ -50,7 +51,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers"> & {
   readonly directory: PeerDirectory;
   readonly membership: Pick<Membership, "members" | "membersByAddress">;
   readonly replicate: Replicate;
-  readonly pools?: { readonly throughputFrom: (node: NodeId) => number | undefined };
+  readonly pools: Pick<PeerPools, "throughputFrom">;
   readonly newNode: Pick<NewNode, "isWaiting" | "soloSinceMs" | "whyRefusing">;
   readonly impairments: Pick<WatchImpairments, "isImpaired" | "outage">;
   readonly pushes: Pick<PushesUnderWay, "repositories">;
@@ -119,10 +120,12 @@ export class ClusterView {
   report(): NodeReport {
     const { metadata, replicate, directory, pools } = this.#deps;
     const links = new Map<string, Partial<LagFrom>>(
-      directory.reachable().map(({ nodeInfo: { node }, roundTripMs }) => {
-        const rate = pools?.throughputFrom(node);
-        return [node, { roundTripMs, throughputBytesPerSecond: rate === undefined ? undefined : Math.ceil(rate) }];
-      }),
+      directory
+        .reachable()
+        .map(({ nodeInfo: { node }, roundTripMs }) => [
+          node,
+          { roundTripMs, throughputBytesPerSecond: pools.throughputFrom(node) },
+        ]),
     );
     // Hashes are compared across all members, so they cover only what all of them can apply.
     const withDocuments = !outdatedMembers(this.#deps).some(({ reason }) => reason === "too-old");
