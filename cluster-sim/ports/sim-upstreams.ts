@@ -1,10 +1,12 @@
 /** Other registries, in the time of the world. A test publishes content, sets faults and reads the log of requests. */
+import { unlessAborted } from "../../nodes/cluster/runtime/deadline.ts";
 import type {
   RateLimit,
   UpstreamBlobRead,
   UpstreamChange,
   UpstreamDigests,
   UpstreamManifest,
+  UpstreamRangeRead,
   UpstreamSource,
   Upstreams,
 } from "../../nodes/ports/upstreams.ts";
@@ -37,6 +39,9 @@ export type UpstreamRequest = {
 /** `silent` never answers. The last three concern only the body of a blob. */
 export type UpstreamFault = UpstreamError | "silent" | "wrong-bytes" | "short" | "endless";
 
+/** `earlier` resolves when the bodies before it on its connection have ended. */
+type Body = UpstreamBlobRead & { readonly until?: number; readonly earlier?: Promise<unknown> };
+
 type Repository = {
   readonly tags: Map<Tag, Digest>;
   readonly manifests: Map<Digest, UpstreamManifest>;
@@ -62,11 +67,18 @@ export class SimUpstream {
   readonly #world: World;
   readonly #timers: SimTimers;
   readonly #repositories = new Map<string, Repository>();
+  /** Resolves when the last read on each numbered connection has ended. */
+  readonly #connections = new Map<string, Promise<unknown>>();
   readonly #sentBytes = new Map<Digest, number>();
 
   constructor(world: World) {
     this.#world = world;
     this.#timers = new SimTimers(world);
+  }
+
+  /** How many numbered connections have been used. */
+  get connections(): number {
+    return this.#connections.size;
   }
 
   get names(): readonly RepositoryName[] {
@@ -150,20 +162,43 @@ export class SimUpstream {
 
   async *send(
     request: UpstreamRequest,
-    { digest, offset }: UpstreamBlobRead,
+    { digest, offset, until = Number.POSITIVE_INFINITY, earlier }: Body,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
     const blob = (await this.answer(request, signal))?.blobs.get(digest);
     if (blob === undefined) throw new UpstreamError("missing", "404 blob unknown");
-    for (let at = offset; ; at += CHUNK_BYTES) {
+    if (earlier !== undefined) await unlessAborted(earlier, signal);
+    for (let at = offset; at < until; at += CHUNK_BYTES) {
       const fault = await this.#applyFault(request, at, signal);
-      const end = Math.min(at + CHUNK_BYTES, blob.length - (fault === "short" ? 1 : 0));
+      const end = Math.min(at + CHUNK_BYTES, until, blob.length - (fault === "short" ? 1 : 0));
       const chunk = fault === "endless" ? Buffer.alloc(CHUNK_BYTES) : Buffer.from(blob.subarray(at, end));
       if (chunk.length === 0) return;
       if (fault === "wrong-bytes") chunk.writeUInt8(chunk.readUInt8(0) ^ 1, 0);
       await this.#timers.sleep(chunk.length / this.bytesPerMs, signal);
       this.#sentBytes.set(digest, (this.#sentBytes.get(digest) ?? 0) + chunk.length);
       yield chunk;
+    }
+  }
+
+  /** As in HTTP/1.1, a connection carries one body at a time. `process` tells the nodes and their restarts apart. */
+  async *sendRange(
+    request: UpstreamRequest,
+    read: UpstreamRangeRead,
+    process: number,
+    signal: AbortSignal,
+  ): AsyncGenerator<Uint8Array> {
+    const key = `${process} ${read.connection}`;
+    const earlier = this.#connections.get(key) ?? Promise.resolve();
+    const ended = Promise.withResolvers<undefined>();
+    const free = earlier.then(async () => await ended.promise);
+    if (read.connection !== undefined) this.#connections.set(key, free);
+    const end = (): void => ended.resolve(undefined);
+    signal.addEventListener("abort", end);
+    try {
+      yield* this.send(request, { ...read, offset: read.span.start, until: read.span.end, earlier }, signal);
+    } finally {
+      signal.removeEventListener("abort", end);
+      end();
     }
   }
 
@@ -178,6 +213,7 @@ export class SimUpstream {
 export class SimUpstreams {
   readonly #world: World;
   readonly #upstreams = new Map<string, SimUpstream>();
+  #processes = 0;
 
   constructor(world: World) {
     this.#world = world;
@@ -190,6 +226,8 @@ export class SimUpstreams {
 
   /** A process that has crashed gets no more answers. */
   portOf(node: string, hasCrashed = (): boolean => false): Upstreams {
+    this.#processes += 1;
+    const process = this.#processes;
     const whileAlive = async <Answer>(answer: Promise<Answer>): Promise<Answer> => {
       try {
         return await answer;
@@ -218,6 +256,8 @@ export class SimUpstreams {
         (await ask(source, "blobSize", digest, signal))?.blobs.get(digest)?.length,
       readBlob: ({ url, remote }, read, signal) =>
         stream(this.at(url).send({ node, call: "readBlob", remote, name: read.digest }, read, signal)),
+      readRange: ({ url, remote }, read, signal) =>
+        stream(this.at(url).sendRange({ node, call: "readRange", remote, name: read.digest }, read, process, signal)),
       tags: async (source, signal) =>
         (await ask(source, "tags", "", signal))?.tags
           .keys()

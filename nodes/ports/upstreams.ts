@@ -1,4 +1,5 @@
 import type { JsonObject } from "../../shared/encoding/json.ts";
+import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.ts";
 
@@ -31,6 +32,12 @@ export type UpstreamManifest = { readonly digest: Digest; readonly mediaType: st
 
 export type UpstreamBlobRead = { readonly digest: Digest; readonly size: number; readonly offset: number };
 
+export type UpstreamRangeRead = Omit<UpstreamBlobRead, "offset"> & {
+  readonly span: ByteSpan;
+  /** Reads with the same number are answered in turn on one connection. Aborting one may break the others. */
+  readonly connection?: number;
+};
+
 export type RateLimit = { readonly limit: number | undefined; readonly remaining: number };
 
 /**
@@ -54,8 +61,17 @@ export type Upstreams = {
   readonly referrers: (source: UpstreamSource, subject: Digest, signal: AbortSignal) => Promise<readonly JsonObject[]>;
   /** The repositories that the login may see. */
   readonly catalog: (root: UpstreamRoot, signal: AbortSignal) => Promise<readonly RepositoryName[] | undefined>;
-  /** Known after its first answer. Only a Meridian is asked the next three. */
+  /** Known after its first answer. Only a Meridian is asked the next four. */
   readonly isMeridian: (url: string) => boolean;
+  /**
+   * One request, which is not resumed. Fails as `missing` unless the node that answers stores the blob, and as `invalid`
+   * when the answer is not that range.
+   */
+  readonly readRange: (
+    source: UpstreamSource,
+    read: UpstreamRangeRead,
+    signal: AbortSignal,
+  ) => AsyncIterable<Uint8Array>;
   readonly digests: (source: UpstreamSource, signal: AbortSignal) => Promise<UpstreamDigests | undefined>;
   /** Whether the tag's history ends with a delete. */
   readonly wasDeleted: (source: UpstreamSource, tag: Tag, signal: AbortSignal) => Promise<boolean>;

@@ -76,6 +76,23 @@ describe.for([
     ]);
   });
 
+  test("give ranges of a blob, also several that share a connection", async () => {
+    const { port, source, run } = await open();
+    const spans = [
+      { start: 0, end: 1 },
+      { start: 1, end: 70_000 },
+      { start: 70_000, end: READ.size },
+    ];
+
+    const parts = await run(
+      Promise.all(
+        spans.map(async (span) => await buffer(port.readRange(source, { ...READ, span, connection: 1 }, signal))),
+      ),
+    );
+
+    expect(digestOf(Buffer.concat(parts))).toBe(READ.digest);
+  });
+
   test("tell what is absent from what is out of reach", async () => {
     const { port, source, run, kill } = await open();
     const other = { ...source, remote: parseRepositoryName("other") };

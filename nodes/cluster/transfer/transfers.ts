@@ -19,6 +19,7 @@ import { PeerPools } from "./pool/peer-pools.ts";
 import { Residency } from "./residency.ts";
 import { BackgroundFetches } from "./upstream/background-fetches.ts";
 import { CachedBlobs } from "./upstream/cached-blobs.ts";
+import { Downloads } from "./upstream/downloads.ts";
 import { Fetchers } from "./upstream/fetchers.ts";
 
 export type TransfersDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry"> & {
@@ -61,7 +62,8 @@ export function createTransfers(deps: TransfersDeps): Transfers {
   const upstream = { cachedBlobs, fetchers, holderCache, backgroundFetches: new BackgroundFetches(deps) };
   const limiter = new BandwidthLimiter({ ...deps, self: deps.metadata.self });
   const pools = new PeerPools({ ...deps, self: deps.metadata.self });
-  const fetchBlob = new FetchBlob({ ...deps, ...upstream, pools, limiter, residency, followers, ring });
+  const downloads = new Downloads({ ...deps, limiter });
+  const fetchBlob = new FetchBlob({ ...deps, ...upstream, pools, downloads, residency, followers, ring });
   const pacer = new Pacer({ ...deps, limiter });
   const serveBlobs = new ServeBlobs({ ...deps, fetchBlob, residency, pacer });
   return {

@@ -13,6 +13,7 @@ import { expectKnown, type Policy } from "../../../shared/policy/policy.ts";
 import {
   cachedAs,
   expectFollowed,
+  isHub,
   projectOf,
   type UpstreamRepository,
   type UpstreamRule,
@@ -26,6 +27,7 @@ import type {
   UpstreamChange,
   UpstreamDigests,
   UpstreamManifest,
+  UpstreamRangeRead,
   UpstreamRoot,
   UpstreamSource,
   Upstreams,
@@ -38,6 +40,7 @@ import { type ManifestResult, UpstreamCounters } from "./upstream-counters.ts";
 const ATTEMPTS_MAX = 3;
 const RETRY = { firstMs: 200 };
 const RETRY_WAIT_MS_MAX = 5_000;
+const ROUND_TRIPS_KEPT = 32;
 /** The name under which the request for the catalogue is paused, counted and passed to peers. */
 const CATALOG = parseRepositoryName("catalog");
 
@@ -55,12 +58,18 @@ export class UpstreamAccess {
   readonly routes: PeerRoutes;
   readonly #deps: Deps;
   readonly #backoff: UpstreamBackoff;
+  #hubAnswersMs: readonly number[] = [];
 
   constructor(deps: Deps) {
     this.#deps = deps;
     this.#backoff = new UpstreamBackoff(deps.clock);
     this.counters = new UpstreamCounters(deps);
     this.routes = new PeerRoutes(deps);
+  }
+
+  /** The shortest of the latest calls to an edge's hub, because others include handshakes and logins. 0 before the first. */
+  get hubRoundTripMs(): number {
+    return this.#hubAnswersMs.length === 0 ? 0 : Math.min(...this.#hubAnswersMs);
   }
 
   /** Returns an access that obeys a policy which is not in force, and counts nothing. */
@@ -156,6 +165,16 @@ export class UpstreamAccess {
     }
   }
 
+  /** Obeys the pauses of `readBlob`. A failure begins none and is not counted, because the caller has other ways left. */
+  async *readRange(from: UpstreamRepository, read: UpstreamRangeRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const { port, source, call } = this.#begin(from, { method: "readBlob", item: read.digest });
+    for await (const chunk of port.readRange(source, read, signal)) {
+      this.counters.noteFetched(from.rule, chunk.length);
+      yield chunk;
+    }
+    this.#backoff.succeeded(call);
+  }
+
   noteManifest(rule: UpstreamRule, result: ManifestResult): void {
     this.counters.noteManifest(rule, result);
   }
@@ -221,7 +240,10 @@ export class UpstreamAccess {
       const { port, source, call } = this.#begin(from, request);
       const noteRateLimit = (): void => this.counters.noteRateLimit(from.rule, port.rateLimit(source.url));
       try {
+        const askedMs = this.#deps.clock.monotonicMs();
         const answer = await ask(port, source);
+        const tookMs = this.#deps.clock.monotonicMs() - askedMs;
+        if (isHub(from.rule)) this.#hubAnswersMs = [...this.#hubAnswersMs, tookMs].slice(-ROUND_TRIPS_KEPT);
         this.#backoff.succeeded(call);
         noteRateLimit();
         return answer;

@@ -1,6 +1,7 @@
 /** Builds undici's agents for every HTTP client of the node and the command line, directly or through a proxy. */
 import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
-import { Agent, type buildConnector, type Dispatcher, Pool, ProxyAgent } from "undici";
+import { Agent, type buildConnector, type Dispatcher, errors, Pool, ProxyAgent } from "undici";
+import { POOL_IDLE_MS } from "../../../shared/limits.ts";
 
 type AgentOptions = {
   /** Longest time without a byte. Without it, undici's limits apply. */
@@ -13,6 +14,12 @@ type AgentOptions = {
   readonly connector?: buildConnector.connector;
 };
 
+/**
+ * Without pipelining (RFC 9112, 9.3.2) a connection would stand idle for a round trip after each response. A node takes
+ * two requests at a time however busy it is. Unused connections close even if the server would keep them.
+ */
+const NUMBERED: Pool.Options = { connections: 1, pipelining: 2, keepAliveMaxTimeout: POOL_IDLE_MS };
+
 /** Node's, which include `NODE_EXTRA_CA_CERTS`, and the system's, which `SSL_CERT_FILE` and `SSL_CERT_DIR` select. */
 export function defaultAuthorities(): string[] {
   return getCACertificates().concat(getCACertificates("system"));
@@ -21,31 +28,47 @@ export function defaultAuthorities(): string[] {
 export class Agents {
   readonly #options: AgentOptions;
   readonly #timeouts: Pool.Options;
-  readonly #direct: Dispatcher;
-  readonly #proxies = new Map<string, Dispatcher>();
+  readonly #agents = new Map<string, Dispatcher>();
   #secureContext: SecureContext | undefined;
+  #isClosed = false;
 
   constructor(options: AgentOptions) {
-    const { idleMs, connector } = options;
+    const { idleMs } = options;
     this.#options = options;
     this.#timeouts =
       idleMs === undefined ? {} : { connectTimeout: idleMs, headersTimeout: idleMs, bodyTimeout: idleMs };
-    this.#direct = new Agent({
-      factory: (origin) => new Pool(origin, { ...this.#timeouts, connect: connector ?? this.#tlsFor(new URL(origin)) }),
-    });
   }
 
-  /** Ask for each request and each redirect, which may lead to a host with another route. */
-  dispatcherFor(url: URL, proxy: URL | undefined): Dispatcher {
-    if (proxy === undefined) return this.#direct;
-    return this.#proxies.getOrInsertComputed(`${url.protocol} ${proxy.href}`, () => {
-      const tls = { requestTls: this.#tlsFor(url), proxyTls: this.#tlsFor(proxy) };
-      return new ProxyAgent({ ...this.#timeouts, ...tls, uri: proxy.href });
+  /**
+   * Ask for each request and each redirect, which may lead to a host with another route. The dispatcher for a numbered
+   * `connection` has one socket to each origin.
+   */
+  dispatcherFor(url: URL, proxy: URL | undefined, connection?: number): Dispatcher {
+    const route = proxy === undefined ? "direct" : `${url.protocol} ${proxy.href}`;
+    return this.#agents.getOrInsertComputed(`${route} ${connection ?? "any"}`, () => {
+      if (this.#isClosed) throw new errors.ClientDestroyedError();
+      const options = { ...this.#timeouts, ...(connection === undefined ? {} : NUMBERED) };
+      return proxy === undefined ? this.#direct(options) : this.#through(proxy, url, options);
     });
   }
 
   async close(): Promise<void> {
-    await Promise.all([this.#direct, ...this.#proxies.values()].map(async (agent) => await agent.destroy()));
+    this.#isClosed = true;
+    await Promise.all(this.#agents.values().map(async (agent) => await agent.destroy()));
+  }
+
+  #direct(options: Pool.Options): Dispatcher {
+    const { connector } = this.#options;
+    return new Agent({
+      factory: (origin) => new Pool(origin, { ...options, connect: connector ?? this.#tlsFor(new URL(origin)) }),
+    });
+  }
+
+  #through(proxy: URL, url: URL, options: Pool.Options): Dispatcher {
+    const tls = { requestTls: this.#tlsFor(url), proxyTls: this.#tlsFor(proxy) };
+    // For plain HTTP, undici does not pass the options on to its pool.
+    const factory = (origin: string | URL, given: object): Pool => new Pool(origin, { ...options, ...given });
+    return new ProxyAgent({ ...options, ...tls, factory, uri: proxy.href });
   }
 
   #tlsFor({ protocol }: URL): { readonly allowH2: boolean; readonly secureContext?: SecureContext } {

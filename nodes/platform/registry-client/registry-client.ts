@@ -3,6 +3,7 @@
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
 import { jsonIn } from "../../../shared/encoding/json-in.ts";
 import { MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
+import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import { algorithmOf, type Digest, digestOf, isDigest } from "../../../shared/oci/digest.ts";
 import {
@@ -227,6 +228,17 @@ export class RegistryClient {
     const get = async (headers: Readonly<Record<string, string>>, statuses: readonly number[]) =>
       await this.#expect(repo, { method: "GET", url, headers }, statuses, signal);
     yield* this.http.mayResume ? download({ size, get, ...options }, signal) : (await get({}, [200])).body;
+  }
+
+  /** Asks once for a part of a blob. A server may answer with all of it. */
+  async blobRange(
+    repo: RepositoryName,
+    { digest, span, connection }: { readonly digest: Digest; readonly span: ByteSpan; readonly connection?: number },
+    signal: AbortSignal,
+  ): Promise<HttpResponse> {
+    const url = this.#url(repo, `blobs/${digest}`);
+    const headers = { range: `bytes=${span.start}-${span.end - 1}` };
+    return await this.#expect(repo, { method: "GET", url, headers, connection }, [200, 206], signal);
   }
 
   /** Puts a blob: skips it if it is there, mounts it if the same registry has it in `from`, else sends it. */

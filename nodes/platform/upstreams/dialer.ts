@@ -45,9 +45,9 @@ export class Dialer extends Agents {
   }
 
   /** @throws {UpstreamError} */
-  override dispatcherFor(url: URL, proxy: URL | undefined): Dispatcher {
+  override dispatcherFor(url: URL, proxy: URL | undefined, connection?: number): Dispatcher {
     if (isLinkLocal(hostnameOf(url))) throw refusal(url.hostname);
-    return super.dispatcherFor(url, proxy);
+    return super.dispatcherFor(url, proxy, connection);
   }
 }
 

@@ -13,6 +13,7 @@ import type {
   UpstreamChange,
   UpstreamDigests,
   UpstreamManifest,
+  UpstreamRangeRead,
   UpstreamRoot,
   UpstreamSource,
   Upstreams,
@@ -25,6 +26,7 @@ import { upstreamFailure } from "./failure.ts";
 import { forOneList, nameBelow } from "./list-pages.ts";
 import { MeridianApi } from "./meridian-api.ts";
 import { Session, type SessionOptions } from "./session.ts";
+import { readStoredRange } from "./stored-range.ts";
 
 const SESSIONS_MAX = 256;
 const TAGS_MAX = 200_000;
@@ -73,6 +75,14 @@ export class HttpUpstreams implements Upstreams {
       throw upstreamFailure(cause, new URL(source.url).host);
     }
     if (bytesLeft !== 0) throw new UpstreamError("invalid", `${read.digest} does not have ${read.size} bytes`);
+  }
+
+  async *readRange(source: UpstreamSource, read: UpstreamRangeRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    try {
+      yield* readStoredRange(this.#client(source), source.remote, read, signal);
+    } catch (cause) {
+      throw upstreamFailure(cause, new URL(source.url).host);
+    }
   }
 
   async tags(source: UpstreamSource, signal: AbortSignal): Promise<readonly Tag[] | undefined> {

@@ -18,6 +18,9 @@ export function lazyUpstreams(options: HttpUpstreamsOptions): ClosableUpstreams 
     async *readBlob(...args) {
       yield* (await load()).readBlob(...args);
     },
+    async *readRange(...args) {
+      yield* (await load()).readRange(...args);
+    },
     tags: async (...args) => await (await load()).tags(...args),
     referrers: async (...args) => await (await load()).referrers(...args),
     catalog: async (...args) => await (await load()).catalog(...args),

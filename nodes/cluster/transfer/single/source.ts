@@ -39,7 +39,7 @@ export type Source = {
 /** Extra patience with a fetcher, whose own transfer may be queued. Leaving it means a second download from the upstream. */
 const FETCHER_GRACE_MS: Readonly<Record<Priority, number>> = { client: 10_000, background: 600_000 };
 
-export function upstreamSource(attempt: RouteAttempt, { offset }: Read): Source {
+export function upstreamSource(attempt: RouteAttempt, { offset, needsOneStream }: Read): Source {
   const { peer, blob } = attempt.route;
   const reading = new AbortController();
   return {
@@ -51,7 +51,8 @@ export function upstreamSource(attempt: RouteAttempt, { offset }: Read): Source 
     open: (priority) => {
       const isPaced = peer !== undefined && priority === "background";
       const graceMs = peer === undefined ? 0 : FETCHER_GRACE_MS[priority];
-      return { chunks: attempt.read(offset, isPaced, reading.signal), graceMs, isPaced };
+      const isSplit = needsOneStream !== true && attempt.isWorthSplitting(offset);
+      return { chunks: attempt.read({ offset, isPaced, isSplit }, reading.signal), graceMs, isPaced, isSplit };
     },
   };
 }

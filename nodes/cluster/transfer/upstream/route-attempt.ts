@@ -4,10 +4,10 @@ import { RegistryError } from "../../../../shared/oci/errors.ts";
 import type { Fault } from "../../../protocol/blob-fetch.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
 import type { UpstreamAccess } from "../../upstreams/upstream-access.ts";
-import type { BandwidthLimiter } from "../outbound/bandwidth-limiter.ts";
 import type { OpenStream } from "../pool/connection-pool.ts";
 import type { PeerPools } from "../pool/peer-pools.ts";
 import type { CachedBlob, CachedBlobs } from "./cached-blobs.ts";
+import type { Downloads } from "./downloads.ts";
 
 const FAULTS: Readonly<Record<Fault, string>> = {
   "wrong-digest": "it sent bytes that do not match the digest",
@@ -16,10 +16,10 @@ const FAULTS: Readonly<Record<Fault, string>> = {
 };
 
 export type RouteAttemptDeps = {
-  readonly upstreamAccess: Pick<UpstreamAccess, "readBlob" | "noteError" | "unavailable">;
+  readonly upstreamAccess: Pick<UpstreamAccess, "noteError" | "unavailable">;
   readonly cachedBlobs: CachedBlobs;
   readonly pools: Pick<PeerPools, "stream">;
-  readonly limiter: Pick<BandwidthLimiter, "download">;
+  readonly downloads: Downloads;
   readonly directory: Pick<PeerDirectory, "peer" | "onChanged">;
 };
 
@@ -28,6 +28,8 @@ export type Route = { readonly blob: CachedBlob; readonly isProof?: boolean } & 
   | { readonly kind: "direct"; readonly peer?: undefined }
   | { readonly kind: "fetcher" | "gateway"; readonly peer: ReachablePeer }
 );
+
+type RouteRead = { readonly offset: number; readonly isPaced: boolean; readonly isSplit: boolean };
 
 /** One attempt to get a blob from its upstream, by one route. */
 export class RouteAttempt {
@@ -66,17 +68,16 @@ export class RouteAttempt {
     if (this.route.kind === "direct") this.#deps.upstreamAccess.noteError(this.route.blob.from, error);
   }
 
-  async *read(offset: number, isBackground: boolean, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { upstreamAccess, cachedBlobs, limiter } = this.#deps;
-    const { peer, blob } = this.route;
-    const { from, digest, size } = blob;
+  isWorthSplitting(offset: number): boolean {
+    return this.route.kind === "direct" && this.#deps.downloads.isWorthSplitting(this.route.blob, offset);
+  }
+
+  async *read(read: RouteRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const { cachedBlobs } = this.#deps;
+    const { from, digest } = this.route.blob;
     this.#error = undefined;
     try {
-      const chunks =
-        peer === undefined
-          ? limiter.download(upstreamAccess.readBlob(from, { digest, size, offset }, signal), signal)
-          : this.#readThrough(peer, offset, isBackground, signal);
-      for await (const chunk of chunks) {
+      for await (const chunk of this.#open(read, signal)) {
         if (cachedBlobs.upstreamOf(from.repo) === undefined) {
           throw new RegistryError("DENIED", { digest }, { message: "the policy no longer allows it" });
         }
@@ -87,6 +88,13 @@ export class RouteAttempt {
       if (!signal.aborted) this.#error = cause;
       throw cause;
     }
+  }
+
+  #open({ offset, isPaced, isSplit }: RouteRead, signal: AbortSignal): AsyncIterable<Uint8Array> {
+    const { downloads } = this.#deps;
+    const { peer, blob } = this.route;
+    if (peer !== undefined) return this.#readThrough(peer, offset, isPaced, signal);
+    return isSplit ? downloads.inPieces(blob, offset, signal) : downloads.inOneRequest(blob, offset, signal);
   }
 
   /** The peer may be silent for long while its own transfer is queued, so its loss is learned from the directory. */

@@ -24,6 +24,8 @@ export type HttpRequest = {
   readonly isRepeatable?: boolean;
   /** Maximum number of attempts; five when it is left out. */
   readonly attemptsMax?: number;
+  /** Requests with the same number are pipelined on one connection to each origin. Others take any that is free. */
+  readonly connection?: number | undefined;
 };
 
 /** The body must be read to its end or discarded, or the connection stays in use. */

@@ -49,15 +49,16 @@ export class Transport {
     const proxy = proxyFor(url, environment);
     const explain = (cause: unknown): unknown =>
       signal.aborted ? signal.reason : networkFailure(cause, request, { idleMs, proxy });
-    const dispatcher = this.#agents.dispatcherFor(url, proxy);
+    const dispatcher = this.#agents.dispatcherFor(url, proxy, request.connection);
     const target = { origin: url.origin, path: `${url.pathname}${url.search}`, method, headers: headersOf(request) };
+    const pipelined = request.connection === undefined ? {} : { blocking: false };
     // A server may close an idle connection just as a request is written to it. That is worth one more attempt.
     const mayBeStale = !closesConnections && this.#connected.has(url.origin);
     for (let isResent = false; ; isResent = true) {
       const body = await openBody(request.body);
       try {
         // Without `reset: false`, undici closes the connection after every HEAD.
-        const data = await dispatcher.request({ ...target, body, signal, reset: closesConnections });
+        const data = await dispatcher.request({ ...target, ...pipelined, body, signal, reset: closesConnections });
         this.#connected.set(url.origin, true);
         return { ...responseOf(url, data, explain), isResent };
       } catch (cause) {

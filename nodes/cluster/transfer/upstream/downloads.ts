@@ -1,0 +1,120 @@
+/**
+ * This node's own downloads from upstreams. An edge reads a large layer from a distant Meridian hub in pieces, as from a
+ * peer. Other registries meter requests, and get one for each layer.
+ *
+ * A request for one byte first shows whether the hub's node stores the layer, and whether ranges get through. A HEAD would
+ * not show the second, and the hub would take it for the start of a push. When pieces fail, for example because a balancer
+ * leads one to another node, the rest of the layer comes in one request.
+ */
+import { UpstreamError } from "../../../../shared/cluster/upstream-error.ts";
+import { invariant } from "../../../../shared/invariant.ts";
+import { BLOB_FETCH_LAST_STALL_MS } from "../../../../shared/limits.ts";
+import { parseRate } from "../../../../shared/policy/sections/bandwidth.ts";
+import { isHub } from "../../../../shared/policy/sections/upstreams.ts";
+import type { Ports } from "../../../ports/ports.ts";
+import { BLOB_FETCH_PROGRESS_BYTES } from "../../../protocol/blob-fetch.ts";
+import type { UpstreamAccess } from "../../upstreams/upstream-access.ts";
+import type { BandwidthLimiter } from "../outbound/bandwidth-limiter.ts";
+import { ConnectionPool } from "../pool/connection-pool.ts";
+import { PieceReader, type PiecesWanted } from "../pool/piece-reader.ts";
+import type { CachedBlob } from "./cached-blobs.ts";
+
+/** Less would not make up for the round trip of the first request. */
+const SPLIT_BYTES_MIN = 4 * 1024 * 1024;
+/** One connection carries less than this even on a poor link. */
+const LIMIT_BYTES_PER_SECOND_MIN = 1_000_000;
+/**
+ * A hub holds a range back while it hashes the layer, a proxy may queue further connections, and on a thin link a piece
+ * waits behind those of other layers. One request has none of these delays.
+ */
+const SILENCE_MS_MAX = 8_000;
+/** A proxy that ignores `Range` begins to send the whole layer each time that it is asked. */
+const RANGES_PAUSE_MS = 10 * 60_000;
+
+invariant(2 * SILENCE_MS_MAX < BLOB_FETCH_LAST_STALL_MS, "one request is tried before the hub counts as stalled");
+
+export type DownloadsDeps = Pick<Ports, "clock" | "timers"> & {
+  readonly upstreamAccess: Pick<UpstreamAccess, "readBlob" | "readRange" | "isMeridian" | "hubRoundTripMs">;
+  readonly limiter: Pick<BandwidthLimiter, "download">;
+  readonly upstreamBandwidth?: string | undefined;
+  readonly maxConnections?: number | undefined;
+};
+
+export class Downloads {
+  readonly #deps: DownloadsDeps;
+  readonly #hub: PieceReader;
+  readonly #limitBytesPerSecond: number | undefined;
+  #rangesPausedUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(deps: DownloadsDeps) {
+    const pool = new ConnectionPool(deps, {
+      maxConnections: deps.maxConnections,
+      roundTripMs: () => deps.upstreamAccess.hubRoundTripMs,
+      // A hub answers 429 on a connection that is beyond its limit for one client.
+      isConnectionError: (cause) => cause instanceof UpstreamError && ["unreachable", "limited"].includes(cause.kind),
+    });
+    this.#deps = deps;
+    this.#hub = new PieceReader(deps, pool);
+    this.#limitBytesPerSecond = parseRate(deps.upstreamBandwidth ?? "");
+  }
+
+  isWorthSplitting({ from: { rule }, size }: CachedBlob, offset: number): boolean {
+    return (
+      size - offset >= SPLIT_BYTES_MIN &&
+      isHub(rule) &&
+      this.#deps.upstreamAccess.isMeridian(rule) &&
+      this.#hub.pool.isParallel &&
+      (this.#limitBytesPerSecond ?? Number.POSITIVE_INFINITY) >= LIMIT_BYTES_PER_SECOND_MIN &&
+      this.#deps.clock.monotonicMs() >= this.#rangesPausedUntilMs
+    );
+  }
+
+  inOneRequest({ from, digest, size }: CachedBlob, offset: number, signal: AbortSignal): AsyncIterable<Uint8Array> {
+    const { limiter, upstreamAccess } = this.#deps;
+    return limiter.download(upstreamAccess.readBlob(from, { digest, size, offset }, signal), signal);
+  }
+
+  /** An empty chunk means that a later piece has made progress. */
+  async *inPieces(blob: CachedBlob, start: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const { clock, timers } = this.#deps;
+    const silence = new AbortController();
+    const watch = () => timers.after(SILENCE_MS_MAX, () => silence.abort());
+    let [offset, timer] = [start, watch()];
+    try {
+      for await (const chunk of this.#pieces(blob, start, AbortSignal.any([signal, silence.signal]))) {
+        timer.cancel();
+        offset += chunk.length;
+        yield chunk;
+        timer = watch();
+      }
+    } catch (cause) {
+      const kind = cause instanceof UpstreamError ? cause.kind : undefined;
+      if (signal.aborted || (kind === undefined && !silence.signal.aborted)) throw cause;
+      // Pieces have worked until the link broke, so the transfer is to resume with them.
+      if (kind === "unreachable" && offset - start >= BLOB_FETCH_PROGRESS_BYTES) throw cause;
+      if (kind === "invalid") this.#rangesPausedUntilMs = clock.monotonicMs() + RANGES_PAUSE_MS;
+    } finally {
+      timer.cancel();
+    }
+    if (offset < blob.size) yield* this.inOneRequest(blob, offset, signal);
+  }
+
+  async *#pieces({ from, digest, size }: CachedBlob, start: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const { limiter, upstreamAccess } = this.#deps;
+    // The byte is dropped: only a request from the very start makes a hub's node fetch and keep a layer that it lacks.
+    await Array.fromAsync(upstreamAccess.readRange(from, { digest, size, span: { start, end: start + 1 } }, signal));
+    yield new Uint8Array();
+
+    const limit = this.#limitBytesPerSecond;
+    const wanted: PiecesWanted = {
+      span: { start, end: size },
+      // A hub knows no priorities. But pieces under a limit are paced, and so must not count as late.
+      isBackground: limit !== undefined,
+      // The limiter keeps the rate. This bounds what is requested ahead of it, which must be enough for several connections.
+      limitBytesPerSecond: () => (limit === undefined ? undefined : 2 * limit),
+      open: (span, { connection }, cancelled) =>
+        limiter.download(upstreamAccess.readRange(from, { digest, size, span, connection }, cancelled), cancelled),
+    };
+    yield* this.#hub.read(wanted, signal).chunks();
+  }
+}
