@@ -1,5 +1,4 @@
 /** Other registries, in the time of the world. A test publishes content, sets faults and reads the log of requests. */
-import { unlessAborted } from "../../nodes/cluster/runtime/deadline.ts";
 import type {
   RateLimit,
   UpstreamBlobRead,
@@ -39,8 +38,8 @@ export type UpstreamRequest = {
 /** `silent` never answers. The last three concern only the body of a blob. */
 export type UpstreamFault = UpstreamError | "silent" | "wrong-bytes" | "short" | "endless";
 
-/** `earlier` resolves when the bodies before it on its connection have ended. */
-type Body = UpstreamBlobRead & { readonly until?: number; readonly earlier?: Promise<unknown> };
+/** `turn` resolves when the bodies before it on its connection have ended, or it is aborted. */
+type Body = UpstreamBlobRead & { readonly until?: number; readonly turn?: Promise<unknown> };
 
 type Repository = {
   readonly tags: Map<Tag, Digest>;
@@ -162,12 +161,12 @@ export class SimUpstream {
 
   async *send(
     request: UpstreamRequest,
-    { digest, offset, until = Number.POSITIVE_INFINITY, earlier }: Body,
+    { digest, offset, until = Number.POSITIVE_INFINITY, turn }: Body,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
     const blob = (await this.answer(request, signal))?.blobs.get(digest);
     if (blob === undefined) throw new UpstreamError("missing", "404 blob unknown");
-    if (earlier !== undefined) await unlessAborted(earlier, signal);
+    if (turn !== undefined) await turn;
     for (let at = offset; at < until; at += CHUNK_BYTES) {
       const fault = await this.#applyFault(request, at, signal);
       const end = Math.min(at + CHUNK_BYTES, until, blob.length - (fault === "short" ? 1 : 0));
@@ -195,7 +194,8 @@ export class SimUpstream {
     const end = (): void => ended.resolve(undefined);
     signal.addEventListener("abort", end);
     try {
-      yield* this.send(request, { ...read, offset: read.span.start, until: read.span.end, earlier }, signal);
+      const turn = Promise.race([earlier, ended.promise]);
+      yield* this.send(request, { ...read, offset: read.span.start, until: read.span.end, turn }, signal);
     } finally {
       signal.removeEventListener("abort", end);
       end();

@@ -67,7 +67,7 @@ test("aborting a pipelined range breaks the one before it like a lost connection
   await first.next();
   const cancellation = new AbortController();
   const second = buffer(port.range(LARGE, SPAN, 0, cancellation.signal));
-  await eventually(() => server.received.length === 2);
+  await eventually(async () => server.received.length === 2);
 
   cancellation.abort(new Error("not needed"));
 
