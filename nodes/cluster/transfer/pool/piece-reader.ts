@@ -23,6 +23,7 @@ const MIB = 1024 * KIB;
 
 /** Less than this is read in one stream. */
 export const SPLIT_BYTES_MIN = MIB;
+export const FIRST_PIECE_BYTES_MIN = 128 * KIB;
 const PIECE_BYTES = { min: 256 * KIB, max: 4 * MIB };
 /** Enough for a connection in slow start, which doubles its rate in each round trip. */
 const PENDING_PERIODS = 2.5;
@@ -39,7 +40,8 @@ const SLOW_AFTER_PERIODS = 6;
 const PACED_DUE_PERIODS = 1.5;
 
 export type PiecesWanted = {
-  readonly span: ByteSpan;
+  /** Absent while the size of the blob is unknown: only its first piece is requested then. */
+  readonly span?: ByteSpan | undefined;
   readonly isBackground: boolean;
   /** The bandwidth limit that the source applies to all background reads together, if there is one now. */
   readonly limitBytesPerSecond?: () => number | undefined;
@@ -51,7 +53,7 @@ export type PiecesWanted = {
 };
 
 export type PieceRead = {
-  /** See `PieceWindow.chunks`. To be called once. `end` replaces that of the span, for a read that began without a size. */
+  /** See `PieceWindow.chunks`. To be called once. A read that began without a span needs `end`. */
   readonly chunks: (end?: number) => AsyncGenerator<Uint8Array>;
   /** Gives a background read the priority of a client, and keeps what has arrived. */
   readonly promote: () => void;
@@ -95,7 +97,8 @@ export class PieceReader {
 
   /** Begins at once. It ends with the iteration of its chunks, or when `signal` aborts. */
   read({ span, isBackground, limitBytesPerSecond, open }: PiecesWanted, signal: AbortSignal): PieceRead {
-    const window = new PieceWindow(span.start, span.end);
+    const { start, end: firstEnd } = span ?? { start: 0, end: this.#firstPieceBytes() };
+    const window = new PieceWindow(start, firstEnd);
     const longAgoMs = Number.NEGATIVE_INFINITY;
     const read: Read = {
       window,
@@ -108,9 +111,7 @@ export class PieceReader {
     };
     const usage = this.pool.enter({
       get isMeasured() {
-        return (
-          window.end - span.start >= SPLIT_BYTES_MIN && !(read.isBackground && limitBytesPerSecond?.() !== undefined)
-        );
+        return window.end - start >= SPLIT_BYTES_MIN && !(read.isBackground && limitBytesPerSecond?.() !== undefined);
       },
       get hasBacklog() {
         return window.unrequestedBytes > 0;
@@ -126,9 +127,10 @@ export class PieceReader {
     this.#reads.add(read);
     signal.addEventListener("abort", close);
     if (signal.aborted) close();
+    else if (span === undefined) this.#keepAlive([read], firstEnd);
     this.#dispatch();
     return {
-      chunks: (end = span.end) => {
+      chunks: (end = firstEnd) => {
         window.end = end;
         return this.#chunks(window, close, signal);
       },
@@ -138,6 +140,15 @@ export class PieceReader {
         this.#dispatch();
       },
     };
+  }
+
+  /** Returns what the pool can deliver in the round trip that it takes to learn the size. */
+  #firstPieceBytes(): number {
+    const nowMs = this.#clock.monotonicMs();
+    const spareBytes = this.pool
+      .usable()
+      .reduce((sum, one) => sum + one.recentBytes(nowMs, this.pool.periodMs) - one.pendingBytes(false), 0);
+    return Math.min(Math.max(Math.round(spareBytes), FIRST_PIECE_BYTES_MIN), SPLIT_BYTES_MIN);
   }
 
   async *#chunks(window: PieceWindow, close: () => void, signal: AbortSignal): AsyncGenerator<Uint8Array> {

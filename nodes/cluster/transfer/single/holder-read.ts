@@ -25,7 +25,7 @@ export function canSplit({ pools, peer, isRelayed }: HolderRead): boolean {
 
 export function readInPieces(
   { pools, peer, repo, digest, isBackground, signal }: HolderRead,
-  span: ByteSpan,
+  span?: ByteSpan,
 ): PieceRead {
   const open: PiecesWanted["open"] = ({ start, end }, via, reading) =>
     peer.link.readBlob(digest, start, reading, { ...via, repo, length: end - start, isPiece: true });

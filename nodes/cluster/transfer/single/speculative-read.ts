@@ -8,12 +8,9 @@
  */
 
 import type { NodeId } from "../../../../shared/cluster/identity.ts";
-import type { PieceRead } from "../pool/piece-reader.ts";
+import { FIRST_PIECE_BYTES_MIN, type PieceRead } from "../pool/piece-reader.ts";
 import { canSplit, type HolderRead, readInOneStream, readInPieces } from "./holder-read.ts";
 import type { Stream } from "./source.ts";
-
-/** The first piece. More than a connection that was idle sends before the size is known. */
-const FIRST_PIECE_BYTES = 128 * 1024;
 
 type Begun = { readonly chunks: AsyncIterator<Uint8Array>; readonly first: Promise<IteratorResult<Uint8Array>> };
 
@@ -27,9 +24,7 @@ export class SpeculativeRead {
   constructor(wanted: Pick<HolderRead, "pools" | "peer" | "repo" | "digest">) {
     const read = { ...wanted, isBackground: false, isRelayed: false, signal: this.reading.signal };
     this.node = wanted.peer.nodeInfo.node;
-    this.#begun = canSplit(read)
-      ? readInPieces(read, { start: 0, end: FIRST_PIECE_BYTES })
-      : begin(readInOneStream(read, 0, () => this.#size));
+    this.#begun = canSplit(read) ? readInPieces(read) : begin(readInOneStream(read, 0, () => this.#size));
   }
 
   get over(): Promise<undefined> {
@@ -41,7 +36,7 @@ export class SpeculativeRead {
     const begun = this.#begun;
     this.#size = size;
     if ("first" in begun) return { chunks: resume(begun), graceMs: 0, isPaced: false };
-    return { chunks: begun.chunks(size), graceMs: 0, isPaced: false, isSplit: size > FIRST_PIECE_BYTES };
+    return { chunks: begun.chunks(size), graceMs: 0, isPaced: false, isSplit: size > FIRST_PIECE_BYTES_MIN };
   }
 
   /** Ends the read at any stage. Never rejects. */
