@@ -10,8 +10,8 @@ import { backoffMs } from "../../shared/backoff.ts";
 /** With two, a piece that lags has somewhere else to go. */
 const CONNECTIONS_MIN = 2;
 const SAMPLES_AVERAGED = 4;
-/** New connections need the first half for their handshakes and for slow start. */
-const TRIAL_SAMPLES = 2 * SAMPLES_AVERAGED;
+/** Samples after the first few, which go to handshakes and slow start. A large congestion window takes longer to grow. */
+const TRIAL_SAMPLES = { ordinary: 4, longFat: 16 };
 /** A trial of fewer connections costs throughput if it fails, so only long transfers make one. */
 const SAMPLES_BEFORE_SHRINKING = 75;
 /** The larger of two sizes has to be this many times as fast. */
@@ -29,8 +29,8 @@ export type PoolSample = {
   readonly bytesPerMs: readonly number[];
 };
 
-/** The size before the trial, and its throughput. */
-type Trial = { readonly size: number; bytesPerMs: number };
+/** `size` and `bytesPerMs` are from before the trial. It goes on over several transfers if they are short. */
+type Trial = { readonly size: number; bytesPerMs: number; bestBytesPerMs: number; samplesLeft: number };
 
 export class PoolSize {
   readonly #max: number;
@@ -71,7 +71,7 @@ export class PoolSize {
     const isSteady = this.#samples > SAMPLES_AVERAGED;
     const hasChanged = Math.max(mean / this.#settledBytesPerMs, this.#settledBytesPerMs / mean) > CHANGE_FACTOR;
     const mayGrow = nowMs >= this.#growsAtMs ? isSteady || isLongFat : isSteady && hasChanged;
-    if (mayGrow && this.#size < this.#max) this.#beginTrial(isLongFat ? this.#max : 2 * this.#size, mean);
+    if (mayGrow && this.#size < this.#max) this.#beginTrial(isLongFat ? this.#max : 2 * this.#size, mean, isLongFat);
     else if (this.#samples >= SAMPLES_BEFORE_SHRINKING) this.#shrink(mean);
   }
 
@@ -79,9 +79,12 @@ export class PoolSize {
     const hasGrown = this.#size > trial.size;
     // The old connections may have been in slow start. What they gain is no merit of the new ones.
     if (hasGrown) trial.bytesPerMs = Math.max(trial.bytesPerMs, sum(bytesPerMs.slice(0, trial.size)));
-    if (this.#samples < TRIAL_SAMPLES) return;
+    if (this.#samples <= SAMPLES_AVERAGED) return;
+    trial.bestBytesPerMs = Math.max(trial.bestBytesPerMs, mean);
+    trial.samplesLeft -= 1;
+    if (trial.samplesLeft > 0) return;
 
-    const isKept = hasGrown ? mean >= GAIN_MIN * trial.bytesPerMs : GAIN_MIN * mean > trial.bytesPerMs;
+    const isKept = hasGrown ? trial.bestBytesPerMs >= GAIN_MIN * trial.bytesPerMs : GAIN_MIN * mean > trial.bytesPerMs;
     this.#trial = undefined;
     this.#settledBytesPerMs = isKept || hasGrown ? mean : trial.bytesPerMs;
     if (hasGrown) this.#failedTrials = isKept ? 0 : this.#failedTrials + 1;
@@ -95,8 +98,9 @@ export class PoolSize {
     if (this.#size > CONNECTIONS_MIN) this.#beginTrial(Math.ceil(this.#size / 2), bytesPerMs);
   }
 
-  #beginTrial(size: number, bytesPerMs: number): void {
-    this.#trial = { size: this.#size, bytesPerMs };
+  #beginTrial(size: number, bytesPerMs: number, isLongFat = false): void {
+    const samplesLeft = isLongFat ? TRIAL_SAMPLES.longFat : TRIAL_SAMPLES.ordinary;
+    this.#trial = { size: this.#size, bytesPerMs, bestBytesPerMs: 0, samplesLeft };
     this.#resize(Math.min(size, this.#max));
   }
 

@@ -274,6 +274,7 @@ export class PieceReader {
   #betterConnectionFor(request: PieceRequest, nowMs: number): PooledConnection | undefined {
     const { read, piece, connection, sentMs } = request;
     const { pool } = this;
+    if (piece.offset === piece.end) return undefined;
     if (request.isBackground) {
       return nowMs - read.promotedMs >= PACED_DUE_PERIODS * pool.periodMs ? pool.leastLoaded() : undefined;
     }
