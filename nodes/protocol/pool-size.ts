@@ -6,10 +6,12 @@
  * than most pulls, so on a link with a large bandwidth-delay product a trial goes to the maximum at once.
  */
 import { backoffMs } from "../../shared/backoff.ts";
+import { upperMedianOf } from "../../shared/collections/median.ts";
 
 /** With two, a piece that lags has somewhere else to go. */
 const CONNECTIONS_MIN = 2;
-const SAMPLES_AVERAGED = 4;
+/** Their median counts, because a retransmission makes one sample too low and the next too high. */
+const SAMPLES_KEPT = 5;
 /** Samples after the first few, which go to handshakes and slow start. A large congestion window takes longer to grow. */
 const TRIAL_SAMPLES = { ordinary: 4, longFat: 16 };
 /** A trial of fewer connections costs throughput if it fails, so only long transfers make one. */
@@ -59,34 +61,36 @@ export class PoolSize {
 
   onSample(sample: PoolSample): void {
     this.#samples += 1;
-    this.#latest = [...this.#latest, sum(sample.bytesPerMs)].slice(-SAMPLES_AVERAGED);
-    const mean = sum(this.#latest) / this.#latest.length;
-    if (this.#trial === undefined) this.#considerTrial(sample, mean);
-    else this.#judge(this.#trial, sample, mean);
+    this.#latest = [...this.#latest, sum(sample.bytesPerMs)].slice(-SAMPLES_KEPT);
+    const median = upperMedianOf(this.#latest);
+    if (this.#trial === undefined) this.#considerTrial(sample, median);
+    else this.#judge(this.#trial, sample, median);
   }
 
-  #considerTrial({ nowMs, roundTripMs, bytesPerMs }: PoolSample, mean: number): void {
-    const latest = sum(bytesPerMs);
+  #considerTrial({ nowMs, roundTripMs, bytesPerMs }: PoolSample, median: number): void {
+    const isSteady = this.#samples >= SAMPLES_KEPT;
+    const latest = isSteady ? median : sum(bytesPerMs);
     const isLongFat = latest >= LONG_FAT.bytesPerMs && latest * roundTripMs >= LONG_FAT.bytesPerRoundTrip;
-    const isSteady = this.#samples > SAMPLES_AVERAGED;
-    const hasChanged = Math.max(mean / this.#settledBytesPerMs, this.#settledBytesPerMs / mean) > CHANGE_FACTOR;
+    const hasChanged = Math.max(median / this.#settledBytesPerMs, this.#settledBytesPerMs / median) > CHANGE_FACTOR;
     const mayGrow = nowMs >= this.#growsAtMs ? isSteady || isLongFat : isSteady && hasChanged;
-    if (mayGrow && this.#size < this.#max) this.#beginTrial(isLongFat ? this.#max : 2 * this.#size, mean, isLongFat);
-    else if (this.#samples >= SAMPLES_BEFORE_SHRINKING) this.#shrink(mean);
+    if (mayGrow && this.#size < this.#max) this.#beginTrial(isLongFat ? this.#max : 2 * this.#size, median, isLongFat);
+    else if (this.#samples >= SAMPLES_BEFORE_SHRINKING) this.#shrink(median);
   }
 
-  #judge(trial: Trial, { nowMs, bytesPerMs }: PoolSample, mean: number): void {
+  #judge(trial: Trial, { nowMs, bytesPerMs }: PoolSample, median: number): void {
     const hasGrown = this.#size > trial.size;
     // The old connections may have been in slow start. What they gain is no merit of the new ones.
     if (hasGrown) trial.bytesPerMs = Math.max(trial.bytesPerMs, sum(bytesPerMs.slice(0, trial.size)));
-    if (this.#samples <= SAMPLES_AVERAGED) return;
-    trial.bestBytesPerMs = Math.max(trial.bestBytesPerMs, mean);
+    if (this.#samples < SAMPLES_KEPT) return;
+    trial.bestBytesPerMs = Math.max(trial.bestBytesPerMs, median);
     trial.samplesLeft -= 1;
     if (trial.samplesLeft > 0) return;
 
-    const isKept = hasGrown ? trial.bestBytesPerMs >= GAIN_MIN * trial.bytesPerMs : GAIN_MIN * mean > trial.bytesPerMs;
+    const isKept = hasGrown
+      ? trial.bestBytesPerMs >= GAIN_MIN * trial.bytesPerMs
+      : GAIN_MIN * median > trial.bytesPerMs;
     this.#trial = undefined;
-    this.#settledBytesPerMs = isKept || hasGrown ? mean : trial.bytesPerMs;
+    this.#settledBytesPerMs = isKept || hasGrown ? median : trial.bytesPerMs;
     if (hasGrown) this.#failedTrials = isKept ? 0 : this.#failedTrials + 1;
     this.#growsAtMs = hasGrown && isKept ? nowMs : nowMs + backoffMs(TRIAL_BACKOFF, Math.max(1, this.#failedTrials));
     if (!isKept) this.#resize(trial.size);

@@ -1,4 +1,4 @@
-/** Decides when a piece that a client waits for is better requested again on another connection. */
+/** Finds the connections that hold up a read, or would if they were given another piece. */
 import { RPC_BLOB_CHUNK_BYTES } from "../../../../shared/limits.ts";
 import type { ConnectionPool } from "./connection-pool.ts";
 import type { PooledConnection } from "./pooled-connection.ts";
@@ -17,8 +17,23 @@ export function isSilent(pool: ConnectionPool, connection: PooledConnection, now
   const others = pool.usable().filter((other) => other.silentMs(nowMs) < pauseMs);
   // On a thin link its bytes may be queued behind those of the others.
   const queuedBytes = others.reduce((sum, other) => sum + other.pendingBytes(true), RPC_BLOB_CHUNK_BYTES);
-  const queuedMs = queuedBytes / (pool.meter.peakBytesPerMs ?? SLOW_LINK_BYTES_PER_MS);
+  const queuedMs = queuedBytes / (pool.meter.typicalBytesPerMs ?? SLOW_LINK_BYTES_PER_MS);
   return others.length > 0 && connection.silentMs(nowMs) >= pauseMs + queuedMs;
+}
+
+/** Reports whether the others would deliver all that is left before `connection` has delivered another piece. */
+export function wouldFinishLast(
+  pool: ConnectionPool,
+  connection: PooledConnection,
+  next: { readonly pieceBytes: number; readonly unrequestedBytes: number; readonly isBackground: boolean },
+  nowMs: number,
+): boolean {
+  const rate = connection.recentBytes(nowMs, pool.periodMs);
+  const faster = pool.usable().filter((other) => other.recentBytes(nowMs, pool.periodMs) > rate);
+  if (rate === 0 || faster.length === 0) return false;
+  const fasterRate = faster.reduce((sum, other) => sum + other.recentBytes(nowMs, pool.periodMs), 0);
+  const bytesLeft = faster.reduce((sum, other) => sum + other.pendingBytes(next.isBackground), next.unrequestedBytes);
+  return (connection.pendingBytes(next.isBackground) + next.pieceBytes) / rate > 1 + bytesLeft / fasterRate;
 }
 
 /** Returns an idle connection that would deliver `bytes` much sooner than `connection` will. */

@@ -55,7 +55,7 @@ export class PeerPools {
 
   /** For operators: the bytes per second that the link has carried when it was last used. */
   throughputFrom(node: NodeId): number | undefined {
-    const bytesPerMs = this.#readers.get(node)?.pool.meter.peakBytesPerMs;
+    const bytesPerMs = this.#readers.get(node)?.pool.meter.typicalBytesPerMs;
     return bytesPerMs === undefined ? undefined : Math.round(bytesPerMs * 1000);
   }
 }

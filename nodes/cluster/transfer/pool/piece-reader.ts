@@ -14,7 +14,7 @@ import type { Ports } from "../../../ports/ports.ts";
 import { Alarm } from "../../runtime/alarm.ts";
 import { Tasks } from "../../runtime/tasks.ts";
 import { type ConnectionPool, PENDING_BYTES_MIN } from "./connection-pool.ts";
-import { fasterThan, isSilent } from "./lagging-pieces.ts";
+import { fasterThan, isSilent, wouldFinishLast } from "./lagging-pieces.ts";
 import { type Piece, PieceWindow } from "./piece-window.ts";
 import type { Load, PooledConnection } from "./pooled-connection.ts";
 
@@ -187,15 +187,20 @@ export class PieceReader {
   #fill(reads: readonly Read[], nowMs: number): void {
     const [first] = reads;
     if (first === undefined) return;
+    const { isBackground } = first;
     for (const connection of this.pool.usable()) {
       const recentBytes = Math.round(connection.recentBytes(nowMs, this.pool.periodMs));
       const pieceBytes = Math.min(Math.max(recentBytes, PIECE_BYTES.min), PIECE_BYTES.max);
-      while (connection.pendingBytes(first.isBackground) < Math.max(PENDING_BYTES_MIN, PENDING_PERIODS * recentBytes)) {
+      // The first connection is open already. Any other may turn out slow, and gets more only as it delivers.
+      const pendingBytesMin = connection.number === 0 ? PENDING_BYTES_MIN : PIECE_BYTES.min;
+      while (connection.pendingBytes(isBackground) < Math.max(pendingBytesMin, PENDING_PERIODS * recentBytes)) {
         if (this.#isAtLimit(first)) return this.#keepAlive(reads, PIECE_BYTES.min);
         const [read] = reads
           .filter((one) => one.window.unrequestedBytes > 0 && this.#roomFor(one) >= PIECE_BYTES.min)
           .toSorted((left, right) => left.window.reservedBytes - right.window.reservedBytes);
         if (read === undefined) return;
+        const unrequestedBytes = reads.reduce((sum, { window }) => sum + window.unrequestedBytes, 0);
+        if (wouldFinishLast(this.pool, connection, { pieceBytes, unrequestedBytes, isBackground }, nowMs)) break;
         this.#request(read, read.window.nextPiece(Math.min(pieceBytes, this.#roomFor(read))), connection);
       }
     }

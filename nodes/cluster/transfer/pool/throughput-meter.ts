@@ -1,8 +1,10 @@
 /** Measures how fast one source sends, over all its connections, while a read runs that only the link holds back. */
+import { upperMedianOf } from "../../../../shared/collections/median.ts";
 
 /** TCP's slow start says nothing about a link. */
 const SLOW_START_ROUND_TRIPS = 10;
 const INTERVAL_MS = 1_500;
+const INTERVALS_KEPT = 15;
 /** After this time a source that was slow gets another chance. */
 const CURRENT_FOR_MS = 120_000;
 /** A shorter transfer measures the round trip, not the link. */
@@ -10,16 +12,16 @@ export const MEASURED_BYTES_MIN = 1024 * 1024;
 
 type Interval = { readonly sinceMs: number; bytes: number };
 /** A time without a pause, from its first byte on. */
-type BusyPeriod = Interval & { interval: Interval | undefined; peakBytesPerMs: number };
+type BusyPeriod = Interval & { interval: Interval | undefined; rates: readonly number[] };
 
 export class ThroughputMeter {
   #period: BusyPeriod | undefined;
   #current: { readonly bytesPerMs: number; readonly atMs: number } | undefined;
-  #peakBytesPerMs: number | undefined;
+  #typicalBytesPerMs: number | undefined;
 
-  /** The best interval of the latest long transfer, or a short transfer since then that was faster. */
-  get peakBytesPerMs(): number | undefined {
-    return this.#peakBytesPerMs;
+  /** The median interval of the latest long transfer, or a short transfer since then that was faster. */
+  get typicalBytesPerMs(): number | undefined {
+    return this.#typicalBytesPerMs;
   }
 
   /** The latest interval, unless that was long ago. */
@@ -28,7 +30,7 @@ export class ThroughputMeter {
   }
 
   add(bytes: number, nowMs: number, roundTripMs: number): void {
-    this.#period ??= { sinceMs: nowMs, bytes: 0, interval: undefined, peakBytesPerMs: 0 };
+    this.#period ??= { sinceMs: nowMs, bytes: 0, interval: undefined, rates: [] };
     const period = this.#period;
     const { interval } = period;
     period.bytes += bytes;
@@ -37,8 +39,8 @@ export class ThroughputMeter {
       interval.bytes += bytes;
       if (nowMs - interval.sinceMs < INTERVAL_MS) return;
       this.#current = { bytesPerMs: interval.bytes / (nowMs - interval.sinceMs), atMs: nowMs };
-      period.peakBytesPerMs = Math.max(period.peakBytesPerMs, this.#current.bytesPerMs);
-      this.#peakBytesPerMs = period.peakBytesPerMs;
+      period.rates = [...period.rates, this.#current.bytesPerMs].slice(-INTERVALS_KEPT);
+      this.#typicalBytesPerMs = upperMedianOf(period.rates);
     }
     period.interval = { sinceMs: nowMs, bytes: 0 };
   }
@@ -49,7 +51,7 @@ export class ThroughputMeter {
     if (period === undefined || period.bytes < MEASURED_BYTES_MIN || nowMs === period.sinceMs) return;
     // The mean includes slow start, so it is a lower bound.
     const mean = period.bytes / (nowMs - period.sinceMs);
-    this.#peakBytesPerMs = Math.max(this.#peakBytesPerMs ?? 0, mean);
+    this.#typicalBytesPerMs = Math.max(this.#typicalBytesPerMs ?? 0, mean);
     if (mean > (this.#current?.bytesPerMs ?? mean)) this.#current = { bytesPerMs: mean, atMs: nowMs };
   }
 }
