@@ -192,7 +192,7 @@ export type ReadOptions = Partial<PooledRead> & {
   /** The caller reads the blob in pieces and hashes all of it, so the callee need not check its copy. */
   readonly isPiece?: boolean;
   /** Keeps the read from waiting behind layers. The callee is not told. */
-  readonly isManifest?: boolean;
+  readonly isUrgent?: boolean;
   /** The repository for which a blob is read. */
   readonly repo?: RepositoryName | undefined;
   /** Bytes wanted, if not all up to the end. */

@@ -27,6 +27,8 @@ export function fasterHolder<Holder extends Measured>(
     SWITCH.ms + SWITCH.roundTrips * roundTripMs + bytesLeft / bytesPerMs;
   return others
     .filter((other) => (other.isNear || mayLeaveRegion) && SPEEDUP_MIN * expectedMs(other) < stayMs)
-    .toSorted((left, right) => Number(right.isNear) - Number(left.isNear) || expectedMs(left) - expectedMs(right))
+    .toSorted((left, right) =>
+      left.isNear === right.isNear ? expectedMs(left) - expectedMs(right) : Number(right.isNear) - Number(left.isNear),
+    )
     .at(0);
 }

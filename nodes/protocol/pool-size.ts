@@ -9,7 +9,7 @@ import { backoffMs } from "../../shared/backoff.ts";
 import { upperMedianOf } from "../../shared/collections/median.ts";
 
 /** With two, a piece that lags has somewhere else to go. */
-const CONNECTIONS_MIN = 2;
+export const CONNECTIONS_MIN = 2;
 /** Their median counts, because a retransmission makes one sample too low and the next too high. */
 const SAMPLES_KEPT = 5;
 /** Samples after the first few, which go to handshakes and slow start. A large congestion window takes longer to grow. */

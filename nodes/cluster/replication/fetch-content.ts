@@ -180,7 +180,7 @@ export class FetchContent {
     let heardSize = 0;
     try {
       for await (const chunk of link.readBlob(digest, 0, AbortSignal.any([signal, ending.signal]), {
-        isManifest: true,
+        isUrgent: true,
       })) {
         const size = bytes.byteLength + chunk.length;
         if (size > MANIFEST_BYTES_MAX) return undefined;

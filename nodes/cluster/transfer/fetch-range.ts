@@ -174,7 +174,7 @@ export class FetchRange {
     if (isLarge(span)) this.#largeReads += 1;
     try {
       // On the connection for manifests, bytes do not queue behind layers.
-      const options = { repo, length: span.end - span.start, isManifest: isUrgent };
+      const options = { repo, length: span.end - span.start, isUrgent };
       const reading = AbortSignal.any([signal, stalled.signal]);
       for await (const chunk of member.link.readBlob(blob.digest, at, reading, options)) {
         countWanBytes(telemetry, link, chunk.length);

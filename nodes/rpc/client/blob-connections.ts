@@ -30,7 +30,10 @@ export class BlobConnections {
     open: (calls: Http2Calls) => AsyncIterable<Uint8Array>,
   ): AsyncGenerator<Uint8Array, void> {
     // The first connection fails the call, and opens no socket.
-    if (this.#isClosed) return yield* open(this.first);
+    if (this.#isClosed) {
+      yield* open(this.first);
+      return;
+    }
     const create = (): Extra => ({ calls: this.#create(), streams: 0, idleTimer: undefined });
     const extra = this.#extras.getOrInsertComputed(number, create);
     clearTimeout(extra.idleTimer);

@@ -155,7 +155,7 @@ function dial({ proto, telemetry, tls, owners, resolver, metadata }: DialDeps, a
       control: overGrpc(OPTIONS, metadata, secure?.control),
       metadata: overGrpc(BULK_OPTIONS, withCallee, secure?.data),
       blobs: new BlobConnections(overHttp2),
-      manifests: overHttp2(),
+      urgent: overHttp2(),
     }),
     tcpProbe: async (signal) =>
       await resolve().then(
@@ -175,7 +175,7 @@ type Lines = {
   readonly control: Calls;
   readonly metadata: Calls;
   readonly blobs: BlobConnections;
-  readonly manifests: Http2Calls;
+  readonly urgent: Http2Calls;
 };
 
 /** Builds a call with one request and one answer, from the functions that write the one and read the other. */
@@ -253,16 +253,16 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
   };
 }
 
-function blobCallsOver(proto: Proto, { control, metadata, blobs, manifests }: Lines) {
+function blobCallsOver(proto: Proto, { control, metadata, blobs, urgent }: Lines) {
   const chunksOf = <Request>(
     method: Method<Request, unknown>,
     request: Request,
     signal: AbortSignal,
-    { connection = 0, onProgress, isManifest }: ReadOptions = {},
+    { connection = 0, onProgress, isUrgent }: ReadOptions = {},
   ): AsyncIterable<Uint8Array> => {
     const open = (calls: Http2Calls) =>
       calls.stream({ ...method, bytesMax: CHUNK_MESSAGE_BYTES_MAX, onProgress }, request, chunkData, signal);
-    return isManifest === true ? open(manifests) : blobs.stream(connection, open);
+    return isUrgent === true ? open(urgent) : blobs.stream(connection, open);
   };
   return {
     have: async (repo, digests, signal, pinMs) =>

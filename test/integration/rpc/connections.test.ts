@@ -78,7 +78,7 @@ describe("a link to a peer", () => {
     counts.push(line.proxy.connectionCount);
     await link.have(undefined, [], NEVER);
     counts.push(line.proxy.connectionCount);
-    for (const what of [{}, { isManifest: true }]) {
+    for (const what of [{}, { isUrgent: true }]) {
       await collect(link.readBlob(LAYER, 0, NEVER, what));
       counts.push(line.proxy.connectionCount);
     }

@@ -42,7 +42,7 @@ async function pushed(content: readonly Buffer[], others: readonly string[] = []
         return calls.readBatch(...read);
       },
       readBlob: (digest, offset, signal, options) => {
-        if (options?.isManifest !== true) reads.singles += 1;
+        if (options?.isUrgent !== true) reads.singles += 1;
         return calls.readBlob(digest, offset, signal, options);
       },
     };

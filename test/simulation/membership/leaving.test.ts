@@ -199,7 +199,7 @@ describe("a member that leaves", () => {
         const link = peers.dial(address);
         const unknown = digestOf(Buffer.from("unknown"));
         const readBlob: typeof link.readBlob = (digest, offset, signal, what) =>
-          link.readBlob(what?.isManifest === true ? unknown : digest, offset, signal, what);
+          link.readBlob(what?.isUrgent === true ? unknown : digest, offset, signal, what);
         return { ...link, readBlob };
       },
     });

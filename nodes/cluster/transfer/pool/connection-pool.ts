@@ -35,8 +35,8 @@ export type PoolOptions = {
 export type PoolUser = {
   /** Whether only the link holds it back: no bandwidth limit, upload or other transfer. */
   readonly isMeasured: boolean;
-  /** Whether it could use another connection. */
-  readonly hasBacklog: boolean;
+  /** Whether it could use another connection while the pool delivers this much. */
+  readonly wantsMoreThan: (bytesPerSecond: number) => boolean;
 };
 
 export type OpenStream = (via: PooledRead) => AsyncIterable<Uint8Array>;
@@ -51,6 +51,8 @@ export type StreamOptions = {
 
 export class ConnectionPool {
   readonly meter = new ThroughputMeter();
+  /** When the last byte arrived on any connection, or the pool ceased to be idle. */
+  heardMs = 0;
   readonly #clock: Clock;
   readonly #options: PoolOptions;
   readonly #size: PoolSize;
@@ -96,6 +98,7 @@ export class ConnectionPool {
     // While the pool is busy, its own queues add to the round trip.
     const knownMs = this.#users.size === 0 ? Number.POSITIVE_INFINITY : this.#roundTripMs;
     this.#roundTripMs = Math.min(knownMs, this.#options.roundTripMs());
+    if (this.#users.size === 0) this.heardMs = this.#clock.monotonicMs();
     this.#users.add(user);
     return { [Symbol.dispose]: () => this.#leave(user) };
   }
@@ -106,7 +109,7 @@ export class ConnectionPool {
       get isMeasured() {
         return isLimited !== true && (storedBytes?.() ?? 0) >= MEASURED_BYTES_MIN;
       },
-      hasBacklog: false,
+      wantsMoreThan: () => this.#users.size > this.#size.current,
     });
     for (let hasBegun = false; ; ) {
       const connection = this.leastLoaded();
@@ -131,12 +134,14 @@ export class ConnectionPool {
   async *request(connection: PooledConnection, load: Load, open: OpenStream): AsyncGenerator<Uint8Array> {
     // Bytes of chunks that are not complete yet. A transport need not report them.
     let reportedBytes = 0;
+    const sentMs = this.#clock.monotonicMs();
     const onProgress = (bytes: number): void => {
       reportedBytes += bytes;
       load.pendingBytes = Math.max(0, load.pendingBytes - bytes);
+      connection.answeredRequestMs = Math.max(connection.answeredRequestMs, sentMs);
       this.#onReceived(connection, bytes);
     };
-    connection.add(load, this.#clock.monotonicMs());
+    connection.add(load, sentMs);
     try {
       for await (const chunk of open({ connection: connection.number, onProgress })) {
         if (chunk.length > reportedBytes) onProgress(chunk.length - reportedBytes);
@@ -164,6 +169,7 @@ export class ConnectionPool {
   #onReceived(connection: PooledConnection, bytes: number): void {
     if (this.#users.size === 0) return;
     const nowMs = this.#clock.monotonicMs();
+    this.heardMs = nowMs;
     connection.onReceived(bytes, nowMs, this.periodMs);
     if (this.#isMeasured()) this.meter.add(bytes, nowMs, this.#roundTripMs);
     if (this.#roundTripMs >= FAR_ROUND_TRIP_MS) this.#addToSample(connection, bytes, nowMs);
@@ -176,7 +182,7 @@ export class ConnectionPool {
       sample.totalBytes += bytes;
       const durationMs = nowMs - sample.sinceMs;
       if (durationMs < SAMPLE_PERIODS * this.periodMs || sample.totalBytes < SAMPLE_BYTES_MIN) return;
-      if (this.#users.size > this.#size.current || this.#users.values().some(({ hasBacklog }) => hasBacklog)) {
+      if (this.#users.values().some(({ wantsMoreThan }) => wantsMoreThan((1000 * sample.totalBytes) / durationMs))) {
         const bytesPerMs = sample.bytes.map((received) => received / durationMs);
         this.#size.onSample({ nowMs, roundTripMs: this.#roundTripMs, bytesPerMs });
       }

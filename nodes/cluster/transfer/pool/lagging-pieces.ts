@@ -6,19 +6,21 @@ import type { PooledConnection } from "./pooled-connection.ts";
 /** Longer than a handshake with a lost packet, and than the pauses of a holder that is hashing its copy. */
 const SILENCE = { ms: 1_200, periods: 5 };
 /** Assumed of a link that has not been measured. */
-const SLOW_LINK_BYTES_PER_MS = 200;
-/** Another connection has to finish this many times sooner. */
-const SPEEDUP_MIN = 2;
+const SLOW_LINK_BYTES_PER_MS = 100;
+/** Another connection has to finish this many times sooner. Bytes arrive in bursts, so rates are rough. */
+const SPEEDUP_MIN = 3;
 
 /** Reports whether the connection has delivered nothing for so long that it is probably dead, and another is not. */
 export function isSilent(pool: ConnectionPool, connection: PooledConnection, nowMs: number): boolean {
   const pauseMs = SILENCE.ms + SILENCE.periods * pool.periodMs;
   if (connection.silentMs(nowMs) < pauseMs) return false;
   const others = pool.usable().filter((other) => other.silentMs(nowMs) < pauseMs);
-  // On a thin link its bytes may be queued behind those of the others.
-  const queuedBytes = others.reduce((sum, other) => sum + other.pendingBytes(true), RPC_BLOB_CHUNK_BYTES);
-  const queuedMs = queuedBytes / (pool.meter.typicalBytesPerMs ?? SLOW_LINK_BYTES_PER_MS);
-  return others.length > 0 && connection.silentMs(nowMs) >= pauseMs + queuedMs;
+  if (others.length === 0) return false;
+  // Its bytes may be queued behind those of the others, unless a later request has passed them or the link is idle.
+  if (others.some(({ answeredRequestMs }) => answeredRequestMs > nowMs - connection.silentMs(nowMs) + pool.periodMs))
+    return true;
+  const chunkMs = RPC_BLOB_CHUNK_BYTES / (pool.meter.typicalBytesPerMs ?? SLOW_LINK_BYTES_PER_MS);
+  return nowMs - pool.heardMs > 2 * pool.periodMs + chunkMs;
 }
 
 /** Reports whether the others would deliver all that is left before `connection` has delivered another piece. */

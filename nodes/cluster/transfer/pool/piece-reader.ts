@@ -4,13 +4,15 @@
  * Connections differ widely in speed when packets are lost. So a piece is what its connection delivers in about one round
  * trip, and a connection gets the next while it still owes enough to stay busy until that request has arrived.
  *
- * Background pieces are paced by their sender, and so are never late. But the sender cannot hold back what is already in
- * its socket, so while a client waits, this side requests next to nothing for the background either.
+ * Background pieces are paced by their sender, so they leave a connection only if it is dead, never because it is slow.
+ * The sender cannot hold back what is already in its socket, so while a client waits, this side requests next to nothing
+ * for the background either.
  */
 import { InvariantError } from "../../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import type { PooledRead } from "../../../ports/peers.ts";
 import type { Ports } from "../../../ports/ports.ts";
+import { CONNECTIONS_MIN } from "../../../protocol/pool-size.ts";
 import { Alarm } from "../../runtime/alarm.ts";
 import { Tasks } from "../../runtime/tasks.ts";
 import { type ConnectionPool, PENDING_BYTES_MIN } from "./connection-pool.ts";
@@ -34,10 +36,11 @@ const GUARANTEED = { windowBytes: MIB, pieceBytes: 128 * KIB };
 const YIELDING = { pieceBytes: 40 * KIB, everyMs: 1_000 };
 /** A slow piece that is requested again may cross the link twice, so only this share of all bytes is. */
 const REPEATED_SHARE = 0.04;
+const LIMIT_REACHED_SHARE = 0.85;
 /** Until then a request may be waiting for a handshake and for slow start. */
 const SLOW_AFTER_PERIODS = 6;
 /** A paced piece that its sender has written already arrives within this time. */
-const PACED_DUE_PERIODS = 1.5;
+const PACED_DUE_PERIODS = 2 * PENDING_PERIODS;
 
 export type PiecesWanted = {
   /** Absent while the size of the blob is unknown: only its first piece is requested then. */
@@ -111,10 +114,11 @@ export class PieceReader {
     };
     const usage = this.pool.enter({
       get isMeasured() {
-        return window.end - start >= SPLIT_BYTES_MIN && !(read.isBackground && limitBytesPerSecond?.() !== undefined);
+        return window.end - start >= SPLIT_BYTES_MIN && !isLimited(read);
       },
-      get hasBacklog() {
-        return window.unrequestedBytes > 0;
+      wantsMoreThan: (bytesPerSecond) => {
+        const limit = read.isBackground ? limitBytesPerSecond?.() : undefined;
+        return window.unrequestedBytes > 0 && (limit === undefined || bytesPerSecond < LIMIT_REACHED_SHARE * limit);
       },
     });
     const close = (): void => {
@@ -177,9 +181,10 @@ export class PieceReader {
       this.#fill(background, nowMs);
     }
 
-    if (!isClientWaiting) this.#alarm.cancel();
+    const isWatching = [...this.#reads].some((read) => read.requests.size > 0 && !isLimited(read));
+    if (!isWatching) this.#alarm.cancel();
     else if (!this.#isAlarmSet) this.#alarm.setTo(nowMs + this.pool.periodMs / 2);
-    this.#isAlarmSet = isClientWaiting;
+    this.#isAlarmSet = isWatching;
     if (this.#reads.size === 0) this.#repeatableBytes = 0;
   }
 
@@ -194,7 +199,7 @@ export class PieceReader {
       // The first connection is open already. Any other may turn out slow, and gets more only as it delivers.
       const pendingBytesMin = connection.number === 0 ? PENDING_BYTES_MIN : PIECE_BYTES.min;
       while (connection.pendingBytes(isBackground) < Math.max(pendingBytesMin, PENDING_PERIODS * recentBytes)) {
-        if (this.#isAtLimit(first)) return this.#keepAlive(reads, PIECE_BYTES.min);
+        if (this.#isAtLimit(first, nowMs)) return this.#keepAlive(reads, PIECE_BYTES.min);
         const [read] = reads
           .filter((one) => one.window.unrequestedBytes > 0 && this.#roomFor(one) >= PIECE_BYTES.min)
           .toSorted((left, right) => left.window.reservedBytes - right.window.reservedBytes);
@@ -208,11 +213,15 @@ export class PieceReader {
   }
 
   /** Further pieces would only share the bandwidth limit, and an interruption loses those that are not next. */
-  #isAtLimit({ isBackground, limitBytesPerSecond }: Read): boolean {
-    const limit = isBackground ? limitBytesPerSecond?.() : undefined;
-    if (limit === undefined) return false;
-    const pendingBytes = this.pool.usable().reduce((sum, connection) => sum + connection.pendingBytes(true), 0);
-    return pendingBytes >= (PENDING_PERIODS * this.pool.periodMs * limit) / 1000;
+  #isAtLimit(read: Read, nowMs: number): boolean {
+    if (!isLimited(read)) return false;
+    const { periodMs } = this.pool;
+    const limitBytes = ((read.limitBytesPerSecond?.() ?? 0) * periodMs) / 1000;
+    const connections = this.pool.usable();
+    const recentBytes = connections.reduce((sum, one) => sum + one.recentBytes(nowMs, periodMs), 0);
+    // A pool that has grown may need all its connections to reach the limit.
+    if (connections.length > CONNECTIONS_MIN && recentBytes < limitBytes) return false;
+    return connections.reduce((sum, one) => sum + one.pendingBytes(true), 0) >= PENDING_PERIODS * limitBytes;
   }
 
   /** A read without a request would take its source for stalled. */
@@ -267,7 +276,7 @@ export class PieceReader {
 
   #onAlarm(): void {
     const nowMs = this.#clock.monotonicMs();
-    const awaited = [...this.#reads].flatMap(({ isBackground, requests }) => (isBackground ? [] : [...requests]));
+    const awaited = [...this.#reads].flatMap((read) => (isLimited(read) ? [] : [...read.requests]));
     for (const request of awaited) {
       const connection = this.#betterConnectionFor(request, nowMs);
       if (connection !== undefined) this.#repeat(request, connection);
@@ -280,14 +289,16 @@ export class PieceReader {
     const { read, piece, connection, sentMs } = request;
     const { pool } = this;
     if (piece.offset === piece.end) return undefined;
-    if (request.isBackground) {
-      return nowMs - read.promotedMs >= PACED_DUE_PERIODS * pool.periodMs ? pool.leastLoaded() : undefined;
+    if (request.isBackground && !read.isBackground) {
+      const duePeriods = read.limitBytesPerSecond?.() === undefined ? PACED_DUE_PERIODS : 1;
+      return nowMs - read.promotedMs >= duePeriods * pool.periodMs ? pool.leastLoaded() : undefined;
     }
     if (nowMs - sentMs < SLOW_AFTER_PERIODS * pool.periodMs) return undefined;
     if (isSilent(pool, connection, nowMs)) {
       connection.suspend(nowMs);
       return pool.leastLoaded();
     }
+    if (read.isBackground) return undefined;
     const bytes = piece.end - piece.offset;
     const faster = bytes <= this.#repeatableBytes ? fasterThan(pool, connection, bytes, nowMs) : undefined;
     if (faster !== undefined) this.#repeatableBytes -= bytes;
@@ -305,4 +316,8 @@ export class PieceReader {
     request.connection.remove(request);
     request.cancellation.abort(NOT_NEEDED);
   }
+}
+
+function isLimited({ isBackground, limitBytesPerSecond }: Read): boolean {
+  return isBackground && limitBytesPerSecond?.() !== undefined;
 }

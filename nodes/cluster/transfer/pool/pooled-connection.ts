@@ -12,6 +12,8 @@ export type Load = { pendingBytes: number; readonly isBackground: boolean };
 /** What a pool knows of one of its connections. The transport opens it at its first use, and closes it when idle. */
 export class PooledConnection {
   readonly number: number;
+  /** When the latest request was made of which bytes have arrived. */
+  answeredRequestMs = Number.NEGATIVE_INFINITY;
   readonly #loads = new Set<Load>();
   /** A sum that decays exponentially while the connection is in use, as it was at `#heardMs`. */
   #recentBytes = 0;
