@@ -80,9 +80,11 @@ describe("the pool", () => {
   ])("finds its size on %s", async (_, quality, size, connections) => {
     const { world, pool, seen, read } = link(quality);
 
-    await world.run(read(size));
+    const reading = read(size);
+    while (seen.requestedBytes < 0.9 * size) await world.runFor(100);
 
     expect(pool.usable()).toHaveLength(connections);
+    await world.run(reading);
     expect(seen.requestedBytes / size).toBeLessThan(1.05);
   });
 

@@ -199,7 +199,7 @@ export class PieceReader {
       // The first connection is open already. Any other may turn out slow, and gets more only as it delivers.
       const pendingBytesMin = connection.number === 0 ? PENDING_BYTES_MIN : PIECE_BYTES.min;
       while (connection.pendingBytes(isBackground) < Math.max(pendingBytesMin, PENDING_PERIODS * recentBytes)) {
-        if (this.#isAtLimit(first, nowMs)) return this.#keepAlive(reads, PIECE_BYTES.min);
+        if (this.#isAtLimit(first)) return this.#keepAlive(reads, PIECE_BYTES.min);
         const [read] = reads
           .filter((one) => one.window.unrequestedBytes > 0 && this.#roomFor(one) >= PIECE_BYTES.min)
           .toSorted((left, right) => left.window.reservedBytes - right.window.reservedBytes);
@@ -213,15 +213,13 @@ export class PieceReader {
   }
 
   /** Further pieces would only share the bandwidth limit, and an interruption loses those that are not next. */
-  #isAtLimit(read: Read, nowMs: number): boolean {
+  #isAtLimit(read: Read): boolean {
     if (!isLimited(read)) return false;
-    const { periodMs } = this.pool;
-    const limitBytes = ((read.limitBytesPerSecond?.() ?? 0) * periodMs) / 1000;
+    const limitBytes = ((read.limitBytesPerSecond?.() ?? 0) * this.pool.periodMs) / 1000;
     const connections = this.pool.usable();
-    const recentBytes = connections.reduce((sum, one) => sum + one.recentBytes(nowMs, periodMs), 0);
-    // A pool that has grown may need all its connections to reach the limit.
-    if (connections.length > CONNECTIONS_MIN && recentBytes < limitBytes) return false;
-    return connections.reduce((sum, one) => sum + one.pendingBytes(true), 0) >= PENDING_PERIODS * limitBytes;
+    const pendingBytes = connections.reduce((sum, one) => sum + one.pendingBytes(true), 0);
+    // A pool grows only if it is short of the limit, and its new connections need pieces too.
+    return pendingBytes >= PENDING_PERIODS * limitBytes * Math.max(1, connections.length / CONNECTIONS_MIN);
   }
 
   /** A read without a request would take its source for stalled. */
