@@ -17,8 +17,8 @@ export function isSilent(pool: ConnectionPool, connection: PooledConnection, now
   const others = pool.usable().filter((other) => other.silentMs(nowMs) < pauseMs);
   if (others.length === 0) return false;
   // Its bytes may be queued behind those of the others, unless a later request has passed them or the link is idle.
-  if (others.some(({ answeredRequestMs }) => answeredRequestMs > nowMs - connection.silentMs(nowMs) + pool.periodMs))
-    return true;
+  const silentSinceMs = nowMs - connection.silentMs(nowMs);
+  if (others.some(({ answeredRequestMs }) => answeredRequestMs > silentSinceMs + pool.periodMs)) return true;
   const chunkMs = RPC_BLOB_CHUNK_BYTES / (pool.meter.typicalBytesPerMs ?? SLOW_LINK_BYTES_PER_MS);
   return nowMs - pool.heardMs > 2 * pool.periodMs + chunkMs;
 }
