@@ -110,8 +110,7 @@ export class Downloads {
       span: { start, end: size },
       // A hub knows no priorities. But pieces under a limit are paced, and so must not count as late.
       isBackground: limit !== undefined,
-      // The limiter keeps the rate. This bounds what is requested ahead of it, which must be enough for several connections.
-      limitBytesPerSecond: () => (limit === undefined ? undefined : 2 * limit),
+      limitBytesPerSecond: () => limit,
       open: (span, { connection }, cancelled) =>
         limiter.download(upstreamAccess.readRange(from, { digest, size, span, connection }, cancelled), cancelled),
     };
