@@ -87,7 +87,7 @@ async function expectPullDespiteFaults(holderCommit?: string): Promise<void> {
 
 describe(
   "with one connection of the pool reset and another silently dropped",
-  needs("linux", "root", "containerd"),
+  needs("linux", "root", "packetlink", "containerd"),
   () => {
     test("containerd pulls a cold image at the near node", async () => {
       await expectPullDespiteFaults();

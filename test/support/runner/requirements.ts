@@ -34,6 +34,7 @@ export type RequirementName =
   | "ipv6"
   | "root"
   | "mounts"
+  | "packetlink"
   | "strace"
   | "trivy"
   | "cosign"
@@ -213,6 +214,22 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
         () => probeProgram("unshare", ["--mount", "--pid", "--fork", "true"], "namespaces are not to be had"),
         () => probeProgram("losetup", ["--find"], "no loop device is free"),
         () => probeProgram("mkfs.ext4", ["-V"], "mkfs.ext4 does not run"),
+      ]),
+  },
+  packetlink: {
+    requiredBy: "REQUIRE_ROOT",
+    remedy: "apt-get install gcc libc6-dev iproute2 nftables, and run as root",
+    probe: () =>
+      firstAbsent([
+        ...["cc", "nft", "nsenter"].map(
+          (program) => () => probeProgram(program, ["--version"], `${program} does not run`),
+        ),
+        () =>
+          probeProgram(
+            "unshare",
+            ["--net", "ip", "tuntap", "add", "wan", "mode", "tun"],
+            "no namespace with a TUN device",
+          ),
       ]),
   },
   strace: {

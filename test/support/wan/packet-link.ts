@@ -3,24 +3,22 @@
  * CUBIC, and buffers of at most 4 MiB to send and 6 MiB to receive. This process reaches each over a veth pair, which
  * vanishes with the namespace. They have no route to anything else.
  */
-import { spawn, spawnSync } from "node:child_process";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { anyPorts } from "../../../cluster-sim/lab/free-ports.ts";
 import { run } from "../deploy/programs.ts";
+import { probe } from "../runner/requirements.ts";
 import { type LinkShape, runAt, type Site, type WanLink } from "./wan-link.ts";
 
-const PROGRAMS = ["cc", "ip", "nft", "nsenter"];
 const CUT = "table ip cut { chain input { type filter hook input priority 0; iifname wan drop; }; }";
 
 /** Returns `undefined` if this machine can have a packet link. */
 export function whyNoPacketLink(): string | undefined {
   if (process.platform !== "linux" || process.getuid?.() !== 0) return "it needs root on Linux";
-  const missing = PROGRAMS.filter((program) => spawnSync(program, ["-V"]).error !== undefined);
-  if (missing.length > 0) return `it needs ${missing.join(", ")}`;
-  const { status } = spawnSync("unshare", ["--net", "ip", "tuntap", "add", "wan", "mode", "tun"]);
-  return status === 0 ? undefined : "it needs network namespaces and /dev/net/tun";
+  const { available, reason } = probe("packetlink");
+  return available ? undefined : reason;
 }
 
 /** Compiles the link's program into `folder`. */
