@@ -20,6 +20,8 @@ const SAMPLES_BEFORE_SHRINKING = 75;
 const GAIN_MIN = 1.15;
 /** A throughput that differs by this factor from that of the last trial means that the link has changed. */
 const CHANGE_FACTOR = 1.6;
+/** After a fall by this factor the pool starts over: its connections would only crowd the link, and trials take long. */
+const COLLAPSE_FACTOR = 12;
 const LONG_FAT = { bytesPerMs: 2_000, bytesPerRoundTrip: 256 * 1024 };
 const TRIAL_BACKOFF = { firstMs: 15_000, maxMs: 300_000 };
 
@@ -42,6 +44,7 @@ export class PoolSize {
   #samples = 0;
   #latest: readonly number[] = [];
   #settledBytesPerMs = 0;
+  #peakBytesPerMs = 0;
   #failedTrials = 0;
   #growsAtMs = Number.NEGATIVE_INFINITY;
 
@@ -63,7 +66,11 @@ export class PoolSize {
     this.#samples += 1;
     this.#latest = [...this.#latest, sum(sample.bytesPerMs)].slice(-SAMPLES_KEPT);
     const median = upperMedianOf(this.#latest);
-    if (this.#trial === undefined) this.#considerTrial(sample, median);
+    this.#peakBytesPerMs = Math.max(this.#peakBytesPerMs, median);
+    const isCollapsed =
+      this.#samples >= SAMPLES_KEPT && COLLAPSE_FACTOR * Math.max(...this.#latest) < this.#peakBytesPerMs;
+    if (isCollapsed) this.#startOver();
+    else if (this.#trial === undefined) this.#considerTrial(sample, median);
     else this.#judge(this.#trial, sample, median);
   }
 
@@ -96,6 +103,13 @@ export class PoolSize {
     if (!isKept) this.#resize(trial.size);
     // Against the first throughput, or small losses would add up.
     else if (!hasGrown) this.#shrink(trial.bytesPerMs);
+  }
+
+  #startOver(): void {
+    this.#trial = undefined;
+    this.#peakBytesPerMs = 0;
+    this.#growsAtMs = Number.NEGATIVE_INFINITY;
+    this.#resize(Math.min(CONNECTIONS_MIN, this.#max));
   }
 
   #shrink(bytesPerMs: number): void {

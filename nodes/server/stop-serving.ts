@@ -1,7 +1,8 @@
 /**
  * The order in which a node stops answering, within one grace. Both listeners stay open until balancers have seen the
- * red check, and while pushes go on, because their next requests come on new connections, or through other nodes. The
- * peer listener closes last: it carries forwarded requests, and layers that other nodes pass on to their clients.
+ * red check, and while pushes or downloads in ranges go on, because their next requests come on new connections, or
+ * through other nodes. The peer listener closes last: it carries forwarded requests, and layers that other nodes pass on
+ * to their clients.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Http } from "../http/server/server.ts";
@@ -34,6 +35,8 @@ export async function stopServing({ node, http, peers, store }: Serving, graceMs
     .some(({ isSelf, reachability }) => !isSelf && reachability === "reachable");
   if (hasPeers) await sleep(http.noticeLeftMs(Math.min(NOTICE_MS_MAX, graceMs * NOTICE_SHARE)));
   await node.finishPushes(leftMs());
+  const downloadsMs = (): number => Math.min(http.rangedDownloads.leftMs(), leftMs());
+  while (downloadsMs() > 0) await sleep(downloadsMs());
   const requestsMs = Math.max(REQUESTS_MS_MIN, leftMs());
   // A write outlives its client, and would wait beyond the grace for a bucket that is down.
   using _ = setTimeout(() => store.disconnect?.(), requestsMs);

@@ -128,7 +128,14 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         settle: async (members, signal) => await noting(members, plain.settle(members, signal)),
         collect: async (action, signal) => await noting(action, plain.collect(action, signal)),
       });
-      const options = { repo: REPO, length: 2 ** 40, isBackground: true, isRelayed: true, isFromUpstream: true };
+      const options = {
+        repo: REPO,
+        length: 2 ** 40,
+        isBackground: true,
+        isRelayed: true,
+        isFromUpstream: true,
+        isPiece: true,
+      };
 
       await pair.run(async () => {
         await Array.fromAsync(link.readBlob(LAYER, 0, NEVER, options));

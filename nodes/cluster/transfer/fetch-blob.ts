@@ -87,7 +87,7 @@ export class FetchBlob {
     const { signal } = this.#stopping;
     const { metadata } = deps;
     const { self, reader } = metadata;
-    this.#transferDeps = { ...deps, self, reader, scheduler: this.#scheduler };
+    this.#transferDeps = { ...deps, self, reader, scheduler: this.#scheduler, isClientPaced: false };
     this.#streamThrough = new StreamThrough(this.#transferDeps, this.#unfinished, signal);
     this.#batches = new BatchFetch({
       ...deps,

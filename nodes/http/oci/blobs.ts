@@ -35,6 +35,8 @@ export async function getBlob(call: Call, deps: HandlerDeps): Promise<Reply> {
   const options = { caller: call.caller, plan, isPartial, isInspecting: ranges > 0 || isInspecting(call) };
   const blob = await operations.pullBlob.run(repo, digest, call.signal, options);
   const reply = replyWith(blob, digest, call);
+  const span = ranges === 1 ? plan.firstSpan(blob.size) : undefined;
+  if (span !== undefined) deps.rangedDownloads.note(span, blob.size);
   // S3 answers a request for several ranges with the whole object.
   const isServedHere = blob.url === undefined || ranges > 1;
   // A stream closes the blob when it ends; other bodies don't need it any more.

@@ -14,6 +14,7 @@ import type { Principal } from "../auth/principal.ts";
 import type { Reply } from "../response/reply.ts";
 import type { SingleSignOn } from "../sso/single-sign-on.ts";
 import type { Forwarder } from "./forwarder.ts";
+import type { RangedDownloads } from "./ranged-downloads.ts";
 import type { RegionChecks } from "./region-checks.ts";
 import type { RequestBody } from "./request-body.ts";
 import type { RequestSource } from "./request-source.ts";
@@ -56,6 +57,7 @@ export type HandlerDeps = {
   readonly forwarder: Forwarder;
   readonly health: () => Health;
   readonly regionChecks: RegionChecks;
+  readonly rangedDownloads: RangedDownloads;
   readonly registryAddress: () => HostPort;
   /** `advertise.shared`, if it is set. */
   readonly sharedUrl?: string | undefined;

@@ -34,6 +34,7 @@ import { Authenticator } from "../auth/authenticator.ts";
 import type { HandlerDeps, Listener, RenderedMetrics } from "../request/call.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
 import { Forwarder, type MutualTls } from "../request/forwarder.ts";
+import { RangedDownloads } from "../request/ranged-downloads.ts";
 import { RegionChecks } from "../request/region-checks.ts";
 import { RequestSources } from "../request/request-source.ts";
 import { ROUTES } from "../routes.ts";
@@ -90,6 +91,7 @@ export type Http = {
   readonly announceStop: () => void;
   /** Returns how much of `noticeMs` a balancer that polls `/healthz/region` still needs to see it red; 0 without one. */
   readonly noticeLeftMs: (noticeMs: number) => number;
+  readonly rangedDownloads: Pick<RangedDownloads, "leftMs">;
   /** Takes no more connections, gives requests under way `graceMs`, then closes. A second call does nothing. */
   readonly stop: (graceMs?: number) => Promise<void>;
 };
@@ -127,6 +129,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     ...(await openLogins(deps)),
     health: () => (isStopping ? stoppingHealth(deps.health()) : deps.health()),
     regionChecks: new RegionChecks(deps.clock),
+    rangedDownloads: new RangedDownloads(deps.clock),
     registryAddress: () => registryAddress,
     renderMetrics: deps.renderMetrics,
     labControlPort: deps.labControlPort,
@@ -167,9 +170,18 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     await stopping;
   };
   const serveForwarded = (socket: TLSSocket): void => servePeer(registry.app.server, registry.sources, socket);
-  const { health, regionChecks } = handlerDeps;
+  const { health, regionChecks, rangedDownloads } = handlerDeps;
   const noticeLeftMs = (noticeMs: number): number => regionChecks.noticeLeftMs(noticeMs);
-  return { registryAddress, opsAddress: ops.address, serveForwarded, health, announceStop, noticeLeftMs, stop };
+  return {
+    registryAddress,
+    opsAddress: ops.address,
+    serveForwarded,
+    health,
+    announceStop,
+    noticeLeftMs,
+    rangedDownloads,
+    stop,
+  };
 }
 
 async function open(

@@ -24,6 +24,11 @@ export async function* readStoredRange(
     response.discard();
     throw new UpstreamError("missing", `the node at ${client.host} does not store ${digest}`);
   }
+  // A node that is stopping says this. With a new connection for each range, one request for the rest is faster.
+  if (response.header("connection") === "close") {
+    response.discard();
+    throw new UpstreamError("missing", `the node at ${client.host} takes no further ranges`);
+  }
 
   let bytesLeft = span.end - span.start;
   for await (const chunk of response.body) {

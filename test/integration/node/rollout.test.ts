@@ -61,6 +61,22 @@ test("a push that began on a stopping node ends through its sibling, and an unus
   await stopped;
 });
 
+test("a download in ranges that began on a stopping node may request its rest", async () => {
+  const { going } = await startRegion();
+  const [content, settings] = [layer("ranged", 500_000), config("ranged")];
+  for (const { bytes } of [content, settings]) await going.client.pushBlob("app", bytes);
+  await going.client.putManifest("app", "v1", image({ config: settings, layers: [content] }));
+  const read = async (range: string) =>
+    await (await fetch(`http://${going.registry}/v2/app/blobs/${content.digest}`, { headers: { range } })).bytes();
+  const parts = [await read("bytes=0-199999")];
+
+  const stopped = going.stop();
+  parts.push(await read("bytes=200000-399999"), await read("bytes=400000-"));
+
+  expect(digestOf(Buffer.concat(parts))).toBe(content.digest);
+  await stopped;
+});
+
 test("one login lets another node leave, which lasts until it is admitted", async () => {
   const { path, staying, going, start } = await startRegion({ hasAccounts: true });
   const environment = { DOCKER_CONFIG: path };

@@ -145,6 +145,18 @@ describe("a layer from another region", () => {
   });
 });
 
+test("a node with a full disk lets the holder find its corrupt copy at the next pull", async () => {
+  const { cluster, eu, last } = await start(["eu-1", "us-1"]);
+  await eu.push("app", MEDIUM);
+  eu.disk.damage(digestOf(MEDIUM), Buffer.from(MEDIUM).fill(0, MIB, MIB + 10));
+  last.storageFaults.takenBytes = 2 ** 40;
+
+  for (let pulls = 0; pulls < 2; pulls += 1) await expect(last.pull("app", MEDIUM)).rejects.toThrow("wrong bytes");
+  await cluster.world.runFor(5_000);
+
+  expect(cluster.holders(MEDIUM)).toEqual([]);
+});
+
 test("a layer from the same region takes one stream", async () => {
   const { cluster, eu, last } = await start(["eu-1", "eu-2"], { replication: [{ match: "**", minRegions: 1 }] });
   cluster.network.set(eu.name, last.name, { latencyMs: 20 });

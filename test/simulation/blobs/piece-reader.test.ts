@@ -55,8 +55,8 @@ function link(quality: Partial<LineQuality> = LONG, seed = 1) {
       yield chunk;
     }
   };
-  const begin = (size: number, isBackground = false) =>
-    reader.read({ span: { start: 0, end: size }, isBackground, open }, new AbortController().signal);
+  const begin = (size: number, isBackground = false, isClientPaced = false) =>
+    reader.read({ span: { start: 0, end: size }, isBackground, isClientPaced, open }, new AbortController().signal);
   /** Returns the ms that it took. */
   const read = async (size: number, isBackground = false): Promise<number> => {
     const startedMs = world.nowMs;
@@ -88,17 +88,20 @@ describe("the pool", () => {
     expect(seen.requestedBytes / size).toBeLessThan(1.05);
   });
 
-  test("shrinks when the link has become thin, and measures both", async () => {
+  test.each([
+    ["at once when the link has become thin", MIB, 12 * MIB],
+    ["in a long transfer when two connections fill the link", 3 * MIB, 90 * MIB],
+  ])("shrinks %s, and measures it anew", async (_, bytesPerSecond, size) => {
     const { world, line, pool, read } = link();
     await world.run(read(200 * MIB));
     expect(((pool.meter.typicalBytesPerMs ?? 0) * 1000) / LONG.bytesPerSecond).toBeCloseTo(1, 1);
 
-    line.set({ bytesPerSecond: MIB });
+    line.set({ bytesPerSecond });
     await world.runFor(10_000);
-    await world.run(read(36 * MIB));
+    await world.run(read(size));
 
     expect(pool.usable()).toHaveLength(2);
-    expect(((pool.meter.typicalBytesPerMs ?? 0) * 1000) / MIB).toBeCloseTo(1, 1);
+    expect(((pool.meter.typicalBytesPerMs ?? 0) * 1000) / bytesPerSecond).toBeCloseTo(1, 1);
   });
 
   test("does without the connections that the source refuses", async () => {
@@ -154,6 +157,19 @@ describe("a read", () => {
 
     expect(seen.requestedBytes).toBeLessThanOrEqual(WINDOW_BYTES.total);
     expect(await world.run(read(4 * MIB))).toBeLessThan(2_000);
+  });
+
+  test("at a client's pace takes little of the window, and is no measurement of the link", async () => {
+    const { world, pool, seen, begin } = link();
+    const chunks = begin(100 * MIB, false, true).chunks();
+
+    for (let second = 0; second < 20; second += 1) {
+      await world.run(chunks.next());
+      await world.runFor(1_000);
+    }
+
+    expect(seen.requestedBytes).toBeLessThan(6 * MIB);
+    expect(pool.meter.typicalBytesPerMs).toBeUndefined();
   });
 
   test("in the background requests next to nothing while a client waits", async () => {

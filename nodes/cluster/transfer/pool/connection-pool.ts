@@ -43,7 +43,7 @@ export type OpenStream = (via: PooledRead) => AsyncIterable<Uint8Array>;
 
 export type StreamOptions = {
   readonly isBackground: boolean;
-  /** Its length, as far as that is known. Absent if the source may have to wait for the bytes itself. */
+  /** Its length, as far as that is known. Absent if the source may have to wait for the bytes, or for a client. */
   readonly storedBytes?: (() => number) | undefined;
   /** Whether a bandwidth limit applies. */
   readonly isLimited?: boolean;

@@ -30,7 +30,7 @@ const PIECE_BYTES = { min: 256 * KIB, max: 4 * MIB };
 /** Enough for a connection in slow start, which doubles its rate in each round trip. */
 const PENDING_PERIODS = 2.5;
 /** For all reads together. One read, or all background reads, get only `partial`, which leaves room for a client. */
-export const WINDOW_BYTES = { total: 80 * MIB, partial: 56 * MIB };
+export const WINDOW_BYTES = { total: 80 * MIB, partial: 56 * MIB, clientPaced: 4 * MIB };
 /** Each read may have this much whatever the others hold, so that none stalls. */
 const GUARANTEED = { windowBytes: MIB, pieceBytes: 128 * KIB };
 const YIELDING = { pieceBytes: 40 * KIB, everyMs: 1_000 };
@@ -46,6 +46,8 @@ export type PiecesWanted = {
   /** Absent while the size of the blob is unknown: only its first piece is requested then. */
   readonly span?: ByteSpan | undefined;
   readonly isBackground: boolean;
+  /** Whether a client takes the bytes at its own pace, with no disk in between. */
+  readonly isClientPaced?: boolean;
   /** The bandwidth limit that the source applies to all background reads together, if there is one now. */
   readonly limitBytesPerSecond?: () => number | undefined;
   readonly open: (
@@ -68,6 +70,9 @@ type Read = {
   readonly limitBytesPerSecond: PiecesWanted["limitBytesPerSecond"];
   readonly requests: Set<PieceRequest>;
   isBackground: boolean;
+  readonly isClientPaced: boolean;
+  /** Whether bytes have arrived since the last alarm. */
+  hasProgress: boolean;
   promotedMs: number;
   requestedMs: number;
 };
@@ -99,7 +104,10 @@ export class PieceReader {
   }
 
   /** Begins at once. It ends with the iteration of its chunks, or when `signal` aborts. */
-  read({ span, isBackground, limitBytesPerSecond, open }: PiecesWanted, signal: AbortSignal): PieceRead {
+  read(
+    { span, isBackground, isClientPaced = false, limitBytesPerSecond, open }: PiecesWanted,
+    signal: AbortSignal,
+  ): PieceRead {
     const { start, end: firstEnd } = span ?? { start: 0, end: this.#firstPieceBytes() };
     const window = new PieceWindow(start, firstEnd);
     const longAgoMs = Number.NEGATIVE_INFINITY;
@@ -109,12 +117,14 @@ export class PieceReader {
       limitBytesPerSecond,
       isBackground,
       requests: new Set(),
+      isClientPaced,
+      hasProgress: false,
       promotedMs: 0,
       requestedMs: longAgoMs,
     };
     const usage = this.pool.enter({
       get isMeasured() {
-        return window.end - start >= SPLIT_BYTES_MIN && !isLimited(read);
+        return window.end - start >= SPLIT_BYTES_MIN && !isLimited(read) && !isClientPaced;
       },
       wantsMoreThan: (bytesPerSecond) => {
         const limit = read.isBackground ? limitBytesPerSecond?.() : undefined;
@@ -231,7 +241,8 @@ export class PieceReader {
   }
 
   #roomFor(read: Read): number {
-    let { total, partial } = WINDOW_BYTES;
+    let { total } = WINDOW_BYTES;
+    let partial = read.isClientPaced ? WINDOW_BYTES.clientPaced : WINDOW_BYTES.partial;
     for (const other of this.#reads) {
       total -= other.window.reservedBytes;
       if (other === read || (other.isBackground && read.isBackground)) partial -= other.window.reservedBytes;
@@ -251,8 +262,13 @@ export class PieceReader {
   async #receive(request: PieceRequest): Promise<void> {
     const { read, piece, connection, isBackground } = request;
     const { signal } = request.cancellation;
-    const open = (via: PooledRead) =>
-      read.open({ start: piece.offset, end: piece.end }, { ...via, isBackground }, signal);
+    const open = (via: PooledRead): AsyncIterable<Uint8Array> => {
+      const onProgress = (bytes: number): void => {
+        read.hasProgress = true;
+        via.onProgress(bytes);
+      };
+      return read.open({ start: piece.offset, end: piece.end }, { ...via, onProgress, isBackground }, signal);
+    };
     try {
       for await (const chunk of this.pool.request(connection, request, open)) {
         if (signal.aborted) return;
@@ -274,6 +290,11 @@ export class PieceReader {
 
   #onAlarm(): void {
     const nowMs = this.#clock.monotonicMs();
+    // On a thin link that many connections share, a whole chunk can take longer than a transfer waits.
+    for (const read of this.#reads) {
+      if (read.hasProgress) read.window.noteProgress();
+      read.hasProgress = false;
+    }
     const awaited = [...this.#reads].flatMap((read) => (isLimited(read) ? [] : [...read.requests]));
     for (const request of awaited) {
       const connection = this.#betterConnectionFor(request, nowMs);

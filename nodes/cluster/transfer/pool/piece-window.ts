@@ -52,6 +52,10 @@ export class PieceWindow {
     if (chunk.length === 0) return;
     piece.chunks.push(new Uint8Array(chunk));
     piece.offset += chunk.length;
+    this.noteProgress();
+  }
+
+  noteProgress(): void {
     this.#hasReceived = true;
     this.#changed.notify();
   }
@@ -64,7 +68,7 @@ export class PieceWindow {
     this.#changed.notify();
   }
 
-  /** Each is valid until the next is asked for. An empty one means that a later piece has made progress. */
+  /** Each is valid until the next is asked for. An empty one means that bytes have arrived which cannot be yielded yet. */
   async *chunks(signal: AbortSignal): AsyncGenerator<Uint8Array> {
     while (this.#yieldedTo < this.end) {
       signal.throwIfAborted();

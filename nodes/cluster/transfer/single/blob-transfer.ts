@@ -459,6 +459,8 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
 
   #blame({ nodes, fault }: BlobFetchEffect & { readonly kind: "blame" }): void {
     for (const name of nodes) this.#routes.sourceNamed(name)?.blame(fault);
+    // A transfer into no file ends with its client, before it has read the blob again.
+    if (this.#deps.isClientPaced) this.#deps.pools.mismatched.set(this.wanted.digest, true);
     blameSenders(this.#deps.telemetry, this.wanted.digest, this.#holders.senders(nodes), fault);
     // The size was wrong as well, so readers that join from here on wait until the next holder is read from.
     if (fault !== "wrong-digest") this.#reopen();

@@ -16,22 +16,24 @@ export type HolderRead = {
   readonly isBackground: boolean;
   /** The peer is this region's gateway, at which the blob may still be arriving. */
   readonly isRelayed: boolean;
+  readonly isClientPaced: boolean;
   readonly signal: AbortSignal;
 };
 
-export function canSplit({ pools, peer, isRelayed }: HolderRead): boolean {
-  return !isRelayed && supports(peer.nodeInfo, "readLength") && pools.readerOf(peer).pool.isParallel;
+export function canSplit({ pools, peer, digest, isRelayed }: HolderRead): boolean {
+  if (isRelayed || pools.mismatched.has(digest)) return false;
+  return supports(peer.nodeInfo, "readLength") && pools.readerOf(peer).pool.isParallel;
 }
 
 export function readInPieces(
-  { pools, peer, repo, digest, isBackground, signal }: HolderRead,
+  { pools, peer, repo, digest, isBackground, isClientPaced, signal }: HolderRead,
   span?: ByteSpan,
 ): PieceRead {
   const open: PiecesWanted["open"] = ({ start, end }, via, reading) =>
     peer.link.readBlob(digest, start, reading, { ...via, repo, length: end - start, isPiece: true });
   return pools
     .readerOf(peer)
-    .read({ span, isBackground, limitBytesPerSecond: () => pools.limitFrom(peer), open }, signal);
+    .read({ span, isBackground, isClientPaced, limitBytesPerSecond: () => pools.limitFrom(peer), open }, signal);
 }
 
 /** `size` returns the size of the blob, once that is known. */
@@ -39,5 +41,8 @@ export function readInOneStream(read: HolderRead, offset: number, size: () => nu
   const { pools, peer, repo, digest, isBackground, isRelayed, signal } = read;
   const open: OpenStream = (via) =>
     peer.link.readBlob(digest, offset, signal, { ...via, repo, isBackground, isRelayed });
-  return pools.stream(peer, open, { isBackground, storedBytes: isRelayed ? undefined : () => size() - offset });
+  return pools.stream(peer, open, {
+    isBackground,
+    storedBytes: isRelayed || read.isClientPaced ? undefined : () => size() - offset,
+  });
 }

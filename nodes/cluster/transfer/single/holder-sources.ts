@@ -27,6 +27,8 @@ export type HolderSourcesDeps = GatewayDeps & {
   readonly reader: Pick<MetadataReader, "blobAuthors">;
   readonly holderCache: Pick<HolderCache, "find">;
   readonly pools: PeerPools;
+  /** Whether the bytes go straight to a client, and not to the disk. */
+  readonly isClientPaced: boolean;
   readonly timers: Timers;
 };
 
@@ -118,7 +120,8 @@ export class HolderSources {
   async anticipate(author: ReachablePeer, isWaitedFor: boolean): Promise<void> {
     const { repo, digest, ending } = this.#transfer;
     if (ending.aborted || this.#members.size > 0 || !isWaitedFor) return;
-    this.#anticipated = new SpeculativeRead({ pools: this.#deps.pools, peer: author, repo, digest });
+    const { pools, isClientPaced } = this.#deps;
+    this.#anticipated = new SpeculativeRead({ pools, isClientPaced, peer: author, repo, digest });
     await this.#anticipated.over;
   }
 
@@ -147,6 +150,7 @@ export class HolderSources {
         const isPaced = priority === "background";
         const wanted = {
           pools: this.#deps.pools,
+          isClientPaced: this.#deps.isClientPaced,
           peer,
           repo,
           digest,

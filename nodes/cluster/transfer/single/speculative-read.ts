@@ -21,7 +21,7 @@ export class SpeculativeRead {
   readonly #over = Promise.withResolvers<undefined>();
   #size = 0;
 
-  constructor(wanted: Pick<HolderRead, "pools" | "peer" | "repo" | "digest">) {
+  constructor(wanted: Pick<HolderRead, "pools" | "peer" | "repo" | "digest" | "isClientPaced">) {
     const read = { ...wanted, isBackground: false, isRelayed: false, signal: this.reading.signal };
     this.node = wanted.peer.nodeInfo.node;
     this.#begun = canSplit(read) ? readInPieces(read) : begin(readInOneStream(read, 0, () => this.#size));

@@ -118,7 +118,7 @@ export class StreamThrough {
     this.#stopping.throwIfAborted();
     const target = new StreamedCopy(read);
     // With a scheduler of its own, because a slow client must not hold a place of the transfers that are stored.
-    const deps = { ...this.#deps, scheduler: new TransferScheduler() };
+    const deps = { ...this.#deps, scheduler: new TransferScheduler(), isClientPaced: true };
     const listener = { onOver: () => undefined, onCleared: () => this.#unfinished.delete(transfer) };
     const transfer: BlobTransfer = new BlobTransfer(deps, wanted, target, listener);
     this.#unfinished.add(transfer);
