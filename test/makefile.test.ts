@@ -6,11 +6,12 @@ import { PROJECT, run } from "./support/deploy/programs.ts";
 import { temporaryFolder } from "./support/temporary-folder.ts";
 import { readText } from "./support/tidy/source-file.ts";
 
-const BARE_NODE = /^\t[@+\- ]*node .*/gm;
-
 test("no recipe begins with node, which the make of macOS looks up without the exported PATH", () => {
-  expect("a:\n\t@node a.ts\n\t@env node b.ts\n".match(BARE_NODE)).toEqual(["\t@node a.ts"]);
-  expect(readText("Makefile").match(BARE_NODE)).toBeNull();
+  const makefile = readText("Makefile");
+  const node = /^NODE := (.*)$/m.exec(makefile)?.[1] ?? "";
+  const programs = makefile.replaceAll("$(NODE)", node).match(/(?<=^\t[@+\- ]*)(?:env )?node(?= )/gm);
+
+  expect(new Set(programs)).toEqual(new Set(["env node"]));
 });
 
 test("make setup works with an npm that is tied to an older Node, as under asdf", async () => {

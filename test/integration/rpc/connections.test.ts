@@ -325,28 +325,23 @@ describe("a link with high latency", () => {
   test("carries eight mebibytes in a single round trip, instead of one flow-control window per round trip", async () => {
     await using rpc = new Rpc();
     const chunk = new Uint8Array(RPC_BLOB_CHUNK_BYTES);
-    let produced = 0;
     const { address } = await rpc.serve(
       calls({
         readBlob: async function* readBlob() {
-          while (produced < 32) {
-            produced += 1;
-            yield chunk;
-          }
+          // From here on the peer gets no window updates, so it can only send what it was allowed to before.
+          line.upstream.poison({ timeout: true });
+          for (let produced = 0; produced < 32; produced += 1) yield chunk;
         },
       }),
     );
     await using line = await lineTo(address);
     const link = rpc.dial(line.proxy.address);
     await link.keep([], NEVER);
-    // From here on the peer gets no window updates, so it can only send what it was allowed to before.
-    line.downstream.poison({ timeout: true });
-    const reading = collect(link.readBlob(LAYER, 0, NEVER));
 
-    await eventually(async () => produced === 32);
+    const received = await collect(link.readBlob(LAYER, 0, NEVER));
 
-    line.downstream.heal();
-    expect((await reading).map(({ length }) => length)).toEqual(Array(32).fill(RPC_BLOB_CHUNK_BYTES));
+    line.upstream.heal();
+    expect(received.map(({ length }) => length)).toEqual(Array(32).fill(RPC_BLOB_CHUNK_BYTES));
   });
 });
 
