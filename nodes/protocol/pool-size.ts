@@ -18,8 +18,8 @@ const TRIAL_SAMPLES = { ordinary: 4, longFat: 16 };
 const SAMPLES_BEFORE_SHRINKING = 75;
 /** The larger of two sizes has to be this many times as fast. */
 const GAIN_MIN = 1.15;
-/** A throughput that differs by this factor from that of the last trial means that the link has changed. */
-const CHANGE_FACTOR = 1.6;
+/** A throughput that is outside these multiples of the last trial's means that the link has changed. */
+const UNCHANGED = { min: 0.8, max: 1.6 };
 /** After a fall by this factor the pool starts over: its connections would only crowd the link, and trials take long. */
 const COLLAPSE_FACTOR = 12;
 const LONG_FAT = { bytesPerMs: 2_000, bytesPerRoundTrip: 256 * 1024 };
@@ -34,7 +34,13 @@ export type PoolSample = {
 };
 
 /** `size` and `bytesPerMs` are from before the trial. It goes on over several transfers if they are short. */
-type Trial = { readonly size: number; bytesPerMs: number; bestBytesPerMs: number; samplesLeft: number };
+type Trial = {
+  readonly size: number;
+  bytesPerMs: number;
+  bestBytesPerMs: number;
+  lastOfOld: number;
+  samplesLeft: number;
+};
 
 export class PoolSize {
   readonly #max: number;
@@ -78,7 +84,8 @@ export class PoolSize {
     const isSteady = this.#samples >= SAMPLES_KEPT;
     const latest = isSteady ? median : sum(bytesPerMs);
     const isLongFat = latest >= LONG_FAT.bytesPerMs && latest * roundTripMs >= LONG_FAT.bytesPerRoundTrip;
-    const hasChanged = Math.max(median / this.#settledBytesPerMs, this.#settledBytesPerMs / median) > CHANGE_FACTOR;
+    const hasChanged =
+      median < UNCHANGED.min * this.#settledBytesPerMs || median > UNCHANGED.max * this.#settledBytesPerMs;
     const mayGrow = nowMs >= this.#growsAtMs ? isSteady || isLongFat : isSteady && hasChanged;
     if (mayGrow && this.#size < this.#max) this.#beginTrial(isLongFat ? this.#max : 2 * this.#size, median, isLongFat);
     else if (this.#samples >= SAMPLES_BEFORE_SHRINKING) this.#shrink(median);
@@ -87,7 +94,10 @@ export class PoolSize {
   #judge(trial: Trial, { nowMs, bytesPerMs }: PoolSample, median: number): void {
     const hasGrown = this.#size > trial.size;
     // The old connections may have been in slow start. What they gain is no merit of the new ones.
-    if (hasGrown) trial.bytesPerMs = Math.max(trial.bytesPerMs, sum(bytesPerMs.slice(0, trial.size)));
+    const ofOld = sum(bytesPerMs.slice(0, trial.size));
+    // A single sample may be the burst after a retransmission.
+    if (hasGrown) trial.bytesPerMs = Math.max(trial.bytesPerMs, Math.min(ofOld, trial.lastOfOld));
+    trial.lastOfOld = ofOld;
     if (this.#samples < SAMPLES_KEPT) return;
     trial.bestBytesPerMs = Math.max(trial.bestBytesPerMs, median);
     trial.samplesLeft -= 1;
@@ -118,7 +128,7 @@ export class PoolSize {
 
   #beginTrial(size: number, bytesPerMs: number, isLongFat = false): void {
     const samplesLeft = isLongFat ? TRIAL_SAMPLES.longFat : TRIAL_SAMPLES.ordinary;
-    this.#trial = { size: this.#size, bytesPerMs, bestBytesPerMs: 0, samplesLeft };
+    this.#trial = { size: this.#size, bytesPerMs, bestBytesPerMs: 0, lastOfOld: Number.POSITIVE_INFINITY, samplesLeft };
     this.#resize(Math.min(size, this.#max));
   }
 

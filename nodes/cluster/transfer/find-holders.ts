@@ -22,6 +22,7 @@ export type HolderQuestion = {
   /** In the order in which they are to be asked. */
   readonly peers: readonly ReachablePeer[];
   readonly askedAtOnce?: number;
+  readonly timeoutMs?: number;
   /** Whether only a peer at which `repo` links the blob counts as a holder. */
   readonly needsLink?: boolean;
   /** Called with each positive answer as it comes, also for blobs that have a holder already. */
@@ -50,7 +51,7 @@ export async function findHolders(
   const found = new Map<Digest, BlobFound>();
   const ask = async (member: ReachablePeer): Promise<void> => {
     const asked = new Set(missing);
-    const have = { repo, digests: [...asked], timeoutMs: HOLDER_SEARCH_TIMEOUT_MS };
+    const have = { repo, digests: [...asked], timeoutMs: question.timeoutMs ?? HOLDER_SEARCH_TIMEOUT_MS };
     const answer = await askHave(timers, member, have, signal);
     const held = answer.found.filter(({ digest, isLinked }) => asked.delete(digest) && (isLinked || !needsLink));
     const [first, ...others] = held;

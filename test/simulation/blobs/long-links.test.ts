@@ -157,6 +157,25 @@ test("a node with a full disk lets the holder find its corrupt copy at the next 
   expect(cluster.holders(MEDIUM)).toEqual([]);
 });
 
+test("small layers stay in their batch when the search for them takes seconds, as after a partition", async () => {
+  const { cluster, eu, last } = await start(["eu-1", "us-1"]);
+  const layers = Array.from({ length: 20 }, (_, index) => bytesOf(1_000, `small ${index}`));
+  await eu.push("app", ...layers);
+  const { self, peerService } = eu.node;
+  cluster.network.listen(self, (caller) => ({
+    ...peerService(caller),
+    have: async (...question) => {
+      await cluster.world.delay(3_000);
+      return await peerService(caller).have(...question);
+    },
+  }));
+
+  await cluster.apply(EAGER_IN_US);
+  await cluster.world.runFor(10_000);
+
+  expect(layers.filter((layer) => !cluster.holders(layer).includes(last.name))).toHaveLength(0);
+});
+
 test("a layer from the same region takes one stream", async () => {
   const { cluster, eu, last } = await start(["eu-1", "eu-2"], { replication: [{ match: "**", minRegions: 1 }] });
   cluster.network.set(eu.name, last.name, { latencyMs: 20 });

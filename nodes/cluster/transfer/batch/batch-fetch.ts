@@ -25,6 +25,11 @@ import type { BatchPart } from "./batch-stream.ts";
 import { type BatchDemand, BatchedBlob, type BatchedBlobDeps } from "./batched-blob.ts";
 import { type ReadBatchDeps, readBatch } from "./read-batch.ts";
 
+/**
+ * After a partition the search shares a collapsed congestion window with the catch-up. Giving up would replace each batch
+ * with hundreds of searches and reads.
+ */
+const FAR_SEARCH_TIMEOUT_MS = 10_000;
 const GATHER_MS = 5;
 /** Most batches arrive within this time, and so sooner than many single transfers would. */
 const PROMOTION_DELAY_MS = 1_000;
@@ -154,8 +159,8 @@ export class BatchFetch {
     const reachable = directory.reachable();
     const near = reachable.filter(({ nodeInfo }) => nodeInfo.region === self.region);
     const far = reachable.filter(({ nodeInfo }) => nodeInfo.region !== self.region && supports(nodeInfo, "readBatch"));
-    for (const peers of [near, far]) {
-      const question = { digests: [...left.keys()], peers, onFound };
+    for (const asked of [{ peers: near }, { peers: far, timeoutMs: FAR_SEARCH_TIMEOUT_MS }]) {
+      const question = { ...asked, digests: [...left.keys()], onFound };
       await Promise.race([located.promise, findHolders(question, timers, stopping)]);
     }
     for (const blob of left.values()) this.#fallBack(blob);
