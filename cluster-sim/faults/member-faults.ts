@@ -86,7 +86,7 @@ export type MemberFaultsDeps = {
   readonly hosts: ReadonlyMap<NodeId, NodeHost>;
   readonly note: (subject: string, event: string) => void;
   /** Called when `host` has been told that it has left, while its process still runs. */
-  readonly onLeft: (host: NodeHost) => void;
+  readonly onLeft: (host: NodeHost, wasRegionCounted: boolean) => void;
   /** Called just before `host` takes its disk away, with the last report of its process. */
   readonly onRetiring: (host: NodeHost, report: NodeReport) => void;
   readonly onFailure: (what: string, cause: unknown) => void;
@@ -147,10 +147,11 @@ export class MemberFaults {
     const remaining = [...hosts.values()].filter((other) => other !== host && !other.isGone);
     // Two nodes must remain: one alone has nobody to disagree with.
     const isLast = isForGood === true && remaining.length < 2;
+    const isCounted = host.node?.operations.placement.map.ring.regions.some((region) => region === host.region);
     const status = isLast ? undefined : await decided(host, host.name, "leave");
     const { node } = host;
     if (status === undefined || node === undefined) return note(host.name, "does not leave");
-    onLeft(host);
+    onLeft(host, isCounted !== false);
     await host.stop();
     if (isForGood === true) {
       onRetiring(host, await reportOf(node));

@@ -252,9 +252,10 @@ class Run {
       onFailure: (what, cause) => this.mistake(what, cause),
       copyOf: (host, image) => this.#copyOf(host, image),
       onLost: (host) => this.#lost(host),
-      onLeft: (host) => {
+      onLeft: (host, wasRegionCounted) => {
         this.#departures.check(host, this.#hasLost);
-        this.#policyRules.left(host);
+        // An eviction may have taken the region away before, and is never refused.
+        if (wasRegionCounted) this.#policyRules.left(host);
         this.#probes.hit("a node that has left");
       },
       onRetiring: (host, report) => this.#retiring(host, report),
