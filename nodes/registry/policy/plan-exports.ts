@@ -101,7 +101,7 @@ export class PlanExports {
     const rules = securityRulesFor(draft, repo).filter(({ isEnforced }) => isEnforced);
     if (rules.length === 0) return false;
     const sources = { images: new ImageReader(reader, repo), content: this.#content, classifier: this.#classifier };
-    const context = { ...sources, rules, day: dayOf(clock.wallMs()) };
+    const context = { ...sources, timers, rules, day: dayOf(clock.wallMs()) };
     const check = async (limit: AbortSignal) => await checkManifest({ ...context, signal: limit }, digest);
     return (await within(timers, IMAGE_MS_MAX, check, signal)) !== undefined;
   }

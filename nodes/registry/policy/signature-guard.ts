@@ -74,6 +74,8 @@ export class SignatureGuard {
         const verify: Verify = async (layer, subject) =>
           await results.getOrInsertComputed(`${subject} ${identityOf(layer)}`, async () => {
             if (!mayFetch) throw undecided("the signatures have changed just now");
+            // Yields to the event loop: a pusher decides how many signatures there are.
+            await this.#deps.timers.sleep(0);
             const bytes = await this.#read(repo, layer.digest);
             return bytes !== undefined && (await checkSignature(layer, bytes, subject, signers)).isValid;
           });

@@ -1,8 +1,9 @@
 import { beforeAll, expect, test } from "vitest";
 import { parseReference } from "../../../shared/oci/reference.ts";
 import { type PolicyDocument, parsePolicy } from "../../../shared/policy/policy.ts";
+import { config, image } from "../../support/fixtures/oci-fixtures.ts";
 import { MockSigstore, RELEASE } from "../../support/security/mock-sigstore.ts";
-import { signatureTag } from "../../support/security/signer.ts";
+import { Signer, signatureTag } from "../../support/security/signer.ts";
 import type { Pushable } from "../../support/security/trivy-data.ts";
 import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { tag } from "../placement/placing.ts";
@@ -50,6 +51,25 @@ test.each([
   expect(plan?.images).toMatchObject([{ digest, outcome: "blocked", reason }]);
   expect(cached()).toBeUndefined();
   expect((await scanAt(ap, digest)).gate).toEqual({ blocked: true, reason });
+});
+
+test("a node does other work between the signatures of an image, and finds a valid one behind many others", async () => {
+  const [trusted, other] = [new Signer(), new Signer()];
+  const cluster = await BlobCluster.start(["eu-1"]);
+  const eu = cluster.at("eu-1");
+  await cluster.apply({ security: [{ match: "**", signedBy: [trusted.publicKey] }] });
+  const digest = await pushImage(eu);
+  const signed = [...Array.from({ length: 100 }, () => other.sign(digest)), trusted.sign(digest)];
+  const layers = signed.flatMap(([{ bytes }]) => {
+    const manifest: { layers: object[] } = JSON.parse(bytes.toString());
+    return manifest.layers;
+  });
+  await attach(eu, digest, [image({ config: config(digest), layers }), trusted.sign(digest)[1]]);
+  const before = eu.timersFired;
+
+  await eu.run(async ({ pullManifest }) => await pullManifest.run(REPO, parseReference(digest)));
+
+  expect(eu.timersFired - before).toBeGreaterThanOrEqual(100);
 });
 
 test("an immutable image keeps its keyless signature", async () => {

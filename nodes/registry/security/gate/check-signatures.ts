@@ -7,6 +7,7 @@ import { checkSignature, isSignatureType } from "../../../../shared/security/cos
 import type { Signers } from "../../../../shared/security/signers.ts";
 import type { BlobContent } from "../../../cluster/scanning/blob-content.ts";
 import type { ImageReader } from "../../../cluster/scanning/image-reader.ts";
+import type { Timers } from "../../../ports/timers.ts";
 import { type Violation, violation } from "./violation.ts";
 
 /** Larger bundles are attestations. */
@@ -16,12 +17,13 @@ const NAMED_FAULTS_MAX = 3;
 export type SignatureSource = {
   readonly images: ImageReader;
   readonly content: BlobContent;
+  readonly timers: Timers;
   readonly signal: AbortSignal;
 };
 
 /** Passes if one of the signers has signed the manifest, an index above it, or what it is attached to. */
 export async function checkSignatures(
-  { images, content, signal }: SignatureSource,
+  { images, content, timers, signal }: SignatureSource,
   digest: Digest,
   signers: Signers,
 ): Promise<Violation | undefined> {
@@ -40,6 +42,8 @@ export async function checkSignatures(
         if (cause instanceof InvariantError) throw cause;
         unverified = violation("unverified", `the image's signature cannot be read: ${messageOf(cause)}`);
       }
+      // A pusher decides how many signatures there are, and cached ones are checked without any I/O in between.
+      await timers.sleep(0);
     }
     for await (const index of images.indexesOf(subject)) subjects.add(index);
     const attachedTo = await images.attachedTo(subject);

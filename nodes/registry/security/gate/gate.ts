@@ -71,7 +71,7 @@ export class Gate {
       found = await within(
         timers,
         part === "warning" ? WARNING_MS_MAX : SIGNATURE_FETCH_MS_MAX,
-        async (signal) => await CHECKS[part]({ ...context, signal }, digest),
+        async (signal) => await CHECKS[part]({ ...context, timers, signal }, digest),
       );
       // No row changes when the holder of a signature comes back.
       return found?.reason === "unverified"
