@@ -75,7 +75,7 @@ export class PoolSize {
     this.#peakBytesPerMs = Math.max(this.#peakBytesPerMs, median);
     const isCollapsed =
       this.#samples >= SAMPLES_KEPT && COLLAPSE_FACTOR * Math.max(...this.#latest) < this.#peakBytesPerMs;
-    if (isCollapsed) this.#startOver();
+    if (isCollapsed) this.startOver();
     else if (this.#trial === undefined) this.#considerTrial(sample, median);
     else this.#judge(this.#trial, sample, median);
   }
@@ -115,7 +115,7 @@ export class PoolSize {
     else if (!hasGrown) this.#shrink(trial.bytesPerMs);
   }
 
-  #startOver(): void {
+  startOver(): void {
     this.#trial = undefined;
     this.#peakBytesPerMs = 0;
     this.#growsAtMs = Number.NEGATIVE_INFINITY;

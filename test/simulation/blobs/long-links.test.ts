@@ -228,7 +228,10 @@ describe("a slow holder", () => {
   });
 });
 
-test.each(sampleSeeds(3, 200))("a pull in pieces outlasts random faults of its links (seed %i)", async (seed) => {
+/** In the first, a large pool is abandoned on a link that has become thin. */
+const SEEDS = [...new Set([147, ...sampleSeeds(3, 200)])];
+
+test.each(SEEDS)("a pull in pieces outlasts random faults of its links (seed %i)", async (seed) => {
   const prng = new Prng(seed);
   const { cluster, eu, us, ap } = await twoHolders();
   const { network, world } = cluster;

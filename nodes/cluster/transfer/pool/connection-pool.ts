@@ -7,6 +7,7 @@
 import { POOL_CONNECTIONS_DEFAULT } from "../../../../shared/limits.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { PooledRead } from "../../../ports/peers.ts";
+import { BLOB_FETCH_STALL_MS } from "../../../protocol/blob-fetch.ts";
 import { PoolSize } from "../../../protocol/pool-size.ts";
 import { type Load, PooledConnection } from "./pooled-connection.ts";
 import { MEASURED_BYTES_MIN, ThroughputMeter } from "./throughput-meter.ts";
@@ -197,6 +198,8 @@ export class ConnectionPool {
 
   #leave(user: PoolUser): void {
     this.#users.delete(user);
+    // Cancelled pieces still cross the link. On a thin one, each retry of a large pool would stall behind those of the last.
+    if (this.#clock.monotonicMs() - this.heardMs >= BLOB_FETCH_STALL_MS) this.#size.startOver();
     if (!this.#isMeasured()) this.meter.pause(this.#clock.monotonicMs());
     if (this.#users.size > 0) return;
     this.#sample = undefined;

@@ -96,6 +96,8 @@ export class PieceReader {
   readonly #alarm: Alarm;
   #isAlarmSet = false;
   #repeatableBytes = 0;
+  /** When a piece last left a silent connection. */
+  #suspendedMs = Number.NEGATIVE_INFINITY;
 
   constructor(deps: Pick<Ports, "clock" | "timers">, pool: ConnectionPool) {
     this.pool = pool;
@@ -313,7 +315,10 @@ export class PieceReader {
       return nowMs - read.promotedMs >= duePeriods * pool.periodMs ? pool.leastLoaded() : undefined;
     }
     if (nowMs - sentMs < SLOW_AFTER_PERIODS * pool.periodMs) return undefined;
-    if (isSilent(pool, connection, nowMs)) {
+    // While nothing arrives at all, the link may be congested, and repeated requests add to that. So they back off.
+    const isDue = nowMs - pool.heardMs >= 2 * (this.#suspendedMs - pool.heardMs);
+    if (isDue && isSilent(pool, connection, nowMs)) {
+      this.#suspendedMs = nowMs;
       connection.suspend(nowMs);
       return pool.leastLoaded();
     }
