@@ -1,7 +1,7 @@
 import { beforeAll, expect, test } from "vitest";
 import { parseReference } from "../../../shared/oci/reference.ts";
 import { type PolicyDocument, parsePolicy } from "../../../shared/policy/policy.ts";
-import { config, image } from "../../support/fixtures/oci-fixtures.ts";
+import { config, type DescriptorFields, image } from "../../support/fixtures/oci-fixtures.ts";
 import { MockSigstore, RELEASE } from "../../support/security/mock-sigstore.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import type { Pushable } from "../../support/security/trivy-data.ts";
@@ -61,7 +61,7 @@ test("a node does other work between the signatures of an image, and finds a val
   const digest = await pushImage(eu);
   const signed = [...Array.from({ length: 100 }, () => other.sign(digest)), trusted.sign(digest)];
   const layers = signed.flatMap(([{ bytes }]) => {
-    const manifest: { layers: object[] } = JSON.parse(bytes.toString());
+    const manifest: { layers: DescriptorFields[] } = JSON.parse(bytes.toString());
     return manifest.layers;
   });
   await attach(eu, digest, [image({ config: config(digest), layers }), trusted.sign(digest)[1]]);
