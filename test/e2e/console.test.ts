@@ -272,6 +272,8 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
     await ask("with 3 tags: beta, edge, late");
     await button("Delete image").click();
     await expect.poll(listedTags).toEqual(["v1"]);
+    // An event can refresh the list before the answer to the delete has brought the button.
+    await page.getByRole("status").filter({ hasText: "The image" }).getByRole("button", { name: "Undo" }).waitFor();
     await page.keyboard.press("Tab");
     await page.keyboard.press("Enter");
 
