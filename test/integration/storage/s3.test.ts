@@ -193,6 +193,8 @@ describe("a node on S3", needs("seaweedfs"), () => {
       expect(await pulled(target, digest)).toBe(digest);
       digests.push(digest);
     }
+    // A pull ends when its bytes are verified, which is before the node has stored them.
+    await expect.poll(async () => await eu.metrics()).toMatch(/^meridian_blob_fetches_in_progress 0$/m);
     await ap.stop();
 
     expect(await objects()).toEqual(digests.map(keyOf).toSorted());
