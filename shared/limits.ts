@@ -175,7 +175,7 @@ export const BLOB_MEMORY_BYTES_MAX = 64 * MIB;
 
 /** Versions of the protocol between nodes that this one speaks; two nodes need one in common. */
 export const PROTOCOL_VERSION_MIN = 1;
-export const PROTOCOL_VERSION_MAX = 4;
+export const PROTOCOL_VERSION_MAX = 5;
 
 export const OFFERS_PER_CALL_MAX = 1_000;
 /** How long after its commit an upload is still streamed to its followers. Pulls in their regions wait meanwhile. */

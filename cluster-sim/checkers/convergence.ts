@@ -13,7 +13,7 @@ import type { Node } from "../../nodes/node.ts";
 import type { NodeReport } from "../../nodes/ports/peers.ts";
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import { encodeRegister } from "../../shared/crdt/change.ts";
-import { isRetentionDelete } from "../../shared/crdt/register.ts";
+import { isRetentionDelete, repeatsOf, targetOf } from "../../shared/crdt/register.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
@@ -228,11 +228,15 @@ export class Convergence {
       const told = new Set(moves.map(({ at }) => at));
       const oldest = moves.length < TAG_HISTORY_MOVES_MAX ? undefined : moves.at(-1)?.at;
       const standing = new Set(oracle.register(key).versions.map(({ dot }) => nameOf(dot)));
-      for (const { version } of oracle.writesTo(key)) {
+      for (const { version } of oracle.movesOf(key)) {
         const isOwn = version.dot.origin === node.self.origin || standing.has(nameOf(version.dot));
         if (!isOwn || (oldest !== undefined && version.hlc < oldest)) continue;
         const what = (): string => `${name}: the history of ${keyNameOf(key)} lacks ${nameOf(version.dot)}`;
-        findings.expect(told.has(version.hlc), "I3 no lost acknowledged op", what);
+        // A later repeat takes the place of an earlier one, even if its op was lost with a disk.
+        const isRepeated =
+          repeatsOf(version.value) !== undefined &&
+          moves.some(({ at, to }) => at > version.hlc && to === targetOf(version));
+        findings.expect(told.has(version.hlc) || isRepeated, "I3 no lost acknowledged op", what);
       }
     }
   }

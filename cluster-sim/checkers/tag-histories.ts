@@ -4,7 +4,6 @@
  * no node claims a gap. A write that only a lost disk had may be missing, but then the history says so.
  */
 import type { Node } from "../../nodes/node.ts";
-import { compareDots } from "../../shared/crdt/version-vector.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import type { Findings } from "../model/findings.ts";
@@ -64,11 +63,7 @@ function faultOf({ oracle, hasLost }: TagHistoriesDeps, key: TagKey, moves: Move
   const isFull = moves.length === TAG_HISTORY_MOVES_MAX;
   const hasGap = moves.some(({ followsGap, from }) => followsGap && !(isFull && from === undefined));
   if (hasGap && !hasLost) return "has a gap, although no disk was lost";
-  const writes = oracle
-    .writesTo(key)
-    .toSorted(({ version: left }, { version: right }) =>
-      left.hlc === right.hlc ? compareDots(right.dot, left.dot) : Number(right.hlc - left.hlc),
-    );
+  const writes = oracle.movesOf(key);
   let shown = 0;
   for (const [index, { version }] of writes.entries()) {
     if (shown === TAG_HISTORY_MOVES_MAX) return undefined;

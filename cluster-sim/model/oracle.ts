@@ -124,6 +124,21 @@ export class Oracle {
     for (const written of this.#lost.values()) if (isHeld(written.version.dot)) this.#regain(written);
   }
 
+  /** The writes of a tag that its history lists, the latest first: of those that repeat one move, only the latest. */
+  movesOf(key: TagKey): readonly Written[] {
+    const repeated = new Set<string>();
+    const latestFirst = this.writesTo(key).toSorted(({ version: left }, { version: right }) =>
+      left.hlc === right.hlc ? compareDots(right.dot, left.dot) : Number(right.hlc - left.hlc),
+    );
+    return latestFirst.filter(({ version: { value } }) => {
+      if (value.kind !== "tag" || value.repeats === undefined) return true;
+      const move = `${value.digest} ${value.repeats}`;
+      const isLatest = !repeated.has(move);
+      repeated.add(move);
+      return isLatest;
+    });
+  }
+
   /** Every op there is, in the order in which it was learnt. */
   all(): Iterable<Written> {
     return this.#byDot.values();

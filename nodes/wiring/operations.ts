@@ -213,8 +213,7 @@ function imageWrites(parts: Parts) {
   const { refuseDeletes, allowSparse } = parts.config;
   const { metadata } = parts.storage;
   const writing = { ...core, quotas, placement, askPeers, residency: parts.transfers.residency };
-  const sparse = allowSparse ? members : undefined;
-  const pushManifest = new PushManifest({ ...writing, signatures, probeMiss, sparse });
+  const pushManifest = new PushManifest({ ...writing, signatures, probeMiss, members, allowSparse });
   const deleteManifest = refuseDeletes
     ? REFUSE_DELETE
     : new DeleteManifest({ signatures, policy, metadata, probeMiss });

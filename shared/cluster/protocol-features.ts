@@ -61,6 +61,9 @@ export const FIRST_PROTOCOL_WITH = {
   sentMarks: 4,
   /** Takes a path in the `url` of an upstream. */
   upstreamPaths: 4,
+
+  /** Reads the mark of a push that leaves a tag unchanged, and lists only the latest such push in a history. */
+  repeats: 5,
 } as const;
 
 invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");

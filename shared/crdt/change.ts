@@ -25,9 +25,11 @@ import {
   type Register,
   type RegisterKey,
   type RegisterValue,
+  repeatsOf,
   type Version,
 } from "./register.ts";
 import { nameInScope, REGISTER_KINDS, scopeOf } from "./register-kinds.ts";
+import { parseRepeatMark, withRepeatMark } from "./repeats.ts";
 import { compareDots, type Dot } from "./version-vector.ts";
 
 export type Change = {
@@ -209,7 +211,8 @@ function bytesOfRegister({ versions, context }: Register): Uint8Array {
   const writer = new ByteWriter().writeVarint(versions.length);
   for (const { dot, hlc, author, value } of versions) {
     writer.writeString(dot.origin).writeVarint(dot.seq).writeUint64(hlc);
-    writer.writeString(author.node).writeString(author.region).writeString(author.actor);
+    writer.writeString(author.node).writeString(author.region);
+    writer.writeString(withRepeatMark(author.actor, repeatsOf(value)));
     writeValue(writer, value);
   }
   writeContext(writer, context);
@@ -287,7 +290,12 @@ function fits(value: RegisterValue, key: RegisterKey): boolean {
 function readVersion(reader: ByteReader): Version {
   const dot = { origin: readOrigin(reader), seq: reader.readVarint() };
   if (dot.seq < 1) throw new MalformedBytesError("a dot is numbered from 1");
-  return { dot, hlc: hlcOf(reader.readUint64()), author: readAuthor(reader), value: readValue(reader) };
+  const hlc = hlcOf(reader.readUint64());
+  const author = readAuthor(reader);
+  const value = readValue(reader);
+  const mark = parseRepeatMark(author.actor);
+  if (mark === undefined || value.kind !== "tag") return { dot, hlc, author, value };
+  return { dot, hlc, author: { ...author, actor: mark.actor }, value: { ...value, repeats: mark.repeats } };
 }
 
 function readAuthor(reader: ByteReader): Author {

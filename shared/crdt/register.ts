@@ -16,6 +16,7 @@ import { unreachable } from "../invariant.ts";
 import type { Digest } from "../oci/digest.ts";
 import type { RepositoryName, Tag } from "../oci/reference.ts";
 import type { Hlc } from "./hlc.ts";
+import { withRepeatMark } from "./repeats.ts";
 import { compareDots, type Dot } from "./version-vector.ts";
 
 /** Names one register. Everything that is replicated is a register of one of these kinds. */
@@ -33,7 +34,8 @@ export type RegisterKey =
   | { readonly kind: "document"; readonly collection: string; readonly name: string };
 
 export type RegisterValue =
-  | { readonly kind: "tag"; readonly digest: Digest }
+  /** `repeats` marks a push that has not moved the tag, and does not count when values are compared: see `repeats.ts`. */
+  | { readonly kind: "tag"; readonly digest: Digest; readonly repeats?: Hlc }
   /** `absent` is never empty: see `sparse.ts`. */
   | {
       readonly kind: "manifest";
@@ -133,7 +135,11 @@ function isGreater(left: Version, right: Version): boolean {
 }
 
 function contentOf({ author: { node, region, actor }, value }: Version): string {
-  return JSON.stringify([value.kind, detailOf(value), node, region, actor]);
+  return JSON.stringify([value.kind, detailOf(value), node, region, withRepeatMark(actor, repeatsOf(value))]);
+}
+
+export function repeatsOf(value: RegisterValue): Hlc | undefined {
+  return value.kind === "tag" ? value.repeats : undefined;
 }
 
 export function sameValue(left: RegisterValue, right: RegisterValue): boolean {
@@ -180,6 +186,13 @@ export function latestFirst({ versions }: Register): readonly Version[] {
 /** Returns the manifest that a version of a tag names; `undefined` for a delete, and without a version. */
 export function targetOf(version: Version | undefined): Digest | undefined {
   return version?.value.kind === "tag" ? version.value.digest : undefined;
+}
+
+/** Returns the timestamp of the move that a push of `digest` repeats. A push that ends a conflict is a move of its own. */
+export function repeatedMove(register: Register, digest: Digest): Hlc | undefined {
+  const winner = winnerOf(register);
+  if (winner === undefined || register.versions.some((version) => targetOf(version) !== digest)) return undefined;
+  return repeatsOf(winner.value) ?? winner.hlc;
 }
 
 /** Begins the actor of a delete that a retention rule made; the rule follows. */

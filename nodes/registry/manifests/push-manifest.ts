@@ -6,18 +6,23 @@
  */
 
 import { hlcOf, wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { repeatedMove } from "../../../shared/crdt/register.ts";
 import { ABSENT_PARTS_MAX, linkValue } from "../../../shared/crdt/sparse.ts";
 import { INDEX_CHILDREN_BYTES_MAX } from "../../../shared/limits.ts";
 import { isSupported } from "../../../shared/oci/descriptor.ts";
 import { algorithmOf, type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { type Manifest, parseManifest, readManifest } from "../../../shared/oci/manifest.ts";
-import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import type { Reference, RepositoryName, Tag, TagName } from "../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { mayDeleteManifests } from "../../../shared/policy/sections/retention.ts";
-import { expectNoOutdatedMembers, type MemberSources } from "../../cluster/membership/outdated-members.ts";
+import {
+  expectNoOutdatedMembers,
+  type MemberSources,
+  outdatedMembers,
+} from "../../cluster/membership/outdated-members.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
 import type { CommittedPush } from "../../cluster/placement/write-concern.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
@@ -77,8 +82,8 @@ export type PushManifestDeps = {
   readonly residency: Pick<Residency, "expectAllowed">;
   readonly askPeers: Pick<AskPeers, "near" | "everybody">;
   readonly probeMiss: Pick<ProbeMiss, "manifest">;
-  /** Given with `allowSparse`: the members, which all have to understand sparse manifests. */
-  readonly sparse?: MemberSources | undefined;
+  readonly members: MemberSources;
+  readonly allowSparse: boolean;
 };
 
 /** Children of one index that are asked for at the same time. */
@@ -130,12 +135,7 @@ export class PushManifest {
       await expectPrecondition(transaction, request, request.precondition, digest);
       await expectSignaturesKept(transaction);
       expectPushable(this.#deps.policy.current(), repo);
-      return await this.write(
-        transaction,
-        { repo, digest, manifest, bytes, tags },
-        elsewhere,
-        this.#deps.sparse !== undefined,
-      );
+      return await this.write(transaction, { repo, digest, manifest, bytes, tags }, elsewhere, this.#deps.allowSparse);
     };
     const written = [
       { kind: "manifest", repo, digest } as const,
@@ -159,9 +159,10 @@ export class PushManifest {
   ): Promise<readonly Digest[]> {
     const policy = this.#deps.policy.current();
     for (const tag of tags) await expectTagWritable(transaction, policy, { repo, tag }, digest);
-    const { sparse } = this.#deps;
     const absent = await expectParts(transaction, { repo, digest, manifest }, elsewhere, allowSparse);
-    if (sparse !== undefined && absent.length > 0) expectNoOutdatedMembers(sparse, "accept a sparse manifest");
+    if (this.#deps.allowSparse && absent.length > 0) {
+      expectNoOutdatedMembers(this.#deps.members, "accept a sparse manifest");
+    }
     await linkExternal(transaction, { repo, digest, manifest }, elsewhere);
 
     const unawaited = [...absent, ...(await sparseChildren(transaction, repo, manifest))];
@@ -170,10 +171,16 @@ export class PushManifest {
     await transaction.set({ kind: "manifest", repo, digest }, value, bytes, true);
     if (securityRulesFor(policy, repo).length > 0) await inheritResult(transaction, { repo, digest });
     await renewChildren(transaction, { repo, digest, manifest }, policy);
-    for (const tag of tags) {
-      await transaction.set({ kind: "tag", repo, tag }, { kind: "tag", digest }, undefined, true);
-    }
+    for (const tag of tags) await this.#writeTag(transaction, { repo, tag }, digest);
     return absent;
+  }
+
+  async #writeTag(transaction: Transaction, name: TagName, digest: Digest): Promise<void> {
+    const key = { kind: "tag", ...name } as const;
+    const repeats = repeatedMove(await transaction.register(key), digest);
+    // An earlier release would list every repeat, and show the mark as a part of the actor.
+    const isMarked = repeats !== undefined && outdatedMembers(this.#deps.members, "repeats").length === 0;
+    await transaction.set(key, { kind: "tag", digest, ...(isMarked ? { repeats } : {}) }, undefined, true);
   }
 
   /** An immutable tag that is new here may have been created in another region a moment ago. */

@@ -13,6 +13,7 @@ import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import { putFormerTag } from "../images/retention-facts.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
+import { withoutEarlierRepeats } from "../registers/history.ts";
 import { movesCompleteSinceMs } from "../registers/history-gaps.ts";
 import { pendingDelete } from "../registers/pending-deletes.ts";
 import * as keys from "../schema/keys.ts";
@@ -65,7 +66,7 @@ async function expireHistory(transaction: Transaction, { repo, tag }: TagName, a
   const gapMs = await movesCompleteSinceMs(view);
   const kept = removal === undefined ? versions.map(({ hlc }) => hlc) : [removal.at];
   const spansGap = expired.some(({ at }) => wallMsOf(at) <= gapMs) && kept.every((at) => wallMsOf(at) > gapMs);
-  if (spansGap || moves.length >= TAG_HISTORY_MOVES_MAX) return;
+  if (spansGap || withoutEarlierRepeats(moves.toReversed()).length >= TAG_HISTORY_MOVES_MAX) return;
   const targets = new Set(expired.flatMap(({ to }) => to ?? []));
   for (const digest of targets) if (await needsHistory(transaction, repo, digest)) return;
 

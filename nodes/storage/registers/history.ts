@@ -2,6 +2,9 @@
  * The history of a tag: one row for each of its latest moves. Most tags are written once and never move, and the
  * register then says all that such a row would. So the first change of a tag makes no rows: it is *implied* until
  * another one comes, which writes the rows of both. Moves that this node has skipped come from peers: `merge-moves.ts`.
+ *
+ * Of the pushes that repeat one move (`shared/crdt/repeats.ts`) only the latest counts. The others have rows until the next
+ * trim, so that a write need not look for them.
  */
 
 import { encodeRegister } from "../../../shared/crdt/change.ts";
@@ -15,6 +18,7 @@ import {
   latestFirst,
   RETENTION_ACTOR_PREFIX,
   type Register,
+  repeatsOf,
   sameDot,
   targetOf,
   type Version,
@@ -78,8 +82,19 @@ function replacedTrimmed(rows: readonly MoveRow[], index: number): boolean {
 /** Returns the moves as they are kept, newest first. */
 export async function readMoves(view: View, { repo, tag }: TagName, row: TagRow): Promise<readonly MoveRow[]> {
   if (row.moves === 0) return impliedBy(row);
-  const newest = view.rows(keys.movesOf(repo, tag), { reverse: true, limit: MOVES_KEPT });
-  return await Array.fromAsync(newest, ({ value }) => decodeMove(value));
+  const stored = view.rows(keys.movesOf(repo, tag), { reverse: true });
+  return withoutEarlierRepeats(await Array.fromAsync(stored, ({ value }) => decodeMove(value))).slice(0, MOVES_KEPT);
+}
+
+/** `moves` are newest first. The result does not depend on which earlier repeats a node has, so all nodes show the same. */
+export function withoutEarlierRepeats(moves: readonly MoveRow[]): readonly MoveRow[] {
+  return moves.filter(
+    (move) => move.repeats === undefined || moves.find((other) => isSameRepeat(other, move)) === move,
+  );
+}
+
+function isSameRepeat(one: Pick<MoveRow, "to" | "repeats">, other: Pick<MoveRow, "to" | "repeats">): boolean {
+  return one.repeats !== undefined && one.repeats === other.repeats && one.to === other.to;
 }
 
 /**
@@ -116,6 +131,7 @@ function movesOf(before: Register, arrived: Register): readonly MoveRow[] {
     author: version.author,
     from,
     to: targetOf(version),
+    repeats: repeatsOf(version.value),
     seen,
     hasLost: false,
     followsExpired: false,
@@ -132,16 +148,17 @@ function seenBefore({ versions, context }: Register): Context {
   return seen;
 }
 
-/** Removes the oldest of so many moves, if there are too many. @returns how many are left. */
+/** Removes earlier repeats and then the oldest of so many moves, if there are too many. @returns how many are left. */
 export function trimmed(rows: Overlay, { repo, tag }: TagName, moves: number): number {
   if (moves <= MOVES_KEPT + HISTORY_SLACK) return moves;
-  const oldest = rows.in(keys.movesOf(repo, tag)).slice(0, moves - MOVES_KEPT);
-  for (const { key, value } of oldest) {
-    rows.delete(keys.keyOf(key));
-    const { to } = decodeMove(value);
+  const stored = rows.in(keys.movesOf(repo, tag)).map(({ value }) => decodeMove(value));
+  const counted = withoutEarlierRepeats(stored.toReversed());
+  const kept = new Set(counted.slice(0, MOVES_KEPT));
+  for (const move of stored) if (!kept.has(move)) rows.delete(keys.moveRow(repo, tag, move.at, move.dot));
+  for (const { to } of counted.slice(MOVES_KEPT)) {
     if (to !== undefined) rows.put(keys.formerTagRow(repo, to, tag), new Uint8Array());
   }
-  return moves - oldest.length;
+  return kept.size;
 }
 
 /**
@@ -153,7 +170,7 @@ function movesIn(rows: readonly MoveRow[], winner: Version | undefined): readonl
     seen === undefined ? undefined : rows.slice(index + 1).find(({ dot }) => isCovered(dot, seen)),
   );
   const outcomeOf = (row: MoveRow, index: number): Move["outcome"] => {
-    if (winner !== undefined && sameDot(winner.dot, row.dot)) return "current";
+    if (winner !== undefined && standsFor(row, winner)) return "current";
     if (isFromUpstream(row)) return "replaced";
     if (
       isByRetention(row) &&
@@ -174,6 +191,13 @@ function movesIn(rows: readonly MoveRow[], winner: Version | undefined): readonl
     const before = replaced[index] ?? rows.find(({ dot }) => row.seen !== undefined && isCovered(dot, row.seen));
     return { at, author, from: before === undefined ? row.from : before.to, to, outcome: outcomeOf(row, index) };
   });
+}
+
+/** A repeat from a wrong clock is kept in place of those that follow it. */
+function standsFor(row: MoveRow, version: Version): boolean {
+  return (
+    sameDot(version.dot, row.dot) || isSameRepeat(row, { to: targetOf(version), repeats: repeatsOf(version.value) })
+  );
 }
 
 function hasMissed({ seen }: MoveRow, other: MoveRow): boolean {

@@ -13,6 +13,7 @@ import {
   type Version,
 } from "../../../shared/crdt/register.ts";
 import type { RegisterKind } from "../../../shared/crdt/register-kinds.ts";
+import { parseRepeatMark, withRepeatMark } from "../../../shared/crdt/repeats.ts";
 import type { Dot, SeqRange } from "../../../shared/crdt/version-vector.ts";
 import { ByteReader, ByteWriter, MalformedBytesError, NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
@@ -260,6 +261,8 @@ export type MoveRow = {
   /** What the tag named here when the write arrived. What it has really replaced may arrive later. */
   readonly from: Digest | undefined;
   readonly to: Digest | undefined;
+  /** The timestamp of the move that this push has only repeated. */
+  readonly repeats: Hlc | undefined;
   /** What the writer had seen of the tag; `undefined` in rows of earlier versions. */
   readonly seen: Context | undefined;
   /** Set only in rows of earlier versions: the write once stood beside a later one that had not seen it, and lost. */
@@ -272,9 +275,9 @@ export type MoveRow = {
 const HAS_LOST = 1;
 const FOLLOWS_EXPIRED = 2;
 
-export function encodeMove({ dot, at, author, from, to, seen, hasLost, followsExpired }: MoveRow): Uint8Array {
+export function encodeMove({ dot, at, author, from, to, repeats, seen, hasLost, followsExpired }: MoveRow): Uint8Array {
   const writer = new ByteWriter().writeString(dot.origin).writeVarint(dot.seq).writeUint64(at);
-  writer.writeString(author.node).writeString(author.region).writeString(author.actor);
+  writer.writeString(author.node).writeString(author.region).writeString(withRepeatMark(author.actor, repeats));
   writer
     .writeString(from ?? "")
     .writeString(to ?? "")
@@ -291,14 +294,15 @@ export function decodeMove(bytes: Uint8Array): MoveRow {
   const region = reader.readString();
   const actor = reader.readString();
   if (!isNodeId(node) || !isRegion(region)) throw new MalformedBytesError("a move names no node or no region");
-  const author: Author = { node, region, actor };
   const [from, to, flags] = [readDigest(reader), readDigest(reader), reader.readVarint()];
+  const mark = to === undefined ? undefined : parseRepeatMark(actor);
   return {
     dot,
     at,
-    author,
+    author: { node, region, actor: mark?.actor ?? actor },
     from,
     to,
+    repeats: mark?.repeats,
     hasLost: (flags & HAS_LOST) !== 0,
     followsExpired: (flags & FOLLOWS_EXPIRED) !== 0,
     seen: reader.isAtEnd ? undefined : readContext(reader),

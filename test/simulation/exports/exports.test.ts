@@ -233,6 +233,25 @@ test("an image waits for its scan, and a vulnerable one for a policy that lets i
   expect([...target.tags.keys()]).toEqual(["mirror/prod/app:v1", "mirror/prod/app:v2"]);
 });
 
+test("a mirror job's pushes of an unchanged image cause no scan, and no upload to the target", async () => {
+  const security = [{ match: "**", blockSeverity: "critical", unscanned: "block" } as const];
+  const { cluster, world, target, eu } = await exporting(["eu-1"], { ...POLICY, security });
+  const scanner = await addScanner(cluster, "eu-1");
+  await push(eu, "prod/app:v1", alpineWithMusl("1"));
+  await world.runFor(6_000);
+  const before = target.requests.length;
+
+  for (let count = 0; count < 3; count += 1) {
+    await push(eu, "prod/app:v1", alpineWithMusl("1"));
+    await world.runFor(6_000);
+  }
+
+  expect(scanner.read).toHaveLength(1);
+  const calls = target.requests.slice(before).map(({ call }) => call);
+  expect(new Set(calls)).toEqual(new Set(["resolve", "listAsReferrer"]));
+  expect(await statusAt(eu)).toMatchObject({ state: "current", copied: 1 });
+});
+
 test("an image that its scan blocks while its layers are sent gets no manifest there", async () => {
   const security = [{ match: "**", blockSeverity: "critical" as const }];
   const { cluster, world, target, eu } = await exporting(["eu-1"], { ...POLICY, security });

@@ -153,6 +153,84 @@ test("both sides of a long cut end with the moves of both, and the same loser", 
   expect((await us.moves()).map(({ followsGap }) => followsGap)).toEqual(Array.from({ length: 40 }, () => false));
 });
 
+describe("pushes of an unchanged image", () => {
+  const unchanged = (image: Content, count = 2 * TAG_HISTORY_MOVES_MAX) => Array.from({ length: count }, () => image);
+  const linesAt = async (client: Client) => (await client.moves()).map(({ from, to, outcome }) => [from, to, outcome]);
+
+  test.each([
+    ["ops", { opLogOpsMax: 10_000 }],
+    ["a peer's history", CURRENT],
+  ])(
+    "leave the move before them and the latest, also if two regions take turns and a third gets %s",
+    async (_, log) => {
+      const { pass, at, without, eu, us } = await start(log, ["eu-1", "us-1", "ap-1"]);
+      const ap = at("ap-1");
+      await eu.release([one, two]);
+      const [moved] = await eu.moves();
+
+      await without(ap, async () => {
+        for (let round = 0; round < 80; round += 1) {
+          for (const client of [eu, us]) await client.release([two]);
+          // Some pushes see each other, and some are concurrent.
+          if (round % 3 > 0) await pass(300);
+        }
+      });
+      await pass();
+
+      const moves = await eu.moves();
+      expect([await us.moves(), await ap.moves()]).toEqual([moves, moves]);
+      expect(moves).toMatchObject([
+        { from: two.digest, to: two.digest, outcome: "current", followsGap: false, author: { node: "us-1", actor } },
+        { ...moved, outcome: "replaced" },
+        { from: undefined, to: one.digest, followsGap: false },
+      ]);
+      expect(await ap.rollBack()).toBe(one.digest);
+    },
+  );
+
+  test("that win a conflict stay in the history, so that no rollback goes to the loser", async () => {
+    const { cluster, pass, eu, us } = await start({ opLogOpsMax: 10_000 });
+    await eu.release([one]);
+    await pass(1_000);
+    const heal = cluster.isolate(us.member);
+    await us.release(unchanged(one));
+    await eu.release([two]);
+    await us.release(unchanged(one));
+    heal();
+    await pass(2 * SETTLED_MS);
+
+    await eu.release([three, ...unchanged(three)]);
+    await pass(1_000);
+
+    expect(await us.moves()).toEqual(await eu.moves());
+    expect(await linesAt(us)).toEqual([
+      [three.digest, three.digest, "current"],
+      [one.digest, three.digest, "replaced"],
+      [one.digest, one.digest, "replaced"],
+      [one.digest, two.digest, "conflict-lost"],
+      [undefined, one.digest, "replaced"],
+    ]);
+    expect(await us.rollBack()).toBe(one.digest);
+  });
+
+  test("are listed one by one while a member is of an earlier release, which would list them all", async () => {
+    const { pass, eu, us } = await start();
+    await us.member.stop();
+    await us.member.start({ tunables: { protocol: { min: 1, max: 4 } } });
+    await pass();
+    await eu.release([one, two, two, two]);
+    await pass();
+    expect([(await eu.moves()).length, (await us.moves()).length]).toEqual([4, 4]);
+
+    await us.member.stop();
+    await us.member.start({ tunables: CURRENT });
+    await pass();
+    await eu.release(unchanged(two));
+
+    expect(await eu.moves()).toHaveLength(5);
+  });
+});
+
 describe("with peers of protocol 3", () => {
   test("a rollback across a gap is refused, and works again after the upgrade", async () => {
     const { pass, without, eu, us } = await start(EARLIER);
@@ -300,6 +378,16 @@ describe("a history that has expired", () => {
       expect(await us.moves()).toHaveLength(expired.length + 2);
     },
   );
+
+  test("goes however often the last image was pushed", async () => {
+    const { pass, eu } = await startExpiring();
+    await eu.release([one, ...Array.from({ length: TAG_HISTORY_MOVES_MAX }, () => two)]);
+    await eu.remove("stable");
+
+    await pass(EXPIRED_MS);
+
+    expect(await eu.moves()).toMatchObject([{ to: undefined }]);
+  });
 
   test("at the peer leaves a gap at a node that had missed some of it", async () => {
     const { cluster, pass, eu, us } = await startExpiring();

@@ -367,6 +367,7 @@ describe("the history of a tag", () => {
       author,
       from: undefined,
       to: imageNamed("one").digest,
+      repeats: undefined,
       hasLost: false,
       followsExpired: false,
     };

@@ -66,6 +66,11 @@ async function afterDelete() {
 
 const pushes = { noteFound: () => undefined, noteMounted: () => undefined };
 const NO_FILES = { confirm: async () => new Set<never>(), expectRoomForManifest: async () => {} };
+const members = {
+  directory: { peers: () => [] },
+  membership: { members: () => [], membersByAddress: () => new Map() },
+};
+const PUSHING = { signatures, blobs: NO_FILES, policy, quotas, placement, residency, members, allowSparse: false };
 
 test("a deleted blob stays deleted, whatever is claimed by a region that has not received the delete", async () => {
   const { metadata, reader, askPeers, telemetry } = await afterDelete();
@@ -125,12 +130,7 @@ test("a manifest cannot name a deleted blob before it is pushed again", async ()
   const { metadata, askPeers } = await afterDelete();
   const probeMiss = { manifest: async () => await Promise.resolve(false) };
   const push = new PushManifest({
-    signatures,
-    blobs: NO_FILES,
-    policy,
-    quotas,
-    placement,
-    residency,
+    ...PUSHING,
     metadata,
     askPeers,
     probeMiss,
@@ -162,12 +162,7 @@ test("a child that only a peer has is fetched before its index is validated", as
     },
   };
   const push = new PushManifest({
-    signatures,
-    blobs: NO_FILES,
-    policy,
-    quotas,
-    placement,
-    residency,
+    ...PUSHING,
     metadata,
     askPeers,
     probeMiss,
@@ -188,12 +183,7 @@ test("an index is refused while an index below it lacks a child, even if a peer 
   const say = async () => await Promise.resolve(new Map([[key.digest, held]]));
   const probeMiss = { manifest: async () => await Promise.resolve(false) };
   const push = new PushManifest({
-    signatures,
-    blobs: NO_FILES,
-    policy,
-    quotas,
-    placement,
-    residency,
+    ...PUSHING,
     metadata,
     askPeers: { near: say, everybody: say },
     probeMiss,
