@@ -103,6 +103,13 @@ export function createOperations(parts: Parts) {
   const sources = { reader, rows, probeMiss, upstreamCache, upstreamAccess, policy: policyForReads(parts) };
   return {
     pullManifest: new PullManifest({ ...sources, pulls, fetchAhead, gate: pullGate, warnings: gate }),
+    repeatedPush: new RepeatedPush({
+      ...core,
+      policy: sources.policy,
+      images: parts.feed.images,
+      placement: parts.placement,
+      pulls,
+    }),
     ...imageWrites(parts),
 
     headBlob: new HeadBlob({ cachedBlobs, reader, held, blobs, pushes, policy, residency, askPeers }),
@@ -231,14 +238,12 @@ function imageWrites(parts: Parts) {
   };
 }
 
-/** The lists, and `repeatedPush`, which shares their cache of tags. */
 function listings(parts: Parts) {
-  const { runtime, storage, members, security, placement, pulls, quotas, upstreamCache } = parts;
+  const { runtime, storage, members, security, pulls, quotas, upstreamCache } = parts;
   const { metadata, reader, lists } = storage;
   const policy = policyForReads(parts);
   const datedTags = new DatedTags(metadata.rowSource(), lists);
   return {
-    repeatedPush: new RepeatedPush({ ...runtime, policy, placement, pulls, datedTags }),
     listTags: new ListTags({ reader, lists, policy, upstreamCache }),
     listTagStates: new ListTagStates({ ...runtime, ...members, reader, lists, pulls }),
     listDigests: new ListDigests({ ...runtime, reader, lists, datedTags, policy, upstreamCache }),

@@ -94,13 +94,13 @@ export class PolicyRules {
     this.#expectConcernMet(host, push.digest, links);
   }
 
-  /** Sends the HEAD with which containerd begins a push. A yes ends that push, so it must be backed by the disks too. */
+  /** Sends the HEAD with which `import` begins a push. A yes ends that push, so it must be backed by the disks too. */
   async isPushed(host: NodeHost, node: Node, { repo, reference, digest }: Head, signal: AbortSignal): Promise<boolean> {
     const { pullManifest, repeatedPush } = node.operations;
     try {
       const found = await pullManifest.head(repo, reference);
       const isBound = repo === RESTRICTED && this.#hasPolicy(node);
-      if (!repeatedPush.runCached(repo, found, "certain")) await repeatedPush.run(repo, found, "certain", signal);
+      await repeatedPush.run(repo, found, "comparing", signal);
       host.expectAlive(node);
       if (isBound && found.digest === digest) this.#expectConcernMet(host, digest, [found]);
       return found.digest === digest;

@@ -94,15 +94,15 @@ export function cachedManifest(
 ): Reply | undefined {
   const repo = parseRepositoryName(pathParam(read, "name"));
   const reference = referenceToRead(pathParam(read, "reference"));
+  if (head !== undefined && pusherOf(head, { repo, reference, digest: undefined }, operations.policy) !== undefined) {
+    return undefined;
+  }
   const pulled = operations.pullManifest.getCached(repo, reference, {
     isInspecting: isInspecting(read),
     isHead: head !== undefined,
     askUpstream: askUpstream(read),
   });
-  if (pulled === undefined) return undefined;
-  const pusher = head && pusherOf(head, { repo, reference, digest: pulled.digest }, operations.policy);
-  if (pusher !== undefined && !operations.repeatedPush.runCached(repo, pulled, pusher)) return undefined;
-  return replyWith(pulled, read, operations.clusterView);
+  return pulled && replyWith(pulled, read, operations.clusterView);
 }
 
 function replyWith(

@@ -4,7 +4,7 @@
  * - containerd, and with it BuildKit, nerdctl and Docker's containerd store: before a push, `Accept` has the one type that
  *   is being pushed, and a wildcard. The HEAD that resolves a pull lists four types.
  * - go-containerregistry (crane, ko, kaniko) pulls by GET. Its HEAD before a push is the same request as that of
- *   `crane digest`, except for the scope of its token.
+ *   `crane digest` and of the check of `--no-clobber`, except that those two ask for a token for `pull` alone.
  * - oras asks by digest whether a manifest exists, and by any reference to describe one. It always sends a tag.
  * - Docker's classic store, skopeo and podman send every manifest.
  *
@@ -22,6 +22,7 @@ import {
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { Pusher } from "../../registry/manifests/repeated-push.ts";
 import { isInScope } from "../auth/scope.ts";
 import type { Call } from "../request/call.ts";
@@ -32,15 +33,27 @@ const RESOLVE_ACCEPT = [DOCKER_MANIFEST, DOCKER_MANIFEST_LIST, OCI_IMAGE_MANIFES
 const PUSH_ACCEPT = /^application\/[^,]+, \*\/\*$/;
 const CONTAINERD_AGENT = /containerd|buildkit|buildx|nerdctl|^docker\//;
 
-type Found = { readonly repo: RepositoryName; readonly reference: Reference; readonly digest: Digest };
+/** `digest` is that of the manifest that the HEAD has found, or `undefined` before it is looked up. */
+type Asked = { readonly repo: RepositoryName; readonly reference: Reference; readonly digest: Digest | undefined };
 
 /** Returns `undefined` for a client that only reads. */
 export function pusherOf(
-  { headers, caller }: Pick<Call, "headers" | "caller">,
-  { repo, reference, digest }: Found,
+  call: Pick<Call, "headers" | "caller">,
+  asked: Asked,
   policy: Pick<PolicyView, "current">,
 ): Pusher | undefined {
-  if (headers["meridian-before-push"] === digest) return "comparing";
+  const pusher = byRequest(call, asked, policy);
+  // Nobody pushes to the repository of an upstream.
+  return pusher === undefined || upstreamOf(policy.current().upstreams, asked.repo) !== undefined ? undefined : pusher;
+}
+
+function byRequest(
+  { headers, caller }: Pick<Call, "headers" | "caller">,
+  { repo, reference, digest }: Asked,
+  policy: Pick<PolicyView, "current">,
+): Pusher | undefined {
+  const compared = headers["meridian-before-push"];
+  if (compared !== undefined && (digest === undefined || compared === digest)) return "comparing";
   const { accept = "", "user-agent": agent = "" } = headers;
   if (accept === RESOLVE_ACCEPT || isInspecting({ headers })) return undefined;
   const scopes = caller.login?.scopes;

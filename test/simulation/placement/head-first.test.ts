@@ -1,8 +1,10 @@
-/** The write concern, for clients that send no manifest if their HEAD finds it. */
-import { expect, test } from "vitest";
+/** What a push promises, for clients that send no manifest if their HEAD finds it. */
+import { describe, expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
+import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { index } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { BlobCluster, manifestOf, ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { named, Repository } from "../policy/repository.ts";
 import { blob, headBeforePush, LAZY, push, SETTLE_MS, THREE, tag } from "./placing.ts";
 
 const LAYER = blob("layer", 100_000);
@@ -17,7 +19,7 @@ async function clusterOf(names: readonly string[], onTimeout: "fail" | "degrade"
   return cluster;
 }
 
-test.for(["certain", "possible"] as const)(
+test.for(["comparing", "possible"] as const)(
   "a %s pusher finds neither an image nor its index at any node, also after a restart, until two regions hold it",
   async (pusher) => {
     const cluster = await clusterOf(["eu-1", "eu-2", "us-1"]);
@@ -54,19 +56,19 @@ test("a new tag of an image that two regions hold is not found until the tag has
 
   await expect(tag(eu, "app:v2", IMAGE)).rejects.toThrow(UNMET);
 
-  expect(await headBeforePush(eu, "app:v2", "certain")).toBeUndefined();
+  expect(await headBeforePush(eu, "app:v2", "comparing")).toBeUndefined();
 });
 
-test("a node that knows the concern to be met asks nobody, and a node that asks moves no layer", async () => {
+test("a holder that knows the concern to be met asks nobody, and a node that asks moves no layer", async () => {
   const cluster = await clusterOf(THREE);
   await push(cluster.at("eu-1"), "app:v1", LAYER);
   await cluster.world.runFor(SETTLE_MS);
   const holders = cluster.holders(LAYER);
-  for (const member of cluster.members.slice(1)) await headBeforePush(member, "app:v1", "certain");
+  for (const member of cluster.members.slice(1)) await headBeforePush(member, "app:v1", "comparing");
   for (const member of cluster.members) cluster.isolate(member);
   const beganMs = cluster.world.nowMs;
 
-  for (const member of cluster.members) expect(await headBeforePush(member, "app:v1", "certain")).toBe(DIGEST);
+  for (const name of holders) expect(await headBeforePush(cluster.at(name), "app:v1", "comparing")).toBe(DIGEST);
   expect(cluster.world.nowMs).toBe(beganMs);
   expect([holders.length, cluster.holders(LAYER)]).toEqual([2, holders]);
 });
@@ -77,11 +79,11 @@ test("what a region has confirmed counts no longer once it is evicted", async ()
   await push(eu, "app:v1", LAYER);
   await us.crash();
   await cluster.world.runFor(60_000);
-  expect(await headBeforePush(eu, "app:v1", "certain")).toBe(DIGEST);
+  expect(await headBeforePush(eu, "app:v1", "comparing")).toBe(DIGEST);
 
   await eu.run(async ({ changeMember }) => await changeMember.run(us.name, "evict", SIGNAL, "admin"));
 
-  expect(await headBeforePush(eu, "app:v1", "certain")).toBeUndefined();
+  expect(await headBeforePush(eu, "app:v1", "comparing")).toBeUndefined();
 });
 
 test("while too few regions answer, a client that may only look for a free tag is not told that it is free", async () => {
@@ -105,4 +107,77 @@ test("under degrade, only a certain pusher is made to push again and hear the wa
 
   expect(await headBeforePush(eu, "app:v1", "certain")).toBeUndefined();
   expect(await headBeforePush(eu, "app:v1", "possible")).toBe(DIGEST);
+});
+
+test.for(["move", "delete"])(
+  "a certain pusher's unchanged image wins over an earlier %s in another region",
+  async (how) => {
+    const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+    const [eu, us] = [new Repository(cluster.at("eu-1")), new Repository(cluster.at("us-1"))];
+    const good = named("good");
+    await us.push(good, "prod");
+    await cluster.world.runFor(SETTLE_MS);
+    const heal = cluster.isolate(us.member);
+    await (how === "move" ? eu.push(named("bad"), "prod") : eu.remove(good.digest));
+    await cluster.world.runFor(100);
+
+    await us.pushHeadFirst(good, "prod", "certain");
+    heal();
+    await cluster.world.runFor(20_000);
+
+    expect([await eu.resolve("prod"), await us.resolve("prod")]).toEqual([good.digest, good.digest]);
+  },
+);
+
+describe("an image and its index, whose layer is only at another node,", () => {
+  const NAMES = ["app:v1", `app:${DIGEST}`, "app:all"];
+  const FOUND = [DIGEST, DIGEST, INDEX.digest];
+  const NOT_FOUND = NAMES.map(() => undefined);
+
+  async function pushedToUs() {
+    const cluster = await BlobCluster.start(THREE);
+    await cluster.apply({ replication: [LAZY] });
+    const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+    await push(us, "app:v1", LAYER);
+    await tag(us, "app:all", INDEX.bytes);
+    await cluster.world.runFor(SETTLE_MS);
+    const answers = async () => ({
+      comparing: await Array.fromAsync(NAMES, async (name) => await headBeforePush(eu, name, "comparing")),
+      possible: await Array.fromAsync(NAMES, async (name) => await headBeforePush(eu, name, "possible")),
+    });
+    return { cluster, eu, us, answers };
+  }
+
+  test("are found without a copy of the layer, and without waiting for a third node that hangs", async () => {
+    const { cluster, answers } = await pushedToUs();
+    cluster.isolate(cluster.at("ap-1"));
+    const beganMs = cluster.world.nowMs;
+
+    expect(await answers()).toEqual({ comparing: FOUND, possible: FOUND });
+    expect(cluster.world.nowMs - beganMs).toBeLessThan(2 * NAMES.length * 1.5 * ROUND_TRIP_MS);
+    expect(cluster.holders(LAYER)).toEqual(["us-1"]);
+  });
+
+  test("are sent again by a comparing pusher while that node is down, and by a possible one once it is evicted", async () => {
+    const { cluster, eu, us, answers } = await pushedToUs();
+    await us.crash();
+    expect(await answers()).toEqual({ comparing: NOT_FOUND, possible: FOUND });
+    await cluster.world.runFor(60_000);
+    expect(await answers()).toEqual({ comparing: NOT_FOUND, possible: FOUND });
+
+    await eu.run(async ({ changeMember }) => await changeMember.run(us.name, "evict", SIGNAL, "admin"));
+    expect(await answers()).toEqual({ comparing: NOT_FOUND, possible: NOT_FOUND });
+
+    await push(eu, "app:v1", LAYER);
+    expect(await answers()).toEqual({ comparing: FOUND, possible: FOUND });
+  });
+
+  test("are sent again only by a comparing pusher after somebody has deleted the layer", async () => {
+    const { eu, answers } = await pushedToUs();
+    const request = { repo: parseRepositoryName("app"), digest: digestOf(LAYER), actor: "test" };
+
+    await eu.run(async ({ deleteBlob }) => await deleteBlob.run(request, SIGNAL));
+
+    expect(await answers()).toEqual({ comparing: NOT_FOUND, possible: FOUND });
+  });
 });

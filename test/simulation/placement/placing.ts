@@ -46,7 +46,7 @@ export async function headBeforePush(member: Member, image: string, pusher: Push
   try {
     return await member.run(async ({ pullManifest, repeatedPush }) => {
       const found = await pullManifest.head(repo, reference);
-      if (!repeatedPush.runCached(repo, found, pusher)) await repeatedPush.run(repo, found, pusher, SIGNAL);
+      await repeatedPush.run(repo, found, pusher, SIGNAL);
       return found.digest;
     });
   } catch (cause) {
