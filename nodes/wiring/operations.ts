@@ -115,7 +115,7 @@ export function createOperations(parts: Parts) {
     headBlob: new HeadBlob({ cachedBlobs, reader, held, blobs, pushes, policy, residency, askPeers }),
     pullBlob,
     pushBlob: new PushBlob({ uploads }),
-    mountBlob: new MountBlob({ ...storage, policy, residency, gate, pushes, quotas, askPeers }),
+    mountBlob: new MountBlob({ ...storage, policy, residency, gate, pushes, quotas, askPeers, ...parts.earlyCopy }),
     uploads,
     /** For requests that this node only forwards. Operations check the policy themselves. */
     residency,

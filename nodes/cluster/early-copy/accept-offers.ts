@@ -21,6 +21,7 @@ import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { Followers } from "../transfer/gateway.ts";
 import { commitCopy, type Sender } from "../transfer/verified-copy.ts";
 import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
+import { OfferedLinks } from "./offered-links.ts";
 import { FOLLOW_FREE_BYTES_MIN, FOLLOWED_MAX, UploadFollower, type UploadFollowerDeps } from "./upload-follower.ts";
 
 /** Offers are not awaited, so this bounds the memory that they take on a node that falls behind. */
@@ -29,7 +30,7 @@ const INLINE_MAX = 256;
 const WAITING_MAX = 500;
 
 export type AcceptOffersDeps = UploadFollowerDeps & {
-  readonly metadata: Pick<Metadata, "reader">;
+  readonly metadata: Pick<Metadata, "reader" | "transact">;
   readonly blobs: Pick<Blobs, "stage" | "commit" | "size" | "refusalOf">;
   readonly map: Pick<PlacementMap, "earlyTargets" | "isReplica">;
   readonly directory: Pick<PeerDirectory, "reachable">;
@@ -45,16 +46,17 @@ export type AcceptOffersDeps = UploadFollowerDeps & {
 };
 
 /**
- * Answers `PeerCalls.offer`. This node goes by its own policy. It links a copy to no repository, so an offer gives no
- * client anything to read, and the copy is garbage unless a manifest follows.
+ * Answers `PeerCalls.offer`. This node goes by its own policy. A copy is garbage unless a manifest follows.
  */
 export class AcceptOffers {
   readonly #deps: AcceptOffersDeps;
   readonly #followed = new Map<string, { readonly follower: UploadFollower; readonly ended: Promise<void> }>();
+  readonly #links: OfferedLinks;
   #inlineCount = 0;
 
   constructor(deps: AcceptOffersDeps) {
     this.#deps = deps;
+    this.#links = new OfferedLinks(deps.metadata);
   }
 
   /** Waits for nothing, so that a manifest right behind the offers finds their blobs expected. */
@@ -83,9 +85,12 @@ export class AcceptOffers {
   }
 
   #accept(caller: NodeInfo, { bytes, ...offer }: BlobOffer): void {
-    const { followers, fetchBlob, queue } = this.#deps;
+    const { followers, fetchBlob, queue, workers } = this.#deps;
     const { digest, size, followed } = offer;
     const { region } = caller;
+    if (this.#mayKeep(offer, region)) {
+      workers.begin(async () => await this.#tryOnce(async () => await this.#links.add(offer)));
+    }
     if (followed !== undefined) {
       const here = this.#followed.get(keyOf(caller, followed.upload));
       followers.set(digest, followed.by);

@@ -1,6 +1,6 @@
 /**
- * Wires the copying of blobs whose manifest has yet to be pushed. It only saves time: nothing here is retried or durable,
- * and the reconciler copies whatever is missing when the manifest arrives. See docs/reference/transfers.md.
+ * Wires the copying of blobs whose manifest has yet to be pushed. Nothing here is retried, because
+ * the reconciler copies whatever is missing when the manifest arrives. See docs/reference/transfers.md.
  */
 import type { Uploads } from "../../storage/uploads/uploads.ts";
 import type { Placement } from "../placement/placement.ts";
@@ -15,7 +15,7 @@ export type EarlyCopyDeps = Omit<OfferUploadsDeps & AcceptOffersDeps, FromPlacem
 };
 
 export type EarlyCopy = {
-  readonly offerUploads: Pick<OfferUploads, "read">;
+  readonly offerUploads: Pick<OfferUploads, "read" | "onMounted">;
   readonly acceptOffers: Pick<AcceptOffers, "run">;
 };
 

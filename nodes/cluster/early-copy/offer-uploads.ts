@@ -12,6 +12,7 @@ import type { UploadNumber } from "../../ports/offers.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
 import { replicasOf } from "../../protocol/image-targets.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
+import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type {
   CommittedBlob,
@@ -92,12 +93,19 @@ export class OfferUploads implements UploadObserver {
     upload.bytes.withdraw();
   }
 
-  onCommitted({ id, repo }: UploadName, { digest, size, bytes }: CommittedBlob): void {
-    const { map, metadata, clock } = this.#deps;
+  onCommitted({ id, repo }: UploadName, blob: CommittedBlob): void {
     const upload = this.#large.get(id);
-    upload?.bytes.commit(digest);
-    if (upload !== undefined) upload.commit = { atMs: clock.monotonicMs(), size };
+    upload?.bytes.commit(blob.digest);
+    if (upload !== undefined) upload.commit = { atMs: this.#deps.clock.monotonicMs(), size: blob.size };
+    this.#offer(repo, blob, upload);
+  }
 
+  onMounted(repo: RepositoryName, { digest, size }: SizedBlob): void {
+    this.#offer(repo, { digest, size, bytes: undefined }, undefined);
+  }
+
+  #offer(repo: RepositoryName, { digest, size, bytes }: CommittedBlob, upload: LargeUpload | undefined): void {
+    const { map, metadata } = this.#deps;
     const peers = this.#peers();
     if (peers.length === 0) return;
     const targets = map.earlyTargets(repo, metadata.self.region);

@@ -2,6 +2,7 @@ import type { Caller } from "../../../shared/auth/caller.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { OfferUploads } from "../../cluster/early-copy/offer-uploads.ts";
 import type { PushesUnderWay } from "../../cluster/leaving/pushes-under-way.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -33,6 +34,7 @@ export type MountBlobDeps = {
   readonly residency: Pick<Residency, "allows" | "expectAllowed" | "isBarred">;
   readonly gate: Pick<Gate, "check">;
   readonly pushes: Pick<PushesUnderWay, "noteMounted">;
+  readonly offerUploads: Pick<OfferUploads, "onMounted">;
   readonly quotas: Pick<Quotas, "allowsMount">;
   readonly askPeers: Pick<AskPeers, "near">;
 };
@@ -87,6 +89,7 @@ export class MountBlob {
     });
     if (!isMounted) return undefined;
     this.#deps.pushes.noteMounted(repo, digest);
+    if (isHere) this.#deps.offerUploads.onMounted(repo, { digest, size });
     return { digest, token };
   }
 }

@@ -113,7 +113,7 @@ describe("a committed blob without a manifest", () => {
     expect(cluster.wanBytes("eu", "us")).toBe(LAYER.length + CONFIG.length);
   });
 
-  test("is in no repository where it was copied, and is collected there", async () => {
+  test("is in no other repository where it was copied, and is collected there", async () => {
     const { cluster, world, eu, us } = await started({}, BOTH, { gc: { grace: "10s", trash: "10s", interval: "1s" } });
     await eu.upload("app", LAYER);
     await world.runFor(SETTLE_MS);
@@ -123,6 +123,59 @@ describe("a committed blob without a manifest", () => {
     await world.runFor(30_000);
 
     expect(cluster.holders(LAYER)).toEqual([]);
+  });
+
+  describe("whose node has died", () => {
+    const UNKNOWN = { code: "MANIFEST_BLOB_UNKNOWN" };
+
+    test.each(["uploaded", "uploaded again", "mounted"])(
+      "can be named by a manifest at any node of the next region, if it was %s, and only in its repository",
+      async (how) => {
+        const { world, cluster, eu } = await started({}, [...BOTH, "us-2"]);
+        if (how !== "uploaded") await eu.push("base", CONFIG, LAYER);
+        await world.runFor(SETTLE_MS);
+        for (const bytes of [CONFIG, LAYER]) {
+          if (how === "mounted") expect(await eu.mount("app", "base", bytes)).toBe(true);
+          else await eu.upload("app", bytes);
+        }
+        await world.runFor(SETTLE_MS);
+        await eu.crash();
+        const next = cluster.members.filter((member) => member !== eu);
+        const stranger = next.find(({ name }) => !cluster.holders(LAYER).includes(name)) ?? eu;
+
+        for (const member of next) {
+          await expect(member.putManifest("other", manifestOf([CONFIG, LAYER]))).rejects.toMatchObject(UNKNOWN);
+          await expect(member.pull("other", LAYER)).rejects.toThrow();
+        }
+        await stranger.putManifest("app", manifestOf([CONFIG, LAYER]));
+
+        for (const member of next) await expect(member.pull("app", LAYER)).resolves.toBeTypeOf("number");
+      },
+    );
+
+    test("cannot be named if its bytes have not arrived", async () => {
+      const { world, eu, us } = await started();
+      leaveFree(us, 10);
+      await eu.upload("app", LAYER);
+      await world.runFor(SETTLE_MS);
+      await eu.crash();
+
+      await expect(us.putManifest("app", manifestOf([LAYER]))).rejects.toMatchObject(UNKNOWN);
+    });
+  });
+
+  test("stays deleted when its offer comes late", async () => {
+    const { world, eu, us } = await started();
+    await eu.upload("app", CONFIG);
+    await eu.run(
+      async ({ deleteBlob }) => await deleteBlob.run({ repo, digest: digestOf(CONFIG), actor: "test" }, SIGNAL),
+    );
+    await world.runFor(SETTLE_MS);
+
+    await offerConfig(eu, us);
+    await world.runFor(SETTLE_MS);
+
+    await expect(us.pull("app", CONFIG)).rejects.toMatchObject({ code: "BLOB_UNKNOWN" });
   });
 
   test("is purged with the upload, and no late offer brings it back", async () => {

@@ -116,6 +116,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   const mount = new MountBlob({
     policy,
     pushes,
+    offerUploads: { onMounted: () => undefined },
     quotas: { allowsMount: async () => true },
     gate: { check: async () => undefined },
     residency,
