@@ -64,6 +64,8 @@ export const FIRST_PROTOCOL_WITH = {
 
   /** Reads the mark of a push that leaves a tag unchanged, and lists only the latest such push in a history. */
   repeats: 5,
+  /** Obeys `repository` on an identity in `signedBy`. */
+  signerRepository: 5,
 } as const;
 
 invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");

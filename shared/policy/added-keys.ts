@@ -24,6 +24,7 @@ export const ADDED_KEYS: Readonly<Record<string, number>> = {
   "security[].enforce": FIRST_PROTOCOL_WITH.gateModes,
   "security[].signedBy[].identity": FIRST_PROTOCOL_WITH.keyless,
   "security[].signedBy[].issuer": FIRST_PROTOCOL_WITH.keyless,
+  "security[].signedBy[].repository": FIRST_PROTOCOL_WITH.signerRepository,
   "security[].unsupported": FIRST_PROTOCOL_WITH.gateModes,
   trustedRoot: FIRST_PROTOCOL_WITH.keyless,
   upstreams: FIRST_PROTOCOL_WITH.upstreams,
@@ -34,8 +35,8 @@ export const ADDED_KEYS: Readonly<Record<string, number>> = {
 const UPSTREAM_PATH = { name: "a path in upstreams[].url", protocol: FIRST_PROTOCOL_WITH.upstreamPaths };
 
 /**
- * What older nodes are shown in place of an identity, so that they go on requiring a signature. Nobody can sign with
- * it: it is the point of Ed25519 with y = 3, which was not made from a private key.
+ * What older nodes are shown in place of an identity that they cannot obey, so that they go on requiring a signature.
+ * Nobody can sign with it: it is the point of Ed25519 with y = 3, which was not made from a private key.
  */
 const UNUSABLE_KEY =
   "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAAwAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\n-----END PUBLIC KEY-----";
@@ -79,7 +80,9 @@ function withoutAddedKeys(mapping: object, prefix: string, reduction: Reduction)
     }
     if (!isJsonObject(value)) return value;
     const known = withoutAddedKeys(value, `${path}.`, reduction);
-    return path === "security[].signedBy[]" && !("identity" in known) ? UNUSABLE_KEY : known;
+    // Each key of an identity narrows it, so the rest would accept more.
+    const isWidened = path === "security[].signedBy[]" && Object.keys(value).some((key) => !(key in known));
+    return isWidened ? UNUSABLE_KEY : known;
   };
   const kept: [string, unknown][] = [];
   for (const [key, value] of Object.entries(mapping)) {

@@ -7,7 +7,8 @@ import type { RemovedProtectionJson } from "../api/policies.ts";
 import { SEVERITIES } from "../api/scans.ts";
 import { formatDuration, formatSize } from "../format.ts";
 import { covers, mayOverlap } from "../glob/compare.ts";
-import type { Signers } from "../security/signers.ts";
+import type { Glob } from "../glob/glob.ts";
+import type { Signers, TrustedIdentity } from "../security/signers.ts";
 import { exportLosses } from "./export-checks.ts";
 import type { Policy } from "./policy.ts";
 import { namedRegions } from "./region-checks.ts";
@@ -242,19 +243,26 @@ const securityLosses: Losses<SecurityRule> = (old, next) => {
 function signerLosses(old: Signers | undefined, next: Signers | undefined): readonly (string | false)[] {
   if (old === undefined) return [];
   if (next === undefined) return ["unsigned images can be pulled"];
-  const isKnown = ({ issuer, identity: { pattern } }: Signers["identities"][number]): boolean =>
-    old.identities.some(
-      ({ issuer: known, identity }) =>
-        known === issuer && (identity.pattern === pattern || (!/[*{]/.test(pattern) && identity.matches(pattern))),
-    );
+  const formerOf = ({ issuer, identity }: TrustedIdentity): readonly TrustedIdentity[] =>
+    old.identities.filter((known) => known.issuer === issuer && includesIdentity(known.identity, identity));
+  const isWidened = (signer: TrustedIdentity): boolean =>
+    formerOf(signer).length > 0 &&
+    !formerOf(signer).some(({ repository }) => includesIdentity(repository, signer.repository));
   const roots = [old, next].flatMap(({ trustedRoot }) =>
     trustedRoot === undefined ? [] : JSON.stringify(trustedRoot),
   );
   return [
     next.keys.some((key) => !old.keys.some((known) => known.equals(key))) && "another key is trusted",
-    !next.identities.every(isKnown) && "another identity is trusted",
+    next.identities.some((signer) => formerOf(signer).length === 0) && "another identity is trusted",
+    next.identities.some(isWidened) && "signatures from another repository are trusted",
     new Set(roots).size > 1 && "another trustedRoot vouches for its identities",
   ];
+}
+
+/** `undefined` matches everything. Two different globs are not compared. */
+function includesIdentity(outer: Glob | undefined, inner: Glob | undefined): boolean {
+  if (outer === undefined || inner === undefined) return outer === undefined;
+  return outer.pattern === inner.pattern || (!/[*{]/.test(inner.pattern) && outer.matches(inner.pattern));
 }
 
 function blockedBy(rule: SecurityRule | undefined): readonly string[] {

@@ -22,6 +22,8 @@ import type { Identity, Signers } from "./signers.ts";
 import type { TrustedRoot } from "./trusted-root.ts";
 
 const SHOWN_LENGTH_MAX = 300;
+/** The repository whose pipeline ran, also if it called another's workflow. Source: sigstore/fulcio, docs/oid-info.md. */
+const REPOSITORY_OID = "1.3.6.1.4.1.57264.1.12";
 
 /** Source: sigstore/cosign, pkg/cosign/bundle/rekor.go. */
 const LogEntrySchema = Type.Object({
@@ -51,9 +53,16 @@ export function keylessFault(signature: KeylessSignature, { identities, trustedR
   const signer = verifiedSigner(signature, trustedRoot);
   if (typeof signer === "string") return signer;
   const named = identities.filter(({ identity }) => identity.matches(signer.identity));
-  if (named.some(({ issuer }) => issuer === signer.issuer)) return undefined;
-  const who = `${shown(signer.identity)} at ${shown(signer.issuer)}`;
-  return `is by another ${named.length === 0 ? "identity" : "issuer"} (${who})`;
+  const issued = named.filter(({ issuer }) => issuer === signer.issuer);
+  if (issued.length === 0) {
+    const who = `${shown(signer.identity)} at ${shown(signer.issuer)}`;
+    return `is by another ${named.length === 0 ? "identity" : "issuer"} (${who})`;
+  }
+  const source = signer.repository;
+  const isFromTrusted = issued.some(
+    ({ repository }) => repository === undefined || (source !== undefined && repository.matches(source)),
+  );
+  return isFromTrusted ? undefined : `is from another repository (${shown(source ?? "its certificate names none")})`;
 }
 
 /** Returns the fault if there is no such signer. */
@@ -64,7 +73,10 @@ function verifiedSigner(signature: KeylessSignature, root: TrustedRoot): Identit
     if (entity.tlogEntries.length === 0) return "has no entry in a transparency log";
     const { subjectAlternativeName: identity, extensions } = verify(verifierFor(root, bundle), entity).identity ?? {};
     const issuer = extensions?.issuer;
-    return identity === undefined || issuer === undefined ? "names no identity and issuer" : { identity, issuer };
+    if (identity === undefined || issuer === undefined) return "names no identity and issuer";
+    const source = entity.key.$case === "certificate" ? entity.key.certificate.extension(REPOSITORY_OID) : undefined;
+    const repository = source?.valueObj.subs[0]?.value.toString();
+    return repository === undefined ? { identity, issuer } : { identity, issuer, repository };
   } catch (cause) {
     // The library's parsers throw errors of any class.
     return cause instanceof VerificationError ? faultOf(cause) : `is malformed (${shown(messageOf(cause))})`;

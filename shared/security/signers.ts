@@ -11,11 +11,18 @@ import type { TrustedRoot } from "./trusted-root.ts";
 const PUBLIC_KEY_PEM = /^\s*-----BEGIN PUBLIC KEY-----([A-Za-z0-9+/=\s]+)-----END PUBLIC KEY-----\s*$/;
 
 /** Who made a keyless signature, as its certificate says. */
-export type Identity = { readonly issuer: string; readonly identity: string };
+export type Identity = { readonly issuer: string; readonly identity: string; readonly repository?: string };
+
+export type TrustedIdentity = {
+  readonly issuer: string;
+  readonly identity: Glob;
+  /** `undefined` accepts every repository, and a certificate that names none. */
+  readonly repository: Glob | undefined;
+};
 
 export type Signers = {
   readonly keys: readonly KeyObject[];
-  readonly identities: readonly { readonly issuer: string; readonly identity: Glob }[];
+  readonly identities: readonly TrustedIdentity[];
   /** Only with `identities`, so that a new root leaves the decisions of other rules alone. */
   readonly trustedRoot: TrustedRoot | undefined;
 };
@@ -26,6 +33,7 @@ const IDENTITY = closedObject({
     "the exact URL of an OIDC issuer, such as https://token.actions.githubusercontent.com",
   ),
   identity: identityGlobField("The workflow or e-mail address in the certificate."),
+  repository: Type.Optional(identityGlobField("The URL of the source repository whose pipeline ran the workflow.")),
 });
 
 /** One schema with two types: for a union, the reader could not say which key of a mapping is wrong. */
@@ -39,7 +47,11 @@ export function parseSigners(written: readonly (string | Identity)[], trustedRoo
   const identities = written.filter((signer) => typeof signer !== "string");
   return {
     keys: written.filter((signer) => typeof signer === "string").map((pem) => validated(parsePublicKey(pem))),
-    identities: identities.map(({ issuer, identity }) => ({ issuer, identity: compileIdentityGlob(identity) })),
+    identities: identities.map(({ issuer, identity, repository }) => ({
+      issuer,
+      identity: compileIdentityGlob(identity),
+      repository: repository === undefined ? undefined : compileIdentityGlob(repository),
+    })),
     trustedRoot: identities.length === 0 ? undefined : trustedRoot,
   };
 }

@@ -31,7 +31,10 @@ test(
 replication: [{ match: "prod/**", regions: { "*": eager }, writeConcern: { regions: 2 } }]
 security:
   - match: "prod/**"
-    signedBy: [{ issuer: "${RELEASE.issuer}", identity: "https://git.example.com/acme/**" }]
+    signedBy:
+      - issuer: ${RELEASE.issuer}
+        identity: https://git.example.com/acme/**
+        repository: https://git.example.com/acme/*
 trustedRoot: ${JSON.stringify(sigstore.trustedRoot)}
 `;
     expect(await meridian(eu, "policy apply - --yes", policy)).toMatchObject({ exitCode: 0 });

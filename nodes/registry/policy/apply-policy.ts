@@ -11,6 +11,7 @@ import { expectKnown, type Policy, type PolicyView } from "../../../shared/polic
 import { readPolicy } from "../../../shared/policy/read-policy.ts";
 import { regionWarnings } from "../../../shared/policy/region-checks.ts";
 import { removedProtections } from "../../../shared/policy/removed-protections.ts";
+import { securityWarnings } from "../../../shared/policy/security-checks.ts";
 import { shadowedRules } from "../../../shared/policy/shadowed-rules.ts";
 import {
   extensionsOf,
@@ -119,7 +120,7 @@ export class ApplyPolicy {
   warningsOf(policy: Policy): PolicyWarningJson[] {
     const { retention } = policy;
     const warnings = [...shadowedRules(policy), ...upstreamWarnings(policy), ...regionWarnings(policy, this.regions())];
-    warnings.push(...exportWarnings(policy));
+    warnings.push(...exportWarnings(policy), ...securityWarnings(policy));
     const old = outdatedMembers(this.#deps, "formerTags").map(({ name }) => name);
     const dependsOnTags =
       retention.some(({ tags }) => tags !== undefined) && retention.some(({ untaggedMs }) => untaggedMs !== undefined);

@@ -16,6 +16,7 @@ import type { Pushable } from "./trivy-data.ts";
 export const RELEASE: Identity = {
   issuer: "https://token.actions.example.com",
   identity: "https://git.example.com/acme/app/.github/workflows/release.yml@refs/heads/main",
+  repository: "https://git.example.com/acme/app",
 };
 export const FORMATS = ["bundle", "tag"] as const;
 
@@ -24,6 +25,7 @@ const IN_TOTO = "application/vnd.in-toto+json";
 const ISSUER_OID = "1.3.6.1.4.1.57264.1.8";
 /** Fulcio writes both, and cosign reads this one in the older format. */
 const FORMER_ISSUER_OID = "1.3.6.1.4.1.57264.1.1";
+const REPOSITORY_OID = "1.3.6.1.4.1.57264.1.12";
 const SHA256_OID = "2.16.840.1.101.3.4.2.1";
 const VALID_FOR = { start: "2020-01-01T00:00:00Z" };
 
@@ -98,7 +100,7 @@ export class MockSigstore {
   }
 
   /** Returns the chain in PEM, the new certificate first. */
-  async certify(key: KeyObject, { issuer, identity }: Identity): Promise<readonly [string, string]> {
+  async certify(key: KeyObject, { issuer, identity, repository = "" }: Identity): Promise<readonly [string, string]> {
     const { ca } = this.#parts;
     const leaf = await ca.issueCertificate({
       publicKey: key.export({ type: "spki", format: "der" }),
@@ -106,6 +108,7 @@ export class MockSigstore {
       extensions: [
         { oid: FORMER_ISSUER_OID, value: issuer, legacy: true },
         { oid: ISSUER_OID, value: issuer },
+        ...(repository === "" ? [] : [{ oid: REPOSITORY_OID, value: repository }]),
       ],
     });
     return [new X509Certificate(bytesOf(leaf)).toString(), new X509Certificate(bytesOf(ca.rootCertificate)).toString()];

@@ -6,6 +6,7 @@ import { storedTextOf } from "../../../../shared/policy/added-keys.ts";
 import { type PolicyDocument, parsePolicy } from "../../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
 import { removedProtections } from "../../../../shared/policy/removed-protections.ts";
+import { securityWarnings } from "../../../../shared/policy/security-checks.ts";
 import { checkSignature } from "../../../../shared/security/cosign.ts";
 import { type Identity, parseSigners } from "../../../../shared/security/signers.ts";
 import { validated } from "../../../../shared/yaml/fields.ts";
@@ -19,6 +20,7 @@ const HOUR_MS = 3_600_000;
 const [sigstore, stranger] = [await MockSigstore.create(), await MockSigstore.create()];
 const { trustedRoot } = sigstore;
 const key = new Signer();
+const ANY_CALLER = { issuer: RELEASE.issuer, identity: RELEASE.identity };
 
 async function check(
   [manifest, [, payload]]: Pushable,
@@ -56,6 +58,27 @@ describe.each(FORMATS)("a keyless signature as a %s", (format) => {
     ];
 
     expect(await check(await sigstore.sign(IMAGE, format), trustedRoot, signedBy)).toContain("another issuer");
+  });
+
+  test("from a stranger's call of the trusted workflow counts only for an entry without a repository", async () => {
+    const repository = "https://git.example.com/stranger/app";
+    const called = await sigstore.sign(IMAGE, format, { repository });
+    const ofAcme = { ...RELEASE, repository: "https://git.example.com/acme/*" };
+    const ofOtherWorkflow = { ...RELEASE, identity: `${RELEASE.identity}2`, repository };
+
+    expect(await check(await sigstore.sign(IMAGE, format), trustedRoot, [ofAcme])).toBe("valid");
+    expect(await check(called, trustedRoot, [ofAcme, ofOtherWorkflow])).toBe(
+      `is from another repository (${repository})`,
+    );
+    expect(await check(called, trustedRoot, [ANY_CALLER])).toBe("valid");
+  });
+
+  test("whose certificate names no repository does not count for an entry with one, however wide", async () => {
+    const signature = await sigstore.sign(IMAGE, format, { repository: "" });
+
+    expect(await check(signature, trustedRoot, [{ ...RELEASE, repository: "**" }])).toBe(
+      "is from another repository (its certificate names none)",
+    );
   });
 
   test("does not count for another digest", async () => {
@@ -185,8 +208,8 @@ test.each([
 
 test("an older release is shown a rule that only the keys can satisfy, and none if there are none", async () => {
   const security = [
-    { match: "a", signedBy: [RELEASE] },
-    { match: "b", signedBy: [RELEASE, key.publicKey] },
+    { match: "a", signedBy: [ANY_CALLER] },
+    { match: "b", signedBy: [ANY_CALLER, key.publicKey] },
   ];
 
   const { text, extended, later } = storedTextOf("as written", { security, trustedRoot });
@@ -208,8 +231,39 @@ test("an older release is shown a rule that only the keys can satisfy, and none 
   expect(results).toEqual([["is by a key that is not trusted"], ["valid"]]);
 });
 
+test("a release that does not know `repository` is not shown the entry without it", () => {
+  const other = { issuer: RELEASE.issuer, identity: "a@example.com" };
+
+  const { later } = storedTextOf("as written", { security: [{ match: "a", signedBy: [RELEASE, other] }], trustedRoot });
+
+  expect(later?.[1]).toEqual({ text: "as written", keys: ["security[].signedBy[].repository"], protocol: 5 });
+  expect(readPolicy(later?.[0]?.text ?? "", [])).toHaveProperty("value.document", {
+    security: [{ match: "a", signedBy: [expect.stringContaining("PUBLIC KEY"), other] }],
+    trustedRoot,
+  });
+});
+
+const GITHUB = "https://token.actions.githubusercontent.com";
+
+test.each([
+  [{ issuer: GITHUB, identity: "https://github.com/acme/**" }, "https://github.com/acme/*"],
+  [{ issuer: `${GITHUB}/acme`, identity: "https://github.com/acme/api/**" }, "https://github.com/acme/api"],
+  [{ issuer: "https://git.example.com/_services/token", identity: "**" }, "https://github.com/OWNER/*"],
+  [ANY_CALLER, "https://git.example.com/acme/app"],
+  [{ issuer: GITHUB, identity: "https://github.com/acme/**", repository: "https://github.com/acme/*" }, undefined],
+  [{ issuer: "https://gitlab.com", identity: "https://gitlab.com/acme/**" }, undefined],
+  [{ issuer: "https://accounts.google.com", identity: "*@example.com" }, undefined],
+])("the warning of %j suggests the repository %s", (signer, repository) => {
+  const policy = parsePolicy({ security: [{ match: "a", signedBy: [key.publicKey, signer] }], trustedRoot });
+
+  const message = `security rule 1 (a) accepts any repository that calls a reusable workflow of ${signer.identity}; add repository: "${repository}" to that entry of signedBy`;
+  expect(securityWarnings(policy)).toEqual(repository === undefined ? [] : [{ section: "security", message }]);
+});
+
 test.each([
   [[{ ...RELEASE, identity: "https://git.example.com/acme/**" }], trustedRoot, []],
+  [[ANY_CALLER], trustedRoot, ["signatures from another repository are trusted"]],
+  [[{ ...RELEASE, repository: "https://git.example.com/acme/*" }], trustedRoot, ["signatures from another repository are trusted"]],
   [[RELEASE], trustedRoot, []],
   [[{ ...RELEASE, identity: "https://git.example.com/**" }], trustedRoot, ["another identity is trusted"]],
   [[{ ...RELEASE, issuer: "https://other.example" }], trustedRoot, ["another identity is trusted"]],
