@@ -45,7 +45,6 @@ import { Replicate } from "../cluster/replication/replicate.ts";
 import { RollbackCheck } from "../cluster/replication/rollback-check.ts";
 import { Retention } from "../cluster/retention/retention.ts";
 import { Workers } from "../cluster/runtime/worker.ts";
-import { BlobContent } from "../cluster/scanning/blob-content.ts";
 import { VulnerabilityIndex } from "../cluster/scanning/vulnerability-index.ts";
 import { ClusterView } from "../cluster/status/cluster-view.ts";
 import { SyncRules } from "../cluster/sync/sync-rules.ts";
@@ -276,7 +275,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const { gate } = security;
   const askPeers = new AskPeers({ ...runtime, ...storage, ...members, pins: blobs.pins, self: metadata.self });
   const overrule = new OverruleDeletes({ ...core, askPeers, fetchContent });
-  const signatures = new SignatureGuard({ ...runtime, ...storage, policy, content: new BlobContent(transfers) });
+  const signatures = new SignatureGuard({ ...runtime, ...storage, policy, verifier: security.verifier });
   const reported = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
   const lateEvents = new LateEvents(runtime);
   const clusterView = new ClusterView({ ...core, ...reported, ownInfo, sync, pools, lateEvents });

@@ -53,7 +53,8 @@ export function matcherOf(scope: RepositoryScope): ((repo: RepositoryName) => bo
   return (repo) => globs.some((glob) => glob.matches(repo));
 }
 
-function hashOf(value: unknown): string {
+/** Takes what `fingerprintOf` allows in a rule. */
+export function hashOf(value: unknown): string {
   const text = JSON.stringify(value, (_, part: unknown): unknown => {
     // A key has no fields, so all would look alike.
     if (part instanceof KeyObject) return part.export({ type: "spki", format: "pem" });

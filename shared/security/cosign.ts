@@ -6,7 +6,8 @@ import type { Descriptor } from "../oci/descriptor.ts";
 import { algorithmOf, type Digest, hexOf } from "../oci/digest.ts";
 import { OCI_EMPTY } from "../oci/media-types.ts";
 import type { KeylessSignature } from "./keyless.ts";
-import { readJson } from "./read-json.ts";
+import { isProvenanceType } from "./provenance.ts";
+import { readSmallJson } from "./read-json.ts";
 import type { Signers } from "./signers.ts";
 import { isSignedBy } from "./verify-signature.ts";
 
@@ -16,6 +17,10 @@ const CERTIFICATE_ANNOTATION = "dev.sigstore.cosign/certificate";
 const LOG_ENTRY_ANNOTATION = "dev.sigstore.cosign/bundle";
 const SIMPLE_SIGNING_ARTIFACT = "application/vnd.dev.cosign.artifact.sig.v1+json";
 const BUNDLE = "application/vnd.dev.sigstore.bundle.v0.3+json";
+/** An attestation by the same key differs only in this, and approves nothing. */
+const SIGNATURE_PREDICATE = "https://sigstore.dev/cosign/sign/v1";
+/** With the payload, this bounds what one verification has to decode. */
+const ANNOTATION_LENGTH_MAX = 64 * 1024;
 
 const SimpleSigningSchema = Type.Object({
   critical: Type.Object({ image: Type.Object({ "docker-manifest-digest": Type.String() }) }),
@@ -27,13 +32,12 @@ const BundleSchema = Type.Object({
   dsseEnvelope: Type.Object({
     payloadType: Type.Literal("application/vnd.in-toto+json"),
     payload: Type.String(),
-    signatures: Type.Array(Type.Object({ sig: Type.String() }), { maxItems: 16 }),
+    signatures: Type.Array(Type.Object({ sig: Type.String() })),
   }),
 });
 
 const StatementSchema = Type.Object({
-  // An attestation by the same key differs only in this, and approves nothing.
-  predicateType: Type.Literal("https://sigstore.dev/cosign/sign/v1"),
+  predicateType: Type.String(),
   subject: Type.Array(Type.Object({ digest: Type.Record(Type.String(), Type.String()) })),
 });
 
@@ -42,13 +46,15 @@ type Claim = {
   readonly isForImage: boolean;
   readonly message: Uint8Array;
   /** In base64. */
-  readonly signatures: readonly string[];
+  readonly signature: string;
   /** Only if it has a certificate. */
   readonly keyless: KeylessSignature | undefined;
 };
 
 /** `fault` is the rest of a sentence about the signature. A layer that is none, such as an attestation, has no fault. */
-export type SignatureCheck = { readonly isValid: boolean; readonly fault?: string };
+export type SignatureCheck = { readonly isValid: boolean; readonly fault?: string; readonly isProvenance?: true };
+
+const NO_SIGNATURE: SignatureCheck = { isValid: false };
 
 export function isSignatureType(mediaType: string): boolean {
   return mediaType === SIMPLE_SIGNING || mediaType === BUNDLE;
@@ -71,11 +77,9 @@ export async function checkSignature(
   signers: Signers,
 ): Promise<SignatureCheck> {
   const claim = layer.mediaType === SIMPLE_SIGNING ? simpleClaim(layer, bytes, image) : bundleClaim(bytes, image);
-  if (claim === undefined) return { isValid: false };
+  if ("isValid" in claim) return claim;
   if (!claim.isForImage) return { isValid: false, fault: "is for another digest" };
-  for (const signature of claim.signatures) {
-    if (await isValid(claim.message, signature, signers.keys)) return { isValid: true };
-  }
+  if (await isValid(claim.message, claim.signature, signers.keys)) return { isValid: true };
   if (claim.keyless === undefined || signers.identities.length === 0) {
     return { isValid: false, fault: "is by a key that is not trusted" };
   }
@@ -85,28 +89,37 @@ export async function checkSignature(
   return fault === undefined ? { isValid: true } : { isValid: false, fault };
 }
 
-function simpleClaim({ annotations }: Descriptor, payload: Uint8Array, image: Digest): Claim | undefined {
-  const signed = readJson(SimpleSigningSchema, payload)?.critical.image["docker-manifest-digest"];
-  if (signed === undefined) return undefined;
+function simpleClaim({ annotations }: Descriptor, payload: Uint8Array, image: Digest): Claim | SignatureCheck {
+  const signed = readSmallJson(SimpleSigningSchema, payload)?.critical.image["docker-manifest-digest"];
+  if (signed === undefined) return NO_SIGNATURE;
   const signature = annotations?.[SIGNATURE_ANNOTATION] ?? "";
   const certificate = annotations?.[CERTIFICATE_ANNOTATION] ?? "";
   const logEntry = annotations?.[LOG_ENTRY_ANNOTATION];
+  if ([signature, certificate, logEntry ?? ""].some(({ length }) => length > ANNOTATION_LENGTH_MAX)) {
+    return { isValid: false, fault: "is malformed (an annotation is too long)" };
+  }
   return {
     isForImage: signed === image,
     message: payload,
-    signatures: [signature],
+    signature,
     keyless: certificate === "" ? undefined : { format: "simple", payload, signature, certificate, logEntry },
   };
 }
 
-function bundleClaim(bytes: Uint8Array, image: Digest): Claim | undefined {
-  const read = readJson(BundleSchema, bytes);
-  if (read === undefined) return undefined;
+function bundleClaim(bytes: Uint8Array, image: Digest): Claim | SignatureCheck {
+  const read = readSmallJson(BundleSchema, bytes);
+  if (read === undefined) return NO_SIGNATURE;
   const { mediaType, verificationMaterial, dsseEnvelope } = read;
   const { payloadType: type, signatures } = dsseEnvelope;
   const payload = Buffer.from(dsseEnvelope.payload, "base64");
-  const subjects = readJson(StatementSchema, payload)?.subject;
-  if (subjects === undefined) return undefined;
+  const { predicateType, subject: subjects = [] } = readSmallJson(StatementSchema, payload) ?? {};
+  if (isProvenanceType(predicateType)) return { isValid: false, isProvenance: true };
+  if (predicateType !== SIGNATURE_PREDICATE) return NO_SIGNATURE;
+  // Source: sigstore/protobuf-specs, sigstore_bundle.proto.
+  const [signature, second] = signatures;
+  if (signature === undefined || second !== undefined) {
+    return { isValid: false, fault: "is malformed (a bundle must have exactly one signature)" };
+  }
   const hasCertificate = isJsonObject(verificationMaterial) && !("publicKey" in verificationMaterial);
   // Without other fields, so that the envelope that is verified is the one that was read here.
   const bundle = { mediaType, verificationMaterial, dsseEnvelope };
@@ -114,7 +127,7 @@ function bundleClaim(bytes: Uint8Array, image: Digest): Claim | undefined {
     isForImage: subjects.some(({ digest }) => digest[algorithmOf(image)] === hexOf(image)),
     // DSSE's pre-authentication encoding.
     message: Buffer.concat([Buffer.from(`DSSEv1 ${type.length} ${type} ${payload.length} `), payload]),
-    signatures: signatures.map(({ sig }) => sig),
+    signature: signature.sig,
     keyless: hasCertificate ? { format: "bundle", bundle } : undefined,
   };
 }

@@ -5,23 +5,30 @@
  */
 import { X509Certificate } from "node:crypto";
 import { BUNDLE_V01_MEDIA_TYPE, type Bundle, bundleFromJSON } from "@sigstore/bundle";
-import { TrustedRoot as RootMessage } from "@sigstore/protobuf-specs";
 import {
   type SignedEntity,
   type Signer,
+  type TrustMaterial,
   toSignedEntity,
-  toTrustMaterial,
   VerificationError,
   Verifier,
 } from "@sigstore/verify";
 import { Type } from "typebox";
 import { sha256 } from "../encoding/sha256.ts";
 import { messageOf } from "../oci/errors.ts";
-import { readJson } from "./read-json.ts";
+import { readSmallJson } from "./read-json.ts";
 import type { Identity, Signers } from "./signers.ts";
+import { type Trust, trustOf } from "./trust-material.ts";
 import type { TrustedRoot } from "./trusted-root.ts";
 
 const SHOWN_LENGTH_MAX = 300;
+/**
+ * The library verifies the chain again for each log entry and timestamp, and takes up to 5 ms for each KiB of crafted
+ * ASN.1. cosign writes one of each, of a few KiB.
+ */
+const LOG_ENTRIES_MAX = 3;
+const TIMESTAMPS = { countMax: 3, bytesMax: 10 * 1024 };
+const CERTIFICATE_BYTES_MAX = 16 * 1024;
 /** The repository whose pipeline ran, also if it called another's workflow. Source: sigstore/fulcio, docs/oid-info.md. */
 const REPOSITORY_OID = "1.3.6.1.4.1.57264.1.12";
 
@@ -68,10 +75,14 @@ export function keylessFault(signature: KeylessSignature, { identities, trustedR
 /** Returns the fault if there is no such signer. */
 function verifiedSigner(signature: KeylessSignature, root: TrustedRoot): Identity | string {
   try {
+    const trust = trustOf(root);
     const bundle = bundleFromJSON(signature.format === "bundle" ? signature.bundle : bundleOf(signature));
-    const entity = toSignedEntity(bundle, signature.format === "simple" ? Buffer.from(signature.payload) : undefined);
-    if (entity.tlogEntries.length === 0) return "has no entry in a transparency log";
-    const { subjectAlternativeName: identity, extensions } = verify(verifierFor(root, bundle), entity).identity ?? {};
+    const fault = materialFault(bundle, trust);
+    if (fault !== undefined) return fault;
+    const payload = signature.format === "simple" ? Buffer.from(signature.payload) : undefined;
+    const entity = toSignedEntity(withFewTimestamps(bundle), payload);
+    const verifier = verifierFor(trust.material, bundle);
+    const { subjectAlternativeName: identity, extensions } = verify(verifier, entity).identity ?? {};
     const issuer = extensions?.issuer;
     if (identity === undefined || issuer === undefined) return "names no identity and issuer";
     const source = entity.key.$case === "certificate" ? entity.key.certificate.extension(REPOSITORY_OID) : undefined;
@@ -81,6 +92,40 @@ function verifiedSigner(signature: KeylessSignature, root: TrustedRoot): Identit
     // The library's parsers throw errors of any class.
     return cause instanceof VerificationError ? faultOf(cause) : `is malformed (${shown(messageOf(cause))})`;
   }
+}
+
+/** Finds what is cheap to find, so that the library parses only certificates that an authority of the root has signed. */
+function materialFault({ verificationMaterial }: Bundle, { issuers }: Trust): string | undefined {
+  const { content, tlogEntries } = verificationMaterial;
+  if (tlogEntries.length === 0) return "has no entry in a transparency log";
+  if (tlogEntries.length > LOG_ENTRIES_MAX) return `has more than ${LOG_ENTRIES_MAX} log entries`;
+  if (content.$case === "publicKey") return "has no certificate";
+  const [first] = content.$case === "certificate" ? [content.certificate] : content.x509CertificateChain.certificates;
+  const der = first?.rawBytes ?? Buffer.alloc(0);
+  const leaf = parseCertificate(der);
+  // OpenSSL ignores what stands beside a certificate.
+  const isIssued =
+    leaf.raw.equals(der) && issuers.some(({ subject, publicKey }) => subject === leaf.issuer && leaf.verify(publicKey));
+  return isIssued
+    ? undefined
+    : "has a certificate that trustedRoot does not vouch for (none of its authorities issued it)";
+}
+
+function parseCertificate(encoded: string | Buffer): X509Certificate {
+  if (encoded.length > CERTIFICATE_BYTES_MAX) throw new Error("its certificate is too large");
+  return new X509Certificate(encoded);
+}
+
+function withFewTimestamps(bundle: Bundle): Bundle {
+  const { verificationMaterial } = bundle;
+  const all = verificationMaterial.timestampVerificationData?.rfc3161Timestamps ?? [];
+  let bytes = 0;
+  const rfc3161Timestamps = all.slice(0, TIMESTAMPS.countMax).filter(({ signedTimestamp }) => {
+    bytes += signedTimestamp.length;
+    return bytes <= TIMESTAMPS.bytesMax;
+  });
+  const timestampVerificationData = { rfc3161Timestamps };
+  return { ...bundle, verificationMaterial: { ...verificationMaterial, timestampVerificationData } };
 }
 
 /**
@@ -97,8 +142,7 @@ function verify(verifier: Verifier, entity: SignedEntity): Signer {
   }
 }
 
-function verifierFor(root: TrustedRoot, { verificationMaterial }: Bundle): Verifier {
-  const material = toTrustMaterial(RootMessage.fromJSON(root));
+function verifierFor(material: TrustMaterial, { verificationMaterial }: Bundle): Verifier {
   // The library looks for the name in a checkpoint within the log's URL, but a private Rekor calls itself by its
   // machine's name. As for cosign, the log's key alone decides.
   const baseURL = verificationMaterial.tlogEntries.map((entry) => entry.inclusionProof?.checkpoint?.envelope).join();
@@ -109,7 +153,7 @@ function verifierFor(root: TrustedRoot, { verificationMaterial }: Bundle): Verif
 
 /** The first version of the bundle holds what the older format does: the log's signed promise, without a proof. */
 function bundleOf({ payload, signature, certificate, logEntry }: KeylessSignature & { format: "simple" }): object {
-  const entry = readJson(LogEntrySchema, Buffer.from(logEntry ?? ""));
+  const entry = readSmallJson(LogEntrySchema, Buffer.from(logEntry ?? ""));
   const tlogEntries = (entry === undefined ? [] : [entry]).map(({ SignedEntryTimestamp, Payload }) => ({
     logIndex: Payload.logIndex,
     logId: { keyId: Buffer.from(Payload.logID, "hex").toString("base64") },
@@ -118,7 +162,7 @@ function bundleOf({ payload, signature, certificate, logEntry }: KeylessSignatur
     inclusionPromise: { signedEntryTimestamp: SignedEntryTimestamp },
     canonicalizedBody: Payload.body,
   }));
-  const certificates = [{ rawBytes: new X509Certificate(certificate).raw.toString("base64") }];
+  const certificates = [{ rawBytes: parseCertificate(certificate).raw.toString("base64") }];
   const messageDigest = { algorithm: "SHA2_256", digest: sha256(payload).toString("base64") };
   return {
     mediaType: BUNDLE_V01_MEDIA_TYPE,

@@ -1,12 +1,21 @@
 import type { Static, TSchema } from "typebox";
 import { Check } from "typebox/schema";
+import { parseJson } from "../encoding/json.ts";
+import { unlessInvalid } from "../unless.ts";
+
+/** A signature has about a hundred values. Checking tens of thousands would stall the event loop. */
+const SMALL = { depthMax: 64, valuesMax: 2_000 };
 
 export function readJson<Schema extends TSchema>(schema: Schema, bytes: Uint8Array): Static<Schema> | undefined {
-  const matches = (json: unknown): json is Static<Schema> => Check(schema, json);
-  try {
-    const json: unknown = JSON.parse(new TextDecoder().decode(bytes));
-    return matches(json) ? json : undefined;
-  } catch {
-    return undefined;
-  }
+  return unlessInvalid(() => matching(schema, JSON.parse(new TextDecoder().decode(bytes))));
+}
+
+/** Like `readJson`, for the parts of a signature. */
+export function readSmallJson<Schema extends TSchema>(schema: Schema, bytes: Uint8Array): Static<Schema> | undefined {
+  return unlessInvalid(() => matching(schema, parseJson(bytes, SMALL.depthMax, SMALL.valuesMax)));
+}
+
+function matching<Schema extends TSchema>(schema: Schema, json: unknown): Static<Schema> | undefined {
+  const matches = (value: unknown): value is Static<Schema> => Check(schema, value);
+  return matches(json) ? json : undefined;
 }

@@ -1,8 +1,8 @@
 /**
- * Sigstore's `trusted_root.json`: the authorities and logs that vouch for keyless signatures. The schema checks what a
- * verification would fail on, without loading the verifier. Source: sigstore/protobuf-specs, sigstore_trustroot.proto.
+ * Sigstore's `trusted_root.json`: the authorities and logs that vouch for keyless signatures. Stored policies must fit
+ * the schema, so further checks belong in `trust-material.ts`. Source: sigstore/protobuf-specs, sigstore_trustroot.proto.
  */
-import { createPublicKey, X509Certificate } from "node:crypto";
+import { createPublicKey, type KeyObject, X509Certificate } from "node:crypto";
 import { type Static, Type } from "typebox";
 import { unlessInvalid } from "../unless.ts";
 import { checkedString } from "../yaml/fields.ts";
@@ -18,7 +18,11 @@ const AUTHORITY = Type.Object({
 });
 
 const LOG = Type.Object({
-  publicKey: Type.Object({ rawBytes: checkedString(isPublicKey, "a public key in base64"), validFor: VALID_FOR }),
+  publicKey: Type.Object({
+    rawBytes: checkedString((key) => parseLogKey(key) !== undefined, "a public key in base64"),
+    keyDetails: Type.Optional(Type.Unknown()),
+    validFor: VALID_FOR,
+  }),
   logId: Type.Object({ keyId: Type.String({ minLength: 1 }) }),
 });
 
@@ -38,9 +42,9 @@ function isCertificate(base64: string): boolean {
   return unlessInvalid(() => new X509Certificate(Buffer.from(base64, "base64"))) !== undefined;
 }
 
-function isPublicKey(base64: string): boolean {
+export function parseLogKey(base64: string): KeyObject | undefined {
   const key = Buffer.from(base64, "base64");
-  return (["spki", "pkcs1"] as const).some(
-    (type) => unlessInvalid(() => createPublicKey({ key, format: "der", type })) !== undefined,
-  );
+  const parse = (type: "spki" | "pkcs1"): KeyObject | undefined =>
+    unlessInvalid(() => createPublicKey({ key, format: "der", type }));
+  return parse("spki") ?? parse("pkcs1");
 }

@@ -1,3 +1,4 @@
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import { isSupported, type Platform } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -136,12 +137,40 @@ export class ImageReader {
     return (await this.#reader.tagsAt(this.repo, digest)).length === 0 ? subject.digest : undefined;
   }
 
-  /** Returns where cosign puts signatures: the referrers, and the tag `sha256-HEX.sig`. */
-  async signatureCandidatesOf(digest: Digest): Promise<readonly Digest[]> {
+  /** Returns where cosign puts signatures: the tag `sha256-HEX.sig`, and then the referrers. */
+  async signatureCandidatesOf(digest: Digest, order: "any" | "oldest-first" = "any"): Promise<readonly Digest[]> {
     const referrers = await this.#graph.referrersOf(digest);
-    const tag = `${digest.replace(":", "-")}.sig`;
+    const isOrdered = order === "any" || referrers.length <= 1;
+    return [...(await this.#taggedFor(digest, "sig")), ...(isOrdered ? referrers : await this.#oldestFirst(referrers))];
+  }
+
+  /** Returns where builders put attestations: the tag `sha256-HEX.att`, the referrers, and the entries of an index. */
+  async attestationCandidatesOf(digest: Digest): Promise<readonly Digest[]> {
+    const entries = (await this.manifest(digest))?.children.map((child) => child.digest) ?? [];
+    return [...(await this.#taggedFor(digest, "att")), ...(await this.#graph.referrersOf(digest)), ...entries];
+  }
+
+  /** Reports whether a manifest other than these has the blob as an optional part, such as a foreign layer. */
+  async isOptionalElsewhere(blob: Digest, known: readonly Labelled[]): Promise<boolean> {
+    for await (const parent of this.#graph.optionalParentsOf(blob)) {
+      if (known.every(({ digest }) => digest !== parent)) return true;
+    }
+    return false;
+  }
+
+  async #taggedFor(digest: Digest, suffix: "sig" | "att"): Promise<readonly Digest[]> {
+    const tag = `${digest.replace(":", "-")}.${suffix}`;
     const tagged = isTag(tag) ? await this.#reader.tag(this.repo, tag) : undefined;
-    return tagged === undefined ? referrers : [tagged.digest, ...referrers];
+    return tagged === undefined ? [] : [tagged.digest];
+  }
+
+  async #oldestFirst(manifests: readonly Digest[]): Promise<readonly Digest[]> {
+    this.manifestsRead += manifests.length;
+    const dated = await Array.fromAsync(manifests, async (digest) => {
+      const link = await this.#reader.manifestLink(this.repo, digest);
+      return { digest, pushedMs: link === undefined ? 0 : wallMsOf(link.version.hlc) };
+    });
+    return dated.toSorted((left, right) => left.pushedMs - right.pushedMs).map(({ digest }) => digest);
   }
 
   /** A manifest of an unknown type is not inspected, so it must not open the blobs that it lists. */

@@ -7,6 +7,7 @@ import { decodeText } from "../../../shared/encoding/text.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { storedTextOf } from "../../../shared/policy/added-keys.ts";
 import { exportWarnings } from "../../../shared/policy/export-checks.ts";
+import { hashOf } from "../../../shared/policy/fingerprint.ts";
 import { expectKnown, type Policy, type PolicyView } from "../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../shared/policy/read-policy.ts";
 import { regionWarnings } from "../../../shared/policy/region-checks.ts";
@@ -24,7 +25,7 @@ import {
   type StoredPolicy,
 } from "../../../shared/policy/stored-policy.ts";
 import { upstreamWarnings } from "../../../shared/policy/upstream-checks.ts";
-import { formatMistake, type Mistake } from "../../../shared/yaml/problem.ts";
+import { formatMistake, type Mistake, type Problem } from "../../../shared/yaml/problem.ts";
 import type { YamlDocument } from "../../../shared/yaml/read-yaml.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
@@ -90,8 +91,10 @@ export class ApplyPolicy {
     if (read.kind === "invalid" && (await this.#isStored(decodeText(text)))) {
       read = readPolicy(text, this.regions(), { ...past, isStored: true });
     }
-    if (read.kind === "valid") return read;
-    throw invalidPolicy({ mistakes: read.mistakes });
+    if (read.kind === "invalid") throw invalidPolicy({ mistakes: read.mistakes });
+    const problems = await newRootProblems(read.value, current);
+    if (problems.length > 0) throw invalidPolicy({ mistakes: problems.map(read.locate) });
+    return read;
   }
 
   /** Returns the policy that `text` describes, or without it the one in force. @throws as `validate` does. */
@@ -191,6 +194,14 @@ export class ApplyPolicy {
     }
     return false;
   }
+}
+
+/** A root that is in force may stay, so that it does not hold up an urgent edit of another section. */
+async function newRootProblems({ document: { trustedRoot } }: Policy, current: Policy): Promise<readonly Problem[]> {
+  if (trustedRoot === undefined || hashOf(trustedRoot) === hashOf(current.document.trustedRoot ?? {})) return [];
+  // Loaded late, so that a node without a keyless rule starts without the library.
+  const { trustedRootProblems } = await import("../../../shared/security/trust-material.ts");
+  return trustedRootProblems(trustedRoot);
 }
 
 function invalidPolicy(detail: { readonly mistakes: readonly Mistake[]; readonly hint?: string }): RegistryError {

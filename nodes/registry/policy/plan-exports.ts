@@ -20,6 +20,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Image, Images } from "../../storage/images/images.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { checkManifest } from "../security/gate/check-rules.ts";
+import { SignatureVerifier } from "../security/gate/signature-verifier.ts";
 
 const IMAGES_AT_ONCE = 8;
 const IMAGE_MS_MAX = 10_000;
@@ -32,13 +33,14 @@ type PlanExportsDeps = Pick<Ports, "clock" | "timers" | "exportTargets"> & {
 
 export class PlanExports {
   readonly #deps: PlanExportsDeps;
-  readonly #content: BlobContent;
+  readonly #verifier: SignatureVerifier;
   readonly #classifier: Classifier;
 
   constructor(deps: PlanExportsDeps) {
     this.#deps = deps;
-    this.#content = new BlobContent(deps.transfers);
-    this.#classifier = new Classifier(this.#content);
+    const content = new BlobContent(deps.transfers);
+    this.#verifier = new SignatureVerifier(content, deps.timers);
+    this.#classifier = new Classifier(content);
   }
 
   /** Returns `undefined` for a policy without exports. */
@@ -100,7 +102,7 @@ export class PlanExports {
     const { reader, clock, timers } = this.#deps;
     const rules = securityRulesFor(draft, repo).filter(({ isEnforced }) => isEnforced);
     if (rules.length === 0) return false;
-    const sources = { images: new ImageReader(reader, repo), content: this.#content, classifier: this.#classifier };
+    const sources = { images: new ImageReader(reader, repo), verifier: this.#verifier, classifier: this.#classifier };
     const context = { ...sources, timers, rules, day: dayOf(clock.wallMs()) };
     const check = async (limit: AbortSignal) => await checkManifest({ ...context, signal: limit }, digest);
     return (await within(timers, IMAGE_MS_MAX, check, signal)) !== undefined;

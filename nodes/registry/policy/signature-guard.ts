@@ -16,15 +16,19 @@ import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { SecurityRule } from "../../../shared/policy/sections/security.ts";
-import { checkSignature } from "../../../shared/security/cosign.ts";
 import { within } from "../../cluster/runtime/deadline.ts";
-import type { BlobContent } from "../../cluster/scanning/blob-content.ts";
 import { ImageReader } from "../../cluster/scanning/image-reader.ts";
+import type { Clock } from "../../ports/clock.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import { SIGNATURE_BYTES_MAX, signatureLayersIn } from "../security/gate/check-signatures.ts";
+import {
+  SIGNATURES_ALWAYS_CHECKED,
+  SIGNATURES_PER_TURN,
+  signatureLayersIn,
+} from "../security/gate/check-signatures.ts";
 import { SIGNATURE_FETCH_MS_MAX } from "../security/gate/gate.ts";
+import { identityOf, type Requirement, type SignatureVerifier } from "../security/gate/signature-verifier.ts";
 import { immutableRefusal } from "./immutable-tags.ts";
 
 /** The delete of a manifest or a blob; or the delete of a tag, or its move `to` a manifest. */
@@ -35,7 +39,8 @@ type Write =
 type SignatureGuardDeps = {
   readonly reader: MetadataReader;
   readonly policy: Pick<PolicyView, "current">;
-  readonly content: BlobContent;
+  readonly verifier: SignatureVerifier;
+  readonly clock: Clock;
   readonly timers: Timers;
 };
 
@@ -63,6 +68,8 @@ export class SignatureGuard {
     repo: RepositoryName,
     writes: readonly Write[],
   ): Promise<(transaction: MetadataReader) => Promise<void>> {
+    const { clock } = this.#deps;
+    const endMs = clock.monotonicMs() + SIGNATURE_FETCH_MS_MAX;
     const verified = new Map<SecurityRule, Map<string, Promise<boolean>>>();
     const run = async (reader: MetadataReader, mayFetch: boolean): Promise<void> => {
       const policy = this.#deps.policy.current();
@@ -74,10 +81,11 @@ export class SignatureGuard {
         const verify: Verify = async (layer, subject) =>
           await results.getOrInsertComputed(`${subject} ${identityOf(layer)}`, async () => {
             if (!mayFetch) throw undecided("the signatures have changed just now");
-            // Yields to the event loop: a pusher decides how many signatures there are.
-            await this.#deps.timers.sleep(0);
-            const bytes = await this.#read(repo, layer.digest);
-            return bytes !== undefined && (await checkSignature(layer, bytes, subject, signers)).isValid;
+            if (results.size >= SIGNATURES_ALWAYS_CHECKED && clock.monotonicMs() > endMs) {
+              throw undecided("there are too many signatures to check at once; try again to continue");
+            }
+            if ((results.size + 1) % SIGNATURES_PER_TURN === 0) await this.#deps.timers.sleep(0);
+            return await this.#isValid({ repo, subject, signers }, layer);
           });
         const check = {
           reader,
@@ -95,19 +103,16 @@ export class SignatureGuard {
     return async (transaction) => await run(transaction, false);
   }
 
-  /** Returns `undefined` for a blob that the repository lacks, or that is too large to be a signature. */
-  async #read(repo: RepositoryName, blob: Digest): Promise<Uint8Array | undefined> {
-    const { reader, content, timers } = this.#deps;
+  /** False for a blob that the repository lacks, or that is too large to be a signature. */
+  async #isValid(required: Requirement, layer: SupportedDescriptor): Promise<boolean> {
+    const { reader, verifier, timers } = this.#deps;
     try {
-      return await within(
-        timers,
-        SIGNATURE_FETCH_MS_MAX,
-        async (signal) => await content.bytes(repo, blob, SIGNATURE_BYTES_MAX, signal),
-      );
+      const check = async (signal: AbortSignal) => await verifier.check(required, layer, signal);
+      return (await within(timers, SIGNATURE_FETCH_MS_MAX, check)).isValid;
     } catch (cause) {
       const code = cause instanceof RegistryError ? cause.code : undefined;
       if (cause instanceof InvariantError || code === "DENIED") throw cause;
-      if (code === "SIZE_INVALID" || !(await reader.linksBlob(repo, blob))) return undefined;
+      if (code === "SIZE_INVALID" || !(await reader.linksBlob(required.repo, layer.digest))) return false;
       throw undecided(messageOf(cause));
     }
   }
@@ -189,11 +194,6 @@ async function isSigned(check: Check, subject: Digest): Promise<boolean> {
 async function anySigns({ verify }: Check, layers: readonly SupportedDescriptor[], subject: Digest): Promise<boolean> {
   for (const layer of layers) if (await verify(layer, subject)) return true;
   return false;
-}
-
-/** In cosign's older format, the signature itself is an annotation. */
-function identityOf({ mediaType, digest, annotations }: SupportedDescriptor): string {
-  return JSON.stringify([mediaType, digest, annotations]);
 }
 
 function undecided(reason: string): RegistryError {

@@ -8,7 +8,6 @@ import { fingerprintOf } from "../../../shared/policy/fingerprint.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { dayOf, type SecurityRule } from "../../../shared/policy/sections/security.ts";
 import { within } from "../../cluster/runtime/deadline.ts";
-import type { BlobContent } from "../../cluster/scanning/blob-content.ts";
 import type { Classifier } from "../../cluster/scanning/classifier.ts";
 import { ImageReader } from "../../cluster/scanning/image-reader.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -18,6 +17,7 @@ import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import { checkWithPlatforms } from "./gate/check-rules.ts";
 import { SIGNATURE_FETCH_MS_MAX } from "./gate/gate.ts";
+import type { SignatureVerifier } from "./gate/signature-verifier.ts";
 import { type Violation, violation } from "./gate/violation.ts";
 import { shownTags } from "./search/image-names.ts";
 
@@ -34,7 +34,7 @@ type PlanGateDeps = Pick<Ports, "clock" | "timers"> & {
   readonly store: Store;
   readonly images: Images;
   readonly policy: Pick<PolicyView, "current">;
-  readonly content: BlobContent;
+  readonly verifier: SignatureVerifier;
   readonly classifier: Classifier;
 };
 

@@ -20,6 +20,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import { DescribeScan } from "./describe-scan.ts";
 import { Gate } from "./gate/gate.ts";
+import { SignatureVerifier } from "./gate/signature-verifier.ts";
 import { PlanGate } from "./plan-gate.ts";
 import { RequestScan } from "./request-scan.ts";
 
@@ -39,6 +40,7 @@ type SecurityDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "scanner"> & 
 
 export class Security {
   readonly gate: Gate;
+  readonly verifier: SignatureVerifier;
   readonly describeScan: DescribeScan;
   readonly requestScan: RequestScan;
   readonly planGate: PlanGate;
@@ -48,10 +50,11 @@ export class Security {
     const content = new BlobContent(transfers);
     const classifier = new Classifier(content);
     const verdicts = new VerdictStore({ metadata, pushBlob });
-    this.gate = new Gate({ ...deps, content, classifier, rows: metadata.rowSource() });
+    this.verifier = new SignatureVerifier(content, deps.timers);
+    this.gate = new Gate({ ...deps, verifier: this.verifier, classifier, rows: metadata.rowSource() });
     this.describeScan = new DescribeScan({ ...deps, content, classifier, gate: this.gate });
     this.requestScan = new RequestScan({ ...deps, verdicts });
-    this.planGate = new PlanGate({ ...deps, content, classifier, images: deps.feed.images });
+    this.planGate = new PlanGate({ ...deps, verifier: this.verifier, classifier, images: deps.feed.images });
     if (config.scanner === undefined) return;
 
     invariant(scanner !== undefined, "a node that is configured to scan has a scanner");

@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
+import { MockSigstore, RELEASE } from "../../support/security/mock-sigstore.ts";
 import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 
 const NODES = ["eu-1", "us-1", "ap-1"];
@@ -46,6 +47,18 @@ test("keepImages is refused while a member speaks protocol 3, and keeps such a n
   await ap.start(released);
   await cluster.world.runFor(20_000);
   expect([await policyAt(cluster.at("us-1")), await policyAt(ap)]).toEqual([policy, EXTENDED]);
+});
+
+test("a signer's repository is refused while a member speaks protocol 4", async () => {
+  const cluster = await BlobCluster.start(NODES);
+  const { trustedRoot } = await MockSigstore.create();
+  await cluster.at("ap-1").stop();
+  await cluster.at("ap-1").start({ tunables: { protocol: { min: 1, max: 4 } } });
+  await cluster.world.runFor(20_000);
+
+  await expect(cluster.apply({ security: [{ match: "app", signedBy: [RELEASE] }], trustedRoot })).rejects.toThrow(
+    "with security[].signedBy[].repository: ap-1 is too old",
+  );
 });
 
 test("an old node that comes later is kept out, also after restarts, until the key is taken back", async () => {

@@ -5,8 +5,10 @@ import { PolicyAlerts } from "../../../nodes/registry/policy/policy-alerts.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { parseNodeConfig } from "../../../shared/config/config.ts";
 import { invariant } from "../../../shared/invariant.ts";
-import { DEFAULT_POLICY } from "../../../shared/policy/policy.ts";
+import { storedTextOf } from "../../../shared/policy/added-keys.ts";
+import { DEFAULT_POLICY, type PolicyDocument } from "../../../shared/policy/policy.ts";
 import { ANY_POLICY, historyName, POLICY, POLICY_HISTORY, POLICY_NAME } from "../../../shared/policy/stored-policy.ts";
+import { MockSigstore } from "../../support/security/mock-sigstore.ts";
 import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
 import { named, Repository } from "./repository.ts";
 
@@ -130,4 +132,19 @@ test("a configuration may keep such a glob in a webhook, and it is named too", a
   expect(new PolicyAlerts({ accounts, placement, policy, config: parsed.config }).run(true)).toEqual({
     refusedGlobs: [`this node's webhooks.0.match is "app,web", but a list needs braces; write "{app,web}"`],
   });
+});
+
+test("a trusted root that is refused now is in force if it was stored earlier, and may stay in an edit", async () => {
+  const { trustedRoot } = await MockSigstore.create();
+  const text = JSON.stringify({ trustedRoot }).replace("P256_SHA_256", "P384_SHA_384");
+  const document: PolicyDocument = JSON.parse(text);
+  // Simulated time would run on while the first check loads the library.
+  await import("../../../shared/security/trust-material.ts");
+  const cluster = await BlobCluster.start(NODES);
+  await expect(cluster.apply(document)).rejects.toThrow("trustedRoot.tlogs.0 signs with");
+
+  await store(cluster, cluster.at("eu-1"), { version: 1, ...storedTextOf(text, document) });
+
+  expect(alarms(cluster)).toEqual([0, 0]);
+  await cluster.apply({ ...document, immutable: [{ match: "app" }] });
 });

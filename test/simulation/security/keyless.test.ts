@@ -1,13 +1,13 @@
 import { beforeAll, expect, test } from "vitest";
 import { parseReference } from "../../../shared/oci/reference.ts";
 import { type PolicyDocument, parsePolicy } from "../../../shared/policy/policy.ts";
-import { config, type DescriptorFields, image } from "../../support/fixtures/oci-fixtures.ts";
+import { content, descriptorOf, EMPTY, image, index } from "../../support/fixtures/oci-fixtures.ts";
 import { MockSigstore, RELEASE } from "../../support/security/mock-sigstore.ts";
-import { Signer, signatureTag } from "../../support/security/signer.ts";
-import type { Pushable } from "../../support/security/trivy-data.ts";
+import { signatureTag } from "../../support/security/signer.ts";
+import { alpineWithMusl, type Pushable } from "../../support/security/trivy-data.ts";
 import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { tag } from "../placement/placing.ts";
-import { pushImage, REPO, scanAt } from "./scanning-cluster.ts";
+import { push, pushImage, REPO, scanAt } from "./scanning-cluster.ts";
 
 const [sigstore, stranger] = [await MockSigstore.create(), await MockSigstore.create()];
 const GATE = { security: [{ match: "**", signedBy: [RELEASE] }], trustedRoot: sigstore.trustedRoot };
@@ -53,23 +53,40 @@ test.each([
   expect((await scanAt(ap, digest)).gate).toEqual({ blocked: true, reason });
 });
 
-test("a node does other work between the signatures of an image, and finds a valid one behind many others", async () => {
-  const [trusted, other] = [new Signer(), new Signer()];
+const PROVENANCE = "https://slsa.dev/provenance/v1";
+const ONLY_PROVENANCE =
+  "the image has no cosign signature, only build provenance, which does not count; use cosign sign";
+
+test("a refusal says that an attestation of the build is no signature, until there is one", async () => {
   const cluster = await BlobCluster.start(["eu-1"]);
   const eu = cluster.at("eu-1");
-  await cluster.apply({ security: [{ match: "**", signedBy: [trusted.publicKey] }] });
+  await cluster.apply(GATE);
   const digest = await pushImage(eu);
-  const signed = [...Array.from({ length: 100 }, () => other.sign(digest)), trusted.sign(digest)];
-  const layers = signed.flatMap(([{ bytes }]) => {
-    const manifest: { layers: DescriptorFields[] } = JSON.parse(bytes.toString());
-    return manifest.layers;
-  });
-  await attach(eu, digest, [image({ config: config(digest), layers }), trusted.sign(digest)[1]]);
-  const before = eu.timersFired;
 
-  await eu.run(async ({ pullManifest }) => await pullManifest.run(REPO, parseReference(digest)));
+  await attach(eu, digest, await sigstore.sign(digest, "bundle", { predicateType: PROVENANCE }));
+  expect((await scanAt(eu, digest)).gate?.reason).toContain(ONLY_PROVENANCE);
+  await attach(eu, digest, await sigstore.sign(digest, "bundle", OTHER));
+  expect((await scanAt(eu, digest)).gate?.reason).toContain(INVALID);
+});
 
-  expect(eu.timersFired - before).toBeGreaterThanOrEqual(100);
+test.each([
+  ["BuildKit", PROVENANCE, ONLY_PROVENANCE],
+  ["cosign attest", PROVENANCE, ONLY_PROVENANCE],
+  ["BuildKit", "https://spdx.dev/Document", "the image has no cosign signature"],
+])("the refusal of an image to which %s has added %s is: %s", async (tool, type, why) => {
+  const cluster = await BlobCluster.start(["eu-1"]);
+  const eu = cluster.at("eu-1");
+  await cluster.apply(GATE);
+  const [built, statement] = [alpineWithMusl("1"), content("{ }", "application/vnd.in-toto+json")];
+  const annotations = { [tool === "BuildKit" ? "in-toto.io/predicate-type" : "predicateType"]: type };
+  const attestation = image({ layers: [{ ...descriptorOf(statement), annotations }] });
+  let digest = await push(eu, built);
+  await push(eu, [attestation, [EMPTY, statement]]);
+
+  if (tool === "BuildKit") digest = await push(eu, [index([built[0], attestation]), []]);
+  else await tag(eu, `${REPO}:${digest.replace(":", "-")}.att`, attestation.bytes);
+
+  expect((await scanAt(eu, digest)).gate?.reason).toBe(`blocked by the security policy: ${why}`);
 });
 
 test("an immutable image keeps its keyless signature", async () => {

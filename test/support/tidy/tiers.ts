@@ -69,7 +69,10 @@ const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: rea
   { packages: /^rolldown$/, paths: ["nodes/bundle/", "test/support/bugs/"] },
   { packages: /^p-queue$/, paths: ["nodes/cluster/", "nodes/registry/"] },
   { packages: /^@noble\/curves$/, paths: ["shared/security/"] },
-  { packages: /^@sigstore\/(?:verify|bundle|protobuf-specs)$/, paths: ["shared/security/keyless.ts"] },
+  {
+    packages: /^@sigstore\/(?:verify|bundle|protobuf-specs)$/,
+    paths: ["shared/security/keyless.ts", "shared/security/trust-material.ts"],
+  },
   { packages: /^@sigstore\/mock$/, paths: ["test/"] },
   { packages: /^hashring$/, paths: ["nodes/protocol/placement.ts"] },
   { packages: /^(?:commander|yaml)$/, paths: ["nodes/cli/", "nodes/main.ts"] },

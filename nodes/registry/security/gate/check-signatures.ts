@@ -1,74 +1,164 @@
+/**
+ * Looks for one valid signature among as many as pushers have attached. A limit on their number would let junk block a
+ * signed image, so the limit is on time: the likely signatures are tried first, and the others until the deadline. The
+ * answer is then "unverified", never "unsigned", and the next check gets further because the verifier caches results.
+ */
 import { InvariantError } from "../../../../shared/invariant.ts";
 import { isSupported, type SupportedDescriptor } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../../shared/oci/manifest.ts";
-import { checkSignature, isSignatureType } from "../../../../shared/security/cosign.ts";
+import { isSignatureType, type SignatureCheck } from "../../../../shared/security/cosign.ts";
+import { isLabelledProvenance } from "../../../../shared/security/provenance.ts";
 import type { Signers } from "../../../../shared/security/signers.ts";
-import type { BlobContent } from "../../../cluster/scanning/blob-content.ts";
 import type { ImageReader } from "../../../cluster/scanning/image-reader.ts";
 import type { Timers } from "../../../ports/timers.ts";
+import { type Requirement, SIGNATURE_BYTES_MAX, type SignatureVerifier } from "./signature-verifier.ts";
 import { type Violation, violation } from "./violation.ts";
 
-/** Larger bundles are attestations. */
-export const SIGNATURE_BYTES_MAX = 256 * 1024;
+/** The likely signatures are the first so many, in each of the first so many manifests. */
+const LIKELY_MAX = 8;
+/** So many are checked even after the deadline, which one that is out of reach can use up. */
+export const SIGNATURES_ALWAYS_CHECKED = 100;
+/** Signatures with cached results take no turn of the event loop by themselves. */
+export const SIGNATURES_PER_TURN = 250;
 const NAMED_FAULTS_MAX = 3;
 
 export type SignatureSource = {
   readonly images: ImageReader;
-  readonly content: BlobContent;
+  readonly verifier: SignatureVerifier;
   readonly timers: Timers;
   readonly signal: AbortSignal;
 };
 
+type Signature = { readonly layer: SupportedDescriptor; readonly isLikely: boolean };
+
 /** Passes if one of the signers has signed the manifest, an index above it, or what it is attached to. */
 export async function checkSignatures(
-  { images, content, timers, signal }: SignatureSource,
+  source: SignatureSource,
   digest: Digest,
   signers: Signers,
 ): Promise<Violation | undefined> {
-  const faults: (string | undefined)[] = [];
-  let unverified: Violation | undefined;
+  const { images, signal } = source;
+  const search = new Search(source);
+  const crowded: Requirement[] = [];
   const subjects = new Set([digest]);
   for (const subject of subjects) {
-    for await (const layer of signatureLayersOf(images, subject)) {
-      await images.dependOnBlob(layer.digest);
-      try {
-        const bytes = await content.bytes(images.repo, layer.digest, SIGNATURE_BYTES_MAX, signal);
-        const { isValid, fault } = await checkSignature(layer, bytes, subject, signers);
-        if (isValid) return undefined;
-        faults.push(fault);
-      } catch (cause) {
-        if (cause instanceof InvariantError) throw cause;
-        unverified = violation("unverified", `the image's signature cannot be read: ${messageOf(cause)}`);
-      }
-      // A pusher decides how many signatures there are, and cached ones are checked without any I/O in between.
-      await timers.sleep(0);
-    }
+    const required = { repo: images.repo, subject, signers };
+    const found = await tryLikely(source, search, required);
+    if (found === "valid") return undefined;
+    if (found === "more") crowded.push(required);
     for await (const index of images.indexesOf(subject)) subjects.add(index);
     const attachedTo = await images.attachedTo(subject);
     if (attachedTo !== undefined) subjects.add(attachedTo);
   }
-  return unverified ?? violation("unsigned", whyUnsigned(faults, signers));
-}
 
-/** `faults` has an entry for each layer that was checked. */
-function whyUnsigned(faults: readonly (string | undefined)[], { identities }: Signers): string {
-  if (faults.length === 0) return "the image has no cosign signature";
-  if (identities.length === 0) return "the image has no valid cosign signature by a trusted key";
-  const distinct = [...new Set(faults)].filter((fault) => fault !== undefined);
-  const named = distinct.slice(0, NAMED_FAULTS_MAX).map((fault) => `one ${fault}`);
-  return `the image has no valid cosign signature by a trusted signer${named.length === 0 ? "" : ": "}${named.join("; ")}`;
-}
-
-async function* signatureLayersOf(images: ImageReader, subject: Digest): AsyncIterable<SupportedDescriptor> {
-  for (const candidate of await images.signatureCandidatesOf(subject)) {
-    yield* signatureLayersIn(await images.manifest(candidate));
+  for (const required of crowded) {
+    for await (const { layer, isLikely } of signaturesOf(source, required.subject)) {
+      if (signal.aborted && search.checked >= SIGNATURES_ALWAYS_CHECKED) return tooMany(search.checked);
+      if (!isLikely && (await search.isValid(required, layer))) return undefined;
+    }
   }
+  return search.unverified ?? violation("unsigned", await whyUnsigned(images, digest, search, signers));
 }
 
 export function signatureLayersIn(manifest: Manifest | undefined): readonly SupportedDescriptor[] {
   // Not `blobs`: signatures by several keys are layers with one digest, and differ in their annotations.
   const layers = manifest?.kind === "image" ? manifest.layers.filter(isSupported) : [];
   return layers.filter(({ mediaType, size }) => isSignatureType(mediaType) && size <= SIGNATURE_BYTES_MAX);
+}
+
+/** What the signatures that were tried have shown. */
+class Search {
+  checked = 0;
+  provenances = 0;
+  unverified: Violation | undefined;
+  readonly faults = new Set<string>();
+  readonly #source: SignatureSource;
+
+  constructor(source: SignatureSource) {
+    this.#source = source;
+  }
+
+  async isValid(required: Requirement, layer: SupportedDescriptor): Promise<boolean> {
+    const { images, verifier, signal } = this.#source;
+    this.checked += 1;
+    await images.dependOnBlob(layer.digest);
+    const { isValid, fault, isProvenance } = await verifier
+      .check(required, layer, signal)
+      .catch((cause: unknown) => this.#unread(cause));
+    if (isProvenance === true) this.provenances += 1;
+    if (fault !== undefined && this.faults.size < NAMED_FAULTS_MAX) this.faults.add(fault);
+    return isValid;
+  }
+
+  #unread(cause: unknown): SignatureCheck {
+    if (cause instanceof InvariantError) throw cause;
+    this.unverified = violation("unverified", `the image's signature cannot be read: ${messageOf(cause)}`);
+    return { isValid: false };
+  }
+}
+
+/** Tries the likely signatures, and the one that passed last: a pusher can change their order. */
+async function tryLikely(
+  source: SignatureSource,
+  search: Search,
+  required: Requirement,
+): Promise<"valid" | "more" | "none"> {
+  const wasAccepted = source.verifier.lastAccepted(required);
+  let hasMore = false;
+  for await (const { layer, isLikely } of signaturesOf(source, required.subject, wasAccepted === undefined)) {
+    hasMore ||= !isLikely;
+    if ((isLikely || wasAccepted?.(layer) === true) && (await search.isValid(required, layer))) return "valid";
+  }
+  return hasMore ? "more" : "none";
+}
+
+/** With `isBrief`, each manifest ends after its first unlikely signature, and the list after its first such manifest. */
+async function* signaturesOf(
+  { images, timers }: SignatureSource,
+  subject: Digest,
+  isBrief = false,
+): AsyncIterable<Signature> {
+  let manifests = 0;
+  for (const candidate of await images.signatureCandidatesOf(subject, "oldest-first")) {
+    const layers = signatureLayersIn(await images.manifest(candidate));
+    if (layers.length > 0) manifests += 1;
+    for (const [at, layer] of layers.entries()) {
+      const isLikely = manifests <= LIKELY_MAX && at < LIKELY_MAX;
+      yield { layer, isLikely };
+      if (isBrief && !isLikely) break;
+      if ((at + 1) % SIGNATURES_PER_TURN === 0) await timers.sleep(0);
+    }
+    if (isBrief && manifests > LIKELY_MAX) return;
+  }
+}
+
+function tooMany(checked: number): Violation {
+  return violation(
+    "unverified",
+    `the image has too many signatures to check at once, and none of the first ${checked} is trusted; try again to continue, or delete those that are not needed`,
+  );
+}
+
+async function whyUnsigned(
+  images: ImageReader,
+  digest: Digest,
+  { checked, provenances, faults }: Search,
+  { identities }: Signers,
+): Promise<string> {
+  if (checked === provenances) {
+    const hasProvenance = provenances > 0 || (await hasLabelledProvenance(images, digest));
+    return `the image has no cosign signature${hasProvenance ? ", only build provenance, which does not count; use cosign sign" : ""}`;
+  }
+  if (identities.length === 0) return "the image has no valid cosign signature by a trusted key";
+  const named = Array.from(faults, (fault) => `one ${fault}`);
+  return `the image has no valid cosign signature by a trusted signer${named.length === 0 ? "" : ": "}${named.join("; ")}`;
+}
+
+async function hasLabelledProvenance(images: ImageReader, digest: Digest): Promise<boolean> {
+  for (const candidate of await images.attestationCandidatesOf(digest)) {
+    if (isLabelledProvenance(await images.manifest(candidate))) return true;
+  }
+  return false;
 }

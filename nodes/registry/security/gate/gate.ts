@@ -11,13 +11,13 @@ import { fingerprintOf } from "../../../../shared/policy/fingerprint.ts";
 import { expectKnown, type Policy, type PolicyView } from "../../../../shared/policy/policy.ts";
 import { dayOf, type SecurityRule } from "../../../../shared/policy/sections/security.ts";
 import { within } from "../../../cluster/runtime/deadline.ts";
-import type { BlobContent } from "../../../cluster/scanning/blob-content.ts";
 import type { Classifier } from "../../../cluster/scanning/classifier.ts";
 import { ImageReader } from "../../../cluster/scanning/image-reader.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import { QueryCache } from "../../../storage/reader/query-cache.ts";
 import type { RowSource } from "../../../storage/rows/view.ts";
 import { checkBlob, checkManifest } from "./check-rules.ts";
+import type { SignatureVerifier } from "./signature-verifier.ts";
 import { refusalOf, type Violation, warningOf } from "./violation.ts";
 
 /** `warning` tries the rules with `enforce: false` on a manifest. They are kept apart, so they cannot weaken others. */
@@ -29,6 +29,7 @@ export const SIGNATURE_FETCH_MS_MAX = 10_000;
 const WARNING_MS_MAX = 2_000;
 
 type Part = keyof typeof CHECKS;
+type Question = { readonly part: Part; readonly repo: RepositoryName; readonly digest: Digest };
 type Decision = { readonly violation: Violation | undefined; readonly manifestsRead: number };
 
 const PASSED: Decision = { violation: undefined, manifestsRead: 0 };
@@ -36,13 +37,14 @@ const PASSED: Decision = { violation: undefined, manifestsRead: 0 };
 type GateDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly rows: RowSource;
   readonly policy: Pick<PolicyView, "current">;
-  readonly content: BlobContent;
+  readonly verifier: SignatureVerifier;
   readonly classifier: Classifier;
 };
 
 export class Gate {
   readonly #deps: GateDeps;
   readonly #decisions: QueryCache<Decision>;
+  readonly #running = new Map<string, Promise<Violation | undefined>>();
   readonly #hasWarnings = new WeakMap<Policy, boolean>();
   readonly #fingerprints = new WeakMap<Policy, string>();
 
@@ -59,26 +61,23 @@ export class Gate {
     return decision === undefined ? rulesFor(part, policy, repo).length === 0 : decision.violation === undefined;
   }
 
+  /** Concurrent callers share one check. */
   async check(part: Part, repo: RepositoryName, digest: Digest): Promise<Violation | undefined> {
-    const { policy, content, classifier, clock, timers } = this.#deps;
-    expectKnown(policy.current());
-    const rules = rulesFor(part, policy.current(), repo);
+    const policy = this.#deps.policy.current();
+    expectKnown(policy);
+    const rules = rulesFor(part, policy, repo);
     if (rules.length === 0) return undefined;
 
-    let found: Violation | undefined;
-    const cached = await this.#decisions.get(this.#keyOf(part, repo, digest), async (reader) => {
-      const context = { images: new ImageReader(reader, repo), content, classifier, rules, day: dayOf(clock.wallMs()) };
-      found = await within(
-        timers,
-        part === "warning" ? WARNING_MS_MAX : SIGNATURE_FETCH_MS_MAX,
-        async (signal) => await CHECKS[part]({ ...context, timers, signal }, digest),
-      );
-      // No row changes when the holder of a signature comes back.
-      return found?.reason === "unverified"
-        ? undefined
-        : { violation: found, manifestsRead: context.images.manifestsRead };
-    });
-    return cached?.violation ?? found;
+    const key = this.#keyOf(part, repo, digest);
+    const known = this.#decisions.peek(key);
+    if (known !== undefined) return known.violation;
+    // A check that began earlier may have missed a write. If it has not, its decision is cached when it ends.
+    const earlier = this.#running.has(key) ? await this.#running.get(key) : undefined;
+    if (earlier?.reason === "unverified") return earlier;
+    return await this.#running.getOrInsertComputed(
+      key,
+      async () => await this.#decide(key, rules, { part, repo, digest }).finally(() => this.#running.delete(key)),
+    );
   }
 
   /** Like `check` for a warning, without waiting. Returns `undefined` if that has to be asked. */
@@ -101,6 +100,34 @@ export class Gate {
     if (violation === undefined) return;
     this.#deps.telemetry.count("meridian_gate_refusals_total", { reason: violation.reason });
     throw refusalOf(violation);
+  }
+
+  async #decide(
+    key: string,
+    rules: readonly SecurityRule[],
+    { part, repo, digest }: Question,
+  ): Promise<Violation | undefined> {
+    const { verifier, classifier, clock, timers } = this.#deps;
+    let found: Violation | undefined;
+    const cached = await this.#decisions.get(key, async (reader) => {
+      const context = {
+        images: new ImageReader(reader, repo),
+        verifier,
+        classifier,
+        rules,
+        day: dayOf(clock.wallMs()),
+      };
+      found = await within(
+        timers,
+        part === "warning" ? WARNING_MS_MAX : SIGNATURE_FETCH_MS_MAX,
+        async (signal) => await CHECKS[part]({ ...context, timers, signal }, digest),
+      );
+      // No row changes when the holder of a signature comes back.
+      return found?.reason === "unverified"
+        ? undefined
+        : { violation: found, manifestsRead: context.images.manifestsRead };
+    });
+    return cached?.violation ?? found;
   }
 
   #keyOf(part: Part, repo: RepositoryName, digest: Digest): string {

@@ -159,6 +159,63 @@ test("a bundle whose certificate cannot be read is malformed", async () => {
   expect(await check([manifest, [config, { ...payload, bytes }]])).toContain("is malformed");
 });
 
+type BundleJson = {
+  verificationMaterial: { certificate: object; tlogEntries: object[]; timestampVerificationData: object };
+  dsseEnvelope: { payload: string; signatures: object[] };
+};
+
+async function edited(edit: (bundle: BundleJson) => unknown): Promise<Pushable> {
+  const [manifest, [config, payload]] = await sigstore.sign(IMAGE, "bundle");
+  const bundle: BundleJson = JSON.parse(payload.bytes.toString());
+  edit(bundle);
+  return [manifest, [config, { ...payload, bytes: Buffer.from(JSON.stringify(bundle)) }]];
+}
+
+/** A sequence of octet strings, each of which the library tries to parse as ASN.1, and fails. */
+const COSTLY_DER = Buffer.concat([Buffer.from("3082a410", "hex"), Buffer.alloc(42_000, "040130", "hex")]);
+const repeated = <Item>(items: Item[], length: number): Item[] => Array.from({ length }, () => items).flat();
+
+test.each<[string, (bundle: BundleJson) => unknown, string | undefined]>([
+  [
+    "a certificate of junk",
+    (bundle) => (bundle.verificationMaterial.certificate = { rawBytes: COSTLY_DER.toString("base64") }),
+    expect.stringContaining("is malformed"),
+  ],
+  [
+    "a timestamp of junk",
+    ({ verificationMaterial }) =>
+      (verificationMaterial.timestampVerificationData = {
+        rfc3161Timestamps: [{ signedTimestamp: COSTLY_DER.toString("base64") }],
+      }),
+    "valid",
+  ],
+  [
+    "many log entries",
+    ({ verificationMaterial }) => (verificationMaterial.tlogEntries = repeated(verificationMaterial.tlogEntries, 4)),
+    "has more than 3 log entries",
+  ],
+  [
+    "many signatures",
+    ({ dsseEnvelope }) => (dsseEnvelope.signatures = repeated(dsseEnvelope.signatures, 16)),
+    "is malformed (a bundle must have exactly one signature)",
+  ],
+  [
+    "many subjects",
+    ({ dsseEnvelope }) =>
+      (dsseEnvelope.payload = btoa(atob(dsseEnvelope.payload).replace("[", `[${'{"digest":{}},'.repeat(13_000)}`))),
+    undefined,
+  ],
+])("a bundle with %s is judged in less than 100 ms of processor time", async (_, edit, answer) => {
+  const signature = await edited(edit);
+  expect(await check(signature)).toEqual(answer);
+  const before = process.threadCpuUsage();
+
+  await check(signature);
+
+  const { user, system } = process.threadCpuUsage(before);
+  expect((user + system) / 1000).toBeLessThan(100);
+});
+
 test("a key counts beside an identity", async () => {
   expect(await check(key.sign(IMAGE), trustedRoot, [RELEASE, key.publicKey])).toBe("valid");
   expect(await check(key.sign(IMAGE))).toBe("is by a key that is not trusted");
@@ -263,7 +320,11 @@ test.each([
 test.each([
   [[{ ...RELEASE, identity: "https://git.example.com/acme/**" }], trustedRoot, []],
   [[ANY_CALLER], trustedRoot, ["signatures from another repository are trusted"]],
-  [[{ ...RELEASE, repository: "https://git.example.com/acme/*" }], trustedRoot, ["signatures from another repository are trusted"]],
+  [
+    [{ ...RELEASE, repository: "https://git.example.com/acme/*" }],
+    trustedRoot,
+    ["signatures from another repository are trusted"],
+  ],
   [[RELEASE], trustedRoot, []],
   [[{ ...RELEASE, identity: "https://git.example.com/**" }], trustedRoot, ["another identity is trusted"]],
   [[{ ...RELEASE, issuer: "https://other.example" }], trustedRoot, ["another identity is trusted"]],
