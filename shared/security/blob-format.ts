@@ -7,9 +7,11 @@ const TAR_CHECKSUM = { start: 148, end: 156 };
 const COMPRESSED = /^(?:1f8b|425a68|fd377a585a00|28b52ffd|5.2a4d18)/;
 /** CBOR's tag 18 and an array of four. Source: RFC 9052, COSE_Sign1. */
 const COSE_SIGNATURE = /^d284/;
+/** GGUF's magic number; or for safetensors the length of the header in 8 bytes, and then that header's `{"`. */
+const MODEL_WEIGHTS = /^(?:47475546|.{8}0{8}7b22)/;
 const NOT_TEXT = /[^\t\n\r -\u00ff]/;
 
-export type BlobFormat = "archive" | "text" | "cose" | "binary";
+export type BlobFormat = "archive" | "text" | "cose" | "weights" | "binary";
 
 /** Text is read to its end, because lazy pulls find an archive by its footer. Anything else ends the reading. */
 export async function formatOf(chunks: AsyncIterable<Uint8Array>): Promise<BlobFormat> {
@@ -20,9 +22,10 @@ export async function formatOf(chunks: AsyncIterable<Uint8Array>): Promise<BlobF
     isText &&= !NOT_TEXT.test(bufferOf(chunk).toString("latin1"));
     if (!isText && head.length === TAR_HEADER_BYTES) break;
   }
-  const magic = head.toString("hex", 0, 8);
+  const magic = head.toString("hex", 0, 10);
   if (COMPRESSED.test(magic) || isTarHeader(head)) return "archive";
   if (isText) return "text";
+  if (MODEL_WEIGHTS.test(magic)) return "weights";
   return COSE_SIGNATURE.test(magic) ? "cose" : "binary";
 }
 

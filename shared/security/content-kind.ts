@@ -58,6 +58,12 @@ export function claimsImageConfig({ mediaType, config }: ImageManifest): boolean
   return mediaType === DOCKER_MANIFEST || isImageConfigMediaType(config.mediaType);
 }
 
+/** Docker's models have a `rootfs`, and often a tar of small files. Source: docker/model-runner, pkg/distribution/types. */
+export function claimsModel(manifest: ImageManifest): boolean {
+  const isModelConfig = manifest.config.mediaType.startsWith("application/vnd.docker.ai.model.config.");
+  return isModelConfig && !claimsImageConfig(manifest) && !manifest.layers.some(isFilesystemLayer);
+}
+
 /** False if it takes no reading to rule that out: the digest of the config shows that it is empty. */
 export function mayBeImage(manifest: Manifest | undefined): boolean {
   if (manifest?.kind !== "image") return false;
@@ -70,15 +76,28 @@ export function hasRootFilesystem(config: Uint8Array): boolean {
 
 /**
  * Reports whether a config lists other layers than these, which are not compressed. A runtime that has them already
- * downloads nothing. The text is searched, because Go merges repeated fields where `JSON.parse` keeps the last.
+ * downloads nothing.
  */
 export function listsOtherLayers(config: Uint8Array, layers: readonly Descriptor[]): boolean {
   const own = new Set(["", ...layers.map(({ digest }) => `"${digest}"`)]);
+  return diffIdListsIn(config).some((ids) => ids.some((id) => !own.has(id)));
+}
+
+/** Reports whether a config lists these layers, which are not compressed, and in no place fewer or others. */
+export function listsExactly(config: Uint8Array, layers: readonly Descriptor[]): boolean {
+  const own = layers.map(({ digest }) => `"${digest}"`).join();
+  const lists = diffIdListsIn(config);
+  return lists.length > 0 && lists.every((ids) => ids.join() === own);
+}
+
+/** The text is searched, because Go merges repeated fields where `JSON.parse` keeps the last. IDs keep their quotes. */
+function diffIdListsIn(config: Uint8Array): readonly (readonly string[])[] {
   return new TextDecoder()
     .decode(config)
     .replaceAll(/\\u([\da-f]{4})/gi, (_, hex: string) => String.fromCodePoint(Number.parseInt(hex, 16)))
     .matchAll(/"diff_ids"\s*:\s*\[([^\]]*)/giu)
-    .some(([, ids = ""]) => ids.split(",").some((id) => !own.has(id.trim())));
+    .map(([, ids = ""]) => ids.split(",").map((id) => id.trim()))
+    .toArray();
 }
 
 /** A runtime may take a manifest of an unknown type for what its fields, or an index above it, suggest. */

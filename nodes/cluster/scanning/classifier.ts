@@ -8,13 +8,17 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import { type Descriptor, isExternal, isSupported } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+import type { ImageManifest } from "../../../shared/oci/manifest.ts";
 import { type BlobFormat, formatOf } from "../../../shared/security/blob-format.ts";
+import { buildCacheOf } from "../../../shared/security/build-cache.ts";
 import {
   claimsImageConfig,
+  claimsModel,
   EMPTY_JSON,
   hasRootFilesystem,
   hasUntypedConfig,
   isFilesystemLayer,
+  listsExactly,
   listsOtherLayers,
   mayBeImage,
 } from "../../../shared/security/content-kind.ts";
@@ -32,6 +36,7 @@ export class UnclassifiedError extends Error {}
 export class Classifier {
   readonly #content: BlobContent;
   readonly #formats = new LRUCache<string, BlobFormat>(CACHE);
+  readonly #cacheConfigs = new LRUCache<string, true>(CACHE);
 
   constructor(content: BlobContent) {
     this.#content = content;
@@ -42,6 +47,8 @@ export class Classifier {
     if (kind === "image") return true;
     if (manifest?.kind !== "image" || !mayBeImage(manifest)) return false;
     const { result, isNoImage } = (await source.images.ownVerdict(digest)) ?? {};
+    // Before the result, because earlier releases scan a model as an image.
+    if (isNoImage !== true && (await this.#isModel(source, manifest))) return false;
     if (result !== undefined || isNoImage === true) return result !== undefined;
 
     const isClaimed = claimsImageConfig(manifest);
@@ -59,6 +66,27 @@ export class Classifier {
       if (!["text", "cose"].includes(await this.#formatOf(source, part))) return false;
     }
     return true;
+  }
+
+  /** Reports whether it is called a BuildKit cache, and has no config that a runtime could use. @throws {UnclassifiedError} */
+  async isBuildCache(source: Source, { manifest }: Labelled): Promise<boolean> {
+    const cache = buildCacheOf(manifest);
+    if (cache === undefined) return false;
+    // Each layer of a cache asks about all earlier caches that have it too.
+    const key = `${source.images.repo}@${cache.config.digest}`;
+    if (this.#cacheConfigs.has(key) && !isExternal(cache.config)) return true;
+    if (await this.#configMayMatch(source, cache.config, hasRootFilesystem)) return false;
+    this.#cacheConfigs.set(key, true);
+    return true;
+  }
+
+  /** A runtime has to unpack every layer that the config lists, and fails at the weights. */
+  async #isModel(source: Source, manifest: ImageManifest): Promise<boolean> {
+    const { config, layers } = manifest;
+    if (!claimsModel(manifest) || config.digest === EMPTY_JSON || layers.some(isExternal)) return false;
+    if (await this.#configMayMatch(source, config, (bytes) => !listsExactly(bytes, layers))) return false;
+    for (const layer of layers) if ((await this.#formatOf(source, layer)) === "weights") return true;
+    return false;
   }
 
   async #hasUnpackableLayer(source: Source, layers: readonly Descriptor[], isClaimed: boolean): Promise<boolean> {

@@ -49,7 +49,23 @@ textOnlyTar.write(
   148,
 );
 
+const tensors = Buffer.from('{"a":{"dtype":"U8","shape":[600],"data_offsets":[0,600]}}');
+const WEIGHTS = content(
+  Buffer.concat([Buffer.from([tensors.length, 0, 0, 0, 0, 0, 0, 0]), tensors, Buffer.alloc(600, 0x80)]),
+  "application/vnd.docker.ai.safetensors",
+);
+const MODEL_FILES = content(gunzipSync(LAYER.bytes), "application/vnd.docker.ai.vllm.config.tar");
+const modelConfig = (listed: readonly Content[], type = "application/vnd.docker.ai.model.config.v0.1+json"): Content =>
+  content(JSON.stringify({ rootfs: { type: "rootfs", diff_ids: listed.map(({ digest }) => digest) } }), type);
+const model = (...layers: Content[]): Shape => shape(modelConfig(layers), ...layers);
+
 const RUNNABLE: Record<string, Shape> = {
+  "a model without weights": model(MODEL_FILES),
+  "a model whose weights are an empty tar": model(content(Buffer.alloc(1024), WEIGHTS.mediaType), MODEL_FILES),
+  "a model whose config leaves out the weights": shape(modelConfig([MODEL_FILES]), WEIGHTS, MODEL_FILES),
+  "a model whose config lists another layer": shape(modelConfig([LAYER, MODEL_FILES]), WEIGHTS, MODEL_FILES),
+  "a model with an image's config": shape(modelConfig([WEIGHTS, MODEL_FILES], OCI_IMAGE_CONFIG), WEIGHTS, MODEL_FILES),
+  "a model with an image's layer": model(WEIGHTS, LAYER),
   "a compressed layer called an attestation": shape(CONFIG, RELABELLED),
   "a plain tar for the platform unknown": shape(ATTESTATION_CONFIG, content(gunzipSync(LAYER.bytes), IN_TOTO)),
   "a layer after a real statement": shape(CONFIG, STATEMENT, RELABELLED),
@@ -113,6 +129,25 @@ describe.each([
 
     expect(await answersFor(eu, pushable)).toEqual(["served"]);
   });
+});
+
+test.each([
+  ["served", SCANNED],
+  ["unsigned", SIGNED],
+])("a model in Docker's safetensors format is %s, like any artifact", async (answer, rule) => {
+  const { eu } = await gatedBy(rule);
+  await push(eu, model(WEIGHTS, MODEL_FILES));
+
+  expect(await answersFor(eu, model(WEIGHTS, MODEL_FILES))).toEqual([answer]);
+});
+
+test("a model does not open the layer or the config of a blocked image", async () => {
+  const { eu } = await gatedBy(SCANNED);
+  await pushImage(eu);
+
+  await push(eu, model(WEIGHTS, ...[CONFIG, LAYER].map(({ bytes }) => content(bytes, MODEL_FILES.mediaType))));
+
+  expect(await answersFor(eu, [IMAGE, [CONFIG, LAYER]])).toEqual(["unscanned"]);
 });
 
 test("a subject that is signed does not vouch for an image whose config is called empty", async () => {

@@ -1,6 +1,8 @@
 /** What the security rules mean for a manifest and for a blob. */
+import { isSupported } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { SecurityRule } from "../../../../shared/policy/sections/security.ts";
+import { type BuildCache, buildCacheOf } from "../../../../shared/security/build-cache.ts";
 import { EMPTY_JSON } from "../../../../shared/security/content-kind.ts";
 import { type Classifier, UnclassifiedError } from "../../../cluster/scanning/classifier.ts";
 import { isListedAttestation, type Labelled, type Leaf } from "../../../cluster/scanning/image-reader.ts";
@@ -11,6 +13,18 @@ export type CheckContext = SignatureSource & {
   readonly classifier: Classifier;
   readonly rules: readonly SecurityRule[];
   readonly day: number;
+};
+
+type Check = (manifest: Digest) => Promise<Violation | undefined>;
+/** `caches` are the parents of a blob that is a part of nothing else, and otherwise none. */
+type BlobCheck = { readonly found: Violation | undefined; readonly caches: readonly BuildCache[] };
+type Counted = Pick<BlobCheck, "caches"> & { readonly parents: readonly Labelled[] };
+
+const PASSED: BlobCheck = { found: undefined, caches: [] };
+const NONE_COUNTED: Counted = { parents: [], caches: [] };
+const UNSIGNED_CACHE: Violation = {
+  ...violation("unsigned", "a build cache without a signature can be read only by an account that may push"),
+  isBuildCache: true,
 };
 
 /** An index is blocked if any of its images is. Content is read only where an exemption would change the answer. */
@@ -71,14 +85,32 @@ async function checkSigned(
 }
 
 /**
+ * BuildKit goes on without a cache whose config it cannot read, but a layer that is refused later fails the build. So
+ * the config of a cache is refused if any of its layers is.
+ */
+export async function checkBlob(context: CheckContext, blob: Digest): Promise<Violation | undefined> {
+  const checked = new Map<Digest, Promise<Violation | undefined>>();
+  const check: Check = async (manifest) =>
+    await checked.getOrInsertComputed(manifest, async () => await checkManifest(context, manifest));
+  const { found, caches } = await checkByParents(context, check, blob);
+  const layers = caches.filter(({ config }) => config.digest === blob).flatMap((cache) => cache.layers);
+  for (const digest of new Set(layers.filter(isSupported).map((layer) => layer.digest))) {
+    const { found: blocked } = await checkByParents(context, check, digest);
+    if (blocked === undefined || blocked.isBuildCache === true) continue;
+    return violation(blocked.reason, `the build cache has the blocked layer ${digest}: ${blocked.why}`);
+  }
+  return found;
+}
+
+/**
  * Images share layers, so a blob passes if any image with it does. Other manifests count only for a blob that is in no
  * image, and then only the most strictly gated: otherwise a pusher could read a blocked layer by declaring it an SBOM.
  */
-export async function checkBlob(context: CheckContext, blob: Digest): Promise<Violation | undefined> {
-  if (blob === EMPTY_JSON) return undefined;
+async function checkByParents(context: CheckContext, check: Check, blob: Digest): Promise<BlobCheck> {
+  if (blob === EMPTY_JSON) return PASSED;
   const violations: Violation[] = [];
   const passes = async (manifest: Digest): Promise<boolean> => {
-    const found = await checkManifest(context, manifest);
+    const found = await check(manifest);
     if (found !== undefined) violations.push(found);
     return found === undefined;
   };
@@ -86,13 +118,27 @@ export async function checkBlob(context: CheckContext, blob: Digest): Promise<Vi
   const others: Labelled[] = [];
   for await (const parent of context.images.parentsOf(blob)) {
     if (parent.kind !== "image") others.push(parent);
-    else if (await passes(parent.digest)) return undefined;
+    else if (await passes(parent.digest)) return PASSED;
   }
   if (violations.length === 0 && others.length > 0) violations.push(...(await checkAsForeignLayer(context, blob)));
-  const counted = violations.length === 0 ? await strictestOf(context, others).catch(unverified) : [];
-  if ("reason" in counted) return counted;
-  for (const { digest } of counted) if (await passes(digest)) return undefined;
-  return violations.find(({ reason }) => reason === "unverified") ?? violations[0] ?? checkUnreferenced(context.rules);
+  const counted = violations.length === 0 ? await countedOf(context, blob, others).catch(unverified) : NONE_COUNTED;
+  if ("reason" in counted) return { found: counted, caches: [] };
+  const { parents, caches } = counted;
+  for (const { digest } of parents) if (await passes(digest)) return { found: undefined, caches };
+  if (caches.length > 0 && violations.every(({ reason }) => reason === "unsigned")) {
+    return { found: UNSIGNED_CACHE, caches };
+  }
+  const found = violations.find(({ reason }) => reason === "unverified") ?? violations[0];
+  return { found: found ?? checkUnreferenced(context.rules), caches: [] };
+}
+
+/** Takes the parents of a blob that is in no image. */
+async function countedOf(context: CheckContext, blob: Digest, parents: readonly Labelled[]): Promise<Counted> {
+  const caches = parents.flatMap(({ manifest }) => buildCacheOf(manifest) ?? []);
+  let isCacheOnly = caches.length > 0 && caches.length === parents.length;
+  for (const parent of parents) isCacheOnly &&= await context.classifier.isBuildCache(context, parent);
+  isCacheOnly &&= !(await context.images.isOptionalElsewhere(blob, parents));
+  return isCacheOnly ? { parents, caches } : { parents: await strictestOf(context, parents), caches: [] };
 }
 
 /** Returns nothing if an image with this foreign layer passes. That opens no blob: its scan may have lacked the layer. */

@@ -1,7 +1,8 @@
 /**
  * Applies the gate's decisions to a pull, with the exemptions that depend on who asks. Clients read a manifest to sign,
- * tag or delete it, and its config to put it into an index. Nobody is given a blocked layer, except for an
- * administrator in rescue mode, where the policy cannot be changed and nothing can be scanned or signed.
+ * tag or delete it, and its config to put it into an index. Builders read their cache. Nobody is given a layer of a
+ * blocked image, except for an administrator in rescue mode, where the policy cannot be changed and nothing can be
+ * scanned or signed.
  *
  * Without accounts runtimes have every right too, so there the exemptions leave a part of each blocked image refused.
  */
@@ -9,6 +10,7 @@ import type { Caller, Right } from "../../../../shared/auth/caller.ts";
 import { type Descriptor, isExternal, isSupported } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
+import { buildCacheOf } from "../../../../shared/security/build-cache.ts";
 import type { Accounts } from "../../../cluster/accounts.ts";
 import { ImageReader } from "../../../cluster/scanning/image-reader.ts";
 import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
@@ -55,7 +57,10 @@ export class PullGate {
     if (this.#isRescuer(caller)) return;
     const violation = await this.#deps.gate.check("blob", repo, digest);
     if (violation === undefined) return;
-    const hasExemptions = !isRejectedByScan(violation) && (await this.#isExemptConfig(repo, digest));
+    const hasExemptions =
+      violation.isBuildCache === true
+        ? this.#deps.accounts.phase !== "off"
+        : !isRejectedByScan(violation) && (await this.#isExemptConfig(repo, digest));
     this.#refuseUnless(hasExemptions ? ["push"] : [], caller, repo, violation);
   }
 
@@ -83,6 +88,8 @@ export class PullGate {
     for await (const parent of images.parentsOf(blob)) {
       const manifest = await images.manifest(parent.digest);
       if (manifest?.kind !== "image" || manifest.config.digest !== blob) return false;
+      // Refusing the config is what makes BuildKit go on without a cache.
+      if (buildCacheOf(manifest) !== undefined) return false;
       const { layers } = manifest;
       if (layers.some(({ digest }) => digest === blob)) return false;
       if (this.#deps.accounts.phase === "off" && !(await this.#isAnyBlocked(repo, layers))) return false;

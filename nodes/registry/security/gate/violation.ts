@@ -10,6 +10,8 @@ export type Violation = {
   readonly reason: "vulnerable" | "unscanned" | "unsupported" | "unsigned" | "unverified";
   readonly why: string;
   readonly message: string;
+  /** The blob is a part of build caches and of nothing else, and those lack only a signature. */
+  readonly isBuildCache?: true;
 };
 
 export function violation(reason: Violation["reason"], why: string): Violation {
