@@ -22,11 +22,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import {
-  SIGNATURES_ALWAYS_CHECKED,
-  SIGNATURES_PER_TURN,
-  signatureLayersIn,
-} from "../security/gate/check-signatures.ts";
+import { inTurns, SIGNATURES_ALWAYS_CHECKED, signatureLayersIn } from "../security/gate/check-signatures.ts";
 import { SIGNATURE_FETCH_MS_MAX } from "../security/gate/gate.ts";
 import { identityOf, type Requirement, type SignatureVerifier } from "../security/gate/signature-verifier.ts";
 import { immutableRefusal } from "./immutable-tags.ts";
@@ -51,6 +47,7 @@ type Check = {
   readonly images: ImageReader;
   readonly policy: Policy;
   readonly verify: Verify;
+  readonly timers: Timers;
 };
 
 export class SignatureGuard {
@@ -68,7 +65,7 @@ export class SignatureGuard {
     repo: RepositoryName,
     writes: readonly Write[],
   ): Promise<(transaction: MetadataReader) => Promise<void>> {
-    const { clock } = this.#deps;
+    const { clock, timers } = this.#deps;
     const endMs = clock.monotonicMs() + SIGNATURE_FETCH_MS_MAX;
     const verified = new Map<SecurityRule, Map<string, Promise<boolean>>>();
     const run = async (reader: MetadataReader, mayFetch: boolean): Promise<void> => {
@@ -84,13 +81,13 @@ export class SignatureGuard {
             if (results.size >= SIGNATURES_ALWAYS_CHECKED && clock.monotonicMs() > endMs) {
               throw undecided("there are too many signatures to check at once; try again to continue");
             }
-            if ((results.size + 1) % SIGNATURES_PER_TURN === 0) await this.#deps.timers.sleep(0);
             return await this.#isValid({ repo, subject, signers }, layer);
           });
         const check = {
           reader,
           policy,
           verify,
+          timers,
           graph: new RepositoryGraph(reader.view, repo),
           images: new ImageReader(reader, repo),
         };
@@ -119,14 +116,15 @@ export class SignatureGuard {
 }
 
 async function checkTag(check: Check, tag: Tag, to: Manifest | undefined): Promise<void> {
-  const { reader, images } = check;
+  const { reader, images, timers } = check;
   const subject = tag.endsWith(".sig") ? subjectOfTag(tag) : undefined;
   const current = subject && (await reader.tag(images.repo, tag));
   if (subject === undefined || current === undefined) return;
-  const kept = new Set(signatureLayersIn(to).map(identityOf));
-  const dropped = signatureLayersIn(await images.manifest(current.digest)).filter(
-    (layer) => !kept.has(identityOf(layer)),
-  );
+  const kept = new Set(await Array.fromAsync(inTurns(signatureLayersIn(to), timers), identityOf));
+  const dropped: SupportedDescriptor[] = [];
+  for await (const layer of inTurns(signatureLayersIn(await images.manifest(current.digest)), timers)) {
+    if (!kept.has(identityOf(layer))) dropped.push(layer);
+  }
   if (dropped.length === 0) return;
 
   const refusal = await refusalFor(
@@ -191,8 +189,8 @@ async function isSigned(check: Check, subject: Digest): Promise<boolean> {
   return false;
 }
 
-async function anySigns({ verify }: Check, layers: readonly SupportedDescriptor[], subject: Digest): Promise<boolean> {
-  for (const layer of layers) if (await verify(layer, subject)) return true;
+async function anySigns(check: Check, layers: readonly SupportedDescriptor[], subject: Digest): Promise<boolean> {
+  for await (const layer of inTurns(layers, check.timers)) if (await check.verify(layer, subject)) return true;
   return false;
 }
 

@@ -35,5 +35,7 @@ async function signed(digest: string, by: "key" | "keyless") {
     return { signature: signer.sign(digest), signer: signer.publicKey };
   }
   const sigstore = await MockSigstore.create();
-  return { signature: await sigstore.sign(digest, "tag"), signer: RELEASE, trustedRoot: sigstore.trustedRoot };
+  // Without `repository`, so that 0.3.0 can be measured too.
+  const signer = { issuer: RELEASE.issuer, identity: RELEASE.identity };
+  return { signature: await sigstore.sign(digest, "tag"), signer, trustedRoot: sigstore.trustedRoot };
 }

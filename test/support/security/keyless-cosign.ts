@@ -37,8 +37,8 @@ export async function startKeylessCosign(sigstore: MockSigstore): Promise<Keyles
     return await promisify(execFile)("cosign", words, { cwd: folder, env });
   };
   return {
-    sign: async (image, format, { issuer, identity }) => {
-      const token = [{ alg: "RS256" }, { iss: issuer, sub: identity }, "unsigned"]
+    sign: async (image, format, { issuer, identity, repository }) => {
+      const token = [{ alg: "RS256" }, { iss: issuer, sub: identity, repository }, "unsigned"]
         .map((part) => Buffer.from(JSON.stringify(part)).toString("base64url"))
         .join(".");
       const services = `--use-signing-config=false --fulcio-url=${url} --rekor-url=${url} --oidc-issuer=${url}`;
@@ -62,8 +62,9 @@ async function answer(sigstore: MockSigstore, request: IncomingMessage): Promise
   if (request.url === "/api/v1/signingCert") {
     const { publicKey }: { publicKey: { content: string } } = JSON.parse(body);
     const claims = Buffer.from(request.headers.authorization?.split(".")[1] ?? "", "base64url").toString();
-    const { iss, sub }: { iss: string; sub: string } = JSON.parse(claims);
-    const chain = await sigstore.certify(createPublicKey(atob(publicKey.content)), { issuer: iss, identity: sub });
+    const { iss, sub, ...source }: { iss: string; sub: string; repository?: string } = JSON.parse(claims);
+    const signer = { issuer: iss, identity: sub, ...source };
+    const chain = await sigstore.certify(createPublicKey(atob(publicKey.content)), signer);
     return ["application/pem-certificate-chain", chain.join("")];
   }
   if (request.url !== "/api/v1/log/entries") throw new Error(`${request.url} is not served`);

@@ -20,8 +20,7 @@ import { type Violation, violation } from "./violation.ts";
 const LIKELY_MAX = 8;
 /** So many are checked even after the deadline, which one that is out of reach can use up. */
 export const SIGNATURES_ALWAYS_CHECKED = 100;
-/** Signatures with cached results take no turn of the event loop by themselves. */
-export const SIGNATURES_PER_TURN = 250;
+const LAYERS_PER_TURN = 250;
 const NAMED_FAULTS_MAX = 3;
 
 export type SignatureSource = {
@@ -66,6 +65,17 @@ export function signatureLayersIn(manifest: Manifest | undefined): readonly Supp
   // Not `blobs`: signatures by several keys are layers with one digest, and differ in their annotations.
   const layers = manifest?.kind === "image" ? manifest.layers.filter(isSupported) : [];
   return layers.filter(({ mediaType, size }) => isSignatureType(mediaType) && size <= SIGNATURE_BYTES_MAX);
+}
+
+/** Spreads a long list over turns of the event loop, none of them the one that has parsed it. */
+export async function* inTurns(
+  layers: readonly SupportedDescriptor[],
+  timers: Timers,
+): AsyncIterable<SupportedDescriptor> {
+  for (let at = 0; at < layers.length; at += LAYERS_PER_TURN) {
+    if (layers.length > LAYERS_PER_TURN) await timers.sleep(0);
+    yield* layers.slice(at, at + LAYERS_PER_TURN);
+  }
 }
 
 /** What the signatures that were tried have shown. */
@@ -124,11 +134,12 @@ async function* signaturesOf(
   for (const candidate of await images.signatureCandidatesOf(subject, "oldest-first")) {
     const layers = signatureLayersIn(await images.manifest(candidate));
     if (layers.length > 0) manifests += 1;
-    for (const [at, layer] of layers.entries()) {
+    let at = 0;
+    for await (const layer of inTurns(layers, timers)) {
       const isLikely = manifests <= LIKELY_MAX && at < LIKELY_MAX;
       yield { layer, isLikely };
       if (isBrief && !isLikely) break;
-      if ((at + 1) % SIGNATURES_PER_TURN === 0) await timers.sleep(0);
+      at += 1;
     }
     if (isBrief && manifests > LIKELY_MAX) return;
   }
