@@ -29,7 +29,7 @@ const SHOWN_LENGTH_MAX = 300;
 const LOG_ENTRIES_MAX = 3;
 const TIMESTAMPS = { countMax: 3, bytesMax: 10 * 1024 };
 const CERTIFICATE_BYTES_MAX = 16 * 1024;
-/** The repository whose pipeline ran, also if it called another's workflow. Source: sigstore/fulcio, docs/oid-info.md. */
+/** The repository whose pipeline ran, also if it called another's workflow. Source: sigstore/fulcio, oid-info.md. */
 const REPOSITORY_OID = "1.3.6.1.4.1.57264.1.12";
 
 /** Source: sigstore/cosign, pkg/cosign/bundle/rekor.go. */
