@@ -1,5 +1,7 @@
 /** Checks `never` and write concern while faults happen, on the repository whose rule no edit changes. */
+
 import type { Node } from "../../../nodes/node.ts";
+import { rulesOf } from "../../../nodes/protocol/image-targets.ts";
 import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -94,15 +96,22 @@ export class PolicyRules {
     this.#expectConcernMet(host, push.digest, links);
   }
 
-  /** Sends the HEAD with which `import` begins a push. A yes ends that push, so it must be backed by the disks too. */
+  /**
+   * Sends the HEAD with which `import` begins a push. A yes ends that push, so it must be backed by the disks too. Under
+   * `degrade` such a yes promises nothing, so there the client is containerd.
+   */
   async isPushed(host: NodeHost, node: Node, { repo, reference, digest }: Head, signal: AbortSignal): Promise<boolean> {
-    const { pullManifest, repeatedPush } = node.operations;
+    const { pullManifest, repeatedPush, policy } = node.operations;
     try {
       const found = await pullManifest.head(repo, reference);
       const isBound = repo === RESTRICTED && this.#hasPolicy(node);
-      await repeatedPush.run(repo, found, "comparing", signal);
+      const before = policy.current();
+      const mayDegrade = rulesOf(before, { repo, tags: [] }).some((rule) => rule.writeConcern.onTimeout === "degrade");
+      await repeatedPush.run(repo, found, mayDegrade ? "certain" : "comparing", signal);
       host.expectAlive(node);
-      if (isBound && found.digest === digest) this.#expectConcernMet(host, digest, [found]);
+      if (isBound && policy.current() === before && found.digest === digest) {
+        this.#expectConcernMet(host, digest, [found]);
+      }
       return found.digest === digest;
     } catch (cause) {
       if (cause instanceof RegistryError && cause.code === "MANIFEST_UNKNOWN") return false;
