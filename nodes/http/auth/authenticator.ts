@@ -12,6 +12,7 @@ import type { Ports } from "../../ports/ports.ts";
 import { type TokenContext, verifyToken } from "./bearer-token.ts";
 import { LoginThrottle } from "./login-throttle.ts";
 import type { OidcVerifier } from "./oidc.ts";
+import type { Refusal } from "./oidc-refusal.ts";
 import { isSameHash, PasswordHasher } from "./password-hasher.ts";
 import { ANONYMOUS_LOGIN, type Login, Principal, type PrincipalDeps } from "./principal.ts";
 import { verifySession } from "./session-password.ts";
@@ -32,7 +33,7 @@ export class Authenticator {
   readonly #byConnection = new WeakMap<Socket, { header: string; address: string | undefined; principal: Principal }>();
   /** Both by a hash of client and credentials. */
   readonly #verified = new LRUCache<string, Principal>({ max: 10_000 });
-  readonly #verifying = new Map<string, Promise<Login | undefined>>();
+  readonly #verifying = new Map<string, Promise<Login | Refused>>();
   #oidc: Promise<OidcVerifier> | undefined;
 
   constructor(deps: AuthenticatorDeps) {
@@ -73,12 +74,12 @@ export class Authenticator {
     if (name === "" && password === "") return new Principal(this.#deps, ANONYMOUS_LOGIN);
     const key = hashSecret(JSON.stringify([client, name, password]));
     if (this.#throttle.isSuspect(client, name)) this.#verified.delete(key);
-    const principal = await this.#verifyOnce(key, async () => await this.#checkPassword(name, password, client));
-    if (principal !== undefined) return principal;
+    const verified = await this.#verifyOnce(key, async () => await this.#checkPassword(name, password, client));
+    if (verified instanceof Principal) return verified;
 
     // A name that is no account may be a password typed into the wrong field.
     const account = this.#deps.accounts.directory.current.byName.has(name) ? name : undefined;
-    this.#deps.telemetry.log("warn", "a login failed", { account, client });
+    this.#deps.telemetry.log("warn", "a login failed", { account, client, problem: verified?.reason });
     this.#deps.accounts.failedLogins.count(account);
     throw new UnauthorizedError("the name or the password is wrong, or has expired");
   }
@@ -94,17 +95,18 @@ export class Authenticator {
       hashSecret(`bearer ${token}`),
       async () => await verifyToken(token, this.tokenContext()),
     );
-    if (principal !== undefined) return principal;
+    if (principal instanceof Principal) return principal;
     throw new UnauthorizedError("the token is invalid, expired or revoked", "invalid_token");
   }
 
-  async #verifyOnce(key: string, verify: () => Promise<Login | undefined>): Promise<Principal | undefined> {
+  async #verifyOnce(key: string, verify: () => Promise<Login | Refused>): Promise<Principal | Refused> {
     const cached = this.#verified.get(key);
     if (cached?.isValid() === true) return cached;
     const login = await this.#verifying.getOrInsertComputed(
       key,
       async () => await verify().finally(() => this.#verifying.delete(key)),
     );
+    if (login !== undefined && "reason" in login) return login;
     if (login?.write !== undefined && this.#deps.clock.wallMs() < login.write.atMs + LOGIN_ARRIVAL_MS_MAX) {
       await this.#deps.accounts.personLogins.awaitArrival({ ...login, write: login.write });
     }
@@ -115,14 +117,16 @@ export class Authenticator {
   }
 
   /** Sessions, robot tokens and OIDC tokens cannot be guessed, so valid ones never wait behind passwords. */
-  async #checkPassword(name: string, password: string, client: string): Promise<Login | undefined> {
+  async #checkPassword(name: string, password: string, client: string): Promise<Login | Refused> {
     const session = await verifySession(password, this.tokenContext());
     if (session !== undefined) return session;
     const { byName, credentials } = this.#deps.accounts.directory.current;
+    let refusal: Refused;
     if (isJwt(password)) {
       this.#oidc ??= import("./oidc.ts").then((module) => new module.OidcVerifier(this.#deps.httpGet));
-      const login = await (await this.#oidc).verify(password, credentials, this.#deps.clock.wallMs());
-      if (login !== undefined) return login;
+      const result = await (await this.#oidc).verify(password, credentials, this.#deps.clock.wallMs());
+      if (!("reason" in result)) return result;
+      refusal = result;
     }
     const candidates = byName.get(name) ?? [];
     const robot = candidates.find(({ kind, hash }) => kind === "robot" && isSameHash(hashSecret(password), hash));
@@ -130,15 +134,19 @@ export class Authenticator {
 
     // A robot, an OIDC name or a person may have many credentials, and each would cost a slow hash.
     const passwords = candidates.filter(({ kind }) => kind !== "robot" && kind !== "oidc" && kind !== "sso");
-    return await this.#throttle.run(client, name, async () => {
+    const login = await this.#throttle.run(client, name, async () => {
       if (passwords.length === 0) await this.hasher.verify(password, undefined, client);
       for (const candidate of passwords) {
         if (await this.hasher.verify(password, candidate.hash, client)) return loginBy(candidate);
       }
       return undefined;
     });
+    return login ?? refusal;
   }
 }
+
+/** Only the refusal of an OIDC token has a reason. */
+type Refused = Refusal | undefined;
 
 type NameAndPassword = { readonly name: string; readonly password: string };
 

@@ -13,12 +13,12 @@ import {
 import { LRUCache } from "lru-cache";
 import { Type } from "typebox";
 import { Check } from "typebox/schema";
-import { matchesClaim } from "../../../shared/auth/claim-pattern.ts";
 import { type OidcRule, sessionMsOf } from "../../../shared/auth/oidc-rule.ts";
 import { isTrustworthyUrl } from "../../../shared/auth/trustworthy-url.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Credential } from "../../cluster/accounts/account-directory.ts";
 import type { HttpGet } from "../../ports/http-get.ts";
+import { expired, MALFORMED, mismatchOf, type Refusal, refusalOf, unknownIssuer } from "./oidc-refusal.ts";
 import type { Login } from "./principal.ts";
 
 const FETCH_TIMEOUT_MS = 5_000;
@@ -46,17 +46,20 @@ export class OidcVerifier {
    * tried: a broader one might give a stronger account.
    * @throws {RegistryError} `UNAVAILABLE` when the issuer's keys cannot be had.
    */
-  async verify(token: string, credentials: readonly Credential[], nowMs: number): Promise<Login | undefined> {
-    const claims = await unlessRefused(() => decodeJwt(token));
-    if (claims === undefined) return undefined;
+  async verify(token: string, credentials: readonly Credential[], nowMs: number): Promise<Login | Refusal> {
+    const claims = claimsOf(token);
+    if (claims === undefined) return MALFORMED;
+    let closest = unknownIssuer(claims);
     let undecidedName: string | undefined;
     let failure: RegistryError | undefined;
     for (const { name, id, oidc } of credentials) {
-      if (oidc === undefined || name !== (undecidedName ?? name) || !matches(oidc, claims)) continue;
-      if (oidc.keys?.length === 0) undecidedName = name;
+      if (oidc === undefined || oidc.issuer !== claims.iss || name !== (undecidedName ?? name)) continue;
+      const mismatch = mismatchOf(oidc, claims);
+      if (mismatch === undefined && oidc.keys?.length === 0) undecidedName = name;
       try {
-        const expiresMs = await this.#verifiedExpiryMs(token, oidc, nowMs);
-        if (expiresMs !== undefined) return { name, credentialId: id, expiresMs };
+        const result = mismatch ?? (await this.#verifiedExpiryMs(token, oidc, nowMs));
+        if (typeof result === "number") return { name, credentialId: id, expiresMs: result };
+        if (result.distance < closest.distance) closest = { ...result, reason: `${result.reason} (rule ${name})` };
       } catch (cause) {
         if (!(cause instanceof RegistryError)) throw cause;
         undecidedName = name;
@@ -64,18 +67,23 @@ export class OidcVerifier {
       }
     }
     if (failure !== undefined) throw failure;
-    return undefined;
+    return closest;
   }
 
   async #verifiedExpiryMs(
     token: string,
     { issuer, audience, keys }: OidcRule,
     nowMs: number,
-  ): Promise<number | undefined> {
+  ): Promise<number | Refusal> {
     const keySet = keys === undefined ? this.#keysOf(issuer) : createLocalJWKSet({ keys: [...keys] });
     const expected = { issuer, audience, currentDate: new Date(nowMs), clockTolerance: CLOCK_TOLERANCE_SECONDS };
-    const verified = await unlessRefused(async () => await jwtVerify(token, keySet, expected));
-    return verified === undefined ? undefined : Math.min((verified.payload.exp ?? 0) * 1000, EXPIRES_MS_MAX);
+    try {
+      const { exp } = (await jwtVerify(token, keySet, expected)).payload;
+      return exp === undefined || exp * 1000 <= nowMs ? expired(exp) : Math.min(exp * 1000, EXPIRES_MS_MAX);
+    } catch (cause) {
+      if (cause instanceof errors.JOSEError) return refusalOf(cause, token);
+      throw cause;
+    }
   }
 
   #keysOf(issuer: string): JWTVerifyGetKey {
@@ -110,9 +118,9 @@ export function shortestSessionMs(token: string, credentials: readonly Credentia
   );
 }
 
-async function unlessRefused<Value>(check: () => Value | Promise<Value>): Promise<Value | undefined> {
+function claimsOf(token: string): JWTPayload | undefined {
   try {
-    return await check();
+    return decodeJwt(token);
   } catch (cause) {
     if (cause instanceof errors.JOSEError) return undefined;
     throw cause;
@@ -143,6 +151,6 @@ async function discover(httpGet: HttpGet, issuer: string): Promise<JWTVerifyGetK
   });
 }
 
-function matches({ issuer, audience, claims }: OidcRule, payload: JWTPayload): boolean {
-  return payload.iss === issuer && [payload.aud].flat().includes(audience) && matchesClaim(claims, payload);
+function matches(rule: OidcRule, payload: JWTPayload): boolean {
+  return payload.iss === rule.issuer && mismatchOf(rule, payload) === undefined;
 }
