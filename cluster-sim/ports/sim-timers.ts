@@ -51,6 +51,9 @@ export class SimTimers implements Timers {
     await sleepBy(this.after, delayMs, signal);
   };
 
+  /** Computing takes no simulated time. */
+  readonly yieldIfDue = (): undefined => undefined;
+
   /** Suspends the process, while time goes on. */
   hold(): void {
     this.#late ??= [];

@@ -12,4 +12,9 @@ export type Timers = {
    * @throws the signal's reason, at once, when it aborts first.
    */
   readonly sleep: (delayMs: number, signal?: AbortSignal) => Promise<void>;
+  /**
+   * For each step of a loop whose length somebody else decides: an `await` alone does not yield to the event loop while
+   * all that the loop needs is in memory. Returns a promise of the next turn once the present one has taken long.
+   */
+  readonly yieldIfDue: () => Promise<void> | undefined;
 };

@@ -109,7 +109,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
   const { node, region, cluster, limits, gc, forceSolo, isRescue = false } = config;
   const { clock, timers, random, disk, blobStore, diskCache, kv, telemetry } = ports;
   const writeRate = { perSecond: limits.changesPerSecond, burst: limits.changesBurst };
-  const store = { kv, clock, random, telemetry, writeRate, ...tunables };
+  const store = { kv, clock, timers, random, telemetry, writeRate, ...tunables };
   const metadata = await Metadata.open(store, { cluster, node, region });
   // Nobody will be asked whether the directory was restored, so it is treated as if it had been.
   if (forceSolo && !metadata.isNew) {

@@ -5,16 +5,20 @@
  *
  * No timer here keeps the process alive: a running node has its listeners for that, and a stopped one must end at once.
  */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { TimerQueue } from "../../../shared/collections/timer-queue.ts";
 import { sleepBy } from "../../../shared/sleep.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 
 const NATIVE_DELAY_MS_MAX = 2 ** 31 - 1;
+const TURN_MS_MAX = 20;
 
 export class SystemTimers implements Timers {
   readonly #timerQueue = new TimerQueue<() => void>();
   /** Cancels the native timer that will run `#wake`. */
   #disarm: () => void = () => undefined;
+  /** From the first call of `yieldIfDue` in this turn of the event loop. All loops share it, and pause together. */
+  #turn: { readonly dueMs: number; readonly ended: Promise<void> } | undefined;
 
   readonly after = (delayMs: number, callback: () => void): Timer => {
     const entry = this.#timerQueue.add(performance.now() + Math.max(0, delayMs), callback);
@@ -25,6 +29,15 @@ export class SystemTimers implements Timers {
 
   readonly sleep = async (delayMs: number, signal?: AbortSignal): Promise<void> => {
     await sleepBy(this.after, delayMs, signal);
+  };
+
+  readonly yieldIfDue = (): Promise<void> | undefined => {
+    if (this.#turn !== undefined) return performance.now() < this.#turn.dueMs ? undefined : this.#turn.ended;
+    const ended = nextTurn().then(() => {
+      this.#turn = undefined;
+    });
+    this.#turn = { dueMs: performance.now() + TURN_MS_MAX, ended };
+    return undefined;
   };
 
   /** Runs one callback per turn of the event loop, so that the promises it settles are handled before the next. */

@@ -45,6 +45,8 @@ export class PrefetchedView implements View {
   }
 
   async get(key: keys.Key): Promise<Uint8Array | undefined> {
+    const pause = this.#store.yieldIfDue();
+    if (pause !== undefined) await pause;
     if (this.#values.has(key)) return this.#values.get(key);
     const known = this.#known({ from: key, to: keys.justAfter(key) });
     return known === undefined ? await this.#store.get(key) : known[0]?.value;

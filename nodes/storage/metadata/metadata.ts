@@ -40,6 +40,8 @@ export type MetadataDeps = Pick<Ports, "kv" | "clock" | "random" | "telemetry"> 
   readonly opLogOpsMax?: number;
   /** Decodes a change; `decodeChange` unless a simulation runs another version. */
   readonly read?: (bytes: Uint8Array) => Change;
+  /** Without it, reads from memory never yield to the event loop. */
+  readonly timers?: Ports["timers"];
   /** How many ops clients may make; unlimited when left out. */
   readonly writeRate?: Rate;
 };

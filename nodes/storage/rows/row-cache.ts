@@ -51,6 +51,8 @@ export class RowCache implements Store {
   /** Takes rows from the cache and leaves none in it, for work that may pass over all images. */
   readonly passing: Store = {
     get: async (key) => {
+      const pause = this.yieldIfDue();
+      if (pause !== undefined) await pause;
       const known = this.known(key);
       if (known === undefined) return await this.#below.get(key);
       return known === ABSENT ? undefined : known;
@@ -60,7 +62,9 @@ export class RowCache implements Store {
     groups: (span, options) => this.groups(span, options),
     known: (key) => this.known(key),
     knownRows: (span) => this.knownRows(span),
+    yieldIfDue: () => this.yieldIfDue(),
   };
+  readonly yieldIfDue: Store["yieldIfDue"];
   readonly #below: Store;
   readonly #families: FamilyCache;
   readonly #rows = new LRUCache<string, Uint8Array | typeof ABSENT>({ maxSize: ROW_MEMORY_BYTES_MAX });
@@ -73,15 +77,20 @@ export class RowCache implements Store {
   /** Has every row of the letters `FILTERED`; `undefined` when there were some at the start. */
   readonly #filter: BloomFilter | undefined;
 
-  private constructor(below: Store, filter: BloomFilter | undefined) {
+  private constructor(below: Store, filter: BloomFilter | undefined, yieldIfDue: Store["yieldIfDue"]) {
+    this.yieldIfDue = yieldIfDue;
     this.#below = below;
     this.#families = new FamilyCache(below);
     this.#filter = filter;
   }
 
   /** Reads the rows that are cached completely. */
-  static async open(below: Store): Promise<RowCache> {
-    const memory = new RowCache(below, (await isNew(below)) ? new BloomFilter(ROW_FILTER_BYTES) : undefined);
+  static async open(below: Store, yieldIfDue = below.yieldIfDue): Promise<RowCache> {
+    const memory = new RowCache(
+      below,
+      (await isNew(below)) ? new BloomFilter(ROW_FILTER_BYTES) : undefined,
+      yieldIfDue,
+    );
     try {
       for await (const { key, value } of below.rows(keys.allWaiters())) {
         memory.#keepWaiter(keys.keyOf(key), value);
@@ -96,6 +105,8 @@ export class RowCache implements Store {
   }
 
   async get(key: Key): Promise<Uint8Array | undefined> {
+    const pause = this.yieldIfDue();
+    if (pause !== undefined) await pause;
     // In a rollout everybody asks at the same moment. In turns, all but the first find the manifest in memory.
     const isCostly = key.startsWith(CONTENT) && !this.#rows.has(key);
     return await (isCostly ? this.#contents.run(key, async () => await this.#get(key)) : this.#get(key));

@@ -12,6 +12,7 @@
 import { mapped } from "../../../shared/collections/mapped.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Kv, KvEntries, KvWrite } from "../../ports/kv.ts";
+import type { Timers } from "../../ports/timers.ts";
 import { seal, unseal } from "../schema/envelope.ts";
 import { bytesOf, hasTextKeys, type Key, type KeySpan, keyOf } from "../schema/keys.ts";
 import { type Write, Writes } from "./writes.ts";
@@ -57,6 +58,8 @@ export type Store = View & {
   readonly known: (key: Key) => Uint8Array | typeof ABSENT | undefined;
   /** Returns all rows of a span if they are in memory. */
   readonly knownRows: (span: KeySpan) => readonly Row[] | undefined;
+  /** Whoever answers reads from memory calls it first, so that a walk over very many rows yields to the event loop. */
+  readonly yieldIfDue: Timers["yieldIfDue"];
 };
 
 /** A decision needs rows that are not in memory: see `Overlay.decide`. */
@@ -99,6 +102,10 @@ export class StoredView implements Store {
   }
 
   knownRows(): undefined {
+    return undefined;
+  }
+
+  yieldIfDue(): undefined {
     return undefined;
   }
 

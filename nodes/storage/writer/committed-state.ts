@@ -10,6 +10,7 @@ import { SUM_BITS } from "../../../shared/encoding/sha256.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Kv } from "../../ports/kv.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Timers } from "../../ports/timers.ts";
 import { ChangeLog } from "../feed/change-log.ts";
 import { originsWrittenIn, readOrigins } from "../rows/origins.ts";
 import { RowCache } from "../rows/row-cache.ts";
@@ -21,7 +22,12 @@ import { decodeCounters, decodeHlc, NO_COUNTERS } from "../schema/rows.ts";
 import type { FailedBatch } from "./failed-batch.ts";
 import { failedBatchOf } from "./failed-batch.ts";
 
-type CommittedStateDeps = { readonly kv: Kv; readonly clock: Clock; readonly telemetry: Telemetry };
+type CommittedStateDeps = {
+  readonly kv: Kv;
+  readonly clock: Clock;
+  readonly timers?: Timers;
+  readonly telemetry: Telemetry;
+};
 
 export class CommittedState {
   /** The durable rows, behind a cache. */
@@ -51,7 +57,11 @@ export class CommittedState {
     const origins = await readOrigins(stored);
     const counters = await stored.get(keys.COUNTERS);
     const lastHlc = await readHlc(stored, keys.CLOCK);
-    const state = new CommittedState(deps, await RowCache.open(stored), await ChangeLog.open(stored));
+    const state = new CommittedState(
+      deps,
+      await RowCache.open(stored, deps.timers?.yieldIfDue),
+      await ChangeLog.open(stored),
+    );
     state.#held.merge(VersionVector.from(origins));
     for (const { origin, chain } of origins) state.#chains.set(origin, chain);
     if (counters !== undefined) state.#counters = decodeCounters(counters);

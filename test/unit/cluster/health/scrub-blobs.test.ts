@@ -82,7 +82,7 @@ describe("the scrubber", () => {
         await Promise.resolve(transaction.putScrub({ startedMs, after, blobs: 0, bytes: 0, corrupt: 0 }));
       });
       const late = async (ms: number, signal?: AbortSignal): Promise<void> => await timers.sleep(ms + 100, signal);
-      const busy = { after: timers.after.bind(timers), sleep: late };
+      const busy = { after: timers.after.bind(timers), sleep: late, yieldIfDue: timers.yieldIfDue };
       const scrubber = scrubberOf(node, { timers: busy });
 
       await node.world.runFor(SCRUB_START_MS + 9_900);

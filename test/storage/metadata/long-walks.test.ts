@@ -1,0 +1,30 @@
+/** A pusher decides how many rows a walk over an image reads, and all of them may be in memory. */
+import { expect, test } from "vitest";
+import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
+import { SystemTimers } from "../../../nodes/platform/system/system-timers.ts";
+import { PrefetchedView } from "../../../nodes/storage/images/prefetched-view.ts";
+import { RowCache } from "../../../nodes/storage/rows/row-cache.ts";
+import { StoredView, type View } from "../../../nodes/storage/rows/view.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { cpuMs } from "../../support/cpu-time.ts";
+
+const repo = parseRepositoryName("app");
+const first = { repo, digest: digestOf(Buffer.from("first")) };
+const names = [first, { repo, digest: digestOf(Buffer.from("second")) }];
+
+test.for<readonly [string, (cache: RowCache) => View | Promise<View>]>([
+  ["the cache", (cache) => cache],
+  ["a pass over all images", (cache) => cache.passing],
+  ["a prefetched page", async (cache) => await PrefetchedView.around(cache, names)],
+])("reads that are answered from %s yield to the event loop", async ([, viewOf]) => {
+  const view = await viewOf(await RowCache.open(new StoredView(new SimKv()), new SystemTimers().yieldIfDue));
+  const key = keys.registerRow({ kind: "manifest", ...first });
+  const turns: string[] = [];
+  setImmediate(() => turns.push("next"));
+
+  for (const endMs = cpuMs() + 1_000; turns.length === 0 && cpuMs() < endMs; ) await view.get(key);
+
+  expect(turns).toEqual(["next"]);
+});
