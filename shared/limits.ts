@@ -18,6 +18,11 @@ export const MANIFEST_DESCRIPTORS_MAX = 10_000;
 export const MANIFEST_JSON_DEPTH_MAX = 32;
 /** Maximum number of values in a manifest. Four mebibytes of `{},` would take 250 MiB and most of a second to parse. */
 export const MANIFEST_JSON_VALUES_MAX = 20 * MANIFEST_DESCRIPTORS_MAX;
+/**
+ * Maximum number of different fields in a new manifest, annotations included. Each costs the parser ten times as much as
+ * one that it has seen, and a stored manifest is parsed again and again.
+ */
+export const MANIFEST_JSON_FIELDS_MAX = 10_000;
 /** Maximum size of the manifests that one index names, together: the single writer has to read them. */
 export const INDEX_CHILDREN_BYTES_MAX = 16 * MIB;
 export const INDEX_DEPTH_MAX = 8;

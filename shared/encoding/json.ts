@@ -16,12 +16,14 @@ export function isJsonArray(value: unknown): value is readonly unknown[] {
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
 const QUOTE = 0x22;
 const COMMA = 0x2c;
+const COLON = 0x3a;
 const BACKSLASH = 0x5c;
 const OPENING_ARRAY = 0x5b;
 const CLOSING_ARRAY = 0x5d;
 const OPENING_OBJECT = 0x7b;
 const CLOSING_OBJECT = 0x7d;
 const SHORT_STRING_BYTES = 100;
+const FNV_PRIME = 0x01000193;
 
 /**
  * Skips a byte order mark. Of two equal keys the last counts, as in every client.
@@ -55,6 +57,33 @@ function expectWithin(bytes: Uint8Array, depthMax: number, valuesMax: number): v
     if (depth > depthMax) throw new SyntaxError(`nested deeper than ${depthMax}`);
     if (values > valuesMax) throw new SyntaxError(`more than ${valuesMax} values`);
   }
+}
+
+/**
+ * Reports whether more than `fieldsMax` fields differ in their name, or in the names before them in their object: the
+ * engine builds a hidden class for each. They are told apart by a hash (FNV-1a), so the count may be too low.
+ */
+export function hasMoreFields(bytes: Uint8Array, fieldsMax: number): boolean {
+  const fields = new Set<number>();
+  const outer: number[] = [];
+  let [shape, nameStart, nameEnd] = [0, 0, 0];
+  for (let at = 0; at < bytes.length && fields.size <= fieldsMax; at += 1) {
+    const byte = bytes[at];
+    if (byte === QUOTE) {
+      nameStart = at;
+      at = endOfString(bytes, at + 1);
+      nameEnd = at;
+    } else if (byte === COLON) {
+      for (; nameStart < nameEnd; nameStart += 1) shape = Math.imul(shape ^ (bytes[nameStart] ?? 0), FNV_PRIME);
+      fields.add(shape);
+    } else if (byte === OPENING_OBJECT) {
+      outer.push(shape);
+      shape = 0;
+    } else if (byte === CLOSING_OBJECT) {
+      shape = outer.pop() ?? 0;
+    }
+  }
+  return fields.size > fieldsMax;
 }
 
 /** Returns the index of the quote that ends the string around `start`. */

@@ -123,11 +123,13 @@ export function parseType(value: unknown, at: string): string | undefined {
 export function parseAnnotations(value: unknown, at: string): Annotations | undefined {
   if (value === undefined || value === null) return undefined;
   if (!isJsonObject(value)) throw new MalformedFieldError(at, "is not an object");
-  const entries = Object.entries(value).map(([key, text]): readonly [string, string] => {
-    if (typeof text === "string") return [key, text];
-    throw new MalformedFieldError(`${at}[${JSON.stringify(key.slice(0, KEY_TOLD_LENGTH_MAX))}]`, "is not a string");
-  });
-  return Object.fromEntries(entries);
+  if (isAnnotations(value)) return value;
+  const key = Object.keys(value).find((name) => typeof value[name] !== "string") ?? "";
+  throw new MalformedFieldError(`${at}[${JSON.stringify(key.slice(0, KEY_TOLD_LENGTH_MAX))}]`, "is not a string");
+}
+
+function isAnnotations(value: JsonObject): value is Annotations {
+  return Object.keys(value).every((key) => typeof value[key] === "string");
 }
 
 function parseDescriptorDigest(value: unknown, at: string): Digest | UnsupportedDigest {

@@ -13,12 +13,13 @@
  * Source: image-spec manifest.md, image-index.md; distribution-spec, "Pushing Manifests".
  */
 
-import { isJsonArray, isJsonObject, type JsonObject, parseJson } from "../encoding/json.ts";
+import { hasMoreFields, isJsonArray, isJsonObject, type JsonObject, parseJson } from "../encoding/json.ts";
 import { FieldNames, MalformedFieldError } from "../encoding/json-fields.ts";
 import {
   MANIFEST_BYTES_MAX,
   MANIFEST_DESCRIPTORS_MAX,
   MANIFEST_JSON_DEPTH_MAX,
+  MANIFEST_JSON_FIELDS_MAX,
   MANIFEST_JSON_VALUES_MAX,
 } from "../limits.ts";
 import { unlessThrows } from "../unless.ts";
@@ -133,6 +134,16 @@ export function parseManifest(bytes: Uint8Array, contentType: string | undefined
     const message = `manifest invalid: ${cause.message}`;
     throw new RegistryError("MANIFEST_INVALID", { at: cause.at, problem: cause.message }, { message, cause });
   }
+}
+
+/**
+ * For a manifest that enters the cluster, before it is parsed. Those that are stored may have more.
+ * @throws {RegistryError} `MANIFEST_INVALID`
+ */
+export function expectFewFields(bytes: Uint8Array): void {
+  if (bytes.length <= MANIFEST_JSON_FIELDS_MAX || !hasMoreFields(bytes, MANIFEST_JSON_FIELDS_MAX)) return;
+  const message = `manifest invalid: it has more than ${MANIFEST_JSON_FIELDS_MAX} different fields and annotations`;
+  throw new RegistryError("MANIFEST_INVALID", { fieldsMax: MANIFEST_JSON_FIELDS_MAX }, { message });
 }
 
 /**

@@ -1,11 +1,11 @@
 /** What a manifest claims to be. A claim to be no image counts only once the `Classifier` has read the content. */
-import { Type } from "typebox";
+import { JsonOutline } from "../encoding/json-outline.ts";
 import type { Descriptor } from "../oci/descriptor.ts";
 import { digestOf } from "../oci/digest.ts";
 import type { ImageManifest, Manifest } from "../oci/manifest.ts";
 import { DOCKER_MANIFEST, isImageConfigMediaType, OCTET_STREAM } from "../oci/media-types.ts";
+import { unlessInvalid } from "../unless.ts";
 import { isSignatureType } from "./cosign.ts";
-import { readJson } from "./read-json.ts";
 
 export const CYCLONEDX = "application/vnd.cyclonedx+json";
 export const TRIVY_REPORT = "application/vnd.aquasec.trivy.report+json";
@@ -107,7 +107,11 @@ export function hasImageFields(manifest: Uint8Array): boolean {
 
 /** Go matches field names by Unicode case folding, and its stream decoder ignores what follows an object. */
 function mayHaveField(json: Uint8Array, name: RegExp): boolean {
-  const object = readJson(Type.Object({}), json);
+  const outline = new JsonOutline();
+  const object = unlessInvalid(() => {
+    outline.write(json);
+    return outline.end();
+  });
   if (object === undefined) return new TextDecoder().decode(json).trimStart().startsWith("{");
   return Object.keys(object).some((key) => name.test(key));
 }

@@ -6,7 +6,8 @@ import { isTag, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { pathParam, type Route } from "../request/call.ts";
 import { parsePage } from "../request/page.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
-import { apiRoute } from "./api-route.ts";
+import { apiRoute, rawApiRoute } from "./api-route.ts";
+import { digestsReply } from "./digests-reply.ts";
 import { lastPullJson, pullCoverageJson } from "./last-pulls.ts";
 
 export const REPOSITORY_ROUTES: readonly Route[] = [
@@ -44,7 +45,7 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       return { name, tags, ...pullCoverageJson(pulls), ...defined({ next }) };
     },
   }),
-  apiRoute(REPOSITORIES_API.digests, {
+  rawApiRoute(REPOSITORIES_API.digests, {
     access: "pull",
     summary: "All tags and referrers of a repository in one answer, for a registry that follows it",
     handle: async (call, { operations: { listDigests }, scans }) => {
@@ -53,7 +54,7 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       await listDigests.checkCachedTags(name);
       return await scans.run(name, async () => {
         call.signal.throwIfAborted();
-        return await listDigests.run(name);
+        return digestsReply(name, await listDigests.run(name));
       });
     },
   }),

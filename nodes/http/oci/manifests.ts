@@ -1,6 +1,7 @@
 import { HELD_SMALL_BYTES, MANIFEST_BYTES_MAX, TAG_PARAMETERS_MAX } from "../../../shared/limits.ts";
 import { isDigest, parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { expectFewFields } from "../../../shared/oci/manifest.ts";
 import {
   isTag,
   parseReference,
@@ -136,6 +137,7 @@ export async function putManifest(call: Call, { operations, largePushes }: Handl
     const bytes = await body.take();
     // A client can hold its body back until its rights have ended.
     authorize(call.caller, "push", repo);
+    expectFewFields(bytes);
     return await commit({ ...request, bytes });
   };
   // Parsed manifests cannot be evicted from memory, so only a few large ones are parsed at a time.

@@ -1,10 +1,9 @@
 /** Reads lists that come in pages. Source: distribution-spec, "Listing Tags". */
-import { isJsonArray, isJsonObject } from "../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../shared/encoding/json-in.ts";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { isJsonArray } from "../../../shared/encoding/json.ts";
 import { type HttpResponse, protocolFailure, resolveLink } from "./http/message.ts";
+import { readLists } from "./http/read-lists.ts";
 
-/** Some registries send everything at once, whatever the page size. */
-const PAGE_BYTES_MAX = 64 * 1024 * 1024;
 const PAGE_ENTRIES = 1000;
 /** A registry may shorten pages to a limit of its own, which is a round number. */
 const ROUND_ENTRIES = 10;
@@ -12,18 +11,18 @@ const ROUND_ENTRIES = 10;
 /** @throws {RemoteError} unless the response has one of `statuses`. */
 type Get = (url: URL, statuses: readonly number[]) => Promise<HttpResponse>;
 
-/** Returns the entries of the list `field`, and the target of `Link: <…>; rel="next"`. */
+/** Gives each entry of the list `field` to `read`, and returns the target of `Link: <…>; rel="next"`. */
 export async function readPage(
   response: HttpResponse,
   field: string,
-): Promise<{ readonly entries: readonly unknown[]; readonly next: URL | undefined; readonly name: unknown }> {
-  const document = jsonIn(await response.bytes(PAGE_BYTES_MAX));
-  const entries = isJsonObject(document) ? document[field] : undefined;
+  read: (entry: unknown) => void,
+): Promise<{ readonly next: URL | undefined; readonly name: unknown }> {
+  const document = await readLists(response, new Map([[field, read]]));
+  const list = document?.[field];
   // Go writes an empty list as null.
-  if (entries !== null && !isJsonArray(entries)) throw protocolFailure(response.url, `the answer lists no ${field}`);
+  if (list !== null && !isJsonArray(list)) throw protocolFailure(response.url, `the answer lists no ${field}`);
   const [, link] = /<([^>]*)>[^<]*;\s*rel="?next"?/i.exec(response.header("link") ?? "") ?? [];
-  const name = isJsonObject(document) ? document["name"] : undefined;
-  return { entries: entries ?? [], name, next: link === undefined ? undefined : resolveLink(response, link) };
+  return { name: document?.["name"], next: link === undefined ? undefined : resolveLink(response, link) };
 }
 
 /** Yields every name once. `Link` is optional, so a page that may be full is not taken for the last one. */
@@ -39,21 +38,26 @@ export async function* listNames(url: URL, field: string, get: Get): AsyncGenera
   let longest = 0;
   let repository: unknown;
   while (true) {
-    const page = await readPage(response, field);
+    const added: string[] = [];
+    let [length, last] = [0, ""];
+    const page = await readPage(response, field, (entry) => {
+      [length, last] = [length + 1, String(entry)];
+      if (names.size < names.add(last).size) added.push(last);
+    });
     repository ??= page.name;
     if ((page.name ?? repository) !== repository) {
       throw protocolFailure(url, "the list goes on with another repository");
     }
-    const added = new Set(page.entries.map(String)).difference(names);
-    for (const name of added) names.add(name);
-    yield* added;
+    for (let at = 0; at < added.length; at += PAGE_ENTRIES) {
+      if (at > 0) await nextTurn();
+      yield* added.slice(at, at + PAGE_ENTRIES);
+    }
 
     usesLinks ||= page.next !== undefined;
-    const { length } = page.entries;
     longest = Math.max(longest, length);
     const mayBeFull = !usesLinks && length === longest && isRound(length);
     // A registry that repeats its page ignores `last`, and may send everything when it is given no `n`.
-    const guessed = added.size === 0 ? url : pageUrl(url, String(page.entries.at(-1)));
+    const guessed = added.length === 0 ? url : pageUrl(url, last);
     const next = mayBeFull ? guessed : page.next;
     if (next === undefined) return;
     if (visited.has(next.href)) {

@@ -2,7 +2,7 @@
 
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
 import { jsonIn } from "../../../shared/encoding/json-in.ts";
-import { MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
+import { MANIFEST_BYTES_MAX, MANIFEST_JSON_VALUES_MAX } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import { algorithmOf, type Digest, digestOf, isDigest } from "../../../shared/oci/digest.ts";
@@ -160,7 +160,9 @@ export class RegistryClient {
     if (claimed !== undefined && claimed !== digest) {
       throw protocolFailure(url, `the manifest's bytes are not ${claimed}`);
     }
-    if (!isJsonObject(jsonIn(bytes))) throw protocolFailure(url, "the answer is not a manifest");
+    if (!isJsonObject(jsonIn(bytes, MANIFEST_JSON_VALUES_MAX))) {
+      throw protocolFailure(url, "the answer is not a manifest");
+    }
     return { digest, mediaType, bytes };
   }
 
@@ -266,7 +268,7 @@ export class RegistryClient {
   /** Reports whether the registry says so itself. Any other 404 may come from a proxy in front of it. */
   async isUnknownRepository(repo: RepositoryName, signal: AbortSignal): Promise<boolean> {
     const response = await this.#expect(repo, { method: "GET", url: this.#url(repo, "tags/list") }, [200, 404], signal);
-    const body = jsonIn(await response.bytes(MANIFEST_BYTES_MAX));
+    const body = jsonIn(await response.bytes(MANIFEST_BYTES_MAX), MANIFEST_JSON_VALUES_MAX);
     const errors = isJsonObject(body) ? body["errors"] : undefined;
     return isJsonArray(errors) && errors.some((error) => isJsonObject(error) && error["code"] === "NAME_UNKNOWN");
   }
@@ -297,6 +299,7 @@ export class RegistryClient {
     repo: RepositoryName,
     subject: Digest,
     signal: AbortSignal,
+    entriesMax = Number.POSITIVE_INFINITY,
   ): Promise<readonly JsonObject[] | undefined> {
     const url = this.#url(repo, `referrers/${subject}`);
     // An API that has answered before is not missing. Quay's answers 400 or 404 when it does not know the subject.
@@ -311,17 +314,25 @@ export class RegistryClient {
       }
       return undefined;
     }
-    let page = await readPage(first, "manifests");
+    const entries: JsonObject[] = [];
+    const keep = (entry: unknown): void => {
+      if (isJsonObject(entry) && entries.push(entry) > entriesMax) {
+        throw protocolFailure(url, `the list has more than ${entriesMax} referrers`);
+      }
+    };
+    let page = await readPage(first, "manifests", keep);
     this.#withReferrersApi.add(repo);
-    const pages = [page];
     const visited = new Set<string>();
     while (page.next !== undefined) {
       if (visited.has(page.next.href)) throw protocolFailure(url, "the pages of the list lead in a circle");
       visited.add(page.next.href);
-      page = await readPage(await this.#expect(repo, { method: "GET", url: page.next }, [200], signal), "manifests");
-      pages.push(page);
+      page = await readPage(
+        await this.#expect(repo, { method: "GET", url: page.next }, [200], signal),
+        "manifests",
+        keep,
+      );
     }
-    return pages.flatMap(({ entries }) => entries.filter(isJsonObject));
+    return entries;
   }
 
   /** Removes a tag alone, or a manifest with every tag that names it. Never tries the one in place of the other. */

@@ -99,10 +99,10 @@ export class HttpUpstreams implements Upstreams {
 
   /** An empty list proves nothing: a proxy may answer the API from its own store, and pass only the tag on. */
   async referrers(source: UpstreamSource, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
-    if (source.isFollowing === true) return bounded((await this.#listedReferrers(source, subject, signal)) ?? []);
+    if (source.isFollowing === true) return (await this.#listedReferrers(source, subject, signal)) ?? [];
     const listed = await orFailure(this.#listedReferrers(source, subject, signal));
     const hasList = listed !== undefined && !(listed instanceof UpstreamError);
-    if (hasList && listed.length > 0) return bounded(listed);
+    if (hasList && listed.length > 0) return listed;
     const tagged = await orFailure(this.#taggedReferrers(source, subject, signal));
     if (!(tagged instanceof UpstreamError) && tagged.length > 0) return bounded(tagged);
     // After a failure, an empty list would make a signed image pass for unsigned.
@@ -117,7 +117,9 @@ export class HttpUpstreams implements Upstreams {
     subject: Digest,
     signal: AbortSignal,
   ): Promise<readonly JsonObject[] | undefined> {
-    const list = async () => ({ entries: await this.#listClient(source).referrers(source.remote, subject, signal) });
+    const list = async () => ({
+      entries: await this.#listClient(source).referrers(source.remote, subject, signal, REFERRERS_MAX),
+    });
     const found = await answerOf(source, list());
     if (found === undefined) throw new UpstreamError("invalid", "the list of referrers breaks off");
     return found.entries;
@@ -134,8 +136,11 @@ export class HttpUpstreams implements Upstreams {
   async catalog({ url, project }: UpstreamRoot, signal: AbortSignal): Promise<readonly RepositoryName[] | undefined> {
     const session = this.#sessions.memo(url);
     const client = new RegistryClient(session.base, forOneList(session.senderFor(project)));
-    const names = await answerOf({ url }, Array.fromAsync(client.catalog(signal)));
-    return names?.flatMap((name) => nameBelow(project, name) ?? []);
+    const names = await answerOf(
+      { url },
+      Array.fromAsync(client.catalog(signal), (name) => nameBelow(project, name)),
+    );
+    return names?.filter((name) => name !== undefined);
   }
 
   isMeridian(url: string): boolean {

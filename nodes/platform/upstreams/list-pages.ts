@@ -12,6 +12,13 @@ const LIST_BYTES_MAX = 16 * 1024 * 1024;
 export function forOneList(sender: Sender): Sender {
   let first: URL | undefined;
   let [pagesLeft, bytesLeft] = [PAGES_MAX, LIST_BYTES_MAX];
+  const counted = async function* (body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    for await (const chunk of body) {
+      bytesLeft -= chunk.length;
+      if (bytesLeft < 0) throw new UpstreamError("invalid", `the list is larger than ${LIST_BYTES_MAX} bytes`);
+      yield chunk;
+    }
+  };
   return {
     mayResume: false,
     send: async (request, signal) => {
@@ -20,13 +27,7 @@ export function forOneList(sender: Sender): Sender {
       first ??= request.url;
       const url = new URL(`${first.pathname}${request.url.search}`, first);
       const response = await sender.send({ ...request, url }, signal);
-      const bytes = async (bytesMax: number): Promise<Uint8Array> => {
-        const page = await response.bytes(Math.min(bytesMax, LIST_BYTES_MAX));
-        bytesLeft -= page.length;
-        if (bytesLeft < 0) throw new UpstreamError("invalid", `the list is larger than ${LIST_BYTES_MAX} bytes`);
-        return page;
-      };
-      return { ...response, bytes };
+      return { ...response, body: counted(response.body) };
     },
   };
 }

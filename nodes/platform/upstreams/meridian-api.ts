@@ -10,12 +10,13 @@ import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/refere
 import type { UpstreamChange, UpstreamDigests } from "../../ports/upstreams.ts";
 import type { Sender } from "../registry-client/client.ts";
 import { isFromMeridian } from "../registry-client/http/message.ts";
+import { readLists } from "../registry-client/http/read-lists.ts";
 import { failureOf } from "../registry-client/http/response-failure.ts";
 import { nameBelow } from "./list-pages.ts";
 
-const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
 const PAGES_MAX = 200;
 const EVENT_LENGTH_MAX = 1024 * 1024;
+const EVENT_VALUES_MAX = 10_000;
 /** A scan may open the gate for an image that the upstream has refused so far. */
 const EVENT_TYPES = "image.pushed,image.deleted,tag.moved,scan.finished";
 
@@ -29,17 +30,24 @@ export class MeridianApi {
   }
 
   async digests(remote: RepositoryName, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
-    const whole = await this.#json(`/repositories/${remote}/digests`, signal);
-    if (whole === undefined) return await this.#pagedTags(remote, signal);
-    const referrers = objectsIn(whole, "referrers").flatMap(({ subject, digest }) =>
-      isDigestText(subject) && isDigestText(digest) ? [{ subject, digest }] : [],
-    );
-    return { tags: tagsIn(whole), referrers };
+    const tags: UpstreamDigests["tags"][number][] = [];
+    const referrers: { readonly subject: Digest; readonly digest: Digest }[] = [];
+    const whole = await this.#read(`/repositories/${remote}/digests`, signal, {
+      tags: (entry) => tags.push(...tagIn(entry)),
+      referrers: ({ subject, digest }) => {
+        if (isDigestText(subject) && isDigestText(digest)) referrers.push({ subject, digest });
+      },
+    });
+    return whole === undefined ? await this.#pagedTags(remote, signal) : { tags, referrers };
   }
 
   async wasDeleted(remote: RepositoryName, tag: Tag, signal: AbortSignal): Promise<boolean> {
-    const history = await this.#json(`/repositories/${remote}/tags/${tag}/history`, signal);
-    const current = history && objectsIn(history, "moves").find(({ outcome }) => outcome === "current");
+    let current: JsonObject | undefined;
+    await this.#read(`/repositories/${remote}/tags/${tag}/history`, signal, {
+      moves: (move) => {
+        if (move["outcome"] === "current") current ??= move;
+      },
+    });
     return current !== undefined && current["to"] === undefined;
   }
 
@@ -59,25 +67,33 @@ export class MeridianApi {
     const decoder = new TextDecoder();
     for await (const chunk of response.body) {
       parser.feed(decoder.decode(chunk, { stream: true }));
-      for (const text of texts.splice(0)) yield changeIn(jsonIn(Buffer.from(text)), project);
+      for (const text of texts.splice(0)) yield changeIn(jsonIn(Buffer.from(text), EVENT_VALUES_MAX), project);
     }
   }
 
   /** For release 0.2.0, which lacks `digests`. */
   async #pagedTags(remote: RepositoryName, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
-    const pages: UpstreamDigests["tags"][] = [];
-    for (let after = ""; pages.length < PAGES_MAX; ) {
-      const page = await this.#json(`/repositories/${remote}/tags?n=${PAGE_ENTRIES_MAX}${after}`, signal);
+    const tags: UpstreamDigests["tags"][number][] = [];
+    for (let after = "", pages = 0; pages < PAGES_MAX && tags.length <= PAGES_MAX * PAGE_ENTRIES_MAX; pages += 1) {
+      const page = await this.#read(`/repositories/${remote}/tags?n=${PAGE_ENTRIES_MAX}${after}`, signal, {
+        tags: (entry) => tags.push(...tagIn(entry)),
+      });
       if (page === undefined) return undefined;
-      pages.push(tagsIn(page));
-      if (typeof page["next"] !== "string") return { tags: pages.flat(), referrers: undefined };
+      if (typeof page["next"] !== "string") return { tags, referrers: undefined };
       after = `&last=${encodeURIComponent(page["next"])}`;
     }
     throw new UpstreamError("invalid", `the list has more than ${PAGES_MAX} pages`);
   }
 
-  /** Returns `undefined` also if a proxy passes only /v2 on. It names no scope, so that one token serves all repositories. */
-  async #json(path: string, signal: AbortSignal): Promise<JsonObject | undefined> {
+  /**
+   * Gives the objects in the answer's `lists` to their readers, and returns its other fields; `undefined` also if a proxy
+   * passes only /v2 on. It names no scope, so that one token serves all repositories.
+   */
+  async #read(
+    path: string,
+    signal: AbortSignal,
+    lists: Readonly<Record<string, (entry: JsonObject) => unknown>>,
+  ): Promise<JsonObject | undefined> {
     const request = { method: "GET", url: new URL(`${API_PREFIX}${path}`, this.#base) } as const;
     const response = await this.#sender.send(request, signal);
     if (response.status === 404 || (response.status < 429 && !isFromMeridian(response))) {
@@ -85,22 +101,19 @@ export class MeridianApi {
       return undefined;
     }
     if (response.status !== 200) throw await failureOf(request, response);
-    const json = jsonIn(await response.bytes(ANSWER_BYTES_MAX));
-    if (isJsonObject(json)) return json;
-    throw new UpstreamError("invalid", "its answer is no JSON object");
+    const readers = Object.entries(lists).map(
+      ([field, read]) => [field, (entry: unknown) => isJsonObject(entry) && read(entry)] as const,
+    );
+    const json = await readLists(response, new Map(readers));
+    if (json === undefined) throw new UpstreamError("invalid", "its answer is no JSON object");
+    const absent = Object.keys(lists).find((field) => !isJsonArray(json[field]));
+    if (absent !== undefined) throw new UpstreamError("invalid", `its answer lists no ${absent}`);
+    return json;
   }
 }
 
-function objectsIn(json: JsonObject, field: string): readonly JsonObject[] {
-  const list = json[field];
-  if (isJsonArray(list)) return list.filter(isJsonObject);
-  throw new UpstreamError("invalid", `its answer lists no ${field}`);
-}
-
-function tagsIn(json: JsonObject): UpstreamDigests["tags"] {
-  return objectsIn(json, "tags").flatMap(({ tag, digest }) =>
-    typeof tag === "string" && isTag(tag) && isDigestText(digest) ? [{ tag, digest }] : [],
-  );
+function tagIn({ tag, digest }: JsonObject): UpstreamDigests["tags"] {
+  return typeof tag === "string" && isTag(tag) && isDigestText(digest) ? [{ tag, digest }] : [];
 }
 
 function isDigestText(value: unknown): value is Digest {

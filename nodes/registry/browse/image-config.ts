@@ -14,6 +14,7 @@ import type { PullBlob } from "../blobs/pull-blob.ts";
 import type { Gate } from "../security/gate/gate.ts";
 
 const CONFIG_BYTES_MAX = 1024 * 1024;
+const CONFIG_VALUES_MAX = 50_000;
 /** A page is better shown without a config than held up by a region that is cut off. */
 const FETCH_MS_MAX = 1_500;
 
@@ -44,7 +45,9 @@ export async function readImageConfig(
   if (await gate.check("blob", repo, config.digest)) return { problem: "the security policy blocks it" };
   try {
     const read = async (limit: AbortSignal) => await readBytes(pullBlob, repo, config.digest, limit);
-    return configOf(parseJson(await within(timers, FETCH_MS_MAX, read, signal), MANIFEST_JSON_DEPTH_MAX));
+    return configOf(
+      parseJson(await within(timers, FETCH_MS_MAX, read, signal), MANIFEST_JSON_DEPTH_MAX, CONFIG_VALUES_MAX),
+    );
   } catch (cause) {
     if (cause instanceof InvariantError) throw cause;
     return { problem: messageOf(cause) };

@@ -13,6 +13,7 @@ import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { namesIn } from "../../../shared/policy/sections/follow.ts";
 import { followRuleOf } from "../../../shared/policy/sections/upstreams.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
+import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { UpstreamChange } from "../../ports/upstreams.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
@@ -233,9 +234,14 @@ export class Follower {
     const absent = rule.prunes ? await absentTags(this.#deps, comparison, state.lost) : undefined;
     if (absent !== undefined) state.lost = absent.lost;
     const copy = { ...run, from, platforms: rule.platforms };
-    const held = new Set(listing.held);
-    const own = [...listing.tags.keys()].filter((tag) => this.#isOurs(from, tag));
-    for (const tag of own) if (!held.has(tag)) this.progress.wait(from.repo, tag);
+    const held = new Set<Tag>();
+    await visitAll(this.#deps.timers, listing.held, (tag) => held.add(tag));
+    const own: Tag[] = [];
+    await visitAll(this.#deps.timers, listing.tags.keys(), (tag) => {
+      if (!this.#isOurs(from, tag)) return;
+      own.push(tag);
+      if (!held.has(tag)) this.progress.wait(from.repo, tag);
+    });
     const followed = await this.#copyImages(copy, listing, own);
 
     if (!listing.exists && held.size === 0 && this.#isByName()) {
@@ -250,7 +256,11 @@ export class Follower {
 
   /** Copies the tags, then what is attached to their manifests, then what is attached to that. Returns all manifests. */
   async #copyImages(copy: Copy, listing: Listing, tags: readonly Tag[]): Promise<ReadonlySet<Digest>> {
-    const attachingTags = Map.groupBy(listing.tags.keys(), subjectOfTag);
+    const attachingTags = new Map<Digest, Tag[]>();
+    await visitAll(this.#deps.timers, listing.tags.keys(), (tag) => {
+      const subject = subjectOfTag(tag);
+      if (subject !== undefined) attachingTags.getOrInsert(subject, []).push(tag);
+    });
     const [visited, manifests] = [new Set<string>(), new Set<Digest>()];
     let level: (Tag | Digest)[] = [...tags];
     for (let depth = 0; depth < INDEX_DEPTH_MAX && level.length > 0; depth += 1) {
@@ -263,7 +273,8 @@ export class Follower {
         for (const subject of parts) {
           if (manifests.has(subject)) continue;
           manifests.add(subject);
-          next.push(...(attachingTags.get(subject) ?? []), ...(await this.#referrersOf(copy, listing, subject)));
+          const attached = [attachingTags.get(subject) ?? [], await this.#referrersOf(copy, listing, subject)];
+          for (const names of attached) for (const one of names) next.push(one);
         }
       };
       await forEachConcurrently(level, IMAGES_AT_ONCE, async (name) => {

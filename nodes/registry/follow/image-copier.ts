@@ -90,7 +90,7 @@ export class ImageCopier {
       if (listed === undefined) return [];
       throw new UpstreamError("missing", "it lists the tag, but does not serve it");
     }
-    if (digest === shown?.digest) return await this.#complete(copy, digest, 0);
+    if (digest === shown?.digest) return await this.#complete(copy, digest);
     const move = async () => await this.#move(copy, tag, shown?.digest, digest);
     return await once(this.#moving, `${from.repo} ${tag} ${digest}`, move);
   }
@@ -98,10 +98,10 @@ export class ImageCopier {
   async copyReferrer(copy: Copy, digest: Digest): Promise<readonly Digest[]> {
     const { repo } = copy.from;
     if ((await this.#deps.metadata.reader.manifestLink(repo, digest)) !== undefined) {
-      return await this.#complete(copy, digest, 0);
+      return await this.#complete(copy, digest);
     }
     this.#progress.wait(repo, digest);
-    const manifests = await this.#complete(copy, digest, 0, true);
+    const manifests = await this.#complete(copy, digest, true);
     this.#progress.copied += 1;
     return manifests;
   }
@@ -112,7 +112,7 @@ export class ImageCopier {
     this.#progress.wait(from.repo, tag);
     await expectTagWritable(metadata.reader, policy.current(), { repo: from.repo, tag }, digest);
     const wasHeld = (await metadata.reader.manifest(from.repo, digest)) !== undefined;
-    const manifests = await this.#complete(copy, digest, 0, true);
+    const manifests = await this.#complete(copy, digest, true);
     // An event, a pull or another node may have been faster.
     if ((await metadata.reader.tag(from.repo, tag))?.digest !== shown) return manifests;
     await storeManifest(this.#deps, from, await this.#manifest(copy, digest), { tag, shown, wasHeld });
@@ -121,26 +121,31 @@ export class ImageCopier {
   }
 
   /** Of an image that is not new, only the blobs are fetched that nobody has yet. Placement looks after the others. */
-  async #complete(copy: Copy, digest: Digest, depth: number, isNew = false): Promise<readonly Digest[]> {
+  async #complete(copy: Copy, top: Digest, isNew = false): Promise<readonly Digest[]> {
     const { from, platforms, isForced } = copy;
     const { metadata } = this.#deps;
-    const key = `${from.repo} ${digest}`;
-    const known = isNew || isForced || depth > 0 ? undefined : this.#whole.get(key);
+    const key = `${from.repo} ${top}`;
+    const known = isNew || isForced ? undefined : this.#whole.get(key);
     if (known !== undefined) return known;
-    if (depth > INDEX_DEPTH_MAX) throw new UpstreamError("invalid", `its indexes nest deeper than ${INDEX_DEPTH_MAX}`);
 
-    const { manifest, absent } = await this.#manifest(copy, digest);
-    if (depth > 0) await markPlatform(metadata, { repo: from.repo, digest }, "expected");
-    const blobs = [...manifest.blobs, ...manifest.others]
-      .map((blob) => blob.digest)
-      .filter((one) => !absent.includes(one));
-    const wanted = isNew ? new Set(blobs) : await metadata.reader.unprovenAmong(from.repo, blobs);
-    await forEachConcurrently(wanted, BLOBS_AT_ONCE, async (blob) => await this.#blob(copy, blob));
-    const manifests = [digest];
-    await forEachConcurrently(childrenFor(manifest, platforms), PLATFORMS_AT_ONCE, async (child) => {
-      manifests.push(...(await this.#complete(copy, child, depth + 1, isNew)));
-    });
-    if (depth === 0) this.#whole.set(key, manifests);
+    // Nested indexes that share their children have millions of paths, so each manifest is visited once.
+    const visited = new Set([top]);
+    const visit = async (digest: Digest, depth: number): Promise<void> => {
+      if (depth > INDEX_DEPTH_MAX) {
+        throw new UpstreamError("invalid", `its indexes nest deeper than ${INDEX_DEPTH_MAX}`);
+      }
+      const { manifest, absent } = await this.#manifest(copy, digest);
+      if (depth > 0) await markPlatform(metadata, { repo: from.repo, digest }, "expected");
+      const named = new Set([...manifest.blobs, ...manifest.others].map((blob) => blob.digest));
+      const blobs = named.difference(new Set(absent));
+      const wanted = isNew ? blobs : await metadata.reader.unprovenAmong(from.repo, [...blobs]);
+      await forEachConcurrently(wanted, BLOBS_AT_ONCE, async (blob) => await this.#blob(copy, blob));
+      const children = childrenFor(manifest, platforms).filter((child) => visited.size < visited.add(child).size);
+      await forEachConcurrently(children, PLATFORMS_AT_ONCE, async (child) => await visit(child, depth + 1));
+    };
+    await visit(top, 0);
+    const manifests = [...visited];
+    this.#whole.set(key, manifests);
     return manifests;
   }
 

@@ -13,6 +13,7 @@ import {
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
 import { unlessAborted, within } from "../../cluster/runtime/deadline.ts";
+import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -94,7 +95,8 @@ export async function repositoriesOf(
   listed: readonly RepositoryName[],
 ): Promise<readonly FollowedRepository[]> {
   const { upstream } = followed;
-  const names = new Set(listed);
+  const names = new Set<RepositoryName>();
+  await visitAll(deps.timers, listed, (remote) => names.add(remote));
   for (let after: string | undefined = isHub(upstream) ? undefined : `${upstream.prefix}/`; ; ) {
     const page: readonly RepositoryName[] = await deps.metadata.lists.repositories({ after, limit: PAGE_REPOSITORIES });
     const below = page.flatMap((repo) => upstreamOf([upstream], repo)?.remote ?? []);
@@ -102,29 +104,32 @@ export async function repositoriesOf(
     if (below.length < PAGE_REPOSITORIES) break;
     after = page.at(-1);
   }
-  return [...names].flatMap((remote) => repositoryFor(deps, followed, remote) ?? []);
+  const found: FollowedRepository[] = [];
+  await visitAll(deps.timers, names, (remote) => {
+    const from = repositoryFor(deps, followed, remote);
+    if (from !== undefined) found.push(from);
+  });
+  return found;
 }
 
 export async function listTags(deps: ListingDeps, from: FollowedRepository, signal: AbortSignal): Promise<Listing> {
   const { upstreamAccess, metadata } = deps;
   const held = await metadata.lists.tags(from.repo, { limit: Number.POSITIVE_INFINITY });
   const listNames = async (): Promise<Listing> => {
-    const tags = await answered(deps, async (limit) => await upstreamAccess.tags(from, limit), signal);
-    return {
-      exists: tags !== undefined,
-      tags: new Map(tags?.map((tag) => [tag, undefined])),
-      referrers: undefined,
-      held,
-    };
+    const listed = await answered(deps, async (limit) => await upstreamAccess.tags(from, limit), signal);
+    const tags = new Map<Tag, undefined>();
+    await visitAll(deps.timers, listed ?? [], (tag) => tags.set(tag, undefined));
+    return { exists: listed !== undefined, tags, referrers: undefined, held };
   };
   // The first answer tells whether it is a Meridian.
   const names = upstreamAccess.isMeridian(from.rule) ? undefined : await listNames();
   if (names !== undefined && !upstreamAccess.isMeridian(from.rule)) return names;
   const digests = await answered(deps, async (limit) => await upstreamAccess.digests(from, limit), signal);
   if (digests === undefined) return names ?? (await listNames());
-  const tags = new Map(digests.tags.map(({ tag, digest }) => [tag, digest]));
-  const referrers = digests.referrers && Map.groupBy(digests.referrers, ({ subject }) => subject);
-  return { exists: true, tags, referrers, held };
+  const [tags, referrers] = [new Map<Tag, Digest>(), new Map<Digest, { readonly digest: Digest }[]>()];
+  await visitAll(deps.timers, digests.tags, ({ tag, digest }) => tags.set(tag, digest));
+  await visitAll(deps.timers, digests.referrers ?? [], (one) => referrers.getOrInsert(one.subject, []).push(one));
+  return { exists: true, tags, referrers: digests.referrers && referrers, held };
 }
 
 /** Asks by HEAD, which no registry meters. */

@@ -3,9 +3,11 @@ import { forEachConcurrently } from "../../../shared/collections/for-each-concur
 import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
+import type { Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { followRuleOf } from "../../../shared/policy/sections/upstreams.ts";
 import { within } from "../../cluster/runtime/deadline.ts";
+import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import {
   describeRule,
@@ -72,10 +74,12 @@ async function planRule(deps: Deps, followed: Followed, signal: AbortSignal): Pr
 
 async function planRepository(deps: Deps, comparison: Comparison, plan: FollowPlanJson): Promise<void> {
   const { from, rule, listing, signal } = comparison;
-  const own = [...listing.tags].filter(([tag]) => followRuleOf(from, tag) === rule);
+  const own: Tag[] = [];
+  await visitAll(deps.timers, listing.tags.keys(), (tag) => followRuleOf(from, tag) === rule && own.push(tag));
   plan.repositories += 1;
   plan.tags += own.length;
-  await forEachConcurrently(own, AT_ONCE, async ([tag, listed]) => {
+  await forEachConcurrently(own, AT_ONCE, async (tag) => {
+    const listed = listing.tags.get(tag);
     const shown = await deps.metadata.reader.tag(from.repo, tag);
     if (shown !== undefined) {
       if (!isFromUpstream(shown.version)) return;

@@ -92,31 +92,34 @@ export class FollowProgress {
     this.#lastLogged = undefined;
   }
 
+  /** Sorts no entry that only waits: a first round may have hundreds of thousands. */
   report(): SyncReport {
-    const all = [...this.#entries]
-      .flatMap(([repo, entries]) => [...entries].map(([reference, entry]) => ({ repo, reference, entry })))
-      .toSorted((left, right) => left.entry.sinceMs - right.entry.sinceMs);
-    const open = all.filter(({ entry }) => entry.problem?.kind !== "blocked");
+    const failed: (Required<Entry> & { readonly repo: string; readonly reference: string })[] = [];
+    let [behind, oldestMs] = [0, Number.POSITIVE_INFINITY];
+    for (const [repo, entries] of this.#entries) {
+      for (const [reference, { sinceMs, isWaiting, problem }] of entries) {
+        if (problem !== undefined) failed.push({ repo, reference, sinceMs, isWaiting, problem });
+        if (problem?.kind === "blocked") continue;
+        if (isWaiting) behind += 1;
+        oldestMs = Math.min(oldestMs, sinceMs);
+      }
+    }
     // Blocked images come last, so that they hide no failure.
-    const failed = [...open, ...all.filter(({ entry }) => entry.problem?.kind === "blocked")]
-      .filter(({ entry }) => entry.problem !== undefined)
-      .slice(0, SYNC_PROBLEMS_MAX);
-    const problems = failed.flatMap(({ repo, reference, entry: { problem, sinceMs } }) =>
-      problem === undefined
-        ? []
-        : {
-            ...(repo === WHOLE ? {} : { repository: repo }),
-            ...(reference === WHOLE ? {} : { reference }),
-            ...problem,
-            since: new Date(sinceMs).toISOString(),
-          },
-    );
-    const [oldest] = open;
+    const rank = ({ problem }: Required<Entry>): number => Number(problem.kind === "blocked");
+    const problems = failed
+      .toSorted((left, right) => (rank(left) === rank(right) ? left.sinceMs - right.sinceMs : rank(left) - rank(right)))
+      .slice(0, SYNC_PROBLEMS_MAX)
+      .map(({ repo, reference, problem, sinceMs }) => ({
+        ...(repo === WHOLE ? {} : { repository: repo }),
+        ...(reference === WHOLE ? {} : { reference }),
+        ...problem,
+        since: new Date(sinceMs).toISOString(),
+      }));
     return {
       ...this.#rule,
       ...(this.#checkedMs === undefined ? {} : { checkedAt: new Date(this.#checkedMs).toISOString() }),
-      behind: open.filter(({ entry }) => entry.isWaiting).length,
-      ...(oldest === undefined ? {} : { behindSince: new Date(oldest.entry.sinceMs).toISOString() }),
+      behind,
+      ...(Number.isFinite(oldestMs) ? { behindSince: new Date(oldestMs).toISOString() } : {}),
       copied: this.copied,
       pruned: this.pruned,
       problems,

@@ -7,13 +7,15 @@ import { expectFollowed, upstreamOf } from "../../../shared/policy/sections/upst
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Timers } from "../../ports/timers.ts";
-import type { DatedTags } from "../../storage/reader/dated-tags.ts";
+import type { DatedTag, DatedTags } from "../../storage/reader/dated-tags.ts";
 import type { Lists } from "../../storage/reader/lists.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { UpstreamCache } from "../upstreams/upstream-cache.ts";
 
 /** The checks then go on, and the follower learns their results from the events or in its next round. */
 const CHECK_WAIT_MS = 2_000;
+
+export type Digests = Pick<DigestsJson, "referrers"> & { readonly tags: readonly DatedTag[] };
 
 type ListDigestsDeps = {
   readonly reader: MetadataReader;
@@ -35,11 +37,10 @@ export class ListDigests {
   }
 
   /** @throws {RegistryError} `NAME_UNKNOWN` */
-  async run(repo: RepositoryName): Promise<DigestsJson> {
+  async run(repo: RepositoryName): Promise<Digests> {
     const { reader, lists, datedTags } = this.#deps;
     if (!(await reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
-    const tags = (await datedTags.of(repo)).map(({ tag, digest }) => ({ tag, digest }));
-    return { name: repo, tags, referrers: await lists.allReferrers(repo) };
+    return { tags: await datedTags.of(repo), referrers: await lists.allReferrers(repo) };
   }
 
   /**

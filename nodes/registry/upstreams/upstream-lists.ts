@@ -6,6 +6,7 @@ import { isSupported, parseDescriptor } from "../../../shared/oci/descriptor.ts"
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
+import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Referrer } from "../../storage/reader/lists.ts";
 import { keyOf, type Outcome, type SharedCall, SharedCalls, type SharedCallsDeps } from "./shared-calls.ts";
@@ -17,6 +18,7 @@ const LIST_BYTES = 1_024;
 const ENTRY_BYTES = 64;
 /** A long list has many pages, no pull waits for it, and the cached tags alone would mislead an update bot. */
 const TAGS_PATIENCE_MS = 10_000;
+const SORTED_AT_ONCE_MAX = 10_000;
 
 type Deps = SharedCallsDeps & { readonly clock: Clock };
 
@@ -35,15 +37,18 @@ export class UpstreamLists {
   tags(from: UpstreamRepository): SharedCall<readonly Tag[] | undefined> {
     return this.#tags.get(from, "", async (signal) => {
       const tags = await this.#deps.upstreamAccess.tags(from, signal);
-      return tags && [...new Set(tags)].toSorted();
+      return tags && (await inByteOrder(this.#deps.timers, tags));
     });
   }
 
   /** In byte order of digests. */
   referrers(from: UpstreamRepository, subject: Digest): SharedCall<readonly Referrer[]> {
-    return this.#referrers.get(from, subject, async (signal) =>
-      inDigestOrder((await this.#deps.upstreamAccess.referrers(from, subject, signal)).flatMap(asReferrer)),
-    );
+    return this.#referrers.get(from, subject, async (signal) => {
+      const referrers: Referrer[] = [];
+      const listed = await this.#deps.upstreamAccess.referrers(from, subject, signal);
+      await visitAll(this.#deps.timers, listed, (json) => referrers.push(...asReferrer(json)));
+      return inDigestOrder(referrers);
+    });
   }
 }
 
@@ -71,6 +76,18 @@ class KeptLists<List> {
       return value;
     });
   }
+}
+
+/** A merge sort that yields to the event loop, and drops repeats. */
+async function inByteOrder(timers: Deps["timers"], tags: readonly Tag[]): Promise<readonly Tag[]> {
+  if (tags.length <= SORTED_AT_ONCE_MAX) return [...new Set(tags)].toSorted();
+  const half = Math.floor(tags.length / 2);
+  const halves = [await inByteOrder(timers, tags.slice(0, half)), await inByteOrder(timers, tags.slice(half))] as const;
+  await timers.yieldIfDue();
+  // Sorting two sorted runs only merges them.
+  const merged = halves[0].concat(halves[1]).toSorted();
+  await timers.yieldIfDue();
+  return merged.filter((tag, at) => tag !== merged[at - 1]);
 }
 
 /** Of two with the same digest, the later one stays. */

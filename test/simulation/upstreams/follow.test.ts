@@ -7,6 +7,7 @@ import { invariant } from "../../../shared/invariant.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference } from "../../../shared/oci/reference.ts";
 import { parsePolicy } from "../../../shared/policy/policy.ts";
+import { cpuMs } from "../../support/cpu-time.ts";
 import { artifact, descriptorOf, EMPTY, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { SIGNAL } from "../../support/simulated/blob-cluster.ts";
@@ -36,6 +37,24 @@ test("one node copies the matching tags before anybody pulls, and later rounds f
   await it.first.start();
   await it.pass(2 * ROUND_MS);
   expect(new Set(it.source.requests.map(({ call }) => call))).toEqual(new Set(["tags", "resolve", "referrers"]));
+});
+
+test("an index that many others list is copied once, and not once for each path to it", async () => {
+  const it = await Following.start();
+  let level = [it.publish("app")];
+  for (let depth = 0; depth < 7; depth += 1) {
+    const below = level;
+    level = ["a", "b", "c", "d", "e"].map((name) =>
+      it.store("app", index(below, { fields: { annotations: { name } } })),
+    );
+  }
+  const top = it.store("app:v1", index(level));
+  const startedMs = cpuMs();
+
+  await it.follow(policyOf([{}]));
+
+  expect(await it.tags()).toEqual({ v1: top.digest });
+  expect(cpuMs() - startedMs).toBeLessThan(10_000);
 });
 
 test("only the chosen platforms are copied, with their attestations", async () => {

@@ -15,6 +15,7 @@ import type { BearerChallenge } from "./challenge.ts";
 import { type Credentials, IDENTITY_TOKEN_USER } from "./credentials.ts";
 
 const RESPONSE_BYTES_MAX = 1024 * 1024;
+const RESPONSE_VALUES_MAX = 10_000;
 const LIFETIME_SECONDS_DEFAULT = 60;
 /** A token is replaced after this part of its lifetime, so that no upload starts with one that has just expired. */
 const RENEWAL_FRACTION = 0.8;
@@ -53,7 +54,7 @@ export async function fetchToken(send: Send, wanted: TokenRequest, signal: Abort
   }
   if (response.status !== 200) throw await failureOf(request, response);
 
-  const document = jsonIn(await response.bytes(RESPONSE_BYTES_MAX));
+  const document = jsonIn(await response.bytes(RESPONSE_BYTES_MAX), RESPONSE_VALUES_MAX);
   const fields = isJsonObject(document) ? document : {};
   const token = [fields["token"], fields["access_token"]].find((value) => typeof value === "string" && value !== "");
   if (typeof token !== "string") throw protocolFailure(request.url, "the token service sent no token");

@@ -1,0 +1,32 @@
+/** All tags and referrers of a repository may take tens of megabytes, so a long answer is written a piece at a time. */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { DigestsJson } from "../../../shared/api/repositories.ts";
+import type { Digests } from "../../registry/lists/list-digests.ts";
+import { jsonReply, type Reply, streamReply } from "../response/reply.ts";
+
+const PIECE_ENTRIES = 2_000;
+
+export function digestsReply(name: string, { tags, referrers }: Digests): Reply {
+  if (tags.length + referrers.length <= PIECE_ENTRIES) {
+    return jsonReply(200, { name, tags: tags.map(tagJson), referrers } satisfies DigestsJson);
+  }
+  return streamReply({ "Content-Type": "application/json" }, async function* pieces() {
+    yield Buffer.from(`{"name":${JSON.stringify(name)},"tags":[`);
+    yield* entriesOf(tags, tagJson);
+    yield Buffer.from('],"referrers":[');
+    yield* entriesOf(referrers, (referrer) => referrer);
+    yield Buffer.from("]}");
+  });
+}
+
+async function* entriesOf<Entry>(list: readonly Entry[], jsonOf: (entry: Entry) => object): AsyncGenerator<Uint8Array> {
+  for (let at = 0; at < list.length; at += PIECE_ENTRIES) {
+    const entries = JSON.stringify(list.slice(at, at + PIECE_ENTRIES).map(jsonOf)).slice(1, -1);
+    yield Buffer.from(at === 0 ? entries : `,${entries}`);
+    await nextTurn();
+  }
+}
+
+function tagJson({ tag, digest }: Digests["tags"][number]): DigestsJson["tags"][number] {
+  return { tag, digest };
+}

@@ -1,0 +1,29 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { JsonObject } from "../../../../shared/encoding/json.ts";
+import { type EntryReaders, JsonOutline } from "../../../../shared/encoding/json-outline.ts";
+import { type HttpResponse, protocolFailure } from "./message.ts";
+
+/** Some registries send everything at once, whatever the page size. */
+const BYTES_MAX = 64 * 1024 * 1024;
+
+/**
+ * Gives the entries of a JSON answer's lists to `readers` while they arrive. Returns the answer with empty lists, or
+ * `undefined` if it is no JSON object; the entries so far then count for nothing.
+ */
+export async function readLists({ url, body }: HttpResponse, readers: EntryReaders): Promise<JsonObject | undefined> {
+  const outline = new JsonOutline(readers);
+  let bytes = 0;
+  try {
+    for await (const chunk of body) {
+      // A fast sender's chunks would otherwise all be parsed in one turn of the event loop.
+      if (bytes > 0) await nextTurn();
+      bytes += chunk.length;
+      if (bytes > BYTES_MAX) throw protocolFailure(url, `the answer is larger than ${BYTES_MAX} bytes`);
+      outline.write(chunk);
+    }
+    return outline.end();
+  } catch (cause) {
+    if (cause instanceof SyntaxError) return undefined;
+    throw cause;
+  }
+}
