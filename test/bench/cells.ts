@@ -20,7 +20,7 @@ type Shared = {
   readonly isOnS3?: true;
   /** On S3, `cold` pulls each layer once. Otherwise one layer is pulled again and again. */
   readonly diskCache?: "cold";
-  readonly security?: "token" | "tls" | "gate" | "keyless" | "groups";
+  readonly security?: "token" | "tls" | "gate" | "keyless" | "groups" | "released";
 };
 
 export type Cell =
@@ -103,6 +103,7 @@ export const CELLS: readonly Cell[] = [
   { ...manifest("GET", 64), name: "groups-GET-manifest-c64", security: "groups", target: { ratio: 0.95 } },
   { ...manifest("GET", 64), name: "gate-GET-manifest-c64", security: "gate", target: { ratio: 0.95 } },
   { ...manifest("GET", 64), name: "keyless-GET-manifest-c64", security: "keyless", target: { ratio: 0.95 } },
+  { ...manifest("GET", 64), name: "released-gate-GET-manifest-c64", security: "released", target: { ratio: 0.95 } },
   ...[
     ...both((connections) => ({ ...manifest("GET", connections), target: { ratio: 2 } })),
     blob("4K", 4 * KIB, 64, { ratio: 1.5 }),

@@ -58,6 +58,7 @@ import {
   startGatePair,
   startGroupsPair,
   startKeylessPair,
+  startReleasePair,
   startTlsContestants,
   startTokenPair,
 } from "./harness/secure-contestants.ts";
@@ -66,6 +67,7 @@ import { judgePlacement } from "./placement.ts";
 import { runOnS3 } from "./s3.ts";
 import { measureScale } from "./scale.ts";
 import { judgeSmallImages } from "./small-images.ts";
+import { judgeStalls } from "./stalls/stalls.ts";
 import { judgeTransferMemory } from "./transfer-memory.ts";
 import {
   judgeUpstreamHit,
@@ -122,6 +124,7 @@ const SOLO_CELLS = {
   "edge-round": judgeEdgeRound,
   "transfer-memory": judgeTransferMemory,
   "small-images": judgeSmallImages,
+  stalls: judgeStalls,
   "cluster-4": judgeFourNodes,
   "cluster-24": judgeTwentyFourNodes,
   placement: judgePlacement,
@@ -277,6 +280,7 @@ async function runSecure(cell: WarmCell, pool: ServerPool): Promise<CellResult> 
     gate: startGatePair,
     keyless: startKeylessPair,
     groups: startGroupsPair,
+    released: startReleasePair,
   };
   const servers = await starts[cell.security ?? "token"](pool);
   const datasets = await loadDatasets(servers, [cell]);
@@ -285,6 +289,7 @@ async function runSecure(cell: WarmCell, pool: ServerPool): Promise<CellResult> 
     const isOwn = server.name === OWN;
     if (dataset === undefined) continue;
     if (cell.security === "keyless") await enableGate(server, dataset, isOwn ? "keyless" : "key");
+    if (cell.security === "released") await enableGate(server, dataset, "keyless");
     if (cell.security === "gate" && isOwn) await enableGate(server, dataset, "key");
   }
   return await compare(

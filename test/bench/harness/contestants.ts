@@ -13,6 +13,7 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { anyPorts } from "../../../cluster-sim/lab/free-ports.ts";
 import { basicAuthorization } from "../../../nodes/platform/registry-client/http/message.ts";
+import { LAST_RELEASE, unpackRelease } from "../../support/deploy/release.ts";
 import { S3_CREDENTIALS, type S3Server } from "../../support/servers/s3-server.ts";
 import { type Site, THIS_MACHINE } from "../../support/wan/wan-link.ts";
 import { type Address, Exchange, requestHead } from "./exchange.ts";
@@ -29,6 +30,7 @@ export type Started = BenchServer & {
 export type StartedNode = Started & {
   /** Address on which it listens for other nodes. */
   readonly peer: string;
+  readonly ops: string;
 };
 
 type RegistryOptions = {
@@ -42,6 +44,7 @@ type NodePorts = { readonly registry: number; readonly peer: number; readonly op
 
 export const OWN = "meridian";
 export const OWN_AGAIN = "meridian-again";
+const RELEASED = "meridian-released";
 export const DOCKER_REGISTRY = "docker-registry";
 export const BARE = "bare-node-http";
 
@@ -77,7 +80,19 @@ export class ServerPool {
     const command = await this.#serveCommand(name, { registry, peer, ops }, { join: joined, ...keys });
     const started = await this.#start(name, { port: registry, isTls: "tls" in keys }, "/readyz", command);
     nameProfiles(started.pid, name);
-    return { ...started, peer: `${HOST}:${peer}` };
+    return { ...started, peer: `${HOST}:${peer}`, ops: `${HOST}:${ops}` };
+  }
+
+  /** Starts the last release from the git history, as `startNode` starts this one. */
+  async startLastRelease(): Promise<Started> {
+    const program = await unpackRelease(LAST_RELEASE.commit, join(this.folder, "release"));
+    const {
+      registries: [registry = 0],
+      peers: [peer = 0],
+      ops: [ops = 0],
+    } = await anyPorts(1);
+    const [, ...words] = await this.#serveCommand(RELEASED, { registry, peer, ops }, {});
+    return await this.#start(RELEASED, { port: registry }, "/readyz", [program, ...words]);
   }
 
   /** Starts `count` nodes at once. Resolves with their process ids when `/healthz/region` has been green at each. */

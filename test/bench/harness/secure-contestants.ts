@@ -27,6 +27,11 @@ export async function startGatePair(pool: ServerPool): Promise<readonly BenchSer
   return [await pool.startNode(OWN), await pool.startNode("meridian-open")];
 }
 
+/** Both get the same gate. */
+export async function startReleasePair(pool: ServerPool): Promise<readonly BenchServer[]> {
+  return [await pool.startNode(OWN), await pool.startLastRelease()];
+}
+
 /** For the cost of a keyless rule. The second gets a rule with a key. */
 export async function startKeylessPair(pool: ServerPool): Promise<readonly BenchServer[]> {
   return [await pool.startNode(OWN), await pool.startNode("meridian-key")];
