@@ -74,8 +74,17 @@ export function safeText(text: string): string {
 
 /** Names indexes, given by tag or by digest, for a sentence: "the index app:v1". Tagged ones come first. */
 export function describeIndexes(repo: string, indexes: readonly string[]): string {
-  const names = indexes
+  return `the ${indexes.length === 1 ? "index" : "indexes"} ${imageNames(repo, indexes)}`;
+}
+
+/** Says what follows from deleting a signature of these images. */
+export function describeUnsigned(repo: string, images: readonly string[]): string {
+  return `pulls of ${imageNames(repo, images)} get 403 unless another trusted signature remains`;
+}
+
+function imageNames(repo: string, references: readonly string[]): string {
+  return references
     .toSorted((left, right) => Number(left.includes(":")) - Number(right.includes(":")))
-    .map((index) => `${repo}${index.includes(":") ? "@" : ":"}${index}`);
-  return `the ${names.length === 1 ? "index" : "indexes"} ${names.join(", ")}`;
+    .map((reference) => `${repo}${reference.includes(":") ? "@" : ":"}${reference}`)
+    .join(", ");
 }

@@ -29,6 +29,7 @@ import { DescribeSync } from "../registry/cluster/describe-sync.ts";
 import { DescribeUpstreams } from "../registry/cluster/describe-upstreams.ts";
 import { ListUnapplied } from "../registry/cluster/list-unapplied.ts";
 import { LocateMember } from "../registry/cluster/locate-member.ts";
+import { RefusedPulls } from "../registry/cluster/refused-pulls.ts";
 import { ReleaseOrigin } from "../registry/cluster/release-origin.ts";
 import { AwaitFreshness } from "../registry/consistency/await-freshness.ts";
 import { AwaitVersion } from "../registry/consistency/await-version.ts";
@@ -172,6 +173,7 @@ function clusterOperations(parts: Parts) {
     placement: parts.placement,
     copies: parts.copies,
     drain: parts.drain,
+    refusedPulls: new RefusedPulls({ ...members, lists: storage.lists, policy: parts.policy, drain: parts.drain }),
     newNode: parts.newNode,
     changeMember: new ChangeMember({ ...members, accounts, departures }),
     departures,
@@ -227,7 +229,7 @@ function imageWrites(parts: Parts) {
   const restoring = { ...writing, fetchContent, pushManifest };
   return {
     pushManifest,
-    rollbackTag: new RollbackTag({ ...core, pushManifest }),
+    rollbackTag: new RollbackTag({ ...core, pushManifest, gate: parts.security.gate }),
     undelete: new Undelete(restoring),
     undeleteRepository: new UndeleteRepository(restoring),
     listDeleted: new ListDeleted(restoring),

@@ -1,7 +1,7 @@
 import { type Static, Type } from "typebox";
 import { MEMBER_STATUSES } from "../cluster/member.ts";
 import { AdmissionReviewSchema, UnadmittedSchema } from "./admission.ts";
-import { CopiesSchema } from "./copies.ts";
+import { CopiesSchema, RefusedPullsSchema } from "./copies.ts";
 import { PATHS } from "./endpoint.ts";
 import { LateEventsSchema, WebhookStatusSchema } from "./events.ts";
 import { CLOSED, count } from "./fields.ts";
@@ -197,6 +197,9 @@ export const ClusterSchema = Type.Object({
   ),
   unsatisfiableRules: Type.Optional(
     Type.Array(Type.String(), { description: "Replication rules that need more regions than can hold their images." }),
+  ),
+  refusedPulls: Type.Optional(
+    Type.Array(RefusedPullsSchema, { description: "What other regions refuse of the pulls of drained regions." }),
   ),
   pushedBelowUpstreams: Type.Optional(
     Type.Array(Type.String(), {

@@ -45,13 +45,26 @@ export type CopiesJson = Static<typeof CopiesSchema>;
 
 export const LastCopiesQuerySchema = Type.Object({
   nodes: Type.String({ description: "Names of nodes, separated by commas." }),
+  skipCached: Type.Optional(Type.Literal("true", { description: "Leave out the images that came from an upstream." })),
 });
+
+export const RefusedPullsSchema = Type.Object({
+  match: Type.String({ description: "Of the rule that says never." }),
+  regions: Type.Array(Type.String(), { description: "Those that answer 403." }),
+  count: count("Repositories."),
+  repositories: Type.Array(Type.String(), { description: "The first few of them." }),
+});
+export type RefusedPullsJson = Static<typeof RefusedPullsSchema>;
 
 export const LastCopiesSchema = Type.Object({
   count: count("Images with a blob that only these nodes hold."),
   images: Type.Array(Type.String(), { description: "The first few of them." }),
   unreachable: UNREACHABLE,
+  refusedPulls: Type.Optional(
+    Type.Array(RefusedPullsSchema, { description: "What other regions refuse, if these nodes take no traffic." }),
+  ),
 });
+export type LastCopiesJson = Static<typeof LastCopiesSchema>;
 
 export const COPIES_API = {
   count: { method: "GET", path: "/copies", response: CopiesSchema },

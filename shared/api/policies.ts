@@ -45,7 +45,9 @@ const REMOVED_PROTECTIONS = Type.Optional(
 
 const WARNING = Type.Object({ section: Type.String(), message: Type.String() });
 export type PolicyWarningJson = Static<typeof WARNING>;
-const WARNINGS = Type.Optional(Type.Array(WARNING, { description: "Rules that will not do what they say." }));
+const WARNINGS = Type.Optional(
+  Type.Array(WARNING, { description: "Rules that will not do what they say, and pulls that will fail." }),
+);
 
 const RULE = Type.Object({
   number: count("Position in its section, from 1."),

@@ -2,7 +2,13 @@ import { type Static, Type } from "typebox";
 import { CLOSED } from "./fields.ts";
 
 export const RollbackTagSchema = Type.Object(
-  { to: Type.Optional(Type.String({ description: "A digest; by default, the one that the tag pointed to before." })) },
+  {
+    to: Type.Optional(
+      Type.String({
+        description: "A digest; by default, the one that the tag pointed to before. Only with it is a retry safe.",
+      }),
+    ),
+  },
   CLOSED,
 );
 
@@ -11,7 +17,9 @@ export const TagRolledBackSchema = Type.Object({
   tag: Type.String(),
   from: Type.Optional(Type.String({ description: "Absent when a deleted tag was restored." })),
   to: Type.String({ description: "What the tag points to now." }),
-  warning: Type.Optional(Type.String({ description: "The write concern was not met in time." })),
+  warning: Type.Optional(
+    Type.String({ description: "The write concern was not met in time, or a gate blocks the image." }),
+  ),
 });
 
 export const ManifestTagsSchema = Type.Object({ tags: Type.Array(Type.String(), { description: "In byte order." }) });
@@ -19,6 +27,9 @@ export const ManifestTagsSchema = Type.Object({ tags: Type.Array(Type.String(), 
 const ManifestUsesSchema = Type.Object({
   ...ManifestTagsSchema.properties,
   indexes: Type.Array(Type.String(), { description: "Those that it is a part of, by their tags or else by digest." }),
+  signs: Type.Optional(
+    Type.Array(Type.String(), { description: "Under a signature gate, the images that it signs, named likewise." }),
+  ),
   isCache: Type.Optional(Type.Boolean({ description: "The repository caches an upstream." })),
 });
 export type ManifestUsesJson = Static<typeof ManifestUsesSchema>;

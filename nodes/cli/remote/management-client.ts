@@ -33,7 +33,7 @@ const NODES_TRIED_MAX = 10;
 
 type ApiCall<Of extends Endpoint> = InputOf<Of> & CallOptions;
 
-type CallOptions = {
+type CallOptions = Pick<HttpRequest, "isAtMostOnce"> & {
   /** Asks the node to report on a long call. */
   readonly progress?: CountLine;
   /** 1 turns off the retries after 429 and 503. */

@@ -29,8 +29,8 @@ export class Copies {
     return await planPlacement(this.#deps, policy, signal, onRead);
   }
 
-  async lastCopiesOn(nodes: readonly NodeId[], signal: AbortSignal): Promise<LastCopies> {
-    return await findLastCopies(this.#deps, nodes, signal);
+  async lastCopiesOn(nodes: readonly NodeId[], signal: AbortSignal, skipsCached = false): Promise<LastCopies> {
+    return await findLastCopies(this.#deps, nodes, signal, skipsCached);
   }
 
   async stranded(isVisible: (repo: RepositoryName) => boolean, signal: AbortSignal): Promise<StrandedImages> {

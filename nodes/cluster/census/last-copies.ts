@@ -16,6 +16,7 @@ export async function findLastCopies(
   deps: InventoryDeps,
   nodes: readonly NodeId[],
   signal: AbortSignal,
+  skipsCached: boolean,
 ): Promise<LastCopies> {
   const inventory = new Inventory(deps);
   const images: string[] = [];
@@ -24,10 +25,12 @@ export async function findLastCopies(
     const holders = await inventory.holdersOf(blobsIn(page), signal);
     // A blob that nobody reports may be on one of `nodes` that does not answer.
     const isAnyDown = inventory.unreachable.some((node) => nodes.includes(node));
-    const atRisk = page.filter(({ blobs }) =>
-      blobs
-        .map(({ digest }) => holders(digest))
-        .some((all) => (all.length > 0 || isAnyDown) && all.every(({ node }) => nodes.includes(node))),
+    const atRisk = page.filter(
+      ({ blobs, cachedAtMs }) =>
+        !(skipsCached && cachedAtMs !== undefined) &&
+        blobs
+          .map(({ digest }) => holders(digest))
+          .some((all) => (all.length > 0 || isAnyDown) && all.every(({ node }) => nodes.includes(node))),
     );
     count += atRisk.length;
     images.push(...atRisk.slice(0, IMAGES_LISTED_MAX - images.length).map(nameOf));

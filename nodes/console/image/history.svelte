@@ -15,13 +15,16 @@
   const { name, tag, current, mayPush }: Props = $props();
   const query = new Query(() => call(REPOSITORIES_API.history, { params: { name, tag } }));
   const action = new Action();
+  let warning = $state<string>();
 
   async function pointTo(digest: string, button: string) {
     const text = `Every region will serve ${shorten(digest)} under this tag. The history records it as a new move.`;
     await action.run(
-      async () =>
-        (await call(TAGS_API.rollback, { params: { name, tag }, json: { to: digest } })).warning ??
-        `${tag} points to ${shorten(digest)}`,
+      async () => {
+        warning = undefined;
+        ({ warning } = await call(TAGS_API.rollback, { params: { name, tag }, json: { to: digest } }));
+        return `${tag} points to ${shorten(digest)}`;
+      },
       { title: `${button} ${name}:${tag}?`, text, button },
     );
   }
@@ -29,6 +32,9 @@
 
 <Card title="History" hint="of the tag {tag}">
   <Problem text={action.error} />
+  {#if warning}
+    <p class="note warn" role="status">Warning: {warning}.</p>
+  {/if}
   <Loaded {query}>
     {#snippet children({ moves })}
       {const hasConflict = $derived(moves.slice(0, 2).some(({ outcome }) => outcome === "conflict-lost"))}

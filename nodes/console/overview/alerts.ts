@@ -3,6 +3,7 @@ import type { CopiesJson } from "../../../shared/api/copies.ts";
 import type { ConflictsJson } from "../../../shared/api/repositories.ts";
 import { counted, spacedDuration } from "../../../shared/format.ts";
 import { describeLateEvents } from "../../../shared/status/late-events.ts";
+import { describeRefusedPulls } from "../../../shared/status/refused-pulls.ts";
 import { describeTooOld } from "../../../shared/status/too-old.ts";
 import { describeUndialable } from "../../../shared/status/undialable.ts";
 import { isActive, type LagEntry, nameOf } from "./topology.ts";
@@ -23,6 +24,9 @@ const warn = (title: string, text: string): Alert => ({ tone: "warn", title, tex
 export function alertsOf(cluster: ClusterJson, lag: readonly LagEntry[], conflicts: ConflictsJson): readonly Alert[] {
   return [
     ...cluster.members.flatMap((member) => [...ofMember(member, cluster.node, lag)]),
+    ...(cluster.refusedPulls ?? []).map((one) =>
+      bad("A drain makes pulls fail", `Clients have moved, and ${describeRefusedPulls(one)}.`),
+    ),
     ...describeTooOld(cluster.members).map(({ what, why, advice }) => bad(what, `It ${why}. ${advice}.`)),
     ...describeUndialable(cluster.members).map(({ what, advice }) => bad("One-way link", `${what}: ${advice}.`)),
     ...(cluster.copies === undefined ? [] : ofCopies(cluster.copies)),
@@ -55,7 +59,9 @@ function* ofMember(member: MemberJson, self: string, lag: readonly LagEntry[]): 
     yield bad(`${name} is unreachable`, `${self} has not reached it for ${spacedDuration(member.forMs)}.`);
   } else if (cutOff.length > 0) yield warn(`${name} is partly cut off`, `${cutOff.join(", ")} cannot reach it.`);
   if (member.writeRefusal !== undefined) yield bad(`${name} refuses writes`, member.writeRefusal);
-  if (member.drained === true) yield warn(`${name} is drained`, "Load balancers send it no traffic.");
+  if (member.drained !== true) return;
+  const stop = `meridian members drain ${name} --dry-run lists the pulls that fail if it is stopped.`;
+  yield warn(`${name} is drained`, `Load balancers send it no traffic. ${stop}`);
 }
 
 function* ofCopies(copies: CopiesJson): Iterable<Alert> {

@@ -2,10 +2,10 @@
   import { counted } from "../../../shared/format.ts";
   import Dialog from "../ui/dialog.svelte";
   import { shorten } from "../ui/format.ts";
-  import { type Deletion, shortIndexes } from "./deletion.svelte.ts";
+  import { type Deletion, shortIndexes, unsignedText } from "./deletion.svelte.ts";
 
   const { asked, onclose }: { asked: NonNullable<Deletion["asked"]>; onclose: (choice: string) => void } = $props();
-  const { name, tag, digest, tags, indexes, isCache } = $derived(asked);
+  const { name, tag, digest, tags, indexes, signs, isCache } = $derived(asked);
   let isImageChosen = $state(false);
   const choice = $derived(tag === undefined || isImageChosen ? "image" : "tag");
 </script>
@@ -35,6 +35,9 @@
       <p class="muted">
         It can be undeleted until garbage collection takes it. Its signatures stay, and so do the platforms of an index.
       </p>
+    {/if}
+    {#if signs && (choice === "image" || tag?.endsWith(".sig"))}
+      <p class="note bad">This is a signature: {unsignedText(asked)}.</p>
     {/if}
     {#if isCache}
       <p class="note warn">In a cache, a tag comes back only with a pull, if the upstream still has it.</p>

@@ -1,7 +1,7 @@
 <script lang="ts">
   import { DELETED_API } from "../../../shared/api/deleted.ts";
   import { counted } from "../../../shared/format.ts";
-  import { call } from "../api/http.ts";
+  import { apiErrorOf, call } from "../api/http.ts";
   import { Action } from "../state/action.svelte.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
@@ -13,6 +13,9 @@
   import Time from "../ui/time.svelte";
   import { undeleteWarnings } from "./deletion.svelte.ts";
   import Pager from "./pager.svelte";
+
+  const MAY_BE_DONE =
+    "The images may be back all the same. Check the list first, because another Undelete all may undo an earlier delete.";
 
   const { name }: { name: string } = $props();
   // The node reads the whole repository for each answer.
@@ -37,6 +40,15 @@
     return `Restored ${counted(restored, "image")}`;
   }
 
+  async function restoreAll(): Promise<string> {
+    try {
+      return await restore();
+    } catch (cause) {
+      if (!apiErrorOf(cause).isRefusal) warnings = [...warnings, MAY_BE_DONE];
+      throw cause;
+    }
+  }
+
   const undelete = (digest: string) =>
     action.run(() => restore(digest), {
       title: `Undelete ${shorten(digest)}?`,
@@ -45,7 +57,7 @@
     });
 
   const undeleteAll = () =>
-    action.run(restore, {
+    action.run(restoreAll, {
       title: `Undelete ${name}?`,
       text: "Its deleted images come back in every region. Those that were deleted by themselves before the whole repository was, and signatures that were deleted by themselves, do not. If the repository was deleted several times, this undoes one of these deletes, the latest first.",
       button: "Undelete all",

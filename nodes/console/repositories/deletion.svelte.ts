@@ -1,6 +1,6 @@
 import { DELETED_API, type UndeletedJson } from "../../../shared/api/deleted.ts";
 import { type ManifestUsesJson, TAGS_API } from "../../../shared/api/tags.ts";
-import { describeIndexes } from "../../../shared/format.ts";
+import { describeIndexes, describeUnsigned } from "../../../shared/format.ts";
 import { ApiError, apiErrorOf, call } from "../api/http.ts";
 import { Action } from "../state/action.svelte.ts";
 import { shorten } from "../ui/format.ts";
@@ -66,6 +66,10 @@ export class Deletion {
 
 export function shortIndexes({ name, indexes }: Pick<Target & ManifestUsesJson, "name" | "indexes">): string {
   return describeIndexes(name, indexes).split(", ").map(shorten).join(", ");
+}
+
+export function unsignedText({ name, signs = [] }: Pick<Target & ManifestUsesJson, "name" | "signs">): string {
+  return describeUnsigned(name, signs).replaceAll(/[^\s,]+/g, shorten);
 }
 
 export function undeleteWarnings({ images, failed }: UndeletedJson): readonly string[] {

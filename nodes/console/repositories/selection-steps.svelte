@@ -32,7 +32,8 @@
     {/if}
     {#if attaching > 0}
       <p class="note warn">
-        This includes {counted(attaching, "tag")} by which an image has its signature or another attachment.
+        This includes {counted(attaching, "tag")} by which an image has its signature or another attachment. Under a
+        signature gate, pulls of an image that loses its signature fail.
       </p>
     {/if}
     <form method="dialog" class="row end">

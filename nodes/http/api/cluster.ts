@@ -38,7 +38,9 @@ export const CLUSTER_ROUTES: readonly Route[] = [
             name === caller.name || caller.isClusterAdmin() || operations.manageTeamRobots.manages(caller.name, name),
         );
       const pushedBelowUpstreams = await operations.pushedImages.list((repo) => caller.may("pull", repo));
+      const refusedPulls = await operations.refusedPulls.without([], (repo) => caller.may("pull", repo));
       const alarms = {
+        ...(refusedPulls.length > 0 ? { refusedPulls } : {}),
         ...(pushedBelowUpstreams.length > 0 ? { pushedBelowUpstreams } : {}),
         ...(expiringRobots.length > 0 ? { expiringRobots } : {}),
         ...operations.policyAlerts.run(caller.isClusterAdmin()),

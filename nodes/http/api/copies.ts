@@ -16,7 +16,7 @@ export const COPIES_ROUTES: readonly Route[] = [
   }),
   apiRoute(COPIES_API.last, {
     access: "manage",
-    summary: "The images that would lose their last copy with these nodes",
+    summary: "The images that would lose their last copy with these nodes, and the pulls that other regions refuse",
     handle: async ({ query, signal }, { operations }) => {
       const members = (await operations.describeCluster.run(signal)).flatMap(({ node }) => node ?? []);
       const nodes = query.nodes.split(",").map((name) => {
@@ -24,8 +24,18 @@ export const COPIES_ROUTES: readonly Route[] = [
         if (node !== undefined) return node;
         throw new RegistryError("NAME_UNKNOWN", { members }, { message: "no member has this name" });
       });
-      const { count, images, unreachable } = await operations.copies.lastCopiesOn(nodes, signal);
-      return { count, images: [...images], unreachable: [...unreachable] };
+      const { count, images, unreachable } = await operations.copies.lastCopiesOn(
+        nodes,
+        signal,
+        query.skipCached !== undefined,
+      );
+      const refusedPulls = await operations.refusedPulls.without(nodes, () => true);
+      return {
+        count,
+        images: [...images],
+        unreachable: [...unreachable],
+        ...(refusedPulls.length > 0 ? { refusedPulls } : {}),
+      };
     },
   }),
 ];

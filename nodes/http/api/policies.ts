@@ -61,6 +61,7 @@ export const POLICY_ROUTES: readonly Route[] = [
       const exports = await operations.planExports.run(policy, signal, onRead);
       const { coverage, warnings } = await operations.ruleCoverage.run(policy, signal, { onRead });
       const follow = await operations.planFollow.run(policy, signal);
+      const refused = await operations.refusedPulls.warningsOf(operations.policy.current(), policy);
       const removedProtections = operations.applyPolicy.removedBy(policy);
       return {
         images,
@@ -73,7 +74,7 @@ export const POLICY_ROUTES: readonly Route[] = [
         ...(follow.length === 0 ? {} : { follow }),
         ...(coverage.length === 0 ? {} : { coverage }),
         removedProtections,
-        ...warningsJson([...operations.applyPolicy.warningsOf(policy), ...warnings]),
+        ...warningsJson([...refused, ...operations.applyPolicy.warningsOf(policy), ...warnings]),
       };
     },
   }),
@@ -127,20 +128,22 @@ export const POLICY_ROUTES: readonly Route[] = [
 ];
 
 async function apply(
-  { applyPolicy, ruleCoverage }: Operations,
+  { applyPolicy, ruleCoverage, refusedPulls, policy: inForce }: Operations,
   request: ApplyPolicyRequest,
   signal: AbortSignal,
 ): Promise<PolicyAppliedJson> {
+  const before = inForce.current();
   const { version, isChanged, removed, policy } = await applyPolicy.run(request);
   const pending = [...(await applyPolicy.awaitMembers(signal))];
   const { coverage, warnings } = await ruleCoverage.run(policy, signal, { tagsMsMax: APPLY_TAGS_MS_MAX });
+  const refused = await refusedPulls.warningsOf(before, policy);
   return {
     version,
     changed: isChanged,
     pending,
     ...(coverage.length === 0 ? {} : { coverage }),
     ...(removed.length === 0 ? {} : { removedProtections: removed }),
-    ...warningsJson([...applyPolicy.warningsOf(policy), ...warnings]),
+    ...warningsJson([...refused, ...applyPolicy.warningsOf(policy), ...warnings]),
   };
 }
 

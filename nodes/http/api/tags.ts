@@ -16,8 +16,8 @@ export const TAG_ROUTES: readonly Route[] = [
       const repo = parseRepositoryName(pathParam(call, "name"));
       const tag = parseTag(pathParam(call, "tag"));
       const to = json.to === undefined ? undefined : parseDigest(json.to);
-      const { from, digest, degraded } = await operations.rollbackTag.run({ repo, tag, to, actor }, signal);
-      return { name: repo, tag, to: digest, ...defined({ from, warning: degraded }) };
+      const { from, digest, warning } = await operations.rollbackTag.run({ repo, tag, to, actor }, signal);
+      return { name: repo, tag, to: digest, ...defined({ from, warning }) };
     },
   }),
   apiRoute(TAGS_API.ofManifest, {
@@ -34,8 +34,9 @@ export const TAG_ROUTES: readonly Route[] = [
     isScan: true,
     handle: async (call, { operations }) => {
       const repo = parseRepositoryName(pathParam(call, "name"));
-      const uses = await operations.inspectImage.uses(repo, parseDigest(pathParam(call, "digest")));
-      return prefixAbove(operations.policy.current(), repo) === undefined ? uses : { ...uses, isCache: true };
+      const policy = operations.policy.current();
+      const uses = await operations.inspectImage.uses(repo, parseDigest(pathParam(call, "digest")), policy);
+      return prefixAbove(policy, repo) === undefined ? uses : { ...uses, isCache: true };
     },
   }),
   changeApiRoute(TAGS_API.deleteImage, {

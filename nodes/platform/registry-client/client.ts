@@ -13,6 +13,7 @@ import {
   FAULT_STATUSES,
   type HttpRequest,
   type HttpResponse,
+  isFromMeridian,
   isRefusedByStorage,
   protocolFailure,
   resolveLink,
@@ -99,7 +100,8 @@ export class HttpClient {
 }
 
 function isWorthRetrying(request: HttpRequest, response: HttpResponse, attempt: number): boolean {
-  if (BUSY_STATUSES.includes(response.status)) return true;
+  // A load balancer also answers 503 when a node has died with the request.
+  if (BUSY_STATUSES.includes(response.status)) return request.isAtMostOnce !== true || isFromMeridian(response);
   if (request.isRepeatable !== true) return false;
   // Each attempt starts at the registry, which signs a new link.
   return FAULT_STATUSES.includes(response.status) || (attempt === 1 && isRefusedByStorage(request, response));

@@ -13,6 +13,8 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import { isImageConfigMediaType } from "../../../shared/oci/media-types.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
+import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
+import type { Policy } from "../../../shared/policy/policy.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { type ImageConfig, type ImageConfigDeps, readImageConfig } from "./image-config.ts";
@@ -52,10 +54,7 @@ export class InspectImage {
   async hasSignature(repo: RepositoryName, subject: Digest): Promise<boolean> {
     const attached = await new RepositoryGraph(this.#deps.reader.view, repo).attachmentsOf(subject);
     for (const digest of attached.slice(0, LISTED_MAX)) {
-      const manifest = await this.#manifest(repo, digest);
-      if (manifest === undefined || attachmentOf(digest, manifest).kind !== "signature") continue;
-      // cosign gives the bundle of an attestation the same type as that of a signature.
-      if (manifest.annotations?.[PREDICATE_TYPE]?.includes("/cosign/sign/") !== false) return true;
+      if (isSignatureManifest(digest, await this.#manifest(repo, digest))) return true;
     }
     return false;
   }
@@ -83,16 +82,27 @@ export class InspectImage {
   }
 
   /** May read all links of the repository. */
-  async uses(repo: RepositoryName, digest: Digest): Promise<ManifestUsesJson> {
+  async uses(repo: RepositoryName, digest: Digest, policy: Policy): Promise<ManifestUsesJson> {
     const { reader } = this.#deps;
     if ((await reader.manifestLink(repo, digest)) === undefined) {
       throw new RegistryError("MANIFEST_UNKNOWN", { name: repo });
     }
-    const indexes = await Array.fromAsync(new RepositoryGraph(reader.view, repo).ancestorsOf(digest), async (index) => {
-      const tags = await reader.tagsAt(repo, index);
-      return tags.length > 0 ? tags : [index];
+    const graph = new RepositoryGraph(reader.view, repo);
+    const isGated = securityRulesFor(policy, repo).some((rule) => rule.isEnforced && rule.signers !== undefined);
+    const isSignature = isGated && isSignatureManifest(digest, await this.#manifest(repo, digest));
+    const signs = await this.#namesOf(repo, isSignature ? await graph.subjectsOf(digest) : []);
+    const indexes = await this.#namesOf(repo, await Array.fromAsync(graph.ancestorsOf(digest)));
+    return { tags: [...(await reader.tagsAt(repo, digest))], indexes, ...(signs.length === 0 ? {} : { signs }) };
+  }
+
+  /** Names manifests by their tags, or else by digest, and leaves out deleted ones. */
+  async #namesOf(repo: RepositoryName, digests: readonly Digest[]): Promise<string[]> {
+    const { reader } = this.#deps;
+    const names = await Array.fromAsync(digests, async (digest): Promise<readonly string[]> => {
+      const tags = await reader.tagsAt(repo, digest);
+      return tags.length > 0 || (await reader.manifestLink(repo, digest)) === undefined ? tags : [digest];
     });
-    return { tags: [...(await reader.tagsAt(repo, digest))], indexes: indexes.flat() };
+    return names.flat();
   }
 
   async #find(repo: RepositoryName, reference: Reference): Promise<Found | undefined> {
@@ -167,6 +177,12 @@ function attachmentOf(digest: Digest, manifest: Manifest): AttachmentJson {
   const mediaType = artifactTypeOf(manifest) ?? layerType ?? manifest.mediaType;
   const kind = ATTACHMENT_KINDS.find(([pattern]) => pattern.test(mediaType))?.[1] ?? "other";
   return { digest, mediaType, kind, sizeBytes: blobBytesOf(manifest) };
+}
+
+function isSignatureManifest(digest: Digest, manifest: Manifest | undefined): boolean {
+  if (manifest === undefined || attachmentOf(digest, manifest).kind !== "signature") return false;
+  // cosign gives the bundle of an attestation the same type as that of a signature.
+  return manifest.annotations?.[PREDICATE_TYPE]?.includes("/cosign/sign/") !== false;
 }
 
 function platformField({ platform }: Pick<Descriptor, "platform">): { platform?: string } {

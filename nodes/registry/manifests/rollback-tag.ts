@@ -1,4 +1,5 @@
 /** Points a tag back at an earlier manifest. It is a push of that manifest, so every rule for pushes applies. */
+import { isJsonObject } from "../../../shared/encoding/json.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { algorithmOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -9,6 +10,7 @@ import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { CheckedMove } from "../../storage/registers/history.ts";
 import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
 import { expectPushable } from "../policy/cached-names.ts";
+import type { Gate } from "../security/gate/gate.ts";
 import type { Precondition } from "./precondition.ts";
 import type { PushedManifest, PushManifest, PushManifestRequest } from "./push-manifest.ts";
 
@@ -18,12 +20,17 @@ export type RollbackRequest = TagName & {
   readonly actor: string;
 };
 
-export type RolledBack = PushedManifest & { readonly from: Digest | undefined };
+export type RolledBack = {
+  readonly from: Digest | undefined;
+  readonly digest: Digest;
+  readonly warning: string | undefined;
+};
 
 type RollbackTagDeps = SyncBarrierDeps & {
   readonly reader: MetadataReader;
   readonly policy: Pick<PolicyView, "current">;
-  readonly pushManifest: Pick<PushManifest, "run">;
+  readonly pushManifest: Pick<PushManifest, "runQueued">;
+  readonly gate: Pick<Gate, "check">;
 };
 
 export class RollbackTag {
@@ -36,10 +43,10 @@ export class RollbackTag {
   /**
    * Also restores a deleted tag.
    * @throws {RegistryError} `MANIFEST_UNKNOWN` when there is nothing to go back to, or the history may lack it; and as a
-   * conditional push does.
+   * conditional push does. After `UNAVAILABLE` for the write concern, the tag has moved.
    */
   async run({ repo, tag, to, actor }: RollbackRequest, signal: AbortSignal): Promise<RolledBack> {
-    const { reader, policy, pushManifest } = this.#deps;
+    const { reader, policy, gate } = this.#deps;
     expectPushable(policy.current(), repo);
     // The move that is to be undone may have been made at another node a moment ago.
     await catchUpBriefly(this.#deps, signal);
@@ -68,7 +75,34 @@ export class RollbackTag {
             tags: [tag],
             precondition: { oneOf: "any", noneOf: undefined },
           };
-    return { ...(await pushManifest.run(request, signal)), from };
+    const { degraded } = await this.#push(request, { repo, tag, digest: target }, signal);
+    const blocked = await gate.check("manifest", repo, target);
+    const warnings = [
+      degraded ?? [],
+      blocked === undefined ? [] : `pulls of ${repo}:${tag} fail: ${blocked.message}`,
+    ].flat();
+    return { from, digest: target, warning: warnings.length === 0 ? undefined : warnings.join("; ") };
+  }
+
+  /** A refusal after the move has no `Retry-After`, because the same request again would move the tag back. */
+  async #push(
+    request: PushManifestRequest,
+    { repo, tag, digest }: TagName & { readonly digest: Digest },
+    signal: AbortSignal,
+  ): Promise<PushedManifest> {
+    const move = { isCommitted: false };
+    try {
+      return await this.#deps.pushManifest.runQueued(async (commit) => {
+        const committed = await commit(request);
+        move.isCommitted = true;
+        return committed;
+      }, signal);
+    } catch (cause) {
+      if (!move.isCommitted || !(cause instanceof RegistryError)) throw cause;
+      const message = `${repo}:${tag} points to ${digest} now; ${cause.message}`;
+      const hint = `another rollback would undo this one, unless it names the digest: --to ${digest}`;
+      throw new RegistryError(cause.code, { ...(isJsonObject(cause.detail) ? cause.detail : {}), hint }, { message });
+    }
   }
 }
 

@@ -156,7 +156,7 @@ export class ApplyPolicy {
     const { result, token } = await metadata.transact(actor, async (transaction) => {
       const versions = policyVersionsOf(await transaction.document(POLICY, POLICY_NAME));
       if (ifRevision !== undefined && ifRevision !== revisionOf(versions)) {
-        const message = "the policy was changed meanwhile; look at it, and try again";
+        const message = "the policy was changed meanwhile; look at it first";
         throw new RegistryError("UNSUPPORTED", { revision: revisionOf(versions) }, { status: 412, message });
       }
       const [winner] = versions;

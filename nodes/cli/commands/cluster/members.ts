@@ -1,5 +1,4 @@
 import { Argument, type Command } from "commander";
-import type { Static } from "typebox";
 import {
   ASK_THE_NODE,
   MEMBER_ACTIONS,
@@ -7,7 +6,6 @@ import {
   type MemberChangedJson,
   type MemberJson,
 } from "../../../../shared/api/cluster.ts";
-import { COPIES_API, type LastCopiesSchema } from "../../../../shared/api/copies.ts";
 import { formatDuration } from "../../../../shared/format.ts";
 import { linkLabel, versionLabel } from "../../../../shared/status/too-old.ts";
 import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
@@ -18,7 +16,7 @@ import { note, printResult, warn } from "../../terminal/output.ts";
 import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable } from "../../terminal/table.ts";
-import { imageLines } from "./member-alerts.ts";
+import { type FailingPulls, findFailingPulls, type Removal, warnOfFailingPulls } from "./failing-pulls.ts";
 import { reviewAdmission } from "./review-admission.ts";
 
 const COLUMNS: readonly Column[] = [
@@ -49,7 +47,7 @@ export function define(program: Command, session: Session): void {
     )
     .addArgument(new Argument("[action]", "what to do").choices([...MEMBER_ACTIONS]))
     .argument("[node]", "the member's name")
-    .option("--dry-run", "with admit: only list what would be merged")
+    .option("--dry-run", "only list the pulls that would fail, or with admit what would be merged")
     .addHelpText(
       "after",
       examples([
@@ -67,9 +65,11 @@ export function define(program: Command, session: Session): void {
       ) => {
         if (options.dryRun === true) {
           if (action === "admit" && node !== undefined) return await reviewAdmission(node, options, session);
+          const removal = removalOf(action, node);
+          if (removal !== undefined) return await dryRun(removal, options, session);
           throw new CliError({
             exitCode: EXIT.usage,
-            what: "--dry-run works only with `members admit NODE`",
+            what: "--dry-run works only with admit, drain, leave or evict, and a node",
             where: "meridian members",
             hint: "`meridian status` names the nodes that wait for admission",
           });
@@ -111,38 +111,49 @@ function labelsOf({ zone, role, costClass }: MemberJson): string {
   return [zone, role === "full" ? undefined : role, costClass].filter((label) => label !== undefined).join(" ");
 }
 
+function removalOf(action: MemberAction | undefined, node: string | undefined): Removal | undefined {
+  const isRemoval = action === "drain" || action === "leave" || action === "evict";
+  return isRemoval && node !== undefined ? { action, node } : undefined;
+}
+
+async function dryRun(removal: Removal, options: ServerOptions, session: Session): Promise<void> {
+  const found = await findFailingPulls(await findServer(options, session), removal, session.signal);
+  await printResult(session, options.format, { value: { node: removal.node, ...found.json }, text: "" });
+  warnOfFailingPulls(found, session);
+  note(session, options.quiet, "nothing was changed");
+}
+
 async function change(action: MemberAction, node: string, options: ServerOptions, session: Session): Promise<void> {
   const client = await findServer(options, session);
-  const lastCopies = action === "evict" ? await lastCopiesOn(node, client, session) : undefined;
+  const removal = removalOf(action, node);
+  const count = async () => removal && (await unlessUncounted(removal, client, session));
+  // The count reads every image. A drain may be urgent, and is easy to undo, so it does not wait for that.
+  const before = action === "drain" ? undefined : await count();
   const outcome =
     action === "leave"
       ? await leave(node, client, options, session)
       : await client.changeMember({ node, action }, session.signal);
   const state = outcome.drained === undefined ? outcome.status : `${action}ed`;
-  await printResult(session, options.format, { value: { ...outcome, lastCopies }, text: `${node} ${state}\n` });
   if (outcome.confirmed === false) warn(session, `${node} has not confirmed this; it takes effect when it is reached`);
   else note(session, options.quiet, state === "left" ? `${node} has left` : `${node} is ${state} now`);
-  if (lastCopies === undefined) return;
 
-  warn(session, `these images lose their last copy with ${node}; push them again, or admit it if it comes back:`);
-  session.err.write(imageLines(lastCopies));
-  const unasked = lastCopies.unreachable.filter((other) => other !== node);
-  if (unasked.length > 0) warn(session, `copies on ${unasked.join(", ")} could not be counted`);
+  const failing = action === "drain" ? await count() : before;
+  await printResult(session, options.format, { value: { ...outcome, ...failing?.json }, text: `${node} ${state}\n` });
+  if (failing !== undefined) warnOfFailingPulls(failing, session);
 }
 
-/** Returns `undefined` when there are none. A count that fails must not keep an operator from evicting. */
-async function lastCopiesOn(
-  node: string,
+/** A count that fails must not fail the change. */
+async function unlessUncounted(
+  removal: Removal,
   client: ManagementClient,
   session: Session,
-): Promise<Static<typeof LastCopiesSchema> | undefined> {
+): Promise<FailingPulls | undefined> {
   try {
-    const found = await client.request(COPIES_API.last, { query: { nodes: node } }, session.signal);
-    return found.count === 0 ? undefined : found;
+    return await findFailingPulls(client, removal, session.signal);
   } catch (cause) {
     if (!isExplained(cause)) throw cause;
     if (exitCodeOf(cause) !== EXIT.notFound) {
-      warn(session, `cannot tell which images only ${node} has: ${cause.message}`);
+      warn(session, `cannot tell which pulls need ${removal.node}: ${cause.message}`);
     }
     return undefined;
   }

@@ -42,11 +42,12 @@ export function definePurge(gc: Command, timeoutMs: number, session: Session): v
       const result = await client.request(GC_API.purge, { json, attemptsMax: 1 }, session.signal);
       await printResult(session, options.format, { value: result, text: resultText(result) });
       if (result.complete) return;
+      const later = options.trash === true ? "; that also purges whatever is deleted until then" : "";
       throw new CliError({
         exitCode: EXIT.partial,
         what: `the purge is not complete: ${safeText(result.problems.join("; "))}`,
         where: client.host,
-        hint: "run it again when meridian gc status shows every node as on",
+        hint: `run it again when meridian gc status shows every node as on${later}`,
       });
     });
 }

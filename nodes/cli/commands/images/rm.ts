@@ -1,8 +1,9 @@
 import type { Command } from "commander";
 import { DELETED_API } from "../../../../shared/api/deleted.ts";
 import { TAGS_API } from "../../../../shared/api/tags.ts";
-import { counted, describeIndexes } from "../../../../shared/format.ts";
+import { counted, describeIndexes, describeUnsigned } from "../../../../shared/format.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
+import type { Tag } from "../../../../shared/oci/reference.ts";
 import { removeManifest } from "../../../platform/registry-client/referrers.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
@@ -15,7 +16,11 @@ import { tagsOfManifest } from "../tags/provenance.ts";
 
 type RmOptions = OutputOptions & WireOptions & { readonly yes?: true; readonly all?: true };
 /** What is left out, the registry cannot tell. */
-type Uses = { readonly tags?: readonly string[] | undefined; readonly indexes?: readonly string[] };
+type Uses = {
+  readonly tags?: readonly string[] | undefined;
+  readonly indexes?: readonly string[];
+  readonly signs?: readonly string[] | undefined;
+};
 
 const NO_USES: Uses = { tags: [], indexes: [] };
 /** The node answers only when the whole repository is deleted. */
@@ -47,8 +52,10 @@ export function define(program: Command, session: Session): void {
       if (options.all === true) return await removeRepository(managed, options, session);
       if (!image.hasReference) throw nothingNamed(`${text}:latest`);
       const { reference } = image;
-      const uses = reference.kind === "tag" ? NO_USES : await knownUses(managed, reference.digest, session.signal);
-      const { tags, indexes = [] } = uses;
+      const uses = await (reference.kind === "tag"
+        ? usesOfTag(managed, reference.tag, session.signal)
+        : knownUses(managed, reference.digest, session.signal));
+      const { tags, indexes = [], signs } = uses;
       const effects = effectsOf(image, uses);
       if (effects.length > 0) {
         await confirm(session, safeText(`Removing the manifest ${effects.join(", and ")}. Go on?`), options.yes);
@@ -67,10 +74,11 @@ export function define(program: Command, session: Session): void {
           reference.kind === "tag" ? "tag removed" : `manifest and its tags removed${named}`,
         );
       }
+      const undo = `to undo it: meridian undelete ${image.told}`;
       if (indexes.length > 0) {
-        const undo = `to undo it: meridian undelete ${image.told}`;
         warn(session, safeText(`${describeIndexes(image.repo, indexes)} can no longer be pulled whole; ${undo}`));
       }
+      if (signs !== undefined) warn(session, safeText(`${describeUnsigned(image.repo, signs)}; ${undo}`));
       await printResult(session, options.format, {
         value: {
           removed: image.told,
@@ -80,6 +88,14 @@ export function define(program: Command, session: Session): void {
         text: `${image.told}\n`,
       });
     });
+}
+
+/** A tag goes alone, but cosign's older format has a signature only by its tag. */
+async function usesOfTag(managed: ManagedImage, tag: Tag, signal: AbortSignal): Promise<Uses> {
+  if (!/^sha256-[0-9a-f]{64}\.sig$/.test(tag)) return NO_USES;
+  const { client, repo, reference } = managed.image;
+  const found = await unlessFailing(Object.values(EXIT), client.find(repo, reference, signal));
+  return { ...NO_USES, signs: found && (await knownUses(managed, found.digest, signal)).signs };
 }
 
 /** Another registry's answer at a path of our API must not pass for "no other tags". */
@@ -92,7 +108,7 @@ async function knownUses(managed: ManagedImage, digest: Digest, signal: AbortSig
   // Nodes before 0.2.0 know only the tags.
   if (uses === undefined) return { tags: await tagsOfManifest(managed, digest, signal) };
   // A cache fetches the manifest again for the next pull of the index.
-  return { tags: uses.tags, indexes: uses.isCache === true ? [] : uses.indexes };
+  return { tags: uses.tags, indexes: uses.isCache === true ? [] : uses.indexes, signs: uses.signs };
 }
 
 /** Returns what goes or breaks with a manifest, besides the tag that the user has named. */
@@ -141,7 +157,8 @@ async function removeRepository({ client, image }: ManagedImage, options: RmOpti
   await printResult(session, options.format, { value: { removed: where, ...removed }, text: `${where}\n` });
   if (removed.kept === 0) return;
   const what = "images that were pushed meanwhile are still there";
-  throw new CliError({ exitCode: EXIT.partial, what, where, hint: "run the command again" });
+  const hint = `meridian tags ${where} lists them; run the command again only if they are to go too`;
+  throw new CliError({ exitCode: EXIT.partial, what, where, hint });
 }
 
 function countsOf({ manifests, tags }: { readonly manifests: number; readonly tags: number }): string {

@@ -5,6 +5,7 @@ import { isTag, type Tag } from "../../../../shared/oci/reference.ts";
 import { byTag } from "../../../platform/registry-client/registry-client.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findImage } from "../../remote/registry-image.ts";
+import { withRetryHint } from "../../remote/retry-hint.ts";
 import { usageError } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -20,7 +21,9 @@ export function define(program: Command, session: Session): void {
       const tags = words.map(parseTagWord);
       const { client, repo, reference, name } = await findImage(text, options, session);
       const manifest = await client.manifest(repo, reference, session.signal);
-      for (const tag of tags) await client.putManifest(repo, byTag(tag), manifest, session.signal);
+      const source = formatImageName({ ...name, tag: undefined, digest: manifest.digest });
+      const hint = `some tags may have moved; to repeat it with the same image: meridian tag ${source} ${tags.join(" ")}`;
+      for (const tag of tags) await withRetryHint(hint, client.putManifest(repo, byTag(tag), manifest, session.signal));
 
       const images = tags.map((tag) => formatImageName({ ...name, tag, digest: manifest.digest }));
       const value = { digest: manifest.digest, images };

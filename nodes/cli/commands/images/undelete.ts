@@ -3,6 +3,7 @@ import { DELETED_API, type DeletedImagesJson, type UndeletedJson } from "../../.
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
 import { SHORT_DIGEST } from "../../remote/registry-image.ts";
+import { withRetryHint } from "../../remote/retry-hint.ts";
 import { CliError, EXIT, unlessFailing } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
@@ -44,7 +45,8 @@ export function define(program: Command, session: Session): void {
 
       const reference = short === undefined ? (target.digest ?? target.tag) : await wholeDigest(target, session);
       if (reference === undefined) await confirm(session, `Restore the deleted images of ${repo}?`, options.yes);
-      const undeleted = await undelete(managed, reference, session);
+      const restoring = undelete(managed, reference, session);
+      const undeleted = await (reference === undefined ? withRetryHint(restHint(text), restoring) : restoring);
       const hasOthers =
         reference === undefined && undeleted.failed.length === 0 && (await hasDeleted(managed, session));
       await printUndeleted(managed, { undeleted, hasOthers }, options, session);
@@ -104,7 +106,9 @@ async function undelete(
   const params = { name: image.repo };
   let last: string | undefined;
   do {
-    const page = await client.request(DELETED_API.undelete, { params, json: { reference, last } }, signal);
+    // The first page chooses the delete that is undone, and `last` keeps the others to that one.
+    const call = { params, json: { reference, last }, isAtMostOnce: reference === undefined && last === undefined };
+    const page = await client.request(DELETED_API.undelete, call, signal);
     all.images.push(...page.images);
     all.failed.push(...page.failed);
     last = page.next;
@@ -139,7 +143,11 @@ async function printUndeleted(
   });
   if (failed.length === 0) return;
   const what = `${failed.length} of ${failed.length + images.length} images failed`;
-  throw new CliError({ exitCode: EXIT.partial, what, where, hint: LIST_HINT });
+  throw new CliError({ exitCode: EXIT.partial, what, where, hint: restHint(where) });
+}
+
+function restHint(repository: string): string {
+  return `the same command again may undo an earlier rm --all; first see what is still deleted: meridian undelete ${repository} --list`;
 }
 
 function summaryOf(images: UndeletedJson["images"]): string {

@@ -2,6 +2,7 @@ import type { Command } from "commander";
 import { POLICIES_API, type PolicyAppliedJson } from "../../../../shared/api/policies.ts";
 import type { ServerOptions } from "../../options.ts";
 import { examples } from "../../options.ts";
+import { withRetryHint } from "../../remote/retry-hint.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -44,9 +45,13 @@ export function defineRollback(parent: Command, session: Session): void {
     )
     .action(async (selector: string | undefined, options: ApplyOptions) => {
       const client = await PolicyClient.open(options, session);
-      const { text, version } = await client.version(selector ?? "previous");
+      const earlier = await client.version(selector ?? "previous");
+      const { text, version } = earlier;
+      const server = options.server === undefined ? "" : ` --server ${options.server}`;
+      const hint = `look at the policy, which may have changed; repeat this only with the version: meridian policy rollback ${selectorOf(earlier)}${server}`;
       const json = { version: selector, ifRevision: client.state.revision };
-      const send = async () => await client.api.request(POLICIES_API.rollback, { json }, session.signal);
+      const send = async () =>
+        await withRetryHint(hint, client.api.request(POLICIES_API.rollback, { json }, session.signal));
       await change(client, { text, question: `Go back to version ${version}?`, send }, options, session);
     });
 }

@@ -1,10 +1,12 @@
 import { type Command, InvalidArgumentError } from "commander";
 import { TAGS_API } from "../../../../shared/api/tags.ts";
+import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import { parseDigest } from "../../../../shared/oci/digest.ts";
 import type { OutputOptions, WireOptions } from "../../options.ts";
 import { examples, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
 import { exactName, findImage } from "../../remote/registry-image.ts";
+import { withRetryHint } from "../../remote/retry-hint.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -35,7 +37,9 @@ export function define(program: Command, session: Session): void {
         options.to === undefined ? undefined : (await findImage(`${text}@${options.to}`, options, session)).name.digest;
       const params = { name: image.repo, tag: image.reference.tag };
       // After a 503 for the write concern the tag has moved, and another attempt would move it back.
-      const value = await client.request(TAGS_API.rollback, { params, json: { to }, attemptsMax: 1 }, session.signal);
+      const call = { params, json: { to }, attemptsMax: 1, isAtMostOnce: to === undefined };
+      const request = client.request(TAGS_API.rollback, call, session.signal);
+      const value = await withRetryHint((detail) => retryHint(text, to ?? movedTo(detail)), request);
       const name = exactName(image, parseDigest(value.to));
       note(
         session,
@@ -45,6 +49,17 @@ export function define(program: Command, session: Session): void {
       if (value.warning !== undefined) warn(session, safeText(value.warning));
       await printResult(session, options.format, { value: { image: name, ...value }, text: `${name}\n` });
     });
+}
+
+/** Only the refusal for the write concern has these fields. */
+function movedTo(detail: unknown): string | undefined {
+  return isJsonObject(detail) && "required" in detail ? String(detail["digest"]) : undefined;
+}
+
+function retryHint(image: string, target: string | undefined): string {
+  return target === undefined
+    ? `the tag may have moved, and another rollback would undo that; go on only with --to, after meridian history ${image}`
+    : `a rollback without --to could undo this one; this is safe to repeat: meridian rollback ${image} --to ${target}`;
 }
 
 function digestArgument(text: string): string {

@@ -22,6 +22,8 @@ export type HttpRequest = {
   readonly scopes?: readonly string[];
   /** Carrying it out twice does no harm, so it is also retried after one of `FAULT_STATUSES`. */
   readonly isRepeatable?: boolean;
+  /** A second attempt would do something else, so only a node's own refusal is retried, and no broken connection. */
+  readonly isAtMostOnce?: boolean;
   /** Maximum number of attempts; five when it is left out. */
   readonly attemptsMax?: number;
   /** Requests with the same number are pipelined on one connection to each origin. Others take any that is free. */

@@ -53,7 +53,7 @@ export class Transport {
     const target = { origin: url.origin, path: `${url.pathname}${url.search}`, method, headers: headersOf(request) };
     const pipelined = request.connection === undefined ? {} : { blocking: false };
     // A server may close an idle connection just as a request is written to it. That is worth one more attempt.
-    const mayBeStale = !closesConnections && this.#connected.has(url.origin);
+    const mayResend = !closesConnections && request.isAtMostOnce !== true && this.#connected.has(url.origin);
     for (let isResent = false; ; isResent = true) {
       const body = await openBody(request.body);
       try {
@@ -62,7 +62,7 @@ export class Transport {
         this.#connected.set(url.origin, true);
         return { ...responseOf(url, data, explain), isResent };
       } catch (cause) {
-        if (isResent || !mayBeStale || !isConnectionReset(cause)) throw explain(cause);
+        if (isResent || !mayResend || !isConnectionReset(cause)) throw explain(cause);
       }
     }
   }

@@ -1,0 +1,88 @@
+/** Finds the repositories whose clients a change brings up against a `never`. It reads names only, and asks no peer. */
+import type { RefusedPullsJson } from "../../../shared/api/copies.ts";
+import type { PolicyWarningJson } from "../../../shared/api/policies.ts";
+import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
+import { isBelievedAlive, isOfCluster } from "../../../shared/cluster/member.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { isNever, neverRuleFor } from "../../../shared/policy/evaluate.ts";
+import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
+import { describeRefusedPulls } from "../../../shared/status/refused-pulls.ts";
+import type { Drain } from "../../cluster/membership/drain.ts";
+import type { Membership } from "../../cluster/membership/membership.ts";
+import type { Lists } from "../../storage/reader/lists.ts";
+
+const PAGE_REPOSITORIES = 500;
+const LISTED_MAX = 10;
+
+type RefusedPullsDeps = {
+  readonly lists: Pick<Lists, "repositories">;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly membership: Pick<Membership, "members">;
+  readonly drain: Pick<Drain, "isDrained">;
+};
+
+export class RefusedPulls {
+  readonly #deps: RefusedPullsDeps;
+
+  constructor(deps: RefusedPullsDeps) {
+    this.#deps = deps;
+  }
+
+  /** What the other regions refuse of the pulls that `nodes`, and the nodes that are drained already, would serve. */
+  async without(nodes: readonly NodeId[], isVisible: (repo: RepositoryName) => boolean): Promise<RefusedPullsJson[]> {
+    const { membership, drain } = this.#deps;
+    const policy = this.#deps.policy.current();
+    const members = membership.members().filter(({ status }) => isOfCluster(status));
+    const gone = members.filter(({ node }) => nodes.includes(node) || drain.isDrained(node));
+    const serving = regionsOf(members.filter((one) => isBelievedAlive(one.status) && !gone.includes(one)));
+    const emptied = regionsOf(gone).filter((region) => !serving.includes(region));
+    if (emptied.length === 0) return [];
+    return await this.#find(policy, (repo) =>
+      isVisible(repo) && emptied.some((region) => !isNever(policy, repo, region)) ? serving : [],
+    );
+  }
+
+  /** The pulls that work under `before` and fail under `after`, apart from those that a gate or retention ends. */
+  async warningsOf(before: Policy, after: Policy): Promise<PolicyWarningJson[]> {
+    if (before === after || before.isUnknown) return [];
+    const regions = regionsOf(this.#deps.membership.members().filter(({ status }) => isOfCluster(status)));
+    const refused = await this.#find(after, (repo) => regions.filter((region) => !isNever(before, repo, region)));
+    const removed = before.upstreams.filter((old) => !after.upstreams.some(({ prefix }) => prefix === old.prefix));
+    return [
+      ...refused.map((one) => ({ section: "replication", message: `with this change, ${describeRefusedPulls(one)}` })),
+      ...removed.map(({ prefix }) => ({
+        section: "upstreams",
+        message: `with this change, pulls of ${prefix}/** get 404 unless the image is cached`,
+      })),
+    ];
+  }
+
+  /** Groups by rule, and by the regions that refuse among those where the repository is `askedFor`. */
+  async #find(policy: Policy, askedFor: (repo: RepositoryName) => readonly Region[]): Promise<RefusedPullsJson[]> {
+    if (policy.isUnknown || policy.neverRules.length === 0) return [];
+    const groups = new Map<string, RefusedPullsJson>();
+    for (let after: RepositoryName | undefined; ; ) {
+      const page = await this.#deps.lists.repositories({ after, limit: PAGE_REPOSITORIES });
+      for (const repo of page) {
+        const byRule = Map.groupBy(askedFor(repo), (region) => neverRuleFor(policy, repo, region)?.match.pattern);
+        for (const [match, regions] of byRule) {
+          if (match === undefined) continue;
+          const group = groups.getOrInsert(`${match} ${regions.join()}`, {
+            match,
+            regions,
+            count: 0,
+            repositories: [],
+          });
+          group.count += 1;
+          if (group.count <= LISTED_MAX) group.repositories.push(repo);
+        }
+      }
+      if (page.length < PAGE_REPOSITORIES) return [...groups.values()];
+      after = page.at(-1);
+    }
+  }
+}
+
+function regionsOf(members: readonly { readonly region: Region }[]): readonly Region[] {
+  return [...new Set(members.map(({ region }) => region))].toSorted();
+}

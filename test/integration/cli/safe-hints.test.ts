@@ -1,0 +1,121 @@
+/** A command that a second run would undo is sent once, and its hints never advise that run. */
+import { once } from "node:events";
+import { createServer, request } from "node:http";
+import { afterAll, expect, test } from "vitest";
+import { named } from "../../simulation/policy/repository.ts";
+import { jsonOf } from "../../support/clients/registry-client.ts";
+import { reservedPort } from "../../support/reserved-port.ts";
+import { GatedCluster } from "../../support/security/gated-cluster.ts";
+
+const cluster = await GatedCluster.create();
+afterAll(async () => await cluster[Symbol.asyncDispose]());
+const eu = await cluster.add("eu");
+const [good, bad] = [named("good"), named("bad")];
+const LOSSES = ["a reset", 502, 503, 504, "a timeout"] as const;
+
+/** A load balancer that passes every request on, and loses the answer to the first one whose path ends in `suffix`. */
+async function losing(suffix: string, loss: (typeof LOSSES)[number]) {
+  let isLost = false;
+  const server = createServer((asked, answer) => {
+    const { method, url: path = "", headers } = asked;
+    const passed = request(`http://${eu.registry}`, { method, path, headers, agent: false }, (got) => {
+      if (isLost || !path.endsWith(suffix)) return void got.pipe(answer.writeHead(got.statusCode ?? 502, got.headers));
+      isLost = true;
+      got.resume();
+      if (loss === "a reset") answer.destroy();
+      else if (loss !== "a timeout") answer.writeHead(loss).end();
+    });
+    asked.pipe(passed);
+  });
+  const port = await reservedPort();
+  await once(server.listen(port, "127.0.0.1"), "listening");
+  return {
+    address: `127.0.0.1:${port}`,
+    flags: loss === "a timeout" ? " --timeout 2s" : "",
+    [Symbol.dispose]: () => server.close().closeAllConnections(),
+  };
+}
+
+function hintOf({ err }: { readonly err: string }): string {
+  return /try: +(.*)/.exec(err)?.[1] ?? "";
+}
+
+/** Types the command that the hint ends with. */
+async function follow(failed: { readonly err: string }) {
+  return await cluster.type(hintOf(failed).split("meridian ").at(-1) ?? "");
+}
+
+async function release(repo: string): Promise<void> {
+  for (const manifest of [good, bad]) await eu.client.pushManifest(repo, "live", manifest);
+}
+
+async function digestOf(image: string): Promise<string> {
+  return (await cluster.type(`digest ${image}`)).out.trim();
+}
+
+test.for(LOSSES)("a rollback whose answer is lost to %s stays, and says to look at the history", async (loss) => {
+  const repo = `lost-${LOSSES.indexOf(loss)}`;
+  await release(repo);
+  using front = await losing("/rollback", loss);
+
+  const failed = await cluster.type(`rollback ${front.address}/${repo}:live${front.flags}`);
+
+  expect(hintOf(failed)).toMatch(/another rollback would undo.*--to.*meridian history/);
+  expect((await follow(failed)).exitCode).toBe(0);
+  await expect.poll(async () => await digestOf(`${repo}:live`)).toBe(good.digest);
+});
+
+test.for(["a reset", 503, 504] as const)("an undelete whose answer is lost to %s undoes one delete", async (loss) => {
+  const repo = `twice-${LOSSES.indexOf(loss)}`;
+  for (const [tag, manifest] of Object.entries({ old: bad, new: good })) {
+    await eu.client.pushManifest(repo, tag, manifest);
+    await cluster.type(`rm ${repo} --all --yes`);
+  }
+  using front = await losing("/undelete", loss);
+
+  const failed = await cluster.type(`undelete ${front.address}/${repo}`);
+
+  expect(hintOf(failed)).toContain("may undo an earlier rm --all");
+  expect((await follow(failed)).out).toContain(bad.digest.slice(0, 19));
+  expect(jsonOf(await eu.client.get(`/v2/${repo}/tags/list`))).toMatchObject({ tags: ["new"] });
+});
+
+test.for(["a reset", 504] as const)("a policy rollback whose answer is lost to %s names its version", async (loss) => {
+  for (const match of ["good", "bad"]) await cluster.apply({ immutable: [{ match }] });
+  using front = await losing("/policies/rollback", loss);
+
+  const failed = await cluster.type(`policy rollback --server ${front.address}`);
+
+  expect((await follow(failed)).out).toContain("is in force already");
+  expect((await cluster.type("policy show")).out).toContain('"good"');
+});
+
+test("a tag that is repeated as its hint says promotes the same image, although the source has moved", async () => {
+  await eu.client.pushManifest("promoted", "staging", good);
+  using front = await losing("/manifests/prod", "a timeout");
+
+  const failed = await cluster.type(`tag ${front.address}/promoted:staging prod${front.flags}`);
+  await eu.client.pushManifest("promoted", "staging", bad);
+
+  expect((await follow(failed)).exitCode).toBe(0);
+  expect(await digestOf("promoted:prod")).toBe(good.digest);
+});
+
+test("under an unmet write concern, a rollback says that the tag has moved, and how to wait again", async () => {
+  const us = await cluster.add("us");
+  await expect.poll(async () => (await cluster.type("status")).out).toContain("2 of 2 nodes");
+  await Promise.all([release("prod/app"), release("prod/api")]);
+  await cluster.apply({ replication: [{ match: "prod/**", writeConcern: { regions: 2, timeout: "1s" } }] });
+  await us.stop();
+
+  const failed = await cluster.type("rollback prod/app:live");
+  const answer = await eu.client.send("POST", "/api/v1/repositories/prod/api/tags/live/rollback", { body: "{}" });
+
+  expect(failed).toMatchObject({ exitCode: 8, err: expect.stringContaining(`points to ${good.digest} now`) });
+  expect(await follow(failed)).toMatchObject({ exitCode: 8, err: expect.stringContaining("write concern not met") });
+  expect(await digestOf("prod/app:live")).toBe(good.digest);
+  expect([answer.status, answer.headers["retry-after"]]).toEqual([503, undefined]);
+  expect(jsonOf(answer)).toMatchObject({
+    errors: [{ detail: { digest: good.digest, required: 2, hint: expect.stringContaining(`--to ${good.digest}`) } }],
+  });
+});
