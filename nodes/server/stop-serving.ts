@@ -28,6 +28,8 @@ type Serving = {
 export async function stopServing({ node, http, peers, store }: Serving, graceMs: number): Promise<void> {
   const endMs = performance.now() + graceMs;
   const leftMs = (): number => Math.max(0, Math.ceil(endMs - performance.now()));
+  const withinGrace = async (sent: Promise<void> | undefined): Promise<void> =>
+    await Promise.race([sent, sleep(leftMs(), undefined, { ref: false })]);
   http.announceStop();
   node.announceStop();
   const hasPeers = node.operations.clusterView
@@ -35,13 +37,12 @@ export async function stopServing({ node, http, peers, store }: Serving, graceMs
     .some(({ isSelf, reachability }) => !isSelf && reachability === "reachable");
   if (hasPeers) await sleep(http.noticeLeftMs(Math.min(NOTICE_MS_MAX, graceMs * NOTICE_SHARE)));
   await node.finishPushes(leftMs());
-  const downloadsMs = (): number => Math.min(http.rangedDownloads.leftMs(), leftMs());
-  while (downloadsMs() > 0) await sleep(downloadsMs());
+  await withinGrace(http.rangesSent());
   const requestsMs = Math.max(REQUESTS_MS_MIN, leftMs());
   // A write outlives its client, and would wait beyond the grace for a bucket that is down.
   using _ = setTimeout(() => store.disconnect?.(), requestsMs);
   await http.stop(requestsMs);
-  await Promise.race([peers?.blobsSent(), sleep(leftMs(), undefined, { ref: false })]);
+  await withinGrace(peers?.blobsSent());
   await peers?.stop(PEER_GRACE_MS);
   store.disconnect?.();
 }

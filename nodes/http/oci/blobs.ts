@@ -4,6 +4,7 @@ import {
   formatContentRange,
   formatUnsatisfiedRange,
   parseRange,
+  type RequestedRange,
 } from "../../../shared/oci/byte-range.ts";
 import { type Digest, parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -23,6 +24,8 @@ import { isOllama, withOllamaLocation } from "./ollama.ts";
 const CACHE_CONTROL = "max-age=31536000";
 /** Each range of a blob that is elsewhere costs a round trip. For more ranges than this, the blob is fetched. */
 const REMOTE_RANGES_MAX = 16;
+/** A smaller range is taken for the read of a lazy runtime, which a stop does not wait for. */
+const PIECE_BYTES_MIN = 128 * 1024;
 
 export async function getBlob(call: Call, deps: HandlerDeps): Promise<Reply> {
   const { operations } = deps;
@@ -33,10 +36,10 @@ export async function getBlob(call: Call, deps: HandlerDeps): Promise<Reply> {
   const isPartial = ranges > 0 && ranges <= REMOTE_RANGES_MAX;
   const plan = { isPull: true, signal: call.signal, firstSpan: (size: number) => firstSpanOf(call, digest, size) };
   const options = { caller: call.caller, plan, isPartial, isInspecting: ranges > 0 || isInspecting(call) };
-  const blob = await operations.pullBlob.run(repo, digest, call.signal, options);
-  const reply = replyWith(blob, digest, call);
-  const span = ranges === 1 ? plan.firstSpan(blob.size) : undefined;
-  if (span !== undefined) deps.rangedDownloads.note(span, blob.size);
+  const opened = await operations.pullBlob.run(repo, digest, call.signal, options);
+  const asked = parseRange(rangeOf(call, digest), opened.size);
+  const blob = isPiece(asked, opened.size) ? withOnClose(opened, deps.rangedDownloads.begin(digest, true)) : opened;
+  const reply = replyWith(blob, asked, digest, call);
   // S3 answers a request for several ranges with the whole object.
   const isServedHere = blob.url === undefined || ranges > 1;
   // A stream closes the blob when it ends; other bodies don't need it any more.
@@ -124,13 +127,26 @@ function firstSpanOf(call: Call, digest: Digest, size: number): ByteSpan | undef
   return asked.kind === "whole" ? { start: 0, end: size } : asked.spans[0];
 }
 
-function replyWith(blob: PulledBlob, digest: Digest, call: Call): Reply {
+/** Reports whether the request looks like one of a download in ranges that has more to come. */
+function isPiece(asked: RequestedRange, size: number): boolean {
+  const [span, ...others] = asked.kind === "partial" ? asked.spans : [];
+  return span !== undefined && others.length === 0 && span.end < size && span.end - span.start >= PIECE_BYTES_MIN;
+}
+
+function withOnClose(blob: PulledBlob, onClose: () => void): PulledBlob {
+  const close = async (): Promise<void> => {
+    onClose();
+    await blob.close();
+  };
+  return { ...blob, close };
+}
+
+function replyWith(blob: PulledBlob, asked: RequestedRange, digest: Digest, call: Call): Reply {
   const headers = headersOf(digest, blob.source);
   const precondition = evaluateConditions(call.headers, digest);
   if (precondition === "failed") return replyToError(preconditionFailed(digest));
   if (precondition === "not-modified") return emptyReply(304, headers);
 
-  const asked = parseRange(rangeOf(call, digest), blob.size);
   switch (asked.kind) {
     case "whole":
       return wholeReply(blob, headers);

@@ -7,6 +7,7 @@ import { formatHostPort, type HostPort } from "../../../shared/host-port.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
+import type { RunningReads } from "../../cluster/transfer/outbound/running-reads.ts";
 import type { Health } from "../../node.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
@@ -14,7 +15,6 @@ import type { Principal } from "../auth/principal.ts";
 import type { Reply } from "../response/reply.ts";
 import type { SingleSignOn } from "../sso/single-sign-on.ts";
 import type { Forwarder } from "./forwarder.ts";
-import type { RangedDownloads } from "./ranged-downloads.ts";
 import type { RegionChecks } from "./region-checks.ts";
 import type { RequestBody } from "./request-body.ts";
 import type { RequestSource } from "./request-source.ts";
@@ -57,7 +57,7 @@ export type HandlerDeps = {
   readonly forwarder: Forwarder;
   readonly health: () => Health;
   readonly regionChecks: RegionChecks;
-  readonly rangedDownloads: RangedDownloads;
+  readonly rangedDownloads: RunningReads;
   readonly registryAddress: () => HostPort;
   /** `advertise.shared`, if it is set. */
   readonly sharedUrl?: string | undefined;

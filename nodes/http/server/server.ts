@@ -24,6 +24,7 @@ import {
   REQUEST_TARGET_LENGTH_MAX,
   STOP_GRACE_MS_MAX,
 } from "../../../shared/limits.ts";
+import { RunningReads } from "../../cluster/transfer/outbound/running-reads.ts";
 import type { Health } from "../../node.ts";
 import type { HttpGet } from "../../ports/http-get.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -34,7 +35,6 @@ import { Authenticator } from "../auth/authenticator.ts";
 import type { HandlerDeps, Listener, RenderedMetrics } from "../request/call.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
 import { Forwarder, type MutualTls } from "../request/forwarder.ts";
-import { RangedDownloads } from "../request/ranged-downloads.ts";
 import { RegionChecks } from "../request/region-checks.ts";
 import { RequestSources } from "../request/request-source.ts";
 import { ROUTES } from "../routes.ts";
@@ -91,7 +91,8 @@ export type Http = {
   readonly announceStop: () => void;
   /** Returns how much of `noticeMs` a balancer that polls `/healthz/region` still needs to see it red; 0 without one. */
   readonly noticeLeftMs: (noticeMs: number) => number;
-  readonly rangedDownloads: Pick<RangedDownloads, "leftMs">;
+  /** Resolves when the blobs that clients are downloading in ranges now are no longer requested. */
+  readonly rangesSent: () => Promise<void>;
   /** Takes no more connections, gives requests under way `graceMs`, then closes. A second call does nothing. */
   readonly stop: (graceMs?: number) => Promise<void>;
 };
@@ -129,7 +130,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     ...(await openLogins(deps)),
     health: () => (isStopping ? stoppingHealth(deps.health()) : deps.health()),
     regionChecks: new RegionChecks(deps.clock),
-    rangedDownloads: new RangedDownloads(deps.clock),
+    rangedDownloads: new RunningReads(deps.timers.after),
     registryAddress: () => registryAddress,
     renderMetrics: deps.renderMetrics,
     labControlPort: deps.labControlPort,
@@ -179,7 +180,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     health,
     announceStop,
     noticeLeftMs,
-    rangedDownloads,
+    rangesSent: async () => await rangedDownloads.ended(),
     stop,
   };
 }

@@ -2,6 +2,7 @@ import type { BlobsHandlers } from "../../../proto/gen/meridian/v1/Blobs.ts";
 import type { Chunk } from "../../../proto/gen/meridian/v1/Chunk.ts";
 import { encodeVersionVector } from "../../../shared/crdt/version-vector.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
+import type { RunningReads } from "../../cluster/transfer/outbound/running-reads.ts";
 import { batchRequestFromMessage } from "../codec/batch.ts";
 import {
   bandwidthRequestFromMessage,
@@ -19,7 +20,6 @@ import { storeCheckRequestFromMessage } from "../codec/store-check.ts";
 import { upstreamAnswerToMessage, upstreamQuestionFromMessage } from "../codec/upstream-questions.ts";
 import type { Answers } from "./answers.ts";
 import { chunkSink } from "./chunk-sink.ts";
-import type { RunningReads } from "./running-reads.ts";
 
 export function blobService(answers: Answers, reads: RunningReads): BlobsHandlers {
   return {
@@ -42,7 +42,7 @@ export function blobService(answers: Answers, reads: RunningReads): BlobsHandler
     }),
     Read: answers.stream((calls, request, signal) => {
       const { digest, offset, options } = readRequestFromMessage(request);
-      reads.add(digest, options.isPiece === true, signal);
+      signal.addEventListener("abort", reads.begin(digest, options.isPiece === true), { once: true });
       return chunksOf(calls.readBlob(digest, offset, signal, options));
     }, chunkSink),
     ReadBatch: answers.stream(

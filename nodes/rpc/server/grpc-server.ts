@@ -5,6 +5,7 @@
 import type { Socket } from "node:net";
 import { logVerbosity, Server, ServerCredentials, type ServerOptions, setLogVerbosity } from "@grpc/grpc-js";
 import { RPC_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";
+import { RunningReads } from "../../cluster/transfer/outbound/running-reads.ts";
 import type { Proto } from "../codec/load-proto.ts";
 import { Answers, type AnswersDeps } from "./answers.ts";
 import { blobService } from "./blob-service.ts";
@@ -12,7 +13,6 @@ import { CallLimits } from "./call-limits.ts";
 import { controlService } from "./control-service.ts";
 import { HealthService } from "./health-service.ts";
 import { metadataService } from "./metadata-service.ts";
-import { RunningReads } from "./running-reads.ts";
 
 export type GrpcServerDeps = Omit<AnswersDeps, "readNodeInfo"> & {
   readonly proto: Proto;
@@ -45,7 +45,7 @@ export function createGrpcServer({ proto, isReady = () => true, ...deps }: GrpcS
   setLogVerbosity(logVerbosity.NONE);
   const readNodeInfo = proto.control.Greet.requestType.deserialize;
   const answers = new Answers({ ...deps, readNodeInfo });
-  const reads = new RunningReads();
+  const reads = new RunningReads((delayMs, callback) => setTimeout(callback, delayMs).unref());
   const health = new HealthService(["meridian.v1.Control", "meridian.v1.Metadata", "meridian.v1.Blobs"], isReady);
 
   const server = new Server({ ...OPTIONS, interceptors: [new CallLimits(deps.telemetry).intercept] });

@@ -1,8 +1,10 @@
 /** Two nodes of a region under mutual TLS, of which one stops or leaves. */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
+import { NEXT_PIECE_MS } from "../../../nodes/cluster/transfer/outbound/running-reads.ts";
 import { createGrpc } from "../../../nodes/rpc/grpc.ts";
 import { startPeerServer } from "../../../nodes/rpc/server/server.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
@@ -61,19 +63,43 @@ test("a push that began on a stopping node ends through its sibling, and an unus
   await stopped;
 });
 
-test("a download in ranges that began on a stopping node may request its rest", async () => {
+/** Returns a function that requests a range of one of `layers`. */
+async function pushForRanges({ client, registry }: ConfiguredNode, ...layers: readonly ReturnType<typeof layer>[]) {
+  const settings = config("ranged");
+  for (const { bytes } of [...layers, settings]) await client.pushBlob("app", bytes);
+  await client.putManifest("app", "v1", image({ config: settings, layers }));
+  return async ({ digest }: (typeof layers)[number], range: string) =>
+    await fetch(`http://${registry}/v2/app/blobs/${digest}`, { headers: { range: `bytes=${range}` } });
+}
+
+test("a download in ranges that began on a stopping node may request its rest, also after a slow part", async () => {
   const { going } = await startRegion();
-  const [content, settings] = [layer("ranged", 500_000), config("ranged")];
-  for (const { bytes } of [content, settings]) await going.client.pushBlob("app", bytes);
-  await going.client.putManifest("app", "v1", image({ config: settings, layers: [content] }));
-  const read = async (range: string) =>
-    await (await fetch(`http://${going.registry}/v2/app/blobs/${content.digest}`, { headers: { range } })).bytes();
-  const parts = [await read("bytes=0-199999")];
+  // More than the sockets' buffers hold, so that the first part is still being sent.
+  const content = layer("ranged", 16_400_000);
+  const request = await pushForRanges(going, content);
+  const slow = await request(content, "0-15999999");
 
   const stopped = going.stop();
-  parts.push(await read("bytes=200000-399999"), await read("bytes=400000-"));
+  await sleep(NEXT_PIECE_MS + 200);
+  const parts = [await slow.bytes()];
+  for (const range of ["16000000-16199999", "16200000-"]) parts.push(await (await request(content, range)).bytes());
 
   expect(digestOf(Buffer.concat(parts))).toBe(content.digest);
+  await stopped;
+});
+
+test("ranges of a layer that nobody was downloading when the stop began do not delay it", async () => {
+  const { staying, going } = await startRegion();
+  await staying.stop();
+  const [earlier, later] = [layer("earlier", 500_000), layer("later", 500_000)];
+  const request = await pushForRanges(going, earlier, later);
+  const readPart = async (content: typeof later) => await (await request(content, "0-199999")).bytes();
+  await readPart(earlier);
+
+  const stopped = going.stop();
+  await readPart(later);
+
+  await expect.poll(async () => await readPart(later).catch(() => "refused")).toBe("refused");
   await stopped;
 });
 
