@@ -126,10 +126,10 @@ export class PieceReader {
     };
     const usage = this.pool.enter({
       get isMeasured() {
-        return window.end - start >= SPLIT_BYTES_MIN && !isLimited(read) && !isClientPaced;
+        return window.end - start >= SPLIT_BYTES_MIN && limitOf(read) === undefined && !isClientPaced;
       },
       wantsMoreThan: (bytesPerSecond) => {
-        const limit = read.isBackground ? limitBytesPerSecond?.() : undefined;
+        const limit = limitOf(read);
         return window.unrequestedBytes > 0 && (limit === undefined || bytesPerSecond < LIMIT_REACHED_SHARE * limit);
       },
     });
@@ -193,7 +193,7 @@ export class PieceReader {
       this.#fill(background, nowMs);
     }
 
-    const isWatching = [...this.#reads].some((read) => read.requests.size > 0 && !isLimited(read));
+    const isWatching = [...this.#reads].some((read) => read.requests.size > 0 && limitOf(read) === undefined);
     if (!isWatching) this.#alarm.cancel();
     else if (!this.#isAlarmSet) this.#alarm.setTo(nowMs + this.pool.periodMs / 2);
     this.#isAlarmSet = isWatching;
@@ -226,8 +226,9 @@ export class PieceReader {
 
   /** Further pieces would only share the bandwidth limit, and an interruption loses those that are not next. */
   #isAtLimit(read: Read): boolean {
-    if (!isLimited(read)) return false;
-    const limitBytes = ((read.limitBytesPerSecond?.() ?? 0) * this.pool.periodMs) / 1000;
+    const limit = limitOf(read);
+    if (limit === undefined) return false;
+    const limitBytes = (limit * this.pool.periodMs) / 1000;
     const connections = this.pool.usable();
     const pendingBytes = connections.reduce((sum, one) => sum + one.pendingBytes(true), 0);
     // A pool grows only if it is short of the limit, and its new connections need pieces too.
@@ -297,7 +298,7 @@ export class PieceReader {
       if (read.hasProgress) read.window.noteProgress();
       read.hasProgress = false;
     }
-    const awaited = [...this.#reads].flatMap((read) => (isLimited(read) ? [] : [...read.requests]));
+    const awaited = [...this.#reads].flatMap((read) => (limitOf(read) === undefined ? [...read.requests] : []));
     for (const request of awaited) {
       const connection = this.#betterConnectionFor(request, nowMs);
       if (connection !== undefined) this.#repeat(request, connection);
@@ -342,6 +343,7 @@ export class PieceReader {
   }
 }
 
-function isLimited({ isBackground, limitBytesPerSecond }: Read): boolean {
-  return isBackground && limitBytesPerSecond?.() !== undefined;
+/** Returns the bytes per second that the read may take now. A client's read has no limit. */
+function limitOf({ isBackground, limitBytesPerSecond }: Read): number | undefined {
+  return isBackground ? limitBytesPerSecond?.() : undefined;
 }

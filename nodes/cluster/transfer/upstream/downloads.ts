@@ -13,6 +13,7 @@ import { parseRate } from "../../../../shared/policy/sections/bandwidth.ts";
 import { isHub } from "../../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import { BLOB_FETCH_PROGRESS_BYTES } from "../../../protocol/blob-fetch.ts";
+import { IdleTimeout } from "../../runtime/idle-timeout.ts";
 import type { UpstreamAccess } from "../../upstreams/upstream-access.ts";
 import type { BandwidthLimiter } from "../outbound/bandwidth-limiter.ts";
 import { ConnectionPool } from "../pool/connection-pool.ts";
@@ -76,16 +77,16 @@ export class Downloads {
 
   /** An empty chunk means that a later piece has made progress. */
   async *inPieces(blob: CachedBlob, start: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { clock, timers } = this.#deps;
+    const { clock } = this.#deps;
     const silence = new AbortController();
-    const watch = () => timers.after(SILENCE_MS_MAX, () => silence.abort());
-    let [offset, timer] = [start, watch()];
+    const idleTimeout = new IdleTimeout(this.#deps, SILENCE_MS_MAX, () => silence.abort());
+    let offset = start;
     try {
       for await (const chunk of this.#pieces(blob, start, AbortSignal.any([signal, silence.signal]))) {
-        timer.cancel();
+        idleTimeout.pause();
         offset += chunk.length;
         yield chunk;
-        timer = watch();
+        idleTimeout.heard();
       }
     } catch (cause) {
       const kind = cause instanceof UpstreamError ? cause.kind : undefined;
@@ -94,7 +95,7 @@ export class Downloads {
       if (kind === "unreachable" && offset - start >= BLOB_FETCH_PROGRESS_BYTES) throw cause;
       if (kind === "invalid") this.#rangesPausedUntilMs = clock.monotonicMs() + RANGES_PAUSE_MS;
     } finally {
-      timer.cancel();
+      idleTimeout.cancel();
     }
     if (offset < blob.size) yield* this.inOneRequest(blob, offset, signal);
   }
