@@ -105,8 +105,6 @@ export type BlobFetchEffect =
       readonly node: HolderName;
       readonly offset: number;
       readonly size: number;
-      /** Forbids reading it in pieces. */
-      readonly needsOneStream?: true;
     }
   /** Append what was just received. */
   | { readonly kind: "keep" }
@@ -114,7 +112,8 @@ export type BlobFetchEffect =
   | { readonly kind: "leave" }
   /** Drop every byte that was kept. A reader that was given any of them must end with an error. */
   | { readonly kind: "restart" }
-  | { readonly kind: "blame"; readonly nodes: readonly HolderName[]; readonly fault: Fault }
+  /** `isSplit`: some of the wrong copy came in pieces, so the blob is to be read in one stream until the next verdict. */
+  | { readonly kind: "blame"; readonly nodes: readonly HolderName[]; readonly fault: Fault; readonly isSplit?: true }
   /** All bytes are kept: compare the digest, and store them if they are right; `finished` follows. */
   | { readonly kind: "finish" }
   /** The last effect of a transfer that has succeeded. */
@@ -172,7 +171,6 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   #isResumed = false;
   /** Whether some of the copy came in pieces. */
   #isSplit = false;
-  #needsOneStream = false;
   #switchesLeft = SWITCHES_MAX;
 
   step(input: BlobFetchInput): readonly BlobFetchEffect[] {
@@ -306,15 +304,13 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
       this.#phase = { kind: "over" };
       return [{ kind: "done" }];
     }
-    this.#needsOneStream ||= this.#isSplit;
     if (this.#isResumed) return [...this.#restart(), ...this.#proceed(nowMs)];
     const [sender, ...others] = this.#senders;
     if (sender !== undefined && others.length === 0) return this.#onWrongCopy(sender, nowMs);
 
-    const senders = [...this.#senders];
-    for (const node of senders) this.#suspected.add(node);
+    for (const node of this.#senders) this.#suspected.add(node);
     this.#isMixingAllowed = false;
-    return [{ kind: "blame", nodes: senders, fault: "wrong-digest" }, ...this.#restart(), ...this.#proceed(nowMs)];
+    return [this.#blameCopy(), ...this.#restart(), ...this.#proceed(nowMs)];
   }
 
   #onWrongCopy(sender: HolderName, nowMs: number): readonly BlobFetchEffect[] {
@@ -322,7 +318,12 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     if (!this.#isSplit || holder === undefined) return this.#exclude(sender, "wrong-digest", nowMs);
     this.#suspected.add(sender);
     this.#switchesLeft = 0;
-    return [{ kind: "blame", nodes: [sender], fault: "wrong-digest" }, ...this.#restart(), this.#read(holder)];
+    return [this.#blameCopy(), ...this.#restart(), this.#read(holder)];
+  }
+
+  #blameCopy(): BlobFetchEffect {
+    const blame = { kind: "blame", nodes: [...this.#senders], fault: "wrong-digest" } as const;
+    return this.#isSplit ? { ...blame, isSplit: true } : blame;
   }
 
   #onWoke(nowMs: number): readonly BlobFetchEffect[] {
@@ -355,7 +356,6 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   /** Excludes a holder that is proven bad, and drops all bytes. */
   #exclude(node: HolderName, fault: Fault, nowMs: number): readonly BlobFetchEffect[] {
     this.#excluded.add(node);
-    this.#needsOneStream = false;
     return [{ kind: "blame", nodes: [node], fault }, ...this.#restart(), ...this.#proceed(nowMs)];
   }
 
@@ -396,8 +396,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     this.#reads += 1;
     this.#size = size;
     this.#phase = { kind: "reading", read: this.#reads, node, owesSinceMs: undefined, sentBytes: 0, owedMs: 0 };
-    const read = { kind: "read", read: this.#reads, node, offset: this.#received, size } as const;
-    return this.#needsOneStream ? { ...read, needsOneStream: true } : read;
+    return { kind: "read", read: this.#reads, node, offset: this.#received, size };
   }
 
   #nextRound(nowMs: number): readonly BlobFetchEffect[] {

@@ -1,3 +1,4 @@
+import { LRUCache } from "lru-cache";
 import { BATCHED_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -27,6 +28,8 @@ import { StreamThrough } from "./single/stream-through.ts";
 import { type Priority, TransferScheduler } from "./transfer-scheduler.ts";
 import type { SentMarksDeps } from "./upstream/sent-marks.ts";
 import type { Proof, UpstreamRoutesDeps } from "./upstream/upstream-routes.ts";
+
+const MISMATCHED_MAX = 100;
 
 export type FetchBlobDeps = UpstreamRoutesDeps &
   SentMarksDeps &
@@ -87,7 +90,8 @@ export class FetchBlob {
     const { signal } = this.#stopping;
     const { metadata } = deps;
     const { self, reader } = metadata;
-    this.#transferDeps = { ...deps, self, reader, scheduler: this.#scheduler, isClientPaced: false };
+    const mismatched = new LRUCache<Digest, true>({ max: MISMATCHED_MAX });
+    this.#transferDeps = { ...deps, self, reader, scheduler: this.#scheduler, mismatched, isClientPaced: false };
     this.#streamThrough = new StreamThrough(this.#transferDeps, this.#unfinished, signal);
     this.#batches = new BatchFetch({
       ...deps,

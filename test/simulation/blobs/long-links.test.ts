@@ -228,6 +228,18 @@ describe("a slow holder", () => {
   });
 });
 
+test("after a holder has found its copy corrupt, the next holder is read in pieces", async () => {
+  const { cluster, eu, us, ap } = await twoHolders();
+  eu.disk.damage(digestOf(MEDIUM), Buffer.from(MEDIUM).fill(0, MIB, MIB + 10));
+  const seen = watch(cluster, us);
+
+  await copyInBackground(ap, MEDIUM);
+  await cluster.world.runFor(10_000);
+
+  expect(cluster.holders(MEDIUM)).toContain("ap-1");
+  expect(new Set(seen.reads.map(({ isPiece }) => isPiece))).toEqual(new Set([true]));
+});
+
 /** In the first, a large pool is abandoned on a link that has become thin. */
 const SEEDS = [...new Set([147, ...sampleSeeds(3, 200)])];
 

@@ -140,6 +140,23 @@ test("after a wrong digest the layer is read in one request, so that the hub che
   expect([cluster.holders(LAYER), requests().whole]).toEqual([["shop-1"], 1]);
 });
 
+test("an edge with a full disk asks for a layer in one request after a wrong digest, and then in ranges again", async () => {
+  const { edge, publish, requests, failRanges, hub } = await startEdge();
+  const [layer] = SMALLER;
+  await publish(layer);
+  edge.storageFaults.takenBytes = 2 ** 40;
+  failRanges("wrong-bytes", MIB);
+  await expect(edge.pull("app", layer)).rejects.toThrow("wrong bytes");
+  const { ranges } = requests(layer);
+
+  await edge.pull("app", layer);
+
+  expect(requests(layer).ranges).toBe(ranges);
+  hub.mend();
+  await edge.pull("app", layer);
+  expect(requests(layer).ranges).toBeGreaterThan(ranges);
+});
+
 test("pieces reach upstreamBandwidth where one connection would not, and the hub sends no faster", async () => {
   const { world, hub, publish } = await startEdge({ upstreamBandwidth: "2MiB/s" }, { bytesPerMs: 1_200 });
   await publish(LAYER);

@@ -1,15 +1,11 @@
-import { LRUCache } from "lru-cache";
 import type { NodeId, NodeIdentity } from "../../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
-import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import { bandwidthLimitAt } from "../../../../shared/policy/sections/bandwidth.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
 import { ConnectionPool, type OpenStream, type StreamOptions } from "./connection-pool.ts";
 import { PieceReader } from "./piece-reader.ts";
-
-const MISMATCHED_MAX = 100;
 
 export type PeerPoolsDeps = Pick<Ports, "clock" | "timers"> & {
   readonly self: Pick<NodeIdentity, "region">;
@@ -20,8 +16,6 @@ export type PeerPoolsDeps = Pick<Ports, "clock" | "timers"> & {
 
 /** The pool of connections to each peer, which all transfers from that peer share. */
 export class PeerPools {
-  /** Blobs that have arrived with a wrong digest. Only one stream makes their holder check its copy. */
-  readonly mismatched = new LRUCache<Digest, true>({ max: MISMATCHED_MAX });
   readonly #deps: PeerPoolsDeps;
   readonly #readers = new Map<NodeId, PieceReader>();
 

@@ -9,6 +9,7 @@
  * the same rule, and at the end the blob is marked as sent.
  */
 
+import type { LRUCache } from "lru-cache";
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
 import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
 import { InvariantError, unreachable } from "../../../../shared/invariant.ts";
@@ -40,6 +41,11 @@ export type BlobTransferDeps = UpstreamRoutesDeps &
   Pick<Ports, "clock" | "telemetry"> & {
     readonly blobs: Pick<Blobs, "refusalOf">;
     readonly scheduler: TransferScheduler;
+    /**
+     * Blobs whose pieces have added up to a wrong digest. Only one stream makes their source check its copy. This outlasts
+     * a transfer, because one into no file ends with its client, before it has read the blob again.
+     */
+    readonly mismatched: LRUCache<Digest, true>;
   };
 
 export type WantedBlob = {
@@ -172,7 +178,8 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     this.#readers += 1;
     if (this.#readers === 1) this.#deps.scheduler.reconsider(this);
     this.#endPacing();
-    if (this.#hasHadClient || this.wanted.proof !== undefined || !this.#holders.mayAnticipate) return;
+    if (this.#hasHadClient || this.wanted.proof !== undefined || this.#needsOneStream) return;
+    if (!this.#holders.mayAnticipate) return;
     this.#hasHadClient = true;
     this.#tasks.begin(async () => await this.#attempt(async () => await this.#anticipate()));
   }
@@ -221,6 +228,10 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     await this.#cleared;
   }
 
+  get #needsOneStream(): boolean {
+    return this.#deps.mismatched.has(this.wanted.digest);
+  }
+
   #endPacing(): void {
     const paced = this.#paced;
     this.#paced = undefined;
@@ -239,7 +250,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
       case "fall-back":
         return this.#tasks.begin(async () => await this.#attempt(async () => await this.#fallBack()));
       case "read":
-        return this.#beginReading(effect);
+        return this.#beginReading({ ...effect, needsOneStream: this.#needsOneStream });
       case "keep":
         return this.#keep(this.#arrived);
       case "leave":
@@ -385,6 +396,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     this.#letReadersIn();
     const { digest, proof } = this.wanted;
     const isRight = await this.target.finish();
+    if (isRight) this.#deps.mismatched.delete(digest);
     if (isRight && proof !== undefined) await markAsSent(this.#deps, proof.rule, digest, this.#ending.signal);
     this.#give({ kind: "finished", isRight });
   }
@@ -457,10 +469,10 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     this.#listener.onCleared();
   }
 
-  #blame({ nodes, fault }: BlobFetchEffect & { readonly kind: "blame" }): void {
+  #blame({ nodes, fault, isSplit }: BlobFetchEffect & { readonly kind: "blame" }): void {
     for (const name of nodes) this.#routes.sourceNamed(name)?.blame(fault);
-    // A transfer into no file ends with its client, before it has read the blob again.
-    if (this.#deps.isClientPaced) this.#deps.pools.mismatched.set(this.wanted.digest, true);
+    if (isSplit === true) this.#deps.mismatched.set(this.wanted.digest, true);
+    else this.#deps.mismatched.delete(this.wanted.digest);
     blameSenders(this.#deps.telemetry, this.wanted.digest, this.#holders.senders(nodes), fault);
     // The size was wrong as well, so readers that join from here on wait until the next holder is read from.
     if (fault !== "wrong-digest") this.#reopen();

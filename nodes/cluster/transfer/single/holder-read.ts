@@ -20,9 +20,8 @@ export type HolderRead = {
   readonly signal: AbortSignal;
 };
 
-export function canSplit({ pools, peer, digest, isRelayed }: HolderRead): boolean {
-  if (isRelayed || pools.mismatched.has(digest)) return false;
-  return supports(peer.nodeInfo, "readLength") && pools.readerOf(peer).pool.isParallel;
+export function canSplit({ pools, peer, isRelayed }: HolderRead): boolean {
+  return !isRelayed && supports(peer.nodeInfo, "readLength") && pools.readerOf(peer).pool.isParallel;
 }
 
 export function readInPieces(

@@ -158,7 +158,7 @@ export class HolderSources {
           isRelayed,
           signal: reading.signal,
         };
-        if (read.needsOneStream !== true && read.size - read.offset > SPLIT_BYTES_MIN && canSplit(wanted)) {
+        if (!read.needsOneStream && read.size - read.offset > SPLIT_BYTES_MIN && canSplit(wanted)) {
           const { chunks, promote } = readInPieces(wanted, { start: read.offset, end: read.size });
           return { chunks: chunks(), promote, graceMs: 0, isPaced, isSplit: true };
         }

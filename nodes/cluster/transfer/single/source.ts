@@ -6,7 +6,7 @@ import type { FetchedFrom } from "../fetched-blob.ts";
 import type { Priority } from "../transfer-scheduler.ts";
 import type { RouteAttempt } from "../upstream/route-attempt.ts";
 
-export type Read = BlobFetchEffect & { readonly kind: "read" };
+export type Read = BlobFetchEffect & { readonly kind: "read"; readonly needsOneStream: boolean };
 
 export type Stream = {
   /** Each is valid until the next is asked for. */
@@ -51,7 +51,7 @@ export function upstreamSource(attempt: RouteAttempt, { offset, needsOneStream }
     open: (priority) => {
       const isPaced = peer !== undefined && priority === "background";
       const graceMs = peer === undefined ? 0 : FETCHER_GRACE_MS[priority];
-      const isSplit = needsOneStream !== true && attempt.isWorthSplitting(offset);
+      const isSplit = !needsOneStream && attempt.isWorthSplitting(offset);
       return { chunks: attempt.read({ offset, isPaced, isSplit }, reading.signal), graceMs, isPaced, isSplit };
     },
   };
