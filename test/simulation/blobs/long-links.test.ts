@@ -145,6 +145,19 @@ describe("a layer from another region", () => {
   });
 });
 
+test("the only holder's layer arrives although the link has become thin since the pool grew", async () => {
+  const { cluster, eu, last } = await start(["eu-1", "us-1"]);
+  const earlier = LARGE.subarray(0, 16 * MIB);
+  await eu.push("app", earlier, MEDIUM);
+  await last.pull("app", earlier);
+  cluster.network.lay(eu.name, last.name, { bytesPerSecond: 100_000 });
+
+  await last.pull("app", MEDIUM);
+  await cluster.world.runFor(1_000);
+
+  expect(cluster.holders(MEDIUM)).toContain(last.name);
+});
+
 test("a node with a full disk lets the holder find its corrupt copy at the next pull", async () => {
   const { cluster, eu, last } = await start(["eu-1", "us-1"]);
   await eu.push("app", MEDIUM);
