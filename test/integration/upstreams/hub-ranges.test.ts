@@ -30,6 +30,14 @@ test.for([
   await expect(buffer(portTo(`http://${server.host}`).range(SMALL, SPAN))).rejects.toMatchObject({ kind });
 });
 
+test("no byte is taken from a server that ignores the range", async () => {
+  await using server = await startScriptedServer(() => ({ bytes: LARGE.bytes }));
+
+  const chunks = portTo(`http://${server.host}`).range(LARGE, { start: 100, end: LARGE.bytes.length });
+
+  await expect(chunks.next()).rejects.toMatchObject({ kind: "invalid" });
+});
+
 test.for(["directly", "through a proxy"])("ranges take one socket for each connection number, %s", async (way) => {
   await using server = await startScriptedServer(({ headers }) => rangeOf(SMALL.bytes, headers.range));
   let sockets = 0;
@@ -72,7 +80,7 @@ test("aborting a pipelined range breaks the one before it like a lost connection
   cancellation.abort(new Error("not needed"));
 
   await expect(second).rejects.toThrow("not needed");
-  await expect(buffer(first)).rejects.toMatchObject({ kind: "unreachable" });
+  await expect(buffer(first).then(({ length }) => length)).rejects.toMatchObject({ kind: "unreachable" });
   expect(await buffer(port.range(LARGE, SPAN))).toEqual(LARGE.bytes.subarray(SPAN.start, SPAN.end));
 });
 

@@ -23,15 +23,21 @@ async function start(names: readonly string[], policy = LAZY, wan: Partial<LineQ
   return { cluster, eu: cluster.at("eu-1"), last: cluster.at(names.at(-1) ?? "") };
 }
 
-/** Records the reads that `member` answers, and the bytes that it sends. `changes` are laid over their options. */
-function watch(cluster: BlobCluster, { node }: Member, changes: ReadOptions = {}) {
+/**
+ * Records the reads that `member` answers, and the bytes that it sends. `changes` are laid over their options, and the last
+ * chunk of each range waits for `hashed`.
+ */
+function watch(cluster: BlobCluster, { node }: Member, changes: ReadOptions = {}, hashed?: Promise<unknown>) {
   const seen = { reads: new Array<ReadOptions>(), connections: new Set<number | undefined>(), bytes: 0 };
   cluster.network.listen(node.self, (caller) => ({
     ...node.peerService(caller),
     async *readBlob(digest, offset, signal, options = {}) {
       seen.reads.push(options);
       seen.connections.add(options.connection);
+      let bytesLeft = options.length ?? Number.POSITIVE_INFINITY;
       for await (const chunk of node.peerService(caller).readBlob(digest, offset, signal, { ...options, ...changes })) {
+        bytesLeft -= chunk.length;
+        if (hashed !== undefined && bytesLeft === 0) await hashed;
         seen.bytes += chunk.length;
         yield chunk;
       }
@@ -121,12 +127,13 @@ describe("a layer from another region", () => {
     const { cluster, eu, last } = await start(["eu-1", "us-1"]);
     await eu.push("app", LARGE);
     eu.disk.damage(digestOf(LARGE), LARGE);
-    eu.storageFaults.diskMs = 20;
-    const seen = watch(cluster, eu, { isPiece: false });
+    // The simulated disk hashes too fast for the reader to notice.
+    const seen = watch(cluster, eu, { isPiece: false }, cluster.world.delay(4_000));
 
-    await last.pull("app", LARGE);
+    expect(await last.pull("app", LARGE)).toBeGreaterThan(4_000);
 
-    expect(seen.bytes / LARGE.length).toBeLessThan(1.05);
+    // The pause is not taken for dead connections, so no piece is requested again.
+    expect(seen.reads.reduce((sum, { length = 0 }) => sum + length, 0)).toBe(LARGE.length);
   });
 
   test("is read again in one stream after a wrong digest, so that the holder finds its corrupt copy", async () => {
@@ -231,13 +238,18 @@ describe("a slow holder", () => {
   });
 
   test("is kept by a background copy if a bandwidth limit makes it slow", async () => {
-    const { cluster, ap } = await twoHolders();
+    const { cluster, eu, ap } = await twoHolders();
+    // A limited copy is not measured, so the holder's low speed is known from a pull.
+    const earlier = bytesOf(2 * MIB, "earlier");
+    cluster.network.lay(eu.name, ap.name, { bytesPerSecond: 400_000 });
+    await eu.push("app", earlier);
+    await ap.pull("app", earlier);
     await cluster.apply({ ...EAGER_IN_US, bandwidth: [{ from: "eu", to: "ap", limit: "300KiB/s" }] });
 
     await copyInBackground(ap, MEDIUM);
     await cluster.world.runFor(30_000);
 
-    expect([cluster.wanBytes("eu", "ap"), cluster.wanBytes("us", "ap")]).toEqual([MEDIUM.length, 0]);
+    expect([cluster.wanBytes("eu", "ap"), cluster.wanBytes("us", "ap")]).toEqual([earlier.length + MEDIUM.length, 0]);
   });
 });
 

@@ -126,15 +126,25 @@ describe("a read", () => {
     expect(await world.run(read(32 * MIB))).toBeLessThan(limitMs);
   });
 
+  test("leaves a silent connection even if it is too short to have a slow piece repeated", async () => {
+    const { world, faults, read } = link();
+    faults.set(1, "silent");
+
+    expect(await world.run(read(2 * MIB))).toBeLessThan(5_000);
+  });
+
   test("in the background leaves a silent connection, but not a slow one, which may be paced", async () => {
     const [silent, slow] = [link(), link()];
     silent.faults.set(1, "silent");
     slow.faults.set(1, "slow");
 
     expect(await silent.world.run(silent.read(32 * MIB, true))).toBeLessThan(5_000);
-    await slow.world.run(slow.read(32 * MIB, true));
+    const background = slow.read(32 * MIB, true);
+    // A client's pieces on the slow connection are repeated, and must not take those of the background along.
+    await slow.world.runFor(700);
+    await slow.world.run(Promise.all([background, slow.read(16 * MIB)]));
 
-    expect(slow.seen.requestedBytes).toBe(32 * MIB);
+    expect(slow.seen.backgroundBytes).toBe(32 * MIB);
   });
 
   test("fails when every connection does", async () => {

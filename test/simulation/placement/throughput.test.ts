@@ -5,7 +5,7 @@ import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { blob, EAGER, LAZY, THREE } from "./placing.ts";
 
 test("a link has a throughput after a transfer over it, and only then does a plan estimate its time", async () => {
-  const cluster = await BlobCluster.start(THREE);
+  const cluster = await BlobCluster.start(THREE, { wan: { bytesPerSecond: 4_000_000 } });
   const [us, pulled] = [cluster.at("us-1"), blob("pulled", 8_000_000)];
   await cluster.apply({ replication: [LAZY] });
   await us.push("pulled", pulled);
@@ -23,6 +23,7 @@ test("a link has a throughput after a transfer over it, and only then does a pla
   const rate = measured[0]?.throughputBytesPerSecond ?? 0;
   expect(measured).toMatchObject([{ source: "us-1", target: "eu-1" }]);
   expect(rate).toBeGreaterThanOrEqual((1000 * pulled.length) / tookMs);
+  expect(rate).toBeLessThan(1.1 * 4_000_000);
   expect(await estimates("10GB/s")).toEqual(["ap not measured", `eu ${Math.ceil(1e9 / rate)} (measured)`, "us "]);
   expect(await estimates("100KB/s")).toEqual(["ap not measured", "eu 10000 (limit)", "us "]);
 });

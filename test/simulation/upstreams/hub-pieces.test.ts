@@ -4,7 +4,7 @@ import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
 import { BlobCluster, manifestOf } from "../../support/simulated/blob-cluster.ts";
-import { APP, CONFIG, HUB, pullManifest, startCache } from "./cached-image.ts";
+import { APP, CONFIG, HUB, pullManifest } from "./cached-image.ts";
 
 const MIB = 1024 * 1024;
 const LAYER = noise(24 * MIB, "large");
@@ -59,16 +59,19 @@ test.for([
   expect(requests(SMALLER[0])).toEqual({ ranges: 0, whole: 1 });
 });
 
-test("an upstream of the policy is asked for no range, even if it is a Meridian", async () => {
-  const { cluster, hub } = await startCache(["eu-1"]);
+test("an upstream of the policy is asked for no range, even if it is a Meridian and the hub is far", async () => {
+  const { cluster, edge, publish } = await startEdge();
+  const other = cluster.upstreams.at("http://127.0.0.1:2");
   const blobs = [CONFIG, SMALLER[0]];
-  hub.isMeridian = true;
-  hub.publish("app:v2", manifestOf(blobs), blobs);
+  other.isMeridian = true;
+  other.publish("app:v2", manifestOf(blobs), blobs);
+  await cluster.apply({ upstreams: [{ ...HUB, url: "http://127.0.0.1:2" }] });
+  await publish();
 
-  await pullManifest(cluster.at("eu-1"), "v2");
-  await cluster.at("eu-1").pull(APP, SMALLER[0]);
+  await pullManifest(edge, "v2");
+  await edge.pull(APP, SMALLER[0]);
 
-  expect(hub.requests.filter(({ call }) => call === "readRange")).toEqual([]);
+  expect(other.requests.filter(({ call }) => call === "readRange")).toEqual([]);
 });
 
 test.for([
@@ -128,6 +131,19 @@ test("after an outage the layer goes on in pieces where it was", async () => {
 
   expect([cluster.holders(LAYER), requests().whole]).toEqual([["shop-1"], whole]);
   expect(hub.sentBytes(LAYER) / LAYER.length).toBeLessThan(1.2);
+});
+
+test("after all connections were reset at once, the layer goes on in pieces", async () => {
+  const { hub, pull, requests } = await startEdge({ peers: { maxConnections: 2 } });
+  let broken: ReadonlySet<object> | undefined;
+  hub.fault = (request, offset) => {
+    if (offset >= 16 * MIB) broken ??= new Set(hub.requests);
+    return broken?.has(request) === true ? new UpstreamError("unreachable", "connection reset") : undefined;
+  };
+
+  await pull();
+
+  expect(requests().whole).toBe(0);
 });
 
 test("after a wrong digest the layer is read in one request, so that the hub checks its copy", async () => {
