@@ -88,18 +88,23 @@ test("a download in ranges that began on a stopping node may request its rest, a
   await stopped;
 });
 
-test("ranges of a layer that nobody was downloading when the stop began do not delay it", async () => {
-  const { staying, going } = await startRegion();
-  await staying.stop();
-  const [earlier, later] = [layer("earlier", 500_000), layer("later", 500_000)];
-  const request = await pushForRanges(going, earlier, later);
-  const readPart = async (content: typeof later) => await (await request(content, "0-199999")).bytes();
-  await readPart(earlier);
+test("steady ranges of one layer after another do not hold a stop", async () => {
+  const { going } = await startRegion();
+  const layers = Array.from({ length: 8 }, (_, index) => layer(`ranged ${index}`, 200_000));
+  const request = await pushForRanges(going, ...layers);
+  let count = 0;
+  const readNext = async (): Promise<number> => {
+    const content = layers[count++ % layers.length] ?? expect.unreachable();
+    return (await (await request(content, "0-149999")).bytes()).length;
+  };
+  expect(await readNext()).toBe(150_000);
 
   const stopped = going.stop();
-  await readPart(later);
 
-  await expect.poll(async () => await readPart(later).catch(() => "refused")).toBe("refused");
+  // The ranges are too frequent for one download to have ended, but those of each layer are not.
+  await expect
+    .poll(async () => await readNext().catch(() => "refused"), { interval: NEXT_PIECE_MS / 4 })
+    .toBe("refused");
   await stopped;
 });
 
