@@ -9,6 +9,7 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { OfferedLinks } from "../../storage/uploads/offered-links.ts";
 import type { UploadMeter } from "../../storage/uploads/upload-observer.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import type { CopyQueue } from "../placement/copy-queue.ts";
@@ -21,7 +22,6 @@ import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { Followers } from "../transfer/gateway.ts";
 import { commitCopy, type Sender } from "../transfer/verified-copy.ts";
 import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
-import { OfferedLinks } from "./offered-links.ts";
 import { FOLLOW_FREE_BYTES_MIN, FOLLOWED_MAX, UploadFollower, type UploadFollowerDeps } from "./upload-follower.ts";
 
 /** Offers are not awaited, so this bounds the memory that they take on a node that falls behind. */

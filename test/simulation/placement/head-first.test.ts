@@ -4,7 +4,6 @@ import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { index } from "../../support/fixtures/oci-fixtures.ts";
 import { BlobCluster, manifestOf, ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/blob-cluster.ts";
-import { named, Repository } from "../policy/repository.ts";
 import { blob, headBeforePush, LAZY, push, SETTLE_MS, THREE, tag } from "./placing.ts";
 
 const LAYER = blob("layer", 100_000);
@@ -113,19 +112,18 @@ test.for(["move", "delete"])(
   "a certain pusher's unchanged image wins over an earlier %s in another region",
   async (how) => {
     const cluster = await BlobCluster.start(["eu-1", "us-1"]);
-    const [eu, us] = [new Repository(cluster.at("eu-1")), new Repository(cluster.at("us-1"))];
-    const good = named("good");
-    await us.push(good, "prod");
+    const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+    await push(us, "app:prod", LAYER);
     await cluster.world.runFor(SETTLE_MS);
-    const heal = cluster.isolate(us.member);
-    await (how === "move" ? eu.push(named("bad"), "prod") : eu.remove(good.digest));
+    const heal = cluster.isolate(us);
+    await (how === "move" ? push(eu, "app:prod", blob("other")) : eu.deleteManifest("app", DIGEST));
     await cluster.world.runFor(100);
 
-    await us.pushHeadFirst(good, "prod", "certain");
+    if ((await headBeforePush(us, "app:prod", "certain")) !== DIGEST) await push(us, "app:prod", LAYER);
     heal();
     await cluster.world.runFor(20_000);
 
-    expect([await eu.resolve("prod"), await us.resolve("prod")]).toEqual([good.digest, good.digest]);
+    for (const member of [eu, us]) expect(await headBeforePush(member, "app:prod", "comparing")).toBe(DIGEST);
   },
 );
 

@@ -9,9 +9,9 @@
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { OFFERS_PER_CALL_MAX } from "../../../shared/limits.ts";
 import type { BlobOffer } from "../../ports/offers.ts";
-import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
-import type { Metadata } from "../../storage/metadata/metadata.ts";
-import * as keys from "../../storage/schema/keys.ts";
+import { purgeNoticedAt } from "../gc/purge-notice.ts";
+import type { Metadata } from "../metadata/metadata.ts";
+import * as keys from "../schema/keys.ts";
 
 type Link = Pick<BlobOffer, "repo" | "digest">;
 
