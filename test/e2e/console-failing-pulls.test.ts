@@ -33,7 +33,16 @@ test("the console says which pulls a plan, a drain, a rollback and a delete make
   await cluster.apply(policy);
   await cluster.type("members drain eu-1");
   await page.goto("#/");
-  expect(await shown("Clients have moved")).toContain("pulls of eu-only/** get 403 in us: eu-only/api");
+  const alerts = page.getByRole("region", { name: "Needs attention" }).getByRole("listitem");
+  expect(await alerts.filter({ hasText: "a drain has moved clients" }).textContent()).toContain(
+    "pulls of eu-only/** get 403 in us: eu-only/api",
+  );
+
+  await page.goto("#/repositories/app:live");
+  const vulnerabilities = page.getByRole("region", { name: "Vulnerabilities" });
+  await vulnerabilities.getByText("The security policy allows pulls").waitFor();
+  await vulnerabilities.getByText("Not scanned").waitFor();
+  expect(await vulnerabilities.locator(".good").count()).toBe(0);
 
   await page.goto(`#/repositories/app:${signatureTag(signed.digest)}`);
   await press("Delete");

@@ -14,7 +14,7 @@ import { NodeStartError } from "../../../cluster-sim/lab/start-failure.ts";
 import { claimLab, LabRunsError, removeLabState, writeLabState } from "../../../cluster-sim/lab/state-file.ts";
 import { LAB_NODES_MAX, parseTopology } from "../../../cluster-sim/lab/topology.ts";
 import { lagText } from "../commands/cluster/lag.ts";
-import { statusText } from "../commands/cluster/status.ts";
+import { askFacts, statusText } from "../commands/cluster/status.ts";
 import type { ManagementClient } from "../remote/management-client.ts";
 import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
 import { note, printResult } from "../terminal/output.ts";
@@ -135,9 +135,7 @@ async function performLine(words: readonly string[], lab: Lab, load: Load): Prom
 }
 
 async function askCluster(lab: Lab, load: Load): Promise<string> {
-  const cluster = await askAny(lab, async (client, signal) => {
-    return statusText(...(await Promise.all([client.cluster(signal), client.lag(signal)])));
-  });
+  const cluster = await askAny(lab, async (client, signal) => statusText(await askFacts(client, signal)));
   return `${labStatusText(statusOfLab(lab, load))}\n${cluster}`.trimEnd();
 }
 

@@ -15,6 +15,7 @@
   const findings = $derived(scan.findings ?? []);
   const counts: Record<string, number> = $derived(scan.counts ?? {});
   const gaps = $derived([...new Set(scan.gaps?.map(({ kind }) => GAPS[kind] ?? kind))]);
+  const isComplete = $derived(scan.status === "scanned" && scan.gaps?.length === 0);
   let shownMax = $state(SHOWN_AT_FIRST);
 </script>
 
@@ -23,7 +24,7 @@
     <span class="badge dot {tone}">{counts[severity]} {severity}</span>
   {:else}
     {#if gaps.length === 0 || scan.status !== "scanned"}
-      <span class={["badge dot", { good: scan.status === "scanned" }]}>{STATUSES[scan.status] ?? "None found"}</span>
+      <span class={["badge dot", { good: isComplete }]}>{STATUSES[scan.status] ?? "None found"}</span>
     {/if}
   {/each}
   {#each gaps as gap (gap)}

@@ -37,7 +37,8 @@
       {:else if gate?.warning}
         <p class="note warn"><strong>Pulls get a warning</strong><br>{gate.warning}</p>
       {:else if gate}
-        <p class="note good">The security policy allows pulls.</p>
+        <!-- Not green: a policy may allow an image that was never scanned, or that has findings. -->
+        <p class="note neutral">The security policy allows pulls.</p>
       {/if}
       {#if shown}
         <Findings scan={shown} />

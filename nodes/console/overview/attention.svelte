@@ -1,27 +1,31 @@
 <script lang="ts">
+  import type { Alert } from "../../../shared/status/alert.ts";
   import { linkTo } from "../state/route.ts";
   import Card from "../ui/card.svelte";
   import { shorten } from "../ui/format.ts";
-  import type { Alert } from "./alerts.ts";
+
+  const IMAGES_SHOWN = 10;
+  const TONES = { critical: "bad", warning: "warn" } as const;
 
   const { alerts }: { alerts: readonly Alert[] } = $props();
 </script>
 
 <Card title="Needs attention">
   <ul class="list">
-    {#each alerts as { tone, title, text, images }}
+    {#each alerts as { severity, summary, cause, advice, images }}
       <li>
-        <strong class="dot {tone}">{title}</strong>
-        <p class="muted small">{text}</p>
+        <strong class="dot {TONES[severity]}">{summary}</strong>
+        <p class="small">{cause}</p>
+        <p class="muted small">{advice}</p>
         <div class="row">
-          {#each images ?? [] as image}
-            <a href={linkTo(image)}>{shorten(image)}</a>
+          {#each images?.slice(0, IMAGES_SHOWN) ?? [] as one}
+            <a href={linkTo(one.image)} title={one.cause}>{shorten(one.image)}</a>
           {/each}
         </div>
       </li>
     {:else}
       <li>
-        <strong class="dot good">All is well</strong>
+        <strong class="dot good">No alerts</strong>
         <p class="muted small">Every node answers, and every image has its copies.</p>
       </li>
     {/each}

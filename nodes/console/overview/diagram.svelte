@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { type Link, nameOf, type Region, stateOfMember } from "./topology.ts";
+  import { nameOf } from "../../../shared/status/members.ts";
+  import { type Link, type Region, stateOfMember } from "./topology.ts";
 
   /** With more regions, only the links of the selected one have room for labels. */
   const FULLY_LABELLED_MAX = 4;

@@ -1,12 +1,13 @@
 <script lang="ts">
   import type { MemberJson } from "../../../shared/api/cluster.ts";
   import { LAB_API, type LabJson } from "../../../shared/api/lab.ts";
+  import { nameOf } from "../../../shared/status/members.ts";
   import { call } from "../api/http.ts";
   import { Action } from "../state/action.svelte.ts";
   import Card from "../ui/card.svelte";
   import Problem from "../ui/problem.svelte";
   import Diagram from "./diagram.svelte";
-  import { type LagEntry, linksOf, nameOf, regionsOf, stateOfMember } from "./topology.ts";
+  import { type LagEntry, linksOf, regionsOf, stateOfMember } from "./topology.ts";
 
   type Props = { members: readonly MemberJson[]; lag: readonly LagEntry[]; lab: LabJson | undefined };
   const { members, lag, lab }: Props = $props();

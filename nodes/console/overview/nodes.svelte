@@ -1,10 +1,10 @@
 <script lang="ts">
   import type { MemberJson } from "../../../shared/api/cluster.ts";
   import { spacedDuration, spacedSize } from "../../../shared/format.ts";
-  import { versionLabel } from "../../../shared/status/too-old.ts";
+  import { nameOf, versionLabel } from "../../../shared/status/members.ts";
   import Bar from "../ui/bar.svelte";
   import Card from "../ui/card.svelte";
-  import { nameOf, stateOfMember } from "./topology.ts";
+  import { stateOfMember } from "./topology.ts";
 
   const NEARLY_FULL = 0.9;
 

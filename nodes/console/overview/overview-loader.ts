@@ -1,15 +1,10 @@
-import { CLUSTER_API, type ClusterJson } from "../../../shared/api/cluster.ts";
+import { CLUSTER_API } from "../../../shared/api/cluster.ts";
 import { LAB_API, type LabJson } from "../../../shared/api/lab.ts";
-import { type ConflictsJson, REPOSITORIES_API } from "../../../shared/api/repositories.ts";
+import { REPOSITORIES_API } from "../../../shared/api/repositories.ts";
+import { type ClusterFacts, CONFLICTS_QUERY } from "../../../shared/status/alerts.ts";
 import { apiErrorOf, call } from "../api/http.ts";
-import type { LagEntry } from "./topology.ts";
 
-type Overview = {
-  readonly cluster: ClusterJson;
-  readonly lag: readonly LagEntry[];
-  readonly conflicts: ConflictsJson;
-  readonly lab: LabJson | undefined;
-};
+type Overview = ClusterFacts & { readonly lab: LabJson | undefined };
 
 /** Loads the parts of the overview together, so that they agree. It asks for a lab until the node says there is none. */
 export class OverviewLoader {
@@ -19,7 +14,8 @@ export class OverviewLoader {
     const [cluster, { entries }, conflicts, lab] = await Promise.all([
       call(CLUSTER_API.status, {}),
       call(CLUSTER_API.lag, {}),
-      call(REPOSITORIES_API.conflicts, { query: { n: "10" } }),
+      // An alert says that the conflicts are missing.
+      call(REPOSITORIES_API.conflicts, { query: CONFLICTS_QUERY }).catch(() => undefined),
       isAdmin && this.#mayHaveLab ? this.#lab() : undefined,
     ]);
     return { cluster, lag: entries, conflicts, lab };

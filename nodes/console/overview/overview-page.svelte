@@ -1,10 +1,10 @@
 <script lang="ts">
   import type { EventJson } from "../../../shared/api/events.ts";
+  import { alertsOf } from "../../../shared/status/alerts.ts";
   import { Query } from "../state/query.svelte.ts";
   import Heading from "../ui/heading.svelte";
   import Loaded from "../ui/loaded.svelte";
   import Activity from "./activity.svelte";
-  import { alertsOf } from "./alerts.ts";
   import Attention from "./attention.svelte";
   import Figures from "./figures.svelte";
   import LagMatrix from "./lag-matrix.svelte";
@@ -33,7 +33,7 @@
         <div class="nodes"><Nodes members={cluster.members} /></div>
       </div>
       <div class="stack">
-        <Attention alerts={alertsOf(cluster, lag, conflicts)} />
+        <Attention alerts={alertsOf({ cluster, lag, conflicts })} />
         <LagMatrix {lag} />
         <Activity {events} />
       </div>

@@ -3,6 +3,7 @@
 import type { LagJson, MemberJson } from "../../../shared/api/cluster.ts";
 import type { LabJson } from "../../../shared/api/lab.ts";
 import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
+import { hasReported, isGone, nameOf } from "../../../shared/status/members.ts";
 import { NOT_MEASURED, throughputBetween } from "../../../shared/status/throughput.ts";
 import type { Tone } from "../ui/format.ts";
 
@@ -28,12 +29,8 @@ export type Link = State & {
 
 const LAG_WARNING_MS = 5_000;
 
-export function isActive({ status }: MemberJson): boolean {
-  return status !== "left" && status !== "evicted";
-}
-
-export function nameOf({ node, address }: MemberJson): string {
-  return node ?? address;
+export function isActive(member: MemberJson): boolean {
+  return !isGone(member);
 }
 
 export function stateOfMember(member: MemberJson): State {
@@ -41,6 +38,7 @@ export function stateOfMember(member: MemberJson): State {
   if (member.tooOld !== undefined) return { label: "too old", tone: "bad" };
   if (member.reachability === "unreachable") return { label: "unreachable", tone: "bad" };
   if (member.reachability === "connecting") return { label: "connecting", tone: "warn" };
+  if (!hasReported(member)) return { label: "no answer", tone: "warn" };
   if (member.writeRefusal !== undefined) return { label: "refuses writes", tone: "warn" };
   return member.drained === true ? { label: "drained", tone: "warn" } : { label: "healthy", tone: "good" };
 }

@@ -35,7 +35,7 @@
             <tr>
               <td><strong class="nowrap">{node}</strong></td>
               <td data-label="State">
-                <span class="badge dot {TONES[state]}">{state}</span>
+                <span class="badge dot {state === "on" && !cycle ? "neutral" : TONES[state]}">{state}</span>
                 <p class="muted small">{reason}</p>
                 {#if evictionWaits}
                   <p class="muted small">Unwanted copies stay: {evictionWaits}</p>

@@ -53,6 +53,10 @@ test("a coming expiry shows to administrators, to the robot and in a metric with
 
   vi.setSystemTime(nowMs + 16 * DAY_MS);
   expect((await run("status")).out).toContain("robot other expired");
+  expect(JSON.parse((await run("status --format json")).out)).toHaveProperty(
+    "alerts",
+    expect.arrayContaining([expect.objectContaining({ summary: expect.stringContaining("robot other expired") })]),
+  );
   await expect.poll(node.metrics).toContain(series("expired", 15));
   expect(await node.metrics()).toContain(series("valid", 90));
 });

@@ -143,7 +143,7 @@ test("a deleted image that the upstream has withdrawn is undeleted by digest, wi
   expect(await meridian(`copy ${name}@${top.digest} ${eu.registry}/saved:v1`)).toMatchObject({ exitCode: 0 });
   await expect
     .poll(async () => (await meridian("status")).out, { timeout: 20_000 })
-    .toContain(`library/last@${top.digest} was pushed below an upstream's prefix`);
+    .toMatch(new RegExp(`pushed below an upstream's prefix[^!]*library/last@${top.digest}`));
 });
 
 test("every write below a prefix is refused, except for a delete", async () => {

@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import { alertsOf } from "../../../nodes/console/overview/alerts.ts";
 import {
   amongReachable,
   type LagEntry,
@@ -8,7 +7,6 @@ import {
   stateOfMember,
   worstLagMs,
 } from "../../../nodes/console/overview/topology.ts";
-import type { MemberJson } from "../../../shared/api/cluster.ts";
 
 const WELL = { reachable: true, pendingOps: 0, lagMs: 0, roundTripMs: 80 };
 
@@ -67,22 +65,11 @@ test("the lag of reachable nodes leaves out how far they are behind an unreachab
   expect(worstLagMs(amongReachable(lag, members))).toBe(200);
 });
 
-test("a member that is too old is called that once, and not unreachable, until it is evicted", () => {
+test("a member is called healthy only if it has reported its state", () => {
+  const silent = { node: "ap-1", address: "ap-1:7000", self: false, reachability: "reachable", forMs: 0 } as const;
   const tooOld = { node: "ap-1", protocol: 3, protocolNeeded: 4 };
-  const old = {
-    node: "ap-1",
-    address: "ap-1:7000",
-    self: false,
-    reachability: "unreachable",
-    forMs: 0,
-    tooOld,
-  } as const;
-  const titlesOf = (...members: MemberJson[]) =>
-    alertsOf({ cluster: "meridian", node: "eu-1", region: "eu", members }, [], { conflicts: [] }).map(
-      ({ title }) => title,
-    );
 
-  expect(stateOfMember(old)).toEqual({ label: "too old", tone: "bad" });
-  expect(titlesOf(old, { ...old, address: "seed:7000" })).toEqual(["ap-1 is too old"]);
-  expect(titlesOf({ ...old, status: "evicted" })).toEqual([]);
+  expect(stateOfMember({ ...silent, uptimeMs: 1 })).toEqual({ label: "healthy", tone: "good" });
+  expect(stateOfMember(silent)).toEqual({ label: "no answer", tone: "warn" });
+  expect(stateOfMember({ ...silent, reachability: "unreachable", tooOld })).toEqual({ label: "too old", tone: "bad" });
 });

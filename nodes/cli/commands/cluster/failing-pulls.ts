@@ -5,7 +5,7 @@ import type { ManagementClient } from "../../remote/management-client.ts";
 import { warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
-import { imageLines } from "./member-alerts.ts";
+import { imageLines } from "../alerts-text.ts";
 
 export type Removal = { readonly action: "drain" | "leave" | "evict"; readonly node: string };
 

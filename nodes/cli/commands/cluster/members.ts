@@ -7,7 +7,7 @@ import {
   type MemberJson,
 } from "../../../../shared/api/cluster.ts";
 import { formatDuration } from "../../../../shared/format.ts";
-import { linkLabel, versionLabel } from "../../../../shared/status/too-old.ts";
+import { linkLabel, versionLabel } from "../../../../shared/status/members.ts";
 import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";

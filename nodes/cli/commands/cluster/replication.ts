@@ -2,13 +2,15 @@ import type { Command } from "commander";
 import { REPLICATION_API, type ReplicationJson } from "../../../../shared/api/replication.ts";
 import { formatSize } from "../../../../shared/format.ts";
 import { formatForApi } from "../../../../shared/oci/image-name.ts";
+import { alertSentence } from "../../../../shared/status/alert.ts";
+import { describeCopies } from "../../../../shared/status/image-alerts.ts";
+import { neverAnswered } from "../../../../shared/status/member-alerts.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
-import { imageCopiesText } from "../copies-text.ts";
 
 const COLUMNS: readonly Column[] = [
   { title: "REGION" },
@@ -53,12 +55,7 @@ export function replicationText({ image, digest, regions, copies, unheard }: Rep
     region.why ?? "",
   ]);
   const head = `${safeText(image)}  ${safeText(digest ?? "unknown")}\n\n`;
-  const summary = copies === undefined ? "" : `\ncopies: ${safeText(imageCopiesText(copies))}\n`;
-  return `${head}${formatTable(COLUMNS, rows)}${summary}${unheard.map((address) => unheardLine(address)).join("")}`;
-}
-
-/** Of an address in a node's `join`: a node that has moved from there, or a typing error, is missed for ever. */
-export function unheardLine(address: string): string {
-  const remedy = "if there is no node there any more, remove it from `join` on the node you asked";
-  return `${safeText(address)} has never answered, so its region is not known; ${remedy}\n`;
+  const summary = copies === undefined ? "" : `\ncopies: ${safeText(describeCopies(copies))}\n`;
+  const missed = unheard.map((address) => `${safeText(alertSentence(neverAnswered(address)))}\n`);
+  return `${head}${formatTable(COLUMNS, rows)}${summary}${missed.join("")}`;
 }

@@ -2,6 +2,7 @@ import type { Command } from "commander";
 import { type StoreCheckJson, VERIFY_API, type VerifyOutcomeJson } from "../../../../shared/api/verify.ts";
 import { counted, formatDuration } from "../../../../shared/format.ts";
 import { VERIFY_TIMEOUT_MS_DEFAULT } from "../../../../shared/limits.ts";
+import { copyAlerts } from "../../../../shared/status/image-alerts.ts";
 import {
   examples,
   plainHttpOption,
@@ -15,6 +16,7 @@ import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
+import { alertsText } from "../alerts-text.ts";
 import { copiesText } from "../copies-text.ts";
 import { hashStores } from "./hash-stores.ts";
 
@@ -67,7 +69,7 @@ async function verify(options: VerifyOptions, session: Session): Promise<void> {
   });
   // Beside the verdict, on standard error: scripts read the table as one row for each node.
   if (options.format === "table" && outcome.copies !== undefined) {
-    note(session, options.quiet, copiesText(outcome.copies).trimEnd());
+    note(session, options.quiet, (copiesText(outcome.copies) + alertsText(copyAlerts(outcome.copies))).trimEnd());
   }
   const stores = [...(hashed ?? []), ...(outcome.stores ?? [])];
   if (options.format === "table") for (const line of stores.flatMap(storeWarnings)) show(safeText(line));

@@ -14,7 +14,7 @@ import { startLab } from "../../../../cluster-sim/lab/lab.ts";
 import { Load } from "../../../../cluster-sim/lab/load.ts";
 import type { NamedNode } from "../../../../cluster-sim/lab/topology.ts";
 import { formatDuration } from "../../../../shared/format.ts";
-import { imageLines } from "../../commands/cluster/member-alerts.ts";
+import { imageLines } from "../../commands/alerts-text.ts";
 import type { OutputOptions } from "../../options.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { withFileFailure } from "../../terminal/file-failure.ts";

@@ -11,7 +11,8 @@ import { durationText, successText } from "../../../../cluster-sim/lab/drill/res
 import { type CheckResult, timeUntil } from "../../../../cluster-sim/lab/drill/run-steps.ts";
 import type { LoadCounters } from "../../../../cluster-sim/lab/load.ts";
 import { unreachable } from "../../../../shared/invariant.ts";
-import { isConverged, isGone } from "../../commands/cluster/status.ts";
+import { isGone } from "../../../../shared/status/members.ts";
+import { isConverged } from "../../commands/cluster/status.ts";
 import { loadImageName } from "../load-client.ts";
 import type { ImageCheck, MissingImage } from "./image-check.ts";
 import type { DrillDeps, Recorder } from "./recorder.ts";

@@ -1,7 +1,11 @@
 import { expect, test } from "vitest";
 import { statusText } from "../../../../../nodes/cli/commands/cluster/status.ts";
 import { workersTable } from "../../../../../nodes/cli/commands/cluster/workers-text.ts";
-import type { ClusterJson } from "../../../../../shared/api/cluster.ts";
+import type { ClusterJson, LagJson } from "../../../../../shared/api/cluster.ts";
+
+function textOf(cluster: ClusterJson, lag: LagJson["entries"] = []): string {
+  return statusText({ cluster, lag, conflicts: { conflicts: [] } });
+}
 
 test("ops that a node could not apply raise an alarm that says what to do", () => {
   const since = "2026-01-01T00:00:00.000Z";
@@ -16,7 +20,7 @@ test("ops that a node could not apply raise an alarm that says what to do", () =
     ],
   };
 
-  const alarms = statusText(cluster, { entries: [] })
+  const alarms = textOf(cluster)
     .split("\n")
     .filter((line) => line.startsWith("!"));
 
@@ -30,13 +34,13 @@ test("the progress of a node's scrubber is shown, and lost blobs raise an alarm"
   const head = { cluster: "meridian", node: "eu-1", region: "eu", members: [] };
   const round = { underWay: true, blobs: 120, bytes: 3 * 2 ** 30, rotten: 2, lost: 1 } as const;
   const linesOf = (cluster: ClusterJson): readonly string[] =>
-    statusText(cluster, { entries: [] })
+    textOf(cluster)
       .split("\n")
       .filter((line) => line.startsWith("scrubbing") || line.startsWith("!"));
 
   expect(linesOf({ ...head, scrub: { ...round, since: "2026-01-01T00:00:00.000Z" } })).toEqual([
     "scrubbing: 120 blobs checked (3GiB) in the round since 2026-01-01T00:00:00.000Z, 2 corrupt",
-    "! 1 blobs are missing or corrupt here, and are fetched as soon as a node that has them can be reached",
+    "! 1 blob missing or corrupt on eu-1; the node fetches them as soon as it reaches one that has them",
   ]);
   expect(linesOf({ ...head, scrub: { underWay: false, blobs: 0, bytes: 0, rotten: 0, lost: 0 } })).toEqual([
     "scrubbing: not begun",
@@ -69,7 +73,7 @@ test("changes that a node has parked raise an alarm that says why and what to do
     ],
   };
 
-  const alarms = statusText(cluster, { entries: [] })
+  const alarms = textOf(cluster)
     .split("\n")
     .filter((line) => line.startsWith("!"));
 
@@ -94,7 +98,7 @@ test("a node that was evicted or has left is not counted, and does not prevent t
     ],
   };
 
-  const text = statusText(cluster, { entries: [] });
+  const text = textOf(cluster);
 
   expect(text).toContain("2 of 2 nodes reachable, all nodes agree");
   expect(text).not.toContain("ap-");
@@ -107,7 +111,7 @@ test("a node that was evicted reports that itself", () => {
     { ...here, node: "eu-1", self: false, status: "alive" },
   ] as const;
 
-  const text = statusText({ cluster: "meridian", node: "us-1", region: "us", members: [...members] }, { entries: [] });
+  const text = textOf({ cluster: "meridian", node: "us-1", region: "us", members: [...members] });
 
   expect(text).toContain(
     "! us-1 was evicted from the cluster, and no other node takes its changes; to take it back, run meridian members admit us-1 against another node",
@@ -123,12 +127,12 @@ test.each([
     const tooOld = { node: "ap-1", protocol, protocolNeeded };
     const old = { address: "127.0.0.1:7003", self: false, reachability: "unreachable", forMs: 0, tooOld } as const;
 
-    const text = statusText({ cluster: "meridian", node: "eu-1", region: "eu", members: [old] }, { entries: [] });
+    const text = textOf({ cluster: "meridian", node: "eu-1", region: "eu", members: [old] });
 
     expect(text.split("\n").filter(Boolean).slice(2)).toEqual([
       expect.stringMatching(/^- +127\.0\.0\.1:7003 +too old /),
-      `! ap-1 is too old: it speaks peer protocol ${protocol}, and the cluster's ${cause} ${protocolNeeded}. ` +
-        "The others exchange nothing with it, but it still answers clients: stop it, and upgrade it",
+      `! ap-1 is too old: it speaks peer protocol ${protocol}, and the cluster's ${cause} ${protocolNeeded}; ` +
+        "the others exchange nothing with it, but it still answers clients: stop it, and upgrade it",
     ]);
   },
 );
@@ -136,7 +140,7 @@ test.each([
 test("an address that has never answered is listed with what to do if no node lives there", () => {
   const unheard = { address: "127.0.0.1:7081", self: false, reachability: "unreachable", forMs: 0 } as const;
 
-  const text = statusText({ cluster: "meridian", node: "eu-1", region: "eu", members: [unheard] }, { entries: [] });
+  const text = textOf({ cluster: "meridian", node: "eu-1", region: "eu", members: [unheard] });
 
   expect(text).toContain(
     "127.0.0.1:7081 has never answered, so its region is not known; if there is no node there any more",
@@ -147,6 +151,7 @@ const AT = "2026-01-01T00:00:00.000Z";
 const OLD_NODE = { cluster: "meridian", node: "eu-1", region: "eu", members: [] };
 const WITH_WORKERS: ClusterJson = {
   ...OLD_NODE,
+  members: [{ node: "eu-1", address: "eu:7000", self: true, reachability: "reachable", forMs: 0, uptimeMs: 1 }],
   webhooks: [{ endpoint: "1 (http://hook)", failures: 5, error: "500", waitingSince: AT }],
   workers: [
     { name: "accounts", state: "failing", backlog: 0, failures: 2, lastError: { at: AT } },
@@ -157,14 +162,14 @@ const WITH_WORKERS: ClusterJson = {
 };
 
 test("a worker raises one alarm when it has failed three times in a row", () => {
-  expect(statusText(WITH_WORKERS, { entries: [] }).match(/^!.*/gm)).toEqual([
-    "! worker placement has failed 3 times in a row: EIO\uFFFD",
+  expect(textOf(WITH_WORKERS).match(/^!.*/gm)).toEqual([
     `! webhook 1 (http://hook) fails: 500; events wait since ${AT} (attempts: 5)`,
+    "! worker placement has failed 3 times in a row: EIO\uFFFD",
   ]);
 });
 
 test("late events raise an alarm, unless their webhook has one of its own", () => {
-  const member = { address: "us:7000", self: false, reachability: "reachable", forMs: 0 } as const;
+  const member = { address: "us:7000", self: false, reachability: "reachable", forMs: 0, uptimeMs: 1 } as const;
   const webhooks = [
     { endpoint: "1 (http://down)", failures: 5, error: "500", waitingSince: AT },
     { endpoint: "2 (http://slow)", failures: 0 },
@@ -175,7 +180,7 @@ test("late events raise an alarm, unless their webhook has one of its own", () =
     { ...member, node: "us-2" },
   ];
 
-  expect(statusText({ ...OLD_NODE, members }, { entries: [] }).match(/^!.*/gm)).toEqual([
+  expect(textOf({ ...OLD_NODE, members }).match(/^!.*/gm)).toEqual([
     `! webhook 1 (http://down) of us-1 fails: 500; events wait since ${AT} (attempts: 5)`,
     "! image.resident events of us-1 are 42s late; meridian status --verbose --node us-1 shows the worker resident-events",
     "! events for webhook 2 (http://slow) of us-1 are 42s late; the endpoint has to answer faster, or subscribe to fewer events",
@@ -205,7 +210,7 @@ test("the throughput from and to each peer is shown only where it was measured",
     { source: "sa-1", target: "eu-1" },
   ].map((entry) => ({ ...entry, sourceRegion: "", targetRegion: "" }));
 
-  const text = statusText({ cluster: "meridian", node: "eu-1", region: "eu", members }, { entries });
+  const text = textOf({ cluster: "meridian", node: "eu-1", region: "eu", members }, entries);
 
   const [head = "", ...rows] = text.split("\n").slice(2, 7);
   expect(rows.map((row) => row.slice(head.indexOf("THROUGHPUT")))).toEqual([

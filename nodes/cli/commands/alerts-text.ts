@@ -1,0 +1,21 @@
+import { type Alert, alertSentence } from "../../../shared/status/alert.ts";
+import { safeText } from "../terminal/table.ts";
+
+type SomeImages = { readonly count: number; readonly images: readonly string[] };
+
+/** Returns a paragraph for each alert, which begins with `!` and names at most `listedMax` images. */
+export function alertsText(alerts: Iterable<Alert>, listedMax = Number.POSITIVE_INFINITY): string {
+  return Array.from(alerts, (alert) => {
+    const { images = [], imageCount: count = images.length } = alert;
+    const lines = images
+      .slice(0, listedMax)
+      .map(({ image, cause }) => (cause === undefined ? image : `${image}: ${cause}`));
+    return `\n! ${safeText(alertSentence(alert))}\n${lines.length === 0 ? "" : imageLines({ count, images: lines })}`;
+  }).join("");
+}
+
+/** Returns an indented line for each image that is named, and one for the rest. */
+export function imageLines({ count, images }: SomeImages): string {
+  const rest = count > images.length ? [`and ${count - images.length} more`] : [];
+  return [...images, ...rest].map((line) => `    ${safeText(line)}\n`).join("");
+}

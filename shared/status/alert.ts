@@ -1,0 +1,30 @@
+/** One thing that needs an operator's attention. `status --format json` prints it as it is. */
+export type Alert = AlertDetails & {
+  /** `critical`: clients or data are affected now. */
+  readonly severity: "critical" | "warning";
+  /** For scripts, which cannot rely on the wording. */
+  readonly kind: string;
+  readonly summary: string;
+};
+
+type AlertDetails = {
+  readonly node?: string | undefined;
+  readonly cause?: string | undefined;
+  readonly advice?: string | undefined;
+  /** The first few that are affected, of `imageCount` if that is known. */
+  readonly images?: readonly { readonly image: string; readonly cause?: string }[];
+  readonly imageCount?: number;
+};
+
+export function critical(kind: string, summary: string, details?: AlertDetails): Alert {
+  return { severity: "critical", kind, summary, ...details };
+}
+
+export function warning(kind: string, summary: string, details?: AlertDetails): Alert {
+  return { severity: "warning", kind, summary, ...details };
+}
+
+/** `summary: cause; advice` */
+export function alertSentence({ summary, cause, advice }: Alert): string {
+  return `${summary}${cause === undefined ? "" : `: ${cause}`}${advice === undefined ? "" : `; ${advice}`}`;
+}

@@ -1,0 +1,63 @@
+/** Alerts about the copies of images, and about tags that need a decision. */
+import type { CopiesJson, ImageCopiesJson } from "../api/copies.ts";
+import type { ConflictsJson } from "../api/repositories.ts";
+import { counted } from "../format.ts";
+import { type Alert, critical, warning } from "./alert.ts";
+
+export function* copyAlerts(copies: CopiesJson | undefined): Iterable<Alert> {
+  if (copies === undefined) return;
+  const { unavailable = 0, underReplicated = 0 } = copies;
+  const listed = (state: ImageCopiesJson["state"], imageCount: number) => ({
+    images: copies.images.flatMap((one) =>
+      one.state === state ? { image: one.image, cause: describeCopies(one) } : [],
+    ),
+    imageCount,
+  });
+  if (unavailable > 0) {
+    yield critical("unavailable", `${counted(unavailable, "image")} unavailable`, listed("unavailable", unavailable));
+  }
+  if (underReplicated > 0) {
+    const summary = `${counted(underReplicated, "image")} with too few copies`;
+    yield warning("under-replicated", summary, listed("under-replicated", underReplicated));
+  }
+  for (const { node, reason } of copies.paused) {
+    yield warning("copying-paused", `${node} has paused copying`, { node, cause: reason });
+  }
+  if (copies.awaitingFirstPolicy) {
+    const summary =
+      "this cluster was upgraded, and copies nothing to other regions until the first meridian policy apply";
+    yield warning("no-policy", summary, { advice: "meridian policy plan shows what would move" });
+  }
+  if (copies.stale) yield warning("copies-uncounted", "copies are still being counted");
+}
+
+export function describeCopies({ state, regions, minRegions, defect }: ImageCopiesJson): string {
+  if (state === "unavailable") return defect ?? "no copy on any reachable node";
+  const where = `in ${regions.length === 0 ? "no allowed region" : regions.join(", ")}`;
+  if (state === "replicated") return `${where}, as many as the policy asks for`;
+  if (regions.length < minRegions) return `too few copies, ${where} (${regions.length} of ${minRegions} regions)`;
+  return `too few copies, ${where} but not on all the nodes that the policy asks for`;
+}
+
+export function* conflictAlerts(page: ConflictsJson | undefined): Iterable<Alert> {
+  if (page === undefined) {
+    yield warning("conflicts-unknown", "tag conflicts could not be listed", { advice: "try meridian conflicts" });
+    return;
+  }
+  const { conflicts, overruledDeletes = [], next } = page;
+  const imagesOf = (tags: readonly { readonly name: string; readonly tag: string }[]) =>
+    Array.from(new Set(tags.map(({ name, tag }) => `${name}:${tag}`)), (image) => ({ image }));
+  // Overruled deletes follow the last conflict.
+  const over = next === undefined ? "" : "more than ";
+  if (conflicts.length > 0) {
+    const summary = `${overruledDeletes.length === 0 ? over : ""}${counted(conflicts.length, "tag conflict")}`;
+    const advice = "push again, or roll back, to choose which of the concurrent pushes stays";
+    yield warning("tag-conflicts", summary, { advice, images: imagesOf(conflicts) });
+  }
+  if (overruledDeletes.length === 0) return;
+  yield warning("overruled-deletes", `${over}${counted(overruledDeletes.length, "overruled delete")}`, {
+    cause: "these images were tagged while another node deleted them, and stay",
+    advice: "push the tag again, or delete it",
+    images: imagesOf(overruledDeletes),
+  });
+}

@@ -1,0 +1,104 @@
+/** Alerts about the members, from what each reports and from the links between them. */
+import type { ClusterJson, LagJson, MemberJson } from "../api/cluster.ts";
+import { FIRST_PROTOCOL_WITH } from "../cluster/protocol-features.ts";
+import { counted, formatDuration } from "../format.ts";
+import { type Alert, critical, warning } from "./alert.ts";
+import { RESIDENT_EVENTS_WORKER } from "./late-events.ts";
+import { hasReported, isGone, nameOf } from "./members.ts";
+import { describeRefusedPulls } from "./refused-pulls.ts";
+
+export function* memberAlerts(cluster: ClusterJson, lag: LagJson["entries"]): Iterable<Alert> {
+  const { node: self, members, stranded, unadmitted = [], refusedPulls = [] } = cluster;
+  const present = members.filter((member) => member.self || !isGone(member));
+  // A node that is too old may answer at several addresses.
+  for (const member of new Map(present.map((one) => [one.tooOld?.node ?? one, one])).values()) {
+    yield* linkAlerts(member, self, lag);
+    yield* reportAlerts(member);
+    // Earlier releases report only the webhooks of the answering node, and outside its member record.
+    yield* eventAlerts(member.self ? { ...member, ...cluster } : member, member.self ? "" : ` of ${member.node}`);
+  }
+  yield* undialableAlerts(members);
+  for (const { node, reason } of unadmitted) {
+    yield critical("unadmitted", `${node} is not admitted`, { node, cause: reason });
+  }
+  for (const refused of refusedPulls) {
+    yield critical("refused-pulls", "a drain has moved clients", { cause: describeRefusedPulls(refused) });
+  }
+  if (stranded === undefined || stranded.count === 0) return;
+  const images = stranded.images.map((image) => ({ image }));
+  const summary = `${counted(stranded.count, "image")} stranded on ${self} until it is admitted`;
+  yield critical("stranded", summary, { node: self, images, imageCount: stranded.count });
+}
+
+/** Of an address in a node's `join`: a node that has moved from there, or a typing error, is missed for ever. */
+export function neverAnswered(address: string): Alert {
+  const advice = "if there is no node there any more, remove it from `join` on the node you asked";
+  return warning("never-answered", `${address} has never answered, so its region is not known`, { advice });
+}
+
+function* linkAlerts(member: MemberJson, self: string, lag: LagJson["entries"]): Iterable<Alert> {
+  const { node, tooOld } = member;
+  const cutOff = lag.flatMap(({ source, target, reachable }) => (source === node && reachable === false ? target : []));
+  if (tooOld !== undefined) {
+    const needs = tooOld.protocolNeeded > FIRST_PROTOCOL_WITH.documents ? "policy needs" : "accounts need";
+    yield critical("too-old", `${tooOld.node} is too old`, {
+      node: tooOld.node,
+      cause: `it speaks peer protocol ${tooOld.protocol}, and the cluster's ${needs} ${tooOld.protocolNeeded}`,
+      advice: "the others exchange nothing with it, but it still answers clients: stop it, and upgrade it",
+    });
+  } else if (node === undefined) yield neverAnswered(member.address);
+  else if (isGone(member)) {
+    const how = member.status === "evicted" ? "was evicted from" : "has left";
+    const advice = `to take it back, run meridian members admit ${node} against another node`;
+    yield critical("not-a-member", `${node} ${how} the cluster, and no other node takes its changes`, { node, advice });
+  } else if (member.reachability !== "reachable") {
+    const cause = `${self} has not reached it for ${formatDuration(member.forMs)}`;
+    yield critical("unreachable", `${node} is unreachable`, { node, cause });
+  } else if (!hasReported(member)) {
+    const advice = `meridian status --node ${node} waits longer for it`;
+    yield warning("no-report", `${node} did not report its state in time`, { node, advice });
+  } else if (cutOff.length > 0) {
+    yield warning("partitioned", `${node} cannot be reached by ${cutOff.join(", ")}`, { node });
+  }
+}
+
+/** What a member says of its own health. */
+function* reportAlerts({ node, writeRefusal: cause, drained }: MemberJson): Iterable<Alert> {
+  if (cause !== undefined) yield critical("refuses-pushes", `${node} refuses pushes`, { node, cause });
+  const advice = `meridian members undrain ${node} sends it traffic again`;
+  if (drained === true) yield warning("drained", `${node} is drained`, { node, advice });
+}
+
+function* eventAlerts({ node, webhooks = [], lateEvents = [] }: MemberJson, whose: string): Iterable<Alert> {
+  for (const { endpoint, failures, waitingSince, error, rejected = 0 } of webhooks) {
+    const name = `webhook ${endpoint}${whose}`;
+    const cause = `${error}; events wait since ${waitingSince} (attempts: ${failures})`;
+    if (failures > 0) yield warning("webhook-failing", `${name} fails`, { node, cause });
+    if (rejected === 0) continue;
+    const advice = `to see which, run meridian events --rejected --node ${node}`;
+    yield warning("webhook-rejected", `${name} rejected ${counted(rejected, "event")}`, { node, advice });
+  }
+  for (const { worker, delayMs } of lateEvents) {
+    const webhook = webhooks.find((_, index) => worker === `webhook-${index + 1}`);
+    if (webhook !== undefined && webhook.failures > 0) continue;
+    const own = worker === RESIDENT_EVENTS_WORKER ? "image.resident events" : "events";
+    const [events, advice] =
+      webhook === undefined
+        ? [own, `meridian status --verbose --node ${node} shows the worker ${worker}`]
+        : [`events for webhook ${webhook.endpoint}`, "the endpoint has to answer faster, or subscribe to fewer events"];
+    yield warning("late-events", `${events} of ${node} are ${formatDuration(delayMs)} late`, { node, advice });
+  }
+}
+
+function* undialableAlerts(members: readonly MemberJson[]): Iterable<Alert> {
+  for (const node of new Set(members.flatMap(({ undialable = [] }) => undialable))) {
+    const called = members.filter(({ undialable = [] }) => undialable.includes(node)).map(nameOf);
+    const address = members.find((member) => member.node === node)?.address ?? "its peer address";
+    yield critical("undialable", `${node} can dial ${called.join(", ")}, but cannot be dialled at ${address}`, {
+      node,
+      cause: "its pushes may reach nobody, and garbage collection waits for it",
+      advice:
+        "open that address or correct its advertise.peer. A site behind NAT should be an edge instead of a member: meridian serve --follow URL",
+    });
+  }
+}

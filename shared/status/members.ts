@@ -1,0 +1,28 @@
+/** How `status`, `members` and the console name a member and its state. */
+import type { MemberJson } from "../api/cluster.ts";
+import { isOfCluster } from "../cluster/member.ts";
+
+export function nameOf({ node, address }: MemberJson): string {
+  return node ?? address;
+}
+
+/** It left or was evicted: nothing waits for it. */
+export function isGone({ status }: MemberJson): boolean {
+  return status !== undefined && !isOfCluster(status);
+}
+
+/** Without its report, nothing is known of a member's health. */
+export function hasReported({ uptimeMs }: MemberJson): boolean {
+  return uptimeMs !== undefined;
+}
+
+/** A node that is too old does not tell its version, and the one that it told last may be from before a downgrade. */
+export function versionLabel({ tooOld, version }: MemberJson): string | undefined {
+  return tooOld === undefined ? version : `protocol ${tooOld.protocol}`;
+}
+
+/** Returns how the answering node's link to the member is shown. */
+export function linkLabel({ self, tooOld, reachability }: MemberJson): string {
+  if (self) return "this node";
+  return tooOld === undefined ? reachability : "too old";
+}
